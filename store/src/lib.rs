@@ -20,6 +20,7 @@
 //! What is not here: consensus and time (the `raft` crate), gRPC (`kine-api`).
 
 pub mod api;
+mod aside;
 pub mod auth;
 pub mod bbolt;
 pub mod clock;
@@ -58,5 +59,6 @@ pub use api::{
     By, Cluster, EncodedRange, Pieces, RangeStream, Read, ReadReply, SnapshotSpec, SnapshotStream, Status,
     Store, StoreExt, Vitals, Write, WriteReply,
 };
+pub use aside::aside;
 pub use auth::{Access, Caller};
 pub use error::{ApiError, Code, Error, NodeError, Result};

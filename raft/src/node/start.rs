@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use openraft::RaftNetworkFactory;
 use openraft::errors::{InitializeError, RaftError};
+use skiff_store::aside;
 use skiff_store::engine::Engine;
 use skiff_store::error::{Error, NodeError, Result};
 use skiff_store::mvcc::{EntryOutcome, Mvcc};
@@ -239,13 +240,9 @@ fn open(
         log_place::check_present(disk.as_ref(), &dir, mvcc.applied_index() > 0)?;
         return Ok((mvcc, Wal::open(disk, options).map_err(wal_error)?));
     }
-    std::thread::scope(|scope| {
-        let log = scope.spawn(|| Wal::open(disk, options).map_err(wal_error));
-        let mvcc = state();
-        let log = log.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        // What is wrong about the state is told first.
-        Ok((mvcc?, log?))
-    })
+    let (log, mvcc) = aside("skiff-open-log", || Wal::open(disk, options).map_err(wal_error), state)?;
+    // What is wrong about the state is told first.
+    Ok((mvcc?, log?))
 }
 
 /// What serves watchers on a machine without threads.

@@ -9,6 +9,7 @@ use prost::Message;
 use super::read::{compare, damaged, decode, revision};
 use super::revision::Revision;
 use super::{Checksum, EtcdSnapshot, bucket, entry, io_failed};
+use crate::aside;
 use crate::engine::Engine;
 use crate::error::{Error, Result};
 use crate::mvcc::Filler;
@@ -39,16 +40,14 @@ impl EtcdSnapshot {
 /// # Errors
 /// As [`EtcdSnapshot::open`] and [`fill_chain`].
 pub fn unpack(file: File, checksum: Checksum, engine: Arc<dyn Engine>) -> Result<()> {
+    let fill = |file| EtcdSnapshot::open(file, Checksum::Ignore).and_then(|snapshot| snapshot.fill(engine));
+    if checksum == Checksum::Ignore {
+        return fill(file);
+    }
     let summed = file.try_clone().map_err(io_failed)?;
-    std::thread::scope(|scope| {
-        let compared = (checksum == Checksum::Compare).then(|| scope.spawn(move || compare(&summed)));
-        let filled = EtcdSnapshot::open(file, Checksum::Ignore).and_then(|snapshot| snapshot.fill(engine));
-        // What is damaged contradicts itself for that reason.
-        if let Some(compared) = compared {
-            compared.join().map_err(|_| Error::Other("comparing a checksum was given up".into()))??;
-        }
-        filled
-    })
+    let (compared, filled) = aside("skiff-compare", || compare(&summed), || fill(file))?;
+    // What is damaged contradicts itself for that reason.
+    compared.and(filled)
 }
 
 /// Fills an empty engine with the state that a whole snapshot and the increments on top

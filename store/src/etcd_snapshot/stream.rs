@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use super::write::Contents;
 use super::{BUFFER, CHECKSUM, io_failed};
 use crate::api::{SnapshotSpec, SnapshotStream};
+use crate::aside;
 use crate::error::{Error, NodeError, Result};
 use crate::mvcc::Mvcc;
 
@@ -87,24 +88,23 @@ fn contents(mvcc: &Mvcc, wanted: Weak<()>, spec: &SnapshotSpec) -> Result<Conten
 fn send(contents: &Contents, chunks: mpsc::Sender<Result<Bytes>>, runtime: Handle) {
     let mib = u32::try_from(contents.size() >> 20).unwrap_or(u32::MAX);
     let end = Instant::now() + READER + READER_PER_MIB * mib;
-    std::thread::scope(|scope| {
-        // Summed up by a thread of its own: that takes as long as all the rest.
-        let (summed, waiting) = std::sync::mpsc::sync_channel::<Bytes>(CHUNKS);
-        let sum = move || waiting.into_iter().fold(Sha256::new(), Digest::chain_update).finalize();
-        let sum = scope.spawn(sum);
-        let mut sender = Sender { chunks, runtime, end, summed, chunk: BytesMut::new() };
-        let sent = contents.write(&mut sender).and_then(|()| sender.flush().map_err(io_failed));
-        let Sender { chunks, runtime, summed, .. } = sender;
-        drop(summed);
-        let last = match (sent, sum.join()) {
-            (Ok(()), Ok(sum)) => Ok(Bytes::copy_from_slice(&sum)),
-            (Ok(()), Err(_)) => Err(Error::Other("summing up a snapshot was given up".into())),
-            // A reader who was too slow may have made room since.
-            (Err(_), _) if Instant::now() >= end => Err(ended_early()),
-            (Err(error), _) => Err(error),
-        };
-        let _ = give(&chunks, &runtime, end, last);
-    });
+    let (summed, waiting) = std::sync::mpsc::sync_channel::<Bytes>(CHUNKS);
+    let mut sender =
+        Sender { chunks: chunks.clone(), runtime: runtime.clone(), end, summed, chunk: BytesMut::new() };
+    // Summed up by a thread of its own: that takes as long as all the rest.
+    let done = aside(
+        "skiff-sum",
+        || waiting.into_iter().fold(Sha256::new(), Digest::chain_update).finalize(),
+        // There are no more chunks to sum up once the sender is gone.
+        move || contents.write(&mut sender).and_then(|()| sender.flush().map_err(io_failed)),
+    );
+    let last = match done {
+        Ok((sum, Ok(()))) => Ok(Bytes::copy_from_slice(&sum)),
+        // A reader who was too slow may have made room since.
+        Ok((_, Err(_))) if Instant::now() >= end => Err(ended_early()),
+        Ok((_, Err(error))) | Err(error) => Err(error),
+    };
+    let _ = give(&chunks, &runtime, end, last);
 }
 
 /// Makes chunks of what is written.

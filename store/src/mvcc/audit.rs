@@ -9,6 +9,7 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::Path;
 
+use crate::aside;
 use crate::engine::{Cf, Engine, Snapshot};
 use crate::error::{Error, Result};
 use crate::index::{Builder, Tree};
@@ -69,12 +70,9 @@ pub fn audit(engine: &dyn Engine, index_file: Option<&Path>) -> Result<Audit> {
             stored.revision, stored.compact_revision
         )));
     }
-    let (versions, events) = std::thread::scope(|scope| {
-        let events = scope.spawn(|| events(snapshot, stored));
-        let versions = versions(snapshot, stored);
-        (versions, events.join().map_err(|_| Error::Other("looking at the changes was given up".into())))
-    });
-    let ((versions, index), events) = (versions?, events??);
+    let (events, versions) =
+        aside("skiff-audit", || events(snapshot, stored), || versions(snapshot, stored))?;
+    let ((versions, index), events) = (versions?, events?);
     let state = State::with_index(snapshot, stored.clone(), index)?;
     if versions.changes != events.changes {
         every_change_has_its_version(snapshot, stored)?;
