@@ -1,24 +1,30 @@
-//! The calls of which there are most, without a router on their way.
+//! The calls of which there are most, with little on their way.
 
 use std::convert::Infallible;
-use std::future::Future;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use axum::body::Body;
+use futures::future::BoxFuture;
 use http::{Request, Response};
 
 use crate::api::Api;
 use crate::kv::KvService;
+use crate::layer::method::{self, Kind};
 use crate::layer::{Cutter, Gate};
-use crate::services::kv_server::KvServer;
+use crate::services::kv_server::{Kv, KvServer};
 
-/// Answers the calls of the KV service. A router answers them too, for a tenth more of processor time.
+/// Answers the calls of the KV service. A router answers them too, for a third more of processor time.
 #[derive(Clone)]
-pub struct Direct(Gate<KvServer<KvService>>);
+pub struct Direct {
+    gate: Gate<KvServer<KvService>>,
+    service: Arc<KvService>,
+}
 
 impl Direct {
     pub(crate) fn new(api: &Api, cutter: &Cutter) -> Direct {
-        Direct(Gate::new(kv(api), api.clone(), cutter.clone()))
+        let gate = Gate::new(kv(api), api.clone(), cutter.clone());
+        Direct { gate, service: Arc::new(KvService(api.clone())) }
     }
 
     /// Whether a gRPC call of this path is answered here.
@@ -32,9 +38,28 @@ impl Direct {
         &self,
         request: Request<Body>,
         remote: Option<SocketAddr>,
-    ) -> impl Future<Output = Result<Response<Body>, Infallible>> + Send + 'static + use<> {
-        let answer = self.0.answer(request, remote);
-        async move { answer.await.map(|response| response.map(Body::new)) }
+    ) -> BoxFuture<'static, Result<Response<Body>, Infallible>> {
+        let service = self.service.clone();
+        macro_rules! exchange {
+            ($method:ident, $call:ident) => {{
+                let handle = move |message| async move { service.$call(message).await };
+                let answer = self.gate.exchange($method, request, remote, handle);
+                Box::pin(async move { Ok(answer.await) })
+            }};
+        }
+        // What is compressed is the library's matter.
+        let method = method::find(request.uri().path())
+            .filter(|method| method.kind == Kind::Unary && !request.headers().contains_key("grpc-encoding"));
+        match method {
+            Some(method) if method.name == "Range" => exchange!(method, range),
+            Some(method) if method.name == "Put" => exchange!(method, put),
+            Some(method) if method.name == "Txn" => exchange!(method, txn),
+            Some(method) if method.name == "DeleteRange" => exchange!(method, delete_range),
+            _ => {
+                let answer = self.gate.answer(request, remote);
+                Box::pin(async move { answer.await.map(|response| response.map(Body::new)) })
+            }
+        }
     }
 }
 

@@ -14,11 +14,11 @@
 //! first frame of a header block (pseudo-header fields come first, so it does).
 
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 
 use hyper::http::uri::Authority;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
 use super::frames::{HEAD_BYTES, Head, PREFACE, flag, kind};
 use super::hpack;
@@ -116,13 +116,9 @@ impl<S> Readable<S> {
     where
         S: AsyncRead + Unpin,
     {
-        let before = self.raw.len();
-        self.raw.resize(before + READ_BYTES, 0);
-        let mut buffer = ReadBuf::new(&mut self.raw[before..]);
-        let read = Pin::new(&mut self.inner).poll_read(cx, &mut buffer);
-        let count = buffer.filled().len();
-        self.raw.truncate(before + count);
-        read.map_ok(|()| count)
+        self.raw.reserve(READ_BYTES);
+        // Into memory that nobody has to fill with zeros first. It begins anew each time: nothing is lost with it.
+        pin!(self.inner.read_buf(&mut self.raw)).poll(cx)
     }
 }
 

@@ -206,7 +206,7 @@ impl Service<Request<Incoming>> for Entrance {
             && Direct::serves(request.uri().path())
             && is_grpc(&request)
         {
-            return Box::pin(direct.call(request.map(Body::new), self.remote));
+            return direct.call(request.map(Body::new), self.remote);
         }
         if let Some(remote) = self.remote {
             request.extensions_mut().insert(ConnectInfo(remote));

@@ -6,8 +6,11 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
+use axum::body::Body;
 use axum::extract::ConnectInfo;
-use http::{HeaderMap, Request, Response};
+use bytes::Bytes;
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, HeaderValue, Request, Response};
 use skiff_store::{ApiError, NodeError};
 use tonic::Status;
 use tower::Service;
@@ -15,11 +18,15 @@ use tower::Service;
 use super::body::{RequestBody, ResponseBody, code_of};
 use super::call::Call;
 use super::cut::{Cut, Cutter};
+use super::exchange;
 use super::message::Message;
 use super::method::{self, Kind, Method};
 use super::patience;
 use crate::api::Api;
 use crate::{metrics, to_status};
+
+/// The type of every answer.
+const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
 
 /// Wraps a gRPC service.
 #[derive(Clone)]
@@ -52,6 +59,66 @@ impl<S> Gate<S> {
             return Err(to_status(NodeError::NoLeader));
         }
         Ok(requires_leader)
+    }
+
+    /// Counts a call as started, and looks whether it may be made.
+    fn enter(
+        &self,
+        method: &'static Method,
+        headers: &HeaderMap,
+        remote: Option<SocketAddr>,
+    ) -> (Call, Result<bool, Status>) {
+        let mut call = Call::start(method, &self.api.config, remote);
+        if let Some(tracing) = &self.api.config.tracing {
+            call.trace(tracing, headers);
+        }
+        (call, self.admit(method, headers))
+    }
+
+    /// Answers a call of one message each way that waits for no others, as [`Gate::answer`] does, but with a
+    /// handler of its own.
+    pub(crate) fn exchange<T, R, F, H>(
+        &self,
+        method: &'static Method,
+        request: Request<Body>,
+        remote: Option<SocketAddr>,
+        handle: H,
+    ) -> impl Future<Output = Response<Body>> + Send + 'static + use<T, R, F, H, S>
+    where
+        H: FnOnce(tonic::Request<T>) -> F + Send + 'static,
+        T: prost::Message + Default + 'static,
+        R: prost::Message + 'static,
+        F: Future<Output = Result<tonic::Response<R>, Status>> + Send + 'static,
+    {
+        let (call, admitted) = self.enter(method, request.headers(), remote);
+        let max_message = self.api.config.max_message_bytes();
+        async move {
+            let answered = async {
+                admitted?;
+                let (head, body) = request.into_parts();
+                let message = exchange::received(RequestBody::new(body, max_message, call.metrics)).await?;
+                let request = tonic::Request::from_http(Request::from_parts(head, message));
+                let (metadata, message, mut extensions) = handle(request).await?.into_parts();
+                let instead = Message::left_in(&mut extensions);
+                let data = if instead.is_none() { exchange::encoded(&message)? } else { Bytes::new() };
+                Ok((metadata.into_headers(), data, instead))
+            };
+            match answered.await {
+                Err(status) => refuse(status, call).map(Body::new),
+                Ok((headers, data, instead)) => {
+                    let body = match instead {
+                        Some(message) => {
+                            Body::new(ResponseBody::new(tonic::body::Body::new(message), call, None))
+                        }
+                        None => Body::new(exchange::Answered::new(data, call)),
+                    };
+                    let mut response = Response::new(body);
+                    *response.headers_mut() = headers;
+                    response.headers_mut().insert(CONTENT_TYPE, GRPC);
+                    response
+                }
+            }
+        }
     }
 
     fn cut(&self, method: &Method, requires_leader: bool) -> Option<Cut> {
@@ -90,18 +157,15 @@ where
     /// Answers a call that comes from this address.
     pub(crate) fn answer(
         &self,
-        request: Request<axum::body::Body>,
+        request: Request<Body>,
         remote: Option<SocketAddr>,
     ) -> Pin<Box<dyn Future<Output = Answer> + Send>> {
         let Some(method) = method::find(request.uri().path()) else {
             let status = method::unknown(request.uri().path());
             return Box::pin(async move { Ok(status.into_http::<()>().map(|_| ResponseBody::empty())) });
         };
-        let mut call = Call::start(method, &self.api.config, remote);
-        if let Some(tracing) = &self.api.config.tracing {
-            call.trace(tracing, request.headers());
-        }
-        let requires_leader = match self.admit(method, request.headers()) {
+        let (mut call, admitted) = self.enter(method, request.headers(), remote);
+        let requires_leader = match admitted {
             Ok(requires_leader) => requires_leader,
             Err(status) => {
                 let response = refuse(status, call);
@@ -122,7 +186,7 @@ where
             if let Some(code) = code_of(response.headers()) {
                 call.finish(code);
             }
-            let message = Message::left_in(&mut response);
+            let message = Message::left_in(response.extensions_mut());
             Ok(response.map(|body| {
                 let body = message.map_or(body, tonic::body::Body::new);
                 ResponseBody::new(body, call, cut)
@@ -131,7 +195,7 @@ where
     }
 }
 
-impl<S> Service<Request<axum::body::Body>> for Gate<S>
+impl<S> Service<Request<Body>> for Gate<S>
 where
     S: Service<Request<RequestBody>, Response = Response<tonic::body::Body>, Error = Infallible>,
     S: Clone + Send + 'static,
@@ -145,7 +209,7 @@ where
         self.inner.poll_ready(cx)
     }
 
-    fn call(&mut self, request: Request<axum::body::Body>) -> Self::Future {
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
         let remote = request.extensions().get::<ConnectInfo<SocketAddr>>().map(|info| info.0);
         self.answer(request, remote)
     }

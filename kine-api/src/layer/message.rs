@@ -53,8 +53,8 @@ impl Message {
     }
 
     /// The message that a handler has left, if any.
-    pub(super) fn left_in<B>(response: &mut http::Response<B>) -> Option<Self> {
-        response.extensions_mut().remove::<Instead>()?.0.lock().take()
+    pub(super) fn left_in(extensions: &mut http::Extensions) -> Option<Self> {
+        extensions.remove::<Instead>()?.0.lock().take()
     }
 }
 

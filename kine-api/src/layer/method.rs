@@ -153,7 +153,7 @@ static BY_PATH: LazyLock<HashMap<String, &'static Method>> =
     LazyLock::new(|| METHODS.iter().map(|m| (format!("/{}/{}", m.service, m.name), m)).collect());
 
 /// The method of a request path.
-pub(super) fn find(path: &str) -> Option<&'static Method> {
+pub(crate) fn find(path: &str) -> Option<&'static Method> {
     BY_PATH.get(path).copied()
 }
 

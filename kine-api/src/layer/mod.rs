@@ -8,6 +8,7 @@
 mod body;
 mod call;
 mod cut;
+mod exchange;
 mod frames;
 mod gate;
 mod message;

@@ -107,7 +107,7 @@ fn samples() -> Vec<Vec<u8>> {
     ]
 }
 
-fn message() -> impl Strategy<Value = Vec<u8>> {
+pub fn message() -> impl Strategy<Value = Vec<u8>> {
     prop_oneof![
         3 => shaped(),
         2 => (any::<prop::sample::Index>(), any::<u64>()).prop_map(|(at, seed)| {
@@ -121,7 +121,7 @@ fn message() -> impl Strategy<Value = Vec<u8>> {
 
 /// How a body lies about its message.
 #[derive(Debug, Clone)]
-enum Frame {
+pub enum Frame {
     Right,
     /// Another flag: "compressed", or one that does not exist.
     Flag(u8),
@@ -131,7 +131,7 @@ enum Frame {
     None,
 }
 
-fn body(messages: &[(Vec<u8>, Frame)]) -> Vec<u8> {
+pub fn body(messages: &[(Vec<u8>, Frame)]) -> Vec<u8> {
     let mut out = Vec::new();
     for (message, frame) in messages {
         let (flag, length) = match frame {
@@ -150,7 +150,7 @@ fn body(messages: &[(Vec<u8>, Frame)]) -> Vec<u8> {
     out
 }
 
-fn frame() -> impl Strategy<Value = Frame> {
+pub fn frame() -> impl Strategy<Value = Frame> {
     prop_oneof![
         6 => Just(Frame::Right),
         1 => any::<u8>().prop_map(Frame::Flag),

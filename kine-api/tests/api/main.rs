@@ -7,6 +7,7 @@
 
 mod auth;
 mod common;
+mod direct;
 mod election;
 mod etcdctl;
 mod fuzz;
