@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use skiff_store::SnapshotFormat;
+
 use crate::Tracing;
 use crate::auth::TokenKind;
 
@@ -25,6 +27,8 @@ pub struct ApiConfig {
     pub request_timeout: Duration,
     /// Measure handling times of calls (`--metrics=extensive`).
     pub extensive_metrics: bool,
+    /// The form of what the call Snapshot gives (`--snapshot-format`).
+    pub snapshot_format: SnapshotFormat,
     /// Serve `/metrics` beside the rest.
     pub serve_metrics: bool,
     /// Kind of the tokens users get for their passwords (`--auth-token`).
@@ -62,6 +66,7 @@ impl Default for ApiConfig {
             election_timeout: Duration::from_secs(1),
             request_timeout: Duration::from_secs(7),
             extensive_metrics: false,
+            snapshot_format: SnapshotFormat::Etcd,
             serve_metrics: true,
             tokens: TokenKind::Simple,
             bcrypt_cost: 10,

@@ -167,7 +167,8 @@ impl Maintenance for MaintenanceService {
     ) -> Result<Response<SnapshotStream>, Status> {
         let (from, _) = self.0.split(request);
         self.0.authorize(from, Access::Admin).await?;
-        let snapshot = self.0.store.snapshot(SnapshotSpec::default()).await.map_err(to_status)?;
+        let spec = SnapshotSpec { format: self.0.config.snapshot_format, ..SnapshotSpec::default() };
+        let snapshot = self.0.store.snapshot(spec).await.map_err(to_status)?;
         let version = self.0.store.status().storage_version;
         let header = self.0.header(snapshot.revision);
         let mut remaining = snapshot.size;

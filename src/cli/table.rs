@@ -73,6 +73,7 @@ const FLAGS: &[Flag] = &[
     on(Member, "snapshot-count", Int, "10000", "If given: applied log entries after which the state is made durable and the log cut; in any case after 64 MiB or five minutes."),
     on(Member, "snapshot-catchup-entries", Int, "5000", "Entries kept for members that lag a little.")
         .or(&["experimental-snapshot-catchup-entries"]),
+    on(Member, "snapshot-format", Choice(&["etcd", "native"]), "etcd", "What `etcdctl snapshot save` gets: a file that etcd's tools read too, or the store's own files, which only skiff restores, and faster. Not a flag of etcd's."),
     on(Member, "heartbeat-interval", Int, "100", "Milliseconds between two heartbeats of the leader."),
     on(Member, "election-timeout", Int, "1000", "Milliseconds without a heartbeat before an election; at least five heartbeats."),
     on(Member, "socket-reuse-port", Bool, "false", "Let several sockets listen on one port."),

@@ -11,6 +11,8 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use skiff_store::SnapshotFormat;
+
 pub(crate) use auth::AuthOptions;
 pub(crate) use bootstrap::Bootstrap;
 pub(crate) use endpoint::{Endpoint, Scheme};
@@ -75,6 +77,8 @@ pub(crate) struct Config {
     pub(crate) corruption_checks: CorruptionChecks,
     /// Histograms per call.
     pub(crate) extensive_metrics: bool,
+    /// The form of the snapshots that clients get.
+    pub(crate) snapshot_format: SnapshotFormat,
     /// Serve profiles of the process.
     pub(crate) enable_pprof: bool,
     /// Address to connect to peers from.
@@ -151,6 +155,11 @@ impl Config {
             warn_apply: settings.duration("warning-apply-duration"),
             corruption_checks,
             extensive_metrics: settings.text("metrics") == "extensive",
+            snapshot_format: if settings.text("snapshot-format") == "native" {
+                SnapshotFormat::Native
+            } else {
+                SnapshotFormat::Etcd
+            },
             enable_pprof: settings.bool("enable-pprof"),
             local_address,
             host_whitelist: settings.list("host-whitelist"),

@@ -112,6 +112,7 @@ pub(super) fn api_config(config: &Config, tokens: TokenKind) -> ApiConfig {
         election_timeout: config.election,
         request_timeout: node_config(config).request_timeout(),
         extensive_metrics: config.extensive_metrics,
+        snapshot_format: config.snapshot_format,
         serve_metrics: true,
         tokens,
         bcrypt_cost: config.auth.bcrypt_cost,

@@ -156,7 +156,8 @@ pub(crate) const COMMANDS: &[Command] = &[
         usage: "<snapshot>",
         summary: "Tells hash, revision, keys and size of a snapshot.",
         more: "Checks the snapshot's checksum first. Of a snapshot of etcd it tells what etcd's own tool tells: its \
-               hash, and how many versions of keys and other entries there are.",
+               hash, and how many versions of keys and other entries there are. Of a native one: the hash of \
+               hashkv, and how many keys there are.",
         flags: &[&WRITE_OUT, &SCRATCH, &SKIP_HASH],
         run: status::snapshot,
     },

@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use skiff_raft::offline::{MemberFiles, MemberState};
-use skiff_store::Error;
 use skiff_store::engine::Engine;
 use skiff_store::engine::rocks::{RocksEngine, RocksOptions, mirror};
 use skiff_store::etcd_snapshot::{Checksum, unpack};
+use skiff_store::{Error, native_snapshot};
 
 use super::arguments::Arguments;
 use super::scratch::Scratch;
@@ -124,6 +124,9 @@ pub(crate) fn checksum(arguments: &Arguments) -> Checksum {
 /// Makes the database that a snapshot holds in `dir`, which must not exist.
 pub(crate) fn unpack_snapshot(file: File, checksum: Checksum, dir: &Path) -> Result<(), Error> {
     fs::create_dir(dir).map_err(|e| Error::Storage(format!("{}: {e}", dir.display())))?;
+    if native_snapshot::is_native(&file) {
+        return native_snapshot::unpack(&file, checksum, dir);
+    }
     let options = RocksOptions { compact: false, ..RocksOptions::default() };
     let engine = Arc::new(RocksEngine::open(dir, &options)?);
     unpack(file, checksum, engine.clone())?;

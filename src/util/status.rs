@@ -4,17 +4,17 @@ use std::path::PathBuf;
 
 use serde_json::{Map, Value, json};
 use skiff_raft::offline::{MemberFiles, MemberState};
-use skiff_store::Error;
 use skiff_store::engine::Engine;
-use skiff_store::etcd_snapshot::EtcdSnapshot;
+use skiff_store::etcd_snapshot::{EtcdSnapshot, Summary};
 use skiff_store::mvcc::stored_format;
+use skiff_store::native_snapshot::is_native;
 use skiff_store::pb::etcdserverpb::AlarmType;
 
 use super::Problem;
 use super::arguments::Arguments;
 use super::hashkv;
 use super::output;
-use super::source::{Source, checksum, open_snapshot};
+use super::source::{Place, Source, checksum, open_snapshot};
 
 pub(super) fn run(arguments: &Arguments) -> Result<(), Problem> {
     let place = arguments.place()?;
@@ -33,9 +33,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Problem> {
 /// As `etcdutl snapshot status`.
 pub(super) fn snapshot(arguments: &Arguments) -> Result<(), Problem> {
     let path = PathBuf::from(arguments.word("a snapshot")?);
-    let failed = |error: Error| format!("{}: {error}", path.display());
-    let snapshot = EtcdSnapshot::open(open_snapshot(&path)?, checksum(arguments)).map_err(failed)?;
-    let summary = snapshot.summary().map_err(failed)?;
+    let summary = summary(path, arguments)?;
     let mut answer = Map::new();
     answer.insert("hash".into(), summary.hash.into());
     answer.insert("revision".into(), summary.revision.into());
@@ -48,6 +46,23 @@ pub(super) fn snapshot(arguments: &Arguments) -> Result<(), Problem> {
     let columns =
         [("HASH", "hash"), ("REVISION", "revision"), ("TOTAL KEYS", "totalKey"), ("TOTAL SIZE", "totalSize")];
     output::answer(arguments, &answer, &simple, &columns)
+}
+
+/// A native snapshot has no buckets to count: it tells of its keys.
+fn summary(path: PathBuf, arguments: &Arguments) -> Result<Summary, String> {
+    let file = open_snapshot(&path)?;
+    if !is_native(&file) {
+        let summary = EtcdSnapshot::open(file, checksum(arguments)).and_then(|snapshot| snapshot.summary());
+        return summary.map_err(|error| format!("{}: {error}", path.display()));
+    }
+    let source = Source::open(&Place::Snapshot(path), arguments)?;
+    let state = source.state()?;
+    Ok(Summary {
+        hash: hashkv::hash(&source, &state, 0)?.hash,
+        revision: state.mvcc.revision(),
+        total_key: state.mvcc.key_count() as u64,
+        total_size: source.size,
+    })
 }
 
 fn describe_store(

@@ -233,6 +233,16 @@ pub struct Vitals {
 /// A stream of pieces of a range; the merge of all is the range's answer.
 pub type RangeStream = Pieces<pb::RangeResponse>;
 
+/// The form of a snapshot's file.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum SnapshotFormat {
+    /// That of [`crate::etcd_snapshot`], which etcd's own tools read too. Every store gives it.
+    #[default]
+    Etcd,
+    /// That of [`crate::native_snapshot`]: always whole and without notes, and only of a store that has files.
+    Native,
+}
+
 /// What a snapshot is to hold.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SnapshotSpec {
@@ -243,14 +253,15 @@ pub struct SnapshotSpec {
     /// [`crate::etcd_snapshot`]. etcd passes it over; one that keeps the data elsewhere
     /// leaves it out.
     pub notes: Bytes,
+    /// Its form.
+    pub format: SnapshotFormat,
 }
 
-/// A consistent copy of a store, as a stream of bytes: a file of
-/// [`crate::etcd_snapshot`], which etcd's own tools read too.
+/// A consistent copy of a store, as a stream of bytes: a file of the [`SnapshotFormat`] asked for.
 pub struct SnapshotStream {
     /// Total length in bytes, trailing checksum included.
     pub size: u64,
-    /// Revision of the copy.
+    /// Revision of the copy. A native one may hold later ones too, written while it was begun.
     pub revision: i64,
     /// The bytes.
     pub chunks: Pieces<Bytes>,

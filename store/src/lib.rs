@@ -11,6 +11,7 @@
 //! * [`clock`]: the seam to time.
 //! * [`bbolt`]: the file format that etcd keeps its state in.
 //! * [`etcd_snapshot`]: snapshots of any store, in etcd's own form, read and written.
+//! * [`native_snapshot`]: snapshots as the engine's own files, which is faster.
 //! * [`failpoint`]: where a debug build can be made to fail.
 //! * [`scratch`]: files and folders for a while.
 //! * [`sole`]: the membership of a store without members.
@@ -34,6 +35,7 @@ pub mod index;
 pub mod local;
 pub mod metrics;
 pub mod mvcc;
+pub mod native_snapshot;
 pub mod scratch;
 mod secretive;
 pub mod sole;
@@ -56,8 +58,8 @@ impl From<pb::skiff::v1::command::Op> for pb::skiff::v1::Command {
 }
 
 pub use api::{
-    By, Cluster, EncodedRange, Pieces, RangeStream, Read, ReadReply, SnapshotSpec, SnapshotStream, Status,
-    Store, StoreExt, Vitals, Write, WriteReply,
+    By, Cluster, EncodedRange, Pieces, RangeStream, Read, ReadReply, SnapshotFormat, SnapshotSpec,
+    SnapshotStream, Status, Store, StoreExt, Vitals, Write, WriteReply,
 };
 pub use aside::aside;
 pub use auth::{Access, Caller};

@@ -45,9 +45,20 @@ fn restore(options: &MemberOptions, file: &Path, more: &[&str]) -> Finished {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_becomes_a_cluster() {
-    let scratch = Scratch::new("util-restore");
-    let mut member =
-        Member::single(Program::Skiff(SKIFF.into()), &scratch.path().join("m")).await.expect("it starts");
+    becomes_a_cluster("etcd").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_native_snapshot_becomes_a_cluster() {
+    becomes_a_cluster("native").await;
+}
+
+async fn becomes_a_cluster(format: &str) {
+    let scratch = Scratch::new(&format!("util-restore-{format}"));
+    let options = MemberOptions::single(Program::Skiff(SKIFF.into()), &scratch.path().join("m"));
+    let mut member = Member::new(options.flag("--snapshot-format").flag(format));
+    member.start().expect("it starts");
+    member.ready().await.expect("it answers");
     write(&mut member).await;
     let client = member.client();
     let file = scratch.path().join("backup");
@@ -59,8 +70,10 @@ async fn a_snapshot_becomes_a_cluster() {
 
     let status = json(&["snapshot", "status", path(&file), "--write-out=json"]);
     assert_eq!(status["revision"], newest.hash_revision);
-    // Without the checksum behind it.
-    assert_eq!(status["totalSize"], fs::metadata(&file).expect("a file").len() - 32);
+    let bytes = fs::read(&file).expect("a file");
+    assert_eq!(bytes.starts_with(b"skiff-snapshot-"), format == "native");
+    // etcd's tool leaves out the checksum behind it.
+    assert_eq!(status["totalSize"], bytes.len() - if format == "etcd" { 32 } else { 0 });
     let simple = util(&["snapshot", "status", path(&file)]).ok();
     let expected = format!(
         "{:x}, {}, {}, ",
@@ -72,6 +85,9 @@ async fn a_snapshot_becomes_a_cluster() {
     assert_eq!(json(&["hashkv", path(&file), "-w=json"])["hash"], newest.hash);
     assert_eq!(json(&["hashkv", path(&file), "--rev=200", "-w=json"])["hash"], earlier.hash);
     util(&["verify", path(&file)]).ok();
+    let exported = scratch.path().join("exported");
+    util(&["snapshot", "export", path(&file), path(&exported)]).ok();
+    assert_eq!(json(&["hashkv", path(&exported), "-w=json"])["hash"], newest.hash);
 
     let plans = planned(scratch.path(), 3);
     let mut members = Vec::new();

@@ -161,6 +161,9 @@ impl Store for RemoteStore {
         if spec.since.is_some() {
             return Err(Error::Other("an etcd elsewhere gives whole snapshots, no increments".to_owned()));
         }
+        if spec.format != skiff_store::SnapshotFormat::Etcd {
+            return Err(Error::Other("an etcd elsewhere gives snapshots in its own form".to_owned()));
+        }
         pages::snapshot(&self.client).await
     }
 

@@ -34,7 +34,7 @@ async fn opened(mut snapshot: SnapshotStream) -> EtcdSnapshot {
 }
 
 async fn taken<S: Store + ?Sized>(s: &S, since: Option<i64>) -> EtcdSnapshot {
-    let spec = SnapshotSpec { since, notes: Bytes::from_static(b"notes") };
+    let spec = SnapshotSpec { since, notes: Bytes::from_static(b"notes"), ..Default::default() };
     let snapshot = opened(s.snapshot(spec).await.expect("a snapshot")).await;
     assert_eq!((snapshot.since(), &snapshot.notes()[..]), (since, &b"notes"[..]));
     snapshot

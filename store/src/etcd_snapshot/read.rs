@@ -10,6 +10,7 @@ use super::revision::Revision;
 use super::{BLOCK, CHECKSUM, FORMAT, bucket, entry, io_failed, sha256};
 use crate::bbolt::{Database, Value};
 use crate::error::{Error, Result};
+use crate::native_snapshot;
 
 /// Whether the checksum at the end of a file counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,8 +50,15 @@ impl EtcdSnapshot {
     ///
     /// # Errors
     /// [`Error::Corruption`] where it is damaged, cut off or none of etcd's;
-    /// [`Error::Storage`] where the disk fails, or a newer skiff wrote it.
+    /// [`Error::Storage`] where the disk fails, or a newer skiff wrote it;
+    /// [`Error::Other`] for a native one.
     pub fn open(file: File, checksum: Checksum) -> Result<Self> {
+        if native_snapshot::is_native(&file) {
+            return Err(Error::Other(
+                "this is a native snapshot; `skiff etcd util snapshot export` makes one in etcd's form of it"
+                    .into(),
+            ));
+        }
         if checksum == Checksum::Compare {
             compare(&file)?;
         }
@@ -178,7 +186,7 @@ fn database_len(file: &File) -> Result<(u64, bool)> {
 }
 
 /// Compares the checksum of a file.
-pub(super) fn compare(file: &File) -> Result<()> {
+pub(crate) fn compare(file: &File) -> Result<()> {
     let (database, has_checksum) = database_len(file)?;
     if !has_checksum {
         return Err(Error::Corruption(

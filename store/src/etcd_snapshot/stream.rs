@@ -1,4 +1,4 @@
-//! A snapshot as a stream of bytes.
+//! A snapshot of either form as a stream of bytes.
 
 use std::io::{self, Write};
 use std::pin::Pin;
@@ -15,10 +15,11 @@ use tokio::time::Instant;
 
 use super::write::Contents;
 use super::{BUFFER, CHECKSUM, io_failed};
-use crate::api::{SnapshotSpec, SnapshotStream};
+use crate::api::{SnapshotFormat, SnapshotSpec, SnapshotStream};
 use crate::aside;
 use crate::error::{Error, NodeError, Result};
 use crate::mvcc::Mvcc;
+use crate::native_snapshot::Checkpoint;
 
 /// Snapshots of a store that are written or read at once; others wait.
 const AT_ONCE: usize = 2;
@@ -57,7 +58,7 @@ pub(crate) async fn stream(mvcc: Arc<Mvcc>, turns: &Turns, spec: SnapshotSpec) -
         drop(mvcc);
         let (contents, told) = match contents {
             Ok(contents) => {
-                let told = (contents.size() + CHECKSUM, contents.revision);
+                let told = (contents.size + CHECKSUM, contents.revision);
                 (Some(contents), Ok(told))
             }
             Err(error) => (None, Err(error)),
@@ -74,19 +75,38 @@ pub(crate) async fn stream(mvcc: Arc<Mvcc>, turns: &Turns, spec: SnapshotSpec) -
     Ok(SnapshotStream { size, revision, chunks: Box::pin(Chunks { stream, left: size }) })
 }
 
-fn contents(mvcc: &Mvcc, wanted: Weak<()>, spec: &SnapshotSpec) -> Result<Contents> {
+/// A snapshot that needs the state no more.
+struct Taken {
+    /// Bytes before the checksum.
+    size: u64,
+    revision: i64,
+    write: Writing,
+}
+
+type Writing = Box<dyn Fn(&mut dyn Write) -> Result<()>>;
+
+fn contents(mvcc: &Mvcc, wanted: Weak<()>, spec: &SnapshotSpec) -> Result<Taken> {
     let chronicle = mvcc.chronicle().while_wanted(wanted);
+    let revision = chronicle.stored().revision;
+    if spec.format == SnapshotFormat::Native {
+        if spec.since.is_some() {
+            return Err(Error::Other("a native snapshot is always a whole one".into()));
+        }
+        let files = Checkpoint::of(chronicle.engine.as_ref())?;
+        return Ok(Taken { size: files.size(), revision, write: Box::new(move |out| files.write(out)) });
+    }
     if spec.since.is_none() {
         // To put it in order.
         let needed = mvcc.bytes_in_use().max(0) as u64;
         chronicle.scratch.check_room(needed).map_err(io_failed)?;
     }
-    Contents::of(&chronicle, spec)
+    let contents = Contents::of(&chronicle, spec)?;
+    Ok(Taken { size: contents.size(), revision, write: Box::new(move |out| contents.write(out)) })
 }
 
 /// Sends the database and its checksum, until nobody reads them.
-fn send(contents: &Contents, chunks: mpsc::Sender<Result<Bytes>>, runtime: Handle) {
-    let mib = u32::try_from(contents.size() >> 20).unwrap_or(u32::MAX);
+fn send(contents: &Taken, chunks: mpsc::Sender<Result<Bytes>>, runtime: Handle) {
+    let mib = u32::try_from(contents.size >> 20).unwrap_or(u32::MAX);
     let end = Instant::now() + READER + READER_PER_MIB * mib;
     let (summed, waiting) = std::sync::mpsc::sync_channel::<Bytes>(CHUNKS);
     let mut sender =
@@ -96,7 +116,7 @@ fn send(contents: &Contents, chunks: mpsc::Sender<Result<Bytes>>, runtime: Handl
         "skiff-sum",
         || waiting.into_iter().fold(Sha256::new(), Digest::chain_update).finalize(),
         // There are no more chunks to sum up once the sender is gone.
-        move || contents.write(&mut sender).and_then(|()| sender.flush().map_err(io_failed)),
+        move || (contents.write)(&mut sender).and_then(|()| sender.flush().map_err(io_failed)),
     );
     let last = match done {
         Ok((sum, Ok(()))) => Ok(Bytes::copy_from_slice(&sum)),

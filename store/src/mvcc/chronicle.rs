@@ -26,7 +26,7 @@ pub struct Chronicle {
     pub(super) view: Arc<View>,
     pub(crate) scratch: ScratchDir,
     /// Where a received state replaces this one, its directory stays while this is there.
-    _engine: Arc<dyn Engine>,
+    pub(crate) engine: Arc<dyn Engine>,
     /// Nobody waits for it once this is gone.
     wanted: Option<Weak<()>>,
 }
@@ -35,7 +35,7 @@ impl Mvcc {
     /// The state as it is now.
     pub fn chronicle(&self) -> Chronicle {
         let (engine, view) = self.shared.current.read().clone();
-        Chronicle { view, scratch: ScratchDir::beside(engine.as_ref()), _engine: engine, wanted: None }
+        Chronicle { view, scratch: ScratchDir::beside(engine.as_ref()), engine, wanted: None }
     }
 }
 

@@ -86,7 +86,7 @@ impl Repository {
         place: &dyn Place,
         progress: &dyn Progress,
     ) -> Result<Info> {
-        let spec = SnapshotSpec { since: save.since, notes: save.notes.encode() };
+        let spec = SnapshotSpec { since: save.since, notes: save.notes.encode(), ..Default::default() };
         let snapshot = store.snapshot(spec).await?;
         let (revision, size) = (snapshot.revision, snapshot.size);
         let done = Arc::new(AtomicU64::new(0));

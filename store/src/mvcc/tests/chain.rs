@@ -8,7 +8,7 @@ use crate::etcd_snapshot::{Checksum, ENDED_LEASE_TTL, EtcdSnapshot, fill_chain};
 
 fn taken(mvcc: &Mvcc, since: Option<i64>) -> Result<EtcdSnapshot> {
     let notes = format!("from {since:?}");
-    let file = written_as(mvcc, &SnapshotSpec { since, notes: notes.clone().into() })?;
+    let file = written_as(mvcc, &SnapshotSpec { since, notes: notes.clone().into(), ..Default::default() })?;
     let snapshot = EtcdSnapshot::open(file, Checksum::Compare)?;
     assert_eq!((snapshot.revision(), snapshot.since()), (mvcc.revision(), since));
     assert_eq!(snapshot.compact_revision(), mvcc.compact_revision());
@@ -70,7 +70,7 @@ proptest! {
     fn strange_increments_never_panic(steps in prop::collection::vec(step(), 0..20), seed in any::<u64>()) {
         let harness = played(&steps);
         let whole = taken(&Harness::new().mvcc, None).unwrap();
-        let spec = SnapshotSpec { since: Some(1), notes: "notes".into() };
+        let spec = SnapshotSpec { since: Some(1), notes: "notes".into(), ..Default::default() };
         let Ok(file) = written_as(&harness.mvcc, &spec) else { return Ok(()) };
         let bytes = bytes_of(&file);
         // The bucket of skiff's lies near the end, in the root of the tree.

@@ -1,0 +1,100 @@
+//! Making the files of an engine out of one.
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, Read, Seek, SeekFrom};
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::Path;
+
+use super::{MARK, PRIVATE, VERSION};
+use crate::aside;
+use crate::error::{Error, Result};
+use crate::etcd_snapshot::{Checksum, compare};
+
+/// Files in a snapshot, at most: tables of some terabytes.
+const MAX_FILES: usize = 1 << 17;
+
+/// Where a file lies in the archive.
+struct Part {
+    name: String,
+    at: u64,
+    len: u64,
+}
+
+/// Whether a file begins as a native snapshot does, of whatever version.
+pub fn is_native(file: &File) -> bool {
+    let mut first = [0; MARK.len()];
+    file.read_exact_at(&mut first, 0).is_ok() && first == MARK.as_bytes()
+}
+
+/// Writes the files of a snapshot into the empty directory `dir`, durably, and compares the checksum meanwhile. They
+/// must not be used unless this succeeds. Blocks.
+///
+/// # Errors
+/// [`Error::Corruption`] where it is damaged or cut off; [`Error::Storage`] where the disk fails, or a newer skiff
+/// wrote it.
+pub fn unpack(file: &File, checksum: Checksum, dir: &Path) -> Result<()> {
+    let compared = || if checksum == Checksum::Compare { compare(file) } else { Ok(()) };
+    let copied = || {
+        let failed = |error| Error::Storage(format!("{}: {error}", dir.display()));
+        parts(file)?.iter().try_for_each(|part| copy(file, part, dir)).map_err(failed)?;
+        File::open(dir).and_then(|dir| dir.sync_all()).map_err(failed)
+    };
+    let (compared, copied) = aside("skiff-compare", compared, copied)?;
+    // What is damaged contradicts itself for that reason.
+    compared.and(copied)
+}
+
+/// The engine's files, all of which lie within the archive and have plain names.
+fn parts(mut file: &File) -> Result<Vec<Part>> {
+    let size = file.rewind().and_then(|()| file.metadata()).map_err(damaged)?.len();
+    let mut archive = tar::Archive::new(file);
+    // Raw: extensions would have the library take as much memory as a header says.
+    let mut entries = archive.entries_with_seek().map_err(damaged)?.raw(true).map(|entry| {
+        let entry = entry.map_err(damaged)?;
+        let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
+        let (at, len) = (entry.raw_file_position(), entry.size());
+        if !entry.header().entry_type().is_file() || !is_plain(&name) {
+            return Err(damaged(format_args!("{name:?} is no file of a store")));
+        }
+        match at.saturating_add(len) <= size {
+            true => Ok(Part { name, at, len }),
+            false => Err(damaged(format_args!("it is cut off in {name}"))),
+        }
+    });
+    check_version(&entries.next().transpose()?.map(|mark| mark.name).unwrap_or_default())?;
+    let parts = entries.by_ref().take(MAX_FILES).collect::<Result<Vec<_>>>()?;
+    // An empty directory would pass for a new store.
+    match parts.is_empty() || entries.next().is_some() {
+        true => Err(damaged(format_args!("it holds no files, or more than {MAX_FILES}"))),
+        false => Ok(parts),
+    }
+}
+
+fn check_version(mark: &str) -> Result<()> {
+    match mark.strip_prefix(MARK) {
+        Some(VERSION) => Ok(()),
+        Some(version) => Err(Error::Storage(format!(
+            "the snapshot was written in format {version} by a newer skiff; this binary reads format {VERSION}"
+        ))),
+        None => Err(damaged("it does not begin as one")),
+    }
+}
+
+/// A name that leads nowhere else.
+fn is_plain(name: &str) -> bool {
+    name.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte))
+}
+
+fn copy(mut archive: &File, part: &Part, dir: &Path) -> io::Result<()> {
+    let mut file =
+        OpenOptions::new().write(true).create_new(true).mode(PRIVATE).open(dir.join(&part.name))?;
+    archive.seek(SeekFrom::Start(part.at))?;
+    // From file to file the kernel copies by itself.
+    io::copy(&mut archive.take(part.len), &mut file)?;
+    file.sync_all()
+}
+
+fn damaged(what: impl std::fmt::Display) -> Error {
+    Error::Corruption(format!("native snapshot: {what}"))
+}
