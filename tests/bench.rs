@@ -106,12 +106,35 @@ async fn every_request_is_made_and_every_watcher_hears() {
     assert_eq!(keys(&member, "mix/keys/").await, 1200);
     assert_eq!(keys(&member, "mix/new/").await, count(run, "create") - count(run, "delete"));
 
-    for workload in ["put", "update", "delete", "get", "list", "lease", "watch"] {
+    for workload in ["put", "update", "delete", "get", "list", "stream", "lease", "watch"] {
         let flags = [workload, &endpoints, "--clients=3", "--total=60", "--keys=700", "--watchers=2"];
         let run = &measured(scratch.path(), &flags)["runs"][0];
         assert_eq!((number(&run["total"]["requests"]), number(&run["total"]["errors"])), (60, 0), "{run}");
         assert_eq!(number(&run["missing_events"]), 0, "{run}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_write_their_objects_and_events() {
+    let scratch = Scratch::new("bench-nodes");
+    let (member, endpoints) = single(&scratch).await;
+    let (pid, dir) =
+        (format!("--pid={}", std::process::id()), format!("--data-dir={}", scratch.path().display()));
+    let flags = ["nodes", &endpoints, "--nodes=20", "--clients=4", "--total=300", "--rate=1000", &pid, &dir];
+    let run = &measured(scratch.path(), &[&flags[..], &["--watchers=2"]].concat())["runs"][0];
+    assert_eq!((number(&run["total"]["requests"]), number(&run["missing_events"])), (300, 0), "{run}");
+    assert_eq!(keys(&member, "bench/objects/").await, 20 * 32);
+    assert_eq!(keys(&member, "bench/events/").await, count(run, "create"));
+    assert_eq!(count(run, "event"), 2 * count(run, "update"));
+    let seen = &run["footprint"][0];
+    assert!(seen["memory_mib"].as_f64() > Some(1.0) && seen["disk_mib"].as_f64() > Some(1.0), "{seen}");
+
+    let early = RangeRequest { key: "any".into(), revision: 2, ..Default::default() };
+    member.client().range(early.clone()).await.expect("nobody has compacted");
+    let run = &measured(scratch.path(), &[&flags[..], &["--compact=1ms"]].concat())["runs"][0];
+    assert_eq!(run["failures"], serde_json::json!({}));
+    assert_eq!(keys(&member, "bench/objects/").await, 20 * 32);
+    member.client().range(early).await.expect_err("it is compacted");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -155,6 +178,9 @@ fn mistakes_are_explained() {
         (&["put", "--prefix="], 2, "prefix"),
         (&["put", "--endpoints", "127.0.0.1:1"], 1, "127.0.0.1:1: Connection refused"),
         (&["compare", "--binary", "/does/not/exist"], 2, "/does/not/exist"),
+        (&["nodes", "--speed=0"], 2, "a speed of 1 to"),
+        (&["put", "--data-dir=/does/not/exist"], 1, "/does/not/exist"),
+        (&["compare", "--only=putt", "--binary", "/bin/sh"], 2, "no row has \"putt\""),
         (&["compare", "--members", "2", "--binary", "/bin/sh"], 2, "1 or 3"),
     ];
     for (arguments, code, part) in table {
@@ -166,7 +192,7 @@ fn mistakes_are_explained() {
 }
 
 /// What a comparison must tell of; the targets of the project are by these names.
-const ROWS: [&str; 19] = [
+const ROWS: [&str; 21] = [
     "put, 1 client",
     "put, 100 clients",
     "put, 1,000 clients",
@@ -182,8 +208,10 @@ const ROWS: [&str; 19] = [
     "Kubernetes load, half of the other's maximum",
     "memory with many keys",
     "restart with many keys",
-    "snapshot save",
-    "snapshot restore",
+    "snapshot save, etcd's form",
+    "snapshot restore, etcd's form",
+    "snapshot save, native",
+    "snapshot restore, native",
     "leader killed",
     "leader stopped gracefully",
 ];

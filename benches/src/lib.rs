@@ -4,6 +4,7 @@
 //! * [`load`]: what is asked, by how many, how often; how long each answer took.
 //! * [`cluster`]: a Kubernetes cluster on paper.
 //! * [`compare`]: two servers side by side.
+//! * `gauge`: what a process cost, as the kernel tells.
 //! * [`report`]: what came of it, as a table and as JSON.
 //!
 //! Latency counts from the moment a request was due, and not from when it was sent: where a
@@ -12,8 +13,9 @@
 pub mod client;
 pub mod cluster;
 pub mod compare;
+mod gauge;
 pub mod load;
 pub mod report;
 
 pub use client::{Access, Address, Login};
-pub use load::{Pace, Plan, Workload, run};
+pub use load::{Gauged, Nodes, Pace, Plan, Workload, run};

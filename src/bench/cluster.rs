@@ -3,7 +3,7 @@
 use skiff_benches::cluster::{Size, run as fill};
 
 use super::access::{self, flag};
-use super::load::{THREADS, json, runtime, write};
+use super::load::{PID, THREADS, json, pid, runtime, write};
 use crate::cli::flag::Kind;
 use crate::util::arguments::{Arguments, Flag};
 use crate::util::{self, Problem, output};
@@ -18,7 +18,7 @@ pub(crate) static FLAGS: &[&Flag] = &[
     &flag("pending", Kind::Int, "1000", "Pods that the scheduler has to find a node for."),
     &flag("watchers", Kind::Int, "100", "Watches on all pods."),
     &flag("clients", Kind::Int, "50", "How many write at the same time."),
-    &flag("pid", Kind::Int, "0", "The server's process, if it is on this machine: its memory is told too."),
+    &PID,
     &flag("json", Kind::Text, "", "A file for all figures, as JSON."),
     &THREADS,
     &access::CACERT,
@@ -62,7 +62,7 @@ pub(super) fn run(given: &[String]) -> Result<(), Problem> {
         pending: count("pending")?,
         watchers: count("watchers")?,
         clients: count("clients")?,
-        pid: u32::try_from(arguments.count("pid")?).ok().filter(|pid| *pid > 0),
+        pid: pid(&arguments)?,
     };
     if size.nodes == 0 && size.pods + size.pending > 0 {
         return Err(Problem::Usage("--nodes must be at least 1 where there are pods".to_owned()));

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use skiff_benches::compare::{Options, Peer, Program, compare};
+use skiff_benches::compare::{Options, Peer, Program, ROWS, compare};
 
 use super::access::flag;
 use super::load::{THREADS, json, runtime, write};
@@ -34,6 +34,7 @@ pub(crate) static FLAGS: &[&Flag] = &[
         "1",
         "Servers that share each load: 1 or 3. Outages are always those of three.",
     ),
+    &flag("only", Kind::List, "", "Only rows whose names hold one of these words, as put,snapshot."),
     &flag("rounds", Kind::Int, "3", "How often both are measured, in turn."),
     &flag("duration", Kind::Duration, "10s", "How long each load lasts."),
     &flag("keys", Kind::Int, "1000000", "What many keys are."),
@@ -114,7 +115,18 @@ fn options(arguments: &Arguments, dir: PathBuf) -> Result<Options, Problem> {
         keys: at_least_one("keys")? as u64,
         watchers: at_least_one("watchers")?,
         dir,
+        only: only(arguments)?,
     })
+}
+
+fn only(arguments: &Arguments) -> Result<Vec<String>, Problem> {
+    let (parts, names) = (value::list(arguments.text("only")), ROWS.map(|row| row.name));
+    match parts.iter().find(|part| !names.iter().any(|name| name.contains(part.as_str()))) {
+        Some(part) => {
+            Err(Problem::Usage(format!("--only: no row has {part:?} in its name:\n  {}", names.join("\n  "))))
+        }
+        None => Ok(parts),
+    }
 }
 
 /// Theirs and ours.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skiff_benches::report::{Machine, Report};
-use skiff_benches::{Access, Pace, Plan, Workload};
+use skiff_benches::{Access, Gauged, Nodes, Pace, Plan, Workload};
 
 use super::COMMAND;
 use super::access::{self, flag};
@@ -25,6 +25,9 @@ const WATCHERS: usize = 1000;
 
 pub(super) static THREADS: Flag =
     flag("threads", Kind::Int, "1", "Threads of the clients: no more than the servers here can spare.");
+
+pub(super) static PID: Flag =
+    flag("pid", Kind::Int, "0", "The server's process, if it is on this machine: its memory is told too.");
 
 /// The flags, as `--help` lists them.
 pub(crate) static FLAGS: &[&Flag] = &[
@@ -79,6 +82,31 @@ pub(crate) static FLAGS: &[&Flag] = &[
         "bench/",
         "What all keys begin with. They stay: `etcdctl del --prefix bench/`.",
     ),
+    &flag(
+        "nodes",
+        Kind::Int,
+        "5000",
+        "With nodes: how many, each with 30 pods; a write every 5 s for each, unless --rate is given.",
+    ),
+    &flag(
+        "speed",
+        Kind::Int,
+        "1",
+        "With nodes: their time passes so many times as fast; 24 makes an hour of a day.",
+    ),
+    &flag(
+        "compact",
+        Kind::Duration,
+        "0s",
+        "Compact the whole store this often, as an API server does every 5m; 0 for never.",
+    ),
+    &PID,
+    &flag(
+        "data-dir",
+        Kind::Text,
+        "",
+        "The server's data directory, if it is on this machine: its size is told too.",
+    ),
     &THREADS,
     &flag("json", Kind::Text, "", "A file for all figures, as JSON."),
     &flag("html", Kind::Text, "", "A file for a page with plots."),
@@ -102,16 +130,19 @@ Usage:
   skiff bench delete [flags]      Create keys and delete them, in the same way.
   skiff bench get [flags]         Read a key.
   skiff bench list [flags]        Read many keys, in pages.
+  skiff bench stream [flags]      Read all keys with one RangeStream (etcd 3.7).
   skiff bench watch [flags]       Write, and see how late watchers hear of it.
   skiff bench lease [flags]       Keep leases alive, one for each client.
   skiff bench kubernetes [flags]  What an API server does: 60 % updates, 16 % gets, 10 % creates,
                                   10 % deletes (a create where nothing is left), 4 % lists.
+  skiff bench nodes [flags]       What a cluster writes: leases and status of nodes, pods, events.
   skiff bench compare --help      Two servers side by side.
   skiff bench cluster --help      A Kubernetes cluster on paper.
 
 Examples:
   skiff bench put --clients 1,10,100,1000 --json put.json
   skiff bench kubernetes --clients 200 --rate 3000 --watchers 100
+  skiff bench nodes --clients 200 --nodes 5000 --compact 5m --duration 1h --pid 1234
   skiff bench get --endpoints https://etcd:2379 --cacert ca.crt --cert c.crt --key c.key
 
 Latency counts from when a request was due. With --rate that is a matter of the clock: where
@@ -185,19 +216,28 @@ pub(super) fn write(path: &str, text: &str) -> Result<(), Problem> {
     std::fs::write(Path::new(path), text).map_err(|e| Problem::Failed(format!("cannot write {path}: {e}")))
 }
 
-/// One for each number of clients.
-fn plans(workload: Workload, arguments: &Arguments, access: &Access) -> Result<Vec<Plan>, Problem> {
+/// The process that [`PID`] names.
+pub(super) fn pid(arguments: &Arguments) -> Result<Option<u32>, Problem> {
+    Ok(u32::try_from(arguments.count(PID.name)?).ok().filter(|pid| *pid > 0))
+}
+
+/// That of one client.
+fn plan(workload: Workload, arguments: &Arguments, access: &Access) -> Result<Plan, Problem> {
     let duration = |name: &str| value::duration(arguments.text(name)).map_err(Problem::Usage);
     let total = Some(arguments.count("total")? as u64).filter(|total| *total > 0);
     let watchers = match arguments.count("watchers")? as usize {
         0 if workload == Workload::Watch => WATCHERS,
         count => count,
     };
-    let base = Plan {
+    let small = |name| arguments.count(name).map(|count| u32::try_from(count).unwrap_or(u32::MAX));
+    let nodes = Nodes { count: small("nodes")?, speed: small("speed")? };
+    let data_dir = Some(arguments.text("data-dir")).filter(|dir| !dir.is_empty()).map(Into::into);
+    Ok(Plan {
         workload,
         clients: 1,
         connections: 1,
         pace: match arguments.count("rate")? {
+            0 if workload == Workload::Nodes => Pace::Open(nodes.rate()),
             0 => Pace::Closed(duration("think")?),
             rate => Pace::Open(rate as f64),
         },
@@ -215,7 +255,15 @@ fn plans(workload: Workload, arguments: &Arguments, access: &Access) -> Result<V
         watchers,
         watched_at: access::addresses(arguments.text("watch-endpoints"), access.tls.is_some())?,
         prefix: arguments.text("prefix").to_owned(),
-    };
+        nodes,
+        compact: Some(duration("compact")?).filter(|interval| !interval.is_zero()),
+        gauged: Gauged { pid: pid(arguments)?, data_dir },
+    })
+}
+
+/// One for each number of clients.
+fn plans(workload: Workload, arguments: &Arguments, access: &Access) -> Result<Vec<Plan>, Problem> {
+    let base = plan(workload, arguments, access)?;
     let mut plans = Vec::new();
     for text in value::list(arguments.text("clients")) {
         let clients = value::int(&text).ok().filter(|count| (1..=MAX_CLIENTS).contains(count));

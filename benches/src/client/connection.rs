@@ -83,13 +83,8 @@ impl Connection {
     }
 
     /// Begins a call of many messages.
-    pub(crate) async fn stream(
-        &mut self,
-        method: Method,
-        first: &impl Message,
-        last: bool,
-    ) -> Result<Stream, Failure> {
-        let (answer, sender) = self.send(method, frame(first), last).await?;
+    pub(crate) async fn stream(&mut self, method: Method, first: &impl Message) -> Result<Stream, Failure> {
+        let (answer, sender) = self.send(method, frame(first), !method.goes_on()).await?;
         Ok(Stream::new(answer, sender))
     }
 

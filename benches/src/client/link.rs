@@ -64,7 +64,7 @@ impl Client {
 
     /// Begins a call of many messages.
     pub(crate) async fn stream(&mut self, method: Method, first: &impl Message) -> Result<Stream, Failure> {
-        let stream = self.connection.stream(method, first, false).await;
+        let stream = self.connection.stream(method, first).await;
         if let Err(Failure::Lost(_)) = &stream {
             self.renew().await;
         }

@@ -16,9 +16,18 @@ pub(crate) enum Method {
     Authenticate,
     Status,
     Snapshot,
+    RangeStream,
+    Compact,
 }
 
-const PATHS: [(Method, &str); 9] = [
+impl Method {
+    /// The client sends more than one message.
+    pub(super) fn goes_on(self) -> bool {
+        matches!(self, Method::Watch | Method::LeaseKeepAlive)
+    }
+}
+
+const PATHS: [(Method, &str); 11] = [
     (Method::Put, "/etcdserverpb.KV/Put"),
     (Method::Range, "/etcdserverpb.KV/Range"),
     (Method::Txn, "/etcdserverpb.KV/Txn"),
@@ -28,6 +37,8 @@ const PATHS: [(Method, &str); 9] = [
     (Method::Authenticate, "/etcdserverpb.Auth/Authenticate"),
     (Method::Status, "/etcdserverpb.Maintenance/Status"),
     (Method::Snapshot, "/etcdserverpb.Maintenance/Snapshot"),
+    (Method::RangeStream, "/etcdserverpb.KV/RangeStream"),
+    (Method::Compact, "/etcdserverpb.KV/Compact"),
 ];
 
 /// The methods' addresses at one server, made once.

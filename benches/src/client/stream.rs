@@ -1,5 +1,7 @@
 //! A call with many messages in both directions.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use h2::client::ResponseFuture;
 use h2::{RecvStream, SendStream};
@@ -26,6 +28,14 @@ impl Stream {
     /// Sends one more message.
     pub(crate) fn send(&mut self, message: &impl Message) -> Result<(), Failure> {
         Ok(self.sender.send_data(frame(message), false)?)
+    }
+
+    /// As [`Stream::next`], unless it comes late.
+    pub(crate) async fn next_within<R: Message + Default>(
+        &mut self,
+        time: Duration,
+    ) -> Result<Option<R>, Failure> {
+        tokio::time::timeout(time, self.next()).await.unwrap_or(Err(Failure::Late))
     }
 
     /// The next message; `None` after the last.

@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 use self::api::{Api, Events};
 use self::objects::{NAMESPACE, SENT};
 use crate::client::{Access, Failure};
-use crate::compare::memory;
+use crate::gauge::memory;
 use crate::report::Machine;
 
 /// How often a node says that it is well.

@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 
 use skiff_store::pb::etcdserverpb as pb;
 
-use super::gauge::{self, Spent};
 use super::peer::{Peer, Place};
 use super::server::Server;
 use crate::client::{Access, Connection, Method};
+use crate::gauge::{self, Spent};
 
 /// Servers that write less than so many bytes in this time have settled.
 const SETTLED: Duration = Duration::from_millis(500);

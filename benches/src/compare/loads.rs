@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::cluster::Cluster;
-use super::gauge;
 use super::rows::*;
 use super::visit::{Figures, Visit};
 use crate::client::Access;
+use crate::gauge::{self, mebibytes};
 use crate::load::{Operation, Pace, Plan, Workload, fill, run};
 use crate::report::Run;
 
@@ -23,6 +23,32 @@ const WATCHER_CONNECTIONS: usize = 10;
 const STEADY_CLIENTS: usize = 500;
 const RANGE_KEYS: u64 = 10_000;
 
+/// What clients do.
+#[derive(Clone, Copy)]
+pub(super) enum Load {
+    /// So many make requests of one kind.
+    Requests(Workload, usize),
+    Serializable,
+    Range,
+    Watch,
+    Steady,
+}
+
+/// All of them, in the order in which they are measured.
+pub(super) static LOADS: [(&Row, Load); 11] = [
+    (&PUT_1, Load::Requests(Workload::Put, 1)),
+    (&PUT_100, Load::Requests(Workload::Put, 100)),
+    (&PUT_1000, Load::Requests(Workload::Put, 1000)),
+    (&CREATE, Load::Requests(Workload::Create, 100)),
+    (&UPDATE, Load::Requests(Workload::Update, 100)),
+    (&GET_1, Load::Requests(Workload::Get, 1)),
+    (&GET_100, Load::Requests(Workload::Get, 100)),
+    (&GET_SERIALIZABLE, Load::Serializable),
+    (&RANGE, Load::Range),
+    (&WATCH, Load::Watch),
+    (&STEADY, Load::Steady),
+];
+
 impl Visit<'_> {
     fn plan(&self, workload: Workload, clients: usize) -> Plan {
         // Each load lasts as long over all its turns.
@@ -36,47 +62,24 @@ impl Visit<'_> {
         Plan { workload, clients, connections, duration, warm_up, ..Plan::default() }
     }
 
-    /// The loads that are requests of one kind.
-    fn plans(&self) -> [(&'static Row, Plan); 8] {
-        let plan = |workload, clients| self.plan(workload, clients);
-        let get = plan(Workload::Get, 100);
-        [
-            (&PUT_1, plan(Workload::Put, 1)),
-            (&PUT_100, plan(Workload::Put, 100)),
-            (&PUT_1000, plan(Workload::Put, 1000)),
-            (&CREATE, plan(Workload::Create, 100)),
-            (&UPDATE, plan(Workload::Update, 100)),
-            (&GET_1, plan(Workload::Get, 1)),
-            (&GET_100, get.clone()),
-            (&GET_SERIALIZABLE, Plan { serializable: true, ..get }),
-        ]
-    }
-
-    /// Measures the load of a number, from 0 on; answers false behind the last one.
-    pub(super) async fn load(&mut self, cluster: &Cluster, number: usize) -> bool {
-        let plans = self.plans();
-        let (row, figures) = if let Some((row, plan)) = plans.get(number) {
-            self.tell(row.name);
-            (*row, load(cluster, plan).await.map(|(_, figures)| figures))
-        } else {
-            let row = match number - plans.len() {
-                0 => &RANGE,
-                1 => &WATCH,
-                2 => &STEADY,
-                _ => return false,
-            };
-            self.tell(row.name);
-            let (watchers, connections) = (self.options.watchers, WATCHER_CONNECTIONS);
-            let watched = Plan { watchers, connections, ..self.plan(Workload::Watch, WATCHED_CLIENTS) };
-            let figures = match number - plans.len() {
-                0 => range(cluster, &self.plan(Workload::List, 1)).await,
-                1 => watch(cluster, &watched).await,
-                _ => self.steady_load(cluster).await,
-            };
-            (row, figures)
+    /// Measures one of the [`LOADS`].
+    pub(super) async fn load(&mut self, cluster: &Cluster, row: &'static Row, what: Load) {
+        self.tell(row.name);
+        let requests = async |plan: Plan| load(cluster, &plan).await.map(|(_, figures)| figures);
+        let figures = match what {
+            Load::Requests(workload, clients) => requests(self.plan(workload, clients)).await,
+            Load::Serializable => {
+                requests(Plan { serializable: true, ..self.plan(Workload::Get, 100) }).await
+            }
+            Load::Range => range(cluster, &self.plan(Workload::List, 1)).await,
+            Load::Watch => {
+                let (watchers, connections) = (self.options.watchers, WATCHER_CONNECTIONS);
+                watch(cluster, &Plan { watchers, connections, ..self.plan(Workload::Watch, WATCHED_CLIENTS) })
+                    .await
+            }
+            Load::Steady => self.steady_load(cluster).await,
         };
         self.note(row, figures);
-        true
     }
 
     /// The same number of requests a second for both, which the first one can bear.
@@ -100,6 +103,9 @@ impl Visit<'_> {
     /// Counts in runs of their own how often servers have the disk write.
     pub(super) async fn count_syncs(&mut self) {
         for (row, clients) in [(&PUT_1, 1), (&PUT_100, 100), (&PUT_1000, 1000)] {
+            if !self.options.wants(row) {
+                continue;
+            }
             self.tell(&format!("{}: {SYNCS}", row.name));
             let figures = self.syncs(clients).await.map(|count| vec![(SYNCS, count)]);
             self.note(row, figures.map_err(|why| format!("{SYNCS}: {why}")));
@@ -186,8 +192,4 @@ async fn watch(cluster: &Cluster, plan: &Plan) -> Figures {
 
 fn micros(time: Duration) -> f64 {
     time.as_secs_f64() * 1e6
-}
-
-pub(super) fn mebibytes(bytes: u64) -> f64 {
-    bytes as f64 / f64::from(1 << 20)
 }

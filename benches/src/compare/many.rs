@@ -1,64 +1,93 @@
 //! Rows about a store that holds many keys.
 
+use std::fs::File;
+use std::io::Write;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use skiff_store::pb::etcdserverpb as pb;
-use tokio::io::AsyncWriteExt;
 
-use super::cluster::Cluster;
-use super::gauge;
-use super::loads::mebibytes;
+use super::Program;
 use super::rows::*;
 use super::server::Server;
 use super::visit::{Figures, Visit};
 use crate::client::{Connection, Failure, Method};
+use crate::gauge::{self, mebibytes};
 use crate::load::{Plan, Workload, fill, run};
 
 const PREFIX: &str = "many/";
 /// How long a snapshot may take to be restored.
 const PATIENCE: Duration = Duration::from_secs(600);
+/// Saving and restoring: in etcd's form, and in a peer's own.
+static SNAPSHOTS: [[&Row; 2]; 2] = [[&SAVE, &RESTORE], [&SAVE_NATIVE, &RESTORE_NATIVE]];
 
 impl Visit<'_> {
     /// Measures them all on one server.
-    pub(super) async fn many(&mut self, cluster: &mut Cluster) {
+    ///
+    /// # Errors
+    /// A sentence, where it does not start.
+    pub(super) async fn many(&mut self) -> Result<(), String> {
+        let rows =
+            || [&HELD, &PAGE_500, &PAGE_10000, &RESTART].into_iter().chain(SNAPSHOTS.into_iter().flatten());
+        if !rows().any(|row| self.options.wants(row)) {
+            return Ok(());
+        }
+        let mut cluster = self.start("many", 1).await?;
         self.tell(&format!("writing {} keys", self.options.keys));
         let (keys, duration) = (self.options.keys, self.options.duration);
         let plan =
             Plan { workload: Workload::List, keys, duration, prefix: PREFIX.to_owned(), ..Plan::default() };
         if let Err(e) = fill(&cluster.access(), &plan).await {
-            for row in [&HELD, &PAGE_500, &PAGE_10000, &RESTART, &SAVE, &RESTORE] {
-                self.note(row, Err(format!("cannot write the keys: {e}")));
-            }
-            return;
+            rows().for_each(|row| self.note(row, Err(format!("cannot write the keys: {e}"))));
+            return Ok(());
         }
-        let Some(server) = cluster.servers.first_mut() else { return };
+        let Some(server) = cluster.servers.first_mut() else { return Ok(()) };
         self.note(&HELD, held(server));
         for (row, limit) in [(&PAGE_500, 500), (&PAGE_10000, 10_000)] {
-            self.tell(row.name);
-            let run = run(&server.access(), &Plan { limit, ..plan.clone() }).await;
-            self.note(row, run.map(|run| vec![(TIME, run.total.latency_us.p50 / 1e3)]));
-        }
-        self.tell(RESTART.name);
-        let figures = restart(server).await;
-        self.note(&RESTART, figures);
-        if !self.peer.is_member() {
-            for row in [&SAVE, &RESTORE] {
-                self.note(row, Err("a database has its own copies".to_owned()));
+            if self.begin(row) {
+                let run = run(&server.access(), &Plan { limit, ..plan.clone() }).await;
+                self.note(row, run.map(|run| vec![(TIME, run.total.latency_us.p50 / 1e3)]));
             }
-            return;
         }
-        self.tell(SAVE.name);
-        let snapshot = self.dir.join("snapshot");
-        let figures = save(server, &snapshot).await;
-        self.note(&SAVE, figures);
-        self.tell(RESTORE.name);
-        let figures = self.restore(&snapshot).await;
-        self.note(&RESTORE, figures);
+        if self.begin(&RESTART) {
+            let figures = restart(server).await;
+            self.note(&RESTART, figures);
+        }
+        if SNAPSHOTS.into_iter().flatten().any(|row| self.options.wants(row)) {
+            self.snapshots(server).await;
+        }
+        Ok(())
+    }
+
+    async fn snapshots(&mut self, server: &mut Server) {
+        self.tell("snapshots");
+        let usual = self.save_and_restore(server, "usual").await;
+        let native = match self.peer.program {
+            Program::Skiff => {
+                server.arguments.push("--snapshot-format=native".to_owned());
+                match restart(server).await {
+                    Ok(_) => self.save_and_restore(server, "native").await,
+                    failed => [failed.clone(), failed],
+                }
+            }
+            // etcd's form is its own.
+            _ => usual.clone(),
+        };
+        for (row, figures) in SNAPSHOTS.into_iter().flatten().zip(usual.into_iter().chain(native)) {
+            self.note(row, figures);
+        }
+    }
+
+    async fn save_and_restore(&self, server: &Server, name: &str) -> [Figures; 2] {
+        if !self.peer.is_member() {
+            return [(); 2].map(|()| Err("a database has its own copies".to_owned()));
+        }
+        let snapshot = self.dir.join(name);
+        [save(server, &snapshot).await, self.restore(&snapshot).await]
     }
 
     async fn restore(&self, snapshot: &Path) -> Figures {
-        let command = self.peer.restore(snapshot, &self.dir.join("restored"))?;
+        let command = self.peer.restore(snapshot, &snapshot.with_extension("restored"))?;
         let mut command = tokio::process::Command::from(command);
         let begun = Instant::now();
         let output = tokio::time::timeout(PATIENCE, command.kill_on_drop(true).output()).await;
@@ -89,13 +118,14 @@ async fn save(server: &Server, path: &Path) -> Figures {
     let told = |e: Failure| format!("cannot take a snapshot: {e}");
     let at = |e: std::io::Error| format!("{}: {e}", path.display());
     let mut connection = Connection::open(&access, &access.addresses[0]).await.map_err(told)?;
-    let stream = connection.stream(Method::Snapshot, &pb::SnapshotRequest {}, true).await;
+    let stream = connection.stream(Method::Snapshot, &pb::SnapshotRequest {}).await;
     let mut stream = stream.map_err(told)?;
-    let mut file = tokio::fs::File::create(path).await.map_err(at)?;
+    // Nothing else runs here that it could block; tokio's files would hand each piece to another thread.
+    let mut file = File::create(path).map_err(at)?;
     while let Some(piece) = stream.next::<pb::SnapshotResponse>().await.map_err(told)? {
-        file.write_all(&piece.blob).await.map_err(at)?;
+        file.write_all(&piece.blob).map_err(at)?;
     }
-    file.sync_all().await.map_err(at)?;
+    file.sync_all().map_err(at)?;
     Ok(vec![(TIME, millis(begun))])
 }
 

@@ -6,13 +6,12 @@
 //! * [`ROWS`]: what is measured, and what is to be reached.
 //! * [`compare`]: all rounds; [`Comparison`]: what came of them.
 //! * `server`, `cluster`: processes that run while something is measured.
-//! * `gauge`: what a process cost, as the kernel tells; `syncs`: how often it had the disk write.
+//! * `syncs`: how often a process had the disk write.
 //! * `rounds`: who is measured when; `visit`: one peer; `loads`, `many`, `outages`: its parts.
 //!
 //! Nothing that a server says of itself counts.
 
 mod cluster;
-mod gauge;
 mod loads;
 mod many;
 mod outages;
@@ -25,7 +24,6 @@ mod syncs;
 mod table;
 mod visit;
 
-pub(crate) use gauge::memory;
 pub use outcome::{Compared, Comparison, Line, Spread};
 pub use peer::{Peer, Program};
 pub use rounds::{Options, compare};

@@ -26,7 +26,9 @@ impl Visit<'_> {
     /// Measures both.
     pub(super) async fn outages(&mut self) {
         for (row, signal) in [(&KILLED, Signal::KILL), (&STOPPED, Signal::TERM)] {
-            self.tell(row.name);
+            if !self.begin(row) {
+                continue;
+            }
             let figures = match self.peer.is_member() {
                 true => self.outage(signal).await.map(|gap| vec![(TIME, gap.as_secs_f64() * 1e3)]),
                 false => Err("a database has no leader of ours".to_owned()),

@@ -91,7 +91,8 @@ pub struct Comparison {
 impl Comparison {
     /// Puts the samples of all rounds together, theirs and ours.
     pub(super) fn new(options: &Options, theirs: &[Vec<Sample>], ours: &[Vec<Sample>]) -> Self {
-        let lines = ROWS.iter().flat_map(|row| row.measures.iter().map(move |measure| (row, measure)));
+        let rows = ROWS.iter().filter(|row| options.wants(row));
+        let lines = rows.flat_map(|row| row.measures.iter().map(move |measure| (row, measure)));
         Comparison {
             machine: Machine::this(),
             theirs: Compared::new(&options.theirs),

@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use super::loads::LOADS;
 use super::outcome::Comparison;
 use super::visit::{Sample, Visit};
-use super::{Peer, syncs};
+use super::{Peer, Row, syncs};
 
 /// How much is measured.
 #[derive(Debug, Clone)]
@@ -26,6 +27,8 @@ pub struct Options {
     pub watchers: usize,
     /// Where servers keep their data: on the disk that matters.
     pub dir: PathBuf,
+    /// Only rows whose names hold one of these; all without any.
+    pub only: Vec<String>,
 }
 
 /// Into so many parts each load is cut. Theirs and ours take turns at it within a second or two: a machine that is now
@@ -35,6 +38,11 @@ const TURNS: usize = 5;
 const SHORTEST: Duration = Duration::from_secs(1);
 
 impl Options {
+    /// Whether a row is to be measured.
+    pub(super) fn wants(&self, row: &Row) -> bool {
+        self.only.is_empty() || self.only.iter().any(|part| row.name.contains(part.as_str()))
+    }
+
     /// Into how many parts each load is cut.
     pub(super) fn turns(&self) -> usize {
         let most = self.duration.as_secs_f64() / SHORTEST.as_secs_f64();
@@ -68,7 +76,7 @@ pub async fn compare(options: &Options, tell: impl Fn(&str)) -> Result<Compariso
         ];
         let mut turns: Vec<[Visit<'_>; 2]> =
             (0..options.turns()).map(|_| [visit(0, None), visit(1, None)]).collect();
-        'loads: for number in 0.. {
+        for (row, load) in LOADS.into_iter().filter(|(row, _)| options.wants(row)) {
             for turn in &mut turns {
                 for (visit, cluster) in turn.iter_mut().zip(&clusters) {
                     visit.steady = steady;
@@ -77,9 +85,7 @@ pub async fn compare(options: &Options, tell: impl Fn(&str)) -> Result<Compariso
                         let [theirs, ours] = &clusters;
                         tokio::try_join!(theirs.settle(), ours.settle())?;
                     }
-                    if !visit.load(cluster, number).await {
-                        break 'loads;
-                    }
+                    visit.load(cluster, row, load).await;
                     steady = visit.steady;
                 }
             }

@@ -117,8 +117,13 @@ pub(super) static HELD: Row =
     Row { name: "memory with many keys", measures: &[less(MEMORY, "MiB", 0.4, 0.3)] };
 pub(super) static RESTART: Row =
     Row { name: "restart with many keys", measures: &[less(TIME, "ms", 0.3, 0.15)] };
-pub(super) static SAVE: Row = Row { name: "snapshot save", measures: &[less(TIME, "ms", 0.7, 0.5)] };
-pub(super) static RESTORE: Row = Row { name: "snapshot restore", measures: &[less(TIME, "ms", 0.5, 0.2)] };
+pub(super) static SAVE: Row = Row { name: "snapshot save, etcd's form", measures: &[cost(TIME, "ms")] };
+pub(super) static RESTORE: Row = Row { name: "snapshot restore, etcd's form", measures: &[cost(TIME, "ms")] };
+/// Each in the form that is its own.
+pub(super) static SAVE_NATIVE: Row =
+    Row { name: "snapshot save, native", measures: &[less(TIME, "ms", 0.7, 0.5)] };
+pub(super) static RESTORE_NATIVE: Row =
+    Row { name: "snapshot restore, native", measures: &[less(TIME, "ms", 0.5, 0.2)] };
 pub(super) static KILLED: Row = Row { name: "leader killed", measures: &[less(TIME, "ms", 0.7, 0.5)] };
 pub(super) static STOPPED: Row = Row {
     name: "leader stopped gracefully",
@@ -126,7 +131,7 @@ pub(super) static STOPPED: Row = Row {
 };
 
 /// All rows, as reports show them.
-pub static ROWS: [&Row; 19] = [
+pub static ROWS: [&Row; 21] = [
     &PUT_1,
     &PUT_100,
     &PUT_1000,
@@ -144,6 +149,8 @@ pub static ROWS: [&Row; 19] = [
     &RESTART,
     &SAVE,
     &RESTORE,
+    &SAVE_NATIVE,
+    &RESTORE_NATIVE,
     &KILLED,
     &STOPPED,
 ];

@@ -23,7 +23,8 @@ const TOLD_LINES: usize = 5;
 pub(super) struct Server {
     peer: Peer,
     pub(super) place: Place,
-    arguments: Vec<String>,
+    /// Of its next start.
+    pub(super) arguments: Vec<String>,
     /// Its calls that have the disk write are noted.
     traced: bool,
     child: Option<Child>,

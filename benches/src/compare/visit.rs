@@ -46,9 +46,7 @@ impl<'a> Visit<'a> {
     /// Measures what is no load. A row that fails says why; the others go on.
     pub(super) async fn rest(&mut self) -> Result<(), String> {
         self.count_syncs().await;
-        let mut cluster = self.start("many", 1).await?;
-        self.many(&mut cluster).await;
-        drop(cluster);
+        self.many().await?;
         self.outages().await;
         Ok(())
     }
@@ -56,6 +54,15 @@ impl<'a> Visit<'a> {
     /// Starts fresh servers of this peer.
     pub(super) async fn start(&self, what: &str, members: usize) -> Result<Cluster, String> {
         Cluster::start(self.peer, &self.dir.join(what), members, false).await
+    }
+
+    /// Whether a row is to be measured; tells of it if so.
+    pub(super) fn begin(&self, row: &Row) -> bool {
+        let is_wanted = self.options.wants(row);
+        if is_wanted {
+            self.tell(row.name);
+        }
+        is_wanted
     }
 
     /// Tells what is measured next.

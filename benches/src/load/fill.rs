@@ -86,7 +86,7 @@ impl Filler {
             }
             for number in numbers {
                 let value = self.values.make(number, Instant::now());
-                let request = transaction::create(self.keys.old(number), value);
+                let request = transaction::create(self.keys.old(number), value, 0);
                 // One that is there stays.
                 client.call::<pb::TxnResponse>(Method::Txn, &request).await?;
             }

@@ -1,20 +1,21 @@
 //! One run from its connections to its figures.
 
+use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
+use futures::future::try_join_all;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use super::audience::Audience;
-use super::keys::Keys;
+use super::footprint::Curve;
 use super::record::Recorder;
 use super::ticket::Tickets;
-use super::values::Values;
 use super::watchers::{Opened, Watchers};
 use super::worker::{Setting, Worker};
-use super::{Pace, Plan, Workload, fill};
-use crate::client::{Access, Link};
+use super::{Pace, Plan, Workload, compactor, fill};
+use crate::client::{Access, Client, Link};
 use crate::report::Run;
 
 /// Recorders: clients of different threads seldom wait for each other's.
@@ -28,6 +29,7 @@ const RUN_UP: Duration = Duration::from_millis(20);
 /// A sentence: the plan cannot be carried out, or the servers cannot be reached.
 pub async fn run(access: &Arc<Access>, plan: &Plan) -> Result<Run, String> {
     plan.check()?;
+    plan.gauged.look(Instant::now())?;
     if plan.workload.reads() {
         fill(access, plan).await.map_err(|e| format!("cannot write the keys that are to be read: {e}"))?;
     }
@@ -35,35 +37,37 @@ pub async fn run(access: &Arc<Access>, plan: &Plan) -> Result<Run, String> {
     for number in 0..plan.connections.min(plan.clients) {
         links.push(Link::open(access, number).await.map_err(|e| e.to_string())?);
     }
-    let origin = Instant::now();
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let setting = Arc::new(Setting {
-        plan: plan.clone(),
-        keys: Keys::new(&plan.prefix, since.as_micros() as u64),
-        values: Values::new(plan.value_bytes, origin),
-    });
+    let setting = Arc::new(Setting::new(plan));
     let mut workers = Vec::with_capacity(plan.clients);
     for number in 0..plan.clients {
         let client = links[number % links.len()].client().await;
         workers.push(Worker::new(setting.clone(), client, number as u64));
     }
+    let prepared = try_join_all(workers.iter_mut().map(Worker::prepare)).await;
+    prepared.map_err(|e| format!("cannot write the objects of the cluster: {e}"))?;
     let watches = Opened::open(&setting, access).await.map_err(|e| format!("cannot watch: {e}"))?;
     let audience = Arc::new(Audience::new(plan.watchers));
     let start = Instant::now() + RUN_UP;
-    let recorder = Recorder::new(start + plan.warm_up);
+    let mut recorder = Recorder::new(start + plan.warm_up);
     let watchers = watches.listen(&setting, &audience, &recorder);
     let tickets = Tickets::new(plan, start, access.call_timeout);
     let recorders = (0..RECORDERS.min(plan.clients)).map(|_| Mutex::new(recorder.clone())).collect();
     // Else events would pile up: one write is many events.
     let follows = plan.workload == Workload::Watch && matches!(plan.pace, Pace::Closed(_));
     let spared = follows.then_some(plan.clients as u64 - 1);
-    let lap = Arc::new(Lap { start, tickets, recorders, audience, spared });
-    lap.drive(workers).await?;
-    Ok(lap.told(recorder, plan, watchers).await)
+    let lap = Arc::new(Lap { setting, start, tickets, recorders, audience, spared });
+    let (client, mut curve) = (links[0].client().await, Curve::default());
+    tokio::select! {
+        biased;
+        never = lap.accompany(client, &mut recorder, &mut curve) => match never {},
+        driven = lap.drive(workers) => driven?,
+    }
+    Ok(Run { footprint: curve.points, ..lap.told(recorder, plan, watchers).await })
 }
 
 /// What the clients of a run share while it goes on.
 struct Lap {
+    setting: Arc<Setting>,
     start: Instant,
     tickets: Tickets,
     recorders: Vec<Mutex<Recorder>>,
@@ -73,6 +77,18 @@ struct Lap {
 }
 
 impl Lap {
+    /// Compacts and looks at the server, as far as the plan says, until it is dropped.
+    async fn accompany(&self, client: Client, recorder: &mut Recorder, curve: &mut Curve) -> Infallible {
+        let plan = &self.setting.plan;
+        let compact = async {
+            if let Some(interval) = plan.compact {
+                compactor::run(client, interval, recorder).await;
+            }
+        };
+        tokio::join!(compact, plan.gauged.follow(self.start, curve));
+        std::future::pending().await
+    }
+
     /// Lets the clients work until it is enough.
     async fn drive(self: &Arc<Self>, workers: Vec<Worker>) -> Result<(), String> {
         let count = workers.len();
@@ -95,7 +111,7 @@ impl Lap {
         while let Some(ticket) = self.tickets.next(free).await {
             let (operation, answer) = worker.work(ticket).await;
             free = Instant::now();
-            if operation.writes() && answer.is_ok() {
+            if self.setting.is_watched(operation) && answer.is_ok() {
                 self.audience.wrote();
             }
             self.recorders[number % self.recorders.len()].lock().record(operation, ticket.due, free, answer);

@@ -4,7 +4,8 @@
 //! * `ticket`: when the next request is due, and when it is enough.
 //! * `worker`: one client: makes requests, looks at the answers.
 //! * `transaction`: the API server's transactions.
-//! * `mix`: what clients of a Kubernetes store do.
+//! * `mix`: what clients of a Kubernetes store do; `nodes`: what a cluster of some size has written.
+//! * `compactor`, `footprint`: beside the clients, compactions and looks at memory and disk.
 //! * `keys`, `values`: what is written and read.
 //! * `fill`: keys that are there before.
 //! * `watchers`, `audience`: who hears of the writes, and how late.
@@ -12,10 +13,13 @@
 //! * `lap`: one run from its connections to its figures.
 
 mod audience;
+mod compactor;
 mod fill;
+mod footprint;
 mod keys;
 mod lap;
 mod mix;
+mod nodes;
 mod plan;
 mod record;
 mod ticket;
@@ -26,7 +30,9 @@ mod watchers;
 mod worker;
 
 pub use fill::fill;
+pub use footprint::{Footprint, Gauged};
 pub use lap::run;
+pub use nodes::Nodes;
 pub use plan::{Pace, Plan, Workload};
 pub use record::Operation;
 pub(crate) use record::{Recorder, Series};

@@ -2,7 +2,11 @@
 
 use std::time::Duration;
 
+use super::{Gauged, Nodes};
 use crate::client::Address;
+
+const MAX_NODES: u32 = 1_000_000;
+const MAX_SPEED: u32 = 1000;
 
 /// What clients ask for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -19,26 +23,32 @@ pub enum Workload {
     Get,
     /// Reads all keys in pages.
     List,
+    /// Reads all keys with one RangeStream.
+    Stream,
     /// Writes while many watch.
     Watch,
     /// Keeps leases alive.
     Lease,
     /// What a Kubernetes API server does.
     Kubernetes,
+    /// What the nodes of a cluster have written.
+    Nodes,
 }
 
 impl Workload {
     /// All of them, by the names they have on a command line.
-    pub const ALL: [(&'static str, Workload); 9] = [
+    pub const ALL: [(&'static str, Workload); 11] = [
         ("put", Workload::Put),
         ("create", Workload::Create),
         ("update", Workload::Update),
         ("delete", Workload::Delete),
         ("get", Workload::Get),
         ("list", Workload::List),
+        ("stream", Workload::Stream),
         ("watch", Workload::Watch),
         ("lease", Workload::Lease),
         ("kubernetes", Workload::Kubernetes),
+        ("nodes", Workload::Nodes),
     ];
 
     /// Its name.
@@ -48,7 +58,7 @@ impl Workload {
 
     /// It reads keys that must be there before.
     pub(crate) fn reads(self) -> bool {
-        matches!(self, Workload::Get | Workload::List | Workload::Kubernetes)
+        matches!(self, Workload::Get | Workload::List | Workload::Stream | Workload::Kubernetes)
     }
 }
 
@@ -92,6 +102,12 @@ pub struct Plan {
     pub watched_at: Vec<Address>,
     /// What all keys begin with.
     pub prefix: String,
+    /// The cluster of [`Workload::Nodes`].
+    pub nodes: Nodes,
+    /// Time between compactions of the whole store; none without.
+    pub compact: Option<Duration>,
+    /// The server, where it is on this machine.
+    pub gauged: Gauged,
 }
 
 impl Default for Plan {
@@ -111,6 +127,9 @@ impl Default for Plan {
             watchers: 0,
             watched_at: Vec::new(),
             prefix: "bench/".to_owned(),
+            nodes: Nodes { count: 1, speed: 1 },
+            compact: None,
+            gauged: Gauged::default(),
         }
     }
 }
@@ -123,6 +142,9 @@ impl Plan {
     pub fn check(&self) -> Result<(), String> {
         if self.clients == 0 || self.connections == 0 || self.keys == 0 {
             return Err("there must be at least one client, one connection and one key".to_owned());
+        }
+        if !(1..=MAX_NODES).contains(&self.nodes.count) || !(1..=MAX_SPEED).contains(&self.nodes.speed) {
+            return Err(format!("there must be 1 to {MAX_NODES} nodes, at a speed of 1 to {MAX_SPEED}"));
         }
         if self.prefix.is_empty() {
             return Err("the keys need a prefix: it keeps them apart from others".to_owned());

@@ -24,6 +24,7 @@ pub enum Operation {
     Delete,
     Get,
     List,
+    Stream,
     KeepAlive,
     /// What a watcher heard.
     Event,
@@ -31,13 +32,14 @@ pub enum Operation {
 
 impl Operation {
     /// All of them.
-    pub const ALL: [Operation; 8] = [
+    pub const ALL: [Operation; 9] = [
         Operation::Put,
         Operation::Create,
         Operation::Update,
         Operation::Delete,
         Operation::Get,
         Operation::List,
+        Operation::Stream,
         Operation::KeepAlive,
         Operation::Event,
     ];
@@ -51,6 +53,7 @@ impl Operation {
             Operation::Delete => "delete",
             Operation::Get => "get",
             Operation::List => "list",
+            Operation::Stream => "stream",
             Operation::KeepAlive => "keepalive",
             Operation::Event => "event",
         }
@@ -170,7 +173,8 @@ impl Recorder {
         Operation::ALL.into_iter().filter(|operation| operation.writes()).map(of).sum()
     }
 
-    fn fail(&mut self, text: String, count: u64) {
+    /// Notes why something failed, so many times.
+    pub(super) fn fail(&mut self, text: String, count: u64) {
         let text = match self.failures.contains_key(&text) || self.failures.len() < MAX_FAILURES {
             true => text,
             false => "others".to_owned(),

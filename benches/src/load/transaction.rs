@@ -6,6 +6,11 @@ use skiff_store::pb::etcdserverpb::compare::{CompareResult, CompareTarget, Targe
 use skiff_store::pb::etcdserverpb::request_op::Request;
 use skiff_store::pb::etcdserverpb::response_op::Response;
 
+use crate::client::{Client, Failure, Method};
+
+/// How often a change is tried where others are faster.
+const TRIES: usize = 16;
+
 fn op(request: Request) -> Vec<pb::RequestOp> {
     vec![pb::RequestOp { request: Some(request) }]
 }
@@ -20,8 +25,8 @@ fn is_at(key: Bytes, revision: i64) -> Vec<pb::Compare> {
     }]
 }
 
-fn put(key: Bytes, value: Bytes) -> Vec<pb::RequestOp> {
-    op(Request::RequestPut(pb::PutRequest { key, value, ..Default::default() }))
+fn put(key: Bytes, value: Bytes, lease: i64) -> Vec<pb::RequestOp> {
+    op(Request::RequestPut(pb::PutRequest { key, value, lease, ..Default::default() }))
 }
 
 fn get(key: Bytes) -> Vec<pb::RequestOp> {
@@ -29,15 +34,15 @@ fn get(key: Bytes) -> Vec<pb::RequestOp> {
 }
 
 /// Writes a key that is not there.
-pub(super) fn create(key: Bytes, value: Bytes) -> pb::TxnRequest {
-    pb::TxnRequest { compare: is_at(key.clone(), 0), success: put(key, value), failure: Vec::new() }
+pub(super) fn create(key: Bytes, value: Bytes, lease: i64) -> pb::TxnRequest {
+    pb::TxnRequest { compare: is_at(key.clone(), 0), success: put(key, value, lease), failure: Vec::new() }
 }
 
 /// Writes a key that is still as it was at a revision; else reads it.
-pub(super) fn update(key: Bytes, revision: i64, value: Bytes) -> pb::TxnRequest {
+fn update(key: Bytes, revision: i64, value: Bytes) -> pb::TxnRequest {
     pb::TxnRequest {
         compare: is_at(key.clone(), revision),
-        success: put(key.clone(), value),
+        success: put(key.clone(), value, 0),
         failure: get(key),
     }
 }
@@ -52,8 +57,33 @@ pub(super) fn delete(key: Bytes, revision: i64) -> pb::TxnRequest {
     }
 }
 
+/// Creates a key; answers its revision.
+pub(super) async fn add(client: &mut Client, key: Bytes, value: Bytes, lease: i64) -> Result<i64, Failure> {
+    let answer: pb::TxnResponse = client.call(Method::Txn, &create(key, value, lease)).await?;
+    answer.succeeded.then(|| revision(&answer)).ok_or(Failure::Odd("a new key was there already"))
+}
+
+/// Changes a key that was last seen at a revision, 0 for never; answers its new one. Where it is at another, that is
+/// learnt and tried, as the API server does.
+pub(super) async fn change(
+    client: &mut Client,
+    key: Bytes,
+    mut seen: i64,
+    value: Bytes,
+) -> Result<i64, Failure> {
+    for _ in 0..TRIES {
+        let answer: pb::TxnResponse =
+            client.call(Method::Txn, &update(key.clone(), seen, value.clone())).await?;
+        seen = revision(&answer);
+        if answer.succeeded {
+            return Ok(seen);
+        }
+    }
+    Err(Failure::Odd("others keep writing the key of this client"))
+}
+
 /// The revision a key is at after a transaction on it; 0 where there is none.
-pub(super) fn revision(answer: &pb::TxnResponse) -> i64 {
+fn revision(answer: &pb::TxnResponse) -> i64 {
     if answer.succeeded {
         return answer.header.as_ref().map_or(0, |header| header.revision);
     }

@@ -86,8 +86,7 @@ async fn begin(setting: &Setting, link: &Arc<Link>, count: usize) -> Result<Stre
         stream.send(&request)?;
     }
     for _ in 0..count {
-        let answer = tokio::time::timeout(PATIENCE, stream.next()).await;
-        let answer: Option<pb::WatchResponse> = answer.unwrap_or(Err(Failure::Late))?;
+        let answer = stream.next_within::<pb::WatchResponse>(PATIENCE).await?;
         if !answer.is_some_and(|answer| answer.created && !answer.canceled) {
             return Err(Failure::Odd("the server does not begin a watch"));
         }

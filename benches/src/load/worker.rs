@@ -1,12 +1,14 @@
 //! One client: makes requests, looks at the answers.
 
 use std::sync::Arc;
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use skiff_store::pb::etcdserverpb as pb;
 
 use super::keys::Keys;
 use super::mix::pick;
+use super::nodes::Registry;
 use super::ticket::Ticket;
 use super::values::{Values, scrambled};
 use super::{Operation, Plan, Workload, transaction};
@@ -18,11 +20,32 @@ const OWN: u64 = 20;
 const LEASE_SECONDS: i64 = 60;
 
 /// What all clients of a run share.
-#[derive(Debug)]
 pub(super) struct Setting {
     pub(super) plan: Plan,
     pub(super) keys: Keys,
     pub(super) values: Values,
+    /// Of [`Workload::Nodes`].
+    pub(super) registry: Option<Registry>,
+}
+
+impl Setting {
+    pub(super) fn new(plan: &Plan) -> Self {
+        let origin = Instant::now();
+        let run = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_micros() as u64;
+        let (mut watched, mut registry) = (plan.prefix.clone(), None);
+        if plan.workload == Workload::Nodes {
+            watched.push_str("objects/");
+            let events = format!("{}events/{run:x}/", plan.prefix);
+            registry = Some(Registry::new(plan.nodes, &watched, events, origin));
+        }
+        let (keys, values) = (Keys::new(&watched, run), Values::new(plan.value_bytes, origin));
+        Self { plan: plan.clone(), keys, values, registry }
+    }
+
+    /// Watchers hear of it. An API server does not watch the events of a cluster.
+    pub(super) fn is_watched(&self, operation: Operation) -> bool {
+        operation.writes() && (self.registry.is_none() || operation != Operation::Create)
+    }
 }
 
 /// A client.
@@ -53,15 +76,28 @@ impl Worker {
         Worker { setting, client, number, own, updates: 0, created: None, page, lease: None }
     }
 
+    /// Writes its share of what has to be there before a run.
+    pub(super) async fn prepare(&mut self) -> Result<(), Failure> {
+        match &self.setting.registry {
+            Some(registry) => registry.fill(&mut self.client).await,
+            None => Ok(()),
+        }
+    }
+
     /// Makes a request; answers what it was, and how many keys came back.
     pub(super) async fn work(&mut self, ticket: Ticket) -> (Operation, Result<u64, Failure>) {
+        if let Some(registry) = &self.setting.registry {
+            let (operation, written) = registry.write(&mut self.client, ticket).await;
+            return (operation, written.map(|()| 0));
+        }
         let operation = match self.setting.plan.workload {
             Workload::Put => Operation::Put,
             Workload::Create => Operation::Create,
-            Workload::Update | Workload::Watch => Operation::Update,
+            Workload::Update | Workload::Watch | Workload::Nodes => Operation::Update,
             Workload::Delete => Operation::Delete,
             Workload::Get => Operation::Get,
             Workload::List => Operation::List,
+            Workload::Stream => Operation::Stream,
             Workload::Lease => Operation::KeepAlive,
             Workload::Kubernetes => pick(ticket.number),
         };
@@ -79,12 +115,13 @@ impl Worker {
             },
             Operation::Get => (operation, self.get(ticket).await),
             Operation::List => (operation, self.list().await),
+            Operation::Stream => (operation, self.stream().await),
             Operation::KeepAlive => (operation, self.keep_alive().await),
         }
     }
 
     async fn put(&mut self, ticket: Ticket) -> Result<u64, Failure> {
-        let Setting { plan, keys, values } = &*self.setting;
+        let Setting { plan, keys, values, .. } = &*self.setting;
         let key = keys.old(scrambled(ticket.number) % plan.keys);
         let value = values.make(ticket.number, ticket.due);
         let request = pb::PutRequest { key, value, ..Default::default() };
@@ -94,30 +131,18 @@ impl Worker {
     async fn create(&mut self, ticket: Ticket) -> Result<(Bytes, i64), Failure> {
         let key = self.setting.keys.new_one(ticket.number);
         let value = self.setting.values.make(ticket.number, ticket.due);
-        let request = transaction::create(key.clone(), value);
-        let answer: pb::TxnResponse = self.client.call(Method::Txn, &request).await?;
-        match answer.succeeded {
-            true => Ok((key, transaction::revision(&answer))),
-            false => Err(Failure::Odd("a new key was there already")),
-        }
+        transaction::add(&mut self.client, key.clone(), value, 0).await.map(|revision| (key, revision))
     }
 
-    /// Where it does not know its key's revision any more, it learns that and tries again, as
-    /// the API server does; both count as one request.
+    /// All tries count as one request.
     async fn update(&mut self, ticket: Ticket) -> Result<u64, Failure> {
         let at = self.updates % OWN;
         self.updates += 1;
         let key = self.setting.keys.own(self.number, at);
         let value = self.setting.values.make(ticket.number, ticket.due);
-        for _ in 0..2 {
-            let request = transaction::update(key.clone(), self.own[at as usize], value.clone());
-            let answer: pb::TxnResponse = self.client.call(Method::Txn, &request).await?;
-            self.own[at as usize] = transaction::revision(&answer);
-            if answer.succeeded {
-                return Ok(0);
-            }
-        }
-        Err(Failure::Odd("somebody else writes the keys of this client"))
+        let own = &mut self.own[at as usize];
+        *own = transaction::change(&mut self.client, key, *own, value).await?;
+        Ok(0)
     }
 
     async fn delete(&mut self, key: Bytes, revision: i64) -> Result<u64, Failure> {
@@ -166,6 +191,20 @@ impl Worker {
         Ok(answer.kvs.len() as u64)
     }
 
+    /// Reads all keys in one call that is answered in pieces.
+    async fn stream(&mut self) -> Result<u64, Failure> {
+        let Setting { plan, keys, .. } = &*self.setting;
+        let (key, range_end) = keys.all_old();
+        let request =
+            pb::RangeRequest { key, range_end, serializable: plan.serializable, ..Default::default() };
+        let mut stream = self.client.stream(Method::RangeStream, &request).await?;
+        let mut found = 0;
+        while let Some(piece) = stream.next_within::<pb::RangeStreamResponse>(self.client.patience()).await? {
+            found += piece.range_response.map_or(0, |range| range.kvs.len() as u64);
+        }
+        (found == plan.keys).then_some(found).ok_or(Failure::Odd("a stream has other keys than were written"))
+    }
+
     /// Renews its lease, on a stream that stays open.
     async fn keep_alive(&mut self) -> Result<u64, Failure> {
         let (id, mut stream) = match self.lease.take() {
@@ -180,9 +219,7 @@ impl Worker {
                 (granted.id, self.client.stream(Method::LeaseKeepAlive, &request).await?)
             }
         };
-        let answer = tokio::time::timeout(self.client.patience(), stream.next()).await;
-        let answer: Option<pb::LeaseKeepAliveResponse> = answer.unwrap_or(Err(Failure::Late))?;
-        match answer {
+        match stream.next_within::<pb::LeaseKeepAliveResponse>(self.client.patience()).await? {
             Some(answer) if answer.ttl > 0 => {
                 self.lease = Some((id, stream));
                 Ok(0)

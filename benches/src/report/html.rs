@@ -2,6 +2,7 @@
 
 use super::plot::{Axis, Line, Plot};
 use super::{Figures, Latency, Report, Run};
+use crate::load::Footprint;
 
 const STYLE: &str = "body{font:15px sans-serif;max-width:1000px;margin:2em auto;padding:0 1em}\
                      pre{overflow-x:auto;background:#f6f6f6;padding:1em}svg{max-width:100%;height:auto}";
@@ -10,6 +11,7 @@ const CLIENTS: Axis<'_> = Axis { title: "clients", logarithmic: true };
 const RATE: Axis<'_> = Axis { title: "requests a second", logarithmic: false };
 const PART: Axis<'_> = Axis { title: "part of all answers", logarithmic: false };
 const LATENCY: Axis<'_> = Axis { title: "latency in microseconds", logarithmic: true };
+const MIB: Axis<'_> = Axis { title: "MiB", logarithmic: false };
 const SECONDS: Axis<'_> = Axis { title: "seconds", logarithmic: false };
 
 impl Report {
@@ -24,6 +26,7 @@ impl Report {
         }
         plots.push(self.distribution());
         plots.extend(self.runs.iter().map(over_time));
+        plots.extend(self.runs.iter().filter(|run| !run.footprint.is_empty()).map(growth));
         let plots = plots.iter().map(Plot::svg).collect::<Result<Vec<_>, _>>()?.concat();
         let title = escaped(&format!("skiff bench {}", self.workload));
         let table = escaped(&self.to_string());
@@ -61,6 +64,16 @@ fn over_time(run: &Run) -> Plot<'_> {
     };
     let lines = vec![line("p50", |at| at.p50), line("p99", |at| at.p99), line("max", |at| at.max)];
     Plot { title: "Latency over time", x: SECONDS, y: LATENCY, lines }
+}
+
+fn growth(run: &Run) -> Plot<'_> {
+    let line = |name: &str, of: fn(&Footprint) -> Option<f64>| -> Line {
+        let points = run.footprint.iter().filter_map(|point| Some((point.second, of(point)?)));
+        (format!("{name}, {}", clients(run)), points.collect())
+    };
+    let mut lines = vec![line("memory", |at| at.memory_mib), line("disk", |at| at.disk_mib)];
+    lines.retain(|(_, points)| !points.is_empty());
+    Plot { title: "The server over time", x: SECONDS, y: MIB, lines }
 }
 
 fn escaped(text: &str) -> String {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::Figures;
-use crate::load::{Operation, Pace, Plan, Recorder, Series};
+use crate::load::{Footprint, Operation, Pace, Plan, Recorder, Series};
 
 /// One run.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -32,6 +32,8 @@ pub struct Run {
     pub missing_events: u64,
     /// Why requests failed, and how many.
     pub failures: BTreeMap<String, u64>,
+    /// Memory and disk of the server over time, where they were looked at.
+    pub footprint: Vec<Footprint>,
 }
 
 impl Run {
@@ -58,6 +60,7 @@ impl Run {
             missed,
             missing_events,
             failures: noted.failures.clone(),
+            footprint: Vec::new(),
         }
     }
 

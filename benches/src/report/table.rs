@@ -42,6 +42,17 @@ impl fmt::Display for Run {
         if self.missing_events > 0 {
             writeln!(f, "        {} events did not come", self.missing_events)?;
         }
+        if !self.footprint.is_empty() {
+            writeln!(
+                f,
+                "\n{:>7} {:>12} {:>12}  (the most since the line before)",
+                "SECOND", "MEMORY, MiB", "DISK, MiB"
+            )?;
+        }
+        for point in &self.footprint {
+            let told = |mib: Option<f64>| mib.map_or("-".to_owned(), |mib| format!("{mib:.0}"));
+            writeln!(f, "{:>7.0} {:>12} {:>12}", point.second, told(point.memory_mib), told(point.disk_mib))?;
+        }
         Ok(())
     }
 }

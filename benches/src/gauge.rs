@@ -1,15 +1,17 @@
 //! What processes cost, as the kernel tells.
 
 use std::ops::{Add, Sub};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::time::Duration;
 
 /// Counters since a process began.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Spent {
+pub(crate) struct Spent {
     /// Time on processors.
-    pub(super) cpu: Duration,
+    pub(crate) cpu: Duration,
     /// Bytes it had the disk write.
-    pub(super) written: u64,
+    pub(crate) written: u64,
 }
 
 impl Add for Spent {
@@ -35,7 +37,7 @@ impl Sub for Spent {
 ///
 /// # Errors
 /// A sentence with the file.
-pub(super) fn spent(pid: u32) -> Result<Spent, String> {
+pub(crate) fn spent(pid: u32) -> Result<Spent, String> {
     let stat = read(pid, "stat")?;
     // The name before the last bracket may hold anything. Behind it comes field 3.
     let fields: Vec<&str> = stat.rsplit_once(')').map_or("", |(_, rest)| rest).split_whitespace().collect();
@@ -62,9 +64,28 @@ pub(crate) fn memory(pid: u32) -> Result<(u64, u64), String> {
 ///
 /// # Errors
 /// A sentence with the file.
-pub(super) fn forget_peak(pid: u32) -> Result<(), String> {
+pub(crate) fn forget_peak(pid: u32) -> Result<(), String> {
     let path = format!("/proc/{pid}/clear_refs");
     std::fs::write(&path, "5").map_err(|e| format!("{path}: {e}"))
+}
+
+/// Bytes that the files below a folder take on the disk. What goes while it is looked at counts for nothing.
+///
+/// # Errors
+/// A sentence with the folder, where that itself cannot be read.
+pub(crate) fn disk(dir: &Path) -> Result<u64, String> {
+    /// What `stat` counts in.
+    const BLOCK: u64 = 512;
+    let entries = std::fs::read_dir(dir).map_err(|e| format!("{}: {e}", dir.display()))?;
+    let sizes = entries.flatten().filter_map(|entry| match entry.metadata().ok()? {
+        found if found.is_dir() => disk(&entry.path()).ok(),
+        found => Some(found.blocks() * BLOCK),
+    });
+    Ok(sizes.sum())
+}
+
+pub(crate) fn mebibytes(bytes: u64) -> f64 {
+    bytes as f64 / f64::from(1 << 20)
 }
 
 fn read(pid: u32, name: &str) -> Result<String, String> {
