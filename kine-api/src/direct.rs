@@ -5,8 +5,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::body::Body;
+use futures::FutureExt;
 use futures::future::BoxFuture;
-use http::{Request, Response};
+use http::{HeaderName, Request, Response};
 
 use crate::api::Api;
 use crate::kv::KvService;
@@ -14,7 +15,9 @@ use crate::layer::method::{self, Kind};
 use crate::layer::{Cutter, Gate};
 use crate::services::kv_server::{Kv, KvServer};
 
-/// Answers the calls of the KV service. A router answers them too, for a third more of processor time.
+static ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
+
+/// Answers the calls of the KV service. A router answers them too, for more processor time.
 #[derive(Clone)]
 pub struct Direct {
     gate: Gate<KvServer<KvService>>,
@@ -44,12 +47,12 @@ impl Direct {
             ($method:ident, $call:ident) => {{
                 let handle = move |message| async move { service.$call(message).await };
                 let answer = self.gate.exchange($method, request, remote, handle);
-                Box::pin(async move { Ok(answer.await) })
+                answer.map(Ok).boxed()
             }};
         }
         // What is compressed is the library's matter.
         let method = method::find(request.uri().path())
-            .filter(|method| method.kind == Kind::Unary && !request.headers().contains_key("grpc-encoding"));
+            .filter(|method| method.kind == Kind::Unary && !request.headers().contains_key(&ENCODING));
         match method {
             Some(method) if method.name == "Range" => exchange!(method, range),
             Some(method) if method.name == "Put" => exchange!(method, put),

@@ -4,12 +4,14 @@ use std::convert::Infallible;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use axum::Router;
 use axum::body::Body;
 use axum::extract::ConnectInfo;
+use futures::TryFutureExt;
 use hyper::body::Incoming;
+use hyper::header::DATE;
 use hyper::service::Service;
 use hyper::{Request, Response};
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -22,8 +24,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::authority::Readable;
 use super::bind::Socket;
 use super::calm::Calm;
-use super::eager::Eager;
 use super::gathered::{Gathered, drive};
+use super::requests::{Intake, Requests};
 use super::{Port, Stop, is_grpc};
 use crate::tls;
 
@@ -51,8 +53,8 @@ pub(crate) struct ConnectionOptions {
     pub(crate) stream_window: u32,
     /// Flow-control window of a connection, in bytes.
     pub(crate) connection_window: u32,
-    /// Begin requests in the task that reads them: for ports where none computes for long.
-    pub(crate) eager: bool,
+    /// Run requests in the task that reads them: for ports where none computes for long.
+    pub(crate) inline: bool,
 }
 
 impl ConnectionOptions {
@@ -65,7 +67,7 @@ impl ConnectionOptions {
             min_ping_interval: Some(listen.min_ping_interval),
             stream_window: CLIENT_STREAM_WINDOW,
             connection_window: CLIENT_CONNECTION_WINDOW,
-            eager: true,
+            inline: true,
         }
     }
 
@@ -79,7 +81,7 @@ impl ConnectionOptions {
             min_ping_interval: Some(Duration::from_secs(5)),
             stream_window: CLIENT_STREAM_WINDOW,
             connection_window: CLIENT_CONNECTION_WINDOW,
-            eager: true,
+            inline: true,
         }
     }
 
@@ -88,7 +90,7 @@ impl ConnectionOptions {
         ConnectionOptions {
             max_concurrent_streams: 256,
             min_ping_interval: None,
-            eager: false,
+            inline: false,
             ..ConnectionOptions::for_kine()
         }
     }
@@ -102,7 +104,7 @@ impl ConnectionOptions {
             min_ping_interval: None, // our own transport pings as it should
             stream_window: skiff_raft::transport::SERVER_STREAM_WINDOW,
             connection_window: skiff_raft::transport::SERVER_CONNECTION_WINDOW,
-            eager: false,
+            inline: true,
         }
     }
 }
@@ -160,17 +162,18 @@ where
 {
     let service =
         Entrance { router: TowerToHyperService::new(port.router), direct: port.direct, remote, shown };
-    let builder = builder(&port.options);
+    let mut requests = Requests::default();
+    let builder = builder(&port.options, if port.options.inline { requests.intake() } else { Intake::Tasks });
     let stream = Gathered::new(Readable::new(Calm::new(stream, port.options.min_ping_interval)));
     // With upgrades: the gateway speaks WebSocket too.
     let connection = builder
         .serve_connection_with_upgrades::<_, _, axum::body::Body>(TokioIo::new(stream.clone()), service);
     tokio::pin!(connection);
     let result = tokio::select! {
-        result = drive(connection.as_mut(), &stream) => result,
+        result = requests.beside(drive(connection.as_mut(), &stream)) => result,
         () = stop.wait() => {
             connection.as_mut().graceful_shutdown();
-            drive(connection.as_mut(), &stream).await
+            requests.beside(drive(connection.as_mut(), &stream)).await
         }
     };
     if let Err(error) = result {
@@ -211,16 +214,29 @@ impl Service<Request<Incoming>> for Entrance {
         if let Some(remote) = self.remote {
             request.extensions_mut().insert(ConnectInfo(remote));
         }
-        Box::pin(self.router.call(request))
+        match is_grpc(&request) {
+            true => Box::pin(self.router.call(request)),
+            false => Box::pin(self.router.call(request).map_ok(dated)),
+        }
     }
 }
 
-fn builder(options: &ConnectionOptions) -> auto::Builder<Eager> {
-    let mut builder = auto::Builder::new(Eager { enabled: options.eager });
+/// As RFC 9110, 6.6.1 asks. Servers of gRPC send no date, and its clients would only have to decode it.
+fn dated(mut response: Response<Body>) -> Response<Body> {
+    if let Ok(now) = httpdate::fmt_http_date(SystemTime::now()).try_into() {
+        response.headers_mut().entry(DATE).or_insert(now);
+    }
+    response
+}
+
+fn builder(options: &ConnectionOptions, intake: Intake) -> auto::Builder<Intake> {
+    let mut builder = auto::Builder::new(intake);
     builder.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
     let keepalive = Some(options.keepalive_interval).filter(|interval| !interval.is_zero());
     builder
         .http2()
+        // `Entrance` dates what is no gRPC.
+        .auto_date_header(false)
         .timer(TokioTimer::new())
         .max_concurrent_streams(options.max_concurrent_streams)
         .initial_stream_window_size(options.stream_window)

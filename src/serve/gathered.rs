@@ -18,8 +18,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::frames::PREFACE;
 
-/// Bytes that wait, at most; more pass by.
-const MOST: usize = 32 << 10;
+/// Bytes that wait, at most; more pass by. Several of the frames of 16 KiB that a large answer is cut into.
+const MOST: usize = 128 << 10;
 /// Room that is kept while nothing waits.
 const KEPT: usize = 4 << 10;
 
@@ -64,7 +64,11 @@ where
             return ended;
         }
         // One that fails may have written why.
-        match stream.send(cx) {
+        let sent = stream.send(cx);
+        if sent.is_ready() {
+            stream.waiting.shrink_to(KEPT);
+        }
+        match sent {
             Poll::Ready(Err(error)) if ended.is_pending() => Poll::Ready(Err(error.into())),
             _ => ended,
         }
@@ -85,7 +89,6 @@ impl<S: AsyncWrite + Unpin> Inner<S> {
         }
         self.sent = 0;
         self.waiting.clear();
-        self.waiting.shrink_to(KEPT);
         if !self.is_flushed {
             ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
             self.is_flushed = true;
@@ -236,7 +239,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_slow_client_gets_everything_in_order() {
-        for room in [1, 100, 5000, 40_000] {
+        for room in [7, 100, 5000, MOST + 5000] {
             let parts = [1, MOST, 7, MOST + 1, MOST - 1, 3 * MOST, 5];
             let (came, _) = exchange(PREFACE, &parts, room).await;
             assert!(came == text(parts.iter().sum()), "room for {room} bytes");

@@ -6,11 +6,11 @@ mod authority;
 mod bind;
 mod calm;
 mod connection;
-mod eager;
 mod frames;
 mod gathered;
 mod hpack;
 mod pings;
+mod requests;
 
 use std::future::Future;
 use std::sync::Arc;

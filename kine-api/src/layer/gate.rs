@@ -10,9 +10,11 @@ use axum::body::Body;
 use axum::extract::ConnectInfo;
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
-use http::{HeaderMap, HeaderValue, Request, Response};
+use http::request::Parts;
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
 use skiff_store::{ApiError, NodeError};
 use tonic::Status;
+use tonic::metadata::MetadataMap;
 use tower::Service;
 
 use super::body::{RequestBody, ResponseBody, code_of};
@@ -27,6 +29,9 @@ use crate::{metrics, to_status};
 
 /// The type of every answer.
 const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
+/// Looked for in every call: a text would be parsed each time.
+static CLIENT_VERSION: HeaderName = HeaderName::from_static("client-api-version");
+static HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
 
 /// Wraps a gRPC service.
 #[derive(Clone)]
@@ -48,13 +53,13 @@ impl<S> Gate<S> {
         if vitals.is_learner && !method.on_learner {
             return Err(to_status(NodeError::NotSupportedForLearner));
         }
-        let version = match headers.get("client-api-version") {
+        let version = match headers.get(&CLIENT_VERSION) {
             Some(value) => std::str::from_utf8(value.as_bytes())
                 .map_err(|_| to_status(ApiError::InvalidClientApiVersion))?,
             None => metrics::NO_VERSION,
         };
         metrics::count_client(method.kind == Kind::Unary, version);
-        let requires_leader = headers.get("hasleader").is_some_and(|value| value.as_bytes() == b"true");
+        let requires_leader = headers.get(&HAS_LEADER).is_some_and(|value| value.as_bytes() == b"true");
         if requires_leader && vitals.leader == 0 {
             return Err(to_status(NodeError::NoLeader));
         }
@@ -92,12 +97,13 @@ impl<S> Gate<S> {
     {
         let (call, admitted) = self.enter(method, request.headers(), remote);
         let max_message = self.api.config.max_message_bytes();
+        let (Parts { headers, extensions, .. }, body) = request.into_parts();
         async move {
             let answered = async {
                 admitted?;
-                let (head, body) = request.into_parts();
                 let message = exchange::received(RequestBody::new(body, max_message, call.metrics)).await?;
-                let request = tonic::Request::from_http(Request::from_parts(head, message));
+                let request =
+                    tonic::Request::from_parts(MetadataMap::from_headers(headers), extensions, message);
                 let (metadata, message, mut extensions) = handle(request).await?.into_parts();
                 let instead = Message::left_in(&mut extensions);
                 let data = if instead.is_none() { exchange::encoded(&message)? } else { Bytes::new() };
