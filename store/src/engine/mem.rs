@@ -83,6 +83,10 @@ impl Engine for MemEngine {
         Ok(())
     }
 
+    fn write_at_once(&self, batch: &Batch) -> bool {
+        self.write(batch.clone()).is_ok()
+    }
+
     fn snapshot(&self) -> Arc<dyn Snapshot> {
         Arc::new(MemSnapshot(self.now.read().clone()))
     }

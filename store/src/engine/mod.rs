@@ -127,6 +127,10 @@ pub trait Snapshot: Send + Sync {
 pub trait Engine: Send + Sync + 'static {
     /// Applies a batch. Blocks while the engine is behind.
     fn write(&self, batch: Batch) -> Result<()>;
+    /// Applies a batch if that takes no waiting; answers whether it did. [`Engine::write`] tells what is wrong.
+    fn write_at_once(&self, _batch: &Batch) -> bool {
+        false
+    }
     /// Adds many rows to a column family, in the order of their keys, each once. For an
     /// engine that is being filled and not used yet: a crash may leave any part of them.
     fn load<'a>(&self, cf: Cf, rows: &mut dyn Iterator<Item = (&'a [u8], &'a [u8])>) -> Result<()> {

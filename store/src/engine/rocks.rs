@@ -87,7 +87,7 @@ impl RocksEngine {
     /// Opens or creates, in place.
     fn open_at(dir: &Path, options: &RocksOptions, create: bool) -> Result<Self> {
         manifest::check(dir)?;
-        let db = options.database(create)?;
+        let db = options.database(create);
         let db = DB::open_cf_descriptors(&db, dir, options.families()?).map_err(|e| open_error(dir, e))?;
         let mut write = WriteOptions::default();
         write.disable_wal(true);
@@ -218,6 +218,11 @@ impl Engine for RocksEngine {
             }
             std::thread::sleep(STALL_PAUSE);
         }
+    }
+
+    fn write_at_once(&self, batch: &Batch) -> bool {
+        let _timer = COMMIT_SECONDS.start_timer();
+        self.translate(batch).is_ok_and(|batch| self.db.write_opt(batch, &self.write).is_ok())
     }
 
     fn load<'a>(&self, cf: Cf, rows: &mut dyn Iterator<Item = (&'a [u8], &'a [u8])>) -> Result<()> {

@@ -56,6 +56,10 @@ fn on_a_small_disk() {
     let full = (0..20_000).find_map(|i| write(i).err().map(|e| (i, e)));
     let (written, fault) = full.expect("the disk is full");
     assert!(matches!(&fault, Error::Storage(text) if text.contains("No space left")), "{fault}");
+    let mut refused = Batch::default();
+    refused.put(Cf::Kv, "refused", "value");
+    assert!(!engine.write_at_once(&refused));
+    assert_eq!(engine.snapshot().get(Cf::Kv, b"refused").expect("reads go on"), None);
     for _ in 0..5 {
         assert!(matches!(engine.flush(), Err(Error::Storage(_))));
         assert!(matches!(engine.checkpoint(&dir.join("copy")), Err(Error::Storage(_))));

@@ -2,7 +2,7 @@
 
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType,
-    DataBlockIndexType, Env, LogLevel, Options, WriteBufferManager,
+    DataBlockIndexType, LogLevel, Options, WriteBufferManager,
 };
 
 use super::error;
@@ -50,18 +50,16 @@ impl Default for RocksOptions {
 
 impl RocksOptions {
     /// The settings of the whole database.
-    pub(super) fn database(&self, create: bool) -> Result<Options> {
-        let mut env = Env::new().map_err(|e| error("set up RocksDB", e))?;
-        // Compaction must not take the cores from the requests.
-        env.lower_thread_pool_cpu_priority();
+    pub(super) fn database(&self, create: bool) -> Options {
         let mut options = Options::default();
-        options.set_env(&env);
         options.create_if_missing(create);
         options.create_missing_column_families(create);
         options.set_error_if_exists(create);
         options.set_paranoid_checks(true);
         options.set_atomic_flush(true);
         options.set_max_open_files(self.max_open_files);
+        // At the priority of everybody else: at a lower one they starve where other programs keep
+        // the cores busy, until writes have to wait for them.
         options.set_max_background_jobs(self.background_jobs);
         // No stalls at this bound: a disk that cannot take a flush must give an
         // error, not a hang. Writes wait where a column family has
@@ -85,7 +83,7 @@ impl RocksOptions {
         options.set_keep_log_file_num(2);
         options.set_stats_dump_period_sec(0);
         options.set_stats_persist_period_sec(0);
-        Ok(options)
+        options
     }
 
     /// The settings of every column family; they share one cache.

@@ -61,7 +61,7 @@ impl Snapshot for RocksSnapshot {
         read.fill_cache(fill_cache);
         let iter = family(self.0.borrow_owner(), cf)
             .map(|family| self.0.borrow_dependent().snapshot.raw_iterator_cf_opt(family, read));
-        Box::new(RocksCursor { iter, cf })
+        Box::new(RocksCursor { iter, cf, valid: false })
     }
 }
 
@@ -70,6 +70,8 @@ struct RocksCursor<'a> {
     /// An error where the column family is missing.
     iter: Result<DBRawIterator<'a>>,
     cf: Cf,
+    /// As the iterator said after its last move: asking it goes through several calls.
+    valid: bool,
 }
 
 impl<'a> RocksCursor<'a> {
@@ -77,7 +79,8 @@ impl<'a> RocksCursor<'a> {
     fn step(&mut self, step: impl FnOnce(&mut DBRawIterator<'a>)) -> Result<()> {
         let iter = self.iter.as_mut().map_err(|e| e.clone())?;
         step(iter);
-        if iter.valid() {
+        self.valid = iter.valid();
+        if self.valid {
             return Ok(());
         }
         iter.status().map_err(|e| error(self.cf.name(), e))
@@ -102,7 +105,7 @@ impl Cursor for RocksCursor<'_> {
     }
 
     fn valid(&self) -> bool {
-        self.iter.as_ref().is_ok_and(DBRawIterator::valid)
+        self.valid
     }
 
     fn key(&self) -> &[u8] {
