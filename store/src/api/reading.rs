@@ -32,6 +32,7 @@ impl Read {
     pub fn is_cheap(&self) -> bool {
         match self {
             Read::Range(range) => is_cheap_range(range),
+            Read::Txn(txn) if txn.compare.iter().any(|compare| !compare.range_end.is_empty()) => false,
             Read::Txn(txn) => txn.success.iter().chain(&txn.failure).all(|op| match &op.request {
                 Some(Request::RequestRange(range)) => is_cheap_range(range),
                 _ => false,
@@ -58,9 +59,9 @@ fn is_serializable(request: &pb::TxnRequest) -> bool {
 
 /// As [`Read::is_cheap`].
 pub(super) fn is_cheap_range(range: &pb::RangeRequest) -> bool {
-    range.range_end.is_empty()
-        || (range.count_only && unfiltered(range))
-        || ((1..=INLINE_LIMIT).contains(&range.limit) && unfiltered(range))
+    let is_short = range.count_only || (1..=INLINE_LIMIT).contains(&range.limit);
+    // At an earlier revision, all that has changed since is looked at.
+    range.range_end.is_empty() || (is_short && range.revision <= 0 && unfiltered(range))
 }
 
 /// Has neither an order of its own nor a filter, which would visit everything.

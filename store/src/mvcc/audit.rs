@@ -6,7 +6,7 @@
 //! version, leases of keys exist, and the index file gives the same index as
 //! the rows. Nothing is changed.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::{DefaultHasher, Hasher};
 use std::path::Path;
 
 use crate::aside;
@@ -70,8 +70,11 @@ pub fn audit(engine: &dyn Engine, index_file: Option<&Path>) -> Result<Audit> {
             stored.revision, stored.compact_revision
         )));
     }
-    let (events, versions) =
-        aside("skiff-audit", || events(snapshot, stored), || versions(snapshot, stored))?;
+    let (events, versions) = aside(
+        "skiff-audit",
+        || events(snapshot, stored),
+        || versions(snapshot, stored, index_file.is_some()),
+    )?;
     let ((versions, index), events) = (versions?, events?);
     let state = State::with_index(snapshot, stored.clone(), index)?;
     if versions.changes != events.changes {
@@ -103,7 +106,7 @@ pub fn audit(engine: &dyn Engine, index_file: Option<&Path>) -> Result<Audit> {
     Ok(Audit {
         revision: stored.revision,
         compact_revision: stored.compact_revision,
-        keys: state.index.len(),
+        keys: versions.live,
         versions: versions.all,
         events: events.all,
         leases: state.leases.len(),
@@ -115,6 +118,8 @@ pub fn audit(engine: &dyn Engine, index_file: Option<&Path>) -> Result<Audit> {
 #[derive(Default)]
 struct Counted {
     all: usize,
+    /// Of versions: those that are a key's newest, and no tombstone.
+    live: usize,
     above_compaction: usize,
     /// What the changes above the compacted revision hash to, in whatever order
     /// they were added: a look into the other family for each row would cost
@@ -128,14 +133,20 @@ impl Counted {
         if revision > stored.compact_revision {
             self.above_compaction += 1;
             let mut hasher = DefaultHasher::new();
-            (key, revision, sub, deletes).hash(&mut hasher);
+            hasher.write_u128((revision as u128) << 64 | u128::from(sub) << 1 | u128::from(deletes));
+            hasher.write(key);
             self.changes = self.changes.wrapping_add(hasher.finish());
         }
     }
 }
 
-/// Checks the `kv` rows, newest to oldest within a key; gives their index, too.
-fn versions(snapshot: &dyn Snapshot, stored: &StoredState) -> Result<(Counted, Tree<Key, Meta>)> {
+/// Checks the `kv` rows, newest to oldest within a key; gives their index, too: the whole one, or that of the keys
+/// with a lease.
+fn versions(
+    snapshot: &dyn Snapshot,
+    stored: &StoredState,
+    whole: bool,
+) -> Result<(Counted, Tree<Key, Meta>)> {
     let (mut counted, mut live) = (Counted::default(), Builder::new());
     let mut cursor = snapshot.cursor(Cf::Kv, false);
     cursor.seek(&[])?;
@@ -158,7 +169,8 @@ fn versions(snapshot: &dyn Snapshot, stored: &StoredState) -> Result<(Counted, T
                 check_version(pair, escaped == encoded, revision)
                     .map_err(|what| damaged(format!("{}: {what}", place())))?;
                 counted.add(pair.key, (revision, sub), false, stored);
-                if newest {
+                counted.live += usize::from(newest);
+                if newest && (whole || pair.lease != 0) {
                     let meta = pair.meta(sub, cursor.value().len());
                     live.push(Key::from(pair.key), meta).map_err(state::out_of_order)?;
                 }

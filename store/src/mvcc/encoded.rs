@@ -1,6 +1,6 @@
 //! A range as bytes: pairs are stored as a `RangeResponse` carries them, and go out as they lie.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
 
@@ -58,64 +58,57 @@ impl Encoded {
         Ok(Self { view, rest, tail: tail.into(), size, piece_bytes, done: false })
     }
 
-    /// The next pairs, about as many as make a piece, and their bytes.
-    fn take(&mut self) -> (Vec<(Key, Meta)>, usize) {
-        let (mut taken, mut bytes) = (Vec::new(), 0);
-        match &mut self.rest {
+    fn piece(&mut self) -> Result<Bytes> {
+        let (view, most) = (&self.view, self.piece_bytes);
+        let mut piece = Vec::with_capacity(self.size.min(most as u64) as usize + self.tail.len());
+        let left = match &mut self.rest {
             Rest::Now(range, left) => {
                 let (start, end) = range.bounds();
-                for (key, meta) in self.view.state.index.range(start, end).take(*left) {
-                    if bytes >= self.piece_bytes {
-                        break;
-                    }
-                    bytes += pair_bytes(meta);
-                    taken.push((key.clone(), *meta));
+                let pairs = view.state.index.range(start, end).take(*left);
+                if let Some((count, last)) = fill(&mut piece, most, view, pairs)? {
+                    (*range, *left) = (range.after(last), *left - count);
                 }
-                *left -= taken.len();
-                if let Some((key, _)) = taken.last() {
-                    *range = range.after(key);
-                }
+                *left
             }
             Rest::Then(pairs) => {
-                while bytes < self.piece_bytes
-                    && let Some((key, meta)) = pairs.next()
-                {
-                    bytes += pair_bytes(&meta);
-                    taken.push((key, meta));
-                }
+                let rest = pairs.as_slice().iter().map(|(key, meta)| (key, meta));
+                let count = fill(&mut piece, most, view, rest)?.map_or(0, |(count, _)| count);
+                pairs.by_ref().take(count).for_each(drop);
+                pairs.len()
             }
-        }
-        (taken, bytes)
-    }
-
-    fn is_last(&self) -> bool {
-        match &self.rest {
-            Rest::Now(_, left) => *left == 0,
-            Rest::Then(pairs) => pairs.len() == 0,
-        }
-    }
-
-    fn piece(&mut self) -> Result<Bytes> {
-        let (pairs, bytes) = self.take();
-        let mut piece = BytesMut::with_capacity(bytes + self.tail.len());
-        let mut rows = Fetcher::new(&self.view);
-        for (key, meta) in &pairs {
-            let pair = rows.stored(key, meta)?;
-            // The answer's length has been told.
-            if pair.len() != meta.size as usize {
-                let key = String::from_utf8_lossy(key);
-                return Err(Error::Corruption(format!("key {key:?} has another size than the index says")));
-            }
-            encode_key(KVS, WireType::LengthDelimited, &mut piece);
-            encode_varint(pair.len() as u64, &mut piece);
-            piece.put_slice(pair);
-        }
-        if self.is_last() {
-            piece.put_slice(&self.tail);
+        };
+        if left == 0 {
+            piece.extend_from_slice(&self.tail);
             self.done = true;
         }
-        Ok(piece.freeze())
+        Ok(piece.into())
     }
+}
+
+/// Puts as many pairs into a piece as fit in `most` bytes, but at least one; answers how many, and the last key.
+fn fill<'a>(
+    piece: &mut Vec<u8>,
+    most: usize,
+    view: &View,
+    pairs: impl Iterator<Item = (&'a Key, &'a Meta)>,
+) -> Result<Option<(usize, &'a Key)>> {
+    let (mut rows, mut taken) = (Fetcher::new(view), None);
+    for (count, (key, meta)) in (1..).zip(pairs) {
+        if taken.is_some() && piece.len() + pair_bytes(meta) > most {
+            break;
+        }
+        let pair = rows.stored(key, meta)?;
+        // The answer's length has been told.
+        if pair.len() != meta.size as usize {
+            let key = String::from_utf8_lossy(key);
+            return Err(Error::Corruption(format!("key {key:?} has another size than the index says")));
+        }
+        encode_key(KVS, WireType::LengthDelimited, piece);
+        encode_varint(pair.len() as u64, piece);
+        piece.extend_from_slice(pair);
+        taken = Some((count, key));
+    }
+    Ok(taken)
 }
 
 /// Bytes of a pair in the answer.

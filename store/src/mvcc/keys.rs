@@ -24,7 +24,10 @@ pub(crate) const EVENT_KEY_LEN: usize = 12;
 /// Appends the escaped user key and its terminator.
 pub(crate) fn put_escaped(out: &mut impl BufMut, key: &[u8]) {
     let mut rest = key;
-    while let Some(zero) = rest.iter().position(|byte| *byte == 0) {
+    // Hardly any key has one, which is found out a word at a time.
+    while rest.contains(&0)
+        && let Some(zero) = rest.iter().position(|byte| *byte == 0)
+    {
         out.put_slice(&rest[..zero]);
         out.put_slice(&ESCAPED_ZERO);
         rest = &rest[zero + 1..];

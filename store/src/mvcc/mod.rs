@@ -31,11 +31,13 @@ mod hash;
 mod history;
 mod index_file;
 mod keys;
+mod light;
 mod pair;
 mod prepared;
 mod range;
 mod read;
 mod rebase;
+mod row_cache;
 mod sorter;
 mod state;
 mod unreadable;
@@ -165,9 +167,16 @@ pub(crate) struct Shared {
     current: RwLock<(Arc<dyn Engine>, Arc<View>)>,
     /// Bytes that compaction has removed.
     bytes_removed: AtomicI64,
+    /// How far it has got, for whoever must not wait for a step.
+    compacted_through: AtomicI64,
 }
 
 impl Shared {
+    fn note(&self, compaction: &Compaction) {
+        self.bytes_removed.store(compaction.stored.bytes_removed, Ordering::Relaxed);
+        self.compacted_through.store(compaction.stored.done_through, Ordering::Release);
+    }
+
     fn view(&self) -> Arc<View> {
         self.current.read().1.clone()
     }
@@ -198,8 +207,11 @@ impl Mvcc {
     /// [`Error::Storage`] where a newer version wrote it.
     pub fn open(engine: Arc<dyn Engine>, config: MvccConfig) -> Result<Arc<Self>> {
         let (view, compaction) = load(engine.as_ref(), &config)?;
-        let bytes_removed = AtomicI64::new(compaction.stored.bytes_removed);
-        let shared = Arc::new(Shared { current: RwLock::new((engine, Arc::new(view))), bytes_removed });
+        let shared = Arc::new(Shared {
+            current: RwLock::new((engine, Arc::new(view))),
+            bytes_removed: compaction.stored.bytes_removed.into(),
+            compacted_through: compaction.stored.done_through.into(),
+        });
         let history: Weak<Shared> = Arc::downgrade(&shared);
         let revision = shared.view().state.stored.revision;
         let hub = match config.watch_threads {
@@ -224,7 +236,7 @@ impl Mvcc {
         let _applier = self.applier.lock();
         let mut compaction = self.compaction.lock();
         *compaction = loaded;
-        self.shared.bytes_removed.store(compaction.stored.bytes_removed, Ordering::Relaxed);
+        self.shared.note(&compaction);
         *self.shared.current.write() = (engine, Arc::new(view));
         self.hub.reset();
         Ok(())
@@ -240,6 +252,17 @@ impl Mvcc {
         let _applier = self.applier.lock();
         let prepared = self.evaluate(entries)?;
         self.publish(prepared)
+    }
+
+    /// As [`Mvcc::apply`], for whoever must not wait. `None` where it would have to, where the commands may read
+    /// much, or where it fails: nothing was applied.
+    pub fn apply_at_once(&self, entries: &[Entry]) -> Option<Vec<EntryOutcome>> {
+        let _applier = self.applier.try_lock()?;
+        if !light::are_light(&self.shared.view().state, entries) {
+            return None;
+        }
+        let prepared = self.evaluate(entries).ok()?;
+        self.shared.engine().write_at_once(&prepared.batch).then(|| self.show(prepared))
     }
 
     /// Evaluates entries as [`Mvcc::apply`] does and changes nothing yet: for
@@ -287,18 +310,22 @@ impl Mvcc {
     }
 
     /// Writes and publishes; the caller holds the applier's lock.
-    fn publish(&self, prepared: Prepared) -> Result<Vec<EntryOutcome>> {
-        let Prepared { state, batch, events, outcomes, .. } = prepared;
-        if batch.ops.is_empty() {
-            return Ok(outcomes);
+    fn publish(&self, mut prepared: Prepared) -> Result<Vec<EntryOutcome>> {
+        if prepared.batch.ops.is_empty() {
+            return Ok(prepared.outcomes);
         }
-        let engine = self.shared.engine();
-        engine.write(batch)?;
+        self.shared.engine().write(std::mem::take(&mut prepared.batch))?;
+        Ok(self.show(prepared))
+    }
+
+    /// Lets readers and watchers see what was written.
+    fn show(&self, prepared: Prepared) -> Vec<EntryOutcome> {
+        let Prepared { base, state, events, outcomes, .. } = prepared;
         let revision = state.stored.revision;
-        let next = Arc::new(View::new(state, engine.snapshot()));
+        let next = Arc::new(base.later(state, self.shared.engine().snapshot()));
         self.shared.current.write().1 = next;
         self.hub.publish(revision, events.into_iter().map(PublishedEvent::from).collect());
-        Ok(outcomes)
+        outcomes
     }
 
     fn check_order(&self, view: &View, entries: &[Entry]) -> Result<()> {
@@ -477,7 +504,7 @@ impl Mvcc {
     /// Whether auth is on, the auth revision, and the current revision: what
     /// every request needs.
     pub fn vitals(&self) -> (bool, u64, i64) {
-        let view = self.shared.view();
+        let view = &self.shared.current.read().1;
         (view.state.auth.enabled(), view.state.auth.revision(), view.state.stored.revision)
     }
 
@@ -573,7 +600,7 @@ impl Mvcc {
             self.config.compaction_batch,
         )?;
         reach(Point::CompactionStep);
-        self.shared.bytes_removed.store(compaction.stored.bytes_removed, Ordering::Relaxed);
+        self.shared.note(&compaction);
         drop(compaction);
         if !more {
             self.renew_view();
@@ -586,13 +613,13 @@ impl Mvcc {
     fn renew_view(&self) {
         let _applier = self.applier.lock();
         let (engine, view) = self.shared.current.read().clone();
-        let renewed = Arc::new(View::new(view.state.clone(), engine.snapshot()));
+        let renewed = Arc::new(view.later(view.state.clone(), engine.snapshot()));
         self.shared.current.write().1 = renewed;
     }
 
     /// True once everything up to `revision` has been compacted physically.
     pub fn compacted_physically(&self, revision: i64) -> bool {
-        self.compaction.lock().stored.done_through >= revision
+        self.shared.compacted_through.load(Ordering::Acquire) >= revision
     }
 
     /// Gives unused space back; blocks, others go on.

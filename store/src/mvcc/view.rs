@@ -13,12 +13,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 use crate::engine::{Cf, Cursor, Snapshot};
 use crate::error::{ApiError, Error, Result};
 use crate::mvcc::keys;
 use crate::mvcc::range::KeyRange;
+use crate::mvcc::row_cache::RowCache;
 use crate::mvcc::state::{self, Key, Meta, State};
 use crate::pb::mvccpb::KeyValue;
 
@@ -36,6 +37,8 @@ pub(crate) struct View {
     pub(crate) overlay: Overlay,
     /// Keys changed by the overlay, with the revision of each change.
     pub(crate) overlay_changes: Vec<(i64, Key)>,
+    /// Shared by all views of one history.
+    cache: Arc<RowCache>,
 }
 
 /// Keys picked by a range, before values are fetched.
@@ -54,8 +57,24 @@ const MIN_CHANGES: usize = 4096;
 impl View {
     /// A view of what an engine snapshot holds.
     pub(crate) fn new(state: State, snapshot: Arc<dyn Snapshot>) -> Self {
+        Self::with_cache(state, snapshot, Arc::default())
+    }
+
+    /// A view of what has become of this one.
+    pub(crate) fn later(&self, state: State, snapshot: Arc<dyn Snapshot>) -> Self {
+        Self::with_cache(state, snapshot, self.cache.clone())
+    }
+
+    fn with_cache(state: State, snapshot: Arc<dyn Snapshot>, cache: Arc<RowCache>) -> Self {
         let snapshot_revision = state.stored.revision;
-        Self { state, snapshot, snapshot_revision, overlay: Overlay::new(), overlay_changes: Vec::new() }
+        Self {
+            state,
+            snapshot,
+            snapshot_revision,
+            overlay: Overlay::new(),
+            overlay_changes: Vec::new(),
+            cache,
+        }
     }
 
     /// The revision that a request for `revision` reads at.
@@ -230,12 +249,11 @@ impl View {
         let row = keys::version_key(key, meta.mod_revision, meta.sub);
         let value = match self.overlay.get(&row) {
             Some(value) => Some(value.clone()),
-            None => self.snapshot.get(Cf::Kv, &row)?,
+            None => self.cache.get((meta.mod_revision, meta.sub), || self.snapshot.get(Cf::Kv, &row))?,
         };
-        match value {
-            Some(value) => live_version(&row, value),
-            None => Err(missing(key, meta)),
-        }
+        // Where damage gave two keys one place, neither must be told the other's value.
+        let pair = value.map(|value| live_version(&row, value)).transpose()?;
+        pair.filter(|pair| pair.key == key).ok_or_else(|| missing(key, meta))
     }
 
     /// The pairs that the index names, in key order.
@@ -254,14 +272,13 @@ impl View {
 pub(crate) struct Fetcher<'a> {
     view: &'a View,
     cursor: Box<dyn Cursor + 'a>,
-    positioned: bool,
     /// The row that was fetched last.
-    row: BytesMut,
+    row: Vec<u8>,
 }
 
 impl<'a> Fetcher<'a> {
     pub(crate) fn new(view: &'a View) -> Self {
-        Self { view, cursor: view.snapshot.cursor(Cf::Kv, true), positioned: false, row: BytesMut::new() }
+        Self { view, cursor: view.snapshot.cursor(Cf::Kv, true), row: Vec::new() }
     }
 
     /// The pair that the index names; keys must ascend from call to call.
@@ -278,30 +295,31 @@ impl<'a> Fetcher<'a> {
         if let Some(value) = self.view.overlay.get(&self.row[..]) {
             return Ok(value);
         }
-        self.go_to_row()?;
-        if !self.cursor.valid() || self.cursor.key() != self.row {
+        if !self.go_to_row()? {
             return Err(missing(key, meta));
         }
         Ok(self.cursor.value())
     }
 
     /// Neighbours are a step or two away (older versions lie between them); a
-    /// seek costs several steps.
-    fn go_to_row(&mut self) -> Result<()> {
+    /// seek costs several steps. Answers whether the row is there.
+    fn go_to_row(&mut self) -> Result<bool> {
         const STEPS: usize = 4;
-        if self.positioned {
-            for _ in 0..STEPS {
-                if !self.cursor.valid() || *self.cursor.key() >= self.row[..] {
-                    break;
-                }
-                self.cursor.next()?;
+        for _ in 0..STEPS {
+            if !self.cursor.valid() {
+                break;
             }
-            if self.cursor.valid() && self.cursor.key() == self.row {
-                return Ok(());
+            self.cursor.next()?;
+            if self.is_on_row() {
+                return Ok(true);
             }
         }
-        self.positioned = true;
-        self.cursor.seek(&self.row)
+        self.cursor.seek(&self.row)?;
+        Ok(self.is_on_row())
+    }
+
+    fn is_on_row(&self) -> bool {
+        self.cursor.valid() && self.cursor.key() == self.row
     }
 }
 
