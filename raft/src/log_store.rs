@@ -31,7 +31,7 @@ const READ_CHUNK_BYTES: usize = 1 << 20;
 /// Recent entries kept decoded; the applier is rarely further behind.
 const RECENT_ENTRIES: usize = 4096;
 /// Bytes of the entries kept decoded.
-const RECENT_BYTES: usize = 8 << 20;
+const RECENT_BYTES: usize = 1 << 20;
 
 /// Log storage and reader of one member. Clones share the log.
 #[derive(Clone)]

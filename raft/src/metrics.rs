@@ -1,7 +1,7 @@
 //! What the node counts, under etcd's names.
 
 use std::collections::BTreeMap;
-use std::sync::LazyLock;
+use std::sync::{LazyLock, OnceLock};
 use std::time::Duration;
 
 use prometheus::{
@@ -33,6 +33,8 @@ pub struct Metrics {
     pub read_indexes_failed: IntCounter,
     pub apply_duration: HistogramVec,
     pub range_duration: HistogramVec,
+    /// Its series of failures and of successes, once there were some.
+    range_series: [OnceLock<Histogram>; 2],
     pub keys: IntGauge,
     pub compaction_pause: Histogram,
     pub compaction_total: Histogram,
@@ -120,6 +122,7 @@ impl Metrics {
                 .buckets(exponential(0.0001, 20)),
                 &["success"],
             )),
+            range_series: Default::default(),
             keys: gauge("etcd_debugging_mvcc_keys_total", "Total number of keys."),
             compaction_pause: histogram(
                 "etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds",
@@ -191,8 +194,8 @@ impl Metrics {
 
     /// Records a range that was evaluated.
     pub fn range(&self, success: bool, took: Duration) {
-        let success = if success { "true" } else { "false" };
-        self.range_duration.with_label_values(&[success]).observe(took.as_secs_f64());
+        let find = || self.range_duration.with_label_values(&[&success.to_string()]);
+        self.range_series[usize::from(success)].get_or_init(find).observe(took.as_secs_f64());
     }
 
     /// Records commands that were applied in one go, up to the log's `index`:

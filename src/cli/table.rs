@@ -71,7 +71,7 @@ const FLAGS: &[Flag] = &[
     on(Member, "enable-grpc-gateway", Bool, "true", "Serve every call as JSON over HTTP too, below /v3/."),
     on(Member, "listen-peer-urls", List, "http://localhost:2380", "URLs to take other members' traffic on."),
     on(Member, "snapshot-count", Int, "10000", "If given: applied log entries after which the state is made durable and the log cut; in any case after 64 MiB or five minutes."),
-    on(Member, "snapshot-catchup-entries", Int, "5000", "Entries kept for members that lag a little.")
+    on(Member, "snapshot-catchup-entries", Int, "5000", "Entries kept for members that lag a little; fewer where they have more than 16 KiB on average.")
         .or(&["experimental-snapshot-catchup-entries"]),
     on(Member, "snapshot-format", Choice(&["etcd", "native"]), "etcd", "What `etcdctl snapshot save` gets: a file that etcd's tools read too, or the store's own files, which only skiff restores, and faster. Not a flag of etcd's."),
     on(Member, "heartbeat-interval", Int, "100", "Milliseconds between two heartbeats of the leader."),

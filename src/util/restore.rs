@@ -120,7 +120,7 @@ pub(crate) fn make(
     node.data_dir.clone_from(&beside);
     let engine = |dir: &Path| {
         // The audit reads all there is, which checks the sums of all blocks.
-        let engine = RocksEngine::open(dir, &RocksOptions::default())?;
+        let engine = RocksEngine::open(dir, &RocksOptions { compact: false, ..RocksOptions::default() })?;
         audit(&engine, None)?;
         Ok(Arc::new(engine) as Arc<dyn Engine>)
     };

@@ -47,7 +47,7 @@ pub struct NodeConfig {
     pub election_timeout: Duration,
     /// Ask before electing, so that a member that cannot win disturbs nobody.
     pub pre_vote: bool,
-    /// Entries kept below a flush for peers that lag.
+    /// Entries kept below a flush for peers that lag; fewer of large ones.
     pub catchup_entries: u64,
     /// Bytes of commands between two flushes of the state: bounds a restart.
     pub flush_bytes: u64,

@@ -24,6 +24,7 @@ mod moving;
 mod proposer;
 mod quota;
 mod read_index;
+mod retention;
 pub(crate) mod start;
 mod store;
 mod tasks;

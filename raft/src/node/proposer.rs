@@ -31,6 +31,8 @@ use crate::types::{Proposal, TypeConfig};
 
 /// Pause before a refused proposal is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
+/// How long a proposal waits, at most, for all but one of those before it.
+const LINGER: Duration = Duration::from_millis(1);
 
 /// A reply and the index of the entry that held the command.
 #[derive(Debug)]
@@ -131,12 +133,14 @@ impl Proposer {
 
 /// Takes from the queue and proposes, until the node stops.
 pub(crate) async fn run(core: Arc<Core>, mut queue: Queue) {
-    let in_flight = Arc::new(Semaphore::new(core.config.proposals_in_flight.max(1)));
+    let most = core.config.proposals_in_flight.max(1);
+    let in_flight = Arc::new(Semaphore::new(most));
     let mut leader = core.watch_leader();
     let mut batch: Vec<Ask> = Vec::new();
     loop {
         let Some(first) = core.until_stop(queue.asks.recv()).await.flatten() else { return };
         let Some(Ok(permit)) = core.until_stop(in_flight.clone().acquire_owned()).await else { return };
+        gather(&in_flight, most - 1).await;
         fill(&mut batch, first, &mut queue, core.config.proposal_limit);
         loop {
             batch.retain(|ask| !ask.waiter.answer.is_closed());
@@ -159,6 +163,18 @@ pub(crate) async fn run(core: Arc<Core>, mut queue: Queue) {
                 return;
             }
         }
+    }
+}
+
+/// Lets more writes come where other proposals are under way, of `others` that may be: an entry costs every member
+/// more than several writes in it do. A write that comes alone never waits.
+async fn gather(in_flight: &Semaphore, others: usize) {
+    match others - in_flight.available_permits() {
+        0 => {}
+        // Requests that have arrived are read first.
+        1 => tokio::task::yield_now().await,
+        // The disk has work, and the next is there too.
+        _ => drop(tokio::time::timeout(LINGER, in_flight.acquire_many(others as u32 - 1)).await),
     }
 }
 

@@ -41,7 +41,7 @@ pub(crate) async fn check(core: &Arc<Core>, op: &Op) -> Result<()> {
     }
     if !is_raised(core) {
         tracing::warn!(quota, "the quota is used up; raising the NOSPACE alarm");
-        core.execute(alarm(core, pb::alarm_request::AlarmAction::Activate)).await?;
+        Box::pin(core.execute(alarm(core, pb::alarm_request::AlarmAction::Activate))).await?;
     }
     Err(ApiError::NoSpace.into())
 }

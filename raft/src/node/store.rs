@@ -1,10 +1,13 @@
 //! The node as a [`Store`].
+//!
+//! What is seldom waited for is boxed: a future is as large as its largest step, and every request copies it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
+use futures::TryFutureExt;
 use openraft::async_runtime::WatchReceiver;
 use skiff_store::api::{
     EncodedRange, RangeStream, Read, ReadReply, SnapshotSpec, SnapshotStream, Status, Store, Vitals, Write,
@@ -38,7 +41,9 @@ impl Store for Node {
             return Err(NodeError::NotSupportedForLearner.into());
         }
         if let Read::LeaseTimeToLive(request) = read {
-            return leases::time_to_live(core, caller, request).await.map(ReadReply::LeaseTimeToLive);
+            return Box::pin(leases::time_to_live(core, caller, request))
+                .await
+                .map(ReadReply::LeaseTimeToLive);
         }
         if read.is_linearizable() {
             core.reads.barrier(core).await?;
@@ -86,7 +91,9 @@ impl Store for Node {
         }
         let write = match write {
             Write::LeaseKeepAlive(request) => {
-                return leases::keep_alive(core, caller, request.id).await.map(WriteReply::LeaseKeepAlive);
+                return Box::pin(leases::keep_alive(core, caller, request.id))
+                    .await
+                    .map(WriteReply::LeaseKeepAlive);
             }
             other => other,
         };
@@ -98,7 +105,7 @@ impl Store for Node {
         quota::check(core, &op).await?;
         let reply = core.execute(Command { op: Some(op), caller: caller.cloned() }).await?;
         if let Some(revision) = physical {
-            core.wait_compacted(revision).await?;
+            Box::pin(core.wait_compacted(revision)).await?;
         }
         Ok(reply)
     }
@@ -203,8 +210,8 @@ impl Node {
     /// Holds reads of this member's own state until it is as new as before the
     /// restart: such a read may be old, but never goes back.
     async fn recovered(&self) -> Result<()> {
-        let Some(tail) = self.tail else { return Ok(()) };
-        let wait = self.recovered.get_or_init(|| self.core.shared.wait_recovered(tail));
+        let Some(tail) = self.tail.filter(|_| !self.recovered.initialized()) else { return Ok(()) };
+        let wait = Box::pin(self.recovered.get_or_init(|| self.core.shared.wait_recovered(tail)));
         match tokio::time::timeout(self.core.config.request_timeout(), wait).await {
             Ok(_) => self.core.check_running(),
             Err(_) => Err(self.core.timeout_error().into()),
@@ -224,23 +231,24 @@ impl Core {
             return Ok(());
         }
         let mut applied = self.shared.watch_membership();
-        self.in_time(async {
+        self.in_time(Box::pin(async {
             let counts = applied.wait_for(|membership| !is_promised(membership.membership(), self.member_id));
             let counts = self.until_stop(counts).await.ok_or(NodeError::Stopped)?;
             counts.map_err(|_| NodeError::Stopped)?;
             self.counted.store(true, Ordering::Relaxed);
             Ok(())
-        })
+        }))
         .await
     }
 
     /// Proposes a command and waits until this member has applied it.
     pub(crate) async fn execute(&self, command: Command) -> Result<WriteReply> {
+        let submitted = self.submit(command)?;
         self.in_time(async {
-            let done = self.submit(command).await?;
+            let done = submitted.await?;
             // Where another member led: until here, so that the client reads its write.
             if self.shared.applied_index() < done.index {
-                self.shared.wait_applied(done.index).await;
+                Box::pin(self.shared.wait_applied(done.index)).await;
             }
             done.reply
         })
@@ -250,22 +258,17 @@ impl Core {
     /// Proposes a command; answers the index of its entry, which this member,
     /// where another one leads, need not have applied.
     pub(crate) async fn propose(&self, command: Command) -> Result<u64> {
-        self.in_time(async {
-            let done = self.submit(command).await?;
-            done.reply.map(|_| done.index)
-        })
-        .await
+        let done = self.in_time(self.submit(command)?).await?;
+        done.reply.map(|_| done.index)
     }
 
-    async fn submit(&self, command: Command) -> Result<Done> {
-        self.proposer.submit(command, false)?.await.map_err(|_| NodeError::Stopped)?
+    fn submit(&self, command: Command) -> Result<impl Future<Output = Result<Done>> + use<>> {
+        Ok(self.proposer.submit(command, false)?.unwrap_or_else(|_| Err(NodeError::Stopped.into())))
     }
 
-    async fn in_time<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
-        match tokio::time::timeout(self.config.request_timeout(), work).await {
-            Ok(done) => done,
-            Err(_) => Err(self.timeout_error().into()),
-        }
+    fn in_time<T>(&self, work: impl Future<Output = Result<T>>) -> impl Future<Output = Result<T>> {
+        let timed = tokio::time::timeout(self.config.request_timeout(), work);
+        timed.unwrap_or_else(|_| Err(self.timeout_error().into()))
     }
 
     /// Waits until everything up to `revision` is compacted physically.

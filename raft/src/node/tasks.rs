@@ -11,6 +11,7 @@ use skiff_store::pb::skiff::v1::{Command, command::Op};
 use tokio::time::MissedTickBehavior;
 
 use super::core::{Core, End, is_promised};
+use super::retention::Retention;
 use super::{bootstrap, corruption, membership};
 use crate::host;
 use crate::metrics::METRICS;
@@ -241,6 +242,7 @@ pub(crate) async fn publish(core: Arc<Core>) {
 /// Makes the state durable now and then, so that the log can be purged.
 pub(crate) async fn flush(core: Arc<Core>) {
     let mut flushed = core.shared.applied_index();
+    let mut retention = Retention::new(core.config.catchup_entries);
     loop {
         let due = tokio::time::timeout(core.config.flush_interval, core.shared.flush.notified());
         if core.until_stop(due).await.is_none() {
@@ -253,6 +255,10 @@ pub(crate) async fn flush(core: Arc<Core>) {
         flushed = applied;
         // "Building a snapshot" is flushing; openraft then purges the log.
         let _ = core.raft().trigger().snapshot().await;
+        if let Some(index) = retention.flushed(applied, core.shared.applied_bytes()) {
+            // openraft goes no further than what is durable.
+            let _ = core.raft().trigger().purge_log(index).await;
+        }
         if core.until_stop(free_log(&core)).await.is_none() {
             return;
         }
@@ -327,6 +333,6 @@ pub(crate) async fn sweep(core: Arc<Core>) {
     let mut tick = tokio::time::interval(SWEEP_TICK);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     while core.until_stop(tick.tick()).await.is_some() {
-        core.state_dir.sweep();
+        core.state_dir.sweep().await;
     }
 }

@@ -2,6 +2,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use prost::Message;
+use skiff_store::aside;
 use skiff_store::engine::Engine;
 use skiff_store::error::{Error, Result};
 use skiff_store::mvcc::{Rebase, rebase};
@@ -12,7 +13,7 @@ use crate::metadata::Metadata;
 use crate::node::NodeConfig;
 use crate::node::bootstrap::{self, create_private};
 use crate::node::start::wal_error;
-use crate::state::StateDir;
+use crate::state::{StateDir, sync_tree};
 use crate::types::{Membership, StoredMembership, Vote, log_id};
 use crate::wal::{self, Wal, WalOptions};
 
@@ -71,7 +72,10 @@ pub fn restore(
     unpack(&state)?;
     let position = codec::encode_position(Some(&at), &membership);
     let revision = {
-        let engine = engine(&state)?;
+        // The disk works while the processor checks.
+        let (synced, engine) = aside("skiff-sync", || sync_tree(&state), || engine(&state))?;
+        let engine = engine?;
+        synced.map_err(failed)?;
         rebase(engine.as_ref(), &Rebase { term: BEGIN.0, index: BEGIN.1, position, bump })?
     };
     StateDir::begin(&root)?;

@@ -1,4 +1,4 @@
-//! The one thread that changes the state.
+//! What changes the state: one thread, and for light entries the task that has committed them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use openraft::storage::EntryResponder;
+use parking_lot::Mutex;
 use skiff_store::error::{Error, Result};
 use skiff_store::failpoint::{Point, reach};
 use skiff_store::mvcc::{self, EntryOutcome};
@@ -23,10 +24,12 @@ use crate::types::{LogId, Outcome, Payload, StoredMembership, TypeConfig};
 
 /// Batches waiting for the thread: one is applied while the next is read.
 const QUEUE: usize = 2;
+/// Bytes of commands that are applied in less time than it takes to hand them to the thread and back.
+const FEW_BYTES: usize = 16 << 10;
 /// First and longest pause before a failed write is tried again.
 const RETRY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
 
-/// Called on the applier's thread with an outcome that changed leases or tokens,
+/// Called by whoever applies, with an outcome that changed leases or tokens,
 /// before the entry counts as applied.
 pub type Observer = Box<dyn Fn(&EntryOutcome) + Send>;
 
@@ -34,12 +37,13 @@ type Work = Box<dyn FnOnce(&mut State) + Send>;
 
 /// The handle of the thread. Dropping it ends the thread.
 pub struct Applier {
+    state: Arc<Mutex<State>>,
     queue: mpsc::Sender<Work>,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
 
-/// What the thread owns.
+/// What is held while something is applied.
 pub(super) struct State {
     shared: Arc<Shared>,
     observer: Observer,
@@ -57,33 +61,42 @@ impl Applier {
         let (queue, mut work) = mpsc::channel::<Work>(QUEUE);
         let stop = Arc::new(AtomicBool::new(false));
         let membership = shared.membership();
-        let mut state = State { shared, observer, membership, stop: stop.clone(), slow };
+        let state = Arc::new(Mutex::new(State { shared, observer, membership, stop: stop.clone(), slow }));
+        let held = state.clone();
         if let Some(host) = SimHost::current() {
             let turn = move || match work.try_recv() {
                 Ok(work) => {
-                    work(&mut state);
+                    work(&mut held.lock());
                     Turn::Worked
                 }
                 Err(TryRecvError::Empty) => Turn::Idle,
                 Err(TryRecvError::Disconnected) => Turn::Ended,
             };
             host.employ("skiff-apply", Box::new(turn));
-            return Ok(Self { queue, stop, thread: None });
+            return Ok(Self { state, queue, stop, thread: None });
         }
         let thread = std::thread::Builder::new()
             .name("skiff-apply".into())
             .spawn(move || {
                 while let Some(work) = work.blocking_recv() {
-                    work(&mut state);
+                    work(&mut held.lock());
                 }
             })
             .map_err(|e| Error::Other(format!("start the apply thread: {e}")))?;
-        Ok(Self { queue, stop, thread: Some(thread) })
+        Ok(Self { state, queue, stop, thread: Some(thread) })
     }
 
-    /// Applies entries in order and answers their proposers.
-    pub async fn apply(&self, items: Vec<EntryResponder<TypeConfig>>) -> Result<()> {
-        self.run(move |state| state.apply(items)).await
+    /// Applies entries in order and answers their proposers. One call at a time, each to its end.
+    pub async fn apply(&self, mut items: Vec<EntryResponder<TypeConfig>>) -> Result<()> {
+        if are_few_commands(&items)
+            && let Some(mut state) = self.state.try_lock()
+        {
+            state.apply(&mut items, |state, entries| Ok(state.shared.mvcc.apply_at_once(entries)))?;
+        }
+        if items.is_empty() {
+            return Ok(());
+        }
+        self.run(move |state| state.apply(&mut items, |state, entries| state.write(entries).map(Some))).await
     }
 
     /// Runs `work` between two applies.
@@ -99,6 +112,14 @@ impl Applier {
         self.queue.send(work).await.map_err(|_| stopped())?;
         wait.await.map_err(|_| stopped())?
     }
+}
+
+fn are_few_commands(items: &[EntryResponder<TypeConfig>]) -> bool {
+    let bytes = items.iter().map(|(entry, _)| match &entry.payload {
+        Payload::Normal(proposal) => Some(proposal.encoded().len()),
+        Payload::Blank | Payload::Membership(_) => None,
+    });
+    bytes.sum::<Option<usize>>().is_some_and(|bytes| bytes <= FEW_BYTES)
 }
 
 impl Drop for Applier {
@@ -129,13 +150,18 @@ impl State {
         }
     }
 
-    fn apply(&mut self, items: Vec<EntryResponder<TypeConfig>>) -> Result<()> {
+    /// Takes all of `items`, or none where `write` has written nothing.
+    fn apply(
+        &mut self,
+        items: &mut Vec<EntryResponder<TypeConfig>>,
+        write: impl FnOnce(&Self, &[mvcc::Entry]) -> Result<Option<Vec<EntryOutcome>>>,
+    ) -> Result<()> {
         let Some((last, _)) = items.last() else { return Ok(()) };
         let last = last.log_id;
         let started = Instant::now();
         let before = self.membership.clone();
-        let (entries, bytes, compacts) = self.decode(&items)?;
-        let mut outcomes = self.write(&entries)?;
+        let (entries, bytes, compacts) = self.decode(items)?;
+        let Some(mut outcomes) = write(self, &entries)? else { return Ok(()) };
         reach(Point::StateWritten);
         let took = started.elapsed();
         METRICS.applied(&tally(&entries, &outcomes), last.index, took, took > self.slow);
@@ -167,7 +193,7 @@ impl State {
         if compacts {
             self.shared.compaction.notify_one();
         }
-        for ((_, responder), outcome) in items.into_iter().zip(outcomes) {
+        for ((_, responder), outcome) in items.drain(..).zip(outcomes) {
             if let Some(responder) = responder {
                 responder.send(Outcome { replies: outcome.replies });
             }

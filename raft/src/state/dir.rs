@@ -8,6 +8,7 @@
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -15,6 +16,7 @@ use skiff_store::engine::Engine;
 use skiff_store::error::{Error, Result};
 use skiff_store::failpoint::{Point, reach};
 
+use crate::host;
 use crate::snapshot::SnapshotDir;
 
 const CURRENT: &str = "CURRENT";
@@ -28,11 +30,13 @@ pub struct StateDir {
     root: PathBuf,
     engines: EngineFactory,
     inner: Mutex<Inner>,
+    /// Number for the next [`StateDir::scratch`].
+    scratches: AtomicU64,
 }
 
 struct Inner {
     number: u64,
-    /// Number for the next directory of any kind.
+    /// Number for the next state.
     next: u64,
     /// A received snapshot that is in place already but not the state yet.
     moved: Option<u64>,
@@ -63,7 +67,7 @@ impl StateDir {
         remove_others(&root, Some(number)).map_err(failed)?;
         let engine = engines(&dir)?;
         let inner = Mutex::new(Inner { number, next: number + 1, moved: None, retired: Vec::new() });
-        Ok((Self { root, engines, inner }, engine))
+        Ok((Self { root, engines, inner, scratches: AtomicU64::new(1) }, engine))
     }
 
     /// The directory that holds the state under `root`; `None` where there is
@@ -96,9 +100,7 @@ impl StateDir {
     /// A path on the same disk that does not exist: for a checkpoint to send
     /// (`send`) or a snapshot to receive (`recv`).
     pub fn scratch(&self, kind: &str) -> SnapshotDir {
-        let mut inner = self.inner.lock();
-        let number = inner.next;
-        inner.next += 1;
+        let number = self.scratches.fetch_add(1, Ordering::Relaxed);
         SnapshotDir::new(self.root.join(format!("{kind}-{number}")))
     }
 
@@ -128,7 +130,15 @@ impl StateDir {
     }
 
     /// Deletes replaced states nobody reads any more.
-    pub fn sweep(&self) {
+    pub async fn sweep(self: &Arc<Self>) {
+        // Whoever has the lock may wait for the disk; there is a next time.
+        if self.inner.try_lock().is_some_and(|inner| !inner.retired.is_empty()) {
+            let dir = self.clone();
+            let _ = host::run(move || dir.delete_retired()).await;
+        }
+    }
+
+    fn delete_retired(&self) {
         let mut inner = self.inner.lock();
         inner.retired.retain(|(dir, engine)| {
             if engine.strong_count() > 0 {
@@ -226,9 +236,14 @@ fn remove_others(root: &Path, keep: Option<u64>) -> io::Result<()> {
     Ok(())
 }
 
-fn sync_tree(dir: &Path) -> io::Result<()> {
+/// Makes a directory and its files durable.
+pub(crate) fn sync_tree(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
-        File::open(entry?.path())?.sync_all()?;
+        match File::open(entry?.path()) {
+            // An engine that is open there has replaced it, durably.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            file => file?.sync_all()?,
+        }
     }
     File::open(dir)?.sync_all()?;
     match dir.parent() {

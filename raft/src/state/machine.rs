@@ -93,7 +93,7 @@ impl StateMachine {
             })
             .await?;
         (self.replacing.after)();
-        self.dir.sweep();
+        self.dir.sweep().await;
         Ok(())
     }
 

@@ -12,7 +12,7 @@ mod shared;
 mod tally;
 
 pub use applier::{Applier, Observer};
-pub(crate) use dir::write_durably;
 pub use dir::{EngineFactory, StateDir};
+pub(crate) use dir::{sync_tree, write_durably};
 pub use machine::{Replacing, SnapshotBuilder, StateMachine};
 pub use shared::Shared;

@@ -20,6 +20,8 @@ pub struct Shared {
     durable: RwLock<(Option<LogId>, Arc<StoredMembership>)>,
     /// Bytes of commands and entries applied since the last flush was asked for.
     unflushed: (AtomicU64, AtomicU64),
+    /// Bytes of all commands applied since the start.
+    applied_bytes: AtomicU64,
     /// Woken when a compaction was applied.
     pub compaction: Notify,
     /// Woken when enough was applied to be worth a flush.
@@ -45,6 +47,7 @@ impl Shared {
             membership: watch::Sender::new(membership.clone()),
             durable: RwLock::new((applied, membership)),
             unflushed: Default::default(),
+            applied_bytes: Default::default(),
             compaction: Notify::new(),
             flush: Notify::new(),
             flush_at,
@@ -60,6 +63,11 @@ impl Shared {
     /// Index of the last applied entry; 0 before the first.
     pub fn applied_index(&self) -> u64 {
         self.applied().map_or(0, |at| at.index)
+    }
+
+    /// Bytes of all commands applied since the start.
+    pub fn applied_bytes(&self) -> u64 {
+        self.applied_bytes.load(Ordering::Relaxed)
     }
 
     /// Waits until the entry `index` is applied.
@@ -120,6 +128,7 @@ impl Shared {
 
     /// Counts what was applied; asks for a flush each time enough came together.
     pub(super) fn count(&self, bytes: u64, entries: u64) {
+        self.applied_bytes.fetch_add(bytes, Ordering::Relaxed);
         let bytes = self.unflushed.0.fetch_add(bytes, Ordering::Relaxed) + bytes;
         let entries = self.unflushed.1.fetch_add(entries, Ordering::Relaxed) + entries;
         let (most_bytes, most_entries) = self.flush_at;

@@ -71,12 +71,14 @@ pub(super) fn read_back(disk: &dyn Disk, dir: &Path, cache_bytes: usize) -> Resu
     let (Some(first), Some(last)) = (segments.first(), segments.last().cloned()) else { return Ok(None) };
     let mut replay = Replay::new(cache_bytes, first.header.next_index);
     let (mut last_batch, mut end) = (DATA_START, DATA_START);
+    let mut memory = Vec::new();
     for (at, segment) in segments.iter().enumerate() {
-        let file = read_file(segment)?;
+        let file = read_file(segment, memory)?;
         match segments.get(at + 1) {
             Some(next) => replay.inner_segment(segment, &file, next)?,
             None => (last_batch, end) = replay.last_segment(segment, &file, dir)?,
         }
+        memory = file.bytes.try_into_mut().map(Vec::from).unwrap_or_default();
     }
     replay.check_begin(dir, first.header.sequence)?;
     let leftover = leftover.to_vec();
@@ -149,12 +151,14 @@ struct Contents {
     present: u64,
 }
 
-fn read_file(segment: &Segment) -> Result<Contents, Error> {
+/// Reads into the memory of the file before: fresh pages cost more than reading does.
+fn read_file(segment: &Segment, mut bytes: Vec<u8>) -> Result<Contents, Error> {
     // What the header declares is not believed where there is less.
     let there = segment.file.len().map_err(Error::io("look at", &segment.path))?;
-    let mut bytes = vec![0; segment.header.file_bytes.min(there) as usize];
-    let present = segment.file.read_at(&mut bytes, 0).map_err(Error::io("read", &segment.path))? as u64;
-    Ok(Contents { bytes: Bytes::from(bytes), present })
+    bytes.resize(segment.header.file_bytes.min(there) as usize, 0);
+    let present = segment.file.read_at(&mut bytes, 0).map_err(Error::io("read", &segment.path))?;
+    bytes[present..].fill(0);
+    Ok(Contents { bytes: Bytes::from(bytes), present: present as u64 })
 }
 
 /// What lies at a batch boundary.
@@ -391,7 +395,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         std::fs::write(segment_path(dir.path(), 1), header.encode()).expect("a write");
         let segment = open_segment(&ReadOnlyDisk, dir.path(), 1).expect("a header");
-        assert_eq!(read_file(&segment).expect("a file").bytes.len() as u64, DATA_START);
+        assert_eq!(read_file(&segment, Vec::new()).expect("a file").bytes.len() as u64, DATA_START);
         let error = read_back(&ReadOnlyDisk, dir.path(), 0).err().expect("the file is cut off");
         assert!(error.to_string().contains("cut off at 4096 of 1073741824"), "{error}");
     }

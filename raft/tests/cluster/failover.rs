@@ -119,16 +119,26 @@ async fn a_member_that_missed_the_log_gets_a_snapshot() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_within_the_entries_kept_gets_no_snapshot() {
+    assert!(!needs_a_snapshot_after("v").await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn fewer_large_entries_are_kept() {
+    assert!(needs_a_snapshot_after(&"v".repeat(48 << 10)).await);
+}
+
+/// Whether a member needs one that has missed fewer writes of a value than entries are kept.
+async fn needs_a_snapshot_after(value: &str) -> bool {
     let mut cluster = Cluster::start_tuned(3, |config| {
         config.flush_entries = 50;
-        config.catchup_entries = 2000;
+        config.catchup_entries = 700;
     })
     .await;
     let leader = cluster.leader().await;
     let (late, next) = ((leader + 1) % 3, (leader + 2) % 3);
     cluster.stop(late).await;
     for i in 0..600 {
-        put(cluster.node(leader), &format!("k{i}"), "v").await.unwrap();
+        put(cluster.node(leader), &format!("k{i}"), value).await.unwrap();
     }
     // A follower cuts its log whoever lags; then it leads.
     let id = cluster.node(next).id();
@@ -136,8 +146,9 @@ async fn a_member_within_the_entries_kept_gets_no_snapshot() {
     cluster.boot(late).await;
     let revision = cluster.node(leader).status().revision;
     until("the member to catch up", || cluster.node(late).status().revision >= revision).await;
-    assert_eq!(cluster.wires.snapshots(), 0);
+    let snapshots = cluster.wires.snapshots();
     cluster.end().await;
+    snapshots > 0
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

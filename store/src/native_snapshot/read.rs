@@ -26,8 +26,8 @@ pub fn is_native(file: &File) -> bool {
     file.read_exact_at(&mut first, 0).is_ok() && first == MARK.as_bytes()
 }
 
-/// Writes the files of a snapshot into the empty directory `dir`, durably, and compares the checksum meanwhile. They
-/// must not be used unless this succeeds. Blocks.
+/// Writes the files of a snapshot into the empty directory `dir`, and compares the checksum meanwhile. They must
+/// not be used unless this succeeds, and are not synced. Blocks.
 ///
 /// # Errors
 /// [`Error::Corruption`] where it is damaged or cut off; [`Error::Storage`] where the disk fails, or a newer skiff
@@ -36,8 +36,7 @@ pub fn unpack(file: &File, checksum: Checksum, dir: &Path) -> Result<()> {
     let compared = || if checksum == Checksum::Compare { compare(file) } else { Ok(()) };
     let copied = || {
         let failed = |error| Error::Storage(format!("{}: {error}", dir.display()));
-        parts(file)?.iter().try_for_each(|part| copy(file, part, dir)).map_err(failed)?;
-        File::open(dir).and_then(|dir| dir.sync_all()).map_err(failed)
+        parts(file)?.iter().try_for_each(|part| copy(file, part, dir)).map_err(failed)
     };
     let (compared, copied) = aside("skiff-compare", compared, copied)?;
     // What is damaged contradicts itself for that reason.
@@ -91,8 +90,7 @@ fn copy(mut archive: &File, part: &Part, dir: &Path) -> io::Result<()> {
         OpenOptions::new().write(true).create_new(true).mode(PRIVATE).open(dir.join(&part.name))?;
     archive.seek(SeekFrom::Start(part.at))?;
     // From file to file the kernel copies by itself.
-    io::copy(&mut archive.take(part.len), &mut file)?;
-    file.sync_all()
+    io::copy(&mut archive.take(part.len), &mut file).map(drop)
 }
 
 fn damaged(what: impl std::fmt::Display) -> Error {
