@@ -12,19 +12,46 @@ use std::time::Duration;
 
 use rustix::fs::FlockOperation;
 use rustix::process::{Resource, Rlimit};
+use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::JoinSet;
 
 use crate::process_metrics;
 
-/// Threads for requests, replication and their timers. The log's writer, the
-/// applier and RocksDB have their own. More than the cores only costs switches.
-const MIN_WORKERS: usize = 2;
+/// Names another number of [`Workers`], as with other programs on tokio.
+const WORKERS_VARIABLE: &str = "TOKIO_WORKER_THREADS";
+const MAX_WORKERS: usize = 1024;
 /// What still runs at the end has this long.
 const LAST_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Descriptors kept for files, as against connections.
 const RESERVED_DESCRIPTORS: u64 = 512;
+
+/// How many threads there are for requests, replication and their timers. The log's writer, the applier, large reads
+/// and RocksDB have their own.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Workers {
+    /// One for each core, and at least two: some tasks compute for long.
+    EachCore,
+    /// One core is left to those other threads. Where no task computes for long, workers that compete with them lose
+    /// more by waking each other than they gain.
+    AllButOne,
+}
+
+impl Workers {
+    fn count(self, cores: usize, named: Option<&str>) -> Result<usize, String> {
+        match (named, self) {
+            (Some(text), _) => {
+                let count = text.parse().ok().filter(|count| (1..=MAX_WORKERS).contains(count));
+                count.ok_or_else(|| {
+                    format!("{WORKERS_VARIABLE} must be from 1 to {MAX_WORKERS}, not {text:?}")
+                })
+            }
+            (None, Workers::EachCore) => Ok(cores.max(2)),
+            (None, Workers::AllButOne) => Ok(cores.max(2) - 1),
+        }
+    }
+}
 
 /// The environment. Variables that are no text cannot be settings of ours.
 pub(crate) fn environment() -> impl Iterator<Item = (String, String)> {
@@ -33,11 +60,13 @@ pub(crate) fn environment() -> impl Iterator<Item = (String, String)> {
 
 /// Runs the work of a tool to its end, and tells if it failed.
 pub(crate) fn run_tool(command: &str, work: impl Future<Output = Result<(), String>>) -> ExitCode {
-    let ended = runtime().map_err(|error| format!("cannot start threads: {error}")).and_then(|runtime| {
-        let ended = runtime.block_on(work);
-        runtime.shutdown_timeout(LAST_TIMEOUT);
-        ended
-    });
+    let ended = runtime(Workers::EachCore)
+        .map_err(|error| format!("cannot start threads: {error}"))
+        .and_then(|runtime| {
+            let ended = runtime.block_on(work);
+            end(runtime);
+            ended
+        });
     match ended {
         Ok(()) => ExitCode::SUCCESS,
         Err(problem) => {
@@ -48,11 +77,15 @@ pub(crate) fn run_tool(command: &str, work: impl Future<Output = Result<(), Stri
 }
 
 /// Runs the work of a server to its end, and tells if it failed.
-pub(crate) fn run(command: &str, work: impl Future<Output = Result<(), String>>) -> ExitCode {
+pub(crate) fn run(
+    command: &str,
+    workers: Workers,
+    work: impl Future<Output = Result<(), String>>,
+) -> ExitCode {
     if let Err(error) = process_metrics::export() {
         tracing::warn!(%error, "cannot export process metrics");
     }
-    let runtime = match runtime() {
+    let runtime = match runtime(workers) {
         Ok(runtime) => runtime,
         Err(error) => {
             tracing::error!(%error, "cannot start threads");
@@ -60,8 +93,7 @@ pub(crate) fn run(command: &str, work: impl Future<Output = Result<(), String>>)
         }
     };
     let ended = runtime.block_on(work);
-    // Whatever still runs has had its time.
-    runtime.shutdown_timeout(LAST_TIMEOUT);
+    end(runtime);
     match ended {
         Ok(()) => ExitCode::SUCCESS,
         Err(problem) => {
@@ -74,13 +106,23 @@ pub(crate) fn run(command: &str, work: impl Future<Output = Result<(), String>>)
 }
 
 /// The threads of the process: the one place that decides on them.
-fn runtime() -> io::Result<tokio::runtime::Runtime> {
-    let cores = std::thread::available_parallelism().map_or(MIN_WORKERS, std::num::NonZero::get);
-    tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(cores.max(MIN_WORKERS))
-        .thread_name("skiff")
-        .enable_all()
-        .build()
+fn runtime(workers: Workers) -> io::Result<Runtime> {
+    let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    let named = std::env::var(WORKERS_VARIABLE).ok();
+    let count = workers.count(cores, named.as_deref()).map_err(io::Error::other)?;
+    let mut builder = match count {
+        // Nobody to share work with; and tasks run in the order in which they were woken.
+        1 => Builder::new_current_thread(),
+        _ => Builder::new_multi_thread(),
+    };
+    builder.worker_threads(count).thread_name("skiff").enable_all().build()
+}
+
+/// Whatever still runs has had its time. On a thread of its own: a task may wait for the disk while it is dropped.
+fn end(runtime: Runtime) {
+    let (alive, ended) = std::sync::mpsc::channel::<()>();
+    let _ = std::thread::Builder::new().spawn(move || drop((runtime, alive)));
+    let _ = ended.recv_timeout(LAST_TIMEOUT);
 }
 
 /// Waits for all tasks.
@@ -224,6 +266,13 @@ fn send_notification(path: &Path, state: &str) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn there_is_always_a_worker() {
+        assert_eq!([1, 2, 8].map(|cores| Workers::AllButOne.count(cores, None)), [Ok(1), Ok(1), Ok(7)]);
+        assert_eq!(Workers::AllButOne.count(2, Some("4")), Ok(4));
+        assert!(Workers::EachCore.count(2, Some("0")).unwrap_err().contains(WORKERS_VARIABLE));
+    }
 
     #[test]
     fn a_data_directory_has_one_owner() {

@@ -38,7 +38,7 @@ pub(crate) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
             for warning in &config.warnings {
                 tracing::warn!("{warning}");
             }
-            process::run(AGENT.command, lifecycle::run(config))
+            process::run(AGENT.command, process::Workers::EachCore, lifecycle::run(config))
         }
         Err(problem) => {
             eprintln!("skiff agent: {problem}\nSee skiff agent --help.");

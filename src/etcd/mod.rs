@@ -54,7 +54,7 @@ pub(crate) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
             for warning in &config.warnings {
                 tracing::warn!("{warning}");
             }
-            process::run("skiff etcd", lifecycle::run(config))
+            process::run("skiff etcd", process::Workers::AllButOne, lifecycle::run(config))
         }
         Err(problem) => {
             eprintln!("skiff etcd: {problem}\nSee skiff etcd --help.");

@@ -42,7 +42,7 @@ pub(crate) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
             for warning in &config.warnings {
                 tracing::warn!("{warning}");
             }
-            process::run(KINE.command, lifecycle::run(config))
+            process::run(KINE.command, process::Workers::EachCore, lifecycle::run(config))
         }
         Err(problem) => {
             eprintln!("skiff kine: {problem}\nSee skiff kine --help.");

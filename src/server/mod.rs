@@ -52,7 +52,7 @@ pub(crate) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
             for warning in &config.warnings {
                 tracing::warn!("{warning}");
             }
-            process::run(SERVER.command, lifecycle::run(config))
+            process::run(SERVER.command, process::Workers::EachCore, lifecycle::run(config))
         }
         Err(problem) => {
             eprintln!("skiff server: {problem}\nSee skiff server --help.");
