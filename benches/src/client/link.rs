@@ -57,7 +57,7 @@ impl Client {
     {
         let answer = self.connection.call(method, request).await;
         if let Err(Failure::Lost(_)) = &answer {
-            self.renew().await;
+            Box::pin(self.renew()).await;
         }
         answer
     }
@@ -66,7 +66,7 @@ impl Client {
     pub(crate) async fn stream(&mut self, method: Method, first: &impl Message) -> Result<Stream, Failure> {
         let stream = self.connection.stream(method, first).await;
         if let Err(Failure::Lost(_)) = &stream {
-            self.renew().await;
+            Box::pin(self.renew()).await;
         }
         stream
     }
@@ -76,7 +76,8 @@ impl Client {
         self.link.access.call_timeout
     }
 
-    /// Takes the connection that another client made meanwhile, or makes one.
+    /// Takes the connection that another client made meanwhile, or makes one. To be boxed: it is
+    /// many times as large as a call.
     async fn renew(&mut self) {
         let mut current = self.link.current.lock().await;
         if current.made == self.made {

@@ -18,6 +18,8 @@ const CLIENTS: usize = 32;
 const BATCH: u64 = 100;
 /// Bytes in a transaction; etcd takes 1.5 MiB.
 const MAX_BATCH_BYTES: u64 = 1 << 20;
+/// gRPC's code of a server that would take the request at another time.
+const UNAVAILABLE: i32 = 14;
 
 /// Writes the keys that a plan reads, unless as many are there; answers how many it wrote.
 ///
@@ -80,7 +82,7 @@ impl Filler {
                 match client.call::<pb::TxnResponse>(Method::Txn, &request).await {
                     Ok(_) => continue,
                     // kine takes no such transaction.
-                    Err(Failure::Refused(..)) => takes_batches = false,
+                    Err(Failure::Refused(code, _)) if code != UNAVAILABLE => takes_batches = false,
                     Err(failure) => return Err(failure),
                 }
             }

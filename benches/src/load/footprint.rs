@@ -56,7 +56,7 @@ impl Gauged {
         })
     }
 
-    /// Looks every second; ends where there is nothing to look at.
+    /// Looks every second; ends where there is nothing to look at, as when the server has ended.
     pub(super) async fn follow(&self, start: Instant, curve: &mut Curve) {
         while *self != Self::default()
             && let Ok(seen) = self.look(start)

@@ -161,7 +161,8 @@ impl Recorder {
         let made = self.series.iter().enumerate().filter(|(at, _)| *at != Operation::Event as usize);
         let made = made.filter_map(|(_, series)| series.as_ref());
         let measured = made.map(|series| series.latencies.len() + series.errors);
-        measured.sum::<u64>() + self.warm_up.iter().sum::<u64>() + self.warm_up_errors
+        let warm_up = self.warm_up.iter().sum::<u64>() - self.warm_up[Operation::Event as usize];
+        measured.sum::<u64>() + warm_up + self.warm_up_errors
     }
 
     /// Writes that were acknowledged, those of the warm-up among them.
@@ -195,5 +196,19 @@ impl Recorder {
         for (text, count) in other.failures {
             self.fail(text, count);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn events_of_the_warm_up_are_no_requests() {
+        let now = Instant::now();
+        let mut recorder = Recorder::new(now + Duration::from_secs(1));
+        recorder.record(Operation::Put, now, now, Ok(0));
+        recorder.record(Operation::Event, now, now, Ok(1));
+        assert_eq!(recorder.requests(), 1);
     }
 }

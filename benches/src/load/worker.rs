@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::{BufMut, Bytes, BytesMut};
+use prost::Message;
 use skiff_store::pb::etcdserverpb as pb;
+use skiff_store::pb::mvccpb::KeyValue;
 
 use super::keys::Keys;
 use super::mix::pick;
@@ -68,6 +70,17 @@ pub(super) struct Worker {
 struct Page {
     from: Option<Bytes>,
     revision: i64,
+}
+
+/// A `RangeResponse` whose pairs are left as they came: taking them apart is no time of the server's.
+#[derive(Message)]
+struct Listed {
+    #[prost(message, optional, tag = "1")]
+    header: Option<pb::ResponseHeader>,
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    kvs: Vec<Bytes>,
+    #[prost(bool, tag = "3")]
+    more: bool,
 }
 
 impl Worker {
@@ -178,8 +191,9 @@ impl Worker {
             serializable: plan.serializable,
             ..Default::default()
         };
-        let answer: pb::RangeResponse = self.client.call(Method::Range, &request).await?;
+        let answer: Listed = self.client.call(Method::Range, &request).await?;
         let Some(last) = answer.kvs.last() else { return Err(Failure::Odd("a page without keys")) };
+        let last = KeyValue::decode(last.clone()).map_err(|_| Failure::Odd("a pair cannot be read"))?;
         if answer.more {
             let mut next = BytesMut::with_capacity(last.key.len() + 1);
             next.extend_from_slice(&last.key);
