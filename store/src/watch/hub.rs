@@ -157,7 +157,6 @@ impl Shared {
         state.index.remove(cell);
         if state.watchers.remove(&cell.id).is_some() {
             WATCHERS.dec();
-            self.inbox.set_watched(!state.watchers.is_empty());
         }
         // Under the lock, so that the catch-up cannot sync it in between; but
         // dropping a waker may run anything.
@@ -255,7 +254,6 @@ impl Hub {
         let cell = Arc::new(Cell::new(state.last_id, spec, next, seen, shared.config.watcher_queue_bytes));
         WATCHERS.inc();
         state.watchers.insert(cell.id, Arc::clone(&cell));
-        shared.inbox.set_watched(true);
         let end = state.closed.clone().map(WatchItem::Closed).or(end);
         if let Some(item) = end {
             drop(cell.end(item));

@@ -7,9 +7,6 @@ use parking_lot::{Condvar, Mutex};
 use super::PublishedEvent;
 use super::batch::event_bytes;
 
-/// Calls of publish, and their bytes, that come together before the matcher is woken while nobody watches.
-const UNWATCHED: (usize, usize) = (64, 256 << 10);
-
 /// Hands events from the applier to the matcher in bounded memory. When it is
 /// full it forgets what it holds and remembers only how far that went: the
 /// matcher then reads it from the history.
@@ -27,8 +24,6 @@ struct Queue {
     gap: Option<i64>,
     last: i64,
     closed: bool,
-    /// There are watchers.
-    watched: bool,
 }
 
 /// One call of publish.
@@ -68,19 +63,8 @@ impl Inbox {
             queue.bytes += bytes;
             queue.published.push_back(Published { revision, events, bytes });
         }
-        let is_much = queue.published.len() >= UNWATCHED.0 || queue.bytes >= UNWATCHED.1;
-        let is_due = queue.watched || is_much || queue.gap.is_some();
         drop(queue);
-        if is_due {
-            self.filled.notify_one();
-        }
-    }
-
-    /// Tells whether there are watchers: from the first one on, nothing waits.
-    pub(super) fn set_watched(&self, watched: bool) {
-        if std::mem::replace(&mut self.queue.lock().watched, watched) != watched {
-            self.filled.notify_one();
-        }
+        self.filled.notify_one();
     }
 
     /// Forgets everything held; the matcher reads up to `revision` instead.
