@@ -240,9 +240,11 @@ impl Hub {
     /// Takes the events of all revisions after the last published one up to
     /// `revision`, in order. Call it once they are visible to readers, also
     /// where a revision has no events. Never blocks for long. Only one caller
-    /// at a time.
-    pub fn publish(&self, revision: i64, events: Vec<PublishedEvent>) {
-        self.shared.inbox.push(revision, events);
+    /// at a time, of this and [`Hub::reset`].
+    pub fn publish(&self, revision: i64, mut events: Vec<PublishedEvent>) {
+        if !Matcher::new(&self.shared).pass(revision, &mut events) {
+            self.shared.inbox.push(revision, events);
+        }
     }
 
     /// Starts a watch.

@@ -67,6 +67,13 @@ impl Inbox {
         self.filled.notify_one();
     }
 
+    /// Whether nothing is left to do once everything up to `delivered` is done.
+    pub(super) fn ends_at(&self, delivered: i64) -> bool {
+        let queue = self.queue.lock();
+        // Who reads the history may read beyond the gap.
+        queue.last <= delivered && queue.gap.is_none() && !queue.closed
+    }
+
     /// Forgets everything held; the matcher reads up to `revision` instead.
     pub(super) fn reset(&self, revision: i64) {
         let mut queue = self.queue.lock();

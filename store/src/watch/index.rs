@@ -99,6 +99,13 @@ impl Index {
         (hits, prevs)
     }
 
+    /// Whether somebody watches a key.
+    pub(super) fn concerns(&self, key: &[u8]) -> bool {
+        let mut is_watched = false;
+        self.groups_of(key, &mut |_| is_watched = true);
+        is_watched
+    }
+
     fn groups_of(&self, key: &[u8], found: &mut impl FnMut(u64)) {
         if let Some(id) = self.keys.get(key) {
             found(*id);

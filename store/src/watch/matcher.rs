@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::Waker;
 
-use super::batch::{Batch, Chunk, Slot, Variant, key_of, kv_bytes, revision_of};
+use super::batch::{Batch, Chunk, Slot, Variant, event_bytes, key_of, kv_bytes, revision_of};
 use super::cell::{Cell, Offer};
 use super::history::{History, HistoryError, HistoryPage};
 use super::hub::{Shared, State, wake};
@@ -12,6 +12,9 @@ use super::inbox::{Published, Work};
 use super::index::Group;
 use super::{PublishedEvent, WatchItem};
 use crate::error::Error;
+
+/// Events that are looked at in less time than it takes to wake the matcher's thread.
+const FEW: usize = 64;
 
 /// The matcher's work. Only one at a time.
 pub(super) struct Matcher<'a> {
@@ -31,6 +34,25 @@ impl<'a> Matcher<'a> {
             Some(Work::Match(published)) => self.take(published),
             Some(Work::Recover(revision)) => self.recover(revision),
         }
+        true
+    }
+
+    /// For the one who publishes: takes a few events that concern no synced watcher, if the matcher's thread has
+    /// nothing to do, which it then cannot get meanwhile. Answers whether it did.
+    pub(super) fn pass(&self, revision: i64, events: &mut Vec<PublishedEvent>) -> bool {
+        let Shared { config, inbox, state, delivered, .. } = self.shared;
+        let each = || events.iter().map(|published| &published.event);
+        let are_few = events.len() <= FEW && each().map(event_bytes).sum::<usize>() <= config.chunk_bytes;
+        if !are_few || !inbox.ends_at(delivered.load(Ordering::Acquire)) {
+            return false;
+        }
+        let mut state = state.lock();
+        let first = each().next().map_or(revision, revision_of);
+        if first <= state.ring.last() || each().any(|event| state.index.concerns(key_of(event))) {
+            return false;
+        }
+        state.ring.push(Arc::new(Chunk::new(revision, events.drain(..).map(Slot::new).collect())));
+        delivered.store(revision, Ordering::Release);
         true
     }
 

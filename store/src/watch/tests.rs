@@ -511,6 +511,25 @@ fn idle_watchers_progress() {
 }
 
 #[test]
+fn what_nobody_watches_wakes_no_thread_and_overtakes_nothing() {
+    let (log, hub) = synced_log(1);
+    let mut watcher = hub.watch(WatchSpec { key: Bytes::from_static(&[7]), ..WatchSpec::default() });
+    hub.publish(2, log.commit(&[(1, true)], 1));
+    assert!(!hub.step());
+    assert_eq!(watcher.progress(), Some(2));
+
+    hub.publish(3, log.commit(&[(7, true)], 1));
+    hub.publish(4, log.commit(&[(1, true)], 1));
+    assert_eq!(watcher.progress(), Some(2));
+    let mut late = hub.watch(WatchSpec { start_revision: 2, ..everything() });
+    while hub.step() {}
+    assert!(matches!(next_now(&mut watcher), Some(WatchItem::Events { events, .. }) if events.len() == 1));
+    assert!(
+        matches!(next_now(&mut late), Some(WatchItem::Events { events, .. }) if revision_of(&events[0]) == 2)
+    );
+}
+
+#[test]
 fn a_previous_pair_that_cannot_be_read_ends_only_who_wants_it() {
     let (log, hub) = synced_log(1);
     hub.publish(2, log.commit(&[(1, true)], 1));
