@@ -149,6 +149,10 @@ pub trait Engine: Send + Sync + 'static {
     /// Gives the space of removed keys back, range by range, while reads and
     /// writes go on.
     fn reclaim(&self) -> Result<()>;
+    /// Keys, in order, that cut a column family into pieces of roughly `bytes` each; none where that is not known.
+    fn cuts(&self, _cf: Cf, _bytes: u64) -> Result<Vec<Vec<u8>>> {
+        Ok(Vec::new())
+    }
     /// What the engine occupies.
     fn size(&self) -> EngineSize;
     /// Where it keeps its files; `None` in memory.

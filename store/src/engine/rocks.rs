@@ -113,27 +113,6 @@ impl RocksEngine {
         Ok(())
     }
 
-    /// Pieces of about [`RECLAIM_STEP`] bytes that cover a column family: the
-    /// keys between them, in order.
-    fn pieces(&self, cf: Cf) -> Result<Vec<Vec<u8>>> {
-        let files = self.db.live_files().map_err(|e| error("list the tables", e))?;
-        let mut files: Vec<_> = files
-            .into_iter()
-            .filter(|f| f.column_family_name == cf.name())
-            .filter_map(|f| Some((f.start_key?, f.size as u64)))
-            .collect();
-        files.sort();
-        let (mut cuts, mut size) = (Vec::new(), 0);
-        for (start, bytes) in files {
-            if size >= RECLAIM_STEP {
-                cuts.push(start);
-                size = 0;
-            }
-            size += bytes;
-        }
-        Ok(cuts)
-    }
-
     /// As [`Engine::reclaim`], but rewrites everything, which gives back the
     /// most; tells after each piece how many of how many are done.
     ///
@@ -153,7 +132,8 @@ impl RocksEngine {
         let mut options = CompactOptions::default();
         options.set_exclusive_manual_compaction(false);
         options.set_bottommost_level_compaction(bottommost);
-        let cuts = Cf::ALL.iter().map(|cf| Ok((*cf, self.pieces(*cf)?))).collect::<Result<Vec<_>>>()?;
+        let cuts =
+            Cf::ALL.iter().map(|cf| Ok((*cf, self.cuts(*cf, RECLAIM_STEP)?))).collect::<Result<Vec<_>>>()?;
         let pieces = cuts.iter().map(|(_, cuts)| cuts.len() + 1).sum();
         let mut done = 0;
         for (cf, cuts) in cuts {
@@ -253,6 +233,25 @@ impl Engine for RocksEngine {
     fn reclaim(&self) -> Result<()> {
         // What lies at the bottom is compact already.
         self.compact(BottommostLevelCompaction::IfHaveCompactionFilter, &mut |_, _| {})
+    }
+
+    fn cuts(&self, cf: Cf, piece_bytes: u64) -> Result<Vec<Vec<u8>>> {
+        let files = self.db.live_files().map_err(|e| error("list the tables", e))?;
+        let mut files: Vec<_> = files
+            .into_iter()
+            .filter(|f| f.column_family_name == cf.name())
+            .filter_map(|f| Some((f.start_key?, f.size as u64)))
+            .collect();
+        files.sort();
+        let (mut cuts, mut size) = (Vec::new(), 0);
+        for (start, bytes) in files {
+            if size >= piece_bytes {
+                cuts.push(start);
+                size = 0;
+            }
+            size += bytes;
+        }
+        Ok(cuts)
     }
 
     fn size(&self) -> EngineSize {

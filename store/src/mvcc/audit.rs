@@ -6,10 +6,11 @@
 //! version, leases of keys exist, and the index file gives the same index as
 //! the rows. Nothing is changed.
 
+use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hasher};
 use std::path::Path;
 
-use crate::aside;
+use crate::aside::{aside, on_all_cores};
 use crate::engine::{Cf, Engine, Snapshot};
 use crate::error::{Error, Result};
 use crate::index::{Builder, Tree};
@@ -21,6 +22,9 @@ use crate::mvcc::state::{self, Key, Meta, State};
 use crate::mvcc::view::event_user_key;
 use crate::mvcc::{keys, stored_format};
 use crate::pb::skiff::v1::StoredState;
+
+/// Bytes of versions that one thread looks over at a time.
+const PIECE_BYTES: u64 = 8 << 20;
 
 /// What a look at the index file found.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,6 +63,15 @@ pub struct Audit {
 /// [`Error::Corruption`] naming the row or file; [`Error::Storage`] where a
 /// newer version wrote it, or the disk fails.
 pub fn audit(engine: &dyn Engine, index_file: Option<&Path>) -> Result<Audit> {
+    audit_in_pieces(engine, index_file, &engine.cuts(Cf::Kv, PIECE_BYTES)?)
+}
+
+/// As [`audit`]; the versions between two of the `kv` rows in `cuts` are looked over at the same time as others.
+pub(super) fn audit_in_pieces(
+    engine: &dyn Engine,
+    index_file: Option<&Path>,
+    cuts: &[Vec<u8>],
+) -> Result<Audit> {
     let snapshot = engine.snapshot();
     let snapshot = snapshot.as_ref();
     let empty = stored_format(engine)?.is_none();
@@ -73,7 +86,7 @@ pub fn audit(engine: &dyn Engine, index_file: Option<&Path>) -> Result<Audit> {
     let (events, versions) = aside(
         "skiff-audit",
         || events(snapshot, stored),
-        || versions(snapshot, stored, index_file.is_some()),
+        || versions(snapshot, stored, cuts, index_file.is_some()),
     )?;
     let ((versions, index), events) = (versions?, events?);
     let state = State::with_index(snapshot, stored.clone(), index)?;
@@ -128,6 +141,13 @@ struct Counted {
 }
 
 impl Counted {
+    fn join(&mut self, other: &Counted) {
+        self.all += other.all;
+        self.live += other.live;
+        self.above_compaction += other.above_compaction;
+        self.changes = self.changes.wrapping_add(other.changes);
+    }
+
     fn add(&mut self, key: &[u8], (revision, sub): (i64, u32), deletes: bool, stored: &StoredState) {
         self.all += 1;
         if revision > stored.compact_revision {
@@ -145,16 +165,40 @@ impl Counted {
 fn versions(
     snapshot: &dyn Snapshot,
     stored: &StoredState,
+    cuts: &[Vec<u8>],
     whole: bool,
 ) -> Result<(Counted, Tree<Key, Meta>)> {
-    let (mut counted, mut live) = (Counted::default(), Builder::new());
+    // Before the newest version of a key: all of its versions are in one piece.
+    let cuts: BTreeSet<&[u8]> = cuts.iter().filter_map(|row| Some(keys::split(row).ok()?.0)).collect();
+    let ends = cuts.iter().copied().map(Some).chain([None]);
+    let pieces: Vec<_> = [&[][..]].into_iter().chain(cuts.iter().copied()).zip(ends).collect();
+    let pieces = on_all_cores("skiff-audit", &pieces, |rows| versions_in(snapshot, stored, *rows, whole))?;
+    let (mut all, mut index) = (Counted::default(), Builder::new());
+    for (counted, live) in pieces {
+        all.join(&counted);
+        live.into_iter().try_for_each(|(key, meta)| index.push(key, meta)).map_err(state::out_of_order)?;
+    }
+    Ok((all, index.finish()))
+}
+
+/// As [`versions`], of the rows from one on and before another.
+fn versions_in(
+    snapshot: &dyn Snapshot,
+    stored: &StoredState,
+    (from, before): (&[u8], Option<&[u8]>),
+    whole: bool,
+) -> Result<(Counted, Vec<(Key, Meta)>)> {
+    let (mut counted, mut live) = (Counted::default(), Vec::new());
     let mut cursor = snapshot.cursor(Cf::Kv, false);
-    cursor.seek(&[])?;
+    cursor.seek(from)?;
     // The key of the row before, and what it held: `None` for a tombstone.
     let (mut last, mut newer) = (Vec::new(), None);
     let mut escaped = Vec::new();
     while cursor.valid() {
         let row = cursor.key();
+        if before.is_some_and(|before| row >= before) {
+            break;
+        }
         let (encoded, revision, sub) = keys::split_whole(row)?;
         let place = || format!("row kv/{row:02x?}");
         if revision < 1 || revision > stored.revision {
@@ -172,7 +216,7 @@ fn versions(
                 counted.live += usize::from(newest);
                 if newest && (whole || pair.lease != 0) {
                     let meta = pair.meta(sub, cursor.value().len());
-                    live.push(Key::from(pair.key), meta).map_err(state::out_of_order)?;
+                    live.push((Key::from(pair.key), meta));
                 }
             }
             None => counted.add(&keys::user_key(encoded)?, (revision, sub), true, stored),
@@ -188,7 +232,7 @@ fn versions(
         newer = at;
         cursor.next()?;
     }
-    Ok((counted, live.finish()))
+    Ok((counted, live))
 }
 
 /// Checks a version against the row that holds it.

@@ -292,11 +292,11 @@ fn meta_at(snapshot: &dyn Snapshot, key: &[u8], (revision, sub): (i64, u32)) -> 
     }
 }
 
-/// What the index file needs of a state to be written for it.
-pub(crate) fn worth_saving(saved_revision: i64, revision: i64, keys: usize) -> bool {
+/// Whether enough has changed since the file was written for the state `saved`, in a store of so many keys and bytes.
+pub(crate) fn worth_saving(saved: &StoredState, now: &StoredState, keys: usize, bytes: i64) -> bool {
     // Rewriting it costs as much as reading it; below a tenth of changes the
-    // replay is cheaper.
-    revision - saved_revision > (keys as i64) / 10
+    // replay is cheaper. One revision may change many keys, which its bytes tell.
+    now.revision - saved.revision > (keys as i64) / 10 || now.bytes_written - saved.bytes_written > bytes / 10
 }
 
 #[cfg(test)]

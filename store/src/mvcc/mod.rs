@@ -65,7 +65,7 @@ use crate::mvcc::read::Chunks;
 use crate::mvcc::state::{FORMAT_ROW, STATE_ROW, State};
 use crate::mvcc::view::View;
 use crate::pb::etcdserverpb as pb;
-use crate::pb::skiff::v1::{Command, StoredLease};
+use crate::pb::skiff::v1::{Command, StoredLease, StoredState};
 use crate::watch::{Hub, PublishedEvent, WatchSpec, Watcher};
 
 pub use audit::{Audit, IndexFile, audit};
@@ -194,8 +194,8 @@ pub struct Mvcc {
     /// Held while entries are applied or the state is replaced.
     applier: Mutex<()>,
     compaction: Mutex<Compaction>,
-    /// Revision of the index file; 0 while there is none.
-    saved_index: Mutex<i64>,
+    /// The state that the index file was last written for.
+    saved_index: Mutex<StoredState>,
     snapshots: etcd_snapshot::Turns,
 }
 
@@ -224,7 +224,7 @@ impl Mvcc {
             config,
             applier: Mutex::new(()),
             compaction: Mutex::new(compaction),
-            saved_index: Mutex::new(0),
+            saved_index: Mutex::default(),
             snapshots: etcd_snapshot::Turns::default(),
         }))
     }
@@ -367,10 +367,10 @@ impl Mvcc {
         let Some(path) = &self.config.index_file else { return Ok(()) };
         let mut saved = self.saved_index.lock();
         let view = self.shared.view();
-        let revision = view.state.stored.revision;
-        if index_file::worth_saving(*saved, revision, view.state.index.len()) {
-            index_file::save(path, &view.state.index, revision, view.snapshot.as_ref())?;
-            *saved = revision;
+        let State { stored, index, .. } = &view.state;
+        if index_file::worth_saving(&saved, stored, index.len(), self.bytes_in_use()) {
+            index_file::save(path, index, stored.revision, view.snapshot.as_ref())?;
+            saved.clone_from(stored);
         }
         Ok(())
     }
@@ -576,7 +576,7 @@ impl Mvcc {
         etcd_snapshot::stream(self.clone(), &self.snapshots, spec).await
     }
 
-    fn copy_to(&self, dir: &Path) -> Result<crate::pb::skiff::v1::StoredState> {
+    fn copy_to(&self, dir: &Path) -> Result<StoredState> {
         let _applier = self.applier.lock();
         let (engine, view) = self.shared.current.read().clone();
         engine.checkpoint(dir)?;

@@ -1,12 +1,12 @@
 //! Making the files of an engine out of one.
 
 use std::fs::{File, OpenOptions};
-use std::io::{self, Read, Seek, SeekFrom};
+use std::io::{self, Seek, Write};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
-use super::{MARK, PRIVATE, VERSION};
-use crate::aside;
+use super::{BUFFER, MARK, PRIVATE, VERSION};
+use crate::aside::{aside, on_all_cores};
 use crate::error::{Error, Result};
 use crate::etcd_snapshot::{Checksum, compare};
 
@@ -36,7 +36,7 @@ pub fn unpack(file: &File, checksum: Checksum, dir: &Path) -> Result<()> {
     let compared = || if checksum == Checksum::Compare { compare(file) } else { Ok(()) };
     let copied = || {
         let failed = |error| Error::Storage(format!("{}: {error}", dir.display()));
-        parts(file)?.iter().try_for_each(|part| copy(file, part, dir)).map_err(failed)
+        on_all_cores("skiff-copy", &parts(file)?, |part| copy(file, part, dir).map_err(failed)).map(drop)
     };
     let (compared, copied) = aside("skiff-compare", compared, copied)?;
     // What is damaged contradicts itself for that reason.
@@ -85,12 +85,15 @@ fn is_plain(name: &str) -> bool {
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte))
 }
 
-fn copy(mut archive: &File, part: &Part, dir: &Path) -> io::Result<()> {
+fn copy(archive: &File, part: &Part, dir: &Path) -> io::Result<()> {
     let mut file =
         OpenOptions::new().write(true).create_new(true).mode(PRIVATE).open(dir.join(&part.name))?;
-    archive.seek(SeekFrom::Start(part.at))?;
-    // From file to file the kernel copies by itself.
-    io::copy(&mut archive.take(part.len), &mut file).map(drop)
+    let mut buffer = vec![0; BUFFER];
+    (0..part.len).step_by(BUFFER).try_for_each(|done| {
+        let piece = &mut buffer[..(part.len - done).min(BUFFER as u64) as usize];
+        archive.read_exact_at(piece, part.at + done)?;
+        file.write_all(piece)
+    })
 }
 
 fn damaged(what: impl std::fmt::Display) -> Error {

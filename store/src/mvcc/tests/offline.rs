@@ -3,6 +3,7 @@
 
 use super::*;
 use crate::engine::{Engine, Op as RowOp};
+use crate::mvcc::audit::audit_in_pieces;
 
 fn exported(mvcc: &Mvcc, export: &Export) -> Result<Vec<Version>> {
     let mut versions = Vec::new();
@@ -30,6 +31,12 @@ fn rows(engine: &dyn Engine, cf: Cf) -> Vec<(Bytes, Bytes)> {
     rows
 }
 
+/// An audit that is cut at every version.
+fn audit_finely(engine: &dyn Engine) -> Result<Audit> {
+    let cuts: Vec<_> = rows(engine, Cf::Kv).into_iter().map(|(row, _)| row.to_vec()).collect();
+    audit_in_pieces(engine, None, &cuts)
+}
+
 fn played(steps: &[Step]) -> Harness {
     let mut harness = Harness::new();
     steps.iter().for_each(|step| harness.run(step));
@@ -50,6 +57,7 @@ proptest! {
         prop_assert_eq!(audit.revision, harness.model.revision());
         prop_assert_eq!(audit.keys, harness.model.now().len());
         prop_assert_eq!(audit.index_file, IndexFile::Absent);
+        prop_assert_eq!(audit_finely(harness.engine.as_ref()).unwrap(), audit);
     }
 
     /// A row that is gone or changed is found, unless compaction could have
@@ -82,6 +90,7 @@ proptest! {
         }
         harness.engine.write(batch).unwrap();
         prop_assert!(audit(harness.engine.as_ref(), None).is_err());
+        prop_assert!(audit_finely(harness.engine.as_ref()).is_err());
     }
 
     #[test]
@@ -172,6 +181,25 @@ fn an_audit_compares_the_index_file() {
     std::fs::write(&path, bytes).unwrap();
     let error = audit(harness.engine.as_ref(), Some(&path)).unwrap_err().to_string();
     assert!(error.contains(&path.display().to_string()), "{error}");
+}
+
+#[test]
+fn many_keys_of_one_revision_are_worth_an_index_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("index");
+    let config = MvccConfig { index_file: Some(path.clone()), ..Default::default() };
+    let mvcc = Mvcc::open(Harness::new().engine.clone(), config).unwrap();
+    let is_saved_after = |index, keys: u8| {
+        let put = |key| pb::PutRequest { key: vec![key].into(), ..Default::default() };
+        let op = |put| pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(put)) };
+        let txn = pb::TxnRequest { success: (0..keys).map(put).map(op).collect(), ..Default::default() };
+        let commands = vec![Op::Txn(txn).into()];
+        mvcc.apply(&[Entry { term: 1, index, position: Bytes::new(), commands }]).unwrap();
+        mvcc.save_index().unwrap();
+        std::fs::remove_file(&path).is_ok()
+    };
+    assert!(is_saved_after(1, 100));
+    assert!(!is_saved_after(2, 1));
 }
 
 /// Revisions that another program left out are no damage, and its changes are
