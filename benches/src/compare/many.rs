@@ -60,12 +60,16 @@ impl Visit<'_> {
     }
 
     async fn snapshots(&mut self, server: &mut Server) {
+        if !self.peer.is_member() {
+            let why = Err("a database has its own copies".to_owned());
+            return SNAPSHOTS.into_iter().flatten().for_each(|row| self.note(row, why.clone()));
+        }
         self.tell("snapshots");
         let usual = self.save_and_restore(server, "usual").await;
         let native = match self.peer.program {
             Program::Skiff => {
                 server.arguments.push("--snapshot-format=native".to_owned());
-                match restart(server).await {
+                match start(server).await {
                     Ok(_) => self.save_and_restore(server, "native").await,
                     failed => [failed.clone(), failed],
                 }
@@ -78,12 +82,14 @@ impl Visit<'_> {
         }
     }
 
-    async fn save_and_restore(&self, server: &Server, name: &str) -> [Figures; 2] {
-        if !self.peer.is_member() {
-            return [(); 2].map(|()| Err("a database has its own copies".to_owned()));
-        }
+    /// Stops the server in between, as whoever restores does.
+    async fn save_and_restore(&self, server: &mut Server, name: &str) -> [Figures; 2] {
         let snapshot = self.dir.join(name);
-        [save(server, &snapshot).await, self.restore(&snapshot).await]
+        let saved = save(server, &snapshot).await;
+        match server.stop().await {
+            Ok(()) => [saved, self.restore(&snapshot).await],
+            Err(why) => [saved, Err(why)],
+        }
     }
 
     async fn restore(&self, snapshot: &Path) -> Figures {
@@ -103,9 +109,13 @@ fn held(server: &Server) -> Figures {
     Ok(vec![(MEMORY, mebibytes(gauge::memory(server.pid()?)?.0))])
 }
 
-/// From the start of the process to its first linearizable answer.
 async fn restart(server: &mut Server) -> Figures {
     server.stop().await?;
+    start(server).await
+}
+
+/// From the start of the process to its first linearizable answer.
+async fn start(server: &mut Server) -> Figures {
     let begun = Instant::now();
     server.start()?;
     server.ready().await?;
