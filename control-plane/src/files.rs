@@ -8,6 +8,11 @@ use std::path::{Path, PathBuf};
 /// The largest file that is read.
 pub const MAX_BYTES: u64 = 1 << 20;
 
+/// The folder that a file is in. The parent of a bare name is empty, and cannot be opened.
+pub fn folder_of(file: &Path) -> &Path {
+    file.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new("."))
+}
+
 /// Makes a folder, and those above it, for their owner alone.
 ///
 /// # Errors
@@ -35,18 +40,14 @@ pub fn write(path: &Path, bytes: &[u8]) -> Result<(), String> {
 pub fn write_together(files: &[(&Path, &[u8])]) -> Result<(), String> {
     let failed = |path: &Path, e: io::Error| format!("cannot write {}: {e}", path.display());
     for (path, bytes) in files {
-        if let Some(dir) = path.parent() {
-            make_dir(dir)?;
-        }
+        make_dir(folder_of(path))?;
         prepare(path, bytes).map_err(|e| failed(path, e))?;
     }
     for (path, _) in files {
         fs::rename(beside(path), path).map_err(|e| failed(path, e))?;
     }
     for (path, _) in files {
-        if let Some(dir) = path.parent() {
-            File::open(dir).and_then(|dir| dir.sync_all()).map_err(|e| failed(path, e))?;
-        }
+        File::open(folder_of(path)).and_then(|dir| dir.sync_all()).map_err(|e| failed(path, e))?;
     }
     Ok(())
 }
@@ -104,6 +105,13 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
+
+    #[test]
+    fn a_bare_name_is_written_into_the_working_directory() {
+        let file = tempfile::NamedTempFile::new_in(".").unwrap();
+        write(Path::new(file.path().file_name().unwrap()), b"here").unwrap();
+        assert_eq!(fs::read(file.path()).unwrap(), b"here");
+    }
 
     #[test]
     fn a_file_is_replaced_and_stays_private() {

@@ -169,10 +169,7 @@ impl Files {
     }
 
     fn dir(&self) -> &Path {
-        match self.path.parent() {
-            Some(dir) if dir != Path::new("") => dir,
-            _ => Path::new("."),
-        }
+        skiff_control_plane::files::folder_of(&self.path)
     }
 
     /// What the names of replaced files begin and end with.

@@ -5,6 +5,7 @@ use std::io::{Write, stdout};
 use std::path::{Path, PathBuf};
 
 use skiff_apiserver::audit::Audit;
+use skiff_control_plane::files;
 
 use crate::logging::{Rotated, Rotation};
 
@@ -69,8 +70,7 @@ impl AuditLog {
         let out: Box<dyn Write + Send> = match self.path.to_str() {
             Some("-") => Box::new(stdout()),
             _ => {
-                let folder = self.path.parent().filter(|folder| *folder != Path::new(""));
-                folder.map_or(Ok(()), skiff_control_plane::files::make_dir)?;
+                files::make_dir(files::folder_of(&self.path))?;
                 let file = Rotated::open(&self.path, self.rotation.clone());
                 Box::new(file.map_err(|e| failed(&self.path, &e))?)
             }

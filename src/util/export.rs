@@ -5,6 +5,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Map, Value};
+use skiff_control_plane::files::folder_of;
 use skiff_store::etcd_snapshot::{Written, write};
 use skiff_store::{Error, SnapshotSpec};
 
@@ -60,8 +61,7 @@ fn create(path: &Path) -> std::io::Result<File> {
 
 fn finish(part: &Path, target: &Path) -> std::io::Result<()> {
     fs::rename(part, target)?;
-    let parent = target.parent().filter(|parent| !parent.as_os_str().is_empty());
-    File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
+    File::open(folder_of(target))?.sync_all()
 }
 
 fn report(arguments: &Arguments, target: &Path, written: &Written) -> Result<(), Problem> {
