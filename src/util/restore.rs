@@ -119,10 +119,12 @@ pub(crate) fn make(
     let mut node = node_config(config);
     node.data_dir.clone_from(&beside);
     let engine = |dir: &Path| {
+        let open = |read_only| {
+            RocksEngine::open(dir, &RocksOptions { compact: false, read_only, ..RocksOptions::default() })
+        };
         // The audit reads all there is, which checks the sums of all blocks.
-        let engine = RocksEngine::open(dir, &RocksOptions { compact: false, ..RocksOptions::default() })?;
-        audit(&engine, None)?;
-        Ok(Arc::new(engine) as Arc<dyn Engine>)
+        audit(&open(true)?, None)?;
+        Ok(Arc::new(open(false)?) as Arc<dyn Engine>)
     };
     let restored = offline::restore(&node, bump, unpack, engine);
     let done = restored.map_err(Unmade::Contents).and_then(|restored| {

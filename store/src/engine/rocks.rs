@@ -87,8 +87,12 @@ impl RocksEngine {
     /// Opens or creates, in place.
     fn open_at(dir: &Path, options: &RocksOptions, create: bool) -> Result<Self> {
         manifest::check(dir)?;
-        let db = options.database(create);
-        let db = DB::open_cf_descriptors(&db, dir, options.families()?).map_err(|e| open_error(dir, e))?;
+        let (db, families) = (options.database(create), options.families()?);
+        let db = match options.read_only && !create {
+            true => DB::open_cf_descriptors_read_only(&db, dir, families, false),
+            false => DB::open_cf_descriptors(&db, dir, families),
+        };
+        let db = db.map_err(|e| open_error(dir, e))?;
         let mut write = WriteOptions::default();
         write.disable_wal(true);
         // RocksDB itself would wait without end for a flush that a full disk

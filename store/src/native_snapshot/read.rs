@@ -2,16 +2,21 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Seek, Write};
+use std::num::NonZero;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
-use super::{BUFFER, MARK, PRIVATE, VERSION};
-use crate::aside::{aside, on_all_cores};
+use rustix::fs::{Advice, fadvise};
+
+use super::{MARK, PRIVATE, VERSION};
+use crate::aside::on_all_cores;
 use crate::error::{Error, Result};
 use crate::etcd_snapshot::{Checksum, compare};
 
 /// Files in a snapshot, at most: tables of some terabytes.
 const MAX_FILES: usize = 1 << 17;
+/// Bytes that are handed to the disk at a time.
+const PIECE: usize = 1 << 20;
 
 /// Where a file lies in the archive.
 struct Part {
@@ -34,13 +39,12 @@ pub fn is_native(file: &File) -> bool {
 /// wrote it.
 pub fn unpack(file: &File, checksum: Checksum, dir: &Path) -> Result<()> {
     let compared = || if checksum == Checksum::Compare { compare(file) } else { Ok(()) };
-    let copied = || {
-        let failed = |error| Error::Storage(format!("{}: {error}", dir.display()));
-        on_all_cores("skiff-copy", &parts(file)?, |part| copy(file, part, dir).map_err(failed)).map(drop)
-    };
-    let (compared, copied) = aside("skiff-compare", compared, copied)?;
-    // What is damaged contradicts itself for that reason.
-    compared.and(copied)
+    // What is damaged contradicts itself for that reason: the checksum has the first word.
+    let parts = parts(file).or_else(|error| compared().and(Err(error)))?;
+    let jobs: Vec<_> = [None].into_iter().chain(parts.iter().map(Some)).collect();
+    let failed = |error| Error::Storage(format!("{}: {error}", dir.display()));
+    let work = |job: &Option<&Part>| job.map_or_else(compared, |part| copy(file, part, dir).map_err(failed));
+    on_all_cores("skiff-unpack", &jobs, work).map(drop)
 }
 
 /// The engine's files, all of which lie within the archive and have plain names.
@@ -88,11 +92,14 @@ fn is_plain(name: &str) -> bool {
 fn copy(archive: &File, part: &Part, dir: &Path) -> io::Result<()> {
     let mut file =
         OpenOptions::new().write(true).create_new(true).mode(PRIVATE).open(dir.join(&part.name))?;
-    let mut buffer = vec![0; BUFFER];
-    (0..part.len).step_by(BUFFER).try_for_each(|done| {
-        let piece = &mut buffer[..(part.len - done).min(BUFFER as u64) as usize];
+    let mut buffer = vec![0; PIECE];
+    (0..part.len).step_by(PIECE).try_for_each(|done| {
+        let piece = &mut buffer[..(part.len - done).min(PIECE as u64) as usize];
         archive.read_exact_at(piece, part.at + done)?;
-        file.write_all(piece)
+        file.write_all(piece)?;
+        // Linux begins to write such pages, and keeps them since they are not written yet: the sync finds less to do.
+        let _ = fadvise(&file, done, NonZero::new(piece.len() as u64), Advice::DontNeed);
+        Ok(())
     })
 }
 

@@ -33,6 +33,8 @@ pub struct RocksOptions {
     pub verify: bool,
     /// Compact in the background; without, only when asked to.
     pub compact: bool,
+    /// Refuse writes. Opening then syncs nothing, and so does not wait for what else the disk has to write.
+    pub read_only: bool,
 }
 
 impl Default for RocksOptions {
@@ -44,6 +46,7 @@ impl Default for RocksOptions {
             background_jobs: 2,
             verify: false,
             compact: true,
+            read_only: false,
         }
     }
 }
