@@ -113,9 +113,10 @@ impl RocksOptions {
     /// The settings of one column family.
     fn family(&self, cf: Cf, cache: &Cache) -> Result<Options> {
         let large = matches!(cf, Cf::Kv | Cf::Events);
-        // Reads look at every removed range of a write buffer.
+        // Reads look at every removed range of a write buffer. A table with none below it, as every new one of `ev` is,
+        // would be rewritten as soon as a snapshot ends, which is with the next write: in five minutes most are gone.
         let mut options = Options::default()
-            .get_options_from_string("memtable_max_range_deletions=1000")
+            .get_options_from_string("memtable_max_range_deletions=1000;bottommost_file_compaction_delay=300")
             .map_err(|e| error("set up RocksDB", e))?;
         options.set_compression_type(DBCompressionType::Lz4);
         options.set_write_buffer_size(if large { self.memtable_bytes / 2 } else { self.memtable_bytes / 8 });
