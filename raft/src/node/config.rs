@@ -174,6 +174,11 @@ impl NodeConfig {
         }
     }
 
+    /// For how long a follower votes for nobody else after it has heard its leader.
+    pub(super) fn leader_lease(&self) -> Duration {
+        self.election_timeout / 2
+    }
+
     /// openraft's settings.
     ///
     /// A follower elects after the leader's lease, which is the greater
@@ -190,7 +195,7 @@ impl NodeConfig {
             cluster_name: "skiff".into(),
             heartbeat_interval: heartbeat,
             election_timeout_min: timeout / 4,
-            election_timeout_max: timeout / 2,
+            election_timeout_max: self.leader_lease().as_millis() as u64,
             install_snapshot_timeout: 10 * 60 * 1000,
             max_payload_entries: 256,
             // Never by number of entries: the node flushes by bytes and time.

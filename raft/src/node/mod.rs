@@ -28,6 +28,7 @@ mod retention;
 pub(crate) mod start;
 mod store;
 mod tasks;
+mod vacancy;
 mod version;
 mod wire;
 

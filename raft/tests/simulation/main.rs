@@ -15,6 +15,7 @@
 
 mod clients;
 mod endpoint;
+mod failover;
 mod fuse;
 mod history;
 mod judge;

@@ -97,7 +97,11 @@ fn step(world: &mut World) -> Result<(), String> {
 }
 
 /// Steps until something holds.
-fn until(world: &mut World, what: &str, mut holds: impl FnMut(&mut World) -> bool) -> Result<(), String> {
+pub(crate) fn until(
+    world: &mut World,
+    what: &str,
+    mut holds: impl FnMut(&mut World) -> bool,
+) -> Result<(), String> {
     let deadline = world.now + RECOVERY;
     while !holds(world) {
         if world.now >= deadline {
