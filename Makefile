@@ -17,7 +17,7 @@ endif
 ARGS ?=
 export SKIFF_DATA_DIR ?=
 
-.PHONY: help run build static test test-build simulate verify fix rocksdb mysql deps deps-test env
+.PHONY: help run build pgo static test test-build simulate verify fix rocksdb mysql deps deps-test env
 
 help: ## Lists the targets.
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 12
@@ -27,6 +27,9 @@ run: build ## Builds the release and starts a single member.
 
 build: rocksdb ## Builds the release: <build folder>/target/release/skiff.
 	cargo build $(CARGO_FLAGS) --release
+
+pgo: rocksdb ## Builds a faster release, guided by a profile: <build folder>/pgo/skiff.
+	@scripts/pgo.sh $(CARGO_FLAGS)
 
 static: rocksdb ## Builds a release that runs on any Linux: <build folder>/static/skiff.
 	@scripts/static.sh $(CARGO_FLAGS)

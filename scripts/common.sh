@@ -8,6 +8,9 @@ ROOT="$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)"
 # One folder outside of the checkout holds everything built, so that a new
 # clone, a branch switch or `git clean` does not compile RocksDB again.
 BUILD="${SKIFF_BUILD_DIR:-$HOME/.cache/skiff}"
+# What `make pgo` has learnt.
+# shellcheck disable=SC2034 # for those who source this
+PROFILE="$BUILD/pgo/skiff.profdata"
 
 say() { printf '==> %s\n' "$*" >&2; }
 die() {

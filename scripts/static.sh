@@ -12,6 +12,11 @@ if [ -n "${SKIFF_TARGET:-}" ]; then
     target=(--target "$SKIFF_TARGET")
     # The compiled RocksDB is for this machine.
     unset ROCKSDB_LIB_DIR ROCKSDB_STATIC
+elif [ -f "$PROFILE" ]; then
+    say "guided by $PROFILE"
+    SKIFF_TARGET="$(rustc --print host-tuple)"
+    target=(--target "$SKIFF_TARGET")
+    export RUSTFLAGS="${RUSTFLAGS:-} -Cprofile-use=$PROFILE"
 fi
 
 # Crates name the C++ and C libraries without saying that they shall be the static ones.
@@ -22,7 +27,7 @@ for name in stdc++ c m dl pthread rt util atomic; do
     ln -sf "$path" "$into/libraries/lib$name.a"
 done
 
-# The flags are for the binary alone: all crates below it are those of `make build`.
+# The flags are for the binary alone: all crates below it are those of `make build`, or of `make pgo`.
 cd "$ROOT"
 cargo rustc --release --bin skiff "${target[@]}" "$@" -- \
     -C target-feature=+crt-static -L native="$into/libraries"
