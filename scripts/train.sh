@@ -6,6 +6,10 @@
 . "$(dirname "$0")/common.sh"
 
 skiff="$(realpath "${1:?usage: scripts/train.sh BINARY}")"
+# Whoever listens there would be written to, and compacted.
+for port in {23811..23823}; do
+    if (: <"/dev/tcp/127.0.0.1/$port") 2>/dev/null; then die "the training needs port $port: stop what listens there"; fi
+done
 work="$(mktemp -d)"
 cd "$work"
 # No setting of this machine may lead the load to a store that is in use.
