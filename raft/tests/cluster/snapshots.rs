@@ -102,7 +102,8 @@ async fn a_learner_has_the_leaders_hashes() {
         write_much(cluster.node(0), round).await;
         let revision = cluster.node(0).status().revision;
         until("the learner to catch up", || cluster.node(learner).status().revision >= revision).await;
-        assert!(cluster.node(learner).status().is_learner);
+        // Another task tells it, which may come after the state.
+        until("the learner to know what it is", || cluster.node(learner).status().is_learner).await;
         for at in [0, revision, revision - 50] {
             let ask = || pb::HashKvRequest { revision: at };
             let here = cluster.node(learner).hash_kv(ask()).await.unwrap();
