@@ -35,3 +35,8 @@ export_cargo_env() {
     export ROCKSDB_LIB_DIR="$BUILD/rocksdb/lib"
     export ROCKSDB_STATIC=1
 }
+
+# The crate compiles RocksDB as for a shared library, where any function may be replaced, and so few are inlined; and with
+# counters for each step of an iterator, which nothing here reads.
+# shellcheck disable=SC2034 # for those who source this
+ROCKSDB_CXXFLAGS="-fno-semantic-interposition -ftls-model=initial-exec -DNPERF_CONTEXT -DNIOSTATS_CONTEXT"

@@ -11,7 +11,7 @@ DIR="$BUILD/rocksdb"
 LIB="$DIR/lib/librocksdb.a"
 STAMP="$DIR/stamp"
 OPT_LEVEL=2 # of [profile.release.package.librocksdb-sys] in Cargo.toml
-WANT="librocksdb-sys $(rocksdb_version) features=lz4 opt-level=$OPT_LEVEL machine=$(uname -m)"
+WANT="librocksdb-sys $(rocksdb_version) features=lz4 opt-level=$OPT_LEVEL flags=$ROCKSDB_CXXFLAGS machine=$(uname -m)"
 
 up_to_date() { [ -s "$LIB" ] && [ -f "$STAMP" ] && [ "$(cat "$STAMP")" = "$WANT" ]; }
 adoptable() {
@@ -43,7 +43,7 @@ say "compiling RocksDB ($(rocksdb_version)), once: later builds reuse $LIB"
 say "this takes about $((27 / cores + 1)) minutes on this machine's $cores cores (27 CPU-minutes); log: $log"
 
 # Without the variables, or the crate would look for a library to link.
-env -u ROCKSDB_LIB_DIR -u ROCKSDB_STATIC CARGO_TARGET_DIR="$work" \
+env -u ROCKSDB_LIB_DIR -u ROCKSDB_STATIC CARGO_TARGET_DIR="$work" CXXFLAGS="$ROCKSDB_CXXFLAGS ${CXXFLAGS:-}" \
     cargo build --release --locked -p librocksdb-sys >"$log" 2>&1 9>&- &
 pid=$!
 trap 'kill "$pid" 2>/dev/null || true' EXIT
@@ -82,6 +82,8 @@ built="$(find "$work" -path '*/librocksdb-sys-*/out/librocksdb.a' | head -n 1)"
 [ -n "$built" ] || die "cargo built no librocksdb.a; see $log"
 cp "$built" "$LIB.new"
 mv "$LIB.new" "$LIB"
+# Cargo has a copy of the library before, and does not look whether that has changed.
+find "$BUILD" -maxdepth 6 -path '*/.fingerprint/librocksdb-sys-*' -prune -exec rm -r {} + || true
 printf '%s\n' "$WANT" >"$STAMP"
 rm -rf "$work"
 say "RocksDB is ready: $LIB"

@@ -12,6 +12,7 @@ if [ -n "${SKIFF_TARGET:-}" ]; then
     target=(--target "$SKIFF_TARGET")
     # The compiled RocksDB is for this machine.
     unset ROCKSDB_LIB_DIR ROCKSDB_STATIC
+    export CXXFLAGS="$ROCKSDB_CXXFLAGS ${CXXFLAGS:-}"
 elif [ -f "$PROFILE" ]; then
     say "guided by $PROFILE"
     SKIFF_TARGET="$(rustc --print host-tuple)"
