@@ -31,8 +31,8 @@ mod write;
 use std::fs::File;
 
 pub use fill::{ENDED_LEASE_TTL, fill_chain, unpack};
-pub(crate) use read::compare;
 pub use read::{Checksum, EtcdSnapshot, Summary};
+pub(crate) use read::{compare, compare_with};
 pub(crate) use stream::{Turns, stream};
 pub use write::{Written, write};
 

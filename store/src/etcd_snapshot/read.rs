@@ -187,6 +187,14 @@ fn database_len(file: &File) -> Result<(u64, bool)> {
 
 /// Compares the checksum of a file.
 pub(crate) fn compare(file: &File) -> Result<()> {
+    compare_with(file, |len| sha256(file, len))
+}
+
+/// As [`compare`]; `sum` gives the SHA-256 of so many bytes from the file's beginning.
+pub(crate) fn compare_with(
+    file: &File,
+    sum: impl FnOnce(u64) -> Result<[u8; CHECKSUM as usize]>,
+) -> Result<()> {
     let (database, has_checksum) = database_len(file)?;
     if !has_checksum {
         return Err(Error::Corruption(
@@ -197,7 +205,7 @@ pub(crate) fn compare(file: &File) -> Result<()> {
     }
     let mut expected = [0; CHECKSUM as usize];
     file.read_exact_at(&mut expected, database).map_err(io_failed)?;
-    match expected == sha256(file, database)? {
+    match expected == sum(database)? {
         true => Ok(()),
         false => Err(Error::Corruption("the snapshot's checksum does not fit its contents".to_owned())),
     }

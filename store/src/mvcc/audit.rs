@@ -7,8 +7,10 @@
 //! the rows. Nothing is changed.
 
 use std::collections::BTreeSet;
-use std::hash::{DefaultHasher, Hasher};
+use std::hash::BuildHasher;
 use std::path::Path;
+
+use foldhash::quality::FixedState;
 
 use crate::aside::{aside, on_all_cores};
 use crate::engine::{Cf, Engine, Snapshot};
@@ -152,10 +154,8 @@ impl Counted {
         self.all += 1;
         if revision > stored.compact_revision {
             self.above_compaction += 1;
-            let mut hasher = DefaultHasher::new();
-            hasher.write_u128((revision as u128) << 64 | u128::from(sub) << 1 | u128::from(deletes));
-            hasher.write(key);
-            self.changes = self.changes.wrapping_add(hasher.finish());
+            let hash = FixedState::default().hash_one((revision, sub, deletes, key));
+            self.changes = self.changes.wrapping_add(hash);
         }
     }
 }

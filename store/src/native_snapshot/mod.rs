@@ -8,6 +8,7 @@
 //! engine's files, without folders.
 
 mod checkpoint;
+mod pass;
 mod read;
 #[cfg(test)]
 mod tests;

@@ -8,15 +8,13 @@ use std::path::Path;
 
 use rustix::fs::{Advice, fadvise};
 
+use super::pass::Pass;
 use super::{MARK, PRIVATE, VERSION};
-use crate::aside::on_all_cores;
 use crate::error::{Error, Result};
-use crate::etcd_snapshot::{Checksum, compare};
+use crate::etcd_snapshot::{Checksum, compare, compare_with};
 
 /// Files in a snapshot, at most: tables of some terabytes.
 const MAX_FILES: usize = 1 << 17;
-/// Bytes that are handed to the disk at a time.
-const PIECE: usize = 1 << 20;
 
 /// Where a file lies in the archive.
 struct Part {
@@ -38,13 +36,23 @@ pub fn is_native(file: &File) -> bool {
 /// [`Error::Corruption`] where it is damaged or cut off; [`Error::Storage`] where the disk fails, or a newer skiff
 /// wrote it.
 pub fn unpack(file: &File, checksum: Checksum, dir: &Path) -> Result<()> {
-    let compared = || if checksum == Checksum::Compare { compare(file) } else { Ok(()) };
-    // What is damaged contradicts itself for that reason: the checksum has the first word.
-    let parts = parts(file).or_else(|error| compared().and(Err(error)))?;
-    let jobs: Vec<_> = [None].into_iter().chain(parts.iter().map(Some)).collect();
-    let failed = |error| Error::Storage(format!("{}: {error}", dir.display()));
-    let work = |job: &Option<&Part>| job.map_or_else(compared, |part| copy(file, part, dir).map_err(failed));
-    on_all_cores("skiff-unpack", &jobs, work).map(drop)
+    match checksum {
+        Checksum::Ignore => copy_all(file, 0, dir).map(drop),
+        // What is damaged contradicts itself for that reason: the checksum has the first word.
+        Checksum::Compare => {
+            compare_with(file, |len| copy_all(file, len, dir).or_else(|error| compare(file).and(Err(error))))
+        }
+    }
+}
+
+/// Reads on to the offset `end` behind the last file; answers the SHA-256 of all that was read.
+fn copy_all(file: &File, end: u64, dir: &Path) -> Result<[u8; 32]> {
+    let parts = parts(file)?;
+    Pass::over(file, |mut pass| {
+        let copied = parts.iter().try_for_each(|part| copy(&mut pass, part, dir));
+        let failed = |error| Error::Storage(format!("copy the snapshot to {}: {error}", dir.display()));
+        copied.and_then(|()| pass.skip_to(end)).map_err(failed)
+    })
 }
 
 /// The engine's files, all of which lie within the archive and have plain names.
@@ -89,16 +97,16 @@ fn is_plain(name: &str) -> bool {
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte))
 }
 
-fn copy(archive: &File, part: &Part, dir: &Path) -> io::Result<()> {
+fn copy(pass: &mut Pass<'_>, part: &Part, dir: &Path) -> io::Result<()> {
     let mut file =
         OpenOptions::new().write(true).create_new(true).mode(PRIVATE).open(dir.join(&part.name))?;
-    let mut buffer = vec![0; PIECE];
-    (0..part.len).step_by(PIECE).try_for_each(|done| {
-        let piece = &mut buffer[..(part.len - done).min(PIECE as u64) as usize];
-        archive.read_exact_at(piece, part.at + done)?;
+    let mut done = 0;
+    pass.skip_to(part.at)?;
+    pass.read_to(part.at + part.len, |piece| {
         file.write_all(piece)?;
         // Linux begins to write such pages, and keeps them since they are not written yet: the sync finds less to do.
         let _ = fadvise(&file, done, NonZero::new(piece.len() as u64), Advice::DontNeed);
+        done += piece.len() as u64;
         Ok(())
     })
 }

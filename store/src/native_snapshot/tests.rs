@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use futures::TryStreamExt;
+use sha2::{Digest, Sha256};
 use tar::EntryType;
 
 use super::{Checkpoint, is_native, unpack};
@@ -61,6 +62,27 @@ async fn it_is_one_state_while_others_write() {
         }
     }
     writer.join().unwrap();
+}
+
+#[test]
+fn files_of_any_length_come_out_as_they_went_in() {
+    let contents = |len: usize| (0..len).map(|at| (at % 251) as u8).collect::<Vec<_>>();
+    let files = [("skiff-snapshot-1", 0), ("a", (9 << 20) + 1), ("b", 0), ("c", 1 << 20), ("d", 511)];
+    let mut archive = tar::Builder::new(Vec::new());
+    for (name, len) in files {
+        let mut header = tar::Header::new_ustar();
+        header.set_size(len as u64);
+        archive.append_data(&mut header, name, &contents(len)[..]).unwrap();
+    }
+    let mut bytes = archive.into_inner().unwrap();
+    bytes.extend(Sha256::digest(&bytes));
+    for checksum in [Checksum::Compare, Checksum::Ignore] {
+        let dir = tempfile::tempdir().unwrap();
+        unpack(&file_of(&bytes), checksum, dir.path()).unwrap();
+        for (name, len) in &files[1..] {
+            assert!(fs::read(dir.path().join(name)).unwrap() == contents(*len), "{name}");
+        }
+    }
 }
 
 #[test]
