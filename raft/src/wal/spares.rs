@@ -1,6 +1,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
@@ -15,6 +16,8 @@ const UNFINISHED_PREFIX: &str = "new-";
 /// Zeros are written in pieces of this size, each synced, so that preparing a
 /// spare does not hold up the log's own syncs for long.
 const ZERO_PIECE_BYTES: usize = 4 << 20;
+/// While requests are served the pieces are smaller, with a rest behind each: some 25 MiB a second.
+const GENTLE: (usize, Duration) = (1 << 20, Duration::from_millis(40));
 
 /// Segment files ready to be used: written in full, durable, without a header
 /// that counts.
@@ -26,6 +29,8 @@ pub(super) struct Spares {
     dir: PathBuf,
     bytes: u64,
     limit: usize,
+    /// Bytes left in the segment in use.
+    room: AtomicU64,
     pool: Mutex<Pool>,
     wake: Condvar,
 }
@@ -58,18 +63,32 @@ impl Spares {
             }
         }
         let dir = dir.to_path_buf();
-        Ok(Self { disk, dir, bytes, limit, pool: Mutex::new(pool), wake: Condvar::new() })
+        Ok(Self {
+            disk,
+            dir,
+            bytes,
+            limit,
+            room: AtomicU64::new(0),
+            pool: Mutex::new(pool),
+            wake: Condvar::new(),
+        })
     }
 
     /// A spare to use, prepared now where none is ready. It stays under its
     /// spare name until the caller renames it.
     pub(super) fn take(&self) -> io::Result<PathBuf> {
         let ready = self.pool.lock().ready.pop();
+        self.note_room(if ready.is_some() { self.bytes } else { 0 });
         self.wake.notify_all();
         match ready {
             Some(path) => Ok(path),
-            None => self.prepare(),
+            None => self.prepare(false),
         }
+    }
+
+    /// Tells how many bytes are left in the segment in use.
+    pub(super) fn note_room(&self, bytes: u64) {
+        self.room.store(bytes, Ordering::Relaxed);
     }
 
     /// Puts a segment no longer needed back, or removes it where there are
@@ -98,11 +117,14 @@ impl Spares {
         self.dir.join(format!("{prefix}{number:016x}"))
     }
 
-    fn prepare(&self) -> io::Result<PathBuf> {
+    fn prepare(&self, gently: bool) -> io::Result<PathBuf> {
         let number = self.pool.lock().number();
         let path = self.path(UNFINISHED_PREFIX, number);
         let spare = self.path(READY_PREFIX, number);
-        let made = self.disk.create(&path).and_then(|file| write_zeros(&*file, 0, self.bytes));
+        let made = self.disk.create(&path).and_then(|file| match gently {
+            true => self.zero_gently(&*file, || _ = self.sleep(GENTLE.1)),
+            false => write_zeros(&*file, 0, self.bytes),
+        });
         let made = made.and_then(|()| self.disk.rename(&path, &spare));
         if let Err(error) = made {
             // Give back what it took: it may be all the room there is.
@@ -112,22 +134,35 @@ impl Spares {
         Ok(spare)
     }
 
+    /// Rests only while it is twice as far as the writer, so as to be done when half of the segment in use is left.
+    fn zero_gently(&self, file: &dyn DiskFile, mut rest: impl FnMut()) -> io::Result<()> {
+        (0..self.bytes).step_by(GENTLE.0).try_for_each(|at| {
+            if at > 2 * self.bytes.saturating_sub(self.room.load(Ordering::Relaxed)) {
+                rest();
+            }
+            write_zeros(file, at, self.bytes.min(at + GENTLE.0 as u64))
+        })
+    }
+
     /// Keeps one spare ready until [`Spares::close`]; runs on its own thread.
     pub(super) fn run(&self, shared: &Shared) {
         let mut pause = shared.options.retry_min;
         loop {
+            // Not at the start, nor after a failure: whether the disk has room must be known soon then.
+            let mut gently = false;
             {
                 let mut pool = self.pool.lock();
                 while !pool.closed && !pool.ready.is_empty() {
+                    gently = true;
                     self.wake.wait(&mut pool);
                 }
                 if pool.closed {
                     return;
                 }
             }
-            match self.prepare() {
+            match self.prepare(gently) {
                 Ok(path) => {
-                    self.pool.lock().ready.push(path);
+                    self.keep(path);
                     shared.health.report(Reporter::Spares, super::Health::Ok);
                     pause = shared.options.retry_min;
                 }
@@ -140,6 +175,14 @@ impl Spares {
                     pause = (pause * 2).min(shared.options.retry_max);
                 }
             }
+        }
+    }
+
+    /// Takes in a new spare, unless purged segments have made it needless meanwhile.
+    fn keep(&self, spare: PathBuf) {
+        let enough = self.pool.lock().ready.len() >= self.limit;
+        if !enough || self.disk.remove(&spare).is_err() {
+            self.pool.lock().ready.push(spare);
         }
     }
 
@@ -178,4 +221,32 @@ pub(super) fn write_zeros(file: &dyn DiskFile, from: u64, to: u64) -> io::Result
         at += n;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::RealDisk;
+
+    const PIECE: u64 = GENTLE.0 as u64;
+
+    #[test]
+    fn zeroing_rests_only_while_it_is_well_ahead_of_the_writer() {
+        let (dir, bytes) = (tempfile::tempdir().unwrap(), 4 * PIECE + 512);
+        let spares = Spares::open(Arc::new(RealDisk), dir.path(), bytes, 1).unwrap();
+        for (used, expected) in [(0, &[1, 2, 3, 4][..]), (PIECE, &[3, 4]), (bytes / 2, &[])] {
+            let (file, mut rests) = (RealDisk.create(&dir.path().join("file")).unwrap(), Vec::new());
+            spares.note_room(bytes - used);
+            spares.zero_gently(&*file, || rests.push(file.len().unwrap() / PIECE)).unwrap();
+            assert_eq!((&rests[..], file.len().unwrap()), (expected, bytes));
+        }
+    }
+
+    #[test]
+    fn a_spare_too_many_is_removed() {
+        let dir = tempfile::tempdir().unwrap();
+        let spares = Spares::open(Arc::new(RealDisk), dir.path(), 4096, 2).unwrap();
+        (0..3).for_each(|_| spares.keep(spares.prepare(true).unwrap()));
+        assert_eq!(RealDisk.list(dir.path()).unwrap().len(), 2);
+    }
 }

@@ -97,6 +97,7 @@ impl Writer {
     }
 
     fn complete(&mut self, batch: Batch, placed: Placed) {
+        self.spares.note_room(self.tail.segment.header.file_bytes.saturating_sub(self.tail.offset));
         METRICS.batch_records.observe(batch.records.len() as f64);
         let purged = batch.records.iter().any(|record| matches!(record, Record::Purged(_)));
         self.shared.complete(batch, |state, records| place(state, records, placed));
