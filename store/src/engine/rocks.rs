@@ -19,12 +19,14 @@
 //! the last flushes. The state is then an older one of the same history, and the
 //! log above must notice when it cannot replay from there.
 
+mod backlog;
 #[cfg(test)]
 mod full_disk;
 mod load;
 mod manifest;
 mod mirror;
 mod options;
+mod priority;
 mod snapshot;
 #[cfg(test)]
 pub(in crate::engine) mod tests;
@@ -34,6 +36,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{
     BottommostLevelCompaction, ColumnFamily, CompactOptions, DB, ErrorKind, FlushOptions, WriteBatch,
@@ -43,8 +46,10 @@ use rocksdb::{
 use super::{Batch, Cf, Engine, EngineSize, Op, Snapshot};
 use crate::error::{Error, Result};
 use crate::metrics::COMMIT_SECONDS;
+use backlog::Backlog;
 pub use mirror::mirror;
 pub use options::RocksOptions;
+use priority::BACKGROUND;
 use snapshot::RocksSnapshot;
 
 /// About how much one step of [`RocksEngine::reclaim`] rewrites, in bytes.
@@ -54,6 +59,8 @@ const RECLAIM_STEP: u64 = 128 << 20;
 const STALL_PAUSE: Duration = Duration::from_millis(2);
 /// After how many failures in the background, one a second, such a write fails.
 const FAILURES_WHILE_BEHIND: u64 = 5;
+/// How long a flush that was asked for stands back for requests: mostly only the purging of the log waits for it.
+const FLUSH_PATIENCE: Duration = Duration::from_secs(2);
 
 /// An [`Engine`] over RocksDB.
 pub struct RocksEngine {
@@ -61,6 +68,8 @@ pub struct RocksEngine {
     dir: PathBuf,
     write: WriteOptions,
     options: RocksOptions,
+    // Behind `db`: its hurry lasts until that is closed.
+    backlog: Mutex<Backlog>,
 }
 
 impl RocksEngine {
@@ -87,6 +96,9 @@ impl RocksEngine {
     /// Opens or creates, in place.
     fn open_at(dir: &Path, options: &RocksOptions, create: bool) -> Result<Self> {
         manifest::check(dir)?;
+        // Until the first write: tools that only read or load have no requests to stand back for.
+        let mut backlog = Backlog::default();
+        backlog.hurry();
         let (db, families) = (options.database(create), options.families()?);
         let db = match options.read_only && !create {
             true => DB::open_cf_descriptors_read_only(&db, dir, families, false),
@@ -98,7 +110,13 @@ impl RocksEngine {
         // RocksDB itself would wait without end for a flush that a full disk
         // keeps from ending: `write` waits instead.
         write.set_no_slowdown(true);
-        Ok(Self { db: Arc::new(db), dir: dir.to_owned(), write, options: options.clone() })
+        Ok(Self {
+            db: Arc::new(db),
+            dir: dir.to_owned(),
+            write,
+            options: options.clone(),
+            backlog: Mutex::new(backlog),
+        })
     }
 
     /// Reads everything, which checks the sums of all blocks that hold it.
@@ -132,6 +150,7 @@ impl RocksEngine {
         progress: &mut dyn FnMut(usize, usize),
     ) -> Result<()> {
         self.check_writable()?;
+        let _hurry = BACKGROUND.hurry();
         let failed_before = self.background_errors();
         let mut options = CompactOptions::default();
         options.set_exclusive_manual_compaction(false);
@@ -164,6 +183,12 @@ impl RocksEngine {
         }
     }
 
+    /// One attempt, which does not wait.
+    fn try_write(&self, batch: WriteBatch) -> Result<(), rocksdb::Error> {
+        self.backlog.lock().look(&self.db);
+        self.db.write_opt(batch, &self.write)
+    }
+
     /// A batch in RocksDB's form.
     fn translate(&self, batch: &Batch) -> Result<WriteBatch> {
         let mut out = WriteBatch::with_capacity_bytes(batch.ops.iter().map(op_size).sum());
@@ -192,7 +217,7 @@ impl Engine for RocksEngine {
         let _timer = COMMIT_SECONDS.start_timer();
         let mut failed_before = None;
         loop {
-            let stall = match self.db.write_opt(self.translate(&batch)?, &self.write) {
+            let stall = match self.try_write(self.translate(&batch)?) {
                 Err(e) if is_stall(&e) => e,
                 done => return done.map_err(|e| error("write", e)),
             };
@@ -206,7 +231,7 @@ impl Engine for RocksEngine {
 
     fn write_at_once(&self, batch: &Batch) -> bool {
         let _timer = COMMIT_SECONDS.start_timer();
-        self.translate(batch).is_ok_and(|batch| self.db.write_opt(batch, &self.write).is_ok())
+        self.translate(batch).is_ok_and(|batch| self.try_write(batch).is_ok())
     }
 
     fn load<'a>(&self, cf: Cf, rows: &mut dyn Iterator<Item = (&'a [u8], &'a [u8])>) -> Result<()> {
@@ -222,11 +247,13 @@ impl Engine for RocksEngine {
         let families = Cf::ALL.iter().map(|cf| family(&self.db, *cf)).collect::<Result<Vec<_>>>()?;
         let mut options = FlushOptions::default();
         options.set_wait(true);
-        self.db.flush_cfs_opt(&families, &options).map_err(|e| error("flush", e))
+        let flush = || self.db.flush_cfs_opt(&families, &options);
+        BACKGROUND.hurry_after(FLUSH_PATIENCE, flush).map_err(|e| error("flush", e))
     }
 
     fn checkpoint(&self, dir: &Path) -> Result<()> {
         self.check_writable()?;
+        let _hurry = BACKGROUND.hurry();
         // Flushes everything, all families together, before it links the tables.
         Checkpoint::new(&self.db)
             .and_then(|checkpoint| checkpoint.create_checkpoint(dir))
@@ -259,13 +286,9 @@ impl Engine for RocksEngine {
     }
 
     fn size(&self) -> EngineSize {
-        let property = |cf: Cf, name: &_| {
-            let family = self.db.cf_handle(cf.name())?;
-            self.db.property_int_value_cf(family, name).ok()?
-        };
         let of = |cf: &Cf| {
-            property(*cf, properties::LIVE_SST_FILES_SIZE).unwrap_or(0)
-                + property(*cf, properties::CUR_SIZE_ALL_MEM_TABLES).unwrap_or(0)
+            property(&self.db, *cf, properties::LIVE_SST_FILES_SIZE)
+                + property(&self.db, *cf, properties::CUR_SIZE_ALL_MEM_TABLES)
         };
         EngineSize { total: Cf::ALL.iter().map(of).sum() }
     }
@@ -273,6 +296,18 @@ impl Engine for RocksEngine {
     fn dir(&self) -> Option<&Path> {
         Some(&self.dir)
     }
+}
+
+impl Drop for RocksEngine {
+    /// Closing waits for a flush.
+    fn drop(&mut self) {
+        self.backlog.get_mut().hurry();
+    }
+}
+
+/// A number that RocksDB keeps of a column family; 0 where it does not tell.
+fn property(db: &DB, cf: Cf, name: &properties::PropName) -> u64 {
+    db.cf_handle(cf.name()).and_then(|family| db.property_int_value_cf(family, name).ok()?).unwrap_or(0)
 }
 
 /// The handle of a column family.

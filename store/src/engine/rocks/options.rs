@@ -61,8 +61,6 @@ impl RocksOptions {
         options.set_paranoid_checks(true);
         options.set_atomic_flush(true);
         options.set_max_open_files(self.max_open_files);
-        // At the priority of everybody else: at a lower one they starve where other programs keep
-        // the cores busy, until writes have to wait for them.
         options.set_max_background_jobs(self.background_jobs);
         // No stalls at this bound: a disk that cannot take a flush must give an
         // error, not a hang. Writes wait where a column family has
