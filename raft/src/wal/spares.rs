@@ -146,13 +146,14 @@ impl Spares {
 
     /// Keeps one spare ready until [`Spares::close`]; runs on its own thread.
     pub(super) fn run(&self, shared: &Shared) {
-        let mut pause = shared.options.retry_min;
+        let (mut pause, mut failed) = (shared.options.retry_min, false);
         loop {
             // Not at the start, nor after a failure: whether the disk has room must be known soon then.
             let mut gently = false;
             {
                 let mut pool = self.pool.lock();
-                while !pool.closed && !pool.ready.is_empty() {
+                // A purged segment that has come meanwhile does not tell that a fault is over.
+                while !pool.closed && !pool.ready.is_empty() && !failed {
                     gently = true;
                     self.wake.wait(&mut pool);
                 }
@@ -160,7 +161,9 @@ impl Spares {
                     return;
                 }
             }
-            match self.prepare(gently) {
+            let prepared = self.prepare(gently);
+            failed = prepared.is_err();
+            match prepared {
                 Ok(path) => {
                     self.keep(path);
                     shared.health.report(Reporter::Spares, super::Health::Ok);

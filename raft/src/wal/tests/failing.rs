@@ -47,6 +47,25 @@ fn a_full_disk_is_reported_while_there_is_room_for_the_alarm() {
 }
 
 #[test]
+fn room_is_noticed_although_a_purged_segment_is_ready() {
+    let disk = SimDisk::new(4);
+    // Two segments fit, a third does not.
+    disk.set_capacity(80 << 10);
+    let options = WalOptions { background_spares: true, ..options() };
+    let wal = Wal::open(Arc::new(disk.clone()), options).expect("open");
+    let health = wal.health();
+    let has_spare = || disk.list(Path::new(DIR)).expect("list").iter().any(|name| name.starts_with("spare-"));
+    eventually("a spare is ready", has_spare);
+    (1..=2).for_each(|index| append_durably(&wal, vec![entry(1, index, 16 << 10)]));
+    eventually("the full disk is reported", || !has_spare() && *health.borrow() == Health::DiskFull);
+    wal.purge(id(1, 1)).expect("purge");
+    (3..=4).for_each(|index| append_durably(&wal, vec![entry(1, index, 10)]));
+    assert!(has_spare());
+    disk.set_capacity(u64::MAX);
+    eventually("the disk is well again", || *health.borrow() == Health::Ok);
+}
+
+#[test]
 fn closing_on_a_full_disk_reports_failure_and_ends() {
     let disk = SimDisk::new(3);
     disk.set_capacity(33 << 10);
