@@ -96,7 +96,7 @@ impl RocksEngine {
     /// Opens or creates, in place.
     fn open_at(dir: &Path, options: &RocksOptions, create: bool) -> Result<Self> {
         manifest::check(dir)?;
-        // Until the first write: tools that only read or load have no requests to stand back for.
+        // Until the first write: tools that only read have no requests to stand back for.
         let mut backlog = Backlog::default();
         backlog.hurry();
         let (db, families) = (options.database(create), options.families()?);
@@ -235,6 +235,7 @@ impl Engine for RocksEngine {
     }
 
     fn load<'a>(&self, cf: Cf, rows: &mut dyn Iterator<Item = (&'a [u8], &'a [u8])>) -> Result<()> {
+        let _hurry = BACKGROUND.hurry();
         load::load(self, cf, rows)
     }
 

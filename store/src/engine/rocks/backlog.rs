@@ -56,6 +56,7 @@ mod tests {
     use crate::engine::rocks::{RocksEngine, RocksOptions};
     use crate::engine::{Batch, Engine};
 
+    /// At a lower priority for good it starved beside a compiler, and writes stood still for 8 s.
     #[test]
     fn writes_hurry_the_background_until_it_has_caught_up() {
         let dir = tempfile::tempdir().unwrap();
@@ -73,6 +74,9 @@ mod tests {
             engine.flush().unwrap();
         }
         assert!(write_hurries());
+        let nice = |thread| rustix::process::getpriority_process(thread).unwrap();
+        let nices: Vec<_> = BACKGROUND.threads().take(2).map(|thread| nice(Some(thread))).collect();
+        assert_eq!(nices, [nice(None); 2], "those of flushes and of compactions");
         engine.reclaim().unwrap();
         assert!(!write_hurries());
     }

@@ -18,11 +18,12 @@ use crate::aside::aside;
 
 /// Added to the nice value: a tenth of a core beside a thread that wants all of it.
 const NICER: i32 = 10;
+const TASKS: &str = "/proc/self/task";
 
 /// Of RocksDB's threads, which all databases of a process share.
 pub(super) static BACKGROUND: LazyLock<Priority> = LazyLock::new(|| Priority::of("rocksdb:"));
 
-/// The priority of some threads that live as long as this process.
+/// The priority of some threads of this process.
 pub(super) struct Priority {
     /// What their names begin with.
     name: &'static str,
@@ -79,20 +80,24 @@ impl Priority {
 
     fn set(&self, threads: &[Pid], nicer: i32) {
         let Some(normal) = self.normal else { return };
-        for &thread in threads {
+        // The number of one that has ended may be a stranger's by now.
+        let is_there =
+            |thread: &&Pid| fs::exists(format!("{TASKS}/{}", thread.as_raw_nonzero())).unwrap_or(false);
+        for &thread in threads.iter().filter(is_there) {
             if let Err(error) = setpriority_process(Some(thread), normal + nicer) {
                 tracing::warn!(%error, "cannot set the priority of flushes and compactions");
             }
         }
     }
 
-    fn threads(&self) -> impl Iterator<Item = Pid> {
+    /// The oldest first.
+    pub(super) fn threads(&self) -> impl Iterator<Item = Pid> {
         // The numbers in a /proc of another namespace would name strangers.
         let is_ours = |own: &PathBuf| own.to_str() == Some(&std::process::id().to_string());
         fs::read_link("/proc/self")
             .ok()
             .filter(is_ours)
-            .and_then(|_| fs::read_dir("/proc/self/task").ok())
+            .and_then(|_| fs::read_dir(TASKS).ok())
             .into_iter()
             .flatten()
             .flatten()
@@ -107,7 +112,7 @@ impl Drop for Hurry<'_> {
     fn drop(&mut self) {
         let mut state = self.0.state.lock();
         state.hurries -= 1;
-        if state.hurries == 0 {
+        if state.hurries == 0 && self.0.normal.is_some() {
             state.lowered = self.0.threads().collect();
             self.0.set(&state.lowered, NICER);
         }
@@ -122,7 +127,6 @@ mod tests {
     use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
 
     use super::*;
-    use crate::engine::rocks::{RocksEngine, RocksOptions};
 
     const LONG: Duration = Duration::from_secs(600);
 
@@ -134,7 +138,7 @@ mod tests {
     fn low() -> i32 {
         let mut sets = capabilities(None).unwrap().effective;
         // Those of a user namespace do not count.
-        if !fs::read_to_string("/proc/self/uid_map").unwrap().contains(&u32::MAX.to_string()) {
+        if fs::read_to_string("/proc/self/uid_map").is_ok_and(|map| !map.contains(&u32::MAX.to_string())) {
             sets = CapabilitySet::empty();
         }
         let within_limit = getrlimit(Resource::Nice).current.is_none_or(|most| (20 - nice()) as u64 <= most);
@@ -188,12 +192,5 @@ mod tests {
             }
         });
         assert_eq!(hurries(), 0);
-    }
-
-    #[test]
-    fn the_threads_of_flushes_and_compactions_are_found() {
-        let dir = tempfile::tempdir().unwrap();
-        let _engine = RocksEngine::open(&dir.path().join("db"), &RocksOptions::default()).unwrap();
-        assert!(BACKGROUND.threads().count() >= 2);
     }
 }

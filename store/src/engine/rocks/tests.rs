@@ -346,22 +346,3 @@ fn damage_that_appears_while_open_is_an_error_of_the_read() {
     let read = snapshot.get(Cf::Kv, &5u32.to_be_bytes());
     assert!(matches!(read, Err(Error::Corruption(_))), "{read:?}");
 }
-
-/// At a lower one it starved beside a compiler, and writes stood still for 8 s.
-#[test]
-fn compaction_has_the_priority_of_writers() {
-    let rocks = Rocks::create();
-    for _ in 0..2 {
-        let mut batch = Batch::default();
-        batch.put(Cf::Kv, "key", "value");
-        rocks.engine.write(batch).expect("write");
-        rocks.engine.reclaim().expect("compact");
-    }
-    let nice = |thread| rustix::process::getpriority_process(thread).expect("a priority");
-    let threads = fs::read_dir("/proc/self/task").expect("threads").flatten();
-    let compacting = threads.filter(|thread| {
-        fs::read(thread.path().join("comm")).is_ok_and(|name| name.starts_with(b"rocksdb:low"))
-    });
-    let ids = compacting.filter_map(|thread| thread.file_name().to_str()?.parse().ok());
-    assert_eq!(ids.map(|id| nice(rustix::process::Pid::from_raw(id))).max(), Some(nice(None)));
-}
