@@ -10,7 +10,7 @@ pub enum Health {
     /// Writes are being made durable.
     #[default]
     Ok,
-    /// There is no room for another segment. Half a segment of writes or more
+    /// There is no room for another segment. Up to a segment's worth of writes
     /// may still succeed, enough to replicate an alarm; after that they wait
     /// until there is room again.
     DiskFull,

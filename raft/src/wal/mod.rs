@@ -78,7 +78,7 @@
 //! The batch is written again at the start of a fresh segment, and again, with
 //! growing pauses, until it is durable. Nothing is reported before, and the
 //! process never ends for it. Room for the next segment is taken ahead of time;
-//! when that fails, [`Wal::health`] says [`Health::DiskFull`] while some half a
+//! when that fails, [`Wal::health`] says [`Health::DiskFull`] while up to a
 //! segment of writes still goes through, which is time to raise the alarm.
 //!
 //! # Upgrades
