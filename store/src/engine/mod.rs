@@ -13,6 +13,7 @@
 #[cfg(test)]
 mod conformance;
 pub mod mem;
+#[cfg(feature = "rocksdb")]
 pub mod rocks;
 
 use std::path::Path;

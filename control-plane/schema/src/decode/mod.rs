@@ -1,13 +1,12 @@
 //! JSON and YAML from clients.
 
-mod node;
 mod scalar;
 pub(crate) mod typed;
-mod yaml;
 
 use crate::types::Type;
 use crate::{Gvk, Schema};
-use node::Node;
+use skiff_apimachinery::document::Node;
+use skiff_apimachinery::yaml::{self, YamlError};
 use serde_json::Value;
 use typed::Decoder;
 
@@ -53,6 +52,12 @@ pub struct Document {
     root: Node,
     /// What YAML says about keys that are there twice; JSON's are still in the tree.
     duplicates: Option<String>,
+}
+
+impl From<YamlError> for DecodeError {
+    fn from(error: YamlError) -> Self {
+        DecodeError::Syntax(error.to_string())
+    }
 }
 
 impl Document {

@@ -1,6 +1,6 @@
 //! Single values, checked and in their usual form.
 
-use super::node::Node;
+use skiff_apimachinery::document::Node;
 use super::typed::kind;
 use crate::scalar::{Precision, Quantity};
 use crate::types::Scalar;

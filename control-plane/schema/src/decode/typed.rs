@@ -4,7 +4,7 @@
 //! in their order, what is always written, amounts and times in their usual form. Errors have
 //! the words of upstream's decoder, for clients match on them.
 
-use super::node::Node;
+use skiff_apimachinery::document::Node;
 use crate::types::{Field, Object, Presence, Scalar, Type};
 use serde_json::{Map, Value};
 use std::collections::HashSet;

@@ -1,8 +1,9 @@
 //! YAML, as upstream reads it: version 1.1's words for true and false, octal numbers, merged
 //! keys. Of a body only the first document counts; files may have several.
+//!
+//! Upstream: `sigs.k8s.io/yaml`.
 
-use super::DecodeError;
-use super::node::Node;
+use crate::document::Node;
 use serde_json::Number;
 use std::collections::HashMap;
 use std::str::Chars;
@@ -14,16 +15,24 @@ const DEPTH_MAX: usize = 127;
 /// How many values aliases may stand for: a short text could else fill the memory.
 const ALIASED_MAX: usize = 100_000;
 
+/// Why a text is not YAML.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("error converting YAML to JSON: yaml: line {line}: {problem}")]
+pub struct YamlError {
+    line: usize,
+    problem: String,
+}
+
 /// A document: its value, and what is wrong about keys that are there twice.
-type Read = (Node, Option<String>);
+pub type Read = (Node, Option<String>);
 
 /// Reads the first document of a text.
-pub(super) fn parse(text: &str) -> Result<Read, DecodeError> {
+pub fn parse(text: &str) -> Result<Read, YamlError> {
     Ok(Reader::new(text).document()?.unwrap_or((Node::Null, None)))
 }
 
 /// Reads all documents of a text.
-pub(super) fn parse_all(text: &str) -> Result<Vec<Read>, DecodeError> {
+pub fn parse_all(text: &str) -> Result<Vec<Read>, YamlError> {
     let mut reader = Reader::new(text);
     std::iter::from_fn(|| reader.document().transpose()).collect()
 }
@@ -38,7 +47,7 @@ struct Reader<'a> {
 impl<'a> Reader<'a> {
     fn new(text: &'a str) -> Reader<'a> {
         Reader {
-            parser: Parser::new_from_str(text),
+            parser: Parser::new_from_str(text.strip_prefix('\u{feff}').unwrap_or(text)),
             anchors: HashMap::new(),
             aliased: 0,
             duplicates: Vec::new(),
@@ -46,7 +55,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The next document; `None` after the last.
-    fn document(&mut self) -> Result<Option<Read>, DecodeError> {
+    fn document(&mut self) -> Result<Option<Read>, YamlError> {
         let node = loop {
             match self.next()? {
                 (Event::StreamEnd, _) => return Ok(None),
@@ -60,11 +69,11 @@ impl<'a> Reader<'a> {
         Ok(Some((node, duplicates)))
     }
 
-    fn next(&mut self) -> Result<(Event, Marker), DecodeError> {
+    fn next(&mut self) -> Result<(Event, Marker), YamlError> {
         self.parser.next_token().map_err(|error: ScanError| at(error.marker(), error.info()))
     }
 
-    fn node(&mut self, (event, marker): (Event, Marker), depth: usize) -> Result<Node, DecodeError> {
+    fn node(&mut self, (event, marker): (Event, Marker), depth: usize) -> Result<Node, YamlError> {
         if depth > DEPTH_MAX {
             return Err(at(&marker, "exceeded max depth"));
         }
@@ -84,7 +93,7 @@ impl<'a> Reader<'a> {
         Ok(node)
     }
 
-    fn alias(&mut self, anchor: usize, marker: &Marker) -> Result<Node, DecodeError> {
+    fn alias(&mut self, anchor: usize, marker: &Marker) -> Result<Node, YamlError> {
         let node = self.anchors.get(&anchor).ok_or_else(|| at(marker, "anchor value contains itself"))?;
         self.aliased += count(node);
         if self.aliased > ALIASED_MAX {
@@ -93,7 +102,7 @@ impl<'a> Reader<'a> {
         Ok(node.clone())
     }
 
-    fn list(&mut self, depth: usize) -> Result<Node, DecodeError> {
+    fn list(&mut self, depth: usize) -> Result<Node, YamlError> {
         let mut items = Vec::new();
         loop {
             match self.next()? {
@@ -103,7 +112,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn object(&mut self, depth: usize) -> Result<Node, DecodeError> {
+    fn object(&mut self, depth: usize) -> Result<Node, YamlError> {
         let mut fields: Vec<(String, Node)> = Vec::new();
         let mut places: HashMap<String, usize> = HashMap::new();
         let mut merged = Vec::new();
@@ -209,6 +218,6 @@ fn number(text: &str) -> Option<Number> {
     plain.then(|| text.parse().ok().and_then(Number::from_f64)).flatten()
 }
 
-fn at(marker: &Marker, problem: &str) -> DecodeError {
-    DecodeError::Syntax(format!("error converting YAML to JSON: yaml: line {}: {problem}", marker.line()))
+fn at(marker: &Marker, problem: &str) -> YamlError {
+    YamlError { line: marker.line(), problem: problem.to_owned() }
 }

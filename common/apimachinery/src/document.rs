@@ -6,11 +6,16 @@ use std::fmt;
 
 /// A value.
 #[derive(Clone, Debug)]
-pub(super) enum Node {
+pub enum Node {
+    /// `null`.
     Null,
+    /// `true` or `false`.
     Bool(bool),
+    /// A number.
     Number(Number),
+    /// A string.
     String(String),
+    /// An array.
     List(Vec<Node>),
     /// As it was written, with what is there twice.
     Object(Vec<(String, Node)>),
@@ -18,7 +23,7 @@ pub(super) enum Node {
 
 impl Node {
     /// The value; of fields that are there twice the last one.
-    pub(super) fn into_value(self) -> Value {
+    pub fn into_value(self) -> Value {
         match self {
             Node::Null => Value::Null,
             Node::Bool(value) => Value::Bool(value),
@@ -32,7 +37,7 @@ impl Node {
     }
 
     /// A field that is a text.
-    pub(super) fn text(&self, name: &str) -> &str {
+    pub fn text(&self, name: &str) -> &str {
         let Node::Object(fields) = self else { return "" };
         match fields.iter().rfind(|(field, _)| field == name) {
             Some((_, Node::String(text))) => text,

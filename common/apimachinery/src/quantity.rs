@@ -1,4 +1,6 @@
 //! Amounts of resources: `500m`, `2Gi`, `1e3`.
+//!
+//! Upstream: `k8s.io/apimachinery/pkg/api/resource`.
 
 use std::fmt;
 
@@ -135,7 +137,7 @@ impl Quantity {
     }
 
     /// The text as upstream writes it back: `0.5` as `500m`, `1024Mi` as `1Gi`.
-    pub(crate) fn canonical(text: &str) -> Result<String, QuantityError> {
+    pub fn canonical(text: &str) -> Result<String, QuantityError> {
         let text = text.trim();
         if Parts::split(text)?.kept() { Ok(text.into()) } else { Ok(text.parse::<Self>()?.to_string()) }
     }

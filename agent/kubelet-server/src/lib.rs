@@ -1,0 +1,1 @@
+//! The HTTPS routes of the kubelet: logs, streams, stats and metrics, with authentication.

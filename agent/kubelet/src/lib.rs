@@ -1,0 +1,1 @@
+//! The kubelet: runs the pods of a node and reports them.

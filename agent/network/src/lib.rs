@@ -1,0 +1,1 @@
+//! The network of the pods of a node: CNI configuration and masquerade.

@@ -1,0 +1,1 @@
+//! The volumes of pods: configMap, secret, downwardAPI, projected, emptyDir, hostPath and subPath.
