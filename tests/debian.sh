@@ -59,6 +59,11 @@ unpack_packages() {
     suite=$1
     shift
     read_suite "$suite" || return 1
+    unpack_from_read_suite "$@"
+}
+
+# The same for packages ($1 ...) of the suite that read_suite has read last.
+unpack_from_read_suite() {
     rm -rf "$work/deb" "$work/unpacked"
     mkdir -p "$work/deb" "$work/unpacked"
     (cd "$work/deb" && private_apt "$source" download "$@") > "$work/log" 2>&1 \
