@@ -4,9 +4,14 @@
 //! What may go is what [`skiff_store::mvcc`] says of its own rows: up to the
 //! compacted revision C every version that a later change at or before C
 //! replaced, and deletions before C.
+//!
+//! Only the replica knows which version a change replaced where either is a row of
+//! `skiff_row`. A tombstone that is removed without the versions before it brings its key
+//! back at the next start, so the replica is never compacted beyond the database.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use skiff_store::Result;
@@ -14,8 +19,8 @@ use skiff_store::failpoint::{Point, reach};
 use skiff_store::mvcc::Unreadable;
 
 use super::failure::Failure;
-use super::{Core, blocking, rows, schema, space, statements};
-use crate::db::{DbError, Session, Value};
+use super::{Core, blocking, replica, rows, schema, space, statements};
+use crate::db::{DbError, DbErrorKind, Dialect, Session, Value};
 use crate::metrics::METRICS;
 
 /// How often a compaction is looked for.
@@ -58,34 +63,55 @@ pub(crate) async fn run(core: Arc<Core>) {
 
 async fn compact(core: &Arc<Core>, target: i64) -> Result<(), Failure> {
     let mut session = core.db.session().await?;
-    ensure_progress(core, session.as_mut()).await?;
-    while !*core.stop.borrow() {
+    ensure_progress(session.as_mut()).await?;
+    loop {
+        if *core.stop.borrow() {
+            return Ok(());
+        }
         session.begin().await?;
         let done = locked_progress(core, session.as_mut()).await?;
         if done >= target {
             session.rollback().await?;
             break;
         }
-        // A database that was taken over may have few rows below, and billions of ids.
-        let sql = "SELECT MIN(id) FROM kine WHERE id > ?";
-        let rows = session.query(sql, &[Value::Int(done)]).await?;
-        let next = rows.first().map(|row| row.opt_int(0)).transpose()?.flatten().unwrap_or(target);
-        let through = target.min((next - 1).max(done).saturating_add(core.config.compaction_batch));
+        if done < core.replica_compacted.load(Ordering::Acquire) {
+            // A failover or a crash of the database lost steps whose changes the replica has dropped.
+            session.rollback().await?;
+            tracing::warn!(done, "the database has lost part of a compaction; reloading the replica");
+            replica::refill(core).await?;
+            continue;
+        }
+        let through = end_of_step(core, session.as_mut(), done).await?.map_or(target, |id| id.min(target));
         step(core, session.as_mut(), done, through, target).await?;
         let sql = "UPDATE skiff_progress SET value = ? WHERE name = ?";
         session.execute(sql, &[Value::Int(through), Value::Text(schema::COMPACTED.to_owned())]).await?;
         session.commit().await?;
         reach(Point::SqlCompacted);
     }
-    replica(core).await?;
+    compact_replica(core, target).await?;
     core.compacted.send_replace(target);
     space::give_back(core, session.as_mut(), &schema::TABLES).await;
     Ok(())
 }
 
-/// Compacts the replica as well.
-async fn replica(core: &Arc<Core>) -> Result<()> {
+/// The id that is a batch of rows after `done`; `None` where fewer follow. Rows are counted,
+/// not ids: what was compacted before has few rows among billions of ids.
+async fn end_of_step(core: &Core, session: &mut dyn Session, done: i64) -> Result<Option<i64>, DbError> {
+    let skipped = core.config.compaction_batch.max(1) - 1;
+    let sql = format!("SELECT id FROM kine WHERE id > ? ORDER BY id LIMIT 1 OFFSET {skipped}");
+    session.query(&sql, &[Value::Int(done)]).await?.first().map(|row| row.int(0)).transpose()
+}
+
+/// Compacts the replica up to `target`, which the database has reached. A step of the replica
+/// aims at the newest compaction, so this ends when there is a newer one: its own round goes on.
+async fn compact_replica(core: &Arc<Core>, target: i64) -> Result<()> {
     loop {
+        // No entry is applied, and so no compaction, between the check and the end of the step.
+        let _replica = core.replica.lock().await;
+        if core.mvcc.compact_revision() != target {
+            return Ok(());
+        }
+        core.replica_compacted.store(target, Ordering::Release);
         let mvcc = core.mvcc.clone();
         if !blocking(move || mvcc.compact_step()).await? {
             return Ok(());
@@ -93,14 +119,16 @@ async fn replica(core: &Arc<Core>) -> Result<()> {
     }
 }
 
-async fn ensure_progress(core: &Core, session: &mut dyn Session) -> Result<(), DbError> {
-    let name = Value::Text(schema::COMPACTED.to_owned());
-    let sql = "SELECT value FROM skiff_progress WHERE name = ?";
-    if session.query(sql, std::slice::from_ref(&name)).await?.is_empty() {
-        let sql = core.db.dialect().upsert("skiff_progress", &["name"], &["value"]);
-        session.execute(&sql, &[name, Value::Int(0)]).await?;
+async fn ensure_progress(session: &mut dyn Session) -> Result<(), DbError> {
+    let name = [Value::Text(schema::COMPACTED.to_owned())];
+    if !session.query("SELECT value FROM skiff_progress WHERE name = ?", &name).await?.is_empty() {
+        return Ok(());
     }
-    Ok(())
+    match session.execute("INSERT INTO skiff_progress (name, value) VALUES (?, 0)", &name).await {
+        // Another server was faster, and its progress stays.
+        Err(error) if error.kind() == DbErrorKind::UniqueViolation => Ok(()),
+        inserted => inserted.map(drop),
+    }
 }
 
 async fn locked_progress(core: &Core, session: &mut dyn Session) -> Result<i64, DbError> {
@@ -129,19 +157,27 @@ async fn step(
     doomed.extend(ids(session.query(sql, &range).await?)?);
     let mvcc = core.mvcc.clone();
     let unreadable = blocking(move || mvcc.unreadable(done, through, target)).await?;
+    Ok(remove(session, core.db.dialect(), doomed, unreadable).await?)
+}
+
+/// Removes the rows of `kine` with these ids, and these versions from whichever table has them.
+pub(super) async fn remove(
+    session: &mut dyn Session,
+    dialect: &dyn Dialect,
+    mut doomed: Vec<Value>,
+    versions: Vec<Unreadable>,
+) -> Result<(), DbError> {
     // Rows of `kine` do not tell what replaced them where that is beside them. kine writes
     // names that we would not put there: which of the two tables has those is not known.
-    let first = unreadable.iter().filter(|version| version.sub == 0);
+    let first = versions.iter().filter(|version| version.sub == 0);
     doomed.extend(first.map(|version| Value::Int(version.revision)));
     delete(session, &doomed).await?;
-    let dialect = core.db.dialect();
-    let extra: Vec<_> =
-        unreadable.into_iter().filter(|version| !rows::is_in_kine(dialect, version)).collect();
+    let extra: Vec<_> = versions.into_iter().filter(|version| !rows::is_in_kine(dialect, version)).collect();
     delete_extra(session, &extra).await
 }
 
 /// Removes changes that `kine` could not hold.
-async fn delete_extra(session: &mut dyn Session, extra: &[Unreadable]) -> Result<(), Failure> {
+async fn delete_extra(session: &mut dyn Session, extra: &[Unreadable]) -> Result<(), DbError> {
     let mut by_sub: BTreeMap<u32, Vec<Value>> = BTreeMap::new();
     for version in extra {
         by_sub.entry(version.sub).or_default().push(Value::Int(version.revision));

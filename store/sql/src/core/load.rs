@@ -52,7 +52,8 @@ pub(crate) async fn read_only(db: &dyn Database, engine: Arc<dyn Engine>) -> Res
 }
 
 async fn fill(mut session: Box<dyn Session>, engine: Arc<dyn Engine>) -> Result<Loaded> {
-    let loaded = Loader::new(session.as_mut(), engine)?.run().await;
+    let filler = Filler::new(engine)?;
+    let loaded = Loader::new(session.as_mut()).run(filler).await;
     let ended = session.rollback().await.map_err(failed);
     loaded.and_then(|loaded| ended.map(|()| loaded))
 }
@@ -96,9 +97,21 @@ fn failed(error: DbError) -> Error {
     store_error(&error)
 }
 
+/// Takes a version that was read.
+type Visit<'a> = &'a mut (dyn FnMut(&Version) -> Result<()> + Send);
+
+/// Reads every version up to a revision, in no order.
+///
+/// # Errors
+/// The database failed; a row is damaged; what `visit` returns.
+pub(super) async fn each_version(session: &mut dyn Session, revision: i64, visit: Visit<'_>) -> Result<()> {
+    let mut loader = Loader { revision, ..Loader::new(session) };
+    loader.kine_rows(visit).await?;
+    loader.extra_rows(visit).await
+}
+
 struct Loader<'a> {
     session: &'a mut dyn Session,
-    filler: Filler,
     revision: i64,
     count: u64,
     begun: Instant,
@@ -106,35 +119,34 @@ struct Loader<'a> {
 }
 
 impl<'a> Loader<'a> {
-    fn new(session: &'a mut dyn Session, engine: Arc<dyn Engine>) -> Result<Self> {
+    fn new(session: &'a mut dyn Session) -> Self {
         let now = Instant::now();
-        let filler = Filler::new(engine)?;
-        Ok(Self { session, filler, revision: 0, count: 0, begun: now, reported: now })
+        Self { session, revision: 0, count: 0, begun: now, reported: now }
     }
 
-    async fn run(mut self) -> Result<Loaded> {
+    async fn run(mut self, mut filler: Filler) -> Result<Loaded> {
         let sql = "SELECT revision, state, log_index, (SELECT writer FROM skiff_log WHERE idx = \
                    skiff_head.log_index) FROM skiff_head WHERE id = 1";
         let rows = self.query(sql, &[]).await?;
         let head = rows.first().ok_or_else(|| Error::Corruption("skiff_head has no row".into()))?;
         self.revision = head.int(0).map_err(failed)?;
-        self.filler.state(&head.bytes(1).map_err(failed)?)?;
+        filler.state(&head.bytes(1).map_err(failed)?)?;
         let index = head.int(2).map_err(failed)? as u64;
         let writer = head.opt_text(3).map_err(failed)?.map(str::to_owned);
-        self.small_rows().await?;
-        self.kine_rows().await?;
-        self.extra_rows().await?;
+        self.small_rows(&mut filler).await?;
+        self.kine_rows(&mut |version| filler.version(version)).await?;
+        self.extra_rows(&mut |version| filler.version(version)).await?;
         let seconds = self.begun.elapsed().as_secs_f64();
         tracing::info!(rows = self.count, revision = self.revision, seconds, "the replica is filled");
         let loaded = Loaded { index, revision: self.revision, writer };
-        self.filler.finish().map(|()| loaded)
+        filler.finish().map(|()| loaded)
     }
 
     async fn query(&mut self, sql: &str, arguments: &[Value]) -> Result<Vec<Row>> {
         self.session.query(sql, arguments).await.map_err(failed)
     }
 
-    async fn small_rows(&mut self) -> Result<()> {
+    async fn small_rows(&mut self, filler: &mut Filler) -> Result<()> {
         let mut after = String::new();
         loop {
             let sql =
@@ -145,12 +157,12 @@ impl<'a> Loader<'a> {
             for row in &rows {
                 let cf = schema::numbered_cf(row.int(1).map_err(failed)?)?;
                 let (name, value) = (row.bytes(2).map_err(failed)?, row.bytes(3).map_err(failed)?);
-                self.filler.small_row(cf, name, value)?;
+                filler.small_row(cf, name, value)?;
             }
         }
     }
 
-    async fn kine_rows(&mut self) -> Result<()> {
+    async fn kine_rows(&mut self, visit: Visit<'_>) -> Result<()> {
         let mut after = 0;
         loop {
             let sql = format!(
@@ -164,7 +176,7 @@ impl<'a> Loader<'a> {
             let versions = self.versions(after, last).await?;
             for row in &rows {
                 if let Some(version) = kine_version(row, &versions).map_err(failed)? {
-                    self.filler.version(&version)?;
+                    visit(&version)?;
                 }
             }
             after = last;
@@ -180,7 +192,7 @@ impl<'a> Loader<'a> {
         rows.iter().map(read).collect::<Result<_, DbError>>().map_err(failed)
     }
 
-    async fn extra_rows(&mut self) -> Result<()> {
+    async fn extra_rows(&mut self, visit: Visit<'_>) -> Result<()> {
         let mut after = (0, -1);
         loop {
             let sql = format!(
@@ -193,7 +205,7 @@ impl<'a> Loader<'a> {
             let Some(last) = rows.last() else { return Ok(()) };
             after = (last.int(0).map_err(failed)?, last.int(1).map_err(failed)?);
             for row in &rows {
-                self.filler.version(&extra_version(row)?)?;
+                visit(&extra_version(row)?)?;
             }
             self.report(rows.len());
         }

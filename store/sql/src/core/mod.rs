@@ -23,6 +23,7 @@ mod pruning;
 mod reads;
 pub(crate) mod repair;
 mod replica;
+mod resurrected;
 pub(crate) mod rows;
 pub(crate) mod schema;
 mod shrink;
@@ -92,6 +93,8 @@ pub(crate) struct Core {
     pub(crate) db_size: AtomicI64,
     /// Everything up to this revision has been compacted in the database.
     pub(crate) compacted: watch::Sender<i64>,
+    /// The replica may lack changes before this revision; 0 once it is reloaded.
+    pub(crate) replica_compacted: AtomicI64,
     pub(crate) stop: watch::Receiver<bool>,
 }
 

@@ -7,12 +7,13 @@ use skiff_store::auth::SimpleTokens;
 use skiff_store::clock::Clock;
 use skiff_store::mvcc::Mvcc;
 use skiff_store::pb::etcdserverpb as pb;
-use skiff_store::{NodeError, Result};
+use skiff_store::{Error, NodeError, Result};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
 use super::contact::Contact;
 use super::db_clock::DbClock;
+use super::hold::Hold;
 use super::jobs::Job;
 use super::leases::{self, KeepAlives};
 use super::reads::{self, Reads};
@@ -20,8 +21,8 @@ use super::replica::{Engines, Replica};
 use super::tail::Tail;
 use super::writer::Writer;
 use super::{
-    Core, blocking, compaction, generators, head, housekeeping, load, repair, schema, space, store_error,
-    supervise, sync, takeover,
+    Core, blocking, compaction, generators, head, housekeeping, load, repair, resurrected, schema, space,
+    store_error, supervise, sync, takeover,
 };
 use crate::config::SqlConfig;
 use crate::db::Database;
@@ -50,13 +51,13 @@ pub(crate) async fn open(
     takeover::take_over(db.as_ref(), &config.cluster_version).await?;
     let cluster_id = takeover::cluster_id(db.as_ref()).await?;
     let mut engines = Engines::new(config.replica_dir.clone())?;
-    let engine = engines.make()?;
     let tail = Tail::default();
-    let (loaded, hold) = load(&db, engine.clone()).await?;
-    loaded.note(&tail);
-    engines.installed();
-    let mvcc_config = config.mvcc.clone();
-    let mvcc = blocking(move || Mvcc::open(engine, mvcc_config)).await?;
+    let (mvcc, hold) = match open_replica(&db, &config, &mut engines, &tail).await {
+        Err(Error::Corruption(_)) if resurrected::remove(db.as_ref()).await? => {
+            open_replica(&db, &config, &mut engines, &tail).await?
+        }
+        opened => opened?,
+    };
     let head = head::read_now(db.as_ref()).await.map_err(|error| store_error(&error))?;
     let hold = hold.filter(|_| mvcc.applied_index() < head.index);
     if config.member.id == 0 {
@@ -76,6 +77,7 @@ pub(crate) async fn open(
         replica: tokio::sync::Mutex::new(Replica { engines, broken: false, hold }),
         db_size: AtomicI64::new(0),
         compacted: watch::Sender::new(0),
+        replica_compacted: AtomicI64::new(0),
         config,
         db,
         mvcc,
@@ -89,6 +91,21 @@ pub(crate) async fn open(
     };
     housekeeping::measure(&core).await.map_err(|error| store_error(&error))?;
     Ok((core, Queues { jobs: job_queue, reads: read_queue, renewals }))
+}
+
+async fn open_replica(
+    db: &Arc<dyn Database>,
+    config: &SqlConfig,
+    engines: &mut Engines,
+    tail: &Tail,
+) -> Result<(Arc<Mvcc>, Option<Hold>)> {
+    let engine = engines.make()?;
+    let (loaded, hold) = load(db, engine.clone()).await?;
+    let mvcc_config = config.mvcc.clone();
+    let mvcc = blocking(move || Mvcc::open(engine, mvcc_config)).await?;
+    loaded.note(tail);
+    engines.installed();
+    Ok((mvcc, hold))
 }
 
 /// Starts the tasks.

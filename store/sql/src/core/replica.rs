@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use skiff_store::engine::Engine;
 use skiff_store::engine::mem::MemEngine;
@@ -200,6 +201,7 @@ impl Replica {
         }
         let mvcc = core.mvcc.clone();
         blocking(move || mvcc.install(engine)).await?;
+        core.replica_compacted.store(0, Ordering::Release);
         self.hold = hold;
         loaded.note(&core.tail);
         self.engines.installed();

@@ -34,8 +34,9 @@ pub(crate) const TABLES: [&str; 8] = [
 ];
 /// Where Postgres notifies.
 pub(crate) const CHANNEL: &str = "skiff";
-/// Progress of compaction in `skiff_progress`.
-pub(crate) const COMPACTED: &str = "compacted";
+/// Progress of compaction in `skiff_progress`. The row `compacted` is not trusted: binaries that
+/// advance it may skip replaced versions, so what they have passed is compacted again.
+pub(crate) const COMPACTED: &str = "compacted-v2";
 /// Attempts to create tables that another server is just creating.
 const ATTEMPTS: u32 = 100;
 /// How long one statement may take: an index of a large table of kine.

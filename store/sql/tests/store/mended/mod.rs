@@ -9,6 +9,7 @@ mod foreign;
 mod hooks;
 mod leases;
 mod loaders;
+mod resurrection;
 mod sessions;
 mod takeover;
 mod tasks;
