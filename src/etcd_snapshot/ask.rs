@@ -72,6 +72,15 @@ impl Asked {
         retention: Option<i64>,
     ) -> Result<Request, String> {
         let dir = self.settings.text("etcd-snapshot-dir");
+        let mut bucket = s3(&self.settings)?;
+        if let Some(bucket) = bucket.as_mut().filter(|_| operation == Operation::Prune) {
+            // In a request 0 says that none was given, so "all" is the largest number.
+            bucket.retention = match (self.settings.given("etcd-s3-retention"), bucket.retention) {
+                (false, _) => 0,
+                (true, 0) => usize::MAX,
+                (true, keep) => keep,
+            };
+        }
         Ok(Request {
             operation,
             name,
@@ -79,7 +88,7 @@ impl Asked {
             compress: None,
             compression: compression(&self.settings)?,
             retention,
-            s3: s3(&self.settings)?,
+            s3: bucket,
         })
     }
 }

@@ -117,11 +117,38 @@ pub(crate) fn s3(settings: &Settings) -> Result<Option<S3>, String> {
         folder: text("etcd-s3-folder"),
         proxy: text("etcd-s3-proxy"),
         timeout: settings.duration("etcd-s3-timeout"),
-        retention: count(settings, "etcd-s3-retention")?,
+        retention: match settings.given("etcd-s3-retention") {
+            true => count(settings, "etcd-s3-retention")?,
+            false => count(settings, "etcd-snapshot-retention")?,
+        },
     }))
 }
 
 /// The value of a flag that counts from 0.
 pub(crate) fn count(settings: &Settings, flag: &str) -> Result<usize, String> {
     usize::try_from(settings.int(flag)).map_err(|_| format!("--{flag} must not be below 0"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::Request;
+    use crate::cli::server::SERVER;
+
+    fn bucket_retention(arguments: &[&str]) -> usize {
+        let arguments = ["--etcd-s3", "--etcd-s3-bucket=b"].iter().chain(arguments).map(|a| (*a).to_owned());
+        let Ok(Request::Run(settings)) = Settings::parse_layers(&SERVER, arguments, []) else {
+            panic!("the flags are refused");
+        };
+        s3(&settings).expect("settings of S3").expect("a bucket").retention
+    }
+
+    #[test]
+    fn the_bucket_keeps_as_many_as_the_folder_unless_it_has_its_own_retention() {
+        assert_eq!(bucket_retention(&[]), 5);
+        assert_eq!(bucket_retention(&["--etcd-snapshot-retention=30"]), 30);
+        assert_eq!(bucket_retention(&["--etcd-snapshot-retention=0"]), 0);
+        assert_eq!(bucket_retention(&["--etcd-snapshot-retention=30", "--etcd-s3-retention=5"]), 5);
+        assert_eq!(bucket_retention(&["--etcd-snapshot-retention=30", "--etcd-s3-retention=0"]), 0);
+    }
 }

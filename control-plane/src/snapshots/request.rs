@@ -18,6 +18,9 @@ use super::{Keeper, Places, S3};
 const MAX_NAMES: usize = 1000;
 /// What the names of snapshots begin with that somebody asked for.
 const ON_DEMAND: &str = "on-demand";
+/// The bucket's retention that older clients send although their user gave none. It never
+/// lowers the one that the user did give.
+const CLIENT_DEFAULT: usize = 5;
 
 /// What is to be done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -158,8 +161,11 @@ impl Keeper {
             usize::try_from(retention)
                 .map_err(|_| Error::Refused("the retention must not be below 0".to_owned()))
         };
-        let keep = request.retention.map(given).transpose()?.unwrap_or(self.settings.retention);
-        let deleted = self.prune(&places, name, keep, keep).await?;
+        let asked = request.retention.map(given).transpose()?;
+        let keep = asked.unwrap_or(self.settings.retention);
+        let own = self.settings.places.s3.as_ref().map_or(keep, |s3| s3.retention);
+        let in_bucket = bucket_retention(request.s3.as_ref().map_or(0, |s3| s3.retention), asked, own);
+        let deleted = self.prune(&places, name, keep, in_bucket).await?;
         if let Err(error) = self.reconcile(None).await {
             tracing::debug!(%error, "cannot compare the list of snapshots");
         }
@@ -193,6 +199,16 @@ impl Keeper {
             true => Ok((self.own.clone(), compression)),
             false => Ok((places.open()?, compression)),
         }
+    }
+}
+
+/// How many a prune keeps in the bucket: what the request says of the bucket (0 where it says
+/// nothing), or else of the folder, or else the server's own setting.
+pub(super) fn bucket_retention(for_bucket: usize, for_folder: Option<usize>, own: usize) -> usize {
+    match (for_bucket, for_folder) {
+        (0, _) => for_folder.unwrap_or(own),
+        (CLIENT_DEFAULT, Some(keep)) if keep == 0 || keep > CLIENT_DEFAULT => keep,
+        _ => for_bucket,
     }
 }
 

@@ -97,6 +97,18 @@ async fn names_and_folders_from_outside_are_checked() {
     }
 }
 
+#[test]
+fn a_prune_keeps_in_the_bucket_what_was_set_for_it() {
+    use super::request::bucket_retention;
+    assert_eq!(bucket_retention(0, None, 30), 30, "the server's");
+    assert_eq!(bucket_retention(0, None, 0), 0, "the server keeps all");
+    assert_eq!(bucket_retention(0, Some(2), 30), 2, "one number for both places");
+    assert_eq!(bucket_retention(50, Some(2), 30), 50);
+    assert_eq!(bucket_retention(3, Some(10), 30), 3);
+    assert_eq!(bucket_retention(5, Some(2), 30), 5);
+    assert_eq!(bucket_retention(5, Some(30), 7), 30, "a client's default");
+}
+
 #[tokio::test]
 async fn the_oldest_go_and_a_failure_is_told_until_it_is_over() {
     let dir = tempfile::tempdir().unwrap();
