@@ -69,7 +69,8 @@ fn channel(socket: &Path) -> Channel {
     let connect = move |_| {
         let socket = socket.clone();
         async move {
-            let named = |e: std::io::Error| std::io::Error::new(e.kind(), format!("{}: {e}", socket.display()));
+            let named =
+                |e: std::io::Error| std::io::Error::new(e.kind(), format!("{}: {e}", socket.display()));
             UnixStream::connect(&socket).await.map(TokioIo::new).map_err(named)
         }
     };
@@ -155,7 +156,8 @@ impl Cri {
 
     /// Creates and starts a sandbox; gives its id.
     pub async fn run_sandbox(&self, config: pb::PodSandboxConfig, runtime_handler: &str) -> Result<String> {
-        let request = pb::RunPodSandboxRequest { config: Some(config), runtime_handler: runtime_handler.into() };
+        let request =
+            pb::RunPodSandboxRequest { config: Some(config), runtime_handler: runtime_handler.into() };
         Ok(call!(self.runtime(), run_pod_sandbox, request, TIMEOUT * 2)?.id)
     }
 
@@ -183,6 +185,11 @@ impl Cri {
     /// What the ready sandboxes and their containers use.
     pub async fn sandbox_stats(&self) -> Result<Vec<pb::PodSandboxStats>> {
         Ok(call!(self.runtime(), list_pod_sandbox_stats, pb::Empty {})?.stats)
+    }
+
+    /// What one sandbox uses.
+    pub async fn sandbox_stats_of(&self, sandbox: &str) -> Result<pb::PodSandboxStats> {
+        Ok(call!(self.runtime(), pod_sandbox_stats, id(sandbox))?.stats.unwrap_or_default())
     }
 
     /// Creates a container; gives its id.
@@ -221,7 +228,13 @@ impl Cri {
 
     /// What the containers use.
     pub async fn container_stats(&self) -> Result<Vec<pb::ContainerStats>> {
-        Ok(call!(self.runtime(), list_container_stats, pb::Empty {})?.stats)
+        Ok(call!(self.runtime(), list_container_stats, pb::ListContainerStatsRequest { filter: None })?.stats)
+    }
+
+    /// What the containers of one sandbox use.
+    pub async fn container_stats_of(&self, sandbox: &str) -> Result<Vec<pb::ContainerStats>> {
+        let filter = Some(pb::ContainerStatsFilter { pod_sandbox_id: sandbox.to_owned() });
+        Ok(call!(self.runtime(), list_container_stats, pb::ListContainerStatsRequest { filter })?.stats)
     }
 
     /// Changes the limits of a running container.
@@ -237,7 +250,12 @@ impl Cri {
     }
 
     /// Runs a command in a container for at most so many seconds; 0 is without end.
-    pub async fn exec_sync(&self, container: &str, cmd: Vec<String>, timeout: i64) -> Result<pb::ExecSyncResponse> {
+    pub async fn exec_sync(
+        &self,
+        container: &str,
+        cmd: Vec<String>,
+        timeout: i64,
+    ) -> Result<pb::ExecSyncResponse> {
         let deadline = if timeout > 0 { TIMEOUT.saturating_add(seconds(timeout)) } else { MAX_TIMEOUT };
         let request = pb::ExecSyncRequest { container_id: container.to_owned(), cmd, timeout };
         call!(self.runtime(), exec_sync, request, deadline)

@@ -5,9 +5,9 @@ pub(crate) mod typed;
 
 use crate::types::Type;
 use crate::{Gvk, Schema};
+use serde_json::Value;
 use skiff_apimachinery::document::Node;
 use skiff_apimachinery::yaml::{self, YamlError};
-use serde_json::Value;
 use typed::Decoder;
 
 /// What is done about fields that are unknown or there twice.

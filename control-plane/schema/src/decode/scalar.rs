@@ -1,12 +1,12 @@
 //! Single values, checked and in their usual form.
 
-use skiff_apimachinery::document::Node;
 use super::typed::kind;
 use crate::scalar::{Precision, Quantity};
 use crate::types::Scalar;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Number, Value};
+use skiff_apimachinery::document::Node;
 
 /// Why a value does not fit.
 pub(super) enum Unfit {

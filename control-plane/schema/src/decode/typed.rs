@@ -4,9 +4,9 @@
 //! in their order, what is always written, amounts and times in their usual form. Errors have
 //! the words of upstream's decoder, for clients match on them.
 
-use skiff_apimachinery::document::Node;
 use crate::types::{Field, Object, Presence, Scalar, Type};
 use serde_json::{Map, Value};
+use skiff_apimachinery::document::Node;
 use std::collections::HashSet;
 
 /// More problems than these are not told.

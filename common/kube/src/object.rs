@@ -1,0 +1,118 @@
+//! The kinds that clients work with. Upstream: `runtime.Object` and `metav1.Object`.
+
+use std::fmt;
+
+use k8s_openapi::api::{authentication, authorization, coordination, node};
+use k8s_openapi::{Metadata, Resource};
+
+use crate::core::{self, ObjectReference};
+use crate::meta::ObjectMeta;
+
+/// An object of a known kind.
+///
+/// Decoding and encoding are not generic, so that the code for a kind, which is large, is compiled once.
+pub trait Object: Resource + Metadata<Ty = ObjectMeta> + Clone + Send + Sync + 'static {
+    /// Reads its JSON.
+    fn decode(json: &[u8]) -> Result<Self, serde_json::Error>;
+
+    /// Its JSON.
+    fn encode(&self) -> Vec<u8>;
+
+    /// Its metadata.
+    fn meta(&self) -> &ObjectMeta {
+        self.metadata()
+    }
+
+    /// Its name.
+    fn name(&self) -> &str {
+        self.meta().name.as_deref().unwrap_or_default()
+    }
+
+    /// Its namespace; empty for a cluster-scoped kind.
+    fn namespace(&self) -> &str {
+        self.meta().namespace.as_deref().unwrap_or_default()
+    }
+
+    /// Its UID.
+    fn uid(&self) -> &str {
+        self.meta().uid.as_deref().unwrap_or_default()
+    }
+
+    /// One of its annotations.
+    fn annotation(&self, key: &str) -> Option<&str> {
+        self.meta().annotations.as_ref()?.get(key).map(String::as_str)
+    }
+
+    /// Its namespace and name.
+    fn key(&self) -> ObjectKey {
+        ObjectKey::new(self.namespace(), self.name())
+    }
+
+    /// A reference to it, as events have one.
+    fn reference(&self) -> ObjectReference {
+        ObjectReference {
+            api_version: Some(Self::API_VERSION.to_owned()),
+            kind: Some(Self::KIND.to_owned()),
+            name: self.meta().name.clone(),
+            namespace: self.meta().namespace.clone(),
+            uid: self.meta().uid.clone(),
+            ..ObjectReference::default()
+        }
+    }
+}
+
+/// Which object of a kind.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ObjectKey {
+    /// Empty for a cluster-scoped kind.
+    pub namespace: String,
+    /// The name.
+    pub name: String,
+}
+
+impl ObjectKey {
+    /// The key of a namespace and a name.
+    pub fn new(namespace: &str, name: &str) -> ObjectKey {
+        ObjectKey { namespace: namespace.to_owned(), name: name.to_owned() }
+    }
+}
+
+impl fmt::Display for ObjectKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.namespace.is_empty() {
+            true => f.write_str(&self.name),
+            false => write!(f, "{}/{}", self.namespace, self.name),
+        }
+    }
+}
+
+macro_rules! objects {
+    ($($kind:ty),* $(,)?) => {$(
+        impl Object for $kind {
+            #[inline(never)]
+            fn decode(json: &[u8]) -> Result<Self, serde_json::Error> {
+                serde_json::from_slice(json)
+            }
+
+            #[inline(never)]
+            fn encode(&self) -> Vec<u8> {
+                // All keys are strings and a vector takes every write, so nothing can fail.
+                serde_json::to_vec(self).unwrap_or_default()
+            }
+        }
+    )*};
+}
+
+objects![
+    authentication::v1::TokenRequest,
+    authentication::v1::TokenReview,
+    authorization::v1::SubjectAccessReview,
+    coordination::v1::Lease,
+    core::ConfigMap,
+    core::Event,
+    core::Node,
+    core::Pod,
+    core::Secret,
+    core::Service,
+    node::v1::RuntimeClass,
+];
