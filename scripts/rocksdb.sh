@@ -2,8 +2,12 @@
 # Compiles RocksDB once, outside of cargo's profiles, into a static library
 # that every profile links: <build folder>/rocksdb/lib/librocksdb.a.
 #
-# A stamp beside it says what it was compiled from; another version of the
-# crate compiles anew. A library without a stamp is adopted when it is of the
+# The sources are those of the crate librocksdb-sys. They are compiled as a unity
+# build, many files to a unit: file by file, most of the time goes into reading
+# the same headers and instantiating the same templates 360 times.
+#
+# A stamp beside the library says what it was compiled from; another version of the
+# crate compiles it again. A library without a stamp is adopted when it is of the
 # right version and has lz4 (someone copied it there to save the time).
 . "$(dirname "$0")/common.sh"
 
@@ -12,12 +16,21 @@ LIB="$DIR/lib/librocksdb.a"
 STAMP="$DIR/stamp"
 OPT_LEVEL=2 # of [profile.release.package.librocksdb-sys] in Cargo.toml
 WANT="librocksdb-sys $(rocksdb_version) features=lz4 opt-level=$OPT_LEVEL flags=$ROCKSDB_CXXFLAGS machine=$(uname -m)"
+# Bytes of source in a unit; the compiler then takes less than UNIT_MEMORY_KIB.
+UNIT_BYTES=600000
+UNIT_MEMORY_KIB=2000000
 
 up_to_date() { [ -s "$LIB" ] && [ -f "$STAMP" ] && [ "$(cat "$STAMP")" = "$WANT" ]; }
 adoptable() {
     [ -s "$LIB" ] && [ ! -f "$STAMP" ] &&
         grep -aqF "rocksdb_build_git_tag:v$(rocksdb_version | sed 's/.*+//')" "$LIB" &&
         grep -aqF LZ4_compress_fast "$LIB"
+}
+
+# The folder that cargo has unpacked the crate $1 into.
+crate_dir() {
+    cargo metadata --locked --format-version 1 --filter-platform "$(rustc --print host-tuple)" |
+        grep -oE "\"manifest_path\":\"[^\"]*/$1-[0-9][^\"/]*/Cargo.toml\"" | cut -d'"' -f4 | xargs -d '\n' dirname
 }
 
 up_to_date && exit 0
@@ -35,55 +48,56 @@ if adoptable; then
 fi
 
 cd "$ROOT"
+crate="$(crate_dir librocksdb-sys)" || die "cargo does not have the sources of librocksdb-sys"
+lz4="$(crate_dir lz4-sys)" || die "cargo does not have the sources of lz4-sys"
 work="$DIR/build"
-log="$DIR/build.log"
 rm -rf "$work"
-cores="$(nproc)"
-say "compiling RocksDB ($(rocksdb_version)), once: later builds reuse $LIB"
-say "this takes about $((27 / cores + 1)) minutes on this machine's $cores cores (27 CPU-minutes); log: $log"
+mkdir -p "$work"
 
-# Without the variables, or the crate would look for a library to link.
-env -u ROCKSDB_LIB_DIR -u ROCKSDB_STATIC CARGO_TARGET_DIR="$work" CXXFLAGS="$ROCKSDB_CXXFLAGS ${CXXFLAGS:-}" \
-    cargo build --release --locked -p librocksdb-sys >"$log" 2>&1 9>&- &
-pid=$!
-trap 'kill "$pid" 2>/dev/null || true' EXIT
-trap 'exit 130' INT TERM
+unit=1 bytes=0
+while read -r file; do
+    # The crate has its own, with the version filled in.
+    [ "$file" != util/build_version.cc ] || continue
+    if [ "$bytes" -ge "$UNIT_BYTES" ]; then unit=$((unit + 1)) bytes=0; fi
+    printf '#include "%s"\n' "$file" >>"$work/unit-$unit.cc"
+    bytes=$((bytes + $(stat -c %s "$crate/rocksdb/$file")))
+done < <(grep . "$crate/rocksdb_lib_sources.txt")
+cp "$crate/build_version.cc" "$work/version.cc"
 
-total=""
-began=$SECONDS
-while kill -0 "$pid" 2>/dev/null; do
-    for _ in 1 2 3 4 5 6 7 8 9 10; do # 20 s, but notice the end within 2 s
-        sleep 2
-        kill -0 "$pid" 2>/dev/null || break
-    done
-    if [ -z "$total" ]; then
-        total="$(cat "${CARGO_HOME:-$HOME/.cargo}"/registry/src/*/librocksdb-sys-"$(rocksdb_version)"/rocksdb_lib_sources.txt \
-            2>/dev/null | grep -c . || true)"
-    fi
-    out="$(find "$work" -path '*/librocksdb-sys-*/out' -type d 2>/dev/null | head -n 1 || true)"
-    done_files=0
-    if [ -n "$out" ]; then done_files="$(find "$out" -name '*.o' 2>/dev/null | wc -l)"; fi
-    spent=$((SECONDS - began))
-    if [ "$done_files" -gt 10 ] && [ "${total:-0}" -gt 0 ]; then
-        left=$(((total > done_files ? total - done_files : 0) * spent / done_files))
-        say "$(printf 'RocksDB: %d of %d files after %d:%02d, about %d:%02d left' "$done_files" "$total" \
-            $((spent / 60)) $((spent % 60)) $((left / 60)) $((left % 60)))"
-    else
-        say "$(printf 'RocksDB: preparing, %d:%02d so far' $((spent / 60)) $((spent % 60)))"
-    fi
-done
-if ! wait "$pid"; then
-    tail -n 40 "$log" >&2
-    die "compiling RocksDB failed; the whole log is in $log"
+# What the crate's build script defines on Linux.
+flags=(-std=c++20 "-O$OPT_LEVEL" -fPIC -ffunction-sections -fdata-sections -w -include cstdint
+    -DNDEBUG=1 -DLZ4=1 -DHAVE_ALIGNED_NEW -DOS_LINUX -DROCKSDB_PLATFORM_POSIX -DROCKSDB_LIB_IO_POSIX
+    -DROCKSDB_SCHED_GETCPU_PRESENT -DROCKSDB_AUXV_GETAUXVAL_PRESENT -DROCKSDB_FALLOCATE_PRESENT
+    -DROCKSDB_RANGESYNC_PRESENT -I "$crate/rocksdb" -I "$crate/rocksdb/include"
+    -I "$crate/rocksdb/third-party/gtest-1.8.1/fused-src" -I "$lz4/liblz4/lib")
+if [ "$(getconf LONG_BIT)" = 64 ]; then
+    flags+=(-DHAVE_UINT128_EXTENSION)
+else
+    flags+=(-D_FILE_OFFSET_BITS=64 -D_LARGEFILE64_SOURCE=1)
 fi
-trap - EXIT
+read -ra more <<<"$ROCKSDB_CXXFLAGS ${CXXFLAGS:-}"
 
-built="$(find "$work" -path '*/librocksdb-sys-*/out/librocksdb.a' | head -n 1)"
-[ -n "$built" ] || die "cargo built no librocksdb.a; see $log"
-cp "$built" "$LIB.new"
+fit="$(awk -v each="$UNIT_MEMORY_KIB" '/^MemAvailable/ { print int($2 / each) }' /proc/meminfo)"
+jobs=$((fit < 1 ? 1 : fit < $(nproc) ? fit : $(nproc)))
+say "compiling RocksDB ($(rocksdb_version)), once: later builds reuse $LIB"
+cd "$work"
+units=(./*.cc)
+# shellcheck disable=SC2016 # the inner shell expands them
+printf '%s\0' "${units[@]}" | xargs -0 -P "$jobs" -I '{}' bash -c '
+    total=$1 unit=$2
+    shift 2
+    "$@" -c "$unit" || exit 255
+    set -- ./*.o
+    echo "==> RocksDB: $# of $total units" >&2' \
+    compile "${#units[@]}" '{}' "${CXX:-g++}" "${flags[@]}" "${more[@]}" 9>&- ||
+    die "compiling RocksDB failed; the compiler's words are above"
+
+rm -f "$LIB.new"
+"${AR:-ar}" crs "$LIB.new" ./*.o
 mv "$LIB.new" "$LIB"
 # Cargo has a copy of the library before, and does not look whether that has changed.
 find "$BUILD" -maxdepth 6 -path '*/.fingerprint/librocksdb-sys-*' -prune -exec rm -r {} + || true
 printf '%s\n' "$WANT" >"$STAMP"
+cd "$ROOT"
 rm -rf "$work"
 say "RocksDB is ready: $LIB"
