@@ -1,5 +1,5 @@
-# `make run` starts a member, `make test` runs every test; both install what
-# they need, or say what to install. See README.md.
+# `make run` starts a cluster of one node, `make test` runs the tests; both install
+# what they need, or say what to install. See README.md.
 
 SHELL := /bin/bash
 export SKIFF_BUILD_DIR ?= $(HOME)/.cache/skiff
@@ -13,17 +13,31 @@ CARGO_FLAGS ?= --locked
 ifeq ($(shell awk '/^MemTotal/ { print ($$2 < 7000000) }' /proc/meminfo),1)
 export CARGO_PROFILE_RELEASE_LTO ?= off
 endif
-# Arguments for `skiff etcd`, e.g. make run ARGS="--name m1 --log-format console"
+# Flags for `skiff server`, e.g. make run ARGS="--node-name n1". With etcd's flags, as in
+# ARGS="--name m1", it starts `skiff etcd` instead: scripts/run.sh has the rules.
 ARGS ?=
 export SKIFF_DATA_DIR ?=
 
-.PHONY: help run build pgo static test test-build simulate verify fix rocksdb mysql deps deps-test env
+# Releases link the compiled RocksDB statically; everything else takes an installed one if it can.
+WITH_ROCKSDB := scripts/with-rocksdb.sh
+
+.PHONY: help run server etcd quick build pgo static test soak test-build simulate verify fix
+.PHONY: rocksdb runtime mysql deps deps-test env
 
 help: ## Lists the targets.
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 12
 
-run: build ## Builds the release and starts a single member.
+run: quick ## Starts a server with its node; with etcd's flags in ARGS, an etcd member.
 	@scripts/run.sh $(ARGS)
+
+server: quick ## Starts a server with its node, whatever is in ARGS.
+	@scripts/run.sh server $(ARGS)
+
+etcd: quick ## Starts a single etcd member.
+	@scripts/run.sh etcd $(ARGS)
+
+quick: deps ## Builds what `make run` starts: <build folder>/target/quick/skiff.
+	$(WITH_ROCKSDB) cargo build $(CARGO_FLAGS) --profile quick
 
 build: rocksdb ## Builds the release: <build folder>/target/release/skiff.
 	cargo build $(CARGO_FLAGS) --release
@@ -34,23 +48,26 @@ pgo: rocksdb ## Builds a faster release, guided by a profile: <build folder>/pgo
 static: rocksdb ## Builds a release that runs on any Linux: <build folder>/static/skiff.
 	@scripts/static.sh $(CARGO_FLAGS)
 
-test: test-build ## Runs every test.
-	@scripts/test.sh $(CARGO_FLAGS)
+test: test-build ## Runs the tests; soaks and matrices in short form.
+	@$(WITH_ROCKSDB) scripts/test.sh $(CARGO_FLAGS)
 
-test-build: deps-test rocksdb mysql ## Compiles the tests.
-	cargo test $(CARGO_FLAGS) --workspace --no-run
+soak: test-build ## Runs the tests with long soaks and full matrices.
+	@SKIFF_SOAK=1 $(WITH_ROCKSDB) scripts/test.sh $(CARGO_FLAGS)
+
+test-build: deps-test runtime mysql ## Compiles the tests.
+	$(WITH_ROCKSDB) cargo test $(CARGO_FLAGS) --workspace --no-run
 
 simulate: rocksdb ## Runs new seeds of simulated members for MINUTES (10).
 	CARGO_PROFILE_RELEASE_LTO=off SKIFF_SIM_MINUTES=$(or $(MINUTES),10) cargo test $(CARGO_FLAGS) --release -p skiff-raft --test simulation -- \
 		--ignored --nocapture soak
 
-verify: rocksdb ## Checks format, lints and docs; changes nothing.
+verify: deps ## Checks format, lints and docs; changes nothing.
 	cargo fmt --all --check
-	cargo clippy $(CARGO_FLAGS) --workspace --all-targets -- -D warnings
-	RUSTDOCFLAGS="-D warnings" cargo doc $(CARGO_FLAGS) --workspace --no-deps
+	$(WITH_ROCKSDB) cargo clippy $(CARGO_FLAGS) --workspace --all-targets -- -D warnings
+	RUSTDOCFLAGS="-D warnings" $(WITH_ROCKSDB) cargo doc $(CARGO_FLAGS) --workspace --no-deps
 
-fix: rocksdb ## Formats, and applies what clippy can apply.
-	cargo clippy $(CARGO_FLAGS) --workspace --all-targets --fix --allow-dirty --allow-staged
+fix: deps ## Formats, and applies what clippy can apply.
+	$(WITH_ROCKSDB) cargo clippy $(CARGO_FLAGS) --workspace --all-targets --fix --allow-dirty --allow-staged
 	cargo fmt --all
 
 rocksdb: deps ## Compiles RocksDB, once for every profile and checkout.
@@ -59,6 +76,9 @@ rocksdb: deps ## Compiles RocksDB, once for every profile and checkout.
 deps: ## Installs what the build needs, or says what to install.
 	@scripts/deps.sh build
 
+runtime: ## Gets containerd, runc, the CNI plugins and kubectl: <build folder>/runtime/bin.
+	-@scripts/runtime.sh
+
 mysql: ## Unpacks a MySQL server for the tests, where one can be had.
 	-@scripts/mysql.sh
 
@@ -66,4 +86,4 @@ deps-test: ## Installs what the tests need, or says what to install.
 	@scripts/deps.sh test
 
 env: ## Prints what to export for plain cargo: eval "$(make -s env)"
-	@echo 'export CARGO_TARGET_DIR="$(CARGO_TARGET_DIR)" ROCKSDB_LIB_DIR="$(ROCKSDB_LIB_DIR)" ROCKSDB_STATIC=1'
+	@$(WITH_ROCKSDB) --print

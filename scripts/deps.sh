@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Makes sure that what the build (`deps.sh build`) or the tests (`deps.sh test`)
-# need is installed. Installs Debian packages where it may (root, or sudo
-# without a password); otherwise prints the command and stops.
+# Makes sure that what the build (`deps.sh build`), a node (`deps.sh node`) or the
+# tests (`deps.sh test`) need is installed. Installs Debian packages where it may
+# (root, or sudo without a password); otherwise prints the command and stops.
 . "$(dirname "$0")/common.sh"
 
 missing=()
@@ -24,11 +24,20 @@ have_clang_headers() {
     compgen -G "/usr/lib/llvm-*/lib/clang/*/include/stddef.h" || compgen -G "/usr/lib/clang/*/include/stddef.h" ||
         compgen -G "/usr/lib64/clang/*/include/stddef.h" || compgen -G "/usr/lib/gcc/*/*/include/stddef.h"
 }
+# Only root has the sbin folders on its PATH.
+have_admin_program() { PATH="$PATH:/usr/sbin:/sbin" command -v "$1"; }
+have_ca_bundle() { [ -s /etc/ssl/certs/ca-certificates.crt ] || [ -s /etc/pki/tls/cert.pem ] || [ -s /etc/ssl/ca-bundle.pem ]; }
 
 need g++ command -v g++
 need make command -v make
 need libclang-dev have_libclang
 need libclang-dev have_clang_headers
+if [ "${1:-build}" != build ]; then
+    # Masquerading and host ports of pods; the registries' certificates.
+    need nftables have_admin_program nft
+    need iptables have_admin_program iptables
+    need ca-certificates have_ca_bundle
+fi
 if [ "${1:-build}" = test ]; then
     need etcd-client command -v etcdctl
     need python3 command -v python3
