@@ -1,0 +1,131 @@
+//! Transient slices, through `busctl`. Upstream: the systemd manager of opencontainers/cgroups.
+//!
+//! Limits are set as properties of the unit, since systemd writes those to the cgroup again at each reload.
+
+use std::collections::HashMap;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use crate::Error;
+use crate::limits::{Limits, QUOTA_PERIOD, positive};
+use crate::name::CgroupName;
+
+/// For a call, and for the job that starts a slice.
+const TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
+const MANAGER: [&str; 3] =
+    ["org.freedesktop.systemd1", "/org/freedesktop/systemd1", "org.freedesktop.systemd1.Manager"];
+
+/// systemd keeps a quota over a reload in whole percent. Rounded down, it would be below the containers'.
+const QUOTA_STEP: u64 = 10_000;
+
+#[derive(Debug)]
+pub(crate) struct Systemd {
+    busctl: PathBuf,
+    /// What each slice was last given, to start no process where nothing changed.
+    applied: Mutex<HashMap<CgroupName, Limits>>,
+}
+
+impl Systemd {
+    pub(crate) fn new(busctl: PathBuf) -> Self {
+        Self { busctl, applied: Mutex::default() }
+    }
+
+    /// Starts or updates a slice. `dir` is there once it is active.
+    pub(crate) fn ensure(
+        &self,
+        name: &CgroupName,
+        limits: &Limits,
+        v2: bool,
+        dir: &Path,
+    ) -> Result<(), Error> {
+        let is_active = dir.exists();
+        if is_active && self.applied.lock().get(name) == Some(limits) {
+            return Ok(());
+        }
+        self.forget(name);
+        let unit = name.slice();
+        let mut properties = properties(limits, v2);
+        let update = format!("true {}", array(&properties));
+        let set_properties = || self.call("SetUnitProperties", "sba(sv)", &unit, &update);
+        if is_active {
+            set_properties()?;
+        } else {
+            // Pods are not stopped ahead of the rest when the machine shuts down.
+            properties.push("DefaultDependencies b false".to_owned());
+            let arguments = format!("replace {} 0", array(&properties));
+            if let Err(error) = self.call("StartTransientUnit", "ssa(sv)a(sa(sv))", &unit, &arguments) {
+                // A unit that is loaded already, though inactive, cannot be made transient.
+                set_properties().map_err(|_| error)?;
+                self.call("StartUnit", "ss", &unit, "replace")?;
+            }
+            wait_for(dir, &unit)?;
+        }
+        self.applied.lock().insert(name.clone(), limits.clone());
+        Ok(())
+    }
+
+    /// Queues the job that stops a slice and the scopes in it.
+    pub(crate) fn stop(&self, name: &CgroupName) -> Result<(), Error> {
+        match self.call("StopUnit", "ss", &name.slice(), "replace") {
+            Err(Error::Systemd { message, .. }) if message.contains("not loaded") => Ok(()),
+            result => result,
+        }
+    }
+
+    pub(crate) fn forget(&self, name: &CgroupName) {
+        self.applied.lock().remove(name);
+    }
+
+    /// `arguments` follow the unit, and are words and numbers of our own.
+    fn call(&self, method: &'static str, signature: &str, unit: &str, arguments: &str) -> Result<(), Error> {
+        let output = Command::new(&self.busctl)
+            .args(["--system", &format!("--timeout={}", TIMEOUT.as_secs()), "call", "--"])
+            .args(MANAGER)
+            .args([method, signature, unit])
+            .args(arguments.split(' '))
+            .stdin(Stdio::null())
+            .output();
+        let message = match output {
+            Ok(output) if output.status.success() => return Ok(()),
+            Ok(output) => format!("{} ({})", String::from_utf8_lossy(&output.stderr).trim(), output.status),
+            Err(error) => format!("cannot run {}: {error}", self.busctl.display()),
+        };
+        Err(Error::Systemd { method, unit: unit.to_owned(), message })
+    }
+}
+
+/// Each as `busctl` takes it: name, type and value.
+fn properties(limits: &Limits, v2: bool) -> Vec<String> {
+    let per_second = positive(limits.cpu_quota)
+        .and_then(|quota| quota.checked_mul(1_000_000 / QUOTA_PERIOD.unsigned_abs()))
+        .and_then(|quota| quota.checked_next_multiple_of(QUOTA_STEP));
+    let numbers = [
+        if v2 { ("CPUWeight", Some(limits.v2_weight())) } else { ("CPUShares", Some(limits.v1_shares())) },
+        ("CPUQuotaPerSecUSec", per_second),
+        (if v2 { "MemoryMax" } else { "MemoryLimit" }, positive(limits.memory)),
+        ("TasksMax", positive(limits.pids)),
+    ];
+    let accounting = ["CPU", "Memory", "Tasks"].map(|resource| format!("{resource}Accounting b true"));
+    let numbers = numbers.map(|(name, value)| format!("{name} t {}", value.unwrap_or(u64::MAX)));
+    accounting.into_iter().chain(numbers).collect()
+}
+
+fn array(items: &[String]) -> String {
+    format!("{} {}", items.len(), items.join(" "))
+}
+
+fn wait_for(dir: &Path, unit: &str) -> Result<(), Error> {
+    let deadline = Instant::now() + TIMEOUT;
+    while !dir.exists() {
+        if Instant::now() > deadline {
+            let message = format!("{} did not appear within {TIMEOUT:?}", dir.display());
+            return Err(Error::Systemd { method: "the start", unit: unit.to_owned(), message });
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    Ok(())
+}
