@@ -1,1 +1,37 @@
 //! Runs containerd as a child: its configuration, registries, the sandbox image and image archives.
+//!
+//! ```no_run
+//! # async fn node() -> Result<(), skiff_containerd::Error> {
+//! use skiff_containerd::{Config, Containerd};
+//!
+//! let config = Config::new("/var/lib/skiff/agent".as_ref());
+//! let containerd = Containerd::start(config).await?;
+//! containerd.images_imported().await;
+//! let cri = containerd.cri();
+//! // Run the kubelet; containerd is restarted whenever it exits.
+//! containerd.stop().await;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! K3s: `pkg/agent/containerd`.
+
+mod config;
+mod config_toml;
+mod error;
+mod files;
+mod host;
+mod images;
+mod log;
+mod process;
+mod programs;
+mod registries;
+mod supervisor;
+mod watch;
+
+pub use config::Config;
+pub use error::Error;
+pub use images::{ImageFailures, ImportError};
+pub use programs::find_program;
+pub use registries::RegistriesError;
+pub use supervisor::Containerd;

@@ -1,1 +1,125 @@
 //! The network of the pods of a node: CNI configuration and masquerade.
+//!
+//! ```text
+//! cni          the conflist: bridge, host-local, portmap, bandwidth
+//! interface    the node's interface and its MTU
+//! sysctl       forwarding, and netfilter on the bridge
+//! firewall     masquerade, and forwarding past a DROP policy
+//! ```
+//!
+//! K3s: `pkg/agent/flannel` and `pkg/agent/syssetup`.
+
+mod cni;
+mod command;
+mod firewall;
+mod interface;
+mod sysctl;
+
+use std::io;
+use std::net::IpAddr;
+use std::path::PathBuf;
+
+pub use ipnet::IpNet;
+use tokio::task::JoinSet;
+
+/// What the pod network of a node is made from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Config {
+    /// Where the runtime looks for the CNI configuration.
+    pub cni_conf_dir: PathBuf,
+    /// Where the runtime finds the CNI plugins.
+    pub cni_bin_dir: PathBuf,
+    /// The Node's `spec.podCIDRs`: IPv4, IPv6, or one of each.
+    pub pod_cidrs: Vec<IpNet>,
+    /// `--cluster-cidr`: traffic that stays within is not masqueraded. The pod CIDRs always count.
+    pub cluster_cidrs: Vec<IpNet>,
+    /// The node's addresses; pods get the MTU of the first one's interface.
+    pub node_ips: Vec<IpAddr>,
+    /// `--flannel-iface`: take the MTU of this interface instead.
+    pub interface: Option<String>,
+    /// `--flannel-ipv6-masq`: masquerade IPv6 too.
+    pub ipv6_masquerade: bool,
+    /// Where host-local records addresses. Below /run, so that a reboot releases them.
+    pub ipam_dir: PathBuf,
+}
+
+impl Config {
+    /// The defaults for a node with these pod CIDRs.
+    pub fn new(cni_conf_dir: PathBuf, cni_bin_dir: PathBuf, pod_cidrs: Vec<IpNet>) -> Config {
+        Config {
+            cni_conf_dir,
+            cni_bin_dir,
+            pod_cidrs,
+            cluster_cidrs: Vec::new(),
+            node_ips: Vec::new(),
+            interface: None,
+            ipv6_masquerade: false,
+            ipam_dir: "/run/skiff/cni/networks".into(),
+        }
+    }
+}
+
+/// Why pods cannot get addresses.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The Node has no pod CIDR.
+    #[error("the node has no podCIDR")]
+    NoPodCidr,
+    /// A pod CIDR has no room for a gateway and a pod.
+    #[error("podCIDR {0} is too small for a gateway and a pod")]
+    PodCidrTooSmall(IpNet),
+    /// `--flannel-iface` names no interface.
+    #[error("--flannel-iface: there is no network interface {0:?}")]
+    UnknownInterface(String),
+    /// The CNI configuration could not be written.
+    #[error("cannot write {}: {source}", path.display())]
+    Write {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        source: io::Error,
+    },
+}
+
+/// The pod network of a node. While it is held, firewall rules that somebody flushes are restored.
+/// Dropping it removes nothing: pods keep their network while the agent is down.
+#[derive(Debug)]
+#[must_use = "flushed firewall rules are restored only while it is held"]
+pub struct PodNetwork {
+    _resync: JoinSet<()>,
+}
+
+impl PodNetwork {
+    /// Sets the sysctls and firewall rules, then writes the CNI configuration, upon which the runtime
+    /// reports its network ready. Idempotent; call it again when the pod CIDRs change. What only
+    /// limits pods (no masquerade, no host ports) is logged as a warning and is no error.
+    pub async fn set_up(config: &Config) -> Result<PodNetwork, Error> {
+        cni::validate(&config.pod_cidrs)?;
+        let owned = config.clone();
+        let (interface, tools) =
+            blocking(move || interface::of_node(&owned).map(|found| (found, firewall::Tools::find())))
+                .await?;
+        sysctl::apply(&config.pod_cidrs, interface.name.clone()).await;
+        let plugins = cni::Plugins::detect(&config.cni_bin_dir, &tools).await;
+        let firewall = firewall::Firewall::apply(config, tools).await;
+        let owned = config.clone();
+        blocking(move || cni::write(&owned, interface.mtu, plugins)).await?;
+        tracing::info!(pod_cidrs = ?config.pod_cidrs, mtu = interface.mtu, "the pod network is configured");
+
+        let mut resync = JoinSet::new();
+        resync.spawn(firewall.resync());
+        Ok(PodNetwork { _resync: resync })
+    }
+}
+
+/// Runs file operations off the async workers.
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    match tokio::task::spawn_blocking(work).await.map_err(tokio::task::JoinError::try_into_panic) {
+        Ok(value) => value,
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        // The runtime is shutting down, and drops the caller too.
+        Err(Err(_)) => std::future::pending().await,
+    }
+}

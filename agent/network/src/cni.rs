@@ -1,0 +1,171 @@
+//! The CNI configuration list, for plugins 1.1 and newer. K3s: `10-flannel.conflist`.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::net::IpAddr;
+use std::path::Path;
+
+use ipnet::IpNet;
+use serde_json::{Value, json};
+use tracing::{info, warn};
+
+use crate::firewall::Tools;
+use crate::{Config, Error, blocking, command, interface};
+
+/// The network's name; portmap's rules carry it, by which the killall script knows them.
+const NETWORK: &str = "skiff";
+const BRIDGE: &str = "cni0";
+const FILE: &str = "10-skiff.conflist";
+
+/// How portmap implements host ports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum PortmapBackend {
+    Iptables,
+    Nftables,
+}
+
+/// The optional plugins that work on this node.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Plugins {
+    portmap: Option<PortmapBackend>,
+    bandwidth: bool,
+}
+
+impl Plugins {
+    pub(crate) async fn detect(bin_dir: &Path, tools: &Tools) -> Plugins {
+        let dir = bin_dir.to_owned();
+        let [portmap, bandwidth] =
+            blocking(move || ["portmap", "bandwidth"].map(|n| dir.join(n).is_file())).await;
+        let portmap = if !portmap {
+            warn!("hostPort has no effect: the CNI plugin portmap is not in {}", bin_dir.display());
+            None
+        } else if tools.iptables.is_some() {
+            Some(PortmapBackend::Iptables)
+        } else if tools.nft.is_some() && has_nftables_backend(&bin_dir.join("portmap")).await {
+            Some(PortmapBackend::Nftables)
+        } else {
+            warn!("hostPort has no effect: install iptables, or nftables and CNI plugins 1.6 or newer");
+            None
+        };
+        Plugins { portmap, bandwidth }
+    }
+}
+
+/// Distributions build the plugins without their version; the backend came together with CNI 1.1.
+async fn has_nftables_backend(portmap: &Path) -> bool {
+    command::run(portmap, &[], "").await.is_ok_and(|about| {
+        about.lines().any(|line| line.contains("versions supported") && line.contains(" 1.1.0"))
+    })
+}
+
+pub(crate) fn validate(pod_cidrs: &[IpNet]) -> Result<(), Error> {
+    match pod_cidrs.iter().find(|cidr| cidr.max_prefix_len() - cidr.prefix_len() < 2) {
+        Some(cidr) => Err(Error::PodCidrTooSmall(*cidr)),
+        None if pod_cidrs.is_empty() => Err(Error::NoPodCidr),
+        None => Ok(()),
+    }
+}
+
+fn conflist(config: &Config, mtu: u32, optional: Plugins) -> Value {
+    let ranges: Vec<Value> =
+        config.pod_cidrs.iter().map(|cidr| json!([{ "subnet": cidr.trunc().to_string() }])).collect();
+    let mut plugins = vec![json!({
+        "type": "bridge",
+        "bridge": BRIDGE,
+        "isDefaultGateway": true,
+        // Replaces the address of an earlier pod CIDR on the bridge.
+        "forceAddress": true,
+        "hairpinMode": true,
+        "ipMasq": false,
+        "mtu": mtu,
+        "ipam": { "type": "host-local", "ranges": ranges, "dataDir": config.ipam_dir.to_string_lossy() },
+    })];
+    if let Some(backend) = optional.portmap {
+        let mut portmap = json!({ "type": "portmap", "capabilities": { "portMappings": true } });
+        if backend == PortmapBackend::Nftables {
+            portmap["backend"] = "nftables".into();
+        }
+        plugins.push(portmap);
+    }
+    if optional.bandwidth {
+        plugins.push(json!({ "type": "bandwidth", "capabilities": { "bandwidth": true } }));
+    }
+    json!({ "cniVersion": "1.0.0", "name": NETWORK, "plugins": plugins })
+}
+
+/// Writes the list, if that is a change. Blocks.
+pub(crate) fn write(config: &Config, mtu: u32, plugins: Plugins) -> Result<(), Error> {
+    release_leaked_addresses(&config.ipam_dir.join(NETWORK), || interface::exists(BRIDGE));
+    let path = config.cni_conf_dir.join(FILE);
+    let text = format!("{:#}\n", conflist(config, mtu, plugins));
+    if fs::read(&path).is_ok_and(|old| old == text.as_bytes()) {
+        return Ok(());
+    }
+    let replace = || -> io::Result<()> {
+        fs::create_dir_all(&config.cni_conf_dir)?;
+        // The runtime watches the folder, and ignores this extension.
+        let new = path.with_extension("new");
+        let mut file = File::create(&new)?;
+        file.write_all(text.as_bytes())?;
+        file.sync_all()?;
+        fs::rename(&new, &path)
+    };
+    replace().map_err(|source| Error::Write { path, source })
+}
+
+/// Where /run survives a reboot, so do host-local's records. Without the bridge no pod has an address.
+fn release_leaked_addresses(dir: &Path, bridge_exists: impl FnOnce() -> bool) {
+    let Ok(entries) = fs::read_dir(dir) else { return };
+    let is_address = |entry: &fs::DirEntry| entry.file_name().to_string_lossy().parse::<IpAddr>().is_ok();
+    // Listed first: the plugin creates the bridge before it takes an address.
+    let records: Vec<_> = entries.flatten().filter(is_address).collect();
+    if !records.is_empty() && !bridge_exists() {
+        let released = records.iter().filter(|record| fs::remove_file(record.path()).is_ok()).count();
+        info!(released, "released pod addresses from before the reboot");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn cidrs(texts: &[&str]) -> Vec<IpNet> {
+        texts.iter().map(|text| text.parse().unwrap()).collect()
+    }
+
+    #[test]
+    fn a_dual_stack_node_gets_a_range_for_each_family_and_the_plugins_that_work() {
+        let config = Config::new("/conf".into(), "/bin".into(), cidrs(&["fd42::/64", "10.42.1.9/24"]));
+        let list =
+            conflist(&config, 1400, Plugins { portmap: Some(PortmapBackend::Nftables), bandwidth: true });
+        let plugins = &list["plugins"];
+        assert_eq!(
+            plugins[0]["ipam"]["ranges"],
+            json!([[{"subnet": "fd42::/64"}], [{"subnet": "10.42.1.0/24"}]])
+        );
+        assert_eq!(plugins[0]["mtu"], 1400);
+        assert_eq!((&plugins[1]["backend"], &plugins[2]["type"]), (&json!("nftables"), &json!("bandwidth")));
+        let bare = conflist(&config, 1400, Plugins { portmap: None, bandwidth: false });
+        assert_eq!(bare["plugins"].as_array().unwrap().len(), 1);
+    }
+
+    #[test]
+    fn pod_cidrs_need_room() {
+        assert!(matches!(validate(&[]), Err(Error::NoPodCidr)));
+        assert!(matches!(validate(&cidrs(&["10.0.0.0/31"])), Err(Error::PodCidrTooSmall(_))));
+        assert!(validate(&cidrs(&["10.0.0.0/30", "fd00::/126"])).is_ok());
+    }
+
+    #[test]
+    fn addresses_are_released_only_without_the_bridge() {
+        let dir = tempfile::tempdir().unwrap();
+        for name in ["10.42.0.2", "fd42::2", "last_reserved_ip.0", "lock"] {
+            fs::write(dir.path().join(name), "id").unwrap();
+        }
+        release_leaked_addresses(dir.path(), || true);
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 4);
+        release_leaked_addresses(dir.path(), || false);
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2);
+        assert!(dir.path().join("lock").exists());
+    }
+}
