@@ -3,10 +3,12 @@
 
 use std::collections::{HashMap, HashSet};
 use std::future::Future;
+use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures::FutureExt;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{
@@ -70,6 +72,10 @@ impl Wires {
     pub(crate) fn traffic(&self) -> (usize, usize) {
         let inner = self.inner.lock();
         (inner.appends, inner.calls)
+    }
+
+    fn is_plugged(&self, id: u64, node: &Weak<Node>) -> bool {
+        self.inner.lock().nodes.get(&id).is_some_and(|plugged| plugged.ptr_eq(node))
     }
 
     fn reach(&self, from: u64, to: u64) -> Option<Arc<Node>> {
@@ -146,7 +152,14 @@ impl Link {
         if to.is_removed(self.end.own) {
             return Err(Unreachable::new(&AnyError::error("removed")));
         }
-        let answer = work(to).await;
+        // The target's code runs in the sender's task here. A panic in what is left of a member that has
+        // crashed must not end the sender's replication to it: a dead machine only fails to answer.
+        let target = Arc::downgrade(&to);
+        let answer = match AssertUnwindSafe(work(to)).catch_unwind().await {
+            Ok(answer) => answer,
+            Err(panic) if self.end.wires.is_plugged(self.target, &target) => resume_unwind(panic),
+            Err(_) => return Err(cut()),
+        };
         self.end.wires.reach(self.target, self.end.own).map(|_| answer).ok_or_else(cut)
     }
 }
