@@ -1,11 +1,18 @@
 #!/usr/bin/env bash
 # Runs the compiled tests, two programs at a time: most of them wait for servers that they have
 # started. Arguments are passed on to cargo: with --no-fail-fast all run, whatever fails. TEST_LANES=1
-# runs one after the other.
+# runs one after the other. SKIFF_SOAK=1 runs soaks and matrices in full; see `run-test.sh`.
 #
-# Each lane is a cargo that goes through all test programs. Which lane comes to one first runs it
-# (`run-test.sh`), the others pass it by. `make test` sets what cargo needs to know.
+# Cargo has its own order, so it only notes how to start each program, and the lanes start
+# them. `make test` sets what cargo needs to know.
 . "$(dirname "$0")/common.sh"
+
+# These keep all processors busy, and run with nothing beside them.
+ALONE=(skiff.node)
+# These take longest and begin first, so that no lane is left with one of them at the end.
+FIRST=(skiff.server skiff.etcd skiff-sql.store skiff.sql jepsen-tests.smoke skiff-raft.simulation)
+# A test program holds a lock file for each port that it has handed out.
+OPEN_FILES=8192
 
 cd "$ROOT"
 lanes="${TEST_LANES:-2}"
@@ -14,20 +21,27 @@ SKIFF_TEST_RUN="$(mktemp -d "${TMPDIR:-/tmp}/skiff-tests-XXXXXX")"
 export SKIFF_TEST_RUN
 trap 'rm -rf "$SKIFF_TEST_RUN"' EXIT
 case " $* " in *" --no-fail-fast "*) export SKIFF_TEST_ALL=1 ;; esac
+if [ "$(ulimit -Sn)" != unlimited ] && [ "$(ulimit -Sn)" -lt "$OPEN_FILES" ]; then
+    ulimit -Sn "$OPEN_FILES" 2>/dev/null || ulimit -Sn "$(ulimit -Hn)"
+fi
 
-lane() {
-    cargo test "$@" --workspace --tests --config "target.'cfg(unix)'.runner = ['$ROOT/scripts/run-test.sh']" \
-        2> >(grep --line-buffered -vE '^ +(Finished|Running) ' >&2)
+programs="$SKIFF_TEST_RUN/programs"
+mkdir "$programs"
+cargo test "$@" --workspace --tests --config "target.'cfg(unix)'.runner = ['$ROOT/scripts/run-test.sh', '--note']" \
+    2> >(grep --line-buffered -vE '^ +(Finished|Running) ' >&2)
+noted=("$programs"/*)
+[ -e "${noted[0]}" ] || die "cargo has named no test program"
+printf '%q ' cargo test "$@" --workspace --doc >"$programs/workspace.doc"
+
+# run <lanes> <program>...: those that exist and have not run yet.
+run() {
+    printf '%s\0' "${@:2}" | xargs -0 -n 1 -P "$1" "$ROOT/scripts/run-test.sh" || failed=1
 }
-
-running=()
-for _ in $(seq "$lanes"); do
-    lane "$@" &
-    running+=($!)
-done
 failed=0
-for pid in "${running[@]}"; do
-    wait "$pid" || failed=1
-done
-[ "$failed" = 0 ] || die "tests failed; what they printed is above"
-cargo test "$@" --workspace --doc
+run 1 "${ALONE[@]}"
+run "$lanes" "${FIRST[@]}" "${noted[@]##*/}" workspace.doc
+
+say "the longest programs, of $((SECONDS / 60)) min $((SECONDS % 60)) s in all:"
+sort -rn "$SKIFF_TEST_RUN/times" | awk 'NR <= 20 { printf "%6d s  %s%s\n", $1, $2, $3 ? "  FAILED" : "" }' >&2
+[ "$failed" = 0 ] ||
+    die "tests failed in $(awk '$3 { printf "%s ", $2 }' "$SKIFF_TEST_RUN/times")(what they printed is above)"

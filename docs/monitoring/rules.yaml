@@ -1,7 +1,7 @@
 # Alerts for a cluster of `skiff etcd`. They expect that the members are scraped
 # with one `job` label that contains "etcd". Checked and tried out by
 # rules_test.yaml (`promtool test rules`); every metric is one that a member
-# exports (tests/monitoring.rs).
+# exports (tests/etcd/monitoring.rs).
 groups:
   - name: skiff-etcd
     rules:

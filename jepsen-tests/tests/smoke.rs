@@ -30,6 +30,9 @@ const PLANTED: [(&str, Chance, &[&str]); 10] = [
     ("lying-disk", LIKELY, &["--target=skiff", "--members=1", "--workload=register", "--nemesis=power"]),
 ];
 
+/// How many of those `make test` plants; `make soak` plants all.
+const IN_EVERY_RUN: usize = 6;
+
 fn harness() -> Command {
     Command::new(env!("CARGO_BIN_EXE_jepsen-tests"))
 }
@@ -58,8 +61,17 @@ fn no_target_shows_an_anomaly() {
 
 #[test]
 fn planted_bugs_are_found() {
+    find(&PLANTED[..IN_EVERY_RUN]);
+}
+
+#[test]
+fn planted_bugs_are_found_soak() {
+    find(&PLANTED[IN_EVERY_RUN..]);
+}
+
+fn find(planted: &[(&str, Chance, &[&str])]) {
     let folder = tempfile::tempdir().expect("a folder");
-    for (plant, (runs, seconds), choice) in PLANTED {
+    for &(plant, (runs, seconds), choice) in planted {
         if plant == "lying-disk" && !PowerDisk::possible() {
             eprintln!("SKIPPED: no file systems can be made here, so no disk that lies");
             continue;

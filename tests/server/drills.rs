@@ -1,6 +1,6 @@
 //! Three servers that are written to, and lose one of them, or all.
 
-use skiff_test_support::Scratch;
+use skiff_test_support::{Scratch, settings};
 
 use super::faults::{cut_off, reconnect, slow_disk};
 use super::hosts::{Host, Lab, eventually};
@@ -103,7 +103,8 @@ fn after_a_power_cut_any_order_does() {
     let lab = Lab::new(scratch.path());
     let mut hosts = cluster(&lab, 3);
     let traffic = Traffic::start(&lab, &hosts);
-    for order in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]] {
+    let orders = [[2, 1, 0], [0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1]];
+    for order in orders.into_iter().take(settings::number("SKIFF_START_ORDERS", orders.len())) {
         traffic.goes_on(&format!("all run, before {order:?}"));
         hosts.iter_mut().for_each(Host::kill);
         let [first, second, third] = order;

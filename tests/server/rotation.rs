@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::process::{Child, Stdio};
 
 use rustix::process::Signal;
+use skiff_test_support::settings;
 use skiff_test_support::{Scratch, tools};
 
 use crate::hosts::{Host, Lab, eventually};
@@ -187,7 +188,7 @@ fn certificates_of_a_minute_are_renewed_under_load() {
         let servers = hosts.iter().flat_map(|host| files.map(|file| host.read(&format!("tls/{file}"))));
         servers.chain(agents.iter().map(|agent| agent.read("client-kubelet.crt"))).collect()
     };
-    for generation in 1..=3 {
+    for generation in 1..=settings::number("SKIFF_RENEWALS", 3) {
         let before = now();
         eventually(&format!("generation {generation} is renewed"), || {
             match before.iter().zip(now()).filter(|(before, now)| *before == now).count() {

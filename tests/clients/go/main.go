@@ -1,4 +1,4 @@
-// What a program on etcd's own Go client does with a server: run by tests/clients.rs.
+// What a program on etcd's own Go client does with a server: run by tests/etcd/clients.rs.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// What a program on Node's client does with a server: run by tests/clients.rs.
+// What a program on Node's client does with a server: run by tests/etcd/clients.rs.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createRequire } from 'node:module';

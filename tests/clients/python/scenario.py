@@ -1,4 +1,4 @@
-"""What a program on the asyncio client does with a server: run by tests/clients.rs."""
+"""What a program on the asyncio client does with a server: run by tests/etcd/clients.rs."""
 
 import asyncio
 import sys

@@ -13,6 +13,7 @@
 //! * [`load`] and [`history`]: clients that record what they were told, and the checks of it.
 //! * [`damage`]: files that are cut, or whose bits flip.
 //! * [`rng`]: the seeded generator behind every random choice.
+//! * [`settings`]: how long a test runs, from the environment.
 //!
 //! The crate links nothing of the product: what it knows of it is a path to the binary.
 
@@ -37,6 +38,7 @@ pub mod rng;
 pub mod rpc;
 pub mod s3;
 pub mod scratch;
+pub mod settings;
 pub mod tools;
 pub mod verify;
 

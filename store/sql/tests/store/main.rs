@@ -21,13 +21,14 @@ mod takeover;
 mod tls;
 mod vanished;
 
-/// Runs tests on every kind of database.
+/// Runs tests on every kind of database; `make test` leaves MySQL, whose dialect is nearly
+/// MariaDB's, to `make soak`.
 macro_rules! on_each {
     ($($name:ident)*) => {
         $crate::on_each! { @kind sqlite Sqlite $($name)* }
         $crate::on_each! { @kind postgres Postgres $($name)* }
         $crate::on_each! { @kind mariadb MariaDb $($name)* }
-        $crate::on_each! { @kind mysql MySql $($name)* }
+        $crate::on_each! { @kind mysql_soak MySql $($name)* }
     };
     (@kind $module:ident $kind:ident $($name:ident)*) => {
         mod $module {

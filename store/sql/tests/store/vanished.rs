@@ -51,7 +51,7 @@ async fn its_locks_go_on_mariadb() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn its_locks_go_on_mysql() {
+async fn its_locks_go_on_mysql_soak() {
     its_locks_go(Kind::MySql).await;
 }
 

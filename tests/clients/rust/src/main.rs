@@ -1,4 +1,4 @@
-//! What a program on the `etcd-client` crate does with a server: run by tests/clients.rs.
+//! What a program on the `etcd-client` crate does with a server: run by tests/etcd/clients.rs.
 
 use std::collections::BTreeSet;
 use std::error::Error;

@@ -1,0 +1,26 @@
+//! `skiff etcd` as its clients and operators see it: real processes, compared with a real etcd.
+
+#[path = "../../store/sql/tests/support/mod.rs"]
+mod databases;
+
+mod auth;
+mod clients;
+mod cluster;
+mod compatibility;
+mod connections;
+mod corrupt_checks;
+mod corruption;
+mod crash;
+mod differential;
+mod etcdctl;
+mod force_new_cluster;
+mod full_disk;
+mod gateway;
+mod kubernetes_load;
+mod lock;
+mod metrics;
+mod monitoring;
+mod observing;
+mod profiling;
+mod remote;
+mod tracing;
