@@ -39,7 +39,7 @@ impl Tree {
     fn v2(cgroups: &[&str]) -> Self {
         let tree = Self::new();
         tree.put("cgroup.controllers", "cpuset cpu memory hugetlb pids rdma\n");
-        tree.put("cgroup.subtree_control", "cpu\n");
+        tree.put("cgroup.subtree_control", "");
         for cgroup in cgroups {
             let files = "cgroup.subtree_control cpu.weight cpu.max memory.max pids.max hugetlb.2MB.max \
                          hugetlb.2MB.rsvd.max hugetlb.1GB.max";
@@ -143,7 +143,7 @@ fn v2_limits_are_written_read_and_lifted() {
         Tree::v2(&["kubepods", "kubepods/burstable", "kubepods/besteffort", "kubepods/burstable/poda"]);
     let cgroups = tree.cgroups(None);
     cgroups.set_up(&Limits { memory: Some(1 << 30), ..Limits::default() }).unwrap();
-    assert_eq!(tree.get("cgroup.subtree_control"), "+cpuset +memory +pids +hugetlb");
+    assert_eq!(tree.get("cgroup.subtree_control"), "+cpu +cpuset +memory +pids +hugetlb");
     assert_eq!(tree.get("kubepods/memory.max"), "1073741824");
     assert_eq!(tree.get("kubepods/hugetlb.2MB.max"), "");
     assert_eq!(tree.get("kubepods/besteffort/cpu.weight"), "1");
@@ -152,7 +152,9 @@ fn v2_limits_are_written_read_and_lifted() {
         ["cpu.weight", "cpu.max", "memory.max", "pids.max", "hugetlb.2MB.max", "hugetlb.1GB.max"]
             .map(|file| tree.get(&format!("kubepods/burstable/poda/{file}")))
     };
+    tree.put("kubepods/burstable/cgroup.subtree_control", "cpuset cpu pids\n");
     cgroups.ensure_pod(Qos::Burstable, "a", &limits()).unwrap();
+    assert_eq!(tree.get("kubepods/burstable/cgroup.subtree_control"), "+memory +hugetlb");
     assert_eq!(pod(), ["39", "12300 100000", "67108864", "100", "4194304", "0"]);
     assert_eq!(tree.get("kubepods/burstable/poda/cgroup.subtree_control"), "");
     let read = cgroups.pod_limits(Qos::Burstable, "a").unwrap();
