@@ -1,1 +1,108 @@
 //! The volumes of pods: configMap, secret, downwardAPI, projected, emptyDir, hostPath and subPath.
+//!
+//! Upstream: pkg/volume and pkg/kubelet/volumemanager.
+
+mod atomic_writer;
+mod empty_dir;
+mod error;
+mod host_path;
+mod layout;
+mod mounts;
+mod payload;
+mod pod_volumes;
+mod projected;
+mod spec;
+mod sub_path;
+mod token;
+mod tree;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use skiff_kube::api::authentication::v1::{TokenRequestSpec, TokenRequestStatus};
+use skiff_kube::core::{ConfigMap, Secret};
+use skiff_kube::{Backoff, Error};
+use tokio::time::Instant;
+
+use error::Context;
+pub use error::{PathError, SubPathCause, SubPathError, TearDownError, VolumeError, VolumeFailure};
+pub use layout::volume_dirs;
+pub use pod_volumes::PodVolumes;
+pub use tree::{DiskUsage, disk_usage};
+
+/// The delays before a failed volume or TokenRequest is tried again.
+const RETRY: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
+
+/// How long a call to [`Sources`] may take.
+const SOURCE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The API objects of one pod's namespace and service account.
+#[async_trait]
+pub trait Sources: Send + Sync {
+    /// A ConfigMap, from a cache; `None` if it does not exist.
+    async fn config_map(&self, name: &str) -> Result<Option<Arc<ConfigMap>>, Error>;
+    /// A Secret, from a cache; `None` if it does not exist.
+    async fn secret(&self, name: &str) -> Result<Option<Arc<Secret>>, Error>;
+    /// Makes a TokenRequest.
+    async fn token(&self, spec: TokenRequestSpec) -> Result<TokenRequestStatus, Error>;
+}
+
+/// A volume that containers can mount.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Volume {
+    /// A file or folder of the node.
+    Path {
+        /// Where it is.
+        path: PathBuf,
+        /// It has to be mounted read-only, whatever the volumeMount says.
+        read_only: bool,
+        /// It is in the pod's folder, and may be relabelled for SELinux.
+        managed: bool,
+    },
+    /// An image, which the kubelet pulls and the runtime mounts.
+    Image {
+        /// Its reference.
+        reference: String,
+        /// Its pullPolicy.
+        pull_policy: Option<String>,
+    },
+}
+
+/// The outcome of [`PodVolumes::set_up`].
+#[derive(Debug, Default)]
+pub struct SetUp {
+    /// The volumes that are missing or out of date. One that is only out of date is still usable.
+    pub failures: Vec<VolumeFailure>,
+    /// When to call again though nothing changed: a token is due, or a failure is to be retried.
+    pub refresh_at: Option<Instant>,
+}
+
+/// Unmounts all below a pod's folder, then removes it. Needs no state, and never deletes through a mount.
+pub async fn tear_down(pod_dir: &Path) -> Result<(), TearDownError> {
+    let pod_dir = pod_dir.to_owned();
+    blocking(move || {
+        let pod_dir = match layout::resolve(&pod_dir) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
+            resolved => resolved.context("resolve", &pod_dir).map_err(TearDownError::Remove)?,
+        };
+        mounts::unmount_all(&pod_dir).map_err(TearDownError::Unmount)?;
+        tree::remove(&pod_dir).context("remove", &pod_dir).map_err(TearDownError::Remove)
+    })
+    .await
+}
+
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    match tokio::task::spawn_blocking(work).await {
+        Ok(result) => result,
+        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+        // The runtime is shutting down, and is about to drop the caller.
+        Err(_) => std::future::pending().await,
+    }
+}
+
+async fn with_timeout<T>(call: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    let timed_out = |_| Err(Error::Transport(format!("no answer within {SOURCE_TIMEOUT:?}")));
+    tokio::time::timeout(SOURCE_TIMEOUT, call).await.unwrap_or_else(timed_out)
+}

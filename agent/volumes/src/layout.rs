@@ -1,0 +1,64 @@
+//! Where things are in a pod's folder. Upstream: pkg/kubelet/kubelet_getters.go.
+
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use crate::error::{Context, PathError};
+
+const VOLUMES: &str = "volumes";
+pub(crate) const SUB_PATHS: &str = "volume-subpaths";
+
+/// Whether a name of a volume or container is an RFC 1123 label, and so is safe as a folder's name.
+pub(crate) fn is_dns_label(name: &str) -> bool {
+    (1..=63).contains(&name.len())
+        && name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-')
+        && !name.starts_with('-')
+        && !name.ends_with('-')
+}
+
+pub(crate) fn volume_dir(pod_dir: &Path, plugin: &str, name: &str) -> PathBuf {
+    pod_dir.join(VOLUMES).join(format!("kubernetes.io~{plugin}")).join(name)
+}
+
+pub(crate) fn sub_path_target(pod_dir: &Path, volume: &str, container: &str, index: usize) -> PathBuf {
+    pod_dir.join(SUB_PATHS).join(volume).join(container).join(index.to_string())
+}
+
+/// Creates the folders above `path`. They keep the node's users out of volumes, which are open to all.
+pub(crate) fn create_parents(path: &Path) -> Result<(), PathError> {
+    let Some(parent) = path.parent() else { return Ok(()) };
+    fs::DirBuilder::new().recursive(true).mode(0o750).create(parent).context("create", parent)
+}
+
+/// A pod's folder as the mount table spells it. A link in its own place is not followed.
+pub(crate) fn resolve(pod_dir: &Path) -> io::Result<PathBuf> {
+    let absolute = std::path::absolute(pod_dir)?;
+    let (parent, name) = absolute.parent().zip(absolute.file_name()).ok_or(io::ErrorKind::InvalidInput)?;
+    Ok(parent.canonicalize()?.join(name))
+}
+
+/// The names and folders of the volumes in a pod's folder, sorted by name. Blocks.
+pub fn volume_dirs(pod_dir: &Path) -> io::Result<Vec<(String, PathBuf)>> {
+    let mut volumes = Vec::new();
+    for (_, plugin) in folders(&pod_dir.join(VOLUMES))? {
+        volumes.extend(folders(&plugin)?.into_iter().filter(|(name, _)| is_dns_label(name)));
+    }
+    volumes.sort();
+    Ok(volumes)
+}
+
+fn folders(dir: &Path) -> io::Result<Vec<(String, PathBuf)>> {
+    let entries = match fs::read_dir(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries?,
+    };
+    let mut folders = Vec::new();
+    for entry in entries {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() {
+            folders.push((entry.file_name().to_string_lossy().into_owned(), entry.path()));
+        }
+    }
+    Ok(folders)
+}
