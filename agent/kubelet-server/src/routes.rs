@@ -1,0 +1,104 @@
+//! Authenticates and authorizes each request, then finds its handler.
+//!
+//! Upstream: `pkg/kubelet/server/server.go`.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use http::header::CONNECTION;
+use http::{HeaderValue, Method, StatusCode};
+use skiff_cri::Cri;
+use skiff_stats::Provider;
+
+use crate::auth::Auth;
+use crate::listener::Connection;
+use crate::request::{self, Query, Request};
+use crate::response::{HttpError, JSON, Response, Result, whole};
+use crate::streams::{self, Target};
+use crate::{Host, Options, healthz, logs, metrics, node_logs, pods};
+
+/// What all connections share.
+pub(crate) struct Server {
+    auth: Auth,
+    pub(crate) host: Arc<dyn Host>,
+    pub(crate) cri: Cri,
+    pub(crate) watcher: logs::Watcher,
+    node_logs_dir: PathBuf,
+}
+
+impl Server {
+    pub(crate) fn new(options: Options, host: Arc<dyn Host>) -> Server {
+        let Options { node_name, client, cri, client_ca, node_logs_dir, .. } = options;
+        let auth = Auth::new(node_name, client, client_ca);
+        Server { auth, host, cri, watcher: logs::Watcher::default(), node_logs_dir }
+    }
+
+    pub(crate) async fn handle(&self, request: Request, connection: &Connection) -> Response {
+        let mut response = self.route(request, connection).await.unwrap_or_else(HttpError::into_response);
+        if response.status() == StatusCode::UNAUTHORIZED {
+            // A client whose certificate is no longer trusted presents its new one only in a new handshake.
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        response
+    }
+
+    async fn route(&self, request: Request, connection: &Connection) -> Result {
+        let user = self.auth.authenticate(&connection.certificates, request.headers()).await?;
+        let segments = request::segments(request.uri())?;
+        let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
+        let (&root, rest) = segments.split_first().unwrap_or((&"", &[]));
+        self.auth.authorize(&user, request.method(), root).await?;
+        connection.authorized.store(true, Ordering::Relaxed);
+
+        let method = request.method();
+        let is_allowed = match root {
+            "exec" | "attach" | "portForward" => method == Method::GET || method == Method::POST,
+            "run" => method == Method::POST,
+            _ => method == Method::GET,
+        };
+        if !is_allowed {
+            return Err(HttpError::new(StatusCode::METHOD_NOT_ALLOWED, "405: Method Not Allowed"));
+        }
+        let query = Query::parse(request.uri())?;
+        match (root, rest) {
+            ("pods", []) => Ok(pods::list(self.host.pods().iter().map(|pod| &**pod))),
+            ("runningpods", []) => pods::running(&self.cri).await,
+            ("healthz", []) => healthz::all(&*self.host, &query),
+            ("healthz", [check]) => healthz::one(&*self.host, check),
+            ("configz", []) => Ok(whole(JSON, self.host.configz().to_string())),
+            ("stats", ["summary"]) => self.summary(query.flag("only_cpu_and_memory")).await,
+            ("metrics", []) => Ok(whole(metrics::CONTENT_TYPE, self.host.metrics())),
+            ("metrics", ["probes"]) => Ok(whole(metrics::CONTENT_TYPE, self.host.probe_metrics())),
+            ("metrics", ["resource"]) => Ok(metrics::resource(&*self.stats()?, &self.host.pods()).await),
+            ("metrics", ["cadvisor"]) => Ok(metrics::cadvisor(&*self.stats()?, &self.host.pods()).await),
+            ("logs", path) => node_logs::get(&self.node_logs_dir, path, request.uri(), &query).await,
+            ("containerLogs", [namespace, pod, container]) => {
+                logs::get(self, namespace, pod, container, &query).await
+            }
+            ("run", path) => streams::run(self, Target::container(path)?, &query).await,
+            ("exec", path) => {
+                streams::exec(self, Target::container(path)?, &query, request, connection).await
+            }
+            ("attach", path) => {
+                streams::attach(self, Target::container(path)?, &query, request, connection).await
+            }
+            ("portForward", path) => {
+                streams::port_forward(self, Target::pod(path)?, &query, request, connection).await
+            }
+            _ => Err(HttpError::no_route()),
+        }
+    }
+
+    fn stats(&self) -> Result<Arc<Provider>> {
+        let waiting =
+            || HttpError::new(StatusCode::SERVICE_UNAVAILABLE, "the container runtime is not up yet");
+        self.host.stats().ok_or_else(waiting)
+    }
+
+    async fn summary(&self, only_cpu_and_memory: bool) -> Result {
+        let summary = self.stats()?.summary(&self.host.pods(), only_cpu_and_memory).await;
+        let summary = summary.map_err(|error| HttpError::internal(format!("Internal Error: {error}")))?;
+        Ok(whole(JSON, serde_json::to_vec_pretty(&summary).map_err(HttpError::internal)?))
+    }
+}
