@@ -10,6 +10,7 @@
 //! * [`admission`]: what every write has to pass.
 //! * [`audit`]: who did what, line by line.
 //! * [`http`]: requests and answers.
+//! * [`egress`]: how kubelets and pods are reached.
 //! * [`bootstrap`]: what a cluster has from its beginning.
 //! * [`client`]: the same API for programs in this process.
 //! * [`quota`]: what objects use of a namespace's quota.
@@ -23,8 +24,8 @@
 //!
 //! An object is a JSON value everywhere; what kinds look like is `skiff-schema`'s to know.
 //!
-//! Not here: what leads to a node (logs, exec). Controllers and the scheduler are in
-//! `skiff-controllers`; only namespaces are looked after here.
+//! Not here: the wire protocols of exec and port-forward (`skiff-streaming`). Controllers and the scheduler are
+//! in `skiff-controllers`; only namespaces are looked after here.
 
 pub mod admission;
 mod aggregation;
@@ -34,6 +35,7 @@ pub mod bootstrap;
 pub mod cache;
 pub mod client;
 mod definitions;
+pub mod egress;
 pub mod engine;
 pub mod error;
 mod fairness;

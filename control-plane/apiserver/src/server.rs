@@ -20,6 +20,7 @@ use crate::aggregation::Remotes;
 use crate::audit::Audit;
 use crate::auth::{Authenticator, Authorizer, ServiceKeys, Tokens};
 use crate::cache::Caches;
+use crate::egress::NodeDialer;
 use crate::engine::{Engine, Ranges, Services};
 use crate::fairness::Fairness;
 use crate::http::Documents;
@@ -191,6 +192,12 @@ impl ApiServer {
         self.proxy.send_replace(Some(proxy));
         self.authorities.send_replace(authorities);
         Ok(())
+    }
+
+    /// Reaches kubelets and pods through this dialer from now on. Without one, logs, exec and the proxies answer
+    /// 503, and webhooks are dialed directly.
+    pub fn set_node_dialer(&self, dialer: Arc<dyn NodeDialer>) {
+        self.caller.set_dialer(dialer);
     }
 
     /// Encrypts secrets with these keys from now on, and reads what they have encrypted.

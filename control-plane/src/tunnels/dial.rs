@@ -58,8 +58,17 @@ impl NodeTunnels {
     /// # Errors
     /// Says what is wrong, and what to do where that is known.
     pub async fn dial(&self, node: &str, port: u16) -> Result<TunnelStream, DialError> {
+        self.dial_address(node, SocketAddr::from((Ipv4Addr::LOCALHOST, port))).await
+    }
+
+    /// Connects to an address as the node would: one of its pods', or its own. The agent's policy decides which.
+    ///
+    /// # Errors
+    /// As [`NodeTunnels::dial`].
+    pub async fn dial_address(&self, node: &str, address: SocketAddr) -> Result<TunnelStream, DialError> {
+        let port = address.port();
         let unreachable = |problem: String| DialError::Unreachable { node: node.to_owned(), port, problem };
-        let target = Target::tcp(&SocketAddr::from((Ipv4Addr::LOCALHOST, port)).to_string());
+        let target = Target::tcp(&address.to_string());
         let target = target.map_err(|error| unreachable(error.to_string()))?;
         let mut again = true;
         loop {
@@ -70,7 +79,12 @@ impl NodeTunnels {
                 // A node that came back has a newer one.
                 Err(OpenError::Ended(_)) if std::mem::take(&mut again) => continue,
                 Err(OpenError::Refused(refusal)) if refusal.code() == RefusalCode::Forbidden => {
-                    Err(DialError::Forbidden { node: node.to_owned(), port })
+                    match address.ip().is_loopback() {
+                        true => Err(DialError::Forbidden { node: node.to_owned(), port }),
+                        false => Err(unreachable(format!(
+                            "{address} is neither in its pod CIDRs nor a declared port of a hostNetwork pod"
+                        ))),
+                    }
                 }
                 Err(OpenError::Refused(refusal)) => {
                     Err(unreachable(refusal.text().escape_debug().to_string()))

@@ -18,7 +18,7 @@ use std::time::{Duration, SystemTime};
 use parking_lot::Mutex;
 use skiff_tunnel::{End, Options, RefuseAll, Tunnel};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 pub use dial::DialError;
@@ -41,6 +41,8 @@ pub struct NodeTunnels {
     registry: Mutex<Registry>,
     starting: Arc<Semaphore>,
     carried: Arc<Semaphore>,
+    /// Wakes those who wait for a node when one connects.
+    added: Notify,
 }
 
 /// A node that asks for a tunnel.
@@ -94,6 +96,7 @@ impl NodeTunnels {
             registry: Mutex::new(Registry::new(MAX_NODES)),
             starting: Arc::new(Semaphore::new(MAX_STARTING)),
             carried: Arc::new(Semaphore::new(MAX_CARRIED)),
+            added: Notify::new(),
         })
     }
 
@@ -130,10 +133,31 @@ impl NodeTunnels {
             Ok(number) => number,
             Err(error) => return tunnel.close(&error.to_string()),
         };
+        self.added.notify_waiters();
         let why = tunnel.ended().await;
         if let Some(nodes) = self.registry.lock().remove(&name, number) {
             tracing::info!(node = name, %why, nodes, "a node is no more connected to this server");
         }
+    }
+
+    /// Whether a node has a tunnel now.
+    #[must_use]
+    pub fn is_connected(&self, node: &str) -> bool {
+        self.registry.lock().tunnel(node).is_some_and(|tunnel| tunnel.end().is_none())
+    }
+
+    /// Waits until a node has a tunnel, or for `limit`.
+    pub async fn wait_for(&self, node: &str, limit: Duration) {
+        let connected = async {
+            loop {
+                let added = self.added.notified();
+                if self.is_connected(node) {
+                    return;
+                }
+                added.await;
+            }
+        };
+        let _ = timeout(limit, connected).await;
     }
 
     /// The connected nodes, by name.

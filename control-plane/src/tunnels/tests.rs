@@ -71,6 +71,18 @@ async fn a_port_of_a_node_is_reached_by_name_and_by_address() {
 }
 
 #[tokio::test]
+async fn a_dial_waits_for_a_tunnel_and_the_agent_judges_the_address() {
+    let tunnels = NodeTunnels::new(in_memory());
+    tunnels.wait_for("n1", Duration::from_millis(1)).await;
+    assert!(!tunnels.is_connected("n1"));
+    let waiting = timeout(LONG, tunnels.wait_for("n1", 2 * LONG));
+    let (waited, _connected) = tokio::join!(waiting, connect(&tunnels, node("n1", &[]), 1));
+    assert!(waited.is_ok() && tunnels.is_connected("n1"));
+    let refused = tunnels.dial_address("n1", "192.0.2.7:1".parse().unwrap()).await.unwrap_err();
+    assert!(refused.to_string().contains("192.0.2.7:1 is neither in its pod CIDRs"), "{refused}");
+}
+
+#[tokio::test]
 async fn who_cannot_be_reached_is_said_with_the_reason() {
     let records = in_memory();
     let tunnels = NodeTunnels::new(records.clone());

@@ -25,7 +25,7 @@ impl<'a> Judge<'a> {
         let request = Ask {
             group: target.resource.group.clone(),
             resource: target.resource.plural.clone(),
-            subresource: target.part.as_ref().map_or_else(String::new, |part| part.name.to_owned()),
+            subresource: subject.subresource().to_owned(),
             namespace: target.namespace.clone(),
             name: target.name.clone(),
             ..Ask::default()

@@ -12,7 +12,7 @@ use super::{Admission, Attempt, Operation};
 use crate::engine::Engine;
 use crate::error::{Error, Result};
 use crate::resource::strategy::service_class;
-use crate::resource::{Registry, Resource};
+use crate::resource::{Part, Registry, Resource};
 
 /// Keeps objects within the limits of their namespaces.
 pub struct LimitRanger {
@@ -139,8 +139,11 @@ impl Admission for LimitRanger {
     async fn admit(&self, engine: &Engine, attempt: Attempt<'_>) -> Result<()> {
         let target = attempt.target;
         let kind = target.resource.builtin();
-        let is_limited = matches!(kind, "Pod" | "PersistentVolumeClaim") && target.part.is_none();
-        let (true, Operation::Create, Some(object)) = (is_limited, attempt.operation, attempt.object) else {
+        let is_limited = match &target.part {
+            None => matches!(kind, "Pod" | "PersistentVolumeClaim") && attempt.operation == Operation::Create,
+            Some(subresource) => subresource.part == Part::Resize,
+        };
+        let (true, Some(object)) = (is_limited, attempt.object) else {
             return Ok(());
         };
         let limits = self.limits(engine, &target.namespace).await?;
@@ -156,7 +159,7 @@ impl Admission for LimitRanger {
                     of("Container").for_each(|limit| problems.extend(check(limit, &container["resources"])));
                 }
             }
-            if of("Container").next().is_some() {
+            if of("Container").next().is_some() && attempt.old.is_none() {
                 object["status"]["qosClass"] = service_class(object).into();
             }
             let total = total(object);

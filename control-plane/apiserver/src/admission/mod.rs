@@ -36,6 +36,7 @@ pub use webhooks::Webhooks;
 
 use crate::engine::{Engine, Target, Writer};
 use crate::error::Result;
+use crate::resource::Connector;
 
 /// What is done with an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,6 +63,18 @@ pub struct Attempt<'a> {
     pub old: Option<&'a Value>,
 }
 
+/// A CONNECT request that wants to pass: exec, attach, port-forward or a proxy.
+pub struct ConnectAttempt<'a> {
+    /// Who connects.
+    pub writer: &'a Writer,
+    /// The pod, service or node.
+    pub target: &'a Target,
+    /// The subresource.
+    pub connector: Connector,
+    /// The `PodExecOptions`, or whichever kind the subresource has.
+    pub options: &'a mut Value,
+}
+
 /// One thing that writes have to pass.
 #[async_trait]
 pub trait Admission: Send + Sync {
@@ -70,4 +83,12 @@ pub trait Admission: Send + Sync {
     /// # Errors
     /// It must not be.
     async fn admit(&self, engine: &Engine, attempt: Attempt<'_>) -> Result<()>;
+
+    /// Lets a CONNECT request pass, maybe with other options.
+    ///
+    /// # Errors
+    /// It is denied.
+    async fn admit_connect(&self, _engine: &Engine, _attempt: ConnectAttempt<'_>) -> Result<()> {
+        Ok(())
+    }
 }

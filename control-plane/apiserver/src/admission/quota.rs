@@ -10,7 +10,7 @@ use super::{Admission, Attempt, Operation};
 use crate::engine::{Change, Engine, Target, Writer};
 use crate::error::{Error, Result};
 use crate::quota::{self, Usage};
-use crate::resource::{Registry, Resource};
+use crate::resource::{Part, Registry, Resource};
 
 /// Keeps namespaces within their quotas.
 pub struct ResourceQuota {
@@ -95,12 +95,17 @@ impl Admission for ResourceQuota {
         let target = attempt.target;
         let resource = &target.resource;
         let whole = resource.namespaced && target.part.is_none() && attempt.operation == Operation::Create;
-        let (true, Some(object)) = (whole, attempt.object) else { return Ok(()) };
+        let is_resize = target.part.as_ref().is_some_and(|subresource| subresource.part == Part::Resize);
+        let (true, Some(object)) = (whole || is_resize, attempt.object) else { return Ok(()) };
         let cache = engine.caches.of(&self.quotas)?;
         cache.reaches(1).await?;
         for known in cache.within(&target.namespace) {
             let value = known.value()?;
-            let wanted = quota::of(resource, object);
+            let mut wanted = quota::of(resource, object);
+            // A resize is charged what it adds; what it frees, the quota controller gives back.
+            for (key, before) in attempt.old.map(|old| quota::of(resource, old)).unwrap_or_default() {
+                wanted.entry(key).and_modify(|amount| *amount = amount.saturating_sub(before).max(0));
+            }
             if !quota::concerns(&value, resource, object) {
                 continue;
             }

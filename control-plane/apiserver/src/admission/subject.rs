@@ -8,14 +8,21 @@ use crate::admission::Operation;
 use crate::engine::{Engine, Target, Writer, normal};
 use crate::error::Result;
 use crate::object;
-use crate::resource::Resource;
+use crate::resource::{Connector, Resource};
 use crate::selector::LabelSelector;
+
+/// What a request does.
+#[derive(Clone, Copy)]
+pub(super) enum Action {
+    Write(Operation),
+    Connect(Connector),
+}
 
 /// A request that is judged.
 pub(super) struct Subject<'a> {
     pub(super) writer: &'a Writer,
     pub(super) target: &'a Target,
-    pub(super) operation: Operation,
+    pub(super) action: Action,
     pub(super) object: Option<&'a Json>,
     pub(super) old: Option<&'a Json>,
     /// Its namespace.
@@ -28,28 +35,37 @@ impl<'a> Subject<'a> {
     pub(super) fn new(
         writer: &'a Writer,
         target: &'a Target,
-        operation: Operation,
+        action: Action,
         object: Option<&'a Json>,
         old: Option<&'a Json>,
         namespace: Option<Json>,
     ) -> Subject<'a> {
-        let mut subject = Subject { writer, target, operation, object, old, namespace, request: Json::Null };
+        let mut subject = Subject { writer, target, action, object, old, namespace, request: Json::Null };
         subject.request = subject.request();
         subject
+    }
+
+    /// The subresource; empty for the object itself.
+    pub(super) fn subresource(&self) -> &'static str {
+        match self.action {
+            Action::Write(_) => self.target.part.as_ref().map_or("", |part| part.name),
+            Action::Connect(connector) => connector.name(),
+        }
     }
 
     /// What the request is, without its objects.
     fn request(&self) -> Json {
         let resource = &self.target.resource;
-        let operation = match self.operation {
-            Operation::Create => "CREATE",
-            Operation::Update => "UPDATE",
-            Operation::Delete => "DELETE",
+        let (operation, kind) = match self.action {
+            Action::Write(Operation::Create) => ("CREATE", resource.kind.as_str()),
+            Action::Write(Operation::Update) => ("UPDATE", resource.kind.as_str()),
+            Action::Write(Operation::Delete) => ("DELETE", resource.kind.as_str()),
+            Action::Connect(connector) => ("CONNECT", connector.kind()),
         };
-        let kind = json!({ "group": resource.group, "version": resource.version, "kind": resource.kind });
+        let kind = json!({ "group": resource.group, "version": resource.version, "kind": kind });
         let plural =
             json!({ "group": resource.group, "version": resource.version, "resource": resource.plural });
-        let part = self.target.part.as_ref().map_or("", |part| part.name);
+        let part = self.subresource();
         json!({
             "kind": kind, "resource": plural, "subResource": part,
             "requestKind": kind, "requestResource": plural, "requestSubResource": part,
@@ -63,7 +79,7 @@ impl<'a> Subject<'a> {
 pub(super) struct Written<'a> {
     pub(super) writer: &'a Writer,
     pub(super) target: &'a Target,
-    pub(super) operation: Operation,
+    pub(super) action: Action,
     pub(super) old: Option<&'a Json>,
     pub(super) namespace: Option<Json>,
 }
@@ -71,7 +87,7 @@ pub(super) struct Written<'a> {
 impl Written<'_> {
     /// The request, with its object as it is now.
     pub(super) fn subject<'s>(&'s self, object: Option<&'s Json>) -> Subject<'s> {
-        Subject::new(self.writer, self.target, self.operation, object, self.old, self.namespace.clone())
+        Subject::new(self.writer, self.target, self.action, object, self.old, self.namespace.clone())
     }
 
     /// What somebody has made of the object, in its usual form; or why that must not be.
@@ -79,6 +95,10 @@ impl Written<'_> {
     /// # Errors
     /// 400: it does not fit the schema.
     pub(super) fn accept(&self, object: &Json, mut changed: Json) -> Result<Result<Json, &'static str>> {
+        // Options are decoded by whoever uses them.
+        if matches!(self.action, Action::Connect(_)) {
+            return Ok(Ok(changed));
+        }
         let resource = &self.target.resource;
         resource.complete(&mut changed);
         let changed = normal(changed, &*resource.schema()?)?;
@@ -149,14 +169,14 @@ impl Rule {
     }
 
     fn includes(&self, subject: &Subject<'_>) -> bool {
-        let Target { resource, name, part, .. } = subject.target;
+        let Target { resource, name, .. } = subject.target;
         let operation = subject.request["operation"].as_str().unwrap_or_default();
         let is_in_scope = match self.scope.as_str() {
             "Cluster" => !resource.namespaced,
             "Namespaced" => resource.namespaced,
             _ => true,
         };
-        let part = part.as_ref().map_or("", |part| part.name);
+        let part = subject.subresource();
         let is_meant = |pattern: &String| match pattern.split_once('/') {
             None => part.is_empty() && (pattern == "*" || *pattern == resource.plural),
             Some((of, below)) => (of == "*" || of == resource.plural) && (below == "*" || below == part),

@@ -19,7 +19,6 @@ use super::Remote;
 use crate::auth::User;
 use crate::error::{Error, Result};
 use crate::server::ApiServer;
-use crate::webhook::told;
 
 /// How long an answer may take to begin.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -68,19 +67,18 @@ impl ApiServer {
         }
         let target = parts.uri.path_and_query().map_or("/", PathAndQuery::as_str);
         let url = format!("{}{target}", remote.endpoint.url().trim_end_matches('/'));
-        let request = client.request(parts.method, url).headers(parts.headers);
-        let request = request.body(crate::http::read(body).await?);
-        let answer = tokio::time::timeout(PATIENCE, request.send()).await;
+        let request = client.send(parts.method, &url, parts.headers, crate::http::read(body).await?);
+        let answer = tokio::time::timeout(PATIENCE, request).await;
         let answer = answer
             .map_err(|_| Error::new(504, "Timeout", "the API behind this server did not answer in time"))?;
         let answer = answer.map_err(|error| {
-            let why = format!("error trying to reach service: {}", told(&error));
+            let why = format!("error trying to reach service: {error}");
             Error::new(503, "ServiceUnavailable", why)
         })?;
         if answer.status() == StatusCode::SWITCHING_PROTOCOLS {
             return self.connect(upgrade.map(|(upgrade, _)| upgrade), answer);
         }
-        let mut response = axum::http::Response::from(answer).map(Body::new);
+        let mut response = answer;
         for name in HOP {
             response.headers_mut().remove(name);
         }
@@ -88,7 +86,7 @@ impl ApiServer {
     }
 
     /// Connects a client with a program, as both have agreed to speak something else now.
-    fn connect(&self, client: Option<OnUpgrade>, answer: reqwest::Response) -> Result<Response> {
+    fn connect(&self, client: Option<OnUpgrade>, answer: Response) -> Result<Response> {
         let why = "the API behind this server changed the protocol, and nobody had asked for that";
         let client = client.ok_or_else(|| Error::new(502, "InternalError", why))?;
         let mut response = Response::new(Body::empty());
@@ -97,7 +95,7 @@ impl ApiServer {
         let stop = self.stop.clone();
         tokio::spawn(async move {
             let copy = async {
-                let mut server = answer.upgrade().await.ok()?;
+                let mut server = TokioIo::new(hyper::upgrade::on(answer).await.ok()?);
                 copy_bidirectional(&mut TokioIo::new(client.await.ok()?), &mut server).await.ok()
             };
             tokio::select! {

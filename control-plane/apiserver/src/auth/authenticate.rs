@@ -2,9 +2,12 @@
 
 use std::sync::Arc;
 
-use axum::http::header::AUTHORIZATION;
+use axum::http::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL};
 use axum::http::{Extensions, HeaderMap, HeaderName, HeaderValue};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use percent_encoding::percent_decode_str;
+use skiff_streaming::websocket;
 
 use super::bootstrap::{self, BootstrapToken};
 use super::tokens::{Bound, Shown};
@@ -59,6 +62,13 @@ impl Authenticator {
             let token =
                 token.filter(|(kind, _)| kind.eq_ignore_ascii_case("bearer")).map(|(_, token)| token.trim());
             let user = self.by_token(engine, token.ok_or_else(Error::unauthorized)?, &[]).await?;
+            return user.ok_or_else(Error::unauthorized);
+        }
+        let mut offered = websocket::tokens(headers, &SEC_WEBSOCKET_PROTOCOL);
+        let encoded = offered.find_map(|protocol| protocol.strip_prefix(websocket::BEARER_PREFIX));
+        if let Some(encoded) = encoded.filter(|_| websocket::is_websocket(headers)) {
+            let token = URL_SAFE_NO_PAD.decode(encoded).ok().and_then(|token| String::from_utf8(token).ok());
+            let user = self.by_token(engine, &token.ok_or_else(Error::unauthorized)?, &[]).await?;
             return user.ok_or_else(Error::unauthorized);
         }
         match extensions.get::<Certified>() {

@@ -190,7 +190,9 @@ impl Tokens {
         for (kind, bound) in [("node", &node), ("pod", &pod)] {
             if let Some(bound) = bound {
                 note(&format!("{kind}-name"), bound.name.clone());
-                note(&format!("{kind}-uid"), bound.uid.clone());
+                if !bound.uid.is_empty() {
+                    note(&format!("{kind}-uid"), bound.uid.clone());
+                }
             }
         }
         Some(Shown { user, namespace, account: serviceaccount, pod, secret })

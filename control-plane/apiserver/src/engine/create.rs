@@ -7,7 +7,7 @@ use skiff_schema::apply;
 
 use super::part::{self, Target};
 use super::{Engine, Writer, form, metadata, normal, place};
-use crate::admission::{Attempt, Operation};
+use crate::admission::{Attempt, ConnectAttempt, Operation};
 use crate::error::{Error, Result};
 use crate::object;
 use crate::resource::Resource;
@@ -99,6 +99,16 @@ impl Engine {
             }
         };
         part::answer(resource, kept, revision)
+    }
+
+    /// Runs the admission chain for a CONNECT request.
+    pub(crate) async fn admit_connect(&self, attempt: ConnectAttempt<'_>) -> Result<()> {
+        for admission in &self.admission {
+            admission
+                .admit_connect(self, ConnectAttempt { options: &mut *attempt.options, ..attempt })
+                .await?;
+        }
+        Ok(())
     }
 
     /// Asks everything that a write has to pass.

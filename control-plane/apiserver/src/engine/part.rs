@@ -120,14 +120,18 @@ fn copy(from: &Value, to: &mut Value, path: &str) {
 
 fn resized(new: &Value, live: &Value) -> Value {
     let mut whole = live.clone();
-    let wanted = object::at(new, "spec.containers").and_then(Value::as_array);
-    for container in whole.pointer_mut("/spec/containers").and_then(Value::as_array_mut).into_iter().flatten()
-    {
-        let same = wanted.and_then(|wanted| wanted.iter().find(|other| other["name"] == container["name"]));
-        if let Some(same) = same {
-            copy(same, container, "/resources");
+    for list in ["/spec/initContainers", "/spec/containers"] {
+        let wanted = new.pointer(list).and_then(Value::as_array);
+        for container in whole.pointer_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
+            let same =
+                wanted.and_then(|wanted| wanted.iter().find(|other| other["name"] == container["name"]));
+            if let Some(same) = same {
+                copy(same, container, "/resources");
+                copy(same, container, "/resizePolicy");
+            }
         }
     }
+    copy(new, &mut whole, "/spec/resources");
     whole
 }
 

@@ -85,7 +85,11 @@ impl Engine {
                 resource.complete(&mut new);
                 (resource.strategy.updated)(&mut new, &live);
             }
-            Some(Part::EphemeralContainers) => resource.complete(&mut new),
+            Some(Part::EphemeralContainers | Part::Resize) => resource.complete(&mut new),
+            // Scheduling is not a change of the spec that `observedGeneration` follows.
+            Some(Part::Binding) => {
+                object::set(&mut new, "generation", object::at(&live, "metadata.generation").cloned())?;
+            }
             // Its schema is held against the status too.
             Some(_) if resource.custom.is_some() => resource.complete(&mut new),
             Some(Part::Status) => (resource.strategy.reported)(&mut new, &live),

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
 use crate::aggregation::Remotes;
-use crate::resource::{Registry, Resource, Subresource};
+use crate::resource::{Registry, Resource};
 
 /// What there is: of this server itself, and of other programs.
 #[derive(Clone, Copy)]
@@ -90,7 +90,7 @@ pub(super) fn resources(registry: &Registry, group: &str, version: &str) -> Opti
     served.sort_by(|a, b| a.plural.cmp(&b.plural));
     for resource in served {
         told.push(whole(resource));
-        told.extend(sorted(resource).into_iter().map(|part| below(resource, part)));
+        told.extend(sorted(resource).into_iter().map(|part| below(resource, &part)));
     }
     if told.is_empty() {
         return None;
@@ -105,8 +105,25 @@ pub(super) fn resources(registry: &Registry, group: &str, version: &str) -> Opti
     Some(list)
 }
 
-fn sorted(resource: &Resource) -> Vec<&Subresource> {
-    let mut parts: Vec<&Subresource> = resource.subresources.iter().collect();
+/// A subresource as discovery lists it.
+struct Subresource {
+    name: &'static str,
+    /// Group, version and kind, where they are not the resource's own.
+    kind: Option<(&'static str, &'static str, &'static str)>,
+    verbs: &'static [&'static str],
+}
+
+fn sorted(resource: &Resource) -> Vec<Subresource> {
+    let stored = resource.subresources.iter();
+    let stored =
+        stored.map(|one| Subresource { name: one.name, kind: one.part.kind(), verbs: one.part.verbs() });
+    let connectors = resource.connectors().iter();
+    let connectors = connectors.map(|one| Subresource {
+        name: one.name(),
+        kind: Some(("", "v1", one.kind())),
+        verbs: one.verbs(),
+    });
+    let mut parts: Vec<Subresource> = stored.chain(connectors).collect();
     parts.sort_by_key(|part| part.name);
     parts
 }
@@ -144,7 +161,7 @@ fn below(resource: &Resource, part: &Subresource) -> Value {
         "singularName": "",
         "namespaced": resource.namespaced,
     });
-    if let Some((group, version, kind)) = part.part.kind() {
+    if let Some((group, version, kind)) = part.kind {
         if !group.is_empty() {
             told["group"] = group.into();
             told["version"] = version.into();
@@ -153,7 +170,7 @@ fn below(resource: &Resource, part: &Subresource) -> Value {
     } else {
         told["kind"] = resource.kind.clone().into();
     }
-    told["verbs"] = json!(part.part.verbs());
+    told["verbs"] = json!(part.verbs);
     told
 }
 
@@ -216,8 +233,8 @@ fn entry(resource: &Resource) -> Value {
     let parts: Vec<Value> = sorted(resource)
         .into_iter()
         .map(|part| {
-            let answered = part.part.kind().map_or_else(|| own.clone(), |(g, v, k)| kind(g, v, k));
-            json!({ "subresource": part.name, "responseKind": answered, "verbs": part.part.verbs() })
+            let answered = part.kind.map_or_else(|| own.clone(), |(g, v, k)| kind(g, v, k));
+            json!({ "subresource": part.name, "responseKind": answered, "verbs": part.verbs })
         })
         .collect();
     if !parts.is_empty() {

@@ -13,10 +13,12 @@ use prometheus::{
 };
 use skiff_store::metrics::register;
 
+use super::connect::Session;
 use super::path::{Call, Parameters, Verb};
 use super::plain;
 use crate::cache::Caches;
 use crate::error::{Error, Result};
+use crate::resource::{Connector, Resource};
 
 const COMPONENT: &str = "apiserver";
 const KNOWN: [Method; 7] =
@@ -98,6 +100,19 @@ impl Asks {
         Asks { group: group.to_owned(), version: version.to_owned(), goes_on, ..Asks::path(method) }
     }
 
+    /// A request that a kubelet or a pod answers.
+    pub(super) fn connect(resource: &Resource, connector: Connector) -> Asks {
+        Asks {
+            verb: "CONNECT".to_owned(),
+            version: resource.version.clone(),
+            resource: resource.plural.clone(),
+            subresource: connector.name(),
+            scope: "resource",
+            goes_on: true,
+            ..Asks::default()
+        }
+    }
+
     /// Whether the answer goes on, as that of a watch does.
     pub(super) fn goes_on(&self) -> bool {
         self.goes_on
@@ -114,6 +129,10 @@ impl Asks {
         REQUESTS.with_label_values(&[&labels[..], &[response.status().as_str()]].concat()).inc();
         if !self.goes_on {
             SECONDS.with_label_values(&labels).observe(took.as_secs_f64());
+            return response;
+        }
+        if let Some(session) = response.extensions().get::<Session>() {
+            session.hold(Counted::new(LONG.with_label_values(&labels)));
             return response;
         }
         if response.status() != StatusCode::OK {

@@ -3,10 +3,12 @@
 //! * `path`, `negotiate`, `body`, `encode`: requests and answers.
 //! * `objects`, `watch`: what is done with objects.
 //! * `special`: what is not kept: reviews, tokens, bindings, evictions.
+//! * `connect`: logs, exec, attach, port-forward and the proxies.
 //! * `remote`: what another program answers.
 //! * `discovery`, `openapi`, `health`, `metrics`: what the server says of itself.
 
 mod body;
+mod connect;
 mod discovery;
 mod encode;
 mod health;
@@ -36,6 +38,7 @@ use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
 pub(crate) use self::body::read;
+use self::connect::{Route, Session};
 use self::discovery::Served;
 use self::metrics::{Asks, Counted};
 use self::negotiate::{Answer, Media};
@@ -172,6 +175,9 @@ impl ApiServer {
         if let Some(remote) = remotes.at(&path) {
             return self.answer_remote(remote, (&user, real), parts, body, seen).await;
         }
+        if let Some(route) = Route::parse(&self.registry, &parts.method, &path)? {
+            return self.answer_connect(route, (user, real), parts, body, seen).boxed().await;
+        }
         let parameters = Parameters::of(&parts.uri)?;
         let Some(call) = path::parse(&self.registry(), &parts.method, &path, &parameters)? else {
             let question = Question { path: &path, ..Question::of(&user, &verb) };
@@ -277,6 +283,11 @@ async fn followed(mut trail: Trail, goes_on: bool, mut answer: Response) -> Resp
         answer.headers_mut().insert("audit-id", id);
     }
     let code = answer.status().as_u16();
+    if let Some(session) = answer.extensions().get::<Session>() {
+        trail.started(code);
+        session.hold(trail);
+        return answer;
+    }
     if goes_on && answer.status() == StatusCode::OK {
         trail.started(code);
         return answer.map(|body| {
@@ -325,6 +336,11 @@ fn refuse(error: &Error, wanted: Answer) -> Response {
 fn respond(code: u16, answer: Answer, text: Vec<u8>, writer: &crate::engine::Writer) -> Response {
     let code = StatusCode::from_u16(code).unwrap_or(StatusCode::OK);
     let mut response = plain(code, answer.content_type(false), text);
+    add_warnings(&mut response, writer);
+    response
+}
+
+fn add_warnings(response: &mut Response, writer: &crate::engine::Writer) {
     for warning in writer.warnings.lock().iter() {
         let quoted: String = warning.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
         let quoted = quoted.replace('\\', "\\\\").replace('"', "\\\"");
@@ -332,7 +348,6 @@ fn respond(code: u16, answer: Answer, text: Vec<u8>, writer: &crate::engine::Wri
             response.headers_mut().append(WARNING, value);
         }
     }
-    response
 }
 
 fn plain(code: StatusCode, content_type: &str, text: impl Into<Body>) -> Response {

@@ -80,6 +80,11 @@ impl Parameters {
         self.0.iter().find(|(key, _)| key == name).map_or("", |(_, value)| value)
     }
 
+    /// Every value of a name, in order.
+    pub(super) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        self.0.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
+    }
+
     /// Whether a switch is on: named alone, it is.
     pub(super) fn is_on(&self, name: &str) -> bool {
         let given = self.0.iter().find(|(key, _)| key == name);

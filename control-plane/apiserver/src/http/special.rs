@@ -191,6 +191,15 @@ impl ApiServer {
             let why = "a node gets tokens that are bound to its own pods alone";
             return Err(Error::forbidden(&target.resource, &target.name, why));
         }
+        if !on.is_empty() {
+            let nodes = self.registry.get("", "v1", "nodes").ok_or_else(Error::unknown_resource)?;
+            // A pod may name a node that is not registered; its token then has the name alone.
+            let uid = match self.engine.get(&Target::new(nodes, "", &on), true).await {
+                Err(error) if error.code() == 404 => String::new(),
+                node => uid(&node?.value()?),
+            };
+            wanted.node = Some(Bound { name: on, uid });
+        }
         let (token, end) = self.tokens.make(&wanted).map_err(Error::internal)?;
         request["metadata"]["name"] = target.name.clone().into();
         request["metadata"]["namespace"] = target.namespace.clone().into();
@@ -249,13 +258,40 @@ impl ApiServer {
         let writer = dry.as_ref().unwrap_or(writer);
         let whole = Target { part: None, ..target.clone() };
         let pod = self.engine.get(&whole, false).await?;
-        let is_over =
-            matches!(object::text(&pod.value()?, "status.phase"), "Succeeded" | "Failed" | "Pending");
+        let (mut options, value) = (DeleteOptions::from_object(&options)?, pod.value()?);
+        if let Some(node) = writer.user.node().filter(|node| *node != object::text(&value, "spec.nodeName")) {
+            let why = format!("node {node} can only evict pods with spec.nodeName set to itself");
+            return Err(Error::forbidden(&target.resource, &target.name, why));
+        }
+        let is_over = matches!(object::text(&value, "status.phase"), "Succeeded" | "Failed" | "Pending");
         if !is_over && !pod.is_deleting() {
             self.spend_budget(target, writer, &pod).await?;
         }
-        self.engine.delete(writer, &whole, &DeleteOptions::from_object(&options)?).await?;
+        if !writer.dry_run {
+            let marked = self.mark_disrupted(&whole, &options).await?;
+            if !options.version.is_empty() {
+                options.version = object::text(&marked, "metadata.resourceVersion").to_owned();
+            }
+        }
+        self.engine.delete(writer, &whole, &options).await?;
         Ok(json!({ "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201 }))
+    }
+
+    /// Adds the `DisruptionTarget` condition, by which a Job's pod failure policy knows an eviction.
+    async fn mark_disrupted(&self, pod: &Target, options: &DeleteOptions) -> Result<Value> {
+        let condition = json!({
+            "type": "DisruptionTarget",
+            "status": "True",
+            "reason": "EvictionByEvictionAPI",
+            "message": "Eviction API: evicting",
+            "lastTransitionTime": object::timestamp(object::now()),
+        });
+        let patch = json!({
+            "metadata": { "uid": options.uid, "resourceVersion": options.version },
+            "status": { "conditions": [condition] },
+        });
+        let status = pod.clone().below("status");
+        Ok(self.engine.update(&Writer::server(), &status, &Change::Strategic(patch)).await?.0)
     }
 
     async fn spend_budget(

@@ -3,6 +3,7 @@
 //! * [`Resource`]: one resource of one group and version.
 //! * `table`: the built-in ones.
 //! * [`Registry`]: finds them by path.
+//! * [`Connector`]: the subresources that lead to a node.
 //! * `custom`: those that users define.
 //! * `columns`: what `kubectl get` prints.
 //! * `strategy`: the few things that single resources do in their own way.
@@ -10,6 +11,7 @@
 //! A resource without rules of its own is one line of the table.
 
 pub mod columns;
+mod connect;
 mod custom;
 mod registry;
 pub mod strategy;
@@ -23,6 +25,7 @@ use serde_json::Value;
 use skiff_schema::Schema;
 
 pub use columns::{Cell, Column};
+pub use connect::Connector;
 pub(crate) use custom::{CLEANUP, Conversion, resources as custom_resources};
 pub use custom::{Custom, Scale};
 pub use registry::Registry;
@@ -194,6 +197,7 @@ impl Resource {
         match part {
             Part::Scale if self.custom.is_none() => strategy::replicas(object),
             Part::EphemeralContainers => strategy::visitors(object, &self.settled(old)),
+            Part::Resize => strategy::validate_resize(object, &self.settled(old)),
             _ => Vec::new(),
         }
     }

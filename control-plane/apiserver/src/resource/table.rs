@@ -1,7 +1,6 @@
 //! The built-in resources: those that Kubernetes 1.36 serves by default.
 //!
-//! Not here yet: `componentstatuses`, and what leads to a node (`log`, `exec`, `attach`,
-//! `portforward`, `proxy`).
+//! Not here yet: `componentstatuses`. The subresources that lead to a node are [`super::Connector`]s.
 
 use super::columns::{self, Column};
 use super::strategy::{self, Strategy};

@@ -2,15 +2,18 @@
 
 mod endpoint;
 mod proxy;
+mod transport;
 
 use std::collections::HashMap;
-use std::error::Error as _;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method};
+use bytes::Bytes;
+use futures::StreamExt;
 use parking_lot::Mutex;
-use reqwest::{Client, RequestBuilder, Url};
+use reqwest::{Client, Url};
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
@@ -20,8 +23,10 @@ use skiff_token::AnyCertificate;
 pub(crate) use endpoint::Endpoint;
 use endpoint::Place;
 pub use proxy::FrontProxy;
+use transport::Transport;
 
 use crate::cache::Caches;
+use crate::egress::NodeDialer;
 use crate::error::{Error, Result};
 use crate::object;
 use crate::resource::{Registry, Resource};
@@ -39,8 +44,19 @@ const CONNECT: Duration = Duration::from_secs(10);
 pub(crate) struct Caller {
     services: Arc<Resource>,
     slices: Arc<Resource>,
-    clients: Mutex<HashMap<(Endpoint, Vec<SocketAddr>), Client>>,
+    clients: Mutex<HashMap<(Endpoint, Vec<ReadyEndpoint>), Transport>>,
     proxy: Mutex<Option<FrontProxy>>,
+    dialer: Mutex<Option<Arc<dyn NodeDialer>>>,
+}
+
+/// An address at which a Service is served.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(crate) struct ReadyEndpoint {
+    pub(crate) address: SocketAddr,
+    /// The node that its EndpointSlice names.
+    pub(crate) node: Option<String>,
+    /// The pod that it names, where that is in the Service's namespace.
+    pub(crate) pod: Option<String>,
 }
 
 /// Why a program cannot be asked.
@@ -56,7 +72,22 @@ impl Caller {
         let get =
             |group, plural| registry.get(group, "v1", plural).cloned().ok_or_else(Error::unknown_resource);
         let (services, slices) = (get("", "services")?, get("discovery.k8s.io", "endpointslices")?);
-        Ok(Caller { services, slices, clients: Mutex::default(), proxy: Mutex::default() })
+        Ok(Caller {
+            services,
+            slices,
+            clients: Mutex::default(),
+            proxy: Mutex::default(),
+            dialer: Mutex::default(),
+        })
+    }
+
+    pub(crate) fn set_dialer(&self, dialer: Arc<dyn NodeDialer>) {
+        *self.dialer.lock() = Some(dialer);
+        self.clients.lock().clear();
+    }
+
+    pub(crate) fn dialer(&self) -> Option<Arc<dyn NodeDialer>> {
+        self.dialer.lock().clone()
     }
 
     /// Shows this certificate from now on, to those who know the proxy that this server is.
@@ -79,7 +110,12 @@ impl Caller {
         let url = endpoint.url();
         let told = |problem: String| format!("Post {url:?}: {problem}");
         let client = self.reach(caches, endpoint).await.map_err(|why| told(why.message))?;
-        let call = client.post(&url).header("content-type", "application/json").body(review.to_string());
+        let call = client.send(
+            Method::POST,
+            &url,
+            headers(&[("content-type", "application/json")]),
+            review.to_string().into(),
+        );
         let mut answer = answer(call, patience).await.map_err(&told)?;
         let response = answer.get_mut("response").map(Json::take).unwrap_or_default();
         let expected = &review["request"]["uid"];
@@ -102,10 +138,9 @@ impl Caller {
     ) -> Result<Json, Unreachable> {
         let url = format!("{}{path}", endpoint.url().trim_end_matches('/'));
         let client = self.reach(caches, endpoint).await?;
-        let call = client
-            .get(&url)
-            .header("x-remote-user", "system:kube-aggregator")
-            .header("x-remote-group", "system:masters");
+        let identity =
+            headers(&[("x-remote-user", "system:kube-aggregator"), ("x-remote-group", "system:masters")]);
+        let call = client.send(Method::GET, &url, identity, Bytes::new());
         answer(call, patience).await.map_err(|problem| Unreachable {
             reason: "FailedDiscoveryCheck",
             message: format!("failing or missing response from {url}: {problem}"),
@@ -116,7 +151,7 @@ impl Caller {
     ///
     /// # Errors
     /// The service is not there, or leads nowhere.
-    pub(crate) async fn reach(&self, caches: &Caches, endpoint: &Endpoint) -> Result<Client, Unreachable> {
+    pub(crate) async fn reach(&self, caches: &Caches, endpoint: &Endpoint) -> Result<Transport, Unreachable> {
         let addresses = match &endpoint.place {
             Place::Url(_) => Vec::new(),
             Place::Service { namespace, name, port, .. } => {
@@ -128,7 +163,7 @@ impl Caller {
             return Ok(client.clone());
         }
         let proxy = if endpoint.knows_proxy { self.proxy.lock().clone() } else { None };
-        let client = client(endpoint, &key.1, proxy.as_ref());
+        let client = client(endpoint, &key.1, proxy.as_ref(), self.dialer());
         let client = client.map_err(|message| Unreachable { reason: "FailedDiscoveryCheck", message })?;
         let mut clients = self.clients.lock();
         if clients.len() >= CLIENTS {
@@ -145,7 +180,7 @@ impl Caller {
         namespace: &str,
         name: &str,
         port: u16,
-    ) -> Result<Vec<SocketAddr>, Unreachable> {
+    ) -> Result<Vec<ReadyEndpoint>, Unreachable> {
         let fault = |error: Error| Unreachable { reason: "ServiceAccessError", message: error.to_string() };
         let because = |reason, message: String| Err(Unreachable { reason, message });
         let services = caches.of(&self.services).map_err(fault)?;
@@ -156,7 +191,10 @@ impl Caller {
         if service["spec"]["type"] == "ExternalName" {
             let host = object::text(&service, "spec.externalName");
             return match tokio::net::lookup_host((host, port)).await {
-                Ok(found) => Ok(found.take(TRIED).collect()),
+                Ok(found) => Ok(found
+                    .take(TRIED)
+                    .map(|address| ReadyEndpoint { address, node: None, pod: None })
+                    .collect()),
                 Err(error) => because("ServiceAccessError", format!("the host {host:?} of {name}: {error}")),
             };
         }
@@ -165,13 +203,8 @@ impl Caller {
             let message = format!("service/{name} in {namespace:?} is not listening on port {port}");
             return because("ServicePortError", message);
         };
-        let slices = caches.of(&self.slices).map_err(fault)?;
-        slices.reaches(1).await.map_err(fault)?;
-        let of_service = slices.within(namespace).into_iter();
-        let of_service = of_service.filter(|slice| slice.label("kubernetes.io/service-name") == Some(name));
         let wanted = object::text(wanted, "name");
-        let mut found: Vec<SocketAddr> =
-            of_service.filter_map(|slice| Some(ready(&slice.value().ok()?, wanted))).flatten().collect();
+        let mut found = self.endpoints(caches, namespace, name, wanted).await.map_err(fault)?;
         found.truncate(TRIED);
         if found.is_empty() {
             let message = format!(
@@ -181,28 +214,59 @@ impl Caller {
         }
         Ok(found)
     }
+
+    /// The ready endpoints of a Service, at its port of a name.
+    pub(crate) async fn endpoints(
+        &self,
+        caches: &Caches,
+        namespace: &str,
+        service: &str,
+        port: &str,
+    ) -> Result<Vec<ReadyEndpoint>> {
+        let slices = caches.of(&self.slices)?;
+        slices.reaches(1).await?;
+        let of_service = slices.within(namespace).into_iter();
+        let of_service =
+            of_service.filter(|slice| slice.label("kubernetes.io/service-name") == Some(service));
+        Ok(of_service.filter_map(|slice| Some(ready(&slice.value().ok()?, port))).flatten().collect())
+    }
 }
 
 /// The endpoints of a slice that are ready, at its port of a name.
-fn ready(slice: &Json, wanted: &str) -> Vec<SocketAddr> {
+fn ready(slice: &Json, wanted: &str) -> Vec<ReadyEndpoint> {
     let mut ports = slice["ports"].as_array().into_iter().flatten();
     let port = ports.find(|port| object::text(port, "name") == wanted).and_then(|port| port["port"].as_u64());
     let Some(port) = port.and_then(|port| u16::try_from(port).ok()) else { return Vec::new() };
     let endpoints = slice["endpoints"].as_array().into_iter().flatten();
     let ready = endpoints.filter(|endpoint| endpoint["conditions"]["ready"] != false);
-    let addresses = ready.filter_map(|endpoint| endpoint["addresses"][0].as_str()?.parse::<IpAddr>().ok());
-    addresses.map(|address| SocketAddr::new(address, port)).collect()
+    let read = |endpoint: &Json| {
+        let address = SocketAddr::new(endpoint["addresses"][0].as_str()?.parse::<IpAddr>().ok()?, port);
+        let target = &endpoint["targetRef"];
+        let pod = target["name"].as_str().filter(|_| target["namespace"] == slice["metadata"]["namespace"]);
+        let node = endpoint["nodeName"].as_str().map(str::to_owned);
+        Some(ReadyEndpoint { address, node, pod: pod.map(str::to_owned) })
+    };
+    ready.filter_map(read).collect()
+}
+
+/// These headers, of a request for JSON.
+fn headers(pairs: &[(&'static str, &'static str)]) -> HeaderMap {
+    let pairs = pairs.iter().chain(&[("accept", "application/json")]);
+    pairs.map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value))).collect()
 }
 
 /// The JSON that a program answers with.
-async fn answer(call: RequestBuilder, patience: Duration) -> Result<Json, String> {
+async fn answer(
+    call: impl Future<Output = Result<axum::response::Response, String>>,
+    patience: Duration,
+) -> Result<Json, String> {
     let read = async {
-        let mut answer = call.header("accept", "application/json").send().await.map_err(|e| told(&e))?;
+        let answer = call.await?;
         if !answer.status().is_success() {
             return Err(format!("it answers with {}", answer.status()));
         }
-        let mut body = Vec::new();
-        while let Some(piece) = answer.chunk().await.map_err(|error| told(&error))? {
+        let (mut pieces, mut body) = (answer.into_body().into_data_stream(), Vec::new());
+        while let Some(piece) = pieces.next().await.transpose().map_err(|error| told(&*error.into_inner()))? {
             if body.len() + piece.len() > ANSWER {
                 return Err(format!("the answer is longer than {ANSWER} bytes"));
             }
@@ -216,7 +280,7 @@ async fn answer(call: RequestBuilder, patience: Duration) -> Result<Json, String
 }
 
 /// An error with what led to it.
-pub(crate) fn told(error: &reqwest::Error) -> String {
+pub(crate) fn told(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(next) = cause {
@@ -228,38 +292,49 @@ pub(crate) fn told(error: &reqwest::Error) -> String {
 
 fn client(
     endpoint: &Endpoint,
-    addresses: &[SocketAddr],
+    ready: &[ReadyEndpoint],
     proxy: Option<&FrontProxy>,
-) -> Result<Client, String> {
+    dialer: Option<Arc<dyn NodeDialer>>,
+) -> Result<Transport, String> {
     let url = Url::parse(&endpoint.url()).map_err(|error| error.to_string())?;
     if url.scheme() != "https" {
         return Err("other programs are asked over https alone".to_owned());
     }
+    let identity = proxy.map(|proxy| (proxy.certificate.as_bytes(), proxy.key.as_bytes()));
+    let tls = client_tls((!endpoint.is_unchecked).then_some(&endpoint.authorities), identity)?;
+    if let Some(dialer) = dialer.filter(|_| ready.iter().any(|ready| ready.node.is_some())) {
+        return Ok(Transport::tunnelled(dialer, ready, tls));
+    }
+    let addresses: Vec<SocketAddr> = ready.iter().map(|ready| ready.address).collect();
     let mut builder = Client::builder()
-        .tls_backend_preconfigured(tls(endpoint, proxy)?)
+        .tls_backend_preconfigured(tls)
         .redirect(reqwest::redirect::Policy::none())
         .no_proxy()
         .connect_timeout(CONNECT);
     if let (Some(host), false) = (url.host_str(), addresses.is_empty()) {
-        builder = builder.resolve_to_addrs(host, addresses);
+        builder = builder.resolve_to_addrs(host, &addresses);
     }
-    builder.build().map_err(|error| told(&error))
+    builder.build().map(Transport::Direct).map_err(|error| told(&error))
 }
 
-/// Trusts the endpoint's authorities, or those of the system, or anybody where that is wanted.
-fn tls(endpoint: &Endpoint, proxy: Option<&FrontProxy>) -> Result<ClientConfig, String> {
+/// Verifies by a CA bundle, by the system's where that is empty, or not at all without one. `identity` is a client
+/// certificate and its key. All are PEM.
+pub(crate) fn client_tls(
+    ca: Option<&[u8]>,
+    identity: Option<(&[u8], &[u8])>,
+) -> Result<ClientConfig, String> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions();
     let config = config.map_err(|error| error.to_string())?;
-    let config = match endpoint.is_unchecked {
-        true => config.dangerous().with_custom_certificate_verifier(AnyCertificate::new(provider)),
-        false => config.with_root_certificates(roots(&endpoint.authorities)?),
+    let config = match ca {
+        None => config.dangerous().with_custom_certificate_verifier(AnyCertificate::new(provider)),
+        Some(ca) => config.with_root_certificates(roots(ca)?),
     };
-    let Some(proxy) = proxy else { return Ok(config.with_no_client_auth()) };
-    let own = |error: &dyn std::fmt::Display| format!("this server's certificate as a proxy: {error}");
-    let chain = CertificateDer::pem_slice_iter(proxy.certificate.as_bytes());
+    let Some((certificate, key)) = identity else { return Ok(config.with_no_client_auth()) };
+    let own = |error: &dyn std::fmt::Display| format!("this server's client certificate: {error}");
+    let chain = CertificateDer::pem_slice_iter(certificate);
     let chain = chain.collect::<Result<Vec<_>, _>>().map_err(|error| own(&error))?;
-    let key = PrivateKeyDer::from_pem_slice(proxy.key.as_bytes()).map_err(|error| own(&error))?;
+    let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| own(&error))?;
     config.with_client_auth_cert(chain, key).map_err(|error| own(&error))
 }
 

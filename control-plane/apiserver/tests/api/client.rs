@@ -29,9 +29,9 @@ const SHOWN: &str = "x-test-certificate";
 /// A server with everything that a cluster has from its beginning.
 pub(crate) struct Server {
     pub(crate) store: Arc<dyn Store>,
-    api: Arc<ApiServer>,
+    pub(crate) api: Arc<ApiServer>,
     address: SocketAddr,
-    _stop: watch::Sender<bool>,
+    pub(crate) stop: watch::Sender<bool>,
 }
 
 /// An answer.
@@ -116,7 +116,7 @@ impl Server {
         let address = listener.local_addr().unwrap();
         let router = server.router().layer(show);
         tokio::spawn(async move { axum::serve(listener, router).await });
-        Server { store, api: server, address, _stop: stop }
+        Server { store, api: server, address, stop }
     }
 
     /// Does from now on what a server does by itself.

@@ -48,9 +48,14 @@ pub(crate) async fn start(names: &[&str], router: Router) -> (SocketAddr, String
     let config = config.with_safe_default_protocol_versions().expect("versions").with_no_client_auth();
     let config =
         config.with_single_cert(vec![made.cert.der().clone()], key).expect("a certificate and its key");
+    (serve(config, router).await, STANDARD.encode(made.cert.pem()))
+}
+
+/// Serves on a port of loopback.
+pub(crate) async fn serve(config: ServerConfig, router: Router) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("its address");
     let port = Port { listener, acceptor: TlsAcceptor::from(Arc::new(config)) };
     tokio::spawn(async move { axum::serve(port, router).await });
-    (address, STANDARD.encode(made.cert.pem()))
+    address
 }

@@ -16,8 +16,8 @@ use tokio::sync::watch;
 use self::read::{Binding, Policy};
 use super::judge::Judge;
 use super::readings::Readings;
-use super::subject::{Subject, Written, namespace_of};
-use super::{Admission, Attempt, Operation};
+use super::subject::{Action, Subject, Written, namespace_of};
+use super::{Admission, Attempt, ConnectAttempt, Operation};
 use crate::auth::{Authorizer, Question};
 use crate::cache::Cache;
 use crate::engine::{Engine, Target, Writer};
@@ -226,6 +226,26 @@ impl Admission for Policies {
                 None => Ok(()),
             };
         }
+        let action = Action::Write(operation);
+        self.dispatch(engine, Written { writer, target, action, old, namespace: None }, object).await
+    }
+
+    async fn admit_connect(&self, engine: &Engine, attempt: ConnectAttempt<'_>) -> Result<()> {
+        let ConnectAttempt { writer, target, connector, options } = attempt;
+        let action = Action::Connect(connector);
+        self.dispatch(engine, Written { writer, target, action, old: None, namespace: None }, Some(options))
+            .await
+    }
+}
+
+impl Policies {
+    /// Evaluates the bound policies that match a request.
+    async fn dispatch(
+        &self,
+        engine: &Engine,
+        mut written: Written<'_>,
+        mut object: Option<&mut Json>,
+    ) -> Result<()> {
         let bindings = engine.caches.of(&self.bindings)?;
         bindings.reaches(1).await?;
         let mut bindings = bindings.all();
@@ -236,9 +256,7 @@ impl Admission for Policies {
         let policies = engine.caches.of(&self.policies)?;
         policies.reaches(1).await?;
         self.authorizer.refresh().await?;
-        let namespace = namespace_of(engine, &self.namespaces, target).await?;
-        let written = Written { writer, target, operation, old, namespace };
-        let mut object = object;
+        written.namespace = namespace_of(engine, &self.namespaces, written.target).await?;
         for stored in bindings {
             let binding = self.read_bindings.of(&stored, Binding::read)?;
             let Some(policy) = policies.known(&self.policies.key("", &binding.policy)) else { continue };

@@ -16,8 +16,8 @@ use skiff_schema::patch;
 use self::read::Webhook;
 use super::judge::Judge;
 use super::readings::Readings;
-use super::subject::{Subject, Written, namespace_of};
-use super::{Admission, Attempt};
+use super::subject::{Action, Subject, Written, namespace_of};
+use super::{Admission, Attempt, ConnectAttempt};
 use crate::auth::Authorizer;
 use crate::engine::{Engine, uid};
 use crate::error::{Error, Result};
@@ -169,13 +169,32 @@ impl Admission for Webhooks {
                 problems => Err(Error::invalid(&target.resource, &target.name, problems)),
             };
         }
+        let action = Action::Write(operation);
+        self.dispatch(engine, Written { writer, target, action, old, namespace: None }, object).await
+    }
+
+    async fn admit_connect(&self, engine: &Engine, attempt: ConnectAttempt<'_>) -> Result<()> {
+        let ConnectAttempt { writer, target, connector, options } = attempt;
+        let action = Action::Connect(connector);
+        self.dispatch(engine, Written { writer, target, action, old: None, namespace: None }, Some(options))
+            .await
+    }
+}
+
+impl Webhooks {
+    /// Calls the webhooks that match a request.
+    async fn dispatch(
+        &self,
+        engine: &Engine,
+        mut written: Written<'_>,
+        object: Option<&mut Json>,
+    ) -> Result<()> {
         let webhooks = self.all(engine).await?;
         if webhooks.is_empty() {
             return Ok(());
         }
         self.authorizer.refresh().await?;
-        let namespace = namespace_of(engine, &self.namespaces, target).await?;
-        let written = Written { writer, target, operation, old, namespace };
+        written.namespace = namespace_of(engine, &self.namespaces, written.target).await?;
         if self.mutates {
             return self.change(engine, &webhooks, &written, object).await;
         }

@@ -1,0 +1,125 @@
+//! Requests that a kubelet or a pod answers: logs, exec, attach, port-forward and the proxies.
+//! Upstream: `ConnectResource` in apiserver/pkg/endpoints/handlers, pkg/registry/core/{pod,node,service}/rest.
+//!
+//! * `route`: their paths. `options`: their queries.
+//! * `location`: which node, address and container is meant.
+//! * `transport`: one HTTP/1.1 request by way of a node.
+//! * `streams`: logs, exec, attach, port-forward. `proxy`: the three proxies.
+//! * `session`: how long a response or an upgraded connection lives.
+//!
+//! They are long-running: they take no seat of priority and fairness, and have no deadline.
+
+mod location;
+mod options;
+mod proxy;
+mod route;
+mod session;
+mod streams;
+mod transport;
+
+use axum::body::Body;
+use axum::http::request::Parts;
+use axum::response::Response;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use self::options::{PortForwardOptions, ProxyOptions, RemoteCommandOptions};
+pub(super) use self::route::Route;
+pub(super) use self::session::Session;
+use super::metrics::Asks;
+use super::path::Parameters;
+use super::{Seen, add_warnings, objects};
+use crate::admission::ConnectAttempt;
+use crate::audit::Trail;
+use crate::auth::{Question, User};
+use crate::engine::Writer;
+use crate::error::{Error, Result};
+use crate::resource::Connector;
+use crate::server::ApiServer;
+
+impl ApiServer {
+    /// Authorizes, admits and forwards a request. `users` are who it acts as, and who sent it.
+    pub(super) async fn answer_connect(
+        &self,
+        route: Route,
+        users: (User, Option<&User>),
+        parts: Parts,
+        body: Body,
+        seen: &mut Seen,
+    ) -> Result<Response> {
+        let (user, real) = users;
+        let target = &route.target;
+        seen.asks = Asks::connect(&target.resource, route.connector);
+        let question = Question {
+            resource: &target.resource.plural,
+            subresource: route.connector.name(),
+            namespace: &target.namespace,
+            name: &target.name,
+            ..Question::of(&user, route.verb)
+        };
+        let audit = self.audit.as_ref().zip(real);
+        seen.trail = audit.and_then(|(audit, real)| audit.begin(&parts, real, &question, "v1"));
+        self.authorizer.check(&question).await?;
+        // A WebSocket handshake is a GET, and must not let who may only read run commands.
+        if matches!(route.connector, Connector::Attach | Connector::Exec | Connector::PortForward) {
+            self.authorizer.check(&Question { verb: "create", ..question }).await?;
+        }
+        seen.trail.iter_mut().for_each(Trail::allow);
+        // Nothing is written, and a proxy's query is the backend's: no `dryRun` here.
+        let writer = objects::writer(user, &parts, &Parameters::default())?;
+        let session = Session::new(self.stop.clone());
+        let response = session.until_stop(self.connect_to(&route, &writer, &session, parts, body)).await;
+        let mut response = response.ok_or_else(session::stopping)??;
+        add_warnings(&mut response, &writer);
+        Ok(session.attach(response))
+    }
+
+    async fn connect_to(
+        &self,
+        route: &Route,
+        writer: &Writer,
+        session: &Session,
+        parts: Parts,
+        body: Body,
+    ) -> Result<Response> {
+        let query = || Parameters::of(&parts.uri);
+        match route.connector {
+            Connector::Log => self.logs(route, &query()?, session, parts).await,
+            Connector::Attach | Connector::Exec => {
+                let options = RemoteCommandOptions::read(route.connector, &query()?);
+                let options = self.admit_options(route, writer, options).await?;
+                self.remote_command(route, &options, session, parts).await
+            }
+            Connector::PortForward => {
+                let options = self.admit_options(route, writer, PortForwardOptions::read(&query()?)?).await?;
+                self.port_forward(route, &options, session, parts).await
+            }
+            Connector::PodProxy | Connector::ServiceProxy | Connector::NodeProxy => {
+                let options = self.admit_options(route, writer, ProxyOptions::read(&route.path)).await?;
+                self.proxy_request(route, &options, session, parts, body).await
+            }
+        }
+    }
+
+    /// The options as CONNECT admission leaves them.
+    async fn admit_options<T: Serialize + DeserializeOwned>(
+        &self,
+        route: &Route,
+        writer: &Writer,
+        options: T,
+    ) -> Result<T> {
+        let mut object = serde_json::to_value(options).map_err(Error::internal)?;
+        object["kind"] = route.connector.kind().into();
+        object["apiVersion"] = "v1".into();
+        let attempt = ConnectAttempt {
+            writer,
+            target: &route.target,
+            connector: route.connector,
+            options: &mut object,
+        };
+        self.engine.admit_connect(attempt).await?;
+        let invalid =
+            |error| Error::internal(format!("admission made an invalid {}: {error}", route.connector.kind()));
+        serde_json::from_value(object).map_err(invalid)
+    }
+}
