@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use skiff_token::wire;
 use tokio::time::sleep;
 
 use crate::address::ServerAddress;
@@ -16,11 +17,21 @@ const RETRY_FIRST: Duration = Duration::from_secs(1);
 /// Asks for the list of servers again and again, and tells the balancer, as long as it is
 /// polled. Where nobody answers the balancer keeps what it has.
 pub async fn follow_servers(identity: Arc<Identity>, balancer: BalancerHandle, interval: Duration) {
+    follow_servers_as(identity, balancer, interval, |server| server).await;
+}
+
+/// The same where `route` says at which address each server of the list is reached from here.
+pub async fn follow_servers_as(
+    identity: Arc<Identity>,
+    balancer: BalancerHandle,
+    interval: Duration,
+    route: impl Fn(ServerAddress) -> ServerAddress,
+) {
     let mut backoff = Backoff::new(RETRY_FIRST.min(interval), interval);
     loop {
         match identity.servers().await {
             Ok(servers) => {
-                balancer.set_servers(servers);
+                balancer.set_servers(servers.into_iter().map(&route).collect());
                 backoff.reset();
                 // Not all agents at the same moment.
                 sleep(Backoff::new(interval, interval).pause()).await;
@@ -50,7 +61,7 @@ impl Identity {
     /// # Errors
     /// Nobody answers, or with something else.
     pub async fn servers(&self) -> Result<Vec<ServerAddress>, JoinError> {
-        let (path, body) = self.ask_for_servers().await?;
+        let (path, body) = self.ask_supervisor(wire::API_SERVERS).await?;
         read_list(&body).map_err(|problem| JoinError::Answer { path, problem })
     }
 }

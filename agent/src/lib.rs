@@ -4,6 +4,7 @@
 //! join/       trusts a cluster by its token, gets the node's certificates, renews them
 //! balancer/   a local port that leads to whichever server is well
 //! directory   learns of the servers from the servers, and tells the balancer
+//! settings    learns the cluster's settings, and keeps them for the next start
 //! tunnels/    a tunnel to every server, so that servers reach the node
 //! ```
 //!
@@ -18,7 +19,9 @@ mod directory;
 mod files;
 pub mod join;
 mod reason;
+mod settings;
 pub mod tunnels;
 
 pub use address::{AddressError, ServerAddress};
-pub use directory::follow_servers;
+pub use directory::{follow_servers, follow_servers_as};
+pub use settings::{ClusterSettings, learn_settings};

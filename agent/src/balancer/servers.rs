@@ -194,6 +194,9 @@ impl Servers {
             Report::Up => {
                 server.down = false;
                 server.health = Health::Healthy;
+                if server.listed {
+                    self.leave_last_resort();
+                }
             }
             Report::Down(why) => {
                 server.down = true;
@@ -205,6 +208,15 @@ impl Servers {
                 server.answers = 0;
                 server.last_error = Some("it said that it stops".to_owned());
             }
+        }
+    }
+
+    /// Closes the connections that went to a seed outside of the list while no server of the list
+    /// was there. It may be no API server, and a client would stay with it for ever.
+    fn leave_last_resort(&mut self) {
+        if let Some(seed) = self.servers.first().filter(|seed| !seed.listed) {
+            seed.close.send_replace(());
+            self.active.take_if(|active| *active == seed.address);
         }
     }
 
@@ -322,6 +334,17 @@ mod tests {
         assert_eq!(order(&servers), "vab");
         assert!(!servers.set(Vec::new()), "an empty list is no list");
         assert!(!servers.set(list("ab")), "nothing changed");
+    }
+
+    #[test]
+    fn the_last_resort_is_left_when_a_listed_server_is_back() {
+        let mut servers = Servers::new(address("v"), list("ab"), 3);
+        failed(&mut servers, "a");
+        failed(&mut servers, "b");
+        servers.connected(&address("v"));
+        let connection = servers.closer(&address("v")).unwrap();
+        servers.reported(&address("b"), Report::Up);
+        assert_eq!((order(&servers).as_str(), connection.has_changed().unwrap()), ("bva", true));
     }
 
     #[test]

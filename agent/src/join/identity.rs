@@ -8,7 +8,7 @@ use parking_lot::RwLock;
 use rustls::ClientConfig;
 use rustls::client::ResolvesClientCert;
 use rustls::server::ResolvesServerCert;
-use skiff_token::{CaBundle, wire};
+use skiff_token::{CaBundle, Token, wire};
 use tokio::time::sleep;
 
 use super::certificates::{self, Certificate, Request};
@@ -26,6 +26,8 @@ const CLIENT_CA: &str = "client-ca.crt";
 #[derive(Debug)]
 pub struct Identity {
     pub(super) options: JoinOptions,
+    /// That of the options, until [`Identity::rejoin`] brings another.
+    token: RwLock<Token>,
     password: String,
     trusted: RwLock<Trusted>,
     live: Vec<(Kind, Arc<Live>)>,
@@ -82,15 +84,50 @@ impl Identity {
     /// # Errors
     /// Says what is wrong and what to do.
     pub async fn join_once(options: JoinOptions) -> Result<Arc<Self>, JoinError> {
-        let password = node_password(&options.node.password_file)?;
         let last = Joined::read(&options.dir)?;
         let kept = kept_trust(&options, last.as_ref())?;
         let before = kept.is_some() && last.is_some_and(|last| last.is_of(&options));
+        Self::join_with(options, kept, before).await
+    }
+
+    /// Joins by the token, whatever is on disk: for a node whose server is known to be there.
+    ///
+    /// # Errors
+    /// Says what is wrong and what to do.
+    pub async fn join_afresh(options: JoinOptions) -> Result<Arc<Self>, JoinError> {
+        Self::join_with(options, None, false).await
+    }
+
+    /// Joins afresh by another token, and replaces CAs and certificates in place. Never call it
+    /// while [`Identity::keep_renewed`] is polled: both write the same files.
+    ///
+    /// # Errors
+    /// Says what is wrong and what to do; what is in use stays as it is then.
+    pub async fn rejoin(&self, token: Token) -> Result<(), JoinError> {
+        let fresh = Self::join_afresh(JoinOptions { token: token.clone(), ..self.options.clone() }).await?;
+        let (servers, clients) = (fresh.authorities(), fresh.client_ca());
+        let tls = trust::trusting(servers.certificates(), own(&self.live))?;
+        for ((_, live), (_, new)) in self.live.iter().zip(&fresh.live) {
+            live.set(new.get());
+        }
+        *self.trusted.write() = Trusted { servers, clients, tls };
+        *self.token.write() = token;
+        Ok(())
+    }
+
+    /// `kept` is the server CA of the last run; `before` says that its certificates are this node's.
+    async fn join_with(
+        options: JoinOptions,
+        kept: Option<CaBundle>,
+        before: bool,
+    ) -> Result<Arc<Self>, JoinError> {
+        let password = node_password(&options.node.password_file)?;
         let servers = match kept {
             Some(kept) => kept,
             None => trust::establish(&options).await?,
         };
-        let asker = Asker { options: &options, password: &password, servers: &servers };
+        let token = options.token.clone();
+        let asker = Asker { options: &options, token: token.clone(), password: &password, servers: &servers };
         let known = if before { kept_bundle(&options.dir.join(CLIENT_CA))? } else { None };
         let clients = match known {
             Some(clients) => clients,
@@ -114,7 +151,7 @@ impl Identity {
         Joined::new(&options, &servers).keep(&options.dir)?;
         let tls = trust::trusting(servers.certificates(), own(&live))?;
         let trusted = RwLock::new(Trusted { servers, clients, tls });
-        Ok(Arc::new(Identity { options, password, trusted, live }))
+        Ok(Arc::new(Identity { options, token: RwLock::new(token), password, trusted, live }))
     }
 
     /// TLS settings that trust the cluster alone and show the node's own certificate, always
@@ -141,6 +178,12 @@ impl Identity {
     #[must_use]
     pub fn authorities(&self) -> CaBundle {
         self.trusted.read().servers.clone()
+    }
+
+    /// The CA that signs clients' certificates: that of an API server that calls the kubelet.
+    #[must_use]
+    pub fn client_ca(&self) -> CaBundle {
+        self.trusted.read().clients.clone()
     }
 
     /// How long each certificate is good.
@@ -195,11 +238,11 @@ impl Identity {
         Ok(())
     }
 
-    /// Asks a server for the list of servers; the path that was asked, and the answer.
-    pub(crate) async fn ask_for_servers(&self) -> Result<(String, Vec<u8>), JoinError> {
+    /// Asks a server at one of the supervisor's routes; the path that was asked, and the answer.
+    pub(crate) async fn ask_supervisor(&self, route: &str) -> Result<(String, Vec<u8>), JoinError> {
         let (servers, tls) = self.trust();
         let asker = self.asker(&servers);
-        let path = format!("{}{}", wire::PREFIX, wire::API_SERVERS);
+        let path = format!("{}{route}", wire::PREFIX);
         let body = asker.ask(&path, Right::Certificate(tls), None).await?;
         Ok((path, body))
     }
@@ -231,7 +274,7 @@ impl Identity {
     }
 
     fn asker<'a>(&'a self, servers: &'a CaBundle) -> Asker<'a> {
-        Asker { options: &self.options, password: &self.password, servers }
+        Asker { options: &self.options, token: self.token.read().clone(), password: &self.password, servers }
     }
 
     fn live(&self, kind: Kind) -> Option<Arc<Live>> {
@@ -273,6 +316,7 @@ fn keep_bundles(dir: &Path, servers: &CaBundle, clients: &CaBundle) -> Result<()
 /// Asks a server for certificates.
 struct Asker<'a> {
     options: &'a JoinOptions,
+    token: Token,
     password: &'a str,
     servers: &'a CaBundle,
 }
@@ -299,11 +343,11 @@ impl Asker<'_> {
     }
 
     async fn ask(&self, path: &str, right: Right, csr: Option<Vec<u8>>) -> Result<Vec<u8>, JoinError> {
-        let JoinOptions { server, token, node, request_timeout, .. } = self.options;
+        let JoinOptions { server, node, request_timeout, .. } = self.options;
         let (tls, authorization) = match right {
             Right::Certificate(tls) => (tls, None),
             Right::Token => {
-                let credentials = token.credentials.clone().or_user("node");
+                let credentials = self.token.credentials.clone().or_user("node");
                 (trust::trusting(self.servers.certificates(), None)?, Some(credentials.authorization()))
             }
         };

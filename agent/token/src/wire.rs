@@ -14,6 +14,8 @@ pub const CONNECT: &str = "/connect";
 pub const CLIENT_CA: &str = "/client-ca.crt";
 /// Below [`PREFIX`]: a JSON list of `host:port` of the API servers.
 pub const API_SERVERS: &str = "/apiservers";
+/// Below [`PREFIX`]: the server's version and the cluster's settings.
+pub const CONFIG: &str = "/config";
 
 /// The name a node wants to bear.
 pub const NODE_NAME: &str = "skiff-node-name";

@@ -8,6 +8,8 @@ use sha2::{Digest, Sha256};
 
 /// The name of the agents' token among the settings, where its hash stands.
 const AGENT_TOKEN: &str = "agent-token";
+/// Served to agents among the settings, though servers may differ in it.
+const NOT_COMPARED: &str = "system-default-registry";
 
 /// The settings, by the names of their flags.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,7 +69,7 @@ impl Settings {
     #[must_use]
     pub fn differences(&self, cluster: &Settings) -> Vec<Difference> {
         let both = self.0.iter().filter_map(|(flag, ours)| Some((flag, ours, cluster.0.get(flag)?)));
-        both.filter(|(_, ours, theirs)| ours != theirs)
+        both.filter(|(flag, ours, theirs)| ours != theirs && *flag != NOT_COMPARED)
             .map(|(flag, ours, theirs)| Difference {
                 flag: flag.clone(),
                 ours: ours.clone(),
@@ -88,6 +90,8 @@ mod tests {
         ours.set_list("disable", &["b".into(), "a".into(), "a".into()]);
         let mut theirs = ours.clone();
         theirs.set("of-a-later-version", "x");
+        ours.set(NOT_COMPARED, "a.example");
+        theirs.set(NOT_COMPARED, "b.example");
         theirs.set_list("disable", &["a".into(), "b".into()]);
         assert!(ours.differences(&theirs).is_empty());
         theirs.set("cluster-domain", "b.local");

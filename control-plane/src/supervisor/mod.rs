@@ -161,7 +161,7 @@ impl Supervisor {
         let mut versioned: Router<Arc<Supervisor>> = Router::new()
             .route("/readyz", get(ready_for_nodes))
             .route(lineage::ROUTE, get(told_lineage))
-            .route("/config", get(config))
+            .route(wire::CONFIG, get(config))
             .route(wire::API_SERVERS, get(api_servers))
             .route(wire::CONNECT, get(nodes::connect))
             .route("/nodes", get(nodes::list))

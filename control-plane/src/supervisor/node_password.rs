@@ -8,7 +8,7 @@ use skiff_store::Error;
 use std::sync::LazyLock;
 use tokio::sync::Semaphore;
 
-use super::Refusal;
+use super::{Refusal, Supervisor};
 use crate::records::{Change, Records};
 use crate::token::random;
 
@@ -29,6 +29,42 @@ struct Stored {
     log_n: u8,
     salt: String,
     hash: String,
+    /// The node is a server's own.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    server: bool,
+}
+
+impl Stored {
+    async fn encode(password: String, server: bool) -> Result<Bytes, Refusal> {
+        let salt = random::hex::<16>().map_err(Refusal::internal)?;
+        let hash = hash(password, salt.clone(), LOG_N).await?;
+        let stored = Stored { version: 1, log_n: LOG_N, salt, hash, server };
+        serde_json::to_vec(&stored).map(Bytes::from).map_err(Refusal::internal)
+    }
+}
+
+impl Supervisor {
+    /// Keeps a name for this server's own node. A record that a server of that name left is
+    /// replaced: a cluster that was restored on a new machine has the password of the old one.
+    /// The name of an agent stays that agent's, and the join says so.
+    ///
+    /// # Errors
+    /// The datastore does not answer.
+    pub async fn reserve_node_name(&self, node: &str, password: String) -> Result<(), Refusal> {
+        let key = format!("{PREFIX}{node}");
+        let found = self.records.get(&key).await.map_err(|e| Refusal::of_store(&e))?;
+        if let Some(record) = &found {
+            let of_server = serde_json::from_slice::<Stored>(&record.value).is_ok_and(|stored| stored.server);
+            let same = ensure(&self.records, node, password.clone()).await.is_ok();
+            // Nothing to do for a server's with this password, nor for an agent's with another.
+            if of_server == same {
+                return Ok(());
+            }
+        }
+        let unchanged = Change::Expect(key.clone(), found.map_or(0, |record| record.revision));
+        let put = Change::Put(key, Stored::encode(password, true).await?);
+        self.records.change(&[unchanged, put]).await.map(drop).map_err(|e| Refusal::of_store(&e))
+    }
 }
 
 /// Makes sure that the name is this node's: takes it, or compares.
@@ -41,11 +77,7 @@ pub(super) async fn ensure(records: &Records, node: &str, password: String) -> R
     let found = match read().await? {
         Some(record) => record,
         None => {
-            let salt = random::hex::<16>().map_err(Refusal::internal)?;
-            let hash = hash(password.clone(), salt.clone(), LOG_N).await?;
-            let stored = Stored { version: 1, log_n: LOG_N, salt, hash };
-            let text = serde_json::to_vec(&stored).map_err(Refusal::internal)?;
-            let create = Change::Create(key.clone(), Bytes::from(text));
+            let create = Change::Create(key.clone(), Stored::encode(password.clone(), false).await?);
             if records.change(&[create]).await.map_err(|e| Refusal::of_store(&e))? {
                 return Ok(());
             }

@@ -13,7 +13,8 @@ use super::body::Json;
 const RETRY_SECONDS: u64 = 2;
 
 /// Why a request is refused.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{text}")]
 pub struct Refusal {
     status: StatusCode,
     text: String,

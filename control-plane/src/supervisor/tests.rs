@@ -74,6 +74,23 @@ async fn ask(router: &Router, request: Request<Body>) -> (StatusCode, String) {
 }
 
 #[tokio::test]
+async fn a_server_takes_the_name_of_its_node_from_its_former_self_but_not_from_an_agent() {
+    let dir = tempfile::tempdir().unwrap();
+    let supervisor = supervisor(dir.path()).await;
+    let joins = async |node, password: &str| {
+        node_password::ensure(&supervisor.records, node, password.to_owned()).await.is_ok()
+    };
+    supervisor.reserve_node_name("s1", "lost".to_owned()).await.unwrap();
+    assert!(!joins("s1", "of an agent").await);
+    supervisor.reserve_node_name("s1", "new".to_owned()).await.unwrap();
+    assert!(joins("s1", "new").await && !joins("s1", "lost").await);
+
+    assert!(joins("a1", "of an agent").await);
+    supervisor.reserve_node_name("a1", "new".to_owned()).await.unwrap();
+    assert!(joins("a1", "of an agent").await && !joins("a1", "new").await);
+}
+
+#[tokio::test]
 async fn every_route_is_for_those_it_is_for() {
     let dir = tempfile::tempdir().unwrap();
     let supervisor = supervisor(dir.path()).await;

@@ -1,0 +1,136 @@
+//! The cluster's settings that a node needs, as the supervisor serves them.
+//!
+//! K3s: the `/v1-k3s/config` request of `pkg/agent/config`.
+
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use skiff_token::wire;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use crate::backoff::Backoff;
+use crate::files::{self, Readers};
+use crate::join::{Identity, JoinError};
+
+/// The copy of the last run, below the agent's folder.
+const FILE: &str = "etc/cluster-settings.json";
+const MAX_BYTES: u64 = 64 << 10;
+/// How long a server has to answer before the copy of the last run is used.
+const FIRST_ANSWER: Duration = Duration::from_secs(2);
+const RETRY_FIRST: Duration = Duration::from_secs(1);
+const RETRY_MOST: Duration = Duration::from_secs(30);
+
+/// The values of the servers' flags of these names, unchecked; lists are separated by commas.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct ClusterSettings {
+    /// The addresses of the cluster's DNS.
+    pub cluster_dns: String,
+    /// The cluster's domain.
+    pub cluster_domain: String,
+    /// The networks of pods.
+    pub cluster_cidr: String,
+    /// `none` where another program sets up the network of pods.
+    pub flannel_backend: String,
+    /// `true` where the IPv6 traffic of pods is masqueraded.
+    #[serde(default)]
+    pub flannel_ipv6_masq: String,
+    /// The registry of the system's images. Older servers do not serve it.
+    #[serde(default)]
+    pub system_default_registry: String,
+}
+
+#[derive(Deserialize)]
+struct Served {
+    settings: ClusterSettings,
+}
+
+impl Identity {
+    /// Asks a server for the cluster's settings.
+    ///
+    /// # Errors
+    /// No server answers, or its answer lacks a setting.
+    pub async fn cluster_settings(&self) -> Result<ClusterSettings, JoinError> {
+        let (path, body) = self.ask_supervisor(wire::CONFIG).await?;
+        match serde_json::from_slice::<Served>(&body) {
+            Ok(served) => Ok(served.settings),
+            Err(error) => Err(JoinError::Answer { path, problem: error.to_string() }),
+        }
+    }
+}
+
+/// Publishes the cluster's settings, and returns once a server has given them. While none
+/// answers, those of the last run stand in, so that the node starts without a server.
+pub async fn learn_settings(identity: &Identity, settings: &watch::Sender<Option<ClusterSettings>>) {
+    let publish = |new: ClusterSettings| {
+        settings.send_if_modified(|known| known.replace(new.clone()).is_none_or(|old| old != new));
+    };
+    let file = identity.dir().join(FILE);
+    let mut fetched = std::pin::pin!(fetch(identity));
+    let served = match timeout(FIRST_ANSWER, &mut fetched).await {
+        Ok(served) => served,
+        Err(_) => {
+            let file = file.clone();
+            match blocking(move || load(&file)).await {
+                Ok(kept) => kept.into_iter().for_each(publish),
+                Err(error) => tracing::warn!(%error, "the cluster's settings of the last run are not used"),
+            }
+            fetched.await
+        }
+    };
+    let bytes = serde_json::to_vec_pretty(&served);
+    if let Err(error) = blocking(move || files::write(&file, &bytes?, Readers::All)).await {
+        tracing::warn!(%error, "the cluster's settings are not kept for the next start");
+    }
+    publish(served);
+}
+
+async fn fetch(identity: &Identity) -> ClusterSettings {
+    let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MOST);
+    let mut logged = false;
+    loop {
+        match identity.cluster_settings().await {
+            Ok(settings) => return settings,
+            Err(error) if !std::mem::replace(&mut logged, true) => {
+                tracing::warn!(%error, "cannot get the cluster's settings yet; trying again");
+            }
+            Err(_) => {}
+        }
+        sleep(backoff.pause()).await;
+    }
+}
+
+fn load(file: &Path) -> io::Result<Option<ClusterSettings>> {
+    let Some(bytes) = files::read(file, MAX_BYTES)? else { return Ok(None) };
+    serde_json::from_slice(&bytes).map_err(|error| io::Error::other(format!("{}: {error}", file.display())))
+}
+
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
+    tokio::task::spawn_blocking(work).await?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_answer_of_an_older_server_is_read() {
+        let answer = r#"{"version":"0.1.0","settings":{"cluster-cidr":"10.42.0.0/16","cluster-dns":"10.43.0.10",
+            "cluster-domain":"cluster.local","disable":"","flannel-backend":"vxlan","flannel-ipv6-masq":"false"}}"#;
+        let settings = serde_json::from_str::<Served>(answer).unwrap().settings;
+        assert_eq!((&*settings.cluster_dns, &*settings.system_default_registry), ("10.43.0.10", ""));
+        assert!(serde_json::from_str::<Served>(r#"{"settings":{}}"#).is_err());
+    }
+
+    #[test]
+    fn a_damaged_copy_is_an_error_that_names_the_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("settings.json");
+        assert_eq!(load(&file).unwrap(), None);
+        std::fs::write(&file, "{").unwrap();
+        assert!(load(&file).unwrap_err().to_string().contains("settings.json"));
+    }
+}
