@@ -14,7 +14,7 @@ use crate::Fault;
 /// An address of no network card.
 const NOBODY: &str = "02:00:00:00:00:01";
 
-/// A process that keeps namespaces alive.
+/// A process that keeps namespaces alive, until its input ends: with the test at the latest.
 #[derive(Debug)]
 struct Anchor(Child);
 
@@ -23,8 +23,8 @@ impl Anchor {
     fn new(flags: &[&str], script: &str) -> Result<Anchor, Fault> {
         let child = Command::new("unshare")
             .args(flags)
-            .args(["sh", "-ec", &format!("{script}\necho ready; exec sleep 1000000")])
-            .stdin(Stdio::null())
+            .args(["sh", "-ec", &format!("{script}\necho ready; exec cat")])
+            .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
             .map_err(|error| format!("unshare (util-linux) does not start: {error}"))?;
@@ -53,6 +53,14 @@ impl Anchor {
         let network = File::open(format!("/proc/{}/ns/net", self.pid()))?;
         Ok(move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network))?)
     }
+
+    /// Does something on a thread in its network.
+    fn inside<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Result<T, Fault> {
+        std::thread::scope(|scope| {
+            let thread = scope.spawn(|| self.move_in().map(|()| work()));
+            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        })
+    }
 }
 
 impl Drop for Anchor {
@@ -73,6 +81,11 @@ pub fn done(command: &mut Command) -> Result<String, Fault> {
         return Err(format!("{command:?}: {text}{}", String::from_utf8_lossy(&output.stderr)).into());
     }
     Ok(text)
+}
+
+/// Where the cable of a host ends.
+fn port(number: u8) -> String {
+    format!("port{number}")
 }
 
 /// The bridge between hosts.
@@ -106,14 +119,35 @@ impl Bridge {
     pub fn host(&self, number: u8) -> Result<Host, Fault> {
         let script = format!("mount --make-rprivate /; hostname s{number}; ip link set lo up");
         let host = Host { anchor: Anchor::new(&["-n", "-m", "-u"], &script)?, number };
-        let (port, pid) = (host.port(), host.anchor.pid().to_string());
+        self.connect(number, host.anchor.pid())?;
+        Ok(host)
+    }
+
+    /// Gives the network namespace of a process the cable of this number, and the address `10.77.0.<n>`.
+    ///
+    /// # Errors
+    /// When that cannot be done.
+    pub fn connect(&self, number: u8, pid: u32) -> Result<(), Fault> {
+        let (port, pid) = (port(number), pid.to_string());
         self.ip(&["link", "add", &port, "type", "veth", "peer", "name", "eth0", "netns", &pid])?;
         self.ip(&["link", "set", &port, "master", "br0", "up"])?;
-        host.script(&format!(
-            "ip address add {}/24 dev eth0; ip link set eth0 up; ip route add default via 10.77.0.254",
-            host.address()
-        ))?;
-        Ok(host)
+        let script = format!(
+            "ip address add 10.77.0.{number}/24 dev eth0; ip link set eth0 up; ip route add default via 10.77.0.254"
+        );
+        done(Command::new("nsenter").args(["-t", &pid, "-n", "sh", "-ec", &script])).map(drop)
+    }
+
+    /// A command in the bridge's network that needs a program yet.
+    pub fn enter(&self) -> Command {
+        self.0.enter(&["-n"])
+    }
+
+    /// Does something in the bridge's network; what it opens or starts stays there.
+    ///
+    /// # Errors
+    /// When the system does not let a thread in.
+    pub fn inside<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Result<T, Fault> {
+        self.0.inside(work)
     }
 
     /// Plugs a host's cable in, or out.
@@ -121,11 +155,19 @@ impl Bridge {
     /// # Errors
     /// When that cannot be done.
     pub fn plug(&self, host: &Host, plugged: bool) -> Result<(), Fault> {
-        self.ip(&["link", "set", &host.port(), if plugged { "up" } else { "down" }])
+        self.plug_cable(host.number, plugged)
+    }
+
+    /// Plugs the cable of this number in, or out.
+    ///
+    /// # Errors
+    /// When that cannot be done.
+    pub fn plug_cable(&self, number: u8, plugged: bool) -> Result<(), Fault> {
+        self.ip(&["link", "set", &port(number), if plugged { "up" } else { "down" }])
     }
 
     fn ip(&self, arguments: &[&str]) -> Result<(), Fault> {
-        done(self.0.enter(&["-n"]).arg("ip").args(arguments)).map(drop)
+        done(self.enter().arg("ip").args(arguments)).map(drop)
     }
 }
 
@@ -145,11 +187,6 @@ impl Host {
     /// Its address.
     pub fn address(&self) -> String {
         format!("10.77.0.{}", self.number)
-    }
-
-    /// Where its cable ends.
-    fn port(&self) -> String {
-        format!("port{}", self.number)
     }
 
     /// A command on this host that needs a program yet.
@@ -179,10 +216,7 @@ impl Host {
     /// # Panics
     /// When `work` does.
     pub fn inside<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Result<T, Fault> {
-        std::thread::scope(|scope| {
-            let thread = scope.spawn(|| self.anchor.move_in().map(|()| work()));
-            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-        })
+        self.anchor.inside(work)
     }
 
     /// Loses every packet from this host to `others` from now on, without a word. Theirs still arrive.
