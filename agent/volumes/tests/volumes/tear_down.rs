@@ -59,6 +59,8 @@ fn a_disk_that_propagated_into_a_sub_path_stays_mounted_on_the_node() {
 #[test]
 fn deep_and_wide_trees_are_measured_and_removed_with_few_descriptors() {
     in_mount_namespace(async |node| {
+        // Removing this many folders takes half a minute on a disk that discards.
+        mount_tmpfs(node.pod_dir.parent().unwrap(), c"");
         node.mount(json!([{"name": "v"}]));
         node.succeed().await;
         let dir = node.path("v");
