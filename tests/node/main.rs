@@ -1,0 +1,29 @@
+//! The node as its users meet it: real containerd, runc and CNI plugins, and an unmodified kubectl, on the
+//! hosts of `skiff-testbed`. Needs root and `scripts/runtime.sh`.
+//!
+//! Most tests share one cluster ([`shared`]); those that damage theirs start their own. They mostly wait, so
+//! they are quickest with more threads than cores: `--test-threads=6`.
+
+mod availability;
+mod bad_input;
+mod churn;
+mod environment;
+mod eviction;
+mod images;
+mod kubelet_api;
+mod lifecycle;
+mod logs;
+mod network;
+mod node_object;
+mod probes;
+mod resources;
+mod security;
+mod shared;
+mod static_pods;
+mod streams;
+mod termination;
+mod volumes;
+mod workloads;
+
+/// The binary under test.
+const SKIFF: &str = env!("CARGO_BIN_EXE_skiff");

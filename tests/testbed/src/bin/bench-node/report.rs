@@ -1,0 +1,91 @@
+//! The figures, as JSON and as a table.
+
+use std::fmt;
+use std::time::Duration;
+
+use serde::Serialize;
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Report {
+    pub(crate) cpus: usize,
+    pub(crate) skiff: Agent,
+    pub(crate) kubelet: Option<Agent>,
+    pub(crate) cri_start: Latency,
+    pub(crate) density: Option<Density>,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Agent {
+    pub(crate) idle: Idle,
+    /// From the request that creates a pod to the watch event that shows it Running.
+    pub(crate) start: Latency,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Idle {
+    pub(crate) pods: usize,
+    pub(crate) seconds: f64,
+    /// The most that any sample showed.
+    pub(crate) memory: Memory,
+    /// Of one core.
+    pub(crate) cpu_percent: f64,
+    /// What containerd took meanwhile, part of it to answer the agent.
+    pub(crate) containerd_cpu_percent: f64,
+}
+
+#[derive(Debug, Clone, Copy, Serialize)]
+pub(crate) struct Memory {
+    pub(crate) rss_mib: f64,
+    pub(crate) anonymous_mib: f64,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Latency {
+    median_ms: f64,
+    p90_ms: f64,
+    samples_ms: Vec<f64>,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Density {
+    pub(crate) pods: usize,
+    pub(crate) seconds: f64,
+    pub(crate) memory: Memory,
+}
+
+impl Latency {
+    /// Percentiles by nearest rank, of at least one sample.
+    pub(crate) fn of(samples: &[Duration]) -> Latency {
+        let samples_ms: Vec<f64> = samples.iter().map(|sample| sample.as_secs_f64() * 1000.0).collect();
+        let mut sorted = samples_ms.clone();
+        sorted.sort_by(f64::total_cmp);
+        let rank = |percent: usize| sorted[(sorted.len() * percent).div_ceil(100) - 1];
+        Latency { median_ms: rank(50), p90_ms: rank(90), samples_ms }
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "| on {} CPUs | skiff agent | kubelet | CRI alone |\n|---|--:|--:|--:|", self.cpus)?;
+        let mut row = |name: &str, digits: usize, figure: &dyn Fn(&Agent) -> f64, cri: Option<f64>| {
+            let cell =
+                |value: Option<f64>| value.map(|value| format!("{value:.digits$}")).unwrap_or_default();
+            let cells = [Some(figure(&self.skiff)), self.kubelet.as_ref().map(figure), cri].map(cell);
+            writeln!(f, "| {name} | {} |", cells.join(" | "))
+        };
+        let (idle, cri) = (format!("idle with {} pods", self.skiff.idle.pods), &self.cri_start);
+        row(&format!("{idle}: RSS, MiB"), 1, &|agent| agent.idle.memory.rss_mib, None)?;
+        row("of that anonymous, MiB", 1, &|agent| agent.idle.memory.anonymous_mib, None)?;
+        row(&format!("{idle}: CPU, % of a core"), 2, &|agent| agent.idle.cpu_percent, None)?;
+        row("containerd's CPU meanwhile, %", 2, &|agent| agent.idle.containerd_cpu_percent, None)?;
+        row("create to Running: median, ms", 0, &|agent| agent.start.median_ms, Some(cri.median_ms))?;
+        row("create to Running: p90, ms", 0, &|agent| agent.start.p90_ms, Some(cri.p90_ms))?;
+        row("median above CRI alone, ms", 0, &|agent| agent.start.median_ms - cri.median_ms, None)?;
+        if let Some(Density { pods, seconds, memory }) = &self.density {
+            writeln!(f, "| until {pods} pods run, s | {seconds:.1} | | |")?;
+            writeln!(f, "| RSS then, MiB | {:.1} | | |", memory.rss_mib)?;
+            writeln!(f, "| of that anonymous, MiB | {:.1} | | |", memory.anonymous_mib)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,173 @@
+//! Servers and agents, each on a host of its own.
+
+use std::path::Path;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use serde_json::Value;
+
+use crate::{Api, BUSYBOX, Host, Image, Kubectl, Lab, Namespace, Node, Transport};
+use crate::{condition, eventually, require};
+
+const SERVER_DIR: &str = "/var/lib/skiff/server";
+
+/// What a cluster is made of.
+#[derive(Debug, Clone, Copy)]
+pub struct Options<'a> {
+    /// How many servers: `n1` and on.
+    pub servers: u8,
+    /// How many agents; their numbers follow the servers'.
+    pub agents: u8,
+    /// Whether the servers run with `--disable-agent`.
+    pub agentless_servers: bool,
+    /// More flags of every server.
+    pub server_args: &'a [&'a str],
+    /// Flags of every kubelet, as `name=value`.
+    pub kubelet_args: &'a [&'a str],
+    /// Gives the agents disks of this size.
+    pub agent_disk_mib: Option<u64>,
+    /// The text of every host's `registries.yaml`.
+    pub registries: Option<&'a str>,
+}
+
+impl Default for Options<'_> {
+    /// One server, which is the only node.
+    fn default() -> Self {
+        Options {
+            servers: 1,
+            agents: 0,
+            agentless_servers: false,
+            server_args: &[],
+            kubelet_args: &[],
+            agent_disk_mib: None,
+            registries: None,
+        }
+    }
+}
+
+/// A running cluster whose nodes have the image [`BUSYBOX`].
+#[derive(Debug)]
+pub struct Cluster {
+    /// The API of the first server.
+    pub api: Api,
+    /// The servers.
+    pub servers: Vec<Node>,
+    /// The agents.
+    pub agents: Vec<Node>,
+    /// Their network.
+    pub lab: Lab,
+    namespaces: AtomicU32,
+}
+
+impl Cluster {
+    /// Starts a cluster of the binary `skiff`, and waits until its nodes take pods.
+    pub fn start(skiff: &Path, options: Options<'_>) -> Cluster {
+        let lab = Lab::start();
+        let start = |host: Host, role: &[&str]| {
+            let mut arguments = role.to_vec();
+            if role[0] == "server" {
+                arguments.extend(options.server_args);
+                arguments.extend(options.agentless_servers.then_some("--disable-agent"));
+            }
+            let node = Node::new(host, skiff, arguments.into_iter().map(str::to_owned).collect());
+            node.set_kubelet_args(options.kubelet_args);
+            node.add_image(&Image::busybox(BUSYBOX));
+            if let Some(registries) = options.registries {
+                node.host.write("/etc/skiff/registries.yaml", registries);
+            }
+            node.start();
+            node
+        };
+
+        let first = start(lab.host(1, None), &["server"]);
+        let url = format!("https://{}:6443", first.host.address());
+        let (api, token) = connect(&lab, &first, &url);
+        let mut cluster =
+            Cluster { api, servers: vec![first], agents: Vec::new(), lab, namespaces: AtomicU32::new(0) };
+        for number in 2..=options.servers + options.agents {
+            let is_server = number <= options.servers;
+            let host = cluster.lab.host(number, options.agent_disk_mib.filter(|_| !is_server));
+            host.write("/etc/skiff/token", &token);
+            let (role, nodes) =
+                if is_server { ("server", &mut cluster.servers) } else { ("agent", &mut cluster.agents) };
+            nodes.push(start(host, &[role, "--server", &url, "--token-file=/etc/skiff/token"]));
+        }
+        let servers = if options.agentless_servers { &[] } else { &cluster.servers[..] };
+        for node in servers.iter().chain(&cluster.agents) {
+            cluster.wait_schedulable(node);
+            node.wait_for_image(BUSYBOX);
+        }
+        cluster
+    }
+
+    /// The first server.
+    pub fn server(&self) -> &Node {
+        &self.servers[0]
+    }
+
+    /// Where pods run unless a test says otherwise: the first agent, or else the first server.
+    pub fn worker(&self) -> &Node {
+        self.agents.first().unwrap_or(self.server())
+    }
+
+    /// Servers and agents.
+    pub fn nodes(&self) -> impl Iterator<Item = &Node> {
+        self.servers.iter().chain(&self.agents)
+    }
+
+    /// A new namespace whose name begins with `label`.
+    pub fn namespace(&self, label: &str) -> Namespace<'_> {
+        Namespace::create(self, format!("{label}-{}", self.namespaces.fetch_add(1, Ordering::Relaxed)))
+    }
+
+    /// kubectl for a namespace.
+    pub fn kubectl<'a>(&'a self, namespace: &'a str) -> Kubectl<'a> {
+        Kubectl { cluster: self, namespace, transport: Transport::WebSocket }
+    }
+
+    /// Waits until a Node object is in a state; Skiff must run there meanwhile.
+    #[track_caller]
+    pub fn wait_node(&self, node: &Node, what: &str, state: impl Fn(&Value) -> bool) -> Value {
+        eventually(&format!("node {} {what}", node.name()), || {
+            node.pid();
+            let object = self.api.get(&node.path())?;
+            require(state(&object), format_args!("{} {}", object["spec"], object["status"]["conditions"]))?;
+            Ok(object)
+        })
+    }
+
+    /// Waits until a node is Ready and has no taint.
+    #[track_caller]
+    pub fn wait_schedulable(&self, node: &Node) -> Value {
+        self.wait_node(node, "is Ready without taints", |object| {
+            condition(object, "Ready")["status"] == "True"
+                && crate::items(&object["spec"]["taints"]).is_empty()
+        })
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.nodes().for_each(Node::print_logs);
+        }
+    }
+}
+
+/// Waits for the first server, and writes the kubeconfig for kubectl; gives its API and the join token.
+fn connect(lab: &Lab, server: &Node, url: &str) -> (Api, String) {
+    let pid = server.pid();
+    let with_log = |error| {
+        assert!(server.host.runs(pid), "the server has ended:\n{}", server.log());
+        format!("{error}\n{}", server.log())
+    };
+    let read = |file: &str| {
+        let path = format!("{SERVER_DIR}/{file}");
+        eventually("the server has written its files", || server.host.read(&path).map_err(with_log))
+    };
+    let kubeconfig = read("cred/admin.kubeconfig").replace("https://127.0.0.1:6443", url);
+    std::fs::write(server.host.dir().join("kubeconfig"), kubeconfig).expect("a kubeconfig");
+    let identity = read("tls/client-admin.crt") + &read("tls/client-admin.key");
+    let api = Api::new(lab, url.to_owned(), &read("tls/server-ca.crt"), &identity);
+    eventually("the server is ready", || api.raw("/readyz").map_err(with_log));
+    (api, read("token"))
+}

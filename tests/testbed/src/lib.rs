@@ -1,0 +1,52 @@
+//! Clusters that run pods, on hosts made of namespaces. Nothing leads out of their network, and nothing of
+//! the machine is changed. Needs root, `scripts/runtime.sh`, busybox-static, curl and nft.
+//!
+//! * [`Lab`] and [`Host`]: a bridge, and hosts with their own processes, files and cgroup parent.
+//! * [`Image`] and [`Registry`]: OCI images made from busybox, as archives and to pull.
+//! * [`Cluster`] and [`Node`]: `skiff server` and `skiff agent` on such hosts.
+//! * [`Namespace`], [`Pod`] and [`Api`]: one scenario's objects; [`Kubectl`] and [`Session`]: the real kubectl.
+//!
+//! What goes wrong panics, and a failing test prints pods, events and the ends of the logs.
+//!
+//! | variable | effect |
+//! |---|---|
+//! | `SKIFF_TEST_DIR` | where the hosts' disks are; overlayfs must work there |
+//! | `SKIFF_KEEP` | keeps those disks, with the logs |
+//! | `SKIFF_TEST_TIMEOUT` | seconds that any one wait may take (180) |
+
+mod api;
+mod cluster;
+mod host;
+mod image;
+mod kubectl;
+mod lab;
+mod namespace;
+mod node;
+mod pod;
+mod registry;
+mod session;
+mod wait;
+
+use std::path::PathBuf;
+
+pub use api::{Api, Change, Watch};
+pub use cluster::{Cluster, Options};
+pub use host::{Host, Process};
+pub use image::{BUSYBOX, Image};
+pub use kubectl::{Kubectl, Transport};
+pub use lab::Lab;
+pub use namespace::Namespace;
+pub use node::Node;
+pub use pod::{Pod, condition, items, pod_spec, text, yaml};
+pub use registry::Registry;
+pub use session::Session;
+pub use wait::{eventually, expect_eq, require};
+
+/// The folder with containerd, runc, the CNI plugins and kubectl.
+pub fn runtime_bin() -> PathBuf {
+    let bin = skiff_test_support::tools::build_dir().join("runtime/bin");
+    for program in ["containerd", "runc", "kubectl"] {
+        assert!(bin.join(program).exists(), "no {program} in {}: run scripts/runtime.sh", bin.display());
+    }
+    bin
+}

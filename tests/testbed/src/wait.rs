@@ -1,0 +1,39 @@
+//! Waiting for conditions.
+
+use std::fmt::{Debug, Display};
+use std::time::{Duration, Instant};
+
+/// The longest pause between two attempts.
+const MAX_PAUSE: Duration = Duration::from_millis(400);
+
+/// How long any one wait may take.
+pub(crate) fn timeout() -> Duration {
+    let seconds = std::env::var("SKIFF_TEST_TIMEOUT")
+        .map_or(180, |text| text.parse().expect("SKIFF_TEST_TIMEOUT is a number of seconds"));
+    Duration::from_secs(seconds)
+}
+
+/// Tries until an attempt succeeds; panics with the last error when the time is up.
+#[track_caller]
+pub fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> T {
+    let deadline = Instant::now() + timeout();
+    let mut pause = Duration::from_millis(10);
+    loop {
+        match attempt() {
+            Ok(value) => return value,
+            Err(last) if Instant::now() >= deadline => panic!("timed out waiting until {what}: {last}"),
+            Err(_) => std::thread::sleep(pause),
+        }
+        pause = (pause * 3 / 2).min(MAX_PAUSE);
+    }
+}
+
+/// For [`eventually`]: an error that shows `state` unless the condition holds.
+pub fn require(holds: bool, state: impl Display) -> Result<(), String> {
+    if holds { Ok(()) } else { Err(state.to_string()) }
+}
+
+/// For [`eventually`]: an error that shows both unless they are equal.
+pub fn expect_eq<A: PartialEq<B> + Debug, B: Debug>(found: A, expected: B) -> Result<(), String> {
+    require(found == expected, format_args!("found {found:?}, expected {expected:?}"))
+}
