@@ -72,9 +72,10 @@ impl Folder {
         for (name, &fingerprint) in &files {
             match self.attempts.get(name) {
                 Some(last) if last.fingerprint == fingerprint => {
-                    due.extend(
-                        last.retry.filter(|(at, _)| *at <= Instant::now()).map(|_| (name, fingerprint)),
-                    );
+                    let retry = last.retry.is_some_and(|(at, _)| at <= Instant::now());
+                    if retry || self.images.has_lost_image(name).await {
+                        due.push((name, fingerprint));
+                    }
                 }
                 None if self.images.is_current(name, fingerprint).await => {
                     self.attempts.insert(name.clone(), Attempt { fingerprint, retry: None });

@@ -193,6 +193,18 @@ impl Images {
         true
     }
 
+    /// Whether an image of a file that was imported whole has been removed since. containerd before
+    /// 1.6.22 does not tell the kubelet of pins, so there garbage collection can do that.
+    async fn has_lost_image(&self, file: &str) -> bool {
+        let record = self.pins.lock().await.records.get(file).cloned();
+        for name in record.filter(|record| record.fingerprint.is_some()).unwrap_or_default().names {
+            if let Ok(None) = self.cri.image_status(&name).await {
+                return true;
+            }
+        }
+        false
+    }
+
     /// Gives the number of images.
     async fn import_archive(&self, file: &str, fingerprint: Fingerprint) -> Result<usize, ImportError> {
         let path = self.dir.join(file);

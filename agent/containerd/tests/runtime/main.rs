@@ -24,7 +24,18 @@ fn pid() -> String {
 
 /// `None` if the image is not there.
 async fn is_pinned(cri: &Cri, name: &str) -> Option<bool> {
-    cri.image_status(name).await.unwrap().map(|image| image.pinned)
+    let image = cri.image_status(name).await.unwrap()?;
+    if !is_containerd_1() {
+        return Some(image.pinned);
+    }
+    // Its CRI may not know of pins.
+    let pinned = sh(r#"ctr images list --quiet 'labels."io.cri-containerd.pinned"==pinned'"#);
+    Some(image.repo_tags.iter().any(|tag| pinned.contains(tag)))
+}
+
+/// What scripts/runtime.sh falls back to.
+fn is_containerd_1() -> bool {
+    sh("ctr --version").replace(" v", " ").contains(" 1.")
 }
 
 async fn set_up_network(containerd: &Containerd, pod_cidrs: &[&str]) -> PodNetwork {
@@ -112,7 +123,8 @@ async fn archives_are_imported_pinned_skipped_and_unpinned() {
     let containerd = start(&config).await;
     let (cri, failures) = (containerd.cri(), containerd.image_failures());
     let pause = cri.list_images().await.unwrap().remove(0);
-    assert!(pause.pinned && pause.repo_tags[0].starts_with("localhost/skiff/pause:"), "{pause:?}");
+    assert_eq!(is_pinned(&cri, &pause.id).await, Some(true));
+    assert!(pause.repo_tags[0].starts_with("localhost/skiff/pause:"), "{pause:?}");
 
     // An image in Docker's form, under a short name.
     sh(r#"mkdir /var/lib/app; cd /var/lib/app; echo hello >file; tar cf layer.tar file
@@ -140,13 +152,17 @@ async fn archives_are_imported_pinned_skipped_and_unpinned() {
     sh(&format!("{label} io.cri-containerd.pinned=untouched"));
     containerd.stop().await;
     let containerd = start(&config).await;
-    assert!(sh(label).contains("untouched"));
+    assert!(sh(&format!("{label} other=label")).contains("untouched"));
     wait_until("CRI is reachable", async || cri.version().await.is_ok()).await;
     cri.remove_image("app:1").await.unwrap();
     containerd.stop().await;
     let containerd = start(&config).await;
     let cri = containerd.cri();
     assert_eq!(is_pinned(&cri, "app:1").await, Some(true));
+
+    cri.remove_image("app:1").await.unwrap();
+    fs::write(config.images_dir().join(".wake"), "").unwrap();
+    wait_until("the image is back", async || is_pinned(&cri, "app:1").await == Some(true)).await;
 
     fs::remove_file(&path).unwrap();
     wait_until("the image is unpinned", async || is_pinned(&cri, "app:1").await == Some(false)).await;
@@ -158,7 +174,7 @@ async fn archives_are_imported_pinned_skipped_and_unpinned() {
 }
 
 #[tokio::test]
-async fn pulls_go_to_the_mirror_with_its_credentials_and_drop_ins_count() {
+async fn pulls_go_to_the_mirror_with_its_credentials() {
     let Some(mut config) = host::enter() else { return };
     config.disable_default_registry_endpoint = true;
     // A registry that asks for a password and has nothing.
@@ -174,21 +190,8 @@ async fn pulls_go_to_the_mirror_with_its_credentials_and_drop_ins_count() {
             let _ = write!(stream, "HTTP/1.1 {status}\r\n{headers}\r\n\r\n");
         }
     });
-    let drop_ins = config.agent_dir.join("etc/containerd/config.toml.d");
-    fs::create_dir_all(&drop_ins).unwrap();
-    fs::write(drop_ins.join("own.toml"), "not TOML").unwrap();
-    let error = Containerd::start(config.clone()).await.unwrap_err().to_string();
-    assert!(error.starts_with("containerd exited") && error.contains("toml"), "{error}");
-    let own = "version = 2\n[plugins.\"io.containerd.grpc.v1.cri\".containerd.runtimes.own]\n\
-               runtime_type = \"io.containerd.runc.v2\"\n";
-    fs::write(drop_ins.join("own.toml"), own).unwrap();
     let containerd = start(&config).await;
     let cri = containerd.cri();
-    let handlers = cri.status().await.unwrap().runtime_handlers;
-    assert!(
-        ["own", "runc"].iter().all(|name| handlers.iter().any(|handler| handler.name == *name)),
-        "{handlers:?}"
-    );
 
     let registries = r#"
 mirrors:
@@ -217,4 +220,28 @@ configs:
         .await;
     }
     assert!(!fs::read_to_string(config.log_file()).unwrap().contains("s3cret"));
+}
+
+#[tokio::test]
+async fn drop_ins_are_merged_and_a_broken_one_is_the_reason_given() {
+    let Some(config) = host::enter() else { return };
+    let drop_ins = config.agent_dir.join("etc/containerd/config.toml.d");
+    fs::create_dir_all(&drop_ins).unwrap();
+    fs::write(drop_ins.join("own.toml"), "not TOML").unwrap();
+    if is_containerd_1() {
+        // It would replace our whole CRI section, so it is not given them.
+        return start(&config).await.stop().await;
+    }
+    let error = Containerd::start(config.clone()).await.unwrap_err().to_string();
+    assert!(error.starts_with("containerd exited") && error.contains("toml"), "{error}");
+    let own = "version = 2\n[plugins.\"io.containerd.grpc.v1.cri\".containerd.runtimes.own]\n\
+               runtime_type = \"io.containerd.runc.v2\"\n";
+    fs::write(drop_ins.join("own.toml"), own).unwrap();
+    let containerd = start(&config).await;
+    let cri = containerd.cri();
+    let handlers = cri.status().await.unwrap().runtime_handlers;
+    assert!(
+        ["own", "runc"].iter().all(|name| handlers.iter().any(|handler| handler.name == *name)),
+        "{handlers:?}"
+    );
 }
