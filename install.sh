@@ -33,8 +33,13 @@ INSTALL_SKIFF_BIN_DIR       for the binary and scripts (/usr/local/bin)
 INSTALL_SKIFF_BIN_DIR_READ_ONLY
                             true: write nothing there; the scripts go to /etc/skiff
 INSTALL_SKIFF_SYSTEMD_DIR   for the unit and its variables (/etc/systemd/system)
-INSTALL_SKIFF_SYMLINK       the link etcdutl to the binary: skip, force, or by
-                            default only where there is no such command
+INSTALL_SKIFF_SYMLINK       the links kubectl, ctr, crictl and etcdutl to the binary:
+                            skip, force, or by default only where there is no
+                            such command
+INSTALL_SKIFF_RUNTIME_DIR   a folder with containerd, runc, the CNI plugins and
+                            kubectl, to be copied to <bin dir>/../lib/skiff/bin;
+                            what is missing comes from the system's packages
+INSTALL_SKIFF_SKIP_RUNTIME  true: install no container runtime and no packages
 INSTALL_SKIFF_SKIP_ENABLE   true: neither enable nor start the service
 INSTALL_SKIFF_SKIP_START    true: do not start it
 INSTALL_SKIFF_FORCE_RESTART true: restart it even if nothing has changed
@@ -42,10 +47,11 @@ TEXT
 }
 
 KNOWN="BINARY ARTIFACT_URL SHA256 SKIP_DOWNLOAD EXEC NAME TYPE BIN_DIR BIN_DIR_READ_ONLY SYSTEMD_DIR SYMLINK
-    SKIP_ENABLE SKIP_START FORCE_RESTART"
+    SKIP_ENABLE SKIP_START FORCE_RESTART RUNTIME_DIR SKIP_RUNTIME"
 UNIT_DIR=${INSTALL_SKIFF_SYSTEMD_DIR:-/etc/systemd/system}
 INIT_DIR=/etc/init.d
 CONFIG_DIR=/etc/skiff
+LINKS="etcdutl kubectl ctr crictl"
 NEWLINE='
 '
 
@@ -75,9 +81,15 @@ check_variables() {
         for name in $KNOWN; do [ "$variable" != "INSTALL_SKIFF_$name" ] || found=true; done
         $found || die "$variable is not known; --help lists the variables"
     done
-    for name in SKIP_DOWNLOAD BIN_DIR_READ_ONLY SKIP_ENABLE SKIP_START FORCE_RESTART; do
+    for name in SKIP_DOWNLOAD BIN_DIR_READ_ONLY SKIP_ENABLE SKIP_START FORCE_RESTART SKIP_RUNTIME; do
         asked "$name" || true
     done
+    if [ -n "${INSTALL_SKIFF_RUNTIME_DIR:-}" ]; then
+        [ -d "$INSTALL_SKIFF_RUNTIME_DIR" ] || die "INSTALL_SKIFF_RUNTIME_DIR: $INSTALL_SKIFF_RUNTIME_DIR is no folder"
+        if asked SKIP_RUNTIME || asked BIN_DIR_READ_ONLY; then
+            die "a runtime to copy is given, and that none shall be copied"
+        fi
+    fi
     case "${INSTALL_SKIFF_SYMLINK:-}" in
         '' | skip | force) ;;
         *) die "INSTALL_SKIFF_SYMLINK must be skip or force" ;;
@@ -255,15 +267,106 @@ install_binary() {
     say "$BIN_DIR/skiff is new"
 }
 
-install_link() {
-    link=$BIN_DIR/etcdutl
-    case "${INSTALL_SKIFF_SYMLINK:-}" in
-        skip) return 0 ;;
-        force) ;;
-        *) ! command -v etcdutl >/dev/null 2>&1 || return 0 ;;
+install_links() {
+    [ "${INSTALL_SKIFF_SYMLINK:-}" != skip ] && ! asked BIN_DIR_READ_ONLY || return 0
+    for link in $LINKS; do
+        if [ "${INSTALL_SKIFF_SYMLINK:-}" != force ]; then
+            ! command -v "$link" >/dev/null 2>&1 && [ ! -e "$BIN_DIR/$link" ] || continue
+        elif [ "$link" != etcdutl ] && [ -f "$BIN_DIR/$link" ] && [ ! -L "$BIN_DIR/$link" ]; then
+            say "$BIN_DIR/$link stays: it is the program that skiff $link runs"
+            continue
+        fi
+        ln -sf skiff "$BIN_DIR/$link"
+    done
+}
+
+# --- the container runtime; the control plane serves without it, so nothing here is fatal
+
+# Whether a service starts containerd, by what was written for it.
+needs_runtime() { # needs_runtime <name>
+    ! cat "$(unit_of "$1")" "$(environment_of "$1")" "$CONFIG_DIR/config.yaml" "$CONFIG_DIR"/config.yaml.d/*.yaml \
+        2>/dev/null | grep -v '^ *#' | tr -d "\"'\\\\" | sed 's/: */=/' | tr ' ' '\n' | tr 'A-Z_' 'a-z-' |
+        grep -Eq '^(--?|skiff-)?(disable-agent(=true|=1)?$|container-runtime-endpoint($|=.))'
+}
+
+# Whether skiff will find a program; its own links do not count.
+has_program() { # has_program <name> [<folder>...]
+    program=$1
+    shift
+    # shellcheck disable=SC2046 # an argument for each
+    for folder in "$RUNTIME_DIR" "$BIN_DIR" /usr/local/sbin /usr/sbin /sbin "$@" $(echo "$PATH" | tr ':' ' '); do
+        if [ -x "$folder/$program" ] && [ "$(readlink "$folder/$program")" != skiff ]; then return 0; fi
+    done
+    return 1
+}
+
+# The packages that are missing, as this package manager names them.
+missing_packages() { # missing_packages <manager>
+    has_program containerd && has_program containerd-shim-runc-v2 || echo containerd
+    case $1 in apk | zypper) has_program ctr || echo containerd-ctr ;; esac
+    has_program runc || has_program crun || echo runc
+    if ! has_program host-local /opt/cni/bin /usr/lib/cni /usr/libexec/cni; then
+        case $1 in apk | zypper | pacman) echo cni-plugins ;; *) echo containernetworking-plugins ;; esac
+    fi
+    # It masquerades where there is no nft, and host ports work with every version of portmap.
+    has_program iptables || echo iptables
+}
+
+copy_runtime() {
+    mkdir -p "$RUNTIME_DIR" || return 0
+    for program in containerd containerd-shim-runc-v2 ctr runc crun crictl kubectl \
+        bridge host-local loopback portmap bandwidth; do
+        from=$INSTALL_SKIFF_RUNTIME_DIR/$program
+        [ -f "$from" ] && ! cmp -s "$from" "$RUNTIME_DIR/$program" || continue
+        # A copy may lack libraries that the original finds beside itself.
+        copy=$RUNTIME_DIR/.new
+        if cp "$from" "$copy" && chmod 755 "$copy" && runs "$copy" && mv -f "$copy" "$RUNTIME_DIR/$program"; then
+            CHANGED=true
+        else
+            rm -f "$copy"
+            say "$from is left out: a copy of it does not run here"
+        fi
+    done
+}
+# Whether a program starts at all; not each one succeeds with --help.
+runs() { "$1" --help >/dev/null 2>&1 </dev/null || [ $? -lt 126 ]; }
+
+add_packages() { # add_packages <manager> <package>...
+    case $1 in
+        apt-get)
+            shift
+            apt-get update -q || true
+            DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends --no-remove "$@"
+            ;;
+        dnf) shift && dnf install -y "$@" ;;
+        zypper) shift && zypper --non-interactive install "$@" ;;
+        apk) shift && apk add "$@" ;;
+        pacman) shift && pacman -S --noconfirm --needed "$@" ;;
+        *) return 1 ;;
     esac
-    ! asked BIN_DIR_READ_ONLY || return 0
-    ln -sf skiff "$link"
+}
+
+install_runtime() { # install_runtime <name>
+    ! asked SKIP_RUNTIME || return 0
+    [ -z "${INSTALL_SKIFF_RUNTIME_DIR:-}" ] || copy_runtime
+    needs_runtime "$1" || return 0
+    for manager in apt-get dnf zypper apk pacman none; do
+        ! command -v $manager >/dev/null 2>&1 || break
+    done
+    packages=$(missing_packages $manager | xargs)
+    [ -n "$packages" ] || return 0
+    had_containerd=true
+    has_program containerd || had_containerd=false
+    [ $manager = none ] || say "installing $packages; INSTALL_SKIFF_SKIP_RUNTIME=true leaves that out"
+    # Not from our input, which may be this script; and the packages' scripts get no token.
+    # shellcheck disable=SC2046,SC2086 # an argument for each
+    if (unset INSTALL_SKIFF_EXEC $(variables SKIFF_) && add_packages $manager $packages </dev/null); then
+        CHANGED=true
+        # Skiff runs a containerd of its own; the service that the new package has started would idle.
+        $had_containerd || [ $INIT != systemd ] || systemctl disable --now containerd >/dev/null 2>&1 || true
+    else
+        say "pods need these packages, which could not be installed: $packages. Install them and restart $1"
+    fi
 }
 
 # --- units and scripts
@@ -383,6 +486,7 @@ SCRIPT
     cat <<'SCRIPT'
 
 [ "$(id -u)" = 0 ] || { echo "skiff: run this as root" >&2; exit 1; }
+PATH=$PATH:/usr/sbin:/sbin
 
 # The services of skiff that are installed here.
 services() {
@@ -393,47 +497,153 @@ services() {
     done
 }
 stop() { if [ $INIT = systemd ]; then systemctl stop "$1"; else rc-service "$1" stop; fi; }
+
+KUBELET=$(readlink -f /var/lib/kubelet)
+# Upstream's kubelet, also that of K3s, writes this file, and skiff does not.
+owns_kubelet_dir() { [ -d "$KUBELET" ] && [ ! -e "$KUBELET/cpu_manager_state" ]; }
 SCRIPT
 }
 
 killall_script() {
-    script_head "Ends all of skiff on this machine: its services, and every process of its binary with what
-# that has started. Data stays, and the services start again with the machine."
+    script_head "Ends all of skiff on this machine: its services, every process of its binary with what
+# that has started, and all pods with their mounts and their network. Data stays, and the
+# services start again with the machine."
     cat <<'SCRIPT'
 
-# The processes of the binary, also of one that was replaced since, and those below them.
-processes() {
+STATE=/run/skiff
+BUNDLES=$STATE/containerd/io.containerd.runtime.v2.task/k8s.io
+
+# These processes, and those below them.
+with_descendants() {
+    cat /proc/[0-9]*/status 2>/dev/null | awk -v found="$1" '
+        /^State:/ { zombie = $2 == "Z" }
+        /^Pid:/ { pid = $2 }
+        /^PPid:/ { if (!zombie) parent[pid] = $2 }
+        END {
+            count = split(found, roots, " ")
+            for (i = 1; i <= count; i++) ours[roots[i]] = 1
+            for (pid in parent)
+                for (p = pid; p > 1; p = (p in parent) ? parent[p] : 0)
+                    if (p in ours) { print pid; break }
+        }'
+}
+
+# The processes of the binary, also of one that was replaced since.
+skiff_processes() {
     found=
     for process in /proc/[0-9]*; do
         case "$(readlink "$process/exe" 2>/dev/null)" in
             "$BINARY" | "$BINARY (deleted)") found="$found ${process#/proc/}" ;;
         esac
     done
-    cat /proc/[0-9]*/status 2>/dev/null | awk -v found="$found" '
-        /^Pid:/ { pid = $2 }
-        /^PPid:/ { parent[pid] = $2 }
-        END {
-            count = split(found, roots, " ")
-            for (i = 1; i <= count; i++) ours[roots[i]] = 1
-            for (pid in parent)
-                for (p = pid; p > 1; p = parent[p])
-                    if (p in ours) { print pid; break }
-        }'
+    with_descendants "$found"
 }
+
+# Our containerd and its shims with their containers; not those of a skiff inside a container.
+runtime_processes() {
+    found=
+    for process in /proc/[0-9]*; do
+        { read -r name <"$process/comm"; } 2>/dev/null || continue
+        case "$name" in containerd*) ;; *) continue ;; esac
+        [ "$(readlink "$process/ns/pid")" = "$(readlink /proc/self/ns/pid)" ] || continue
+        if tr '\0' '\n' 2>/dev/null <"$process/cmdline" | grep -qxF "$STATE/containerd/containerd.sock"; then
+            found="$found ${process#/proc/}"
+        fi
+    done
+    with_descendants "$found"
+}
+
+end() { # end <function that lists processes> <signal>...
+    list=$1
+    shift
+    for signal in "$@"; do
+        # shellcheck disable=SC2046 # an argument for each
+        kill -s "$signal" $($list) 2>/dev/null
+        for _ in 1 2 3 4 5 6 7 8 9 10; do
+            left=$($list)
+            [ -n "$left" ] || return 0
+            sleep 1
+        done
+    done
+    echo "skiff: these processes do not end: $left" >&2
+    exit 1
+}
+
+# The mount points below a folder, the deepest first, escaped for printf's %b.
+mounts_below() {
+    awk -v folder="$1/" 'index($2, folder) == 1 { print $2 }' /proc/self/mounts | sed 's/\\/\\0/g' | LC_ALL=C sort -r
+}
+
+unmount_below() {
+    mounts_below "$1" | while IFS= read -r point; do
+        point=$(printf '%b' "$point")
+        umount "$point" 2>/dev/null || umount -l "$point"
+    done
+    [ -z "$(mounts_below "$1")" ] || { echo "skiff: something stays mounted below $1" >&2 && exit 1; }
+}
+
+# Our chains, and those that portmap has made for our network.
+remove_iptables_rules() { # remove_iptables_rules <iptables or ip6tables>
+    command -v "$1-save" >/dev/null 2>&1 || return 0
+    for table in nat filter; do
+        changes=$("$1-save" -t $table 2>/dev/null | awk '
+            /^:SKIFF-/ { ours[substr($1, 2)] = 1 }
+            /^-A / && $2 !~ /^SKIFF-/ && (/ -j SKIFF-/ || /name: \\"skiff\\".* -j CNI-DN-/) {
+                ours[$NF] = 1
+                print "-D" substr($0, 3)
+            }
+            END {
+                for (chain in ours) print "-F " chain
+                for (chain in ours) print "-X " chain
+            }')
+        [ -z "$changes" ] || printf '*%s\n%s\nCOMMIT\n' $table "$changes" | "$1-restore" -w --noflush
+    done
+}
+
+# Our tables, and the rules that portmap has made for our sandboxes.
+remove_nft_rules() { # remove_nft_rules <ip or ip6>
+    command -v nft >/dev/null 2>&1 || return 0
+    nft delete table "$1" skiff 2>/dev/null
+    changes=$(nft -a list table "$1" cni_hostport 2>/dev/null | awk -v family="$1" -v ids="$containers" '
+        BEGIN { count = split(ids, id, " ") }
+        $1 == "chain" { chain = $2 }
+        { for (i = 1; i <= count; i++) if (index($0, id[i])) print "delete rule", family, "cni_hostport", chain, "handle", $NF }')
+    [ -z "$changes" ] || printf '%s\n' "$changes" | nft -f -
+}
+
+# What matches a pattern in the files that containerd keeps for each container.
+in_bundles() { cat "$BUNDLES"/*/config.json "$BUNDLES"/*/address "$BUNDLES"/*/bootstrap.json 2>/dev/null | grep -Eo "$1" | sort -u; }
 
 for service in $(services); do stop "$service"; done
 # Asked once, since a second time would cut short an orderly end; then made to.
-for signal in TERM KILL; do
-    # shellcheck disable=SC2046 # an argument for each
-    kill -s "$signal" $(processes) 2>/dev/null
-    for _ in 1 2 3 4 5 6 7 8 9 10; do
-        left=$(processes)
-        [ -n "$left" ] || exit 0
-        sleep 1
-    done
+end skiff_processes TERM KILL
+# All at once: the containers of a shim that ended first could not be told from others.
+end runtime_processes KILL KILL
+
+containers=$(for bundle in "$BUNDLES"/*; do [ ! -d "$bundle" ] || printf '%s ' "${bundle##*/}"; done)
+for namespace in $(in_bundles '/run/netns/cni-[0-9a-f-]+'); do
+    umount "$namespace" 2>/dev/null
+    rm -f "$namespace"
 done
-echo "skiff: these processes do not end: $left" >&2
-exit 1
+for socket in $(in_bundles '/run/containerd/s/[0-9a-f]+'); do rm -f "$socket"; done
+for id in $containers; do
+    rm -rf "/run/containerd/runc/k8s.io/$id" /var/lib/cni/results/*-"$id"-*
+done
+unmount_below $STATE
+if owns_kubelet_dir; then
+    unmount_below "$KUBELET"
+    # Only cgroups without a process can be removed.
+    find /sys/fs/cgroup -depth -type d \( -path '/sys/fs/cgroup/kubepods*' -o -path '/sys/fs/cgroup/*/kubepods*' \) \
+        2>/dev/null | while IFS= read -r cgroup; do
+        uid=$(printf '%s\n' "$cgroup" | tr _ - | sed -n 's/.*[/-]pod\([0-9a-f-]\{32,36\}\).*/\1/p')
+        [ -z "$uid" ] || [ ! -d "$KUBELET/pods/$uid" ] || rmdir "$cgroup" 2>/dev/null
+    done
+fi
+# Other runtimes name their bridge cni0 too.
+[ ! -d $STATE/cni/networks/skiff ] || ip link delete cni0 2>/dev/null
+for tool in iptables ip6tables; do remove_iptables_rules $tool; done
+for family in ip ip6; do remove_nft_rules $family; done
+rm -rf $STATE
 SCRIPT
 }
 
@@ -445,6 +655,8 @@ UNIT=$(unit_of "$1")
 ENVIRONMENT=$(environment_of "$1")
 SCRIPTS=$SCRIPT_DIR
 KEEP_BINARY=$KEEP_BINARY
+LINKS="$LINKS"
+RUNTIME=$RUNTIME_DIR
 SCRIPT
     cat <<'SCRIPT'
 
@@ -478,11 +690,21 @@ printf '%s\n' "$data" | while IFS= read -r folder; do
     for part in server agent; do
         case "$folder" in /*) [ ! -e "$folder/$part/LOCK" ] || rm -rf "${folder:?}/$part" ;; esac
     done
+    case "$folder" in /*) [ ! -e "$folder/agent/etc/containerd/config.toml" ] || rm -rf "${folder:?}/agent" ;; esac
     [ ! -e "$folder/node/password" ] || rm -rf "${folder:?}/node"
     rmdir "$folder" 2>/dev/null
 done
-[ "$(readlink "${BINARY%/*}/etcdutl")" != skiff ] || rm -f "${BINARY%/*}/etcdutl"
-$KEEP_BINARY || rm -f "$BINARY"
+if owns_kubelet_dir; then
+    # The killall script has left nothing mounted below it. It may itself be a disk, which stays.
+    rm -rf "$KUBELET" /var/log/pods /var/log/containers 2>/dev/null
+elif [ -d "$KUBELET" ]; then
+    echo "skiff: $KUBELET and the logs of pods stay, since another kubelet has used them"
+fi
+for link in $LINKS; do
+    [ "$(readlink "${BINARY%/*}/$link")" != skiff ] || rm -f "${BINARY%/*}/$link"
+done
+$KEEP_BINARY || rm -rf "$BINARY" "$RUNTIME"
+rmdir "${RUNTIME%/bin}" 2>/dev/null
 rm -rf /var/lib/skiff /etc/skiff "$SCRIPTS/skiff-killall.sh" "$SCRIPTS/$NAME-uninstall.sh"
 echo "skiff: everything is removed"
 SCRIPT
@@ -544,13 +766,14 @@ is_settled() { # is_settled <name> <running>
 upgrade() { # upgrade <name>...
     find_binary
     install_binary
-    install_link
     for name in "$@"; do
         write_scripts "$name"
         CHANGED=$BINARY_CHANGED
         type=$(sed -n 's/^Type=//p' "$(unit_of "$name")")
         write_service "$name" "$(run_line_of "$name")" "${INSTALL_SKIFF_TYPE:-$type}"
         say "$name keeps its settings"
+        install_runtime "$name"
+        install_links
         start_$INIT "$name"
     done
 }
@@ -564,12 +787,13 @@ install() {
     [ "$COMMAND" = server ] || name=skiff-$COMMAND
     [ -z "${INSTALL_SKIFF_NAME:-}" ] || name=skiff-$INSTALL_SKIFF_NAME
     install_binary
-    install_link
     write_scripts "$name"
     CHANGED=$BINARY_CHANGED
     write_service "$name" "$(run_line)" "${INSTALL_SKIFF_TYPE:-notify}"
     [ $INIT = systemd ] || mkdir -p "$CONFIG_DIR"
     put "$(environment_of "$name")" 600 "$(environment)"
+    install_runtime "$name"
+    install_links
     start_$INIT "$name"
 }
 
@@ -580,6 +804,7 @@ choose_bin_dir() {
         die "skiff is installed in $BIN_DIR; uninstall it first, or leave INSTALL_SKIFF_BIN_DIR out"
     fi
     BIN_DIR=${BIN_DIR:-${INSTALL_SKIFF_BIN_DIR:-/usr/local/bin}}
+    RUNTIME_DIR=$(dirname "$BIN_DIR")/lib/skiff/bin
     SCRIPT_DIR=$BIN_DIR
     KEEP_BINARY=false
     if asked BIN_DIR_READ_ONLY; then

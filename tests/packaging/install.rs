@@ -149,6 +149,7 @@ fn what_cannot_be_is_refused_and_changes_nothing() {
         ("INSTALL_SKIFF_SKIP_START=maybe", "", "must be true or false"),
         ("INSTALL_SKIFF_BINARY=/nowhere", "", "/nowhere is not there"),
         ("INSTALL_SKIFF_BINARY=/bin/busybox", "", "is no skiff for this machine"),
+        ("INSTALL_SKIFF_RUNTIME_DIR=/nowhere", "", "/nowhere is no folder"),
         ("INSTALL_SKIFF_SHA256=abc", "", "another checksum"),
         ("INSTALL_SKIFF_SKIP_DOWNLOAD=true", "", "which binary?"),
         ("INSTALL_SKIFF_BIN_DIR=/no/where", "", "/no/where is not there"),

@@ -3,6 +3,7 @@
 
 mod install;
 mod machine;
+mod runtime;
 mod shells;
 
 use std::path::{Path, PathBuf};
@@ -113,7 +114,6 @@ fn help_leads_to_every_command_and_names_what_was_meant() {
         (vec!["sevrer"], "did you mean `skiff server`?"),
         (vec!["chek-config"], "did you mean `skiff check-config`?"),
         (vec!["help", "tokne"], "did you mean `skiff token`?"),
-        (vec!["kubectl", "get", "pods"], "not offered yet"),
         (vec!["completion", "bahs"], "did you mean bash?"),
         (vec!["completion"], "name a shell"),
         (vec!["man"], "name the folder"),
