@@ -101,8 +101,10 @@ impl<'a> Scanner<'a> {
         if self.peek()? == b'>' {
             return None;
         }
-        let name = self.take_while(|byte| !byte.is_ascii_whitespace() && !b"/>=".contains(&byte));
-        let name = &self.page[name];
+        // The first byte belongs to the name even where it is `=`.
+        self.at += 1;
+        let rest = self.take_while(|byte| !byte.is_ascii_whitespace() && !b"/>=".contains(&byte));
+        let name = &self.page[rest.start - 1..rest.end];
         self.take_while(|byte| byte.is_ascii_whitespace());
         if self.peek()? != b'=' {
             return Some((name, self.at..self.at));
