@@ -19,6 +19,7 @@ short_settings() {
     skiff.server) echo SKIFF_RENEWALS=2 SKIFF_RESET_KILLS=3 SKIFF_START_ORDERS=2 ;;
     jepsen-tests.smoke) echo SKIFF_JEPSEN_SECONDS=8 ;;
     jepsen-tests.checkers) echo PROPTEST_CASES=1000 ;;
+    skiff-raft.simulation) echo SKIFF_SIM_SEEDS=6 ;;
     skiff-raft.skiff_raft) echo PROPTEST_CASES=150 ;;
     skiff-store.skiff_store | skiff-kine-api.api) echo PROPTEST_CASES=48 ;;
     *.interleavings) echo SKIFF_SHUTTLE_RUNS=400 ;;
