@@ -154,7 +154,9 @@ impl Admission for LimitRanger {
                 .for_each(|limit| problems.extend(check(limit, &object["spec"]["resources"])));
         } else {
             for list in ["initContainers", "containers"] {
-                for container in object["spec"][list].as_array_mut().into_iter().flatten() {
+                for container in
+                    object["spec"].get_mut(list).and_then(Value::as_array_mut).into_iter().flatten()
+                {
                     of("Container").for_each(|limit| complete(container, limit));
                     of("Container").for_each(|limit| problems.extend(check(limit, &container["resources"])));
                 }

@@ -66,6 +66,10 @@ impl Engine {
         let name = object::text(&new, "metadata.name").to_owned();
         let target = Target { resource: resource.clone(), namespace: namespace.to_owned(), name, part: None };
         self.admit(writer, &target, Operation::Create, Some(&mut new), None).await?;
+        if resource.builtin() == "Pod" {
+            // Admission has added to it. Left out of its normal form, its first update would count as a new generation.
+            new = normal(new, schema)?;
+        }
         let taken = self.provide(writer, &target, &mut new, None).await?;
         let made = self.insert(writer, &target, new).await;
         // After a time-out the object may be there, and have what was taken for it.

@@ -116,6 +116,28 @@ async fn a_node_reports_and_deletes_with_uid_preconditions() {
 }
 
 #[tokio::test]
+async fn only_a_change_of_the_spec_is_a_new_generation() {
+    let (server, _) = start().await;
+    crate::node::pod(&server, "bound", "n1", &["c"]).await;
+    for (subresource, patch, generation) in [
+        ("/status", json!({ "status": { "phase": "Running" } }), 1),
+        ("", json!({ "metadata": { "labels": { "a": "b" } } }), 1),
+        ("/resize", json!({}), 1),
+        ("/status", json!({ "status": { "podIP": "10.42.0.2" } }), 1),
+        (
+            "/ephemeralcontainers",
+            json!({ "spec": { "ephemeralContainers": [{ "name": "e", "image": "i" }] } }),
+            2,
+        ),
+        ("", json!({ "spec": { "activeDeadlineSeconds": 60 } }), 3),
+    ] {
+        let pod =
+            server.patch(&format!("{PODS}/bound{subresource}"), STRATEGIC, &patch.to_string()).await.good();
+        assert_eq!(pod["metadata"]["generation"], generation, "{patch}");
+    }
+}
+
+#[tokio::test]
 async fn a_resize_changes_cpu_and_memory_within_the_limits_of_the_namespace() {
     let (server, _) = start().await;
     let resize = async |list: &str, name: &str, resources: Value| {

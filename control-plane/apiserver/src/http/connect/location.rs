@@ -4,8 +4,8 @@
 use std::net::{IpAddr, SocketAddr};
 
 use rand::seq::SliceRandom;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Deserializer};
 
 use super::transport::Backend;
 use crate::engine::Target;
@@ -34,8 +34,11 @@ type Service = View<ServiceSpec, serde::de::IgnoredAny>;
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct PodSpec {
     node_name: String,
+    #[serde(deserialize_with = "nullable")]
     init_containers: Vec<Container>,
+    #[serde(deserialize_with = "nullable")]
     containers: Vec<Container>,
+    #[serde(deserialize_with = "nullable")]
     ephemeral_containers: Vec<Container>,
 }
 
@@ -43,6 +46,7 @@ pub(super) struct PodSpec {
 #[serde(default)]
 struct Container {
     name: String,
+    #[serde(deserialize_with = "nullable")]
     ports: Vec<ContainerPort>,
 }
 
@@ -57,7 +61,7 @@ struct ContainerPort {
 pub(super) struct PodStatus {
     #[serde(rename = "podIP")]
     pod_ip: String,
-    #[serde(rename = "podIPs")]
+    #[serde(rename = "podIPs", deserialize_with = "nullable")]
     pod_ips: Vec<PodIp>,
 }
 
@@ -70,6 +74,7 @@ struct PodIp {
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct NodeStatus {
+    #[serde(deserialize_with = "nullable")]
     addresses: Vec<NodeAddress>,
     daemon_endpoints: DaemonEndpoints,
 }
@@ -97,6 +102,7 @@ struct DaemonEndpoint {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct ServiceSpec {
+    #[serde(deserialize_with = "nullable")]
     ports: Vec<ServicePort>,
 }
 
@@ -105,6 +111,11 @@ struct ServiceSpec {
 struct ServicePort {
     name: String,
     port: i64,
+}
+
+/// A stored list may be `null`.
+fn nullable<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Vec<T>, D::Error> {
+    Ok(Option::deserialize(deserializer)?.unwrap_or_default())
 }
 
 impl Pod {
