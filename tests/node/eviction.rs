@@ -1,4 +1,6 @@
 //! Eviction, a full disk, and image garbage collection.
+//!
+//! The victims ignore SIGTERM: upstream reports an evicted pod whose containers exit with 0 as Succeeded.
 
 use serde_json::Value;
 use skiff_test_support::{Rng, disk::leave_free};
@@ -54,7 +56,7 @@ fn a_full_disk_evicts_and_the_node_recovers() {
     ]);
     let ns = cluster.namespace("full-disk");
     let critical = ns.run_pod("critical", CRITICAL);
-    ns.run_pod("victim", "containers: [{serve: head -c 1000000 /dev/zero > /tmp/file}]");
+    ns.run_pod("victim", "containers: [{script: head -c 1000000 /dev/zero > /tmp/file; exec sleep 1000000}]");
 
     let filler = leave_free(&ns.node.host.path("/var/lib"), 0).unwrap();
     wait_pressure(&cluster, "DiskPressure", "KubeletHasDiskPressure");
@@ -87,12 +89,7 @@ fn image_gc_removes_only_unused_pulled_images() {
     crate::shared::wait_cleaned_up(ns.node, ns.delete_pod("unused").uid());
     assert_eq!(ns.node.has_image(&unused), Ok(true));
 
-    // Images are collected at the start, and then only every few minutes. Without its archive, an image that
-    // was collected would not come back.
-    ns.node.end("TERM");
-    ns.node.host.script("rm /var/lib/skiff/agent/images/*imported*");
     leave_free(&ns.node.host.path("/var/lib"), (DISK_MIB << 20) / 4).unwrap();
-    ns.node.start();
     eventually("the unused image is removed", || expect_eq(ns.node.has_image(&unused)?, false));
     // Less can be freed than is asked for: the event marks the end of the round.
     eventually("the node reports it", || {
@@ -115,8 +112,10 @@ fn memory_pressure_evicts_those_above_their_request_first() {
     let cluster = start(Options { agents: 1, agentless_servers: true, ..Options::default() });
     let ns = cluster.namespace("memory-pressure");
     let critical = ns.run_pod("critical", CRITICAL);
-    ns.run_pod("within", "containers: [{resources: {requests: {memory: 64Mi}}}]");
-    ns.run_pod("above", "{}");
+    for (name, request) in [("within", "64Mi"), ("above", "1Ki")] {
+        let resources = format!("resources: {{requests: {{memory: {request}}}}}");
+        ns.run_pod(name, &format!("containers: [{{script: exec sleep 1000000, {resources}}}]"));
+    }
     let restart = |flags: &[&str]| {
         ns.node.end("TERM");
         ns.node.set_kubelet_args(flags);
@@ -146,9 +145,9 @@ fn a_pod_above_its_storage_limit_is_evicted() {
     let ns = scenario("storage-limit");
     let spec = "
         volumes: [{name: data, emptyDir: {sizeLimit: 1Mi}}]
-        containers: [{serve: head -c 3000000 /dev/zero > /data/file, volumeMounts: [{name: data, mountPath: /data}]}]";
+        containers: [{script: head -c 3000000 /dev/zero > /data/file; exec sleep 1000000, volumeMounts: [{name: data, mountPath: /data}]}]";
     ns.create_pod("volume", spec);
-    ns.create_pod("layer", "containers: [{serve: head -c 3000000 /dev/zero > /tmp/file, resources: {limits: {ephemeral-storage: 1Mi}}}]");
+    ns.create_pod("layer", "containers: [{script: head -c 3000000 /dev/zero > /tmp/file; exec sleep 1000000, resources: {limits: {ephemeral-storage: 1Mi}}}]");
     wait_evicted(&ns, "volume", r#"Usage of EmptyDir volume "data" exceeds the limit "1Mi""#);
     wait_evicted(&ns, "layer", "Pod ephemeral local storage usage exceeds the total limit of containers 1Mi");
 }
