@@ -27,7 +27,6 @@ mod process;
 mod programs;
 mod registries;
 mod supervisor;
-mod watch;
 
 pub use config::Config;
 pub use error::Error;

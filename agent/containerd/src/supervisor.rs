@@ -15,8 +15,8 @@ use crate::config_toml::Setup;
 use crate::files::blocking;
 use crate::images::{ImageFailures, Images};
 use crate::process::{self, Process};
-use crate::watch::DirWatch;
 use crate::{Config, Error};
+use skiff_fswatch::DirWatch;
 
 /// The first and the longest delay before a restart.
 const RESTART_DELAY: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(30));

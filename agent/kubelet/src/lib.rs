@@ -1,1 +1,46 @@
-//! The kubelet: runs the pods of a node and reports them.
+//! The kubelet: runs the pods that are bound to a node, and reports them and the node.
+//!
+//! ```text
+//! pods/       which pods the node has: from the API server and from files; their status back
+//! admission/  whether a pod fits and may run here
+//! worker/     one task for each pod, which reconciles it with the runtime
+//! spec/       a pod's spec as CRI wants it: environment, mounts, security, resources, DNS
+//! prober/     probes and lifecycle hooks
+//! images/     pulls, credentials, garbage collection
+//! node/       the Node, its status and its lease
+//! eviction/   what happens when the node runs low
+//! runtime     the runtime's health, and its events as wake-ups of workers
+//! ```
+//!
+//! What runs is known from the runtime alone, so a restart of the kubelet disturbs no container. Workers sleep
+//! until their pod, one of its containers, probes or sources changes, or a back-off ends.
+//!
+//! Upstream: `pkg/kubelet`.
+
+mod admission;
+mod config;
+mod context;
+mod error;
+mod eviction;
+mod images;
+mod job;
+mod kubelet;
+mod logs;
+mod metrics;
+mod names;
+mod node;
+mod pods;
+mod prober;
+mod runtime;
+mod spec;
+#[cfg(test)]
+mod testing;
+mod userns;
+mod worker;
+
+pub use config::{Config, ConfigError, FlagEffect, Signal, Threshold};
+pub use error::KubeletError;
+pub use kubelet::Kubelet;
+
+/// What the node reports as `kubeletVersion`.
+pub const VERSION: &str = concat!("v1.36.0+skiff", env!("CARGO_PKG_VERSION"));

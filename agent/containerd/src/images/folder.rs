@@ -10,7 +10,7 @@ use tracing::{info, warn};
 use super::source::{self, Fingerprint, Kind};
 use super::{Images, ImportError};
 use crate::files::blocking;
-use crate::watch::DirWatch;
+use skiff_fswatch::DirWatch;
 
 /// A file that changes within this time is still being written; closing it brings the next pass.
 const SETTLE: Duration = Duration::from_millis(300);

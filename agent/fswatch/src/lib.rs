@@ -13,7 +13,8 @@ const RESYNC: Duration = Duration::from_secs(30);
 /// Events that follow one another within this time are one change, as when an editor saves.
 const COALESCE: Duration = Duration::from_millis(200);
 
-pub(crate) struct DirWatch {
+/// A folder, or a file, that is watched.
+pub struct DirWatch {
     dir: PathBuf,
     /// It reads like a pipe.
     inotify: Option<Receiver>,
@@ -21,7 +22,7 @@ pub(crate) struct DirWatch {
 
 impl DirWatch {
     /// Changes count from now on.
-    pub(crate) fn new(dir: &Path) -> DirWatch {
+    pub fn new(dir: &Path) -> DirWatch {
         let inotify = inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK).ok();
         let watch = DirWatch {
             dir: dir.to_owned(),
@@ -44,7 +45,7 @@ impl DirWatch {
     }
 
     /// Returns when something may have changed since the last call.
-    pub(crate) async fn changed(&mut self) {
+    pub async fn changed(&mut self) {
         let Some(inotify) = &self.inotify else { return sleep(RESYNC).await };
         if timeout(RESYNC, inotify.readable()).await.is_ok() {
             sleep(COALESCE).await;

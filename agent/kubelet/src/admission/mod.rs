@@ -1,0 +1,283 @@
+//! Whether a pod may run on this node. The scheduler has asked much of this, but a pod may name its node itself.
+//!
+//! Upstream: `pkg/kubelet/lifecycle`.
+
+mod affinity;
+pub(crate) mod resize;
+pub(crate) mod sysctl;
+
+use std::sync::Arc;
+
+use skiff_kube::core::{ContainerPort, Node, Pod};
+use skiff_kube::pod::{Qos, containers, qos, requests, spec};
+use skiff_kube::{Quantity, quantity};
+
+pub(crate) use resize::ResizePending;
+
+use crate::Config;
+use crate::context::Context;
+use crate::eviction::{Pressure, is_critical};
+use crate::node::Machine;
+use crate::pods::is_static;
+use crate::runtime::RuntimeState;
+use crate::spec::security::needs_apparmor;
+
+/// A pod, and the node that it wants to run on.
+pub(crate) struct Candidate<'a> {
+    pod: &'a Pod,
+    /// `None` for a static pod while the API server is away.
+    node: Option<&'a Node>,
+    /// The other pods that hold resources.
+    others: &'a [Arc<Pod>],
+    config: &'a Config,
+    machine: &'a Machine,
+    runtime: Arc<RuntimeState>,
+    pressure: Pressure,
+}
+
+/// Why a pod may not run here; shown as upstream's message.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Rejection {
+    #[error(
+        "Node didn't have enough resource: {resource}, requested: {requested}, used: {used}, capacity: {capacity}"
+    )]
+    OutOf { resource: String, requested: i64, used: i64, capacity: i64 },
+    #[error("Predicate NodePorts failed: node(s) didn't have free ports for the requested pod ports")]
+    Ports,
+    #[error("Predicate NodeAffinity failed: node(s) didn't match Pod's node affinity/selector")]
+    Affinity,
+    #[error("Predicate TaintToleration failed: node(s) had taints that the pod didn't tolerate")]
+    Taint,
+    #[error("The node had condition: [{0}]. ")]
+    Pressure(String),
+    #[error("forbidden sysctl: {0:?} {1}")]
+    Sysctl(String, &'static str),
+    #[error("Failed to admit pod as the OS field doesn't match node OS")]
+    Os,
+    #[error("Cannot enforce AppArmor: AppArmor is not enabled on the host")]
+    AppArmor,
+    #[error("SupplementalGroupsPolicy=Strict is not supported in this node")]
+    SupplementalGroupsPolicy,
+    #[error("Pod requires node features that are not available: {0}")]
+    Feature(&'static str),
+}
+
+impl Rejection {
+    /// The pod's `status.reason`.
+    pub(crate) fn reason(&self) -> String {
+        let reason = match self {
+            Rejection::OutOf { resource, .. } => return format!("OutOf{resource}"),
+            Rejection::Ports => "NodePorts",
+            Rejection::Affinity => "NodeAffinity",
+            Rejection::Taint => "TaintToleration",
+            Rejection::Pressure(_) => "Evicted",
+            Rejection::Sysctl(..) => "SysctlForbidden",
+            Rejection::Os => "PodOSNotSupported",
+            Rejection::AppArmor => "AppArmor",
+            Rejection::SupplementalGroupsPolicy => "SupplementalGroupsPolicyNotSupported",
+            Rejection::Feature(_) => "PodFeatureUnsupported",
+        };
+        reason.to_owned()
+    }
+}
+
+impl<'a> Candidate<'a> {
+    pub(crate) fn new(
+        context: &'a Context,
+        pod: &'a Pod,
+        node: Option<&'a Node>,
+        others: &'a [Arc<Pod>],
+    ) -> Self {
+        let (runtime, pressure) = (context.runtime.borrow().clone(), *context.pressure.borrow());
+        Candidate { pod, node, others, config: &context.config, machine: &context.machine, runtime, pressure }
+    }
+
+    fn allocatable(&self, resource: &str) -> Option<&Quantity> {
+        let extended = || self.node?.status.as_ref()?.allocatable.as_ref()?.get(resource);
+        self.machine.allocatable.get(resource).or_else(extended)
+    }
+
+    fn check_resources(&self) -> Result<(), Rejection> {
+        let others: Vec<_> = self.others.iter().map(|other| requests(other)).collect();
+        for (resource, amount) in requests(self.pod) {
+            let scale = if resource == "cpu" { quantity::milli_value } else { quantity::value };
+            // An extended resource that the node does not know is the cluster's, and not its to count.
+            let Some(capacity) =
+                self.allocatable(&resource).map(scale).or((!resource.contains('/')).then_some(0))
+            else {
+                continue;
+            };
+            let used = others
+                .iter()
+                .filter_map(|other| other.get(&resource))
+                .map(scale)
+                .fold(0, i64::saturating_add);
+            let requested = scale(&amount);
+            if requested > 0 && requested > capacity.saturating_sub(used) {
+                return Err(Rejection::OutOf { resource, requested, used, capacity });
+            }
+        }
+        Ok(())
+    }
+
+    fn check_pressure(&self) -> Result<(), Rejection> {
+        let conditions = self.pressure.conditions();
+        let bears_memory_pressure = || {
+            qos(self.pod) != Qos::BestEffort
+                || affinity::tolerates(self.pod, "node.kubernetes.io/memory-pressure", None, "NoSchedule")
+        };
+        if conditions.is_empty() || (conditions == ["MemoryPressure"] && bears_memory_pressure()) {
+            return Ok(());
+        }
+        Err(Rejection::Pressure(conditions.join(" ")))
+    }
+
+    fn check_features(&self) -> Result<(), Rejection> {
+        let spec = spec(self.pod);
+        let strict = spec.security_context.as_ref().and_then(|c| c.supplemental_groups_policy.as_deref())
+            == Some("Strict");
+        let mut rules =
+            containers(self.pod).flat_map(|container| container.restart_policy_rules.iter().flatten());
+        let refused = [
+            (spec.os.as_ref().is_some_and(|os| os.name != "linux"), Rejection::Os),
+            (!self.machine.has_apparmor && needs_apparmor(self.pod), Rejection::AppArmor),
+            (
+                strict && !self.runtime.features.is_some_and(|f| f.supplemental_groups_policy),
+                Rejection::SupplementalGroupsPolicy,
+            ),
+            (
+                rules.any(|rule| rule.action != "Restart"),
+                Rejection::Feature("RestartAllContainersOnContainerExits"),
+            ),
+            (
+                spec.resource_claims.iter().flatten().next().is_some(),
+                Rejection::Feature("DynamicResourceAllocation"),
+            ),
+        ];
+        refused.into_iter().find(|(holds, _)| *holds).map_or(Ok(()), |(_, rejection)| Err(rejection))
+    }
+}
+
+/// Decides on a new pod.
+pub(crate) fn admit(candidate: &Candidate<'_>) -> Result<(), Rejection> {
+    let Candidate { pod, node, others, config, .. } = *candidate;
+    candidate.check_features()?;
+    sysctl::check(pod, &config.allowed_unsafe_sysctls)?;
+    if !is_critical(pod) {
+        candidate.check_pressure()?;
+    }
+    // Nothing could make room for a static pod, nor run it elsewhere.
+    if !is_static(pod) {
+        let (used, capacity) = (others.len() as i64, config.max_pods.into());
+        if used >= capacity {
+            return Err(Rejection::OutOf { resource: "pods".to_owned(), requested: 1, used, capacity });
+        }
+        candidate.check_resources()?;
+    }
+    if let Some(node) = node {
+        if !affinity::matches(pod, node) {
+            return Err(Rejection::Affinity);
+        }
+        let mut taints = node.spec.iter().flat_map(|spec| spec.taints.iter().flatten());
+        if taints.any(|t| {
+            t.effect == "NoExecute" && !affinity::tolerates(pod, &t.key, t.value.as_deref(), &t.effect)
+        }) {
+            return Err(Rejection::Taint);
+        }
+    }
+    let taken = |port| others.iter().flat_map(|other| host_ports(other)).any(|other| collide(port, other));
+    if host_ports(pod).any(taken) { Err(Rejection::Ports) } else { Ok(()) }
+}
+
+fn host_ports(pod: &Pod) -> impl Iterator<Item = &ContainerPort> {
+    containers(pod)
+        .flat_map(|container| container.ports.iter().flatten())
+        .filter(|port| port.host_port.unwrap_or(0) > 0)
+}
+
+fn collide(a: &ContainerPort, b: &ContainerPort) -> bool {
+    let any_address = |port: &ContainerPort| matches!(port.host_ip.as_deref(), None | Some("" | "0.0.0.0"));
+    a.host_port == b.host_port
+        && a.protocol.as_deref().unwrap_or("TCP") == b.protocol.as_deref().unwrap_or("TCP")
+        && (any_address(a) || any_address(b) || a.host_ip == b.host_ip)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::testing::{object, pod};
+
+    /// On a node with one core, beside a pod that has 600m and port 80 of one address.
+    pub(super) fn with_candidate<T>(spec: Value, pressure: Pressure, decide: fn(&Candidate<'_>) -> T) -> T {
+        let config = Config::new("n".to_owned(), Vec::new());
+        let machine =
+            Machine { allocatable: [("cpu".to_owned(), Quantity("1".into()))].into(), ..Machine::default() };
+        let node: Node = object(json!({
+            "metadata": {"name": "n", "labels": {"disk": "ssd", "rack": "7"}},
+            "status": {"allocatable": {"example.com/gpu": "1"}},
+        }));
+        let port = json!({"containerPort": 80, "hostPort": 80, "hostIP": "10.0.0.1"});
+        let other = json!({"name": "c", "ports": [port], "resources": {"requests": {"cpu": "600m"}}});
+        let others = [Arc::new(pod(json!({"containers": [other]})))];
+        let (pod, runtime) = (&pod(spec), Arc::default());
+        decide(&Candidate {
+            pod,
+            node: Some(&node),
+            others: &others,
+            config: &config,
+            machine: &machine,
+            runtime,
+            pressure,
+        })
+    }
+
+    fn reason(spec: Value, pressure: Pressure) -> String {
+        with_candidate(spec, pressure, admit).err().map(|rejection| rejection.reason()).unwrap_or_default()
+    }
+
+    pub(super) fn requesting(requests: Value) -> Value {
+        json!({"containers": [{"name": "c", "resources": {"requests": requests}}]})
+    }
+
+    #[test]
+    fn each_rejection_has_upstreams_reason() {
+        let port = |ip: &str| json!({"containers": [{"name": "c", "ports": [{"containerPort": 1, "hostPort": 80, "hostIP": ip}]}]});
+        let sysctl = |name: &str, host: bool| json!({"hostNetwork": host, "securityContext": {"sysctls": [{"name": name, "value": "1"}]}});
+        let rack = |operator: &str| {
+            let term = json!({"matchExpressions": [{"key": "rack", "operator": operator, "values": ["5"]}]});
+            json!({"affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}}}})
+        };
+        for (spec, expected) in [
+            (requesting(json!({"cpu": "400m", "example.com/gpu": "1", "example.com/licence": "9"})), ""),
+            (requesting(json!({"cpu": "401m"})), "OutOfcpu"),
+            (requesting(json!({"example.com/gpu": "2"})), "OutOfexample.com/gpu"),
+            (port("10.0.0.2"), ""),
+            (port(""), "NodePorts"),
+            (json!({"nodeSelector": {"disk": "hdd"}}), "NodeAffinity"),
+            (rack("Gt"), ""),
+            (rack("In"), "NodeAffinity"),
+            (sysctl("net/ipv4/tcp_syncookies", false), ""),
+            (sysctl("net.ipv4.tcp_syncookies", true), "SysctlForbidden"),
+            (sysctl("kernel.msgmax", false), "SysctlForbidden"),
+            (json!({"os": {"name": "windows"}}), "PodOSNotSupported"),
+            (
+                json!({"containers": [{"name": "c", "securityContext": {"appArmorProfile": {"type": "RuntimeDefault"}}}]}),
+                "AppArmor",
+            ),
+        ] {
+            assert_eq!(reason(spec.clone(), Pressure::default()), expected, "{spec}");
+        }
+    }
+
+    #[test]
+    fn pressure_keeps_out_the_pods_that_it_would_evict() {
+        let (memory, disk) =
+            (Pressure { memory: true, ..Default::default() }, Pressure { disk: true, ..Default::default() });
+        assert_eq!(reason(json!({}), memory), "Evicted");
+        assert_eq!(reason(requesting(json!({"cpu": "1m"})), memory), "");
+        assert_eq!(reason(requesting(json!({"cpu": "1m"})), disk), "Evicted");
+        assert_eq!(reason(json!({"priority": 2_000_000_000}), disk), "");
+    }
+}

@@ -1,0 +1,146 @@
+//! Watches what the node has left, reports pressure, and evicts pods to end it.
+//!
+//! Upstream: `pkg/kubelet/eviction`.
+
+mod observe;
+mod rank;
+mod storage_limits;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use skiff_kube::core::Pod;
+use skiff_kube::{Object, pod};
+use tokio::time::{Instant, sleep};
+
+pub(crate) use observe::Pressure;
+use observe::{Breach, Observer};
+
+use crate::context::Context;
+use crate::images::{self, Collector};
+use crate::pods::{Kill, KillCause, PodHandle, Stage, is_static};
+use crate::{Signal, Threshold};
+
+const INTERVAL: Duration = Duration::from_secs(10);
+/// How long an evicted pod may take to give its resources back, beyond its grace period.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
+const RELEASE_POLL: Duration = Duration::from_millis(250);
+/// The priority of `system-cluster-critical`.
+const CRITICAL_PRIORITY: i32 = 2_000_000_000;
+
+/// Whether a pod is never evicted.
+pub(crate) fn is_critical(pod: &Pod) -> bool {
+    is_static(pod) || pod::spec(pod).priority.unwrap_or(0) >= CRITICAL_PRIORITY
+}
+
+pub(crate) async fn run(context: Arc<Context>) {
+    let (mut observer, mut collector, mut failing) = (Observer::default(), Collector::default(), false);
+    loop {
+        let evicted = match Box::pin(synchronize(&context, &mut observer, &mut collector)).await {
+            Ok(evicted) => {
+                failing = false;
+                evicted
+            }
+            Err(error) => {
+                if !std::mem::replace(&mut failing, true) {
+                    tracing::warn!(%error, "cannot read what the node has left; no pod is evicted meanwhile");
+                }
+                false
+            }
+        };
+        if !evicted {
+            sleep(INTERVAL).await;
+        }
+    }
+}
+
+/// Says whether it has evicted a pod; the next may be due at once then.
+async fn synchronize(
+    context: &Context,
+    observer: &mut Observer,
+    collector: &mut Collector,
+) -> Result<bool, skiff_stats::Error> {
+    let mut observe = async || {
+        let resources = context.stats.node().await?;
+        let (pressure, breach) =
+            observer.observe(&context.config, &context.machine.pods_limits, &resources, Instant::now());
+        if context.pressure.send_replace(pressure) != pressure {
+            context.node_changed.notify_one();
+        }
+        Ok::<_, skiff_stats::Error>((resources, breach))
+    };
+    let (resources, mut breach) = observe().await?;
+    collector.collect_if_due(context, resources.image_fs.bytes).await;
+    if let Some(Breach { signal, .. }) = breach {
+        let message = format!("Attempting to reclaim {}", resource(signal));
+        context.recorder.warning(&context.node_reference(), "EvictionThresholdMet", message);
+        if !matches!(signal, Signal::MemoryAvailable | Signal::PidAvailable) {
+            images::remove_unused(context, u64::MAX).await;
+            breach = observe().await?.1;
+        }
+    }
+    match breach {
+        Some(breach) => Ok(relieve(context, breach, resources.dedicated_image_fs).await),
+        None => Ok(storage_limits::enforce(context).await),
+    }
+}
+
+/// The resource as messages name it.
+fn resource(signal: Signal) -> &'static str {
+    match signal {
+        Signal::MemoryAvailable => "memory",
+        Signal::NodeFsAvailable | Signal::ImageFsAvailable => "ephemeral-storage",
+        Signal::NodeFsInodesFree | Signal::ImageFsInodesFree => "inodes",
+        Signal::PidAvailable => "pids",
+    }
+}
+
+/// The pods that can be evicted.
+fn candidates(context: &Context) -> Vec<Arc<PodHandle>> {
+    let mut handles = context.pods.active();
+    handles.retain(|handle| !is_critical(&handle.pod()) && handle.state().kill.is_none());
+    handles
+}
+
+/// Evicts the pod that ranks first; says whether there was one.
+async fn relieve(context: &Context, breach: Breach, dedicated_image_fs: bool) -> bool {
+    let handles = candidates(context);
+    let pods: Vec<_> = handles.iter().map(|handle| handle.pod()).collect();
+    if pods.is_empty() {
+        return false;
+    }
+    // Where the runtime cannot tell what pods use, as on a full disk, their priority alone decides.
+    let summary = context.stats.summary(&pods, breach.signal == Signal::MemoryAvailable).await;
+    let stats = summary.map(|summary| summary.pods).unwrap_or_default();
+    let Some(first) = rank::first(&pods, &stats, breach.signal, dedicated_image_fs) else { return false };
+    let message = format!(
+        "The node was low on resource: {}. Threshold quantity: {}, available: {}. ",
+        resource(breach.signal),
+        Threshold::Amount(breach.threshold),
+        Threshold::Amount(breach.available),
+    );
+    let most = context.config.eviction_max_pod_grace_period;
+    let grace = if breach.soft { (most >= 0).then_some(most) } else { Some(1) };
+    evict(context, &handles[first], KillCause::NodePressure, breach.signal.name(), message, grace).await;
+    true
+}
+
+/// Has a pod fail, and waits until what it used is free.
+async fn evict(
+    context: &Context,
+    handle: &PodHandle,
+    cause: KillCause,
+    signal: &str,
+    message: String,
+    grace: Option<i64>,
+) {
+    tracing::warn!(pod = %handle.key, message, "evicting a pod");
+    context.recorder.warning(&handle.pod().reference(), "Evicted", &message);
+    context.metrics.evictions.with_label_values(&[signal]).inc();
+    handle.kill(Kill { cause, reason: "Evicted".to_owned(), message, grace });
+    let limit = RELEASE_TIMEOUT + Duration::from_secs(grace.unwrap_or(30).clamp(0, 3600).unsigned_abs());
+    let began = Instant::now();
+    while handle.state().stage < Stage::Released && began.elapsed() < limit {
+        sleep(RELEASE_POLL).await;
+    }
+}

@@ -1,0 +1,137 @@
+//! From the node's levels to its pressure conditions, and to the threshold that calls for an eviction.
+//!
+//! Upstream: `pkg/kubelet/eviction/helpers.go`.
+
+use std::collections::BTreeMap;
+
+use skiff_cgroups::Limits;
+use skiff_stats::{Level, NodeResources};
+use tokio::time::Instant;
+
+use crate::{Config, Signal, Threshold};
+
+/// The node's pressure conditions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Pressure {
+    pub(crate) memory: bool,
+    pub(crate) disk: bool,
+    pub(crate) pids: bool,
+}
+
+impl Pressure {
+    /// The types of those that hold.
+    pub(crate) fn conditions(self) -> Vec<&'static str> {
+        let all = [("MemoryPressure", self.memory), ("DiskPressure", self.disk), ("PIDPressure", self.pids)];
+        all.into_iter().filter(|(_, holds)| *holds).map(|(kind, _)| kind).collect()
+    }
+}
+
+/// A threshold that is met.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Breach {
+    pub(super) signal: Signal,
+    pub(super) threshold: u64,
+    pub(super) available: u64,
+    pub(super) soft: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Observer {
+    /// When a threshold of a signal was last met.
+    last_met: BTreeMap<Signal, Instant>,
+    /// Since when a soft threshold has been met without a break.
+    soft_since: BTreeMap<Signal, Instant>,
+}
+
+impl Observer {
+    /// Of several thresholds that call for an eviction, that of memory comes first.
+    pub(super) fn observe(
+        &mut self,
+        config: &Config,
+        pods: &Limits,
+        resources: &NodeResources,
+        now: Instant,
+    ) -> (Pressure, Option<Breach>) {
+        let met = |thresholds: &BTreeMap<Signal, Threshold>, soft| -> Vec<Breach> {
+            let levels = thresholds.iter().map(|(signal, threshold)| {
+                let level = level(*signal, pods, resources);
+                let threshold = if level.capacity == 0 { 0 } else { threshold.of(level.capacity) };
+                Breach { signal: *signal, threshold, available: level.available, soft }
+            });
+            levels.filter(|breach| breach.available < breach.threshold).collect()
+        };
+        let (hard, mut soft) = (met(&config.eviction_hard, false), met(&config.eviction_soft, true));
+        self.last_met.retain(|_, at| now - *at < config.eviction_pressure_transition_period);
+        self.last_met.extend(hard.iter().chain(&soft).map(|breach| (breach.signal, now)));
+        self.soft_since.retain(|signal, _| soft.iter().any(|breach| breach.signal == *signal));
+        soft.retain(|Breach { signal, .. }| {
+            let since = *self.soft_since.entry(*signal).or_insert(now);
+            config.eviction_soft_grace_period.get(signal).is_some_and(|grace| now - since >= *grace)
+        });
+        let mut pressure = Pressure::default();
+        for signal in self.last_met.keys() {
+            match signal {
+                Signal::MemoryAvailable => pressure.memory = true,
+                Signal::PidAvailable => pressure.pids = true,
+                _ => pressure.disk = true,
+            }
+        }
+        (pressure, hard.into_iter().chain(soft).min_by_key(|breach| (breach.signal, breach.soft)))
+    }
+}
+
+fn level(signal: Signal, pods: &Limits, resources: &NodeResources) -> Level {
+    match signal {
+        Signal::MemoryAvailable => {
+            // Pods run out of their own cgroup first where memory is reserved.
+            let limit = pods.memory.map_or(u64::MAX, i64::cast_unsigned);
+            let available =
+                resources.memory.available.min(limit.saturating_sub(resources.allocatable_working_set));
+            Level { available, ..resources.memory }
+        }
+        Signal::NodeFsAvailable => resources.node_fs.bytes,
+        Signal::NodeFsInodesFree => resources.node_fs.inodes,
+        Signal::ImageFsAvailable => resources.image_fs.bytes,
+        Signal::ImageFsInodesFree => resources.image_fs.inodes,
+        Signal::PidAvailable => resources.pids,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn a_soft_threshold_evicts_after_its_grace_period_and_pressure_outlasts_it() {
+        let mut config = Config::new("n".to_owned(), Vec::new());
+        for flag in ["eviction-soft=memory.available<1Gi", "eviction-soft-grace-period=memory.available=1m"] {
+            config.set_flag(flag).unwrap();
+        }
+        let (mut observer, start) = (Observer::default(), Instant::now());
+        for (second, mib, under_pressure, soft) in [
+            (0, 2000, false, None),
+            (10, 500, true, None),
+            (60, 2000, true, None),
+            (80, 500, true, None),
+            (140, 500, true, Some(true)),
+            (150, 99, true, Some(false)),
+            (449, 2000, true, None),
+            (450, 2000, false, None),
+        ] {
+            let resources = NodeResources {
+                memory: Level { capacity: 4 << 30, available: mib << 20 },
+                ..Default::default()
+            };
+            let (pressure, breach) = observer.observe(
+                &config,
+                &Limits::default(),
+                &resources,
+                start + Duration::from_secs(second),
+            );
+            assert_eq!(pressure, Pressure { memory: under_pressure, ..Pressure::default() }, "{second}");
+            assert_eq!(breach.map(|breach| breach.soft), soft, "{second}");
+        }
+    }
+}

@@ -1,0 +1,217 @@
+//! Sets the kubelet up and runs its loops. Upstream: `pkg/kubelet/kubelet.go`.
+
+use std::fs::{self, DirBuilder, File, TryLockError};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::Path;
+use std::sync::Arc;
+
+use parking_lot::RwLock;
+use skiff_cgroups::{Cgroups, Driver};
+use skiff_cri::{Cri, pb};
+use skiff_kube::core::{Node, Pod};
+use skiff_kube::events::Recorder;
+use skiff_kube::informer::Informer;
+use skiff_kube::object_cache::ObjectCache;
+use skiff_kube::{Api, Client, ObjectKey, Selector};
+use skiff_kubelet_server::Host;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use crate::context::{Context, node_reference};
+use crate::images::Images;
+use crate::job::blocking;
+use crate::metrics::Metrics;
+use crate::node::Machine;
+use crate::pods::Pods;
+use crate::userns::UserNamespaces;
+use crate::{Config, KubeletError, eviction, logs, node, pods, runtime};
+
+/// A file that upstream's kubelet always keeps in its root folder, and this one never.
+const UPSTREAM_STATE: &str = "cpu_manager_state";
+
+/// The kubelet of one node.
+pub struct Kubelet {
+    config: Arc<Config>,
+    client: Arc<dyn Client>,
+    cri: Cri,
+    recorder: Recorder,
+    node: watch::Sender<Option<Arc<Node>>>,
+    /// There once the runtime has answered.
+    context: RwLock<Option<Arc<Context>>>,
+}
+
+impl Kubelet {
+    /// A kubelet that does not run yet. The client must be authenticated as the node.
+    pub fn new(config: Config, client: Arc<dyn Client>, cri: Cri) -> Arc<Kubelet> {
+        let recorder = Recorder::start(client.clone(), "kubelet", &config.node_name);
+        let (node, context) = (watch::Sender::new(None), RwLock::new(None));
+        Arc::new(Kubelet { config: Arc::new(config), client, cri, recorder, node, context })
+    }
+
+    /// The Node, as the API server has it.
+    pub fn node(&self) -> watch::Receiver<Option<Arc<Node>>> {
+        self.node.subscribe()
+    }
+
+    /// Records a Warning event on the Node.
+    pub fn node_event(&self, reason: &str, message: impl Into<String>) {
+        self.recorder.warning(&node_reference(&self.config.node_name), reason, message);
+    }
+
+    /// Runs pods until it is dropped, which leaves their containers running. It waits for the runtime and the
+    /// API server for as long as they are away.
+    pub async fn run(self: Arc<Self>) -> KubeletError {
+        let (context, _lock) = match Box::pin(self.set_up()).await {
+            Ok(set_up) => set_up,
+            Err(error) => return error,
+        };
+        *self.context.write() = Some(context.clone());
+        self.recorder.normal(&context.node_reference(), "Starting", "Starting kubelet.");
+        let mut tasks = JoinSet::new();
+        tasks.spawn(runtime::monitor(context.clone()));
+        tasks.spawn(runtime::follow_events(context.clone()));
+        tasks.spawn(node::report(context.clone()));
+        tasks.spawn(node::renew_lease(context.clone()));
+        tasks.spawn(pods::run(context.clone()));
+        tasks.spawn(eviction::run(context.clone()));
+        tasks.spawn(logs::rotate(context));
+        let ended = tasks.join_next().await.and_then(Result::err);
+        KubeletError::Task(ended.map_or_else(|| "it returned".to_owned(), |error| error.to_string()))
+    }
+
+    async fn set_up(&self) -> Result<(Arc<Context>, File), KubeletError> {
+        self.config.validate()?;
+        let config = self.config.clone();
+        let (lock, user_namespaces) =
+            blocking(move || claim_folders(&config).map(|lock| (lock, UserNamespaces::load(&config))))
+                .await?;
+
+        let (runtime_name, driver, state) = runtime::wait_until_up(&self.cri).await;
+        let driver = match driver {
+            Some(pb::CgroupDriver::Systemd) => Driver::Systemd,
+            Some(pb::CgroupDriver::Cgroupfs) => Driver::Cgroupfs,
+            None => self.config.cgroup_driver.unwrap_or(Driver::Cgroupfs),
+        };
+        let config = self.config.clone();
+        let cgroups = Arc::new(blocking(move || Cgroups::detect(driver, &config.cgroup_root)).await?);
+        let Config { node_name, root_dir, pod_logs_dir, .. } = Config::clone(&self.config);
+        let stats =
+            skiff_stats::Provider::new(self.cri.clone(), cgroups.clone(), node_name, root_dir, pod_logs_dir);
+        let (hardware, config, top) = (stats.machine().await?, self.config.clone(), cgroups.clone());
+        let machine = blocking(move || {
+            let machine = Machine::read(&config, hardware)?;
+            top.set_up(&machine.pods_limits)?;
+            // The OOM killer is to take pods first. Not every host lets a process lower its score.
+            let _ = fs::write("/proc/self/oom_score_adj", "-999");
+            Ok::<_, KubeletError>(machine)
+        });
+        let machine = machine.await?;
+
+        let client = &self.client;
+        let context = Context {
+            config: self.config.clone(),
+            client: client.clone(),
+            recorder: self.recorder.clone(),
+            metrics: Metrics::new(&self.config.node_name),
+            cri: self.cri.clone(),
+            runtime_name,
+            runtime: watch::Sender::new(Arc::new(state)),
+            cgroups,
+            stats: Arc::new(stats),
+            machine,
+            node: self.node.clone(),
+            node_changed: Arc::default(),
+            pressure: watch::Sender::default(),
+            pods: Arc::new(Pods::new()),
+            images: Images::new(&self.config),
+            user_namespaces,
+            config_maps: ObjectCache::new(client.clone()),
+            secrets: ObjectCache::new(client.clone()),
+            services: Informer::start(Api::all(client), Selector::default(), |_| {}),
+        };
+        Ok((Arc::new(context), lock))
+    }
+
+    fn context(&self) -> Option<Arc<Context>> {
+        self.context.read().clone()
+    }
+}
+
+/// Makes the kubelet's folders, and locks its root.
+fn claim_folders(config: &Config) -> Result<File, KubeletError> {
+    let failed = |path: &Path| {
+        let path = path.to_owned();
+        move |source: io::Error| KubeletError::File { path, source }
+    };
+    let root = &config.root_dir;
+    if root.join(UPSTREAM_STATE).exists() {
+        return Err(KubeletError::ForeignRoot(root.clone()));
+    }
+    for (dir, mode) in
+        [(&root.join("pods"), 0o750), (&config.pod_logs_dir, 0o750), (&config.container_logs_dir, 0o755)]
+    {
+        if let Some(parent) = dir.parent() {
+            fs::create_dir_all(parent).map_err(failed(parent))?;
+        }
+        DirBuilder::new().recursive(true).mode(mode).create(dir).map_err(failed(dir))?;
+    }
+    let lock = File::open(root).map_err(failed(root))?;
+    match lock.try_lock() {
+        Ok(()) => Ok(lock),
+        Err(TryLockError::WouldBlock) => Err(KubeletError::ForeignRoot(root.clone())),
+        Err(TryLockError::Error(error)) => Err(failed(root)(error)),
+    }
+}
+
+impl Host for Kubelet {
+    fn pods(&self) -> Vec<Arc<Pod>> {
+        let handles = self.context().map(|context| context.pods.all()).unwrap_or_default();
+        handles.iter().filter_map(|handle| handle.with_status()).collect()
+    }
+
+    fn pod(&self, namespace: &str, name: &str) -> Option<Arc<Pod>> {
+        self.context()?.pods.named(&ObjectKey::new(namespace, name))?.with_status()
+    }
+
+    fn health(&self) -> Result<(), String> {
+        let context = self.context().ok_or("the container runtime has not answered yet")?;
+        context.runtime.borrow().problem.clone().map_or(Ok(()), Err)
+    }
+
+    fn configz(&self) -> serde_json::Value {
+        self.config.configz()
+    }
+
+    fn metrics(&self) -> String {
+        self.context().map(|context| context.metrics.render(&context.pods)).unwrap_or_default()
+    }
+
+    fn probe_metrics(&self) -> String {
+        self.context().map(|context| context.metrics.render_probes()).unwrap_or_default()
+    }
+
+    fn stats(&self) -> Option<Arc<skiff_stats::Provider>> {
+        self.context().map(|context| context.stats.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_root_folder_of_another_kubelet_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut config = Config::new("n".to_owned(), Vec::new());
+        config.root_dir = dir.path().join("kubelet");
+        config.pod_logs_dir = dir.path().join("log/pods");
+        config.container_logs_dir = dir.path().join("log/containers");
+        let lock = claim_folders(&config).unwrap();
+        assert!(matches!(claim_folders(&config), Err(KubeletError::ForeignRoot(_))));
+        drop(lock);
+        claim_folders(&config).unwrap();
+        fs::write(config.root_dir.join(UPSTREAM_STATE), "{}").unwrap();
+        assert!(matches!(claim_folders(&config), Err(KubeletError::ForeignRoot(_))));
+    }
+}

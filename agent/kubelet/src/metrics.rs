@@ -1,0 +1,107 @@
+//! The kubelet's own metrics, under upstream's names. Upstream: `pkg/kubelet/metrics`.
+
+use prometheus::core::Collector;
+use prometheus::{
+    Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
+    TextEncoder,
+};
+
+use crate::pods::Pods;
+
+pub(crate) struct Metrics {
+    registry: Registry,
+    probe_registry: Registry,
+    running_pods: IntGauge,
+    running_containers: IntGaugeVec,
+    pub(crate) started_pods: IntCounter,
+    pub(crate) started_pods_errors: IntCounter,
+    pub(crate) started_containers: IntCounterVec,
+    pub(crate) started_containers_errors: IntCounterVec,
+    pub(crate) evictions: IntCounterVec,
+    pub(crate) pod_start_duration: Histogram,
+    pub(crate) pod_worker_duration: HistogramVec,
+    pub(crate) relist_duration: Histogram,
+    pub(crate) probes: IntCounterVec,
+}
+
+fn register<M: Collector + Clone + 'static>(registry: &Registry, metric: prometheus::Result<M>) -> M {
+    let metric = metric.expect("the names of metrics are constants, and valid");
+    registry.register(Box::new(metric.clone())).expect("each metric is registered once");
+    metric
+}
+
+impl Metrics {
+    pub(crate) fn new(node_name: &str) -> Metrics {
+        let (registry, probe_registry) = (Registry::new(), Registry::new());
+        let r = &registry;
+        let counter = |name, help| register(r, IntCounter::new(name, help));
+        let counters =
+            |name, help, labels: &[&str]| register(r, IntCounterVec::new(Opts::new(name, help), labels));
+        let gauges =
+            |name, help, labels: &[&str]| register(r, IntGaugeVec::new(Opts::new(name, help), labels));
+        gauges("kubelet_node_name", "The node's name; always 1.", &["node"])
+            .with_label_values(&[node_name])
+            .set(1);
+        let pod_start =
+            HistogramOpts::new("kubelet_pod_start_duration_seconds", "From seeing a pod to running it.")
+                .buckets(vec![
+                    0.5, 1.0, 2.0, 3.0, 5.0, 10.0, 20.0, 30.0, 60.0, 120.0, 300.0, 600.0, 1800.0, 3600.0,
+                ]);
+        let worker = HistogramOpts::new("kubelet_pod_worker_duration_seconds", "One sync of one pod.");
+        let relist =
+            HistogramOpts::new("kubelet_pleg_relist_duration_seconds", "One list of all containers.");
+        let probe_labels = ["probe_type", "result", "container", "pod", "namespace", "pod_uid"];
+        let probes =
+            IntCounterVec::new(Opts::new("prober_probe_total", "Probes by their result."), &probe_labels);
+        Metrics {
+            running_pods: register(
+                r,
+                IntGauge::new("kubelet_running_pods", "Pods with a running container."),
+            ),
+            running_containers: gauges(
+                "kubelet_running_containers",
+                "Containers by state.",
+                &["container_state"],
+            ),
+            started_pods: counter("kubelet_started_pods_total", "Sandboxes that were started."),
+            started_pods_errors: counter(
+                "kubelet_started_pods_errors_total",
+                "Sandboxes that failed to start.",
+            ),
+            started_containers: counters(
+                "kubelet_started_containers_total",
+                "Containers that were started.",
+                &["container_type"],
+            ),
+            started_containers_errors: counters(
+                "kubelet_started_containers_errors_total",
+                "Containers that failed to start.",
+                &["container_type", "code"],
+            ),
+            evictions: counters("kubelet_evictions", "Pods that were evicted.", &["eviction_signal"]),
+            pod_start_duration: register(r, Histogram::with_opts(pod_start)),
+            pod_worker_duration: register(r, HistogramVec::new(worker, &["operation_type"])),
+            relist_duration: register(r, Histogram::with_opts(relist)),
+            probes: register(&probe_registry, probes),
+            registry,
+            probe_registry,
+        }
+    }
+
+    /// The answer of `/metrics`.
+    pub(crate) fn render(&self, pods: &Pods) -> String {
+        let running: Vec<usize> = pods.all().iter().map(|handle| handle.state().running.len()).collect();
+        self.running_pods.set(running.iter().filter(|containers| **containers > 0).count() as i64);
+        self.running_containers.with_label_values(&["running"]).set(running.iter().sum::<usize>() as i64);
+        text(&self.registry)
+    }
+
+    /// The answer of `/metrics/probes`.
+    pub(crate) fn render_probes(&self) -> String {
+        text(&self.probe_registry)
+    }
+}
+
+fn text(registry: &Registry) -> String {
+    TextEncoder::new().encode_to_string(&registry.gather()).unwrap_or_default()
+}

@@ -1,0 +1,133 @@
+//! The Node object: its registration, status and lease. Upstream: `pkg/kubelet/kubelet_node_status.go`.
+
+mod lease;
+mod machine;
+mod status;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::json;
+use skiff_kube::core::{Node, NodeSpec};
+use skiff_kube::informer::{Change, Informer};
+use skiff_kube::meta::ObjectMeta;
+use skiff_kube::{Api, Backoff, Error, Patch, Selector};
+use tokio::time::{Instant, sleep, timeout};
+
+pub(crate) use lease::renew_lease;
+pub(crate) use machine::Machine;
+
+use crate::context::Context;
+
+/// The status is written at least this often.
+const REPORT_INTERVAL: Duration = Duration::from_secs(300);
+/// Images that something else has added or removed are noticed within this time.
+const IMAGES_INTERVAL: Duration = Duration::from_secs(60);
+const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(7));
+
+/// Registers the node and keeps its status current. Like upstream's, a node that is deleted is registered again
+/// only by a restart.
+pub(crate) async fn report(context: Arc<Context>) {
+    let api = Api::<Node>::all(&context.client);
+    let (mut backoff, mut reported) = (RETRY, None);
+    while let Err(error) = register(&context, &api).await {
+        if reported.as_ref() != Some(&error) {
+            tracing::warn!(%error, "cannot register the node yet; trying again");
+        }
+        reported = Some(error);
+        sleep(backoff.jittered()).await;
+    }
+    tracing::info!(node = context.config.node_name, "the node is registered");
+
+    let (node, changed, pods) = (context.node.clone(), context.node_changed.clone(), context.pods.clone());
+    let _informer = Informer::start(api.clone(), Selector::name(&context.config.node_name), move |change| {
+        match change {
+            Change::Applied(new) => drop(node.send_replace(Some(new.clone()))),
+            Change::Deleted(_) => {
+                tracing::warn!("the Node was deleted; a restart registers it again");
+                node.send_replace(None);
+            }
+            Change::Synced => {}
+        }
+        changed.notify_one();
+        pods.changed.notify_one();
+    });
+
+    let mut heartbeat = Instant::now();
+    loop {
+        let node = context.node.borrow().clone();
+        let due = heartbeat <= Instant::now();
+        let written = match node {
+            Some(node) => update(&context, &api, &node, due).await,
+            None => Ok(false),
+        };
+        let pause = match written {
+            Ok(written) => {
+                if written && due {
+                    heartbeat = Instant::now() + REPORT_INTERVAL;
+                }
+                backoff.reset();
+                IMAGES_INTERVAL
+            }
+            Err(error) => {
+                tracing::debug!(%error, "cannot update the node's status; trying again");
+                backoff.jittered()
+            }
+        };
+        let _ = timeout(pause, context.node_changed.notified()).await;
+    }
+}
+
+fn labels(context: &Context) -> BTreeMap<String, String> {
+    let (name, architecture) = (&context.config.node_name, &context.machine.info.architecture);
+    let hostname = name[..name.floor_char_boundary(63)].trim_end_matches(['-', '.']);
+    let own = [
+        ("kubernetes.io/hostname", hostname),
+        ("kubernetes.io/os", "linux"),
+        ("kubernetes.io/arch", architecture),
+        ("beta.kubernetes.io/os", "linux"),
+        ("beta.kubernetes.io/arch", architecture),
+    ];
+    let own = own.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned()));
+    own.chain(context.config.labels.clone()).collect()
+}
+
+async fn register(context: &Context, api: &Api<Node>) -> Result<(), Error> {
+    let config = &context.config;
+    let attach_detach =
+        ("volumes.kubernetes.io/controller-managed-attach-detach".to_owned(), "true".to_owned());
+    let mut node = Node {
+        metadata: ObjectMeta {
+            name: Some(config.node_name.clone()),
+            labels: Some(labels(context)),
+            annotations: Some([attach_detach].into()),
+            ..ObjectMeta::default()
+        },
+        spec: Some(NodeSpec {
+            taints: (!config.taints.is_empty()).then(|| config.taints.clone()),
+            provider_id: config.provider_id.clone(),
+            ..NodeSpec::default()
+        }),
+        status: None,
+    };
+    status::fill(context, node.status.get_or_insert_default(), None, true);
+    match api.create(&node).await {
+        Err(error) if error.is_already_exists() => {
+            let labels = Patch::Merge(json!({"metadata": {"labels": node.metadata.labels}}));
+            api.patch(&config.node_name, &labels).await.map(drop)
+        }
+        created => created.map(drop),
+    }
+}
+
+/// Writes the status where it differs; says whether it did.
+async fn update(context: &Context, api: &Api<Node>, old: &Node, heartbeat: bool) -> Result<bool, Error> {
+    let mut new = old.clone();
+    let images = context.cri.list_images().await.ok();
+    status::fill(context, new.status.get_or_insert_default(), images, heartbeat);
+    let Some(patch) = Patch::between(old, &new) else { return Ok(false) };
+    api.patch_status(&context.config.node_name, &patch).await?;
+    status::record_changes(context, old, &new);
+    Ok(true)
+}

@@ -1,0 +1,134 @@
+//! What a pod's worker shares with the rest of the kubelet. Upstream: `podSyncStatus` in `pod_workers.go`.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
+use skiff_kube::core::{Pod, PodStatus};
+use skiff_kube::{Object, ObjectKey};
+use tokio::sync::Notify;
+
+use crate::admission::ResizePending;
+
+/// One pod, by its UID.
+pub(crate) struct PodHandle {
+    pub(crate) uid: String,
+    pub(crate) key: ObjectKey,
+    /// Wakes the worker.
+    pub(crate) notify: Arc<Notify>,
+    state: Mutex<PodState>,
+}
+
+#[derive(Clone)]
+pub(crate) struct PodState {
+    /// The pod as its source has it.
+    pub(super) source: Arc<Pod>,
+    /// The pod to run: the same, but with the resources that are allocated to it.
+    pub(crate) pod: Arc<Pod>,
+    /// Why the resources of the source are not allocated.
+    pub(crate) resize_pending: Option<ResizePending>,
+    /// Its source no longer has it.
+    pub(crate) removed: bool,
+    /// The kubelet ends it.
+    pub(crate) kill: Option<Kill>,
+
+    /// The newest status; before the worker has one, what the API server had. `None` where that is final.
+    pub(crate) status: Option<Arc<PodStatus>>,
+    /// Whether the worker has set the status.
+    pub(crate) observed: bool,
+    pub(crate) stage: Stage,
+    pub(crate) running: Vec<Running>,
+}
+
+/// How far a pod has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Stage {
+    /// Containers run, or may.
+    Running,
+    /// None runs or ever will; its phase is terminal.
+    Stopped,
+    /// Its volumes and cgroup are gone too.
+    Released,
+}
+
+/// A running container.
+#[derive(Clone, Debug)]
+pub(crate) struct Running {
+    pub(crate) id: String,
+    pub(crate) log: PathBuf,
+}
+
+/// The kubelet's decision that a pod has failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Kill {
+    pub(crate) cause: KillCause,
+    pub(crate) reason: String,
+    pub(crate) message: String,
+    /// Seconds, where the pod does not get all of its own.
+    pub(crate) grace: Option<i64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum KillCause {
+    /// Admission refused it; it never ran.
+    Rejected,
+    /// It ran for longer than `activeDeadlineSeconds`.
+    Deadline,
+    /// The node ran low.
+    NodePressure,
+    /// It used more local storage than it may.
+    StorageLimit,
+}
+
+impl PodState {
+    pub(crate) fn is_active(&self) -> bool {
+        let never_runs = self.kill.as_ref().is_some_and(|kill| kill.cause == KillCause::Rejected);
+        let has_ended = !self.observed && skiff_kube::pod::is_terminal(&self.source);
+        self.stage == Stage::Running && !self.removed && !never_runs && !has_ended
+    }
+}
+
+impl PodHandle {
+    pub(super) fn new(pod: Arc<Pod>, status: Option<PodStatus>) -> PodHandle {
+        let (uid, key) = (pod.uid().to_owned(), pod.key());
+        let state = PodState {
+            source: pod.clone(),
+            pod,
+            resize_pending: None,
+            removed: false,
+            kill: None,
+            status: status.map(Arc::new),
+            observed: false,
+            stage: Stage::Running,
+            running: Vec::new(),
+        };
+        PodHandle { uid, key, notify: Arc::default(), state: Mutex::new(state) }
+    }
+
+    pub(crate) fn state(&self) -> MutexGuard<'_, PodState> {
+        self.state.lock()
+    }
+
+    pub(crate) fn pod(&self) -> Arc<Pod> {
+        self.state().pod.clone()
+    }
+
+    pub(crate) fn wake(&self) {
+        self.notify.notify_one();
+    }
+
+    /// Has the pod fail, unless that is decided already.
+    pub(crate) fn kill(&self, kill: Kill) {
+        self.state().kill.get_or_insert(kill);
+        self.wake();
+    }
+
+    /// The pod with its newest status; `None` once it is removed.
+    pub(crate) fn with_status(&self) -> Option<Arc<Pod>> {
+        let PodState { source, status, removed, .. } = self.state().clone();
+        let (metadata, spec) = (source.metadata.clone(), source.spec.clone());
+        (!removed).then(|| {
+            Arc::new(Pod { metadata, spec, status: status.as_deref().or(source.status.as_ref()).cloned() })
+        })
+    }
+}

@@ -1,0 +1,117 @@
+//! The configuration of a container. Upstream: `pkg/kubelet/kuberuntime/kuberuntime_container.go`.
+
+use std::collections::HashMap;
+
+use sha2::{Digest, Sha256};
+use skiff_cri::{labels, pb};
+use skiff_kube::core::Pod;
+use skiff_volumes::PodVolumes;
+
+use super::expand::Expander;
+use super::sources::PodSources;
+use super::{Member, SpecError, env, mounts, resources, sandbox, security};
+use crate::context::Context;
+
+pub(crate) use mounts::{status_of_mounts, termination_log};
+
+/// The annotation with the `hash` that a container was created with.
+pub(crate) const HASH: &str = "io.kubernetes.container.hash";
+const RESTART_COUNT: &str = "io.kubernetes.container.restartCount";
+
+/// All that a container's configuration follows from.
+pub(crate) struct Setting<'a> {
+    pub(crate) context: &'a Context,
+    /// With the addresses of its sandbox in its status.
+    pub(crate) pod: &'a Pod,
+    pub(crate) member: &'a Member<'a>,
+    pub(crate) sandbox: &'a pb::PodSandboxConfig,
+    pub(crate) handler: &'a str,
+    pub(crate) sources: &'a PodSources,
+    pub(crate) volumes: &'a PodVolumes,
+    pub(crate) image: &'a pb::Image,
+    /// The id of each image that it mounts, by the name of the volume.
+    pub(crate) volume_images: &'a HashMap<String, String>,
+    /// Its restart count.
+    pub(crate) attempt: u32,
+    /// The id of the container whose processes it sees.
+    pub(crate) target: Option<&'a str>,
+}
+
+/// Stands for what of a container can change and makes it restart. Another formula would restart every
+/// container at an upgrade.
+pub(crate) fn hash(member: &Member<'_>) -> String {
+    let digest = Sha256::digest(format!("{}\n{}", member.name(), member.image()));
+    digest[..4].iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// A container's log, below the folder of its pod's.
+pub(crate) fn log_file(name: &str, attempt: u32) -> String {
+    format!("{name}/{attempt}.log")
+}
+
+/// Also prepares the files that are mounted into the container.
+pub(crate) async fn config(setting: &Setting<'_>) -> Result<pb::ContainerConfig, SpecError> {
+    let Setting { context, pod, member, image, attempt, target, .. } = *setting;
+    let spec = &member.spec;
+    let user = sandbox::user_mapping(setting.sandbox);
+    let security =
+        security::of_container((&context.config, &context.machine), pod, member, image, user, target)?;
+    let mut expander = Expander::new();
+    let environment = env::environment(setting, &mut expander).await?;
+    let mounts = mounts::mounts(setting, &environment, &mut expander).await?;
+    let mut expand = |words: &Option<Vec<String>>| -> Result<Vec<String>, SpecError> {
+        words
+            .iter()
+            .flatten()
+            .map(|word| expander.expand(word, |name| environment.get(name).map(String::as_str)))
+            .collect()
+    };
+    let (command, args) = (expand(&spec.command)?, expand(&spec.args)?);
+    let mut labels = sandbox::identity(pod);
+    labels.insert(labels::CONTAINER_NAME.to_owned(), spec.name.clone());
+    Ok(pb::ContainerConfig {
+        metadata: Some(pb::ContainerMetadata { name: spec.name.clone(), attempt }),
+        image: Some(pb::ImageSpec {
+            image: image.id.clone(),
+            user_specified_image: member.image().to_owned(),
+            ..Default::default()
+        }),
+        command,
+        args,
+        working_dir: spec.working_dir.clone().unwrap_or_default(),
+        envs: environment
+            .into_iter()
+            .map(|(key, value)| pb::KeyValue { key, value: value.into_bytes() })
+            .collect(),
+        mounts,
+        labels,
+        annotations: [(HASH.to_owned(), hash(member)), (RESTART_COUNT.to_owned(), attempt.to_string())]
+            .into(),
+        log_path: log_file(&spec.name, attempt),
+        stdin: spec.stdin == Some(true),
+        stdin_once: spec.stdin_once == Some(true),
+        tty: spec.tty == Some(true),
+        linux: Some(pb::LinuxContainerConfig {
+            resources: Some(resources::of_container(context, pod, member)),
+            security_context: Some(security),
+        }),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::spec::members;
+    use crate::testing::pod;
+
+    /// The value is that of `printf 'web\nnginx:1' | sha256sum`.
+    #[test]
+    fn the_hash_is_the_same_in_every_release() {
+        let pod = pod(
+            json!({"containers": [{"name": "web", "image": "nginx:1", "resources": {"limits": {"cpu": "1"}}}]}),
+        );
+        assert_eq!(hash(&members(&pod)[0]), "376ec1c1");
+    }
+}

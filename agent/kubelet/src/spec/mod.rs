@@ -1,0 +1,167 @@
+//! A pod's spec as CRI wants it. Upstream: `pkg/kubelet/kubelet_pods.go` and `pkg/kubelet/kuberuntime`.
+
+pub(crate) mod container;
+mod dns;
+mod env;
+mod env_file;
+mod expand;
+mod hosts;
+mod mounts;
+pub(crate) mod resources;
+pub(crate) mod sandbox;
+pub(crate) mod security;
+pub(crate) mod sources;
+
+use std::borrow::Cow;
+use std::io;
+use std::path::PathBuf;
+
+use skiff_kube::Object;
+use skiff_kube::core::{Container, EphemeralContainer, ObjectReference, Pod};
+use skiff_kube::downward::DownwardError;
+use skiff_kube::pod::{is_sidecar, spec};
+
+pub(crate) use expand::expand_static;
+
+/// The seconds that a pod has to stop where it does not say.
+const DEFAULT_GRACE: i64 = 30;
+
+/// One of a pod's containers, of whatever kind.
+#[derive(Clone, Debug)]
+pub(crate) struct Member<'a> {
+    pub(crate) spec: Cow<'a, Container>,
+    pub(crate) role: Role,
+    /// The container whose processes an ephemeral one sees.
+    pub(crate) target: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    Init,
+    Sidecar,
+    Regular,
+    Ephemeral,
+}
+
+/// All containers of a pod: init containers and sidecars in their order, then regular, then ephemeral ones.
+pub(crate) fn members(pod: &Pod) -> Vec<Member<'_>> {
+    let spec = spec(pod);
+    let of = |spec, role| Member { spec: Cow::Borrowed(spec), role, target: None };
+    let init = spec
+        .init_containers
+        .iter()
+        .flatten()
+        .map(|c| of(c, if is_sidecar(c) { Role::Sidecar } else { Role::Init }));
+    let ephemeral = spec.ephemeral_containers.iter().flatten().map(Member::ephemeral);
+    init.chain(spec.containers.iter().map(|container| of(container, Role::Regular)))
+        .chain(ephemeral)
+        .collect()
+}
+
+impl Member<'_> {
+    fn ephemeral(container: &EphemeralContainer) -> Self {
+        let c = container.clone();
+        // The API refuses probes, hooks, ports and resources on it.
+        let spec = Container {
+            name: c.name,
+            image: c.image,
+            image_pull_policy: c.image_pull_policy,
+            command: c.command,
+            args: c.args,
+            working_dir: c.working_dir,
+            env: c.env,
+            env_from: c.env_from,
+            volume_mounts: c.volume_mounts,
+            volume_devices: c.volume_devices,
+            security_context: c.security_context,
+            termination_message_path: c.termination_message_path,
+            termination_message_policy: c.termination_message_policy,
+            stdin: c.stdin,
+            stdin_once: c.stdin_once,
+            tty: c.tty,
+            ..Container::default()
+        };
+        Member { spec: Cow::Owned(spec), role: Role::Ephemeral, target: c.target_container_name }
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.spec.name
+    }
+
+    pub(crate) fn image(&self) -> &str {
+        self.spec.image.as_deref().unwrap_or_default()
+    }
+
+    pub(crate) fn is_init(&self) -> bool {
+        matches!(self.role, Role::Init | Role::Sidecar)
+    }
+
+    /// What its events refer to.
+    pub(crate) fn reference(&self, pod: &Pod) -> ObjectReference {
+        let list = match self.role {
+            Role::Init | Role::Sidecar => "initContainers",
+            Role::Regular => "containers",
+            Role::Ephemeral => "ephemeralContainers",
+        };
+        ObjectReference { field_path: Some(format!("spec.{list}{{{}}}", self.name())), ..pod.reference() }
+    }
+}
+
+/// A pod as upstream's messages name it.
+pub(crate) fn describe(pod: &Pod) -> String {
+    format!("{}_{}({})", pod.name(), pod.namespace(), pod.uid())
+}
+
+pub(crate) fn is_host_network(pod: &Pod) -> bool {
+    spec(pod).host_network == Some(true)
+}
+
+/// Its `terminationGracePeriodSeconds`.
+pub(crate) fn grace_period(pod: &Pod) -> i64 {
+    spec(pod).termination_grace_period_seconds.unwrap_or(DEFAULT_GRACE)
+}
+
+/// Why a spec cannot be turned into a sandbox or a container; shown as upstream's message.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SpecError {
+    #[error("{kind} {name:?} not found")]
+    Missing { kind: &'static str, name: String },
+    #[error("couldn't find key {key} in {kind} {namespace}/{name}")]
+    MissingKey { kind: &'static str, namespace: String, name: String, key: String },
+    #[error("failed to sync {0} cache: {1}")]
+    Cache(&'static str, skiff_kube::Error),
+    #[error("services have not yet been read at least once, cannot construct envvars")]
+    Services,
+    #[error(transparent)]
+    Downward(#[from] DownwardError),
+    #[error("the environment and arguments expand to more than {} bytes", expand::MAX_BYTES)]
+    TooLarge,
+    #[error("couldn't parse env file {0:?}: {1}")]
+    EnvFile(String, io::Error),
+    #[error("environment variable key {0:?} not found in file {1:?}")]
+    EnvFileKey(String, String),
+    #[error("cannot find volume {0:?} to mount into container {1:?}")]
+    Volume(String, String),
+    #[error("missing value for {0}")]
+    SubPathVariable(String),
+    #[error("error SubPath `{0}` must be a relative path without `..`")]
+    SubPathForm(String),
+    #[error(transparent)]
+    SubPath(Box<skiff_volumes::SubPathError>),
+    #[error("volume {0:?} requested recursive read-only mode, but it is not supported by the runtime")]
+    RecursiveReadOnly(String),
+    #[error("{0} (pod: {1:?}, container: {2})")]
+    NonRoot(security::RootUser, String, String),
+    #[error("unable to find target container {0}")]
+    Target(String),
+    #[error("invalid {0} profile: {1:?}")]
+    Profile(&'static str, String),
+    #[error("failed to construct FQDN from pod hostname and cluster domain, FQDN {0} is too long (64 characters is the max, {n} characters requested)", n = .0.len())]
+    Fqdn(String),
+    #[error("the container runtime does not support {0}")]
+    Runtime(&'static str),
+    #[error("cannot get the RuntimeClass {0:?}: {1}")]
+    RuntimeClass(String, skiff_kube::Error),
+    #[error("{}: {}", .0.display(), .1)]
+    File(PathBuf, io::Error),
+}

@@ -1,0 +1,115 @@
+//! Removes what a pod no longer needs. Upstream: `kuberuntime_gc.go` and `SyncTerminatedPod`.
+
+use std::collections::HashMap;
+use std::io;
+use std::ops::ControlFlow;
+
+use skiff_kube::core::Pod;
+
+use super::Worker;
+use crate::job::blocking;
+use crate::logs;
+use crate::pods::{KillCause, PodState, Stage};
+use crate::spec::container::{log_file, termination_log};
+
+/// The runs of a container that are kept: the newest, and the one for `lastState` and `logs --previous`.
+const KEPT_RUNS: usize = 2;
+
+#[derive(Debug, thiserror::Error)]
+enum CleanupError {
+    #[error(transparent)]
+    Runtime(#[from] skiff_cri::Error),
+    #[error("cannot remove logs: {0}")]
+    Logs(#[from] io::Error),
+    #[error(transparent)]
+    Cgroup(#[from] skiff_cgroups::Error),
+    #[error(transparent)]
+    Volumes(#[from] skiff_volumes::TearDownError),
+}
+
+impl Worker {
+    /// Removes old runs with their logs, containers that never started, and sandboxes without containers.
+    pub(super) async fn prune(&mut self, pod: &Pod) {
+        if let Err(error) = self.try_prune(pod).await {
+            tracing::debug!(pod = %self.handle.key, %error, "cannot remove dead containers; trying again");
+            self.wake_in(std::time::Duration::from_secs(10));
+        }
+    }
+
+    async fn try_prune(&mut self, pod: &Pod) -> Result<(), CleanupError> {
+        let (mut runs, mut at) = (HashMap::<String, usize>::new(), 0);
+        while let Some(run) = self.view.instances.get(at) {
+            let kept = runs.entry(run.name().to_owned()).or_default();
+            if run.is_running() || (run.has_exited() && *kept < KEPT_RUNS) {
+                (*kept, at) = (*kept + 1, at + 1);
+                continue;
+            }
+            if run.sandbox.is_some() {
+                self.context.cri.remove_container(run.id()).await?;
+            }
+            // The name is the runtime's or an old status's; only one of the spec is known to be no path.
+            if crate::spec::members(pod).iter().any(|member| member.name() == run.name()) {
+                let config = &self.context.config;
+                let log = logs::pod_dir(config, pod).join(log_file(run.name(), run.attempt()));
+                let link = logs::link(config, pod, run.name(), &run.id().replace('/', ""));
+                let message = termination_log(config, &self.handle.uid, run.name(), run.attempt());
+                blocking(move || logs::remove(&log, &link).and(logs::gone(std::fs::remove_file(message))))
+                    .await?;
+            }
+            self.view.instances.remove(at);
+        }
+        if !self.view.instances.iter().any(|run| run.is_running() && run.stop.is_some()) {
+            self.stop_sandboxes(1).await?;
+        }
+        for sandbox in self.view.sandboxes.iter().skip(1) {
+            if !self.view.instances.iter().any(|run| run.sandbox.as_ref() == Some(&sandbox.id)) {
+                self.context.cri.remove_sandbox(&sandbox.id).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Releases the cgroup and volumes of a pod that has stopped. Its containers and logs stay until it is
+    /// removed, unless it was evicted. It breaks when nothing is left of a removed pod.
+    pub(super) async fn release(&mut self, state: &PodState) -> ControlFlow<()> {
+        if state.stage == Stage::Released && !state.removed {
+            return ControlFlow::Continue(());
+        }
+        let evicted = state
+            .kill
+            .as_ref()
+            .is_some_and(|kill| matches!(kill.cause, KillCause::NodePressure | KillCause::StorageLimit));
+        if let Err(error) = self.try_release(state.removed || evicted || self.view.sandboxes.is_empty()).await
+        {
+            self.failed("clean up after the pod", &error);
+            return ControlFlow::Continue(());
+        }
+        self.handle.state().stage = Stage::Released;
+        self.context.pods.outdated.add(self.handle.key.clone());
+        if state.removed { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    }
+
+    /// The folder or the sandbox goes last: orphans are found by them.
+    async fn try_release(&mut self, everything: bool) -> Result<(), CleanupError> {
+        let (context, uid) = (self.context.clone(), self.handle.uid.clone());
+        let released = self.handle.state().stage == Stage::Released;
+        blocking(move || {
+            if everything {
+                logs::remove_pod(&context.config, &uid)?;
+            }
+            if !released {
+                context.cgroups.remove_pod(&uid)?;
+            }
+            Ok::<_, CleanupError>(())
+        })
+        .await?;
+        if !released {
+            skiff_volumes::tear_down(&self.context.config.pod_dir(&self.handle.uid)).await?;
+            self.context.user_namespaces.release(&self.handle.uid);
+        }
+        for sandbox in self.view.sandboxes.iter().filter(|_| everything) {
+            self.context.cri.remove_sandbox(&sandbox.id).await?;
+        }
+        Ok(())
+    }
+}

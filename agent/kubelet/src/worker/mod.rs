@@ -1,0 +1,284 @@
+//! Reconciles one pod with the runtime. Upstream: `pkg/kubelet/pod_workers.go`, `SyncPod` and its siblings.
+//!
+//! A sync reads the pod's sandboxes and containers, reports them, and takes the next steps. It waits for
+//! nothing slow: pulls, hooks and stops are jobs that wake it when they end, so that the status stays current
+//! and a deletion is never kept waiting.
+
+mod cleanup;
+mod conditions;
+mod plan;
+mod resize;
+mod sandbox;
+mod start;
+mod status;
+mod stop;
+mod supervise;
+mod view;
+
+use std::collections::HashMap;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use skiff_kube::core::Pod;
+use skiff_kube::meta::Time;
+use skiff_kube::pod::{is_terminal, spec};
+use skiff_kube::{Backoff, Object, jiff};
+use skiff_volumes::PodVolumes;
+use tokio::time::{Instant, timeout_at};
+
+pub(crate) use conditions::owns_condition;
+
+use crate::context::Context;
+use crate::images::Pulls;
+use crate::job::Job;
+use crate::pods::{Kill, KillCause, PodHandle, Running, Stage};
+use crate::prober::Prober;
+use crate::prober::action::HookError;
+use crate::spec::sources::PodSources;
+use crate::spec::{Member, members};
+use view::View;
+
+/// After a call to the runtime or the system has failed.
+const RETRY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(10));
+/// No timer is set further ahead; one that is due later is set again.
+const MAX_SLEEP: Duration = Duration::from_secs(24 * 3600);
+
+/// Why a container does not start yet.
+#[derive(Debug, Default)]
+pub(crate) struct Blocked {
+    /// What its status is to say; `None` leaves it.
+    waiting: Option<Waiting>,
+    /// When to try again, if no event will say.
+    retry: Option<Duration>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Waiting {
+    reason: &'static str,
+    message: String,
+}
+
+impl Blocked {
+    pub(crate) fn waiting(reason: &'static str, message: impl Into<String>) -> Blocked {
+        Blocked { waiting: Some(Waiting { reason, message: message.into() }), retry: None }
+    }
+
+    pub(crate) fn retry_in(self, delay: Duration) -> Blocked {
+        Blocked { retry: Some(delay), ..self }
+    }
+}
+
+/// The runtime could not say whether it has an image.
+impl From<skiff_cri::Error> for Blocked {
+    fn from(error: skiff_cri::Error) -> Blocked {
+        let blocked = match error.is_unavailable() {
+            true => Blocked::default(),
+            false => Blocked::waiting("ImageInspectError", format!("Failed to inspect image: {error}")),
+        };
+        blocked.retry_in(Duration::from_secs(2))
+    }
+}
+
+/// Keeps an action that has failed from being repeated at every wake-up.
+struct Pace {
+    backoff: Backoff,
+    not_before: Instant,
+}
+
+impl Default for Pace {
+    fn default() -> Pace {
+        Pace { backoff: RETRY, not_before: Instant::now() }
+    }
+}
+
+impl Pace {
+    /// Gives the time until the next attempt.
+    fn failed(&mut self) -> Duration {
+        let delay = self.backoff.delay();
+        self.not_before = Instant::now() + delay;
+        delay
+    }
+
+    /// The time until the next attempt, if it is not due.
+    fn remaining(&self) -> Option<Duration> {
+        self.not_before.checked_duration_since(Instant::now()).filter(|left| !left.is_zero())
+    }
+}
+
+struct Worker {
+    context: Arc<Context>,
+    handle: Arc<PodHandle>,
+    view: View,
+    sources: PodSources,
+    volumes: PodVolumes,
+    pulls: Pulls,
+    start_time: Time,
+    /// When the worker began, until the pod is first Running.
+    first_seen: Option<Instant>,
+    /// When to sync although nothing has woken it.
+    timer: Option<Instant>,
+    retry: Backoff,
+
+    has_dir: bool,
+    /// The runtime handler, once it is known.
+    handler: Option<String>,
+    sandbox_pace: Pace,
+    resize: resize::Resize,
+    /// By the name of the container.
+    starts: HashMap<String, start::Starts>,
+    /// By the id of the container.
+    probers: HashMap<String, Prober>,
+    stops: HashMap<String, Job<()>>,
+    /// The postStart hook that runs, with the id of its container. No other container starts meanwhile.
+    post_start: Option<(String, Job<Result<(), HookError>>)>,
+    /// There from the moment when no container is to start again.
+    ending: Option<stop::Ending>,
+}
+
+/// Works on a pod until it is removed and nothing of it is left.
+pub(crate) async fn run(context: Arc<Context>, handle: Arc<PodHandle>) {
+    let mut worker = Worker::new(context, handle);
+    loop {
+        worker.timer = None;
+        let timer = worker.context.metrics.pod_worker_duration.with_label_values(&["sync"]).start_timer();
+        // Boxed, since a pod that sleeps should not hold the memory of one that starts.
+        if Box::pin(worker.sync()).await.is_break() {
+            return;
+        }
+        drop(timer);
+        let woken = worker.handle.notify.notified();
+        match worker.timer {
+            Some(at) => drop(timeout_at(at, woken).await),
+            None => woken.await,
+        }
+    }
+}
+
+impl Worker {
+    fn new(context: Arc<Context>, handle: Arc<PodHandle>) -> Worker {
+        let status = handle.state().status.clone().unwrap_or_default();
+        Worker {
+            view: View::remembering(&status),
+            sources: PodSources::new(context.clone(), handle.clone()),
+            volumes: PodVolumes::new(context.config.pod_dir(&handle.uid)),
+            pulls: Pulls::new(context.clone(), handle.notify.clone()),
+            start_time: status.start_time.clone().unwrap_or_else(skiff_kube::now),
+            first_seen: status.start_time.is_none().then(Instant::now),
+            timer: None,
+            retry: RETRY,
+            has_dir: false,
+            handler: None,
+            sandbox_pace: Pace::default(),
+            resize: resize::Resize::default(),
+            starts: HashMap::new(),
+            probers: HashMap::new(),
+            stops: HashMap::new(),
+            post_start: None,
+            ending: None,
+            context,
+            handle,
+        }
+    }
+
+    fn wake_in(&mut self, delay: Duration) {
+        let at = Instant::now() + delay.min(MAX_SLEEP);
+        self.timer = Some(self.timer.map_or(at, |set| set.min(at)));
+    }
+
+    /// Syncs again after a back-off.
+    fn failed(&mut self, what: &str, error: &dyn std::fmt::Display) {
+        tracing::warn!(pod = %self.handle.key, %error, "cannot {what}; trying again");
+        let delay = self.retry.delay();
+        self.wake_in(delay);
+    }
+
+    async fn sync(&mut self) -> ControlFlow<()> {
+        let refreshed = self.view.refresh(&self.context.cri, &self.handle.uid).await;
+        if self.ending.is_none() {
+            self.enforce_deadline(&self.handle.pod());
+        }
+        let state = self.handle.state().clone();
+        let (pod, members) = (&*state.pod, &members(&state.pod));
+        if self.view.is_known {
+            self.supervise(pod, members).await;
+        }
+        if let Err(error) = refreshed {
+            // Probes go on while the runtime is away.
+            if self.view.is_known && self.ending.is_none() {
+                self.publish(pod, members, Stage::Running);
+            }
+            tracing::debug!(pod = %self.handle.key, %error, "cannot list the pod's containers; trying again");
+            let delay = self.retry.delay().min(Duration::from_secs(2));
+            self.wake_in(delay);
+            return ControlFlow::Continue(());
+        }
+        let is_ended = state.removed
+            || state.kill.is_some()
+            || pod.metadata.deletion_timestamp.is_some()
+            || is_terminal(pod);
+        if is_ended || self.ending.is_some() || plan::has_finished(pod, members, &self.view) {
+            return self.end(&state, members).await;
+        }
+        self.retry.reset();
+        self.publish(pod, members, Stage::Running);
+        match self.act(pod, members).await {
+            true => self.handle.wake(),
+            false => self.publish(pod, members, Stage::Running),
+        }
+        ControlFlow::Continue(())
+    }
+
+    /// Takes the next steps; says whether the runtime has changed by them.
+    async fn act(&mut self, pod: &Pod, members: &[Member<'_>]) -> bool {
+        let lost_sandbox = !self.view.has_ready_sandbox(pod);
+        self.stop_marked(pod, members, lost_sandbox);
+        self.prune(pod).await;
+        if !self.prepare(pod, members).await {
+            return false;
+        }
+        if lost_sandbox {
+            return !self.view.is_running() && self.create_sandbox(pod).await;
+        }
+        let resized = self.resize_containers(pod, members).await;
+        self.start_containers(pod, members).await || resized
+    }
+
+    fn enforce_deadline(&mut self, pod: &Pod) {
+        let Some(limit) = spec(pod).active_deadline_seconds.filter(|_| !is_terminal(pod)) else { return };
+        let left = limit.saturating_sub(jiff::Timestamp::now().as_second() - self.start_time.0.as_second());
+        if left > 0 {
+            return self.wake_in(Duration::from_secs(left.unsigned_abs()));
+        }
+        let (reason, message) =
+            ("DeadlineExceeded", "Pod was active on the node longer than the specified deadline");
+        self.context.recorder.normal(&pod.reference(), reason, message);
+        self.handle.kill(Kill {
+            cause: KillCause::Deadline,
+            reason: reason.into(),
+            message: message.into(),
+            grace: None,
+        });
+    }
+
+    /// Hands the status to the status manager, if it has changed.
+    fn publish(&mut self, pod: &Pod, members: &[Member<'_>], stage: Stage) {
+        let state = self.handle.state().clone();
+        let status = self.status(pod, members, &state, stage);
+        if let Some(seen) = self.first_seen.take_if(|_| status.phase.as_deref() == Some("Running")) {
+            self.context.metrics.pod_start_duration.observe(seen.elapsed().as_secs_f64());
+        }
+        let running = self.view.instances.iter().filter(|instance| instance.is_running());
+        let running = running.map(|instance| Running {
+            id: instance.id().to_owned(),
+            log: instance.status.log_path.clone().into(),
+        });
+        let changed = !state.observed || state.status.as_deref() != Some(&status);
+        let mut state = self.handle.state();
+        (state.running, state.observed, state.stage) = (running.collect(), true, state.stage.max(stage));
+        if changed {
+            state.status = Some(Arc::new(status));
+            self.context.pods.outdated.add(self.handle.key.clone());
+        }
+    }
+}

@@ -1,0 +1,193 @@
+//! Which containers start next, and the phase that follows. It does no I/O.
+//!
+//! Upstream: `computePodActions` and `getPhase`.
+
+use skiff_kube::core::Pod;
+use skiff_kube::pod::spec;
+
+use super::view::{Instance, View};
+use crate::spec::{Member, Role};
+
+fn restart_policy<'a>(pod: &'a Pod, member: &'a Member<'_>) -> &'a str {
+    match member.role {
+        Role::Ephemeral => "Never",
+        _ => {
+            member.spec.restart_policy.as_deref().or(spec(pod).restart_policy.as_deref()).unwrap_or("Always")
+        }
+    }
+}
+
+/// Whether a container that the kubelet kills as unhealthy starts again.
+pub(super) fn restarts_on_failure(pod: &Pod, member: &Member<'_>) -> bool {
+    restart_policy(pod, member) != "Never"
+}
+
+/// Whether a run that has exited is followed by another in the same sandbox.
+pub(super) fn will_restart(pod: &Pod, member: &Member<'_>, run: &Instance) -> bool {
+    let code = run.status.exit_code;
+    if run.stop.as_ref().is_some_and(|stop| stop.restart) {
+        return true;
+    }
+    if member.role == Role::Init && code == 0 {
+        return false;
+    }
+    let mut rules =
+        member.spec.restart_policy_rules.iter().flatten().filter_map(|rule| rule.exit_codes.as_ref());
+    let by_rule = rules
+        .any(|codes| codes.values.iter().flatten().any(|value| *value == code) == (codes.operator == "In"));
+    by_rule || matches!((restart_policy(pod, member), code == 0), ("Always", _) | ("OnFailure", false))
+}
+
+fn with_role<'a, 'p>(members: &'a [Member<'p>], role: Role) -> impl Iterator<Item = &'a Member<'p>> {
+    members.iter().filter(move |member| member.role == role)
+}
+
+/// Whether the pod has come to its end by itself; sidecars may still run.
+pub(super) fn has_finished(pod: &Pod, members: &[Member<'_>], view: &View) -> bool {
+    let last_run = |member: &Member<'_>| {
+        view.latest(member.name()).filter(|run| run.has_exited() && !will_restart(pod, member, run))
+    };
+    with_role(members, Role::Init).any(|member| last_run(member).is_some_and(|run| !run.has_succeeded()))
+        || with_role(members, Role::Regular).all(|member| last_run(member).is_some())
+}
+
+/// The phase of a pod of which something runs or will.
+pub(super) fn live_phase(members: &[Member<'_>], view: &View) -> &'static str {
+    let has_run = |member: &Member<'_>| view.runs(member.name()).any(|run| !run.starting || run.has_exited());
+    if with_role(members, Role::Regular).all(has_run) { "Running" } else { "Pending" }
+}
+
+/// The phase of a pod of which nothing runs or will.
+pub(super) fn final_phase(members: &[Member<'_>], view: &View) -> &'static str {
+    let succeeded = |member: &Member<'_>| view.latest(member.name()).is_some_and(Instance::has_succeeded);
+    if with_role(members, Role::Regular).all(succeeded) { "Succeeded" } else { "Failed" }
+}
+
+/// The containers to start now in the newest sandbox, in their order.
+pub(super) fn to_start<'a, 'p>(pod: &Pod, members: &'a [Member<'p>], view: &View) -> Vec<&'a Member<'p>> {
+    // Init containers run once in each sandbox; one that a later container has followed is behind us.
+    let reached = members
+        .iter()
+        .rposition(|member| member.role != Role::Ephemeral && view.current(member.name()).is_some());
+    let (mut due, mut initialized) = (Vec::new(), true);
+    for (at, member) in members.iter().enumerate() {
+        let passed = reached.is_some_and(|reached| reached > at);
+        let (latest, current) = (view.latest(member.name()), view.current(member.name()));
+        let is_due =
+            |run: Option<&Instance>| run.is_none_or(|run| run.has_exited() && will_restart(pod, member, run));
+        let (starts, done) = match member.role {
+            Role::Ephemeral => (latest.is_none(), true),
+            _ if !initialized => continue,
+            Role::Init => (
+                !passed && is_due(current),
+                passed || current.is_some_and(|run| run.has_succeeded() && !is_due(current)),
+            ),
+            Role::Sidecar => {
+                (is_due(latest), passed || current.is_some_and(|run| run.is_running() && run.health.started))
+            }
+            Role::Regular => (is_due(latest), true),
+        };
+        initialized &= done;
+        due.extend(starts.then_some(member));
+    }
+    due
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use serde_json::{Value, json};
+    use skiff_cri::pb;
+
+    use super::super::view::Sandbox;
+    use super::*;
+    use crate::spec::members;
+    use crate::testing::pod;
+
+    /// From words such as `a=0` (exited so), `b=run`, `c=up` (started too); `@old` is in an earlier sandbox.
+    pub(in super::super) fn view(runs: &str) -> View {
+        let instances = runs.split_whitespace().map(|word| {
+            let (word, sandbox) = word.split_once('@').unwrap_or((word, "new"));
+            let (name, state) = word.split_once('=').unwrap();
+            let metadata = Some(pb::ContainerMetadata { name: name.to_owned(), attempt: 0 });
+            let mut run = Instance { sandbox: Some(sandbox.to_owned()), ..Instance::default() };
+            run.status = pb::ContainerStatus {
+                id: name.to_owned(),
+                metadata,
+                exit_code: state.parse().unwrap_or(0),
+                ..Default::default()
+            };
+            let exited = state.parse::<i32>().is_ok();
+            run.status.set_state(if exited {
+                pb::ContainerState::ContainerExited
+            } else {
+                pb::ContainerState::ContainerRunning
+            });
+            (run.health.started, run.health.ready) = (state == "up", state == "up");
+            run
+        });
+        View {
+            sandboxes: vec![Sandbox { id: "new".to_owned(), ..Sandbox::default() }],
+            instances: instances.collect(),
+            ..View::default()
+        }
+    }
+
+    /// What starts next, or the phase in which the pod ends.
+    fn next(spec: &Value, runs: &str) -> String {
+        let (pod, view) = (pod(spec.clone()), view(runs));
+        let members = members(&pod);
+        match has_finished(&pod, &members, &view) {
+            true => final_phase(&members, &view).to_owned(),
+            false => to_start(&pod, &members, &view)
+                .iter()
+                .map(|member| member.name())
+                .collect::<Vec<_>>()
+                .join(" "),
+        }
+    }
+
+    #[test]
+    fn containers_start_in_order_and_again_as_their_policy_says() {
+        let init = json!([{"name": "i"}, {"name": "side", "restartPolicy": "Always"}, {"name": "j"}]);
+        for (runs, always, on_failure, never) in [
+            ("", "i", "i", "i"),
+            ("i=run", "", "", ""),
+            ("i=1", "i", "i", "Failed"),
+            ("i=0", "side", "side", "side"),
+            ("i=0 side=run", "", "", ""),
+            ("i=0 side=0", "side", "side", "side"),
+            ("i=0 side=up", "j", "j", "j"),
+            ("i=0 side=1 j=0", "side a b", "side a b", "side a b"),
+            ("side=up a=0 b=run", "a", "", ""),
+            ("side=up a=0 b=1", "a b", "b", "Failed"),
+            ("side=1 a=0 b=0", "side a b", "Succeeded", "Succeeded"),
+            ("i=0@old side=255@old j=0@old a=0@old b=255@old", "i", "i", "Failed"),
+            ("i=0 side=up j=0 a=0@old b=255@old", "a b", "b", "Failed"),
+        ] {
+            for (policy, expected) in [("Always", always), ("OnFailure", on_failure), ("Never", never)] {
+                let spec = json!({"restartPolicy": policy, "initContainers": init, "containers": [{"name": "a"}, {"name": "b"}]});
+                assert_eq!(next(&spec, runs), expected, "{policy}: {runs}");
+            }
+        }
+    }
+
+    #[test]
+    fn an_ephemeral_container_starts_at_once_and_never_again() {
+        let spec = json!({"initContainers": [{"name": "i"}], "containers": [{"name": "a"}], "ephemeralContainers": [{"name": "e"}]});
+        assert_eq!(
+            [next(&spec, "i=run"), next(&spec, "i=run e=run"), next(&spec, "i=0 e=1")],
+            ["e", "", "a"]
+        );
+    }
+
+    #[test]
+    fn a_containers_own_rules_come_before_the_pods_policy() {
+        let rule = json!({"action": "Restart", "exitCodes": {"operator": "In", "values": [42]}});
+        let spec =
+            json!({"containers": [{"name": "a", "restartPolicy": "Never", "restartPolicyRules": [rule]}]});
+        assert_eq!(
+            [next(&spec, "a=42"), next(&spec, "a=1"), next(&spec, "a=0")],
+            ["a", "Failed", "Succeeded"]
+        );
+    }
+}

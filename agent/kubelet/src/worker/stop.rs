@@ -1,0 +1,247 @@
+//! Stops containers, and ends a pod. Upstream: `killContainer` and `SyncTerminatingPod`.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use skiff_kube::core::{ObjectReference, Pod};
+use skiff_kube::pod::is_terminal;
+use skiff_kube::{Object, core};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::view::{Instance, Stop};
+use super::{RETRY, Worker, plan};
+use crate::context::Context;
+use crate::job::Job;
+use crate::pods::{PodState, Stage, is_static};
+use crate::prober::action::{self, Target};
+use crate::spec::{Member, Role, grace_period};
+
+/// What a container has between SIGTERM and SIGKILL at least, whatever its hook took.
+const MIN_GRACE: i64 = 2;
+/// After a stop that the runtime has confirmed and not done.
+const STOP_AGAIN: Duration = Duration::from_secs(1);
+
+/// A pod that ends.
+pub(super) struct Ending {
+    /// When its containers are killed.
+    deadline: Instant,
+    job: Option<Job<()>>,
+    /// Whether preStop hooks have been run.
+    hooked: bool,
+}
+
+/// One container to stop.
+struct Stopping {
+    target: Target,
+    reference: ObjectReference,
+    is_sidecar: bool,
+    /// For the event; `None` where the stop has begun before, with event and hook.
+    message: Option<String>,
+}
+
+fn deadline(grace: i64) -> Instant {
+    Instant::now() + Duration::from_secs(grace.clamp(1, i32::MAX.into()).unsigned_abs())
+}
+
+/// The seconds that a pod which ends has from now.
+fn ending_grace(state: &PodState) -> i64 {
+    let own = match state.removed && !is_static(&state.pod) {
+        true => 0,
+        false => state.pod.metadata.deletion_grace_period_seconds.unwrap_or_else(|| grace_period(&state.pod)),
+    };
+    state.kill.as_ref().and_then(|kill| kill.grace).map_or(own, |most| own.min(most))
+}
+
+impl Worker {
+    fn stopping(
+        &self,
+        pod: &Pod,
+        members: &[Member<'_>],
+        run: &Instance,
+        message: Option<String>,
+    ) -> Stopping {
+        match members.iter().find(|member| member.name() == run.name()) {
+            Some(member) => Stopping {
+                target: self.target(pod, member, run.id()),
+                reference: member.reference(pod),
+                is_sidecar: member.role == Role::Sidecar,
+                message,
+            },
+            // Of an orphan nothing is known.
+            None => {
+                let target = Target {
+                    id: run.id().to_owned(),
+                    ip: String::new(),
+                    container: core::Container::default(),
+                };
+                Stopping { target, reference: pod.reference(), is_sidecar: false, message: None }
+            }
+        }
+    }
+
+    /// Stops the containers of a pod that goes on: those that are marked, and all whose sandbox is lost.
+    pub(super) fn stop_marked(&mut self, pod: &Pod, members: &[Member<'_>], lost_sandbox: bool) {
+        let newest = self.view.sandboxes.first().filter(|_| !lost_sandbox).map(|sandbox| sandbox.id.clone());
+        for run in self.view.instances.iter_mut().filter(|run| run.is_running() && run.sandbox != newest) {
+            let restart = members
+                .iter()
+                .any(|member| member.name() == run.name() && plan::restarts_on_failure(pod, member));
+            let message = format!("Stopping container {}", run.name());
+            run.stop.get_or_insert(Stop { message, grace: None, restart });
+        }
+        let view = &self.view;
+        self.stops.retain(|id, job| {
+            job.take().is_none() && view.instances.iter().any(|run| run.id() == id && run.is_running())
+        });
+        for run in view.instances.iter().filter(|run| run.is_running()) {
+            let Some(stop) = run.stop.as_ref().filter(|_| !self.stops.contains_key(run.id())) else {
+                continue;
+            };
+            let stopping = self.stopping(pod, members, run, Some(stop.message.clone()));
+            let work = stop_all(
+                self.context.clone(),
+                vec![stopping],
+                deadline(stop.grace.unwrap_or_else(|| grace_period(pod))),
+            );
+            self.stops.insert(run.id().to_owned(), Job::spawn(&self.handle.notify, work));
+        }
+    }
+
+    /// Takes the next step of: stop the containers, stop the sandbox, report, release, and remove.
+    pub(super) async fn end(&mut self, state: &PodState, members: &[Member<'_>]) -> ControlFlow<()> {
+        let pod = &*state.pod;
+        if self.ending.is_none() {
+            self.post_start = None;
+            self.stops.clear();
+            self.pulls.retain(|_, _| false);
+            self.starts.clear();
+        }
+        self.stop_containers(state, members);
+        if self.view.is_running() {
+            // A preStop hook may take long, and need its token.
+            if self.has_dir && !state.removed {
+                self.volumes.set_up(pod, &self.context.machine.allocatable, &self.sources).await;
+            }
+            self.publish(pod, members, Stage::Running);
+            return ControlFlow::Continue(());
+        }
+        if state.stage == Stage::Running {
+            if let Err(error) = self.stop_sandboxes(0).await {
+                self.context.recorder.warning(
+                    &pod.reference(),
+                    "FailedKillPod",
+                    format!("error killing pod: {error}"),
+                );
+                self.failed("stop the pod's sandbox", &error);
+                return ControlFlow::Continue(());
+            }
+            self.sources.clear();
+            self.report_end(state, members);
+        }
+        self.release(state).await
+    }
+
+    fn report_end(&mut self, state: &PodState, members: &[Member<'_>]) {
+        let stored = state.pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
+        let says_running =
+            stored.filter_map(|container| container.state.as_ref()).any(|state| state.running.is_some());
+        // What was reported of a pod that had ended before this worker began is final.
+        if !state.observed && is_terminal(&state.pod) && !says_running {
+            let mut shared = self.handle.state();
+            (shared.status, shared.observed, shared.stage) = (None, true, Stage::Stopped);
+        } else {
+            self.publish(&state.pod, members, Stage::Stopped);
+        }
+        self.context.pods.changed.notify_one();
+    }
+
+    fn stop_containers(&mut self, state: &PodState, members: &[Member<'_>]) {
+        let due = deadline(ending_grace(state));
+        let mut ending = self.ending.take().unwrap_or(Ending { deadline: due, job: None, hooked: false });
+        if due < ending.deadline {
+            (ending.deadline, ending.job) = (due, None);
+        }
+        ending.job.take_if(|job| !self.view.is_running() || job.take().is_some());
+        if ending.job.is_none() && self.view.is_running() {
+            let mut running: Vec<_> = self.view.instances.iter().filter(|run| run.is_running()).collect();
+            running.sort_by_key(|run| members.iter().position(|member| member.name() == run.name()));
+            let message = |run: &Instance| {
+                (!ending.hooked && run.stop.is_none()).then(|| format!("Stopping container {}", run.name()))
+            };
+            let all = running
+                .into_iter()
+                .map(|run| self.stopping(&state.pod, members, run, message(run)))
+                .collect();
+            ending.job =
+                Some(Job::spawn(&self.handle.notify, stop_all(self.context.clone(), all, ending.deadline)));
+            ending.hooked = true;
+        }
+        self.ending = Some(ending);
+    }
+}
+
+/// Runs all preStop hooks at once. A sidecar is signalled when the containers after it have stopped, or the
+/// time is over.
+async fn stop_all(context: Arc<Context>, containers: Vec<Stopping>, deadline: Instant) {
+    let (context, began) = (&*context, Instant::now());
+    let stopped = &watch::Sender::new(vec![false; containers.len()]);
+    let stops = containers.iter().enumerate().map(|(at, container)| async move {
+        container.pre_stop(context, deadline).await;
+        if container.is_sidecar {
+            let mut stopped = stopped.subscribe();
+            let _ =
+                timeout_at(deadline, stopped.wait_for(|stopped| stopped[at + 1..].iter().all(|done| *done)))
+                    .await;
+        }
+        container.signal(context, deadline).await;
+        stopped.send_modify(|stopped| stopped[at] = true);
+    });
+    join_all(stops).await;
+    // The worker has dropped this job by then, unless the runtime still lists the container as running.
+    context.pods.wake(
+        containers.first().and_then(|container| container.reference.uid.as_deref()).unwrap_or_default(),
+    );
+    sleep(STOP_AGAIN.saturating_sub(began.elapsed())).await;
+}
+
+impl Stopping {
+    async fn pre_stop(&self, context: &Context, deadline: Instant) {
+        let Some(message) = &self.message else { return };
+        context.recorder.normal(&self.reference, "Killing", message);
+        let Some(hook) =
+            self.target.container.lifecycle.as_ref().and_then(|lifecycle| lifecycle.pre_stop.as_ref())
+        else {
+            return;
+        };
+        if let Ok(Err(error)) = timeout_at(deadline, action::hook(context, &self.target, hook)).await {
+            // Its command and output may hold secrets.
+            tracing::debug!(
+                container = self.target.id,
+                runtime_failed = matches!(error, action::HookError::Runtime(_)),
+                "preStop hook failed"
+            );
+            context.recorder.warning(&self.reference, "FailedPreStopHook", "PreStopHook failed");
+        }
+    }
+
+    async fn signal(&self, context: &Context, deadline: Instant) {
+        let mut backoff = RETRY;
+        loop {
+            let left = deadline.saturating_duration_since(Instant::now()).as_secs_f64().round() as i64;
+            let Err(error) = context.cri.stop_container(&self.target.id, left.max(MIN_GRACE)).await else {
+                return;
+            };
+            if !error.is_unavailable() {
+                context.recorder.warning(
+                    &self.reference,
+                    "FailedKillPod",
+                    format!("error killing container: {error}"),
+                );
+            }
+            sleep(backoff.delay()).await;
+        }
+    }
+}

@@ -1,0 +1,276 @@
+//! A pod as the runtime has it. Upstream: `kubecontainer.PodStatus`.
+
+use std::cmp::Reverse;
+
+use skiff_cri::Cri;
+use skiff_cri::pb::{self, ContainerState, PodSandboxState};
+use skiff_kube::core::{self, Pod, PodStatus, ResourceRequirements};
+use skiff_kube::meta::Time;
+
+use crate::prober::Health;
+use crate::spec::is_host_network;
+
+/// The end of a container that the runtime has lost.
+pub(super) const LOST: (i32, &str, &str) =
+    (137, "ContainerStatusUnknown", "The container could not be located when the pod was terminated");
+const NANOS: i64 = 1_000_000_000;
+
+#[derive(Debug, Default)]
+pub(super) struct View {
+    /// The newest first.
+    pub(super) sandboxes: Vec<Sandbox>,
+    /// The newest of each name first.
+    pub(super) instances: Vec<Instance>,
+    /// The addresses of the newest sandbox that had some.
+    pub(super) ips: Vec<String>,
+    /// Whether the runtime has been read.
+    pub(super) is_known: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Sandbox {
+    pub(super) id: String,
+    pub(super) attempt: u32,
+    pub(super) ready: bool,
+    pub(super) has_ip: bool,
+    /// Whether this worker has stopped it. One that has died holds its address until then.
+    pub(super) stopped: bool,
+}
+
+/// One run of a container.
+#[derive(Debug, Default)]
+pub(super) struct Instance {
+    pub(super) status: pb::ContainerStatus,
+    /// The id of its sandbox; `None` for one that is only remembered.
+    pub(super) sandbox: Option<String>,
+    pub(super) health: Health,
+    /// Its termination message, once that has been read.
+    pub(super) message: Option<String>,
+    /// The resources that it runs with.
+    pub(super) resources: Option<ResourceRequirements>,
+    /// Its postStart hook has not ended.
+    pub(super) starting: bool,
+    /// It is to be stopped, although its pod goes on.
+    pub(super) stop: Option<Stop>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Stop {
+    /// For the event.
+    pub(super) message: String,
+    /// Seconds, where not the pod's.
+    pub(super) grace: Option<i64>,
+    /// Whether it starts again, whatever its exit code.
+    pub(super) restart: bool,
+}
+
+impl Instance {
+    pub(super) fn id(&self) -> &str {
+        &self.status.id
+    }
+
+    pub(super) fn name(&self) -> &str {
+        self.status.metadata.as_ref().map_or("", |metadata| &metadata.name)
+    }
+
+    pub(super) fn attempt(&self) -> u32 {
+        self.status.metadata.as_ref().map_or(0, |metadata| metadata.attempt)
+    }
+
+    /// Also where the runtime does not know: it has to be stopped then.
+    pub(super) fn is_running(&self) -> bool {
+        matches!(self.status.state(), ContainerState::ContainerRunning | ContainerState::ContainerUnknown)
+    }
+
+    pub(super) fn has_exited(&self) -> bool {
+        self.status.state() == ContainerState::ContainerExited
+    }
+
+    /// It was created and never started.
+    pub(super) fn is_unstarted(&self) -> bool {
+        self.status.state() == ContainerState::ContainerCreated
+    }
+
+    pub(super) fn has_succeeded(&self) -> bool {
+        self.has_exited() && self.status.exit_code == 0
+    }
+
+    /// What an earlier status says of a run.
+    fn remembered(
+        of: &core::ContainerStatus,
+        state: &core::ContainerState,
+        attempt: u32,
+    ) -> Option<Instance> {
+        let nanos =
+            |time: &Option<Time>| time.as_ref().map_or(0, |time| time.0.as_second().saturating_mul(NANOS));
+        let id = |id: &Option<String>| {
+            id.as_deref().and_then(|id| id.split_once("://")).map_or("", |(_, id)| id).to_owned()
+        };
+        let mut instance = Instance::default();
+        let status = &mut instance.status;
+        status.metadata = Some(pb::ContainerMetadata { name: of.name.clone(), attempt });
+        status.image = Some(pb::ImageSpec { image: of.image.clone(), ..Default::default() });
+        status.image_ref = of.image_id.clone();
+        if let Some(running) = &state.running {
+            (status.id, status.started_at) = (id(&of.container_id), nanos(&running.started_at));
+            status.set_state(ContainerState::ContainerRunning);
+            instance.health = Health { started: of.started == Some(true), ready: of.ready, failed: None };
+            instance.resources = of.resources.clone();
+        } else {
+            let ended = state.terminated.as_ref()?;
+            (status.id, status.started_at, status.finished_at) =
+                (id(&ended.container_id), nanos(&ended.started_at), nanos(&ended.finished_at));
+            (status.exit_code, status.reason) = (ended.exit_code, ended.reason.clone().unwrap_or_default());
+            status.set_state(ContainerState::ContainerExited);
+            instance.message = Some(ended.message.clone().unwrap_or_default());
+        }
+        Some(instance)
+    }
+
+    /// The runtime does not have it. How it ended is kept, so that it is not run twice.
+    fn lose(&mut self) {
+        self.sandbox = None;
+        if !self.has_exited() {
+            self.status.set_state(ContainerState::ContainerExited);
+            (self.status.exit_code, self.status.reason, self.message) =
+                (LOST.0, LOST.1.to_owned(), Some(LOST.2.to_owned()));
+        }
+    }
+}
+
+impl View {
+    /// Starts from the pod's last status, which has what the runtime does not know or has forgotten: readiness,
+    /// restart counts, how containers ended.
+    pub(super) fn remembering(status: &PodStatus) -> View {
+        let lists = [
+            &status.init_container_statuses,
+            &status.container_statuses,
+            &status.ephemeral_container_statuses,
+        ];
+        let mut instances = Vec::new();
+        for container in lists.into_iter().flatten().flatten() {
+            let attempt = container.restart_count.max(0).unsigned_abs();
+            let current =
+                container.state.as_ref().and_then(|state| Instance::remembered(container, state, attempt));
+            let attempt = attempt.saturating_sub(current.is_some().into());
+            let last = container
+                .last_state
+                .as_ref()
+                .and_then(|state| Instance::remembered(container, state, attempt));
+            instances.extend(current.into_iter().chain(last));
+        }
+        let ips = status.pod_ips.iter().flatten().map(|address| address.ip.clone()).collect();
+        View { instances, ips, ..View::default() }
+    }
+
+    /// Reads the runtime; asks for the status only of what has changed.
+    pub(super) async fn refresh(&mut self, cri: &Cri, uid: &str) -> skiff_cri::Result<()> {
+        let (mut sandboxes, containers) =
+            tokio::try_join!(cri.sandboxes(Some(uid)), cri.containers(Some(uid)))?;
+        let attempt =
+            |sandbox: &pb::PodSandbox| sandbox.metadata.as_ref().map_or(0, |metadata| metadata.attempt);
+        sandboxes.sort_by_key(|sandbox| (attempt(sandbox), sandbox.created_at));
+        let mut listed = Vec::new();
+        for sandbox in sandboxes {
+            let (ready, known) = (
+                sandbox.state() == PodSandboxState::SandboxReady,
+                self.sandboxes.iter().find(|known| known.id == sandbox.id),
+            );
+            let mut has_ip = known.is_some_and(|known| known.has_ip);
+            if ready && !known.is_some_and(|known| known.ready) {
+                let network =
+                    cri.sandbox_status(&sandbox.id).await?.network.filter(|network| !network.ip.is_empty());
+                has_ip = network.is_some();
+                if let Some(network) = network {
+                    self.ips = [network.ip]
+                        .into_iter()
+                        .chain(network.additional_ips.into_iter().map(|address| address.ip))
+                        .collect();
+                }
+            }
+            let stopped = known.is_some_and(|known| known.stopped);
+            listed.insert(0, Sandbox { attempt: attempt(&sandbox), id: sandbox.id, ready, has_ip, stopped });
+        }
+        let mut changed = Vec::new();
+        for container in &containers {
+            let is_current = |known: &Instance| {
+                known.id() == container.id && known.sandbox.is_some() && known.status.state == container.state
+            };
+            if !self.instances.iter().any(is_current) {
+                changed.push((cri.container_status(&container.id).await?, container.pod_sandbox_id.clone()));
+            }
+        }
+        self.sandboxes = listed;
+        self.update(changed, |id| containers.iter().any(|container| container.id == id));
+        Ok(())
+    }
+
+    /// Takes the statuses that have changed, each with the id of its sandbox.
+    pub(super) fn update(
+        &mut self,
+        changed: Vec<(pb::ContainerStatus, String)>,
+        exists: impl Fn(&str) -> bool,
+    ) {
+        self.instances.retain(|instance| !instance.is_unstarted() || exists(instance.id()));
+        self.instances.iter_mut().filter(|instance| !exists(instance.id())).for_each(Instance::lose);
+        for (status, sandbox) in changed {
+            match self.by_id(&status.id) {
+                Some(known) => (known.status, known.sandbox) = (status, Some(sandbox)),
+                None => {
+                    self.instances.push(Instance { status, sandbox: Some(sandbox), ..Instance::default() })
+                }
+            }
+        }
+        self.instances.sort_by_key(|instance| Reverse((instance.attempt(), instance.status.created_at)));
+        self.is_known = true;
+    }
+
+    pub(super) fn by_id(&mut self, id: &str) -> Option<&mut Instance> {
+        self.instances.iter_mut().find(|instance| instance.id() == id)
+    }
+
+    /// The runs of a container, the newest first.
+    pub(super) fn runs<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Instance> {
+        self.instances.iter().filter(move |instance| instance.name() == name && !instance.is_unstarted())
+    }
+
+    pub(super) fn latest(&self, name: &str) -> Option<&Instance> {
+        self.runs(name).next()
+    }
+
+    /// The newest run of a container, if it is in the newest sandbox.
+    pub(super) fn current(&self, name: &str) -> Option<&Instance> {
+        let sandbox = &self.sandboxes.first()?.id;
+        self.latest(name).filter(|instance| instance.sandbox.as_ref() == Some(sandbox))
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.instances.iter().any(Instance::is_running)
+    }
+
+    pub(super) fn has_ready_sandbox(&self, pod: &Pod) -> bool {
+        self.sandboxes.first().is_some_and(|sandbox| {
+            sandbox.ready && !sandbox.stopped && (sandbox.has_ip || is_host_network(pod))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::object;
+
+    #[test]
+    fn readiness_outlives_a_restart_and_a_container_that_is_gone_has_failed() {
+        let running = |name: &str| json!({"name": name, "containerID": format!("x://{name}"), "restartCount": 3, "ready": true, "started": true, "state": {"running": {}}});
+        let pod: Pod = object(json!({"status": {"containerStatuses": [running("kept"), running("gone")]}}));
+        let mut view = View::remembering(&pod.status.unwrap());
+        let status = pb::ContainerStatus { started_at: 5, ..view.latest("kept").unwrap().status.clone() };
+        view.update(vec![(status, "s".to_owned())], |id| id == "kept");
+        let (kept, gone) = (view.latest("kept").unwrap(), view.latest("gone").unwrap());
+        assert!(kept.is_running() && kept.health.ready && kept.status.started_at == 5);
+        assert_eq!((gone.has_exited(), gone.status.exit_code, gone.attempt()), (true, 137, 3));
+    }
+}
