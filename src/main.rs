@@ -5,7 +5,8 @@
 //! that does not run; called by the name `etcdutl` it is that command. `skiff
 //! kine` serves the same API on an SQL database; called by the name `kine` it is
 //! that command. `skiff datastore migrate` moves what either holds. `skiff server`
-//! runs a server of a cluster, `skiff agent` connects a node to it; `skiff node`,
+//! runs a server of a cluster, `skiff agent` a node of it; `skiff kubectl`, `skiff
+//! crictl` and `skiff ctr`, and links of those names, run the real programs on it; `skiff node`,
 //! `skiff token` and `skiff certificate` look after its nodes and secrets, `skiff
 //! etcd-snapshot` after copies of its data, `skiff secrets-encrypt` after the keys of what is
 //! encrypted in it, `skiff check-config` at the machine. `skiff bench` measures any server of the
@@ -35,6 +36,7 @@ mod serve;
 mod server;
 mod tls;
 mod token;
+mod tools;
 mod util;
 
 use std::path::Path;
@@ -67,9 +69,6 @@ const COMMANDS: [(&str, Run); 14] = [
     ("man", manual::pages),
 ];
 
-/// Commands of K3s's that users will try.
-const NOT_YET: [&str; 3] = ["kubectl", "crictl", "ctr"];
-
 fn main() -> ExitCode {
     if cfg!(debug_assertions)
         && let Ok(text) = std::env::var("FAILPOINTS")
@@ -87,7 +86,11 @@ fn main() -> ExitCode {
         Some("etcd") => return etcd::main(arguments),
         Some("etcdutl") => return util::main(arguments),
         Some("kine") => return kine::main(arguments),
-        _ => {}
+        name => {
+            if let Some(tool) = name.and_then(tools::find) {
+                return tool.run(std::env::args_os().skip(1));
+            }
+        }
     }
     let Some(name) = arguments.next() else {
         eprint!("{}", cli::help::SKIFF);
@@ -100,9 +103,10 @@ fn main() -> ExitCode {
         }
         "help" | "--help" | "-help" | "-h" => help(arguments),
         manual::COMPLETE => manual::complete(arguments),
-        name => match command(name) {
-            Some(run) => run(arguments),
-            None => unknown(name),
+        name => match (command(name), tools::find(name)) {
+            (Some(run), _) => run(arguments),
+            (None, Some(tool)) => tool.run(std::env::args_os().skip(2)),
+            (None, None) => unknown(name),
         },
     }
 }
@@ -117,6 +121,10 @@ fn help(mut words: std::vec::IntoIter<String>) -> ExitCode {
         print!("{}", cli::help::SKIFF);
         return ExitCode::SUCCESS;
     };
+    if let Some(tool) = tools::find(&name) {
+        print!("{}", tool.help());
+        return ExitCode::SUCCESS;
+    }
     match command(&name) {
         Some(run) => run(words.chain(["--help".to_owned()]).collect::<Vec<_>>().into_iter()),
         None => unknown(&name),
@@ -125,8 +133,8 @@ fn help(mut words: std::vec::IntoIter<String>) -> ExitCode {
 
 fn unknown(name: &str) -> ExitCode {
     let names = COMMANDS.iter().map(|(name, _)| *name).chain(["help", "version"]);
+    let names = names.chain(tools::TOOLS.iter().map(|tool| tool.name));
     let hint = match cli::nearest(name, names) {
-        _ if NOT_YET.contains(&name) => "; K3s's is not offered yet".to_owned(),
         Some(meant) => format!("; did you mean `skiff {meant}`?"),
         None => String::new(),
     };

@@ -36,6 +36,8 @@ pub(crate) enum Workers {
     /// One core is left to those other threads. Where no task computes for long, workers that compete with them lose
     /// more by waking each other than they gain.
     AllButOne,
+    /// Two, however many cores there are: for a process that mostly waits, and is to stay small.
+    Two,
 }
 
 impl Workers {
@@ -49,6 +51,7 @@ impl Workers {
             }
             (None, Workers::EachCore) => Ok(cores.max(2)),
             (None, Workers::AllButOne) => Ok(cores.max(2) - 1),
+            (None, Workers::Two) => Ok(2),
         }
     }
 }
@@ -233,14 +236,19 @@ fn owner(path: &Path) -> String {
 /// Raises the limit of open files as far as allowed; answers how many
 /// connections fit.
 pub(crate) fn connection_slots() -> usize {
+    let got = raise_open_files();
+    usize::try_from(got.saturating_sub(RESERVED_DESCRIPTORS).max(got / 2)).unwrap_or(1024)
+}
+
+/// Raises the limit of open files as far as allowed; answers what it is then.
+pub(crate) fn raise_open_files() -> u64 {
     let limit = rustix::process::getrlimit(Resource::Nofile);
     let most = limit.maximum.unwrap_or(1 << 20).min(1 << 20);
     let raised = Rlimit { current: Some(most), maximum: limit.maximum };
-    let got = match rustix::process::setrlimit(Resource::Nofile, raised) {
+    match rustix::process::setrlimit(Resource::Nofile, raised) {
         Ok(()) => most,
         Err(_) => limit.current.unwrap_or(1024),
-    };
-    usize::try_from(got.saturating_sub(RESERVED_DESCRIPTORS).max(got / 2)).unwrap_or(1024)
+    }
 }
 
 /// Tells the service manager (systemd's `Type=notify`) a state, if there is one.

@@ -29,6 +29,9 @@ impl Process {
             }
         }
         let mut child = command
+            // This is the machine's own network: no server or agent may run pods.
+            .env("SKIFF_DISABLE_AGENT", "true")
+            .env("SKIFF_CONTAINER_RUNTIME_ENDPOINT", "/nonexistent/cri.sock")
             .args(arguments)
             .stdin(Stdio::null())
             .stdout(Stdio::null())

@@ -1,21 +1,17 @@
 //! What `skiff agent` runs with: the settings, typed and checked.
 
 use std::net::IpAddr;
-use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use skiff_agent::ServerAddress;
 use skiff_control_plane::join::ServerUrl;
 use skiff_token::Token;
 
+use super::node;
 use crate::cli::Settings;
-use crate::cli::agent::AGENT;
 use crate::logging::LogOptions;
 use crate::server::address;
 use crate::server::config::{addresses, port, secret};
-
-/// Where a node's password and id are with the default data folder: outside of it, so that
-/// they outlive it.
-const NODE_DIR: &str = "/etc/skiff/node";
 
 /// Everything `skiff agent` runs with.
 pub(super) struct Config {
@@ -32,10 +28,8 @@ pub(super) struct Config {
     pub(super) node_ips: Vec<IpAddr>,
     /// The balancer's port.
     pub(super) balancer_port: u16,
-    /// The agent's files.
-    pub(super) dir: PathBuf,
-    /// The node's password and id.
-    pub(super) node_dir: PathBuf,
+    /// The node's folders, and how it runs pods.
+    pub(super) options: Arc<node::Options>,
     /// Logs.
     pub(super) log: LogOptions,
     /// What to tell once there is a logger.
@@ -57,11 +51,7 @@ impl Config {
         )?;
         let data_dir =
             std::path::absolute(settings.text("data-dir")).map_err(|e| format!("--data-dir: {e}"))?;
-        let default = AGENT.find("data-dir").map_or("", |flag| flag.default);
-        let node_dir = match data_dir == Path::new(default) {
-            true => PathBuf::from(NODE_DIR),
-            false => data_dir.join("node"),
-        };
+        let mut warnings = settings.warnings.clone();
         Ok(Config {
             url: ServerUrl::parse(url).map_err(|problem| format!("--server: {problem}"))?,
             server: ServerAddress::from_url(url).map_err(|problem| format!("--server: {problem}"))?,
@@ -70,22 +60,24 @@ impl Config {
             with_node_id: settings.bool("with-node-id"),
             node_ips: addresses(settings, "node-ip")?,
             balancer_port: port(settings, "lb-server-port")?,
-            dir: data_dir.join("agent"),
-            node_dir,
+            options: Arc::new(node::Options::from_settings(settings, &data_dir, &mut warnings)),
             log: LogOptions::for_server(
                 settings.bool("debug") || settings.int("v") >= 4,
                 settings.text("log"),
                 settings.bool("alsologtostderr"),
             ),
-            warnings: settings.warnings.clone(),
+            warnings,
         })
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use super::*;
     use crate::cli::Request;
+    use crate::cli::agent::AGENT;
 
     fn config(arguments: &[&str]) -> Result<Config, String> {
         let arguments = arguments.iter().map(|a| (*a).to_owned());
@@ -100,11 +92,11 @@ mod tests {
     fn a_server_and_a_token_are_enough() {
         let config = config(&["--server=https://a", "--token=x", "--node-name=N1"]).expect("good");
         assert_eq!((config.server.to_string().as_str(), config.balancer_port), ("a:6443", 6444));
-        assert_eq!(config.dir, Path::new("/var/lib/skiff/agent"));
-        assert_eq!(config.node_dir, Path::new(NODE_DIR));
+        assert_eq!(config.options.dir, Path::new("/var/lib/skiff/agent"));
+        assert_eq!(config.options.node_dir, Path::new("/etc/skiff/node"));
         let config =
             super::tests::config(&["--server=https://a", "--token=x", "--data-dir=/d"]).expect("good");
-        assert_eq!(config.node_dir, Path::new("/d/node"));
+        assert_eq!(config.options.node_dir, Path::new("/d/node"));
     }
 
     #[test]

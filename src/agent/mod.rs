@@ -1,9 +1,10 @@
-//! `skiff agent`: joins a cluster, and keeps the node connected to every server.
-//!
-//! Not here yet: a kubelet and what belongs to it.
+//! `skiff agent`: joins a cluster, keeps the node connected to every server, and runs its pods.
+//! [`connection`] and [`node`] are those of a server's own node too.
 
 mod config;
+pub(crate) mod connection;
 mod lifecycle;
+pub(crate) mod node;
 
 use std::process::ExitCode;
 
@@ -11,6 +12,11 @@ use self::config::Config;
 use crate::cli::agent::AGENT;
 use crate::cli::{Request, Settings, help};
 use crate::{USAGE, etcd, logging, process};
+
+/// The node's password, below [`node::Options::node_dir`].
+pub(crate) const PASSWORD_FILE: &str = "password";
+/// A file in the agent's folder while that is a server's own, and not that of a `skiff agent`.
+pub(crate) const EMBEDDED_MARK: &str = "embedded";
 
 /// Runs the command with these arguments.
 pub(crate) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
@@ -38,7 +44,7 @@ pub(crate) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
             for warning in &config.warnings {
                 tracing::warn!("{warning}");
             }
-            process::run(AGENT.command, process::Workers::EachCore, lifecycle::run(config))
+            process::run(AGENT.command, process::Workers::Two, lifecycle::run(config))
         }
         Err(problem) => {
             eprintln!("skiff agent: {problem}\nSee skiff agent --help.");

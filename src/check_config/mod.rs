@@ -2,6 +2,7 @@
 //!
 //! * `kernel`: how the kernel was built.
 //! * `system`: how it is set up, and what else is on the machine.
+//! * `runtime`: the programs of the container runtime.
 //! * `finding`: one thing that was looked at, and the report of all.
 //!
 //! It looks at files and changes nothing.
@@ -9,6 +10,7 @@
 mod finding;
 mod kernel;
 mod machine;
+mod runtime;
 mod system;
 
 use std::path::Path;
@@ -67,6 +69,7 @@ fn run(given: &[String]) -> Result<(), Problem> {
         }
     };
     let mut findings = system::findings(&machine);
+    findings.extend(runtime::findings());
     findings.extend(kernel::findings(&config));
     let report = Report { kernel: machine.kernel(), source, findings };
     output::print(&match arguments.text("output") {

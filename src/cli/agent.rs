@@ -2,19 +2,20 @@
 //! not built yet is accepted without effect.
 
 use super::flag::{Flag, Group, Kind, Table};
+use super::node;
 use super::server::CONFIG_FILE;
 use super::table::{off, on};
 
 use Group::{Cluster, Logging, Node};
-use Kind::{Bool, Int, List, Strings, Text};
+use Kind::{Bool, Int, List, Text};
 
 /// The flags of `skiff agent`.
-pub(crate) static AGENT: Table = Table { command: "skiff agent", prefix: "SKIFF_", flags: FLAGS };
+pub(crate) static AGENT: Table = Table { command: "skiff agent", prefix: "SKIFF_", flags: &FLAGS };
 
-const NO_PODS: &str = "the agent runs no pods yet";
+static FLAGS: [Flag; OWN.len() + node::FLAGS.len()] = node::after(OWN);
 
 #[rustfmt::skip] // one line a flag reads better than eight
-const FLAGS: &[Flag] = &[
+const OWN: &[Flag] = &[
     on(Logging, "config", Text, CONFIG_FILE, "YAML file with settings, and beside it the folder <file>.d with more of them, read in the order of their names.")
         .or(&["c", "config-file"]),
     on(Logging, "debug", Bool, "false", "Log more."),
@@ -32,36 +33,6 @@ const FLAGS: &[Flag] = &[
     on(Node, "node-name", Text, "", "Name of this node, in lower case; the host's if not given."),
     on(Node, "with-node-id", Bool, "false", "Append a fixed random id to the node's name."),
     on(Node, "node-ip", List, "", "Addresses of this node; the one towards the server if not given."),
-    off("disable-apiserver-lb", Bool, "false", "the balancer is always there"),
-    off("node-external-ip", List, "", NO_PODS),
-    off("node-internal-dns", Strings, "", NO_PODS),
-    off("node-external-dns", Strings, "", NO_PODS),
-    off("node-label", Strings, "", NO_PODS),
-    off("node-taint", Strings, "", NO_PODS),
-    off("image-credential-provider-bin-dir", Text, "", NO_PODS),
-    off("image-credential-provider-config", Text, "", NO_PODS),
-    off("docker", Bool, "false", NO_PODS),
-    off("container-runtime-endpoint", Text, "", NO_PODS),
-    off("image-service-endpoint", Text, "", NO_PODS),
-    off("default-runtime", Text, "", NO_PODS),
-    off("disable-default-registry-endpoint", Bool, "false", NO_PODS),
-    off("nonroot-devices", Bool, "false", NO_PODS),
-    off("pause-image", Text, "", NO_PODS),
-    off("snapshotter", Text, "", NO_PODS),
-    off("private-registry", Text, "", NO_PODS),
-    off("airgap-extra-registry", Strings, "", NO_PODS),
-    off("resolv-conf", Text, "", NO_PODS),
-    off("flannel-iface", Text, "", NO_PODS),
-    off("flannel-conf", Text, "", NO_PODS),
-    off("flannel-cni-conf", Text, "", NO_PODS),
-    off("vpn-auth", Text, "", NO_PODS),
-    off("vpn-auth-file", Text, "", NO_PODS),
-    off("kubelet-arg", Strings, "", NO_PODS),
-    off("kube-proxy-arg", Strings, "", NO_PODS),
-    off("protect-kernel-defaults", Bool, "false", NO_PODS),
-    off("selinux", Bool, "false", NO_PODS),
-    off("bind-address", Text, "127.0.0.1", "only the balancer's port is bound, on loopback"),
-    off("enable-pprof", Bool, "false", "profiles are served by skiff etcd alone so far"),
-    off("prefer-bundled-bin", Bool, "false", "no programs are bundled yet"),
-    off("rootless", Bool, "false", NO_PODS),
+    on(Node, "bind-address", Text, "0.0.0.0", "Address that the kubelet listens on. Servers reach it through the tunnel, so 127.0.0.1 is enough for them."),
+    off("rootless", Bool, "false", "running pods needs root"),
 ];

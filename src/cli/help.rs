@@ -11,12 +11,15 @@ use crate::etcd_snapshot::SUBCOMMANDS;
 
 /// The help of `skiff` itself.
 pub(crate) const SKIFF: &str = "\
-Skiff: a lightweight Kubernetes in one binary. Today: its store, a drop-in etcd,
-and servers that join to a cluster of it.
+Skiff: a lightweight Kubernetes in one binary. It has the control plane (API server,
+controllers, scheduler), the kubelet, and a datastore that is a drop-in etcd.
 
 Usage:
   skiff server [flags]   Run a server of a cluster; --help lists its flags.
-  skiff agent [flags]    Connect a node to a cluster; --help lists its flags.
+  skiff agent [flags]    Run a node of a cluster; --help lists its flags.
+  skiff kubectl          Run kubectl as the cluster's administrator.
+  skiff crictl           Run crictl on this node's container runtime.
+  skiff ctr              Run ctr on this node's containerd.
   skiff node             Nodes of a cluster: list, delete.
   skiff token            Tokens to join with: create, list, delete, generate, rotate.
   skiff certificate      Certificates: check, rotate, rotate-ca.
@@ -36,12 +39,17 @@ Usage:
   skiff help <command>   What a command does, as its --help.
   skiff --version        The versions.
 
-Start a member and talk to it:
+Start a cluster of one node, as root, and talk to it:
+  skiff server
+  skiff kubectl get nodes
+
+Start a member of the store alone and talk to it:
   skiff etcd --data-dir /tmp/m1
   etcdctl put greeting hello
 
 Called by the name `etcd` (a link), skiff behaves as `skiff etcd`; by the name
-`etcdutl`, as `skiff etcd util`; by the name `kine`, as `skiff kine`.
+`etcdutl`, as `skiff etcd util`; by the name `kine`, as `skiff kine`; and so
+by the names `kubectl`, `crictl` and `ctr`.
 ";
 
 /// The help of `skiff etcd`.
@@ -90,9 +98,10 @@ in the variable than among the arguments, which others on the host can see.
 pub(crate) fn server() -> String {
     let mut page = String::from(
         "\
-A server of a cluster: certificates, tokens, the store, the Kubernetes API, and
-the supervisor that others join by. Controllers and a scheduler are not built in
-yet.
+A server of a cluster: the datastore, the Kubernetes API, controllers, the scheduler,
+and the supervisor that others join by. Unless --disable-agent is given it is a node
+too, and runs pods; that needs root, containerd, runc and the CNI plugins. Without
+them the control plane serves all the same.
 
 Usage:
   skiff server                                   Start the first server.
@@ -114,9 +123,9 @@ that over the files.
 pub(crate) fn agent() -> String {
     let mut page = String::from(
         "\
-The agent of a node: joins a cluster, gets and renews the node's certificates, keeps
-a port on loopback that leads to whichever server is well, and a tunnel to each
-server. It runs no pods yet.
+A node of a cluster: joins it, keeps a tunnel to each server, and runs containerd and
+the kubelet. Running pods needs root, containerd, runc and the CNI plugins. Without
+them the node stays joined all the same.
 
 Usage:
   skiff agent --server https://server:6443 --token-file T

@@ -13,6 +13,7 @@ pub(crate) mod help;
 pub(crate) mod kine;
 mod layers;
 mod nearest;
+mod node;
 pub(crate) mod server;
 mod settings;
 pub(crate) mod snapshots;

@@ -3,8 +3,8 @@
 //! and refused by name where it would promise what does not happen.
 
 use super::flag::{Effect, Flag, Group, Kind, Table};
-use super::snapshots;
 use super::table::{off, on};
+use super::{node, snapshots};
 
 use Group::{Cluster, Components, Database, Logging, Network, Node, Server};
 use Kind::{Bool, Choice, Duration, Int, List, Strings, Text};
@@ -13,7 +13,9 @@ use Kind::{Bool, Choice, Duration, Int, List, Strings, Text};
 pub(crate) const CONFIG_FILE: &str = "/etc/skiff/config.yaml";
 
 /// The flags of `skiff server`.
-pub(crate) static SERVER: Table = Table { command: "skiff server", prefix: "SKIFF_", flags: FLAGS };
+pub(crate) static SERVER: Table = Table { command: "skiff server", prefix: "SKIFF_", flags: &FLAGS };
+
+static FLAGS: [Flag; OWN.len() + node::FLAGS.len()] = node::after(OWN);
 
 /// Builds a flag that is refused when it is given.
 pub(super) const fn no(name: &'static str, kind: Kind, default: &'static str, why: &'static str) -> Flag {
@@ -21,11 +23,10 @@ pub(super) const fn no(name: &'static str, kind: Kind, default: &'static str, wh
 }
 
 const NO_CONTROLLERS: &str = "controllers and the scheduler take no arguments yet";
-const NO_AGENT: &str = "this server runs no node agent yet";
 const NO_PACKAGES: &str = "nothing is packaged yet";
 
 #[rustfmt::skip] // one line a flag reads better than eight
-const FLAGS: &[Flag] = &[
+const OWN: &[Flag] = &[
     on(Logging, "config", Text, CONFIG_FILE, "YAML file with settings, and beside it the folder <file>.d with more of them, read in the order of their names.")
         .or(&["c", "config-file"]),
     on(Logging, "debug", Bool, "false", "Log more."),
@@ -34,7 +35,7 @@ const FLAGS: &[Flag] = &[
     on(Logging, "alsologtostderr", Bool, "false", "With --log: write to stderr too."),
     off("vmodule", Text, "", "verbosity is not set by source file"),
 
-    on(Server, "bind-address", Text, "0.0.0.0", "Address to listen on."),
+    on(Server, "bind-address", Text, "0.0.0.0", "Address that the server and its kubelet listen on."),
     on(Server, "https-listen-port", Int, "6443", "Port of the Kubernetes API and of the supervisor."),
     on(Server, "advertise-address", Text, "", "Address the other nodes reach this server by; the node's address if not given."),
     on(Server, "advertise-port", Int, "0", "Port they reach it by; 0 for the port it listens on."),
@@ -49,10 +50,10 @@ const FLAGS: &[Flag] = &[
     on(Network, "service-node-port-range", Text, "30000-32767", "Ports for services on nodes; the same on every server."),
     on(Network, "cluster-dns", List, "10.43.0.10", "Addresses of the cluster's DNS; the same on every server."),
     on(Network, "cluster-domain", Text, "cluster.local", "Domain of the cluster; the same on every server."),
-    on(Network, "flannel-backend", Choice(&["vxlan", "host-gw", "wireguard-native", "none"]), "vxlan", "How pods of different nodes reach each other; the same on every server."),
+    on(Network, "flannel-backend", Choice(&["vxlan", "host-gw", "wireguard-native", "none"]), "vxlan", "With none, another CNI plugin gives pods their network, from /etc/cni/net.d and /opt/cni/bin. With any other they get a bridge on their node, and do not reach pods of other nodes yet. The same on every server."),
     on(Network, "flannel-ipv6-masq", Bool, "false", "Masquerade IPv6 of pods; the same on every server."),
     on(Network, "flannel-external-ip", Bool, "false", "Connect nodes by their external addresses; the same on every server."),
-    on(Network, "egress-selector-mode", Choice(&["agent", "pod", "cluster", "disabled"]), "agent", "How the API server reaches nodes; the same on every server."),
+    on(Network, "egress-selector-mode", Choice(&["agent", "pod", "cluster", "disabled"]), "agent", "How the API server reaches nodes; the same on every server. With every value it reaches kubelets and pods through the nodes' tunnels, as K3s does with pod."),
     off("servicelb-namespace", Text, "kube-system", NO_PACKAGES),
 
     on(Cluster, "data-dir", Text, "/var/lib/skiff", "Folder of everything that is kept.").or(&["d"]),
@@ -101,9 +102,9 @@ const FLAGS: &[Flag] = &[
     on(Components, "disable-controller-manager", Bool, "false", "Leave the controllers out: other servers bring objects in order."),
     on(Components, "disable-scheduler", Bool, "false", "Leave the scheduler out: other servers give pods to nodes."),
     on(Components, "kube-apiserver-arg", Strings, "", "A flag of the API server, as flag=value; may be given several times. Those of the audit log are known: audit-log-path, audit-policy-file, audit-log-maxage, audit-log-maxbackup, audit-log-maxsize."),
-    off("disable-agent", Bool, "false", NO_AGENT),
+    on(Components, "disable-agent", Bool, "false", "Be no node: run neither containerd nor the kubelet, and register no Node."),
 
-    no("rootless", Bool, "false", "running without root is not tried yet"),
+    no("rootless", Bool, "false", "running pods needs root; the control plane alone runs without it, and without this flag"),
     off("kube-scheduler-arg", Strings, "", NO_CONTROLLERS),
     off("kube-controller-manager-arg", Strings, "", NO_CONTROLLERS),
     off("kube-cloud-controller-manager-arg", Strings, "", NO_CONTROLLERS),
@@ -111,43 +112,12 @@ const FLAGS: &[Flag] = &[
     off("write-kubeconfig-group", Text, "", "the file belongs to the group of who starts the server"),
     off("helm-job-image", Text, "", NO_PACKAGES),
     off("default-local-storage-path", Text, "", NO_PACKAGES),
-    off("system-default-registry", Text, "", NO_PACKAGES),
-    off("airgap-extra-registry", Strings, "", NO_PACKAGES),
     off("kine-tls", Bool, "false", "the store is called directly, not over a socket"),
 
     on(Node, "node-name", Text, "", "Name of this node, in lower case; the host's if not given."),
     on(Node, "with-node-id", Bool, "false", "Append a fixed random id to the node's name."),
-    on(Node, "node-ip", List, "", "Addresses of this node; the one towards the default route if not given."),
-    on(Node, "node-external-ip", List, "", "Addresses of this node for others outside of its network; they stand in its certificates."),
-    off("node-internal-dns", Strings, "", NO_AGENT),
-    off("node-external-dns", Strings, "", NO_AGENT),
-    off("node-label", Strings, "", NO_AGENT),
-    off("node-taint", Strings, "", NO_AGENT),
-    off("image-credential-provider-bin-dir", Text, "", NO_AGENT),
-    off("image-credential-provider-config", Text, "", NO_AGENT),
-    off("docker", Bool, "false", NO_AGENT),
-    off("container-runtime-endpoint", Text, "", NO_AGENT),
-    off("image-service-endpoint", Text, "", NO_AGENT),
-    off("default-runtime", Text, "", NO_AGENT),
-    off("disable-default-registry-endpoint", Bool, "false", NO_AGENT),
-    off("nonroot-devices", Bool, "false", NO_AGENT),
-    off("pause-image", Text, "", NO_AGENT),
-    off("snapshotter", Text, "", NO_AGENT),
-    off("private-registry", Text, "", NO_AGENT),
-    off("resolv-conf", Text, "", NO_AGENT),
-    off("flannel-iface", Text, "", NO_AGENT),
-    off("flannel-conf", Text, "", NO_AGENT),
-    off("flannel-cni-conf", Text, "", NO_AGENT),
-    off("vpn-auth", Text, "", NO_AGENT),
-    off("vpn-auth-file", Text, "", NO_AGENT),
-    off("kubelet-arg", Strings, "", NO_AGENT),
-    off("kube-proxy-arg", Strings, "", NO_AGENT),
-    off("protect-kernel-defaults", Bool, "false", NO_AGENT),
-    off("selinux", Bool, "false", NO_AGENT),
-    off("lb-server-port", Int, "6444", NO_AGENT),
-    off("disable-apiserver-lb", Bool, "false", NO_AGENT),
-    off("enable-pprof", Bool, "false", "profiles are served by skiff etcd alone so far"),
-    off("prefer-bundled-bin", Bool, "false", "no programs are bundled yet"),
+    on(Node, "node-ip", List, "", "Addresses of this node; the one towards the default route, or else another of the host, if not given."),
+    off("lb-server-port", Int, "6444", "the balancer of a server's node takes a free port"),
 ];
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use crate::cli::flag::{Effect, Kind, Table};
 use crate::cli::{agent, help, kine, server, snapshots, table, upkeep};
 use crate::util::arguments::Flag;
 use crate::util::command::COMMANDS as TOOLS;
-use crate::{bench, check_config, datastore, util};
+use crate::{bench, check_config, datastore, tools, util};
 
 /// The heading of the flags of tools.
 const FLAGS: &str = "Flags";
@@ -132,6 +132,9 @@ pub(super) fn commands() -> Vec<Command> {
     commands.extend(TOOLS.iter().map(|tool| {
         Command::from_tool(&format!("skiff etcd util {}", tool.name), tool.flags, &util::help::page(tool))
     }));
+    let passed_through =
+        |tool: &tools::Tool| Command::from_tool(&format!("skiff {}", tool.name), &[], &tool.help());
+    commands.extend(tools::TOOLS.iter().map(passed_through));
     commands.extend([
         Command::from_table(&kine::KINE, &help::kine()),
         Command::from_tool("skiff bench", bench::FLAGS, &bench::help()),
@@ -169,7 +172,7 @@ mod tests {
         assert_eq!(words("skiff etcd"), ["util"]);
         assert_eq!(words("skiff etcd util snapshot"), ["status", "restore", "export"]);
         assert_eq!(words("skiff completion"), ["bash", "zsh", "fish"]);
-        for (name, _) in crate::COMMANDS {
+        for name in crate::COMMANDS.map(|(name, _)| name).into_iter().chain(["kubectl", "crictl", "ctr"]) {
             assert!(words("skiff").contains(&name.to_owned()), "{name}");
         }
     }

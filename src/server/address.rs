@@ -50,7 +50,13 @@ pub(super) fn with_node_id(name: &str, layout: &Layout) -> Result<String, String
 /// A sentence: there is no such route.
 pub(crate) fn own_address(server: Option<&ServerUrl>) -> Result<IpAddr, String> {
     let resolved = server.and_then(|server| (server.host(), server.port()).to_socket_addrs().ok()?.next());
-    let towards = resolved.unwrap_or_else(|| SocketAddr::from((FAR_AWAY, 9)));
+    source_towards(resolved.unwrap_or_else(|| SocketAddr::from((FAR_AWAY, 9)))).ok_or_else(|| {
+        "cannot tell which address of this host the others reach it by: give --node-ip".to_owned()
+    })
+}
+
+/// The address that this host would send from, if it has a route. Nothing is sent.
+pub(super) fn source_towards(towards: SocketAddr) -> Option<IpAddr> {
     let any: SocketAddr = match towards {
         SocketAddr::V4(_) => SocketAddr::from(([0, 0, 0, 0], 0)),
         SocketAddr::V6(_) => SocketAddr::from(([0_u16; 8], 0)),
@@ -59,8 +65,5 @@ pub(crate) fn own_address(server: Option<&ServerUrl>) -> Result<IpAddr, String> 
         socket.connect(towards)?;
         socket.local_addr()
     });
-    match local {
-        Ok(local) if !local.ip().is_unspecified() => Ok(local.ip()),
-        _ => Err("cannot tell which address of this host the others reach it by: give --node-ip".to_owned()),
-    }
+    local.ok().map(|local| local.ip()).filter(|address| !address.is_unspecified())
 }

@@ -2,8 +2,10 @@
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
+use skiff_agent::ClusterSettings;
 use skiff_control_plane::files;
 use skiff_control_plane::join::ServerUrl;
 use skiff_control_plane::join::critical;
@@ -19,6 +21,7 @@ use skiff_token::{Bootstrap, Credentials, Password, Token};
 use super::audit::AuditLog;
 use super::reset::Reset;
 use super::{address, snapshots};
+use crate::agent::node;
 use crate::cli::Settings;
 use crate::config::Endpoint;
 use crate::kine::{self, upstream};
@@ -60,6 +63,10 @@ pub(super) struct Config {
     pub(super) node_ips: Vec<IpAddr>,
     /// Its addresses outside of its network.
     pub(super) external_ips: Vec<IpAddr>,
+    /// The settings of its node; none with `--disable-agent`.
+    pub(super) agent: Option<Arc<node::Options>>,
+    /// What its node needs to know of the cluster.
+    pub(super) cluster: ClusterSettings,
     /// The supervisor's port.
     pub(super) listen: Endpoint,
     /// Its number.
@@ -171,7 +178,16 @@ impl Config {
         let port = port(settings, "https-listen-port")?;
         let mut warnings = settings.warnings.clone();
         let audit = AuditLog::read(&settings.strings("kube-apiserver-arg"), &mut warnings)?;
+        if let mode @ ("cluster" | "disabled") = settings.text("egress-selector-mode") {
+            warnings.push(format!(
+                "--egress-selector-mode={mode} has no effect: kubelets and pods are reached through their nodes' tunnels"
+            ));
+        }
+        let agent = (!settings.bool("disable-agent"))
+            .then(|| Arc::new(node::Options::from_settings(settings, &data_dir, &mut warnings)));
         Ok(Config {
+            agent,
+            cluster: cluster_settings(settings),
             node: address::node_name(settings.text("node-name"))?,
             with_node_id: settings.bool("with-node-id"),
             node_ips: addresses(settings, "node-ip")?,
@@ -346,7 +362,21 @@ fn critical(settings: &Settings, agent_token: Option<&str>) -> Result<critical::
         critical.set_list(flag, &settings.list(flag));
     }
     critical.set_agent_token(agent_token);
+    // For agents; servers do not compare it.
+    critical.set("system-default-registry", settings.text("system-default-registry"));
     Ok(critical)
+}
+
+fn cluster_settings(settings: &Settings) -> ClusterSettings {
+    let text = |flag| settings.text(flag).to_owned();
+    ClusterSettings {
+        cluster_dns: text("cluster-dns"),
+        cluster_domain: text("cluster-domain"),
+        cluster_cidr: text("cluster-cidr"),
+        flannel_backend: text("flannel-backend"),
+        flannel_ipv6_masq: text("flannel-ipv6-masq"),
+        system_default_registry: text("system-default-registry"),
+    }
 }
 
 fn datastore(settings: &Settings, layout: &Layout) -> Result<Option<Datastore>, String> {

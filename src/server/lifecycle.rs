@@ -25,7 +25,7 @@ use super::config::{Config, password_of};
 use super::datastore::Data;
 use super::member::{self, Place};
 use super::succession::{self, Asking, Ended};
-use super::{address, api, borrowed, etcdctl, joining, reset, upkeep};
+use super::{address, api, borrowed, etcdctl, joining, node, offline, reset, upkeep};
 use crate::etcd::Running;
 use crate::process;
 use crate::serve::{Access, ConnectionOptions, Listener, Port, Stop, bind, serve};
@@ -42,6 +42,8 @@ const ESTABLISH_LOGGED: u32 = 100;
 pub(super) struct Identity {
     pub(super) node: String,
     pub(super) address: IpAddr,
+    /// The address was picked for want of a default route.
+    pub(super) is_fallback: bool,
     /// Where its supervisor is reached: host and port.
     pub(super) supervisor: String,
 }
@@ -54,6 +56,11 @@ pub(super) async fn run(mut config: Config) -> Result<(), String> {
     loop {
         match run_once(&config).await {
             Err(Ended::Replaced(successor)) => succession::leave(&mut config, successor).await?,
+            Err(Ended::Offline(needed)) => {
+                if !offline::wait_for(needed, &mut config).await? {
+                    return Ok(());
+                }
+            }
             // Without a server to join it would found a cluster of its own.
             Err(Ended::Failed(problem))
                 if config.server.is_some()
@@ -71,6 +78,9 @@ async fn run_once(config: &Config) -> Result<(), Ended> {
     reset::before_start(&config.layout)?;
     let listener = bind(&config.listen, false)?;
     let identity = identity(config)?;
+    if identity.is_fallback && config.server.is_some() && !config.layout.has_member() {
+        return Err(Ended::Offline(offline::Needed::TowardsServer));
+    }
     let pki = Pki::new(config.layout.tls(), names(config, &identity));
     let pki = Arc::new(pki.with_lifetime(config.certificate_lifetime));
     tracing::info!(
@@ -90,14 +100,16 @@ async fn run_once(config: &Config) -> Result<(), Ended> {
     let (stop_ports, stop) = Stop::new();
     let mut ports = JoinSet::new();
     let mut background = JoinSet::new();
-    if let Some(node) = data.node() {
+    let placed = offline::check_members(&identity, &data).await;
+    if let Some(node) = data.node().filter(|_| placed.is_ok()) {
         background.spawn(follow_address(node.clone(), member::peer_url(identity.address)));
         background.spawn(learners::run(node, config.learner_timeout));
     }
     let ended = {
         let work = async {
+            placed.map_err(Ended::Offline)?;
             serve_cluster(config, &identity, &pki, &data, listener, &stop, &mut ports).await?;
-            std::future::pending().await
+            match upkeep::kubeconfig(config, &pki).await {}
         };
         tokio::select! {
             ended = work => ended,
@@ -123,7 +135,7 @@ async fn run_once(config: &Config) -> Result<(), Ended> {
         name = signals.next() => {
             tracing::warn!(signal = name, "stopping at once: signalled again");
             // Whoever wants it to end does not want it to join anew.
-            if matches!(ended, Err(Ended::Replaced(_))) {
+            if matches!(ended, Err(Ended::Replaced(_) | Ended::Offline(_))) {
                 return Ok(());
             }
         }
@@ -155,13 +167,12 @@ pub(super) fn identity(config: &Config) -> Result<Identity, String> {
         true => address::with_node_id(&config.node, &config.layout)?,
         false => config.node.clone(),
     };
-    let address = match config.node_ips.first() {
-        Some(address) => *address,
-        None => address::own_address(config.server.as_ref())?,
-    };
+    let found =
+        config.node_ips.first().copied().or_else(|| address::own_address(config.server.as_ref()).ok());
+    let address = found.unwrap_or_else(offline::fallback_address);
     let reached = config.advertise.unwrap_or(address);
     let supervisor = std::net::SocketAddr::new(reached, config.advertise_port).to_string();
-    Ok(Identity { node, address, supervisor })
+    Ok(Identity { node, address, is_fallback: found.is_none(), supervisor })
 }
 
 /// The names and addresses in this server's certificates.
@@ -301,6 +312,7 @@ async fn serve_cluster(
         }
         None => established.await?,
     };
+    offline::check_servers(config, identity, data).await.map_err(Ended::Offline)?;
     joining::took_part(&config.layout);
     warn_replaced(&established.replaced);
     for warning in &established.warnings {
@@ -325,6 +337,7 @@ async fn serve_cluster(
     if let Some(api) = &api {
         let _ = supervisor.encrypt_again.set(api::encrypt_again(api));
     }
+    super::egress::connect(&api, supervisor.tunnels.clone(), pki);
     let router = match &api {
         Some(api) => supervisor.router_with(api::router(api)),
         None => supervisor.router(),
@@ -372,7 +385,7 @@ async fn serve_cluster(
     let port_stop = upkeep::after_nodes(supervisor.tunnels.clone(), stop.clone(), ports);
     ports.spawn(serve(listener, port, port_stop));
     ports.spawn(upkeep::shared(supervisor.clone(), api.clone(), identity.node.clone(), stop.clone()));
-    ports.spawn(upkeep::renewal(supervisor, stop.clone()));
+    ports.spawn(upkeep::renewal(supervisor.clone(), stop.clone()));
     match data {
         Data::Own(_) => etcdctl::write(&config.layout, pki, &place.client_url())?,
         Data::Borrowed(borrowed) => etcdctl::write(&config.layout, pki, &borrowed.urls().join(","))?,
@@ -408,6 +421,9 @@ async fn serve_cluster(
         identity.supervisor
     );
     process::notify("READY=1");
+    if let Some(node) = node::run(config, identity, supervisor, stop.clone()) {
+        ports.spawn(node);
+    }
     Ok(())
 }
 

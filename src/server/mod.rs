@@ -1,7 +1,5 @@
-//! `skiff server`: certificates, tokens, the store, the supervisor and the Kubernetes
-//! API of one server of a cluster.
-//!
-//! Not here yet: controllers and a scheduler, a node agent.
+//! `skiff server`: certificates, tokens, the store, the supervisor, the Kubernetes API with its
+//! controllers and scheduler, and the node of one server of a cluster.
 
 pub(crate) mod address;
 mod api;
@@ -10,10 +8,14 @@ mod borrowed;
 pub(crate) mod config;
 mod datastore;
 pub(crate) mod drill;
+mod egress;
 mod etcdctl;
 mod joining;
 mod lifecycle;
 mod member;
+mod node;
+mod node_roles;
+mod offline;
 pub(crate) mod reset;
 pub(crate) mod snapshots;
 mod succession;

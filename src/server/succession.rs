@@ -26,6 +26,7 @@ use tokio::task::JoinSet;
 
 use super::config::Config;
 use super::lifecycle::join_token;
+use super::offline::Needed;
 use super::reset;
 use crate::process;
 
@@ -40,6 +41,8 @@ const MAX_ASKED: usize = 32;
 pub(super) enum Ended {
     /// The cluster of its data was replaced by that of this server.
     Replaced(ServerUrl),
+    /// The host has no default route, and no other address will do.
+    Offline(Needed),
     /// Anything else, as a sentence.
     Failed(String),
 }

@@ -1,18 +1,20 @@
 //! What a server does by itself while it runs: certificates are renewed, the servers' secrets
 //! and authorities followed, ended tokens deleted.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use skiff_apiserver::ApiServer;
 use skiff_control_plane::bootstrap::authorities::Mover;
-use skiff_control_plane::pki::Expiry;
+use skiff_control_plane::pki::{Ca, Expiry, Pki};
 use skiff_control_plane::snapshots::Keeper;
-use skiff_control_plane::supervisor::{Supervisor, write_files};
+use skiff_control_plane::supervisor::{Role, Supervisor, write_files};
 use skiff_control_plane::token::bootstrap;
 use skiff_control_plane::tunnels::NodeTunnels;
 use tokio::task::JoinSet;
 
+use super::config::Config;
 use crate::serve::Stop;
 
 /// Pause between two looks at the secrets and authorities, which another server may replace.
@@ -110,6 +112,29 @@ async fn secrets(supervisor: &Supervisor) {
         }
         Ok(false) => {}
         Err(problem) => tracing::debug!(problem, "cannot look at the servers' secrets"),
+    }
+}
+
+/// Writes the administrator's kubeconfig again when its certificate was renewed or the CA rotated.
+pub(super) async fn kubeconfig(config: &Config, pki: &Pki) -> Infallible {
+    if config.role == Role::Store {
+        return std::future::pending().await;
+    }
+    let sources = async || {
+        let read = async |name| tokio::fs::read(pki.file(name, "crt")).await.ok();
+        (read("client-admin").await, read(Ca::Server.path()).await)
+    };
+    let mut written = sources().await;
+    loop {
+        tokio::time::sleep(SHARED_PAUSE).await;
+        let current = sources().await;
+        if current != written {
+            // This is the main thread, and none of the workers.
+            match super::api::write_kubeconfig(config, pki) {
+                Ok(()) => written = current,
+                Err(problem) => tracing::warn!(problem, "cannot update the kubeconfig; trying again"),
+            }
+        }
     }
 }
 

@@ -21,6 +21,7 @@ use rustls::crypto::CryptoProvider;
 
 pub(crate) use accept::accept;
 pub(crate) use client::PeerClientTls;
+pub(crate) use load::identity as load_identity;
 pub(crate) use options::{KeyFiles, TlsOptions};
 pub(crate) use server::ServerTls;
 

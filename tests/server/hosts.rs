@@ -98,6 +98,9 @@ impl Host {
         }
         command.arg(program).current_dir(&self.dir).stdin(Stdio::null());
         command.env("SKIFF_CONFIG_FILE", self.dir.join("config.yaml"));
+        // These hosts share the machine's files and cgroups: no server or agent may run pods.
+        command.env("SKIFF_DISABLE_AGENT", "true");
+        command.env("SKIFF_CONTAINER_RUNTIME_ENDPOINT", self.dir.join("no-runtime.sock"));
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));
         command
     }

@@ -3,6 +3,7 @@
 mod api;
 mod clients;
 mod datastores;
+mod degraded;
 mod disaster;
 mod doors;
 mod drills;
@@ -10,6 +11,7 @@ mod faults;
 mod hosts;
 mod joining;
 mod nodes;
+mod own_node;
 mod races;
 mod readme;
 mod refusals;
@@ -17,6 +19,7 @@ mod reset;
 mod roles;
 mod rotation;
 mod snapshots;
+mod tools;
 mod traffic;
 
 use hosts::{Host, Lab, eventually};

@@ -1,0 +1,53 @@
+//! A joined node's way to the servers, and theirs to it: the balancer, and a tunnel to each server.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use skiff_agent::ServerAddress;
+use skiff_agent::balancer::{Balancer, BalancerOptions};
+use skiff_agent::join::Identity;
+use skiff_agent::tunnels::{Tunnels, TunnelsOptions};
+use skiff_tunnel::Forwarder;
+use tokio::net::TcpListener;
+
+use super::node::TunnelPolicy;
+
+/// How often servers are asked for the list of servers.
+pub(crate) const FOLLOW_INTERVAL: Duration = Duration::from_secs(30);
+/// How long a port of the node may take to answer a server's connection.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Starts the balancer at a port of loopback; 0 for any that is free.
+///
+/// # Errors
+/// A sentence: the port cannot be bound.
+pub(crate) async fn balancer(port: u16, options: BalancerOptions) -> Result<Balancer, String> {
+    let failed = |e: std::io::Error| format!("cannot listen on 127.0.0.1:{port}: {e}");
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await.map_err(failed)?;
+    Balancer::start(listener, options).map_err(failed)
+}
+
+/// Where a node joins: at the balancer, so that any server that is known will do.
+///
+/// # Errors
+/// A sentence.
+pub(crate) fn join_address(balancer: &Balancer) -> Result<ServerAddress, String> {
+    balancer.local_addr().to_string().parse().map_err(|e| format!("the balancer's address: {e}"))
+}
+
+/// Keeps a tunnel to each server of the balancer's list.
+pub(crate) fn tunnels(
+    identity: &Arc<Identity>,
+    balancer: &Balancer,
+    addresses: Vec<IpAddr>,
+    policy: TunnelPolicy,
+) -> Tunnels {
+    Tunnels::start(
+        TunnelsOptions { addresses, ..TunnelsOptions::default() },
+        balancer.servers(),
+        identity.tls(),
+        Arc::new(Forwarder::new(policy, DIAL_TIMEOUT)),
+        Some(balancer.handle()),
+    )
+}

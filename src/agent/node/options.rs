@@ -1,0 +1,293 @@
+//! The flags of a node, as the settings of the kubelet and of containerd.
+//!
+//! They are typed when the node starts, not when the process does: a bad value stops the node alone.
+
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
+
+use ipnet::IpNet;
+use skiff_agent::ClusterSettings;
+use skiff_agent::join::Node;
+use skiff_cgroups::Driver;
+use skiff_kubelet::FlagEffect;
+
+use crate::cli::agent::AGENT;
+use crate::cli::{Settings, value};
+use crate::server::config::addresses;
+
+/// Where a node's password and id are with the default data folder: outside of it, so that
+/// they outlive it.
+const NODE_DIR: &str = "/etc/skiff/node";
+
+/// The folders and flags of a node.
+pub(crate) struct Options {
+    /// The agent's files.
+    pub(crate) dir: PathBuf,
+    /// The node's password and id.
+    pub(crate) node_dir: PathBuf,
+    /// Where the kubelet is told to listen.
+    pub(super) listen: SocketAddr,
+    settings: Settings,
+}
+
+/// What a node runs with.
+pub(super) struct Config {
+    pub(super) kubelet: skiff_kubelet::Config,
+    pub(super) containerd: skiff_containerd::Config,
+    /// `--container-runtime-endpoint`: the socket of a runtime in place of containerd.
+    pub(super) runtime_socket: Option<PathBuf>,
+    /// `--image-service-endpoint`.
+    pub(super) image_socket: Option<PathBuf>,
+    /// `None` with `--flannel-backend=none`.
+    pub(super) network: Option<Network>,
+    pub(super) protect_kernel_defaults: bool,
+}
+
+/// What the pod network is made from, beside the Node's podCIDRs.
+pub(super) struct Network {
+    pub(super) cluster_cidrs: Vec<IpNet>,
+    pub(super) interface: Option<String>,
+    pub(super) ipv6_masquerade: bool,
+}
+
+impl Options {
+    /// Those of a command line; kubelet flags that are not honoured are added to `warnings`.
+    pub(crate) fn from_settings(settings: &Settings, data_dir: &Path, warnings: &mut Vec<String>) -> Options {
+        let default = AGENT.find("data-dir").map_or("", |flag| flag.default);
+        let node_dir = if data_dir == Path::new(default) { NODE_DIR.into() } else { data_dir.join("node") };
+        let mut kubelet = skiff_kubelet::Config::new(String::new(), Vec::new());
+        kubelet.address = settings.text("bind-address").parse().unwrap_or(kubelet.address);
+        for argument in settings.strings("kubelet-arg") {
+            if let Ok(FlagEffect::Ignored(name)) = kubelet.set_flag(&argument)
+                && name != PROTECT
+            {
+                warnings.push(format!("--kubelet-arg {name} has no effect: the kubelet does not honour it"));
+            }
+        }
+        let listen = SocketAddr::new(kubelet.address, kubelet.port);
+        Options { dir: data_dir.join("agent"), node_dir, listen, settings: settings.clone() }
+    }
+
+    /// Types and checks them, for a node of a cluster.
+    ///
+    /// # Errors
+    /// A sentence that names the flag.
+    pub(super) fn config(&self, node: &Node, cluster: &ClusterSettings) -> Result<Config, String> {
+        let kubelet = self.kubelet(node, cluster)?;
+        let socket = |flag: &str| {
+            let socket = self.given(flag).map(|endpoint| skiff_cri::socket_path(&endpoint));
+            socket.transpose().map_err(|error| format!("--{flag}: {error}"))
+        };
+        let network = match cluster.flannel_backend.as_str() {
+            "none" => None,
+            _ => Some(Network {
+                cluster_cidrs: of_servers("cluster-cidr", &cluster.cluster_cidr, "CIDR")?,
+                interface: self.given("flannel-iface"),
+                ipv6_masquerade: value::bool(&cluster.flannel_ipv6_masq).unwrap_or_default(),
+            }),
+        };
+        let mut containerd = self.containerd(cluster);
+        containerd.external_cni = network.is_none();
+        containerd.systemd_cgroup = kubelet.cgroup_driver.map(|driver| driver == Driver::Systemd);
+        Ok(Config {
+            kubelet,
+            containerd,
+            runtime_socket: socket("container-runtime-endpoint")?,
+            image_socket: socket("image-service-endpoint")?,
+            network,
+            protect_kernel_defaults: self.protects_kernel_defaults()?,
+        })
+    }
+
+    fn kubelet(&self, node: &Node, cluster: &ClusterSettings) -> Result<skiff_kubelet::Config, String> {
+        let settings = &self.settings;
+        let mut config = skiff_kubelet::Config::new(node.name.clone(), node.addresses.clone());
+        let bind = settings.text("bind-address");
+        config.address = bind.parse().map_err(|_| format!("--bind-address: {bind:?} is no IP address"))?;
+        if !settings.given("bind-address") && node.addresses.iter().any(IpAddr::is_ipv6) {
+            config.address = Ipv6Addr::UNSPECIFIED.into();
+        }
+        config.external_ips = addresses(settings, "node-external-ip")?;
+        config.internal_dns = self.items("node-internal-dns");
+        config.external_dns = self.items("node-external-dns");
+        config.cluster_dns = of_servers("cluster-dns", &cluster.cluster_dns, "IP address")?;
+        config.cluster_domain.clone_from(&cluster.cluster_domain);
+        config.resolv_conf = self.given("resolv-conf").map(PathBuf::from);
+        config.static_pod_path = Some(self.static_pod_dir());
+        for label in self.items("node-label") {
+            config.add_label(&label).map_err(|error| format!("--node-label: {error}"))?;
+        }
+        for taint in self.items("node-taint") {
+            config.add_taint(&taint).map_err(|error| format!("--node-taint: {error}"))?;
+        }
+        for argument in settings.strings("kubelet-arg") {
+            config.set_flag(&argument).map_err(|error| format!("--kubelet-arg: {error}"))?;
+        }
+        config.validate().map_err(|error| format!("--kubelet-arg: {error}"))?;
+        Ok(config)
+    }
+
+    fn containerd(&self, cluster: &ClusterSettings) -> skiff_containerd::Config {
+        let settings = &self.settings;
+        let mut config = skiff_containerd::Config::new(&self.dir);
+        config.snapshotter = self.given("snapshotter");
+        config.default_runtime = self.given("default-runtime");
+        config.pause_image = self.given("pause-image");
+        config.nonroot_devices = settings.bool("nonroot-devices");
+        config.selinux = settings.bool("selinux");
+        config.debug = settings.bool("debug");
+        if let Some(file) = self.given("private-registry") {
+            // containerd's configuration must not depend on the working directory.
+            config.private_registry = std::path::absolute(&file).unwrap_or_else(|_| file.into());
+        }
+        config.disable_default_registry_endpoint = settings.bool("disable-default-registry-endpoint");
+        let of_cluster = Some(cluster.system_default_registry.clone()).filter(|name| !name.is_empty());
+        config.system_default_registry = self.given("system-default-registry").or(of_cluster);
+        config.airgap_extra_registries = self.items("airgap-extra-registry");
+        config
+    }
+
+    /// The flag of that name, or the kubelet's, which wins.
+    fn protects_kernel_defaults(&self) -> Result<bool, String> {
+        let arguments = self.settings.strings("kubelet-arg");
+        let mut values =
+            arguments.iter().filter_map(|text| text.trim_start_matches('-').strip_prefix(PROTECT));
+        match values.next_back() {
+            None => Ok(self.settings.bool(PROTECT)),
+            Some("") => Ok(true),
+            Some(text) => value::bool(text.trim_start_matches('='))
+                .map_err(|problem| format!("--kubelet-arg: {PROTECT}: {problem}")),
+        }
+    }
+
+    /// Where static pods are, unless a kubelet flag says otherwise.
+    pub(super) fn static_pod_dir(&self) -> PathBuf {
+        self.dir.join("pod-manifests")
+    }
+
+    /// The value of a flag that was given, and is not empty.
+    fn given(&self, flag: &str) -> Option<String> {
+        Some(self.settings.text(flag).to_owned()).filter(|text| self.settings.given(flag) && !text.is_empty())
+    }
+
+    /// The values of a repeated flag; each may be a list with commas, as in K3s.
+    fn items(&self, flag: &str) -> Vec<String> {
+        self.settings.strings(flag).iter().flat_map(|text| value::list(text)).collect()
+    }
+}
+
+/// A flag of ours and of upstream's kubelet, which is checked before the kubelet starts.
+const PROTECT: &str = "protect-kernel-defaults";
+
+/// A list among the cluster's settings.
+fn of_servers<T: FromStr>(flag: &str, list: &str, kind: &str) -> Result<Vec<T>, String> {
+    let parse =
+        |text: &String| text.parse().map_err(|_| format!("--{flag} of the servers: {text:?} is no {kind}"));
+    value::list(list).iter().map(parse).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::Request;
+    use crate::cli::flag::Table;
+    use crate::cli::server::SERVER;
+
+    fn cluster() -> ClusterSettings {
+        ClusterSettings {
+            cluster_dns: "10.43.0.10,fd43::a".to_owned(),
+            cluster_domain: "example.local".to_owned(),
+            cluster_cidr: "10.42.0.0/16".to_owned(),
+            flannel_backend: "vxlan".to_owned(),
+            flannel_ipv6_masq: "false".to_owned(),
+            system_default_registry: "cluster.example".to_owned(),
+        }
+    }
+
+    fn options(table: &'static Table, line: &str) -> (Options, Vec<String>) {
+        let arguments = line.split_whitespace().map(str::to_owned);
+        let Ok(Request::Run(settings)) = Settings::parse_layers(table, arguments, []) else {
+            panic!("{line}")
+        };
+        let mut warnings = settings.warnings.clone();
+        (Options::from_settings(&settings, Path::new("/d"), &mut warnings), warnings)
+    }
+
+    fn config(options: &Options, cluster: &ClusterSettings) -> Result<Config, String> {
+        let addresses = vec!["10.0.0.5".parse().unwrap()];
+        options.config(&Node { name: "n".to_owned(), addresses, password_file: PathBuf::new() }, cluster)
+    }
+
+    #[test]
+    fn without_flags_the_cluster_decides() {
+        let (options, _) = options(&AGENT, "");
+        let Config { kubelet, containerd, network, runtime_socket, .. } =
+            config(&options, &cluster()).unwrap();
+        assert_eq!(options.listen.to_string(), "0.0.0.0:10250");
+        assert_eq!((kubelet.cluster_dns.len(), &*kubelet.cluster_domain), (2, "example.local"));
+        assert_eq!(kubelet.static_pod_path, Some("/d/agent/pod-manifests".into()));
+        assert_eq!(containerd.system_default_registry.as_deref(), Some("cluster.example"));
+        assert!(network.is_some() && !containerd.external_cni && runtime_socket.is_none());
+        let own_cni = ClusterSettings { flannel_backend: "none".to_owned(), ..cluster() };
+        let own_cni = config(&options, &own_cni).unwrap();
+        assert!(own_cni.network.is_none() && own_cni.containerd.external_cni);
+    }
+
+    #[test]
+    fn both_commands_honour_the_same_flags() {
+        let line = "--node-label=a=1,b=2 --node-label=c=3 --node-taint=t=v:NoSchedule --node-external-ip=192.0.2.1 \
+            --node-internal-dns=in --node-external-dns=out --bind-address=127.0.0.1 --resolv-conf=/r --selinux \
+            --kubelet-arg=port=10260 --kubelet-arg=cluster-domain=own --kubelet-arg=cgroup-driver=systemd \
+            --kubelet-arg=protect-kernel-defaults=true --container-runtime-endpoint=unix:///c --nonroot-devices \
+            --image-service-endpoint=/i --snapshotter=native --default-runtime=crun --pause-image=p \
+            --private-registry=/p.yaml --airgap-extra-registry=x --system-default-registry=own.example \
+            --disable-default-registry-endpoint --flannel-iface=eth1";
+        for table in [&AGENT, &SERVER] {
+            let (options, warnings) = options(table, line);
+            assert_eq!((options.listen.to_string().as_str(), warnings), ("127.0.0.1:10260", Vec::new()));
+            let config = config(&options, &cluster()).unwrap();
+            let kubelet = &config.kubelet;
+            assert_eq!((kubelet.labels.len(), kubelet.taints.len(), kubelet.external_ips.len()), (3, 1, 1));
+            assert_eq!([&kubelet.internal_dns[0], &kubelet.external_dns[0]], ["in", "out"]);
+            assert_eq!((&*kubelet.cluster_domain, &kubelet.resolv_conf), ("own", &Some("/r".into())));
+            assert_eq!((config.runtime_socket, config.image_socket), (Some("/c".into()), Some("/i".into())));
+            assert!(config.protect_kernel_defaults);
+            assert_eq!(config.network.unwrap().interface.as_deref(), Some("eth1"));
+            let mut wanted = skiff_containerd::Config::new(Path::new("/d/agent"));
+            wanted.snapshotter = Some("native".into());
+            wanted.default_runtime = Some("crun".into());
+            wanted.pause_image = Some("p".into());
+            wanted.systemd_cgroup = Some(true);
+            (wanted.selinux, wanted.nonroot_devices, wanted.disable_default_registry_endpoint) =
+                (true, true, true);
+            wanted.private_registry = "/p.yaml".into();
+            wanted.airgap_extra_registries = vec!["x".into()];
+            wanted.system_default_registry = Some("own.example".into());
+            assert_eq!(config.containerd, wanted);
+        }
+    }
+
+    #[test]
+    fn a_bad_value_is_an_error_of_the_node_that_names_its_flag() {
+        for line in [
+            "--node-label=node-role.kubernetes.io/worker=true",
+            "--node-taint=a=b",
+            "--node-external-ip=outside",
+            "--bind-address=here",
+            "--kubelet-arg=max-pods=many",
+            "--kubelet-arg=image-gc-low-threshold=99",
+            "--kubelet-arg=protect-kernel-defaults=maybe",
+            "--container-runtime-endpoint=tcp://a:1",
+        ] {
+            let error = config(&options(&AGENT, line).0, &cluster()).err().expect(line);
+            assert!(error.starts_with(line.split('=').next().unwrap()), "{line}: {error}");
+        }
+    }
+
+    #[test]
+    fn a_kubelet_flag_that_is_not_honoured_is_named_without_its_value() {
+        let (_, warnings) = options(&AGENT, "--kubelet-arg=--cloud-config=hunter2");
+        assert!(warnings[0].contains("cloud-config") && !warnings[0].contains("hunter2"), "{warnings:?}");
+    }
+}

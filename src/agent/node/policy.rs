@@ -1,0 +1,153 @@
+//! What servers may connect to through a node's tunnel: the kubelet, the node's pods, and the ports
+//! that its hostNetwork pods declare.
+//!
+//! K3s: `pkg/agent/tunnel`.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::{Arc, Weak};
+
+use ipnet::IpNet;
+use parking_lot::RwLock;
+use skiff_agent::tunnels::{NodePolicy, Ports, Rule};
+use skiff_kube::core::Pod;
+use skiff_kube::pod;
+use skiff_kubelet_server::Host;
+use skiff_tunnel::{Policy, Refusal, Target};
+
+/// The policy of a node's tunnels. Clones are the same policy.
+#[derive(Clone)]
+pub(crate) struct TunnelPolicy(Arc<Shared>);
+
+struct Shared {
+    addresses: Vec<IpAddr>,
+    /// Where the kubelet is reached on this host.
+    kubelet: SocketAddr,
+    pod_networks: NodePolicy,
+    host: RwLock<Option<Weak<dyn Host>>>,
+}
+
+impl TunnelPolicy {
+    /// That of a node with these addresses, whose kubelet listens at `kubelet`, without pods yet.
+    pub(crate) fn new(addresses: Vec<IpAddr>, mut kubelet: SocketAddr) -> TunnelPolicy {
+        if kubelet.ip().is_unspecified() {
+            kubelet.set_ip(Ipv4Addr::LOCALHOST.into());
+        }
+        let pod_networks = NodePolicy::new(Vec::new());
+        TunnelPolicy(Arc::new(Shared { addresses, kubelet, pod_networks, host: RwLock::new(None) }))
+    }
+
+    /// Allows every port of these networks, in place of those before.
+    pub(super) fn set_pod_networks(&self, networks: &[IpNet]) {
+        let rule = |network: &IpNet| Rule::network(network.network(), network.prefix_len(), Ports::All);
+        self.0.pod_networks.set(networks.iter().filter_map(rule).collect());
+    }
+
+    /// Says who knows the node's pods, for as long as that lives.
+    pub(super) fn set_host(&self, host: &Arc<dyn Host>) {
+        *self.0.host.write() = Some(Arc::downgrade(host));
+    }
+
+    /// Where a port of the node itself is reached. Servers name the node by loopback or by its address.
+    fn on_node(&self, address: SocketAddr, pods: impl FnOnce() -> Vec<Arc<Pod>>) -> Option<SocketAddr> {
+        let ip = address.ip().to_canonical();
+        let own = match ip == Ipv4Addr::LOCALHOST || ip == Ipv6Addr::LOCALHOST {
+            true => self.0.addresses.first(),
+            false => self.0.addresses.iter().find(|own| **own == ip),
+        }?;
+        if address.port() == self.0.kubelet.port() {
+            return Some(self.0.kubelet);
+        }
+        // Never on loopback: what listens there alone was not meant for other hosts.
+        pods()
+            .iter()
+            .any(|pod| declares(pod, address.port()))
+            .then_some(SocketAddr::new(*own, address.port()))
+    }
+
+    fn pods(&self) -> Vec<Arc<Pod>> {
+        let host = self.0.host.read().as_ref().and_then(Weak::upgrade);
+        host.map(|host| host.pods()).unwrap_or_default()
+    }
+}
+
+/// Whether it is a live hostNetwork pod with this TCP port.
+fn declares(pod: &Pod, port: u16) -> bool {
+    pod::spec(pod).host_network == Some(true)
+        && !pod::is_terminal(pod)
+        && pod::containers(pod).flat_map(|container| container.ports.iter().flatten()).any(|declared| {
+            declared.container_port == i32::from(port)
+                && declared.protocol.as_deref().is_none_or(|protocol| protocol == "TCP")
+        })
+}
+
+impl Policy for TunnelPolicy {
+    fn resolve(&self, target: &Target) -> Result<SocketAddr, Refusal> {
+        let address = target.address().parse().ok().filter(|_| target.protocol() == Target::TCP);
+        match address.and_then(|address| self.on_node(address, || self.pods())) {
+            Some(address) => Ok(address),
+            None => self.0.pod_networks.resolve(target),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn policy(kubelet: &str) -> TunnelPolicy {
+        TunnelPolicy::new(vec!["10.0.0.5".parse().unwrap()], kubelet.parse().unwrap())
+    }
+
+    fn resolved(policy: &TunnelPolicy, address: &str) -> Option<String> {
+        policy.resolve(&Target::tcp(address).unwrap()).ok().map(|address| address.to_string())
+    }
+
+    #[test]
+    fn the_kubelet_is_reached_where_it_listens() {
+        for (listens, reached) in [("0.0.0.0:10260", "127.0.0.1:10260"), ("10.0.0.9:10260", "10.0.0.9:10260")]
+        {
+            let policy = policy(listens);
+            for address in ["127.0.0.1:10260", "[::1]:10260", "10.0.0.5:10260"] {
+                assert_eq!(resolved(&policy, address).as_deref(), Some(reached), "{address}");
+            }
+            for address in ["127.0.0.1:10250", "127.0.0.1:10010", "10.0.0.6:10260", "localhost:10260"] {
+                assert_eq!(resolved(&policy, address), None, "{address}");
+            }
+        }
+    }
+
+    #[test]
+    fn pods_are_reached_once_the_node_has_a_network() {
+        let policy = policy("0.0.0.0:10250");
+        assert_eq!(resolved(&policy, "10.42.1.7:80"), None);
+        policy.set_pod_networks(&["10.42.1.0/24".parse().unwrap()]);
+        assert_eq!(resolved(&policy, "10.42.1.7:80").as_deref(), Some("10.42.1.7:80"));
+        assert_eq!(resolved(&policy, "10.42.2.7:80"), None);
+    }
+
+    #[test]
+    fn of_the_host_only_the_declared_ports_of_live_host_network_pods_are_reached() {
+        let pod = |host_network: bool, phase: &str, port: u16, protocol: &str| {
+            let container = json!({"name": "c", "ports": [{"containerPort": port, "protocol": protocol}]});
+            let spec = json!({"hostNetwork": host_network, "containers": [container]});
+            let pod = json!({"metadata": {}, "spec": spec, "status": {"phase": phase}});
+            Arc::new(<Pod as skiff_kube::Object>::decode(pod.to_string().as_bytes()).unwrap())
+        };
+        let pods = vec![
+            pod(true, "Running", 80, "TCP"),
+            pod(false, "Running", 81, "TCP"),
+            pod(true, "Succeeded", 82, "TCP"),
+            pod(true, "Running", 83, "UDP"),
+        ];
+        let policy = policy("0.0.0.0:10250");
+        let on_node = |address: &str| policy.on_node(address.parse().unwrap(), || pods.clone());
+        for address in ["10.0.0.5:80", "127.0.0.1:80"] {
+            assert_eq!(on_node(address), "10.0.0.5:80".parse().ok(), "{address}");
+        }
+        for address in ["10.0.0.5:81", "10.0.0.5:82", "10.0.0.5:83", "10.0.0.5:22", "10.0.0.6:80"] {
+            assert_eq!(on_node(address), None, "{address}");
+        }
+    }
+}

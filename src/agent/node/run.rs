@@ -1,0 +1,292 @@
+//! Runs the pods of a node that has joined: containerd, images, the kubelet, its HTTPS port and the
+//! pod network. Whatever ends it, containers keep running.
+
+use std::convert::Infallible;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ipnet::IpNet;
+use parking_lot::Mutex;
+use skiff_agent::ClusterSettings;
+use skiff_agent::balancer::Balancer;
+use skiff_agent::join::{self, Identity, Kind};
+use skiff_cgroups::Driver;
+use skiff_containerd::{Containerd, ImageFailures};
+use skiff_control_plane::files;
+use skiff_cri::Cri;
+use skiff_kube::core::Node;
+use skiff_kube::{Client, HttpsClient};
+use skiff_kubelet::Kubelet;
+use skiff_kubelet_server::Host;
+use skiff_network::PodNetwork;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use super::options::Config;
+use super::{Fault, Options, TunnelPolicy, keep_running, preflight, programs};
+use crate::datastore::blocking;
+use crate::process;
+
+/// How long the kubelet waits for the archives of `agent/images`; their import goes on after that.
+const IMPORT_WAIT: Duration = Duration::from_secs(15);
+/// The pause before the pod network is set up again after a failure.
+const NETWORK_RETRY: Duration = Duration::from_secs(10);
+/// What the kubelet's `/logs/` serves.
+const NODE_LOGS: &str = "/var/log";
+
+/// The containerd that a node has started. It is held outside of the node's tasks, which are simply
+/// dropped, so that it can be stopped in order.
+#[derive(Clone, Default)]
+pub(crate) struct ManagedRuntime(Arc<Mutex<Option<Containerd>>>);
+
+impl ManagedRuntime {
+    /// Stops containerd, if it runs.
+    pub(crate) async fn stop(&self) {
+        let containerd = self.0.lock().take();
+        if let Some(containerd) = containerd {
+            containerd.stop().await;
+        }
+    }
+}
+
+/// A node that has joined its cluster.
+pub(crate) struct Joined {
+    options: Arc<Options>,
+    node: join::Node,
+    identity: Arc<Identity>,
+    url: String,
+    runtime: ManagedRuntime,
+    policy: TunnelPolicy,
+    object: watch::Sender<Option<Arc<Node>>>,
+}
+
+/// A container runtime that answers.
+struct Runtime {
+    cri: Cri,
+    cni_bin_dir: PathBuf,
+    image_failures: Option<watch::Receiver<ImageFailures>>,
+}
+
+impl Joined {
+    /// One that reaches the API through a balancer.
+    pub(crate) fn new(
+        options: Arc<Options>,
+        node: join::Node,
+        identity: Arc<Identity>,
+        balancer: &Balancer,
+        runtime: ManagedRuntime,
+    ) -> Arc<Joined> {
+        Arc::new(Joined {
+            policy: TunnelPolicy::new(node.addresses.clone(), options.listen),
+            url: format!("https://{}", balancer.local_addr()),
+            object: watch::Sender::new(None),
+            options,
+            node,
+            identity,
+            runtime,
+        })
+    }
+
+    /// The policy for its tunnels.
+    pub(crate) fn policy(&self) -> TunnelPolicy {
+        self.policy.clone()
+    }
+
+    /// Where it reaches the API.
+    pub(crate) fn url(&self) -> String {
+        self.url.clone()
+    }
+
+    /// Its Node, as the kubelet sees it.
+    pub(crate) fn node_object(&self) -> watch::Receiver<Option<Arc<Node>>> {
+        self.object.subscribe()
+    }
+
+    /// Runs its pods, once the cluster's settings are known, until it is dropped.
+    pub(crate) async fn run(
+        self: Arc<Self>,
+        settings: watch::Receiver<Option<ClusterSettings>>,
+    ) -> Infallible {
+        keep_running(|| Box::pin(self.clone().attempt(settings.clone()))).await
+    }
+
+    async fn attempt(
+        self: Arc<Self>,
+        mut settings: watch::Receiver<Option<ClusterSettings>>,
+    ) -> Result<Infallible, Fault> {
+        let cluster = settings.wait_for(Option::is_some).await.ok().and_then(|known| known.clone());
+        let Some(cluster) = cluster else {
+            return Err(Fault::temporary("the cluster's settings are not known"));
+        };
+        tokio::select! {
+            ended = self.run_with(&cluster) => ended,
+            Ok(()) = settings.changed() => Err(Fault::Reconfigured),
+        }
+    }
+
+    async fn run_with(&self, cluster: &ClusterSettings) -> Result<Infallible, Fault> {
+        self.runtime.stop().await;
+        let (mut config, listener) = preflight::prepare(&self.options, &self.node, cluster).await?;
+        process::raise_open_files();
+        let static_pods = self.options.static_pod_dir();
+        blocking(move || files::make_dir(&static_pods)).await.map_err(Fault::Temporary)?;
+        let runtime = match config.runtime_socket.clone() {
+            Some(socket) => external_runtime(&config, &socket).await?,
+            None => self.start_containerd(&mut config).await?,
+        };
+
+        let user_agent = format!("kubelet/{}", skiff_kubelet::VERSION);
+        let client: Arc<dyn Client> =
+            Arc::new(HttpsClient::new(&self.url, self.identity.tls()).with_user_agent(user_agent));
+        let kubelet = Kubelet::new(config.kubelet.clone(), client.clone(), runtime.cri.clone());
+        let host: Arc<dyn Host> = kubelet.clone();
+        self.policy.set_host(&host);
+        tracing::info!(node = self.node.name, port = config.kubelet.port, "starting the kubelet");
+        tokio::select! {
+            error = kubelet.clone().run() => Err(Fault::temporary(error)),
+            fault = self.serve(listener, client, runtime.cri, host) => Err(fault),
+            never = self.publish_node(kubelet.node()) => Ok(never),
+            never = self.keep_network(&config, &runtime.cni_bin_dir, kubelet.node()) => Ok(never),
+            never = report_image_failures(&kubelet, runtime.image_failures) => Ok(never),
+        }
+    }
+
+    async fn start_containerd(&self, config: &mut Config) -> Result<Runtime, Fault> {
+        let containerd = Containerd::start(config.containerd.clone()).await.map_err(Fault::temporary)?;
+        if timeout(IMPORT_WAIT, containerd.images_imported()).await.is_err() {
+            tracing::info!(
+                "the archives of agent/images are still being imported; the kubelet starts meanwhile"
+            );
+        }
+        config.kubelet.cgroup_driver =
+            Some(if containerd.systemd_cgroup() { Driver::Systemd } else { Driver::Cgroupfs });
+        let runtime = Runtime {
+            cri: match &config.image_socket {
+                Some(images) => Cri::new(&config.containerd.socket(), Some(images)),
+                None => containerd.cri(),
+            },
+            cni_bin_dir: containerd.cni_bin_dir().to_owned(),
+            image_failures: Some(containerd.image_failures()),
+        };
+        *self.runtime.0.lock() = Some(containerd);
+        Ok(runtime)
+    }
+
+    async fn serve(
+        &self,
+        listener: TcpListener,
+        client: Arc<dyn Client>,
+        cri: Cri,
+        host: Arc<dyn Host>,
+    ) -> Fault {
+        let Some(certificate) = self.identity.server_certificate(Kind::ServingKubelet) else {
+            return Fault::temporary("the kubelet has no serving certificate");
+        };
+        let identity = self.identity.clone();
+        let options = skiff_kubelet_server::Options {
+            node_name: self.node.name.clone(),
+            client,
+            cri,
+            certificate,
+            client_ca: Arc::new(move || identity.client_ca().certificates().to_vec()),
+            node_logs_dir: NODE_LOGS.into(),
+        };
+        skiff_kubelet_server::serve(listener, options, host).await;
+        Fault::temporary("the kubelet's port is no longer served")
+    }
+
+    async fn publish_node(&self, mut nodes: watch::Receiver<Option<Arc<Node>>>) -> Infallible {
+        loop {
+            self.object.send_replace(nodes.borrow_and_update().clone());
+            changed(&mut nodes).await;
+        }
+    }
+
+    /// Sets the pod network up once the Node has podCIDRs, and again for a Node that was registered
+    /// again and got others. A failure leaves the kubelet running, and the Node not ready.
+    async fn keep_network(
+        &self,
+        config: &Config,
+        cni_bin_dir: &Path,
+        mut nodes: watch::Receiver<Option<Arc<Node>>>,
+    ) -> Infallible {
+        let (mut applied, mut _network, mut logged) = (Vec::new(), None, None);
+        loop {
+            let cidrs = nodes.borrow_and_update().as_deref().map(pod_cidrs).unwrap_or_default();
+            if cidrs.is_empty() || cidrs == applied {
+                changed(&mut nodes).await;
+                continue;
+            }
+            self.policy.set_pod_networks(&cidrs);
+            if let Some(network) = &config.network {
+                let conf_dir = config.containerd.cni_conf_dir();
+                let mut wanted = skiff_network::Config::new(conf_dir, cni_bin_dir.to_owned(), cidrs.clone());
+                wanted.cluster_cidrs.clone_from(&network.cluster_cidrs);
+                wanted.node_ips.clone_from(&self.node.addresses);
+                wanted.interface.clone_from(&network.interface);
+                wanted.ipv6_masquerade = network.ipv6_masquerade;
+                match PodNetwork::set_up(&wanted).await.map_err(|error| error.to_string()) {
+                    Ok(network) => (_network, logged) = (Some(network), None),
+                    Err(error) => {
+                        if logged.as_ref() != Some(&error) {
+                            tracing::warn!("pods get no addresses: {error}. It is tried again");
+                        }
+                        logged = Some(error);
+                        sleep(NETWORK_RETRY).await;
+                        continue;
+                    }
+                }
+            }
+            applied = cidrs;
+        }
+    }
+}
+
+/// A runtime that somebody else runs. crictl's configuration is how `skiff crictl` and `skiff ctr` find it.
+async fn external_runtime(config: &Config, socket: &Path) -> Result<Runtime, Fault> {
+    let images = config.image_socket.as_deref();
+    let endpoint = |socket: &Path| serde_json::Value::from(format!("unix://{}", socket.display()));
+    let text = format!(
+        "runtime-endpoint: {}\nimage-endpoint: {}\n",
+        endpoint(socket),
+        endpoint(images.unwrap_or(socket))
+    );
+    let file = config.containerd.crictl_config();
+    let cni_dir = blocking(move || files::write(&file, text.as_bytes()).map(|()| programs::cni_dir())).await;
+    let cni_bin_dir = cni_dir.map_err(Fault::Temporary)?.unwrap_or_else(|| programs::CNI_DIRS[0].into());
+    Ok(Runtime { cri: Cri::new(socket, images), cni_bin_dir, image_failures: None })
+}
+
+/// Makes a Warning event on the Node of each file in `agent/images` that fails, or fails in another way.
+async fn report_image_failures(
+    kubelet: &Kubelet,
+    failures: Option<watch::Receiver<ImageFailures>>,
+) -> Infallible {
+    let Some(mut failures) = failures else { return std::future::pending().await };
+    // Events would be given up while there is no API server.
+    let _ = kubelet.node().wait_for(Option::is_some).await;
+    let mut reported = ImageFailures::new();
+    loop {
+        let current = failures.borrow_and_update().clone();
+        for (file, cause) in current.iter().filter(|(file, cause)| reported.get(*file) != Some(cause)) {
+            kubelet.node_event("ImageImportFailed", format!("Failed to import {}: {cause}", file.display()));
+        }
+        reported = current;
+        changed(&mut failures).await;
+    }
+}
+
+fn pod_cidrs(node: &Node) -> Vec<IpNet> {
+    let Some(spec) = &node.spec else { return Vec::new() };
+    let cidrs = spec.pod_cidrs.as_deref().unwrap_or(spec.pod_cidr.as_slice());
+    cidrs.iter().filter_map(|cidr| cidr.parse().ok()).collect()
+}
+
+/// Waits for the next value; for ever where none can come.
+async fn changed<T>(receiver: &mut watch::Receiver<T>) {
+    if receiver.changed().await.is_err() {
+        std::future::pending().await
+    }
+}

@@ -1,0 +1,229 @@
+//! The server's own node. It joins this server's supervisor as an agent does, and nothing that
+//! becomes of it ends the server.
+//!
+//! K3s: the agent that `pkg/cli/server` starts.
+
+use std::convert::Infallible;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use skiff_agent::balancer::{Balancer, BalancerOptions};
+use skiff_agent::join::{Identity, JoinOptions, Node, node_password};
+use skiff_agent::{ServerAddress, follow_servers_as};
+use skiff_control_plane::files;
+use skiff_control_plane::pki::Ca;
+use skiff_control_plane::supervisor::{Role, Supervisor};
+use skiff_token::Token;
+use tokio::sync::watch;
+
+use super::config::Config;
+use super::lifecycle;
+use super::node_roles::NodeRoles;
+use crate::agent::connection::{self, FOLLOW_INTERVAL};
+use crate::agent::node::{self, Fault, Joined, ManagedRuntime, Options, keep_running};
+use crate::agent::{EMBEDDED_MARK, PASSWORD_FILE};
+use crate::datastore::blocking;
+use crate::process::{self, DirLock};
+use crate::serve::Stop;
+
+/// How often the server's token and CAs are compared with those that the node joined by.
+const ROTATION_INTERVAL: Duration = Duration::from_secs(5);
+
+/// What the server's node is made from.
+struct ServerNode {
+    options: Arc<Options>,
+    cluster: skiff_agent::ClusterSettings,
+    node: Node,
+    supervisor: Arc<Supervisor>,
+    /// Where the supervisor is reached from this host.
+    local: SocketAddr,
+    /// Where others reach it, as the list of servers has it.
+    advertised: String,
+    role: Role,
+    has_store: bool,
+    runtime: ManagedRuntime,
+}
+
+/// Runs the node until the server stops; `None` with `--disable-agent`.
+pub(super) fn run(
+    config: &Config,
+    identity: &lifecycle::Identity,
+    supervisor: Arc<Supervisor>,
+    mut stop: Stop,
+) -> Option<impl Future<Output = ()> + use<>> {
+    let options = config.agent.clone()?;
+    let addresses = match config.node_ips.is_empty() {
+        true => vec![identity.address],
+        false => config.node_ips.clone(),
+    };
+    let bound = config.listen.ip().filter(|address| !address.is_unspecified());
+    let node = Arc::new(ServerNode {
+        node: Node {
+            name: identity.node.clone(),
+            addresses,
+            password_file: options.node_dir.join(PASSWORD_FILE),
+        },
+        options,
+        cluster: config.cluster.clone(),
+        supervisor,
+        local: SocketAddr::new(bound.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST)), config.listen_port),
+        advertised: identity.supervisor.clone(),
+        role: config.role,
+        has_store: config.datastore.is_none() && config.role != Role::ControlPlane,
+        runtime: ManagedRuntime::default(),
+    });
+    Some(async move {
+        tokio::select! {
+            () = stop.wait() => {}
+            never = keep_running(|| Box::pin(node.clone().attempt())) => match never {},
+        }
+        node.runtime.stop().await;
+    })
+}
+
+/// What a join depends on. The token holds the hash of the server CA.
+#[derive(PartialEq)]
+struct Credentials {
+    token: Token,
+    server_ca: Vec<u8>,
+    client_ca: Vec<u8>,
+}
+
+impl ServerNode {
+    async fn attempt(self: Arc<Self>) -> Result<Infallible, Fault> {
+        node::check(&self.options, &self.node, &self.cluster).await?;
+        let dir = self.options.dir.clone();
+        let _lock = blocking(move || claim_folder(&dir)).await.map_err(Fault::Temporary)?;
+        let seed: ServerAddress = self.local.to_string().parse().map_err(Fault::temporary)?;
+        let balancer = connection::balancer(0, BalancerOptions::new(seed.clone())).await;
+        let balancer = balancer.map_err(Fault::Temporary)?;
+        let credentials = self.credentials().await.map_err(Fault::Temporary)?;
+        let identity = self.join(&balancer, credentials.token.clone()).await.map_err(Fault::Temporary)?;
+        tracing::info!(node = self.node.name, balancer = %balancer.local_addr(), "the node has joined");
+
+        let joined = Joined::new(
+            self.options.clone(),
+            self.node.clone(),
+            identity.clone(),
+            &balancer,
+            self.runtime.clone(),
+        );
+        let _tunnels =
+            connection::tunnels(&identity, &balancer, self.node.addresses.clone(), joined.policy());
+        // The address that others reach this server by need not lead to it from here.
+        let route = |server: ServerAddress| match server.to_string() == self.advertised {
+            true => seed.clone(),
+            false => server,
+        };
+        let roles = NodeRoles {
+            control_plane: self.role != Role::Store,
+            etcd: self.has_store,
+            url: joined.url(),
+            identity: identity.clone(),
+            pki: self.supervisor.pki.clone(),
+        };
+        let labels = roles.reconcile(joined.node_object());
+        let (_cluster, settings) = watch::channel(Some(self.cluster.clone()));
+        let pods = async {
+            if self.role == Role::Store {
+                // The kubelet needs another server: this one has no API. The balancer outlives this.
+                let _ = balancer.servers().wait_for(|servers| !servers.contains(&seed)).await;
+            }
+            joined.run(settings).await
+        };
+        tokio::select! {
+            never = pods => Ok(never),
+            never = self.keep_certificates(&identity, credentials) => Ok(never),
+            () = labels => Err(Fault::temporary("the Node is no longer watched")),
+            () = follow_servers_as(identity.clone(), balancer.handle(), FOLLOW_INTERVAL, route) => {
+                Err(Fault::temporary("the list of servers is no longer watched"))
+            }
+        }
+    }
+
+    /// Always by the token: what is on disk may be from before a rotation, a reset or a restore.
+    async fn join(&self, balancer: &Balancer, token: Token) -> Result<Arc<Identity>, String> {
+        let file = self.node.password_file.clone();
+        let password = blocking(move || node_password(&file).map_err(|e| e.to_string())).await?;
+        self.supervisor.reserve_node_name(&self.node.name, password).await.map_err(|e| e.to_string())?;
+        let server = connection::join_address(balancer)?;
+        let options = JoinOptions::new(server, token, self.node.clone(), self.options.dir.clone());
+        Identity::join_afresh(options).await.map_err(|error| error.to_string())
+    }
+
+    async fn credentials(&self) -> Result<Credentials, String> {
+        let supervisor = self.supervisor.clone();
+        blocking(move || {
+            let path = supervisor.layout.agent_token();
+            let token = files::read_line(&path)?.unwrap_or_default().parse();
+            Ok(Credentials {
+                token: token.map_err(|e| format!("{}: {e}", path.display()))?,
+                server_ca: supervisor.pki.bundle(Ca::Server)?,
+                client_ca: supervisor.pki.bundle(Ca::Client)?,
+            })
+        })
+        .await
+    }
+
+    /// Renews the node's certificates, and joins again as soon as the token or a CA was rotated.
+    async fn keep_certificates(&self, identity: &Arc<Identity>, mut joined_by: Credentials) -> Infallible {
+        loop {
+            let rotated = async {
+                loop {
+                    tokio::time::sleep(ROTATION_INTERVAL).await;
+                    match self.credentials().await {
+                        Ok(current) if current != joined_by => return current,
+                        _ => {}
+                    }
+                }
+            };
+            let current = tokio::select! {
+                current = rotated => current,
+                () = identity.clone().keep_renewed() => continue,
+            };
+            match identity.rejoin(current.token.clone()).await {
+                Ok(()) => joined_by = current,
+                Err(error) => tracing::warn!(%error, "the node cannot follow a rotation yet; trying again"),
+            }
+        }
+    }
+}
+
+/// Locks the agent's folder, unless it is that of a `skiff agent`, which could not start any more.
+fn claim_folder(dir: &Path) -> Result<DirLock, String> {
+    let (mark, joined) = (dir.join(EMBEDDED_MARK), dir.join("joined.json"));
+    if joined.exists() && !mark.exists() {
+        return Err(format!(
+            "{} is the folder of a separate skiff agent; start the server with --disable-agent, or, if that agent \
+             is gone for good, delete {}",
+            dir.display(),
+            joined.display()
+        ));
+    }
+    let lock = process::lock_dir("agent's folder", dir)
+        .map_err(|problem| format!("{problem}; beside a separate skiff agent, give --disable-agent"))?;
+    files::write(&mark, b"")?;
+    Ok(lock)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_folder_of_a_separate_agent_is_left_to_it_even_while_it_is_stopped() {
+        let dir = tempfile::tempdir().unwrap();
+        let (dir, joined) = (dir.path(), dir.path().join("joined.json"));
+        let running = process::lock_dir("agent's folder", dir).unwrap();
+        assert!(claim_folder(dir).err().unwrap().contains("in use by another process"));
+        std::fs::write(&joined, "{}").unwrap();
+        drop(running);
+        assert!(claim_folder(dir).err().unwrap().contains("joined.json"));
+        std::fs::remove_file(&joined).unwrap();
+        drop(claim_folder(dir).unwrap());
+        std::fs::write(&joined, "{}").unwrap();
+        assert!(claim_folder(dir).is_ok(), "now it is the server's own");
+    }
+}

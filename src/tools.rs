@@ -1,0 +1,199 @@
+//! `skiff kubectl`, `skiff ctr` and `skiff crictl`: the real programs, with the cluster's settings.
+//!
+//! K3s has them built in: `pkg/kubectl`, `pkg/ctr` and `cmd/k3s`.
+
+use std::ffi::OsString;
+use std::fs::File;
+use std::io::ErrorKind;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode};
+
+use skiff_control_plane::files;
+use skiff_control_plane::layout::Layout;
+
+use crate::cli::server::SERVER;
+use crate::cli::{Request, Settings, file};
+use crate::{USAGE, process};
+
+/// The exit codes of shells for a program that cannot be run, and one that is not there.
+const CANNOT_RUN: u8 = 126;
+const NOT_FOUND: u8 = 127;
+
+/// A program that skiff runs in its own place.
+pub(crate) struct Tool {
+    /// Its name, which is that of the command too.
+    pub(crate) name: &'static str,
+    summary: &'static str,
+    /// What it is given, for its help.
+    given: &'static str,
+    /// How to get it.
+    install: &'static str,
+    configure: fn(&mut Command, &Place),
+}
+
+/// All of them.
+pub(crate) static TOOLS: [Tool; 3] = [
+    Tool {
+        name: "kubectl",
+        summary: "Runs kubectl as the cluster's administrator.",
+        given: "KUBECONFIG is server/cred/admin.kubeconfig of the data folder, unless it is set or\n\
+                --kubeconfig is given.",
+        install: "get it from https://kubernetes.io/docs/tasks/tools/",
+        configure: kubectl,
+    },
+    Tool {
+        name: "crictl",
+        summary: "Runs crictl on this node's container runtime.",
+        given: "CRI_CONFIG_FILE is agent/etc/crictl.yaml of the data folder, unless it is set.",
+        install: "get it from https://github.com/kubernetes-sigs/cri-tools/releases",
+        configure: crictl,
+    },
+    Tool {
+        name: "ctr",
+        summary: "Runs ctr on this node's containerd.",
+        given: "CONTAINERD_ADDRESS is the node's socket and CONTAINERD_NAMESPACE is k8s.io, unless they\n\
+                are set.",
+        install: "install the package containerd, or get it from https://containerd.io/downloads/",
+        configure: ctr,
+    },
+];
+
+/// The tool of a name.
+pub(crate) fn find(name: &str) -> Option<&'static Tool> {
+    TOOLS.iter().find(|tool| tool.name == name)
+}
+
+/// Where the cluster's files are, as the server's own settings say.
+struct Place {
+    data_dir: PathBuf,
+    /// Nothing names another folder than the default one.
+    is_default: bool,
+    /// `--write-kubeconfig`.
+    kubeconfig_copy: Option<PathBuf>,
+}
+
+impl Tool {
+    /// What `skiff help NAME` prints; `--help` is the real program's.
+    pub(crate) fn help(&self) -> String {
+        let Tool { name, summary, given, install, .. } = self;
+        format!(
+            "{summary}\n\nUsage:\n  skiff {name} [--data-dir DIR] [arguments of {name}]\n\n{given}\n\n\
+             The data folder is that of --data-dir, of SKIFF_DATA_DIR or of the config file.\n\
+             {name} is looked for beside skiff and on PATH; where it is missing,\n{install}\n"
+        )
+    }
+
+    /// Becomes the real program; returns only where that fails.
+    pub(crate) fn run(&self, arguments: impl Iterator<Item = OsString>) -> ExitCode {
+        let name = self.name;
+        let mut arguments = arguments.peekable();
+        let leading =
+            arguments.next_if(|first| first == "--data-dir" || first.as_bytes().starts_with(b"--data-dir="));
+        let data_dir = leading.map(|flag| match flag.as_bytes().strip_prefix(b"--data-dir=") {
+            Some(folder) => std::ffi::OsStr::from_bytes(folder).to_owned(),
+            None => arguments.next().unwrap_or_default(),
+        });
+        if data_dir.as_ref().is_some_and(|folder| folder.is_empty()) {
+            eprintln!("skiff {name}: flag --data-dir needs a value\nSee skiff help {name}.");
+            return ExitCode::from(USAGE);
+        }
+        let Some(program) = skiff_containerd::find_program(name) else {
+            eprintln!("skiff {name}: {name} is not installed beside skiff or on PATH: {}", self.install);
+            return ExitCode::from(NOT_FOUND);
+        };
+        let mut command = Command::new(&program);
+        command.args(arguments);
+        (self.configure)(&mut command, &Place::find(name, data_dir.map(PathBuf::from)));
+        eprintln!("skiff {name}: cannot run {}: {}", program.display(), command.exec());
+        ExitCode::from(CANNOT_RUN)
+    }
+}
+
+impl Place {
+    fn find(tool: &str, given: Option<PathBuf>) -> Place {
+        let given = given.or_else(|| variable("SKIFF_DATA_DIR").map(PathBuf::from));
+        // Other variables are for a server, and may not be good ones.
+        let environment = process::environment().filter(|(name, _)| name.starts_with("SKIFF_CONFIG"));
+        let settings = match Settings::parse_layers(&SERVER, [], environment) {
+            Ok(Request::Run(settings)) => Some(settings),
+            Err(problem) if given.is_none() && variable("KUBECONFIG").is_none() => {
+                eprintln!("skiff {tool}: the default data folder is assumed: {problem}");
+                None
+            }
+            _ => None,
+        };
+        let setting = |flag| settings.as_ref().filter(|s| s.given(flag)).map(|s| PathBuf::from(s.text(flag)));
+        let named = given.or_else(|| setting("data-dir"));
+        Place {
+            is_default: named.is_none(),
+            data_dir: named.unwrap_or_else(|| SERVER.find("data-dir").map_or("", |flag| flag.default).into()),
+            kubeconfig_copy: setting("write-kubeconfig"),
+        }
+    }
+
+    fn containerd(&self) -> skiff_containerd::Config {
+        skiff_containerd::Config::new(&self.data_dir.join("agent"))
+    }
+}
+
+fn variable(name: &str) -> Option<OsString> {
+    std::env::var_os(name).filter(|value| !value.is_empty())
+}
+
+/// Sets a variable unless the user has.
+fn default(command: &mut Command, name: &str, value: impl Into<OsString>) {
+    command.env(name, variable(name).unwrap_or_else(|| value.into()));
+}
+
+fn kubectl(command: &mut Command, place: &Place) {
+    let mut flags = command.get_args().take_while(|argument| *argument != "--");
+    let has_flag = flags.any(|flag| flag == "--kubeconfig" || flag.as_bytes().starts_with(b"--kubeconfig="));
+    drop(flags);
+    if has_flag || variable("KUBECONFIG").is_some() {
+        return;
+    }
+    let mut path = Layout::new(&place.data_dir).kubeconfig();
+    if let Err(error) = File::open(&path) {
+        let has_own = std::env::home_dir().is_some_and(|home| home.join(".kube/config").exists());
+        let shown = path.display();
+        match (error.kind(), &place.kubeconfig_copy) {
+            (_, Some(copy)) if File::open(copy).is_ok() => path.clone_from(copy),
+            // No server here, so the user's own cannot be mistaken for it.
+            (ErrorKind::NotFound, _) if place.is_default && has_own => return,
+            (ErrorKind::NotFound, _) => eprintln!(
+                "skiff kubectl: {shown} is not there: start skiff server, give its folder with --data-dir, or set \
+                 KUBECONFIG"
+            ),
+            _ => eprintln!(
+                "skiff kubectl: cannot read {shown}: {error}; use sudo, set KUBECONFIG, or start the server with \
+                 --write-kubeconfig FILE --write-kubeconfig-mode 644"
+            ),
+        }
+    }
+    command.env("KUBECONFIG", path);
+}
+
+fn crictl(command: &mut Command, place: &Place) {
+    let containerd = place.containerd();
+    if containerd.crictl_config().exists() {
+        default(command, "CRI_CONFIG_FILE", containerd.crictl_config());
+    } else if variable("CRI_CONFIG_FILE").is_none() {
+        default(command, "CONTAINER_RUNTIME_ENDPOINT", format!("unix://{}", containerd.socket().display()));
+    }
+}
+
+fn ctr(command: &mut Command, place: &Place) {
+    let containerd = place.containerd();
+    let socket = runtime_socket(&containerd.crictl_config()).unwrap_or_else(|| containerd.socket());
+    default(command, "CONTAINERD_ADDRESS", socket);
+    default(command, "CONTAINERD_NAMESPACE", "k8s.io");
+}
+
+/// The runtime that the node last ran with, which may be that of `--container-runtime-endpoint`.
+fn runtime_socket(crictl_config: &Path) -> Option<PathBuf> {
+    let entries = file::lists(&files::read_line(crictl_config).ok()??).ok()?;
+    let (_, endpoint) = entries.into_iter().find(|(key, _)| key == "runtime-endpoint")?;
+    skiff_cri::socket_path(endpoint.first()?).ok()
+}

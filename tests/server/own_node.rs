@@ -1,0 +1,83 @@
+//! A server's own node, with a real containerd on the hosts of `skiff-testbed`: its roles, and what it outlives.
+
+use std::path::Path;
+
+use skiff_testbed::{Cluster, Host, Node, Options, condition, eventually, expect_eq, require};
+
+const SKIFF: &str = env!("CARGO_BIN_EXE_skiff");
+
+/// Waits until a Node is Ready and has these roles alone.
+fn has_roles(cluster: &Cluster, name: &str, roles: &[&str]) {
+    eventually(&format!("{name} is Ready as {roles:?}"), || {
+        let node = cluster.api.get(&format!("/api/v1/nodes/{name}"))?;
+        require(condition(&node, "Ready")["status"] == "True", &node["status"]["conditions"])?;
+        let labels = node["metadata"]["labels"].as_object().into_iter().flatten();
+        let mut found: Vec<&str> =
+            labels.filter_map(|(key, _)| key.strip_prefix("node-role.kubernetes.io/")).collect();
+        found.sort_unstable();
+        expect_eq(found, roles)
+    });
+}
+
+/// Waits until the server on a host reaches a node's kubelet.
+fn reaches(host: &Host, node: &str) {
+    eventually(&format!("{} reaches the kubelet of {node}", host.name()), || {
+        host.try_script(&format!("{SKIFF} kubectl get --raw /api/v1/nodes/{node}/proxy/healthz"))
+    });
+}
+
+/// The address of the Node of a server, as that server tells it.
+fn internal_ip(server: &Node) -> Result<String, String> {
+    let path = r#"{.status.addresses[?(@.type=="InternalIP")].address}"#;
+    server.host.try_script(&format!("{SKIFF} kubectl get node {} -o 'jsonpath={path}'", server.name()))
+}
+
+#[test]
+fn servers_of_every_role_are_nodes_that_any_server_reaches() {
+    let cluster = Cluster::start(Path::new(SKIFF), Options::default());
+    let first = &cluster.server().host;
+    let token = first.read("/var/lib/skiff/server/token").unwrap();
+    let join = |number, role| {
+        let host = cluster.lab.host(number, None);
+        let url = format!("--server=https://{}:6443", first.address());
+        let cgroups = format!("--kubelet-arg=cgroup-root={}", host.cgroup_root());
+        host.daemon("skiff", &[SKIFF, "server", role, &url, "--token", token.trim(), &cgroups]);
+        host
+    };
+    let (_store, api) = (join(2, "--disable-apiserver"), join(3, "--disable-etcd"));
+    has_roles(&cluster, "n1", &["control-plane", "etcd"]);
+    has_roles(&cluster, "n2", &["etcd"]);
+    has_roles(&cluster, "n3", &["control-plane"]);
+    for node in ["n1", "n2", "n3"] {
+        reaches(first, node);
+        reaches(&api, node);
+    }
+    cluster.api.delete("/api/v1/nodes/n2");
+    has_roles(&cluster, "n2", &["etcd"]);
+}
+
+#[test]
+fn the_node_outlives_rotations_a_reset_and_the_loss_of_its_network() {
+    let cluster = Cluster::start(Path::new(SKIFF), Options::default());
+    let server = cluster.server();
+    let host = &server.host;
+    let containerd = server.containerd().pid;
+    host.script(&format!("{SKIFF} token rotate; {SKIFF} certificate rotate-ca"));
+    eventually("the node has the new CAs", || {
+        host.try_script(&format!("{SKIFF} certificate rotate-ca --drop-old"))
+    });
+    eventually("the node trusts the new CAs alone", || {
+        host.try_script("cd /var/lib/skiff; cmp server/tls/client-ca.crt agent/client-ca.crt")
+    });
+    reaches(host, "n1");
+    assert_eq!(server.containerd().pid, containerd, "the node was not restarted");
+
+    // As on a new machine, which has not the password that the cluster knows.
+    server.end("TERM");
+    assert!(host.processes().iter().all(|process| process.program() != "containerd"));
+    host.script(&format!("{SKIFF} server --cluster-reset; rm -r /etc/skiff/node; ip address flush dev eth0"));
+    server.start();
+    eventually("the Node is on loopback", || expect_eq(internal_ip(server)?, "127.0.0.1"));
+    reaches(host, "n1");
+    assert!(!server.log().contains("runs no pods"), "{}", server.log());
+}
