@@ -65,11 +65,19 @@ fn a_full_disk_evicts_and_the_node_recovers() {
     let message = "The node was low on resource: ephemeral-storage";
     ns.wait_event("victim", "Evicted", message);
 
-    // containerd cannot record the end of a container without any room.
-    std::fs::remove_file(filler).unwrap();
     wait_evicted(&ns, "victim", message);
+    std::fs::remove_file(filler).unwrap();
     wait_pressure(&cluster, "DiskPressure", "KubeletHasNoDiskPressure");
     assert_eq!(ns.output_of("after", "containers: [{script: echo room again}]"), "room again\n");
+
+    // A pod that keeps filling the disk is got rid of without anybody's help.
+    let glutton = "
+        volumes: [{name: data, emptyDir: {}}]
+        containers: [{script: 'while :; do cat /dev/zero >> /data/file 2>&-; sleep 0.1; done', volumeMounts: [{name: data, mountPath: /data}]}]";
+    ns.create_pod("glutton", glutton);
+    wait_evicted(&ns, "glutton", message);
+    wait_pressure(&cluster, "DiskPressure", "KubeletHasNoDiskPressure");
+    assert_eq!(ns.output_of("last", "containers: [{script: echo room again}]"), "room again\n");
     assert_eq!(ns.pod("critical").container("main"), critical.container("main"));
 }
 

@@ -4,6 +4,7 @@
 
 mod observe;
 mod rank;
+mod reserve;
 mod storage_limits;
 
 use std::sync::Arc;
@@ -24,6 +25,8 @@ use crate::{Signal, Threshold};
 const INTERVAL: Duration = Duration::from_secs(10);
 /// How long an evicted pod may take to give its resources back, beyond its grace period.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
+/// After this long beyond its grace period it has had its SIGKILL.
+const KILL_TIMEOUT: Duration = Duration::from_secs(3);
 const RELEASE_POLL: Duration = Duration::from_millis(250);
 /// The priority of `system-cluster-critical`.
 const CRITICAL_PRIORITY: i32 = 2_000_000_000;
@@ -35,6 +38,7 @@ pub(crate) fn is_critical(pod: &Pod) -> bool {
 
 pub(crate) async fn run(context: Arc<Context>) {
     let (mut observer, mut collector, mut failing) = (Observer::default(), Collector::default(), false);
+    let mut reserved = false;
     loop {
         let evicted = match Box::pin(synchronize(&context, &mut observer, &mut collector)).await {
             Ok(evicted) => {
@@ -48,6 +52,8 @@ pub(crate) async fn run(context: Arc<Context>) {
                 false
             }
         };
+        let disk_pressure = context.pressure.borrow().disk;
+        reserved = !evicted && !disk_pressure && (reserved || reserve::hold(&context).await);
         if !evicted {
             sleep(INTERVAL).await;
         }
@@ -138,9 +144,21 @@ async fn evict(
     context.recorder.warning(&handle.pod().reference(), "Evicted", &message);
     context.metrics.evictions.with_label_values(&[signal]).inc();
     handle.kill(Kill { cause, reason: "Evicted".to_owned(), message, grace });
-    let limit = RELEASE_TIMEOUT + Duration::from_secs(grace.unwrap_or(30).clamp(0, 3600).unsigned_abs());
-    let began = Instant::now();
-    while handle.state().stage < Stage::Released && began.elapsed() < limit {
+    let grace = Duration::from_secs(grace.unwrap_or(30).clamp(0, 3600).unsigned_abs());
+    // Only once the pod is killed, or it would fill the reserve too.
+    if !is_released_within(handle, grace + KILL_TIMEOUT).await {
+        reserve::release(context).await;
+        is_released_within(handle, RELEASE_TIMEOUT).await;
+    }
+}
+
+async fn is_released_within(handle: &PodHandle, limit: Duration) -> bool {
+    let deadline = Instant::now() + limit;
+    while handle.state().stage < Stage::Released {
+        if Instant::now() >= deadline {
+            return false;
+        }
         sleep(RELEASE_POLL).await;
     }
+    true
 }

@@ -121,7 +121,7 @@ fn system_info() -> NodeSystemInfo {
     NodeSystemInfo {
         architecture: architecture.to_owned(),
         boot_id: line("/proc/sys/kernel/random/boot_id"),
-        kernel_version: line("/proc/sys/kernel/osrelease"),
+        kernel_version: rustix::system::uname().release().to_string_lossy().into_owned(),
         kubelet_version: VERSION.to_owned(),
         operating_system: "linux".to_owned(),
         os_image: os_image.trim_matches(['"', '\'']).to_owned(),

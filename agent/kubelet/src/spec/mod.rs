@@ -144,8 +144,10 @@ pub(crate) enum SpecError {
     Volume(String, String),
     #[error("missing value for {0}")]
     SubPathVariable(String),
-    #[error("error SubPath `{0}` must be a relative path without `..`")]
-    SubPathForm(String),
+    #[error("error SubPath `{0}` must not be an absolute path")]
+    SubPathAbsolute(String),
+    #[error("unable to provision SubPath `{0}`: must not contain '..'")]
+    SubPathBacksteps(String),
     #[error(transparent)]
     SubPath(Box<skiff_volumes::SubPathError>),
     #[error("volume {0:?} requested recursive read-only mode, but it is not supported by the runtime")]

@@ -94,9 +94,12 @@ fn sub_path(
     if !missing.is_empty() {
         return Err(SpecError::SubPathVariable(missing.join(", ")));
     }
-    let descends =
-        Path::new(&path).components().all(|part| matches!(part, Component::Normal(_) | Component::CurDir));
-    if descends { Ok(path) } else { Err(SpecError::SubPathForm(path)) }
+    match Path::new(&path).components().find(|part| !matches!(part, Component::Normal(_) | Component::CurDir))
+    {
+        None => Ok(path),
+        Some(Component::ParentDir) => Err(SpecError::SubPathBacksteps(path)),
+        Some(_) => Err(SpecError::SubPathAbsolute(path)),
+    }
 }
 
 async fn of_volume(
