@@ -37,14 +37,14 @@ fn servers_of_every_role_are_nodes_that_any_server_reaches() {
     let cluster = Cluster::start(Path::new(SKIFF), Options::default());
     let first = &cluster.server().host;
     let token = first.read("/var/lib/skiff/server/token").unwrap();
-    let join = |number, role| {
-        let host = cluster.lab.host(number, None);
+    let start = |host: &Host, role| {
         let url = format!("--server=https://{}:6443", first.address());
         let cgroups = format!("--kubelet-arg=cgroup-root={}", host.cgroup_root());
-        host.daemon("skiff", &[SKIFF, "server", role, &url, "--token", token.trim(), &cgroups]);
-        host
+        host.daemon("skiff", &[SKIFF, "server", role, &url, "--token", token.trim(), &cgroups])
     };
-    let (_store, api) = (join(2, "--disable-apiserver"), join(3, "--disable-etcd"));
+    let [store, api] = [2, 3].map(|number| cluster.lab.host(number, None));
+    start(&store, "--disable-apiserver");
+    let pid = start(&api, "--disable-etcd");
     has_roles(&cluster, "n1", &["control-plane", "etcd"]);
     has_roles(&cluster, "n2", &["etcd"]);
     has_roles(&cluster, "n3", &["control-plane"]);
@@ -52,8 +52,11 @@ fn servers_of_every_role_are_nodes_that_any_server_reaches() {
         reaches(first, node);
         reaches(&api, node);
     }
-    cluster.api.delete("/api/v1/nodes/n2");
-    has_roles(&cluster, "n2", &["etcd"]);
+    // As upstream, a deleted Node is registered again by a restart.
+    cluster.api.delete("/api/v1/nodes/n3");
+    api.end(pid, "TERM");
+    start(&api, "--disable-etcd");
+    has_roles(&cluster, "n3", &["control-plane"]);
 }
 
 #[test]
