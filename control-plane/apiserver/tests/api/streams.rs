@@ -36,7 +36,8 @@ async fn websocket(
     path: &str,
     protocols: &str,
 ) -> Result<WebSocketStream<TcpStream>, (u16, String)> {
-    let mut request = format!("ws://test{PODS}/{path}").into_client_request().unwrap();
+    let path = if path.starts_with('/') { path.to_owned() } else { format!("{PODS}/{path}") };
+    let mut request = format!("ws://test{path}").into_client_request().unwrap();
     request.headers_mut().insert("sec-websocket-protocol", protocols.parse().unwrap());
     request.headers_mut().insert("x-test-certificate", "admin".parse().unwrap());
     match tokio_tungstenite::client_async(request, server.connect().await).await {
@@ -196,12 +197,12 @@ async fn a_websocket_needs_the_create_verb_too() {
         json!({ "metadata": { "name": "r" }, "rules": [rule] })
     };
     server.post(&format!("{rbac}/roles"), role(json!(["get"]))).await.good();
-    let binding = json!({
+    let mut binding = json!({
         "metadata": { "name": "r" },
         "roleRef": { "apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": "r" },
         "subjects": [{ "kind": "ServiceAccount", "name": "default", "namespace": "default" }],
     });
-    server.post(&format!("{rbac}/rolebindings"), binding).await.good();
+    server.post(&format!("{rbac}/rolebindings"), binding.clone()).await.good();
     let token = server
         .post("/api/v1/namespaces/default/serviceaccounts/default/token", json!({ "spec": {} }))
         .await
@@ -216,6 +217,21 @@ async fn a_websocket_needs_the_create_verb_too() {
         let (code, message) = websocket(&server, path, &protocols).await.unwrap_err();
         assert!(code == 403 && message.contains("cannot create resource"), "{message}");
     }
+    // Nor does reading through the node proxy allow it.
+    let rule = json!({ "apiGroups": [""], "resources": ["nodes/proxy"], "verbs": ["get"] });
+    let cluster = "/apis/rbac.authorization.k8s.io/v1";
+    server
+        .post(&format!("{cluster}/clusterroles"), json!({ "metadata": { "name": "r" }, "rules": [rule] }))
+        .await
+        .good();
+    binding["roleRef"]["kind"] = "ClusterRole".into();
+    server.post(&format!("{cluster}/clusterrolebindings"), binding).await.good();
+    let by_proxy = "/api/v1/nodes/n1/proxy/exec/default/p/c?command=id&output=1";
+    eventually(async || {
+        let (_, message) = websocket(&server, by_proxy, &protocols).await.unwrap_err();
+        message.contains("cannot create resource \"nodes/proxy\"").then_some(())
+    })
+    .await;
     assert_eq!(node.requests.lock().len(), 1);
     server.put(&format!("{rbac}/roles/r"), &role(json!(["get", "create"]))).await.good();
     eventually(async || websocket(&server, EXEC, &protocols).await.ok()).await;

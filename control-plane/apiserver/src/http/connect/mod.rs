@@ -61,7 +61,12 @@ impl ApiServer {
         seen.trail = audit.and_then(|(audit, real)| audit.begin(&parts, real, &question, "v1"));
         self.authorizer.check(&question).await?;
         // A WebSocket handshake is a GET, and must not let who may only read run commands.
-        if matches!(route.connector, Connector::Attach | Connector::Exec | Connector::PortForward) {
+        // Through the node proxy it would reach the kubelet with this server's rights.
+        let upgrades_to_kubelet =
+            route.connector == Connector::NodeProxy && parts.headers.contains_key("upgrade");
+        if upgrades_to_kubelet
+            || matches!(route.connector, Connector::Attach | Connector::Exec | Connector::PortForward)
+        {
             self.authorizer.check(&Question { verb: "create", ..question }).await?;
         }
         seen.trail.iter_mut().for_each(Trail::allow);
