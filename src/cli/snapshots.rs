@@ -31,7 +31,7 @@ mod when {
     pub(in crate::cli) const RETENTION: Flag = flag("etcd-snapshot-retention", Int, "5", "Scheduled snapshots of this server to keep in the folder; the oldest go first. 0 for all.");
     pub(in crate::cli) const ARCHIVE: Flag = flag("etcd-snapshot-archive-interval", Duration, "0s", "Keep every change too, written so often while something changes: a restore can then go to any revision or moment. 0 for off.");
     pub(in crate::cli) const RECONCILE: Flag = flag("etcd-snapshot-reconcile-interval", Duration, "10m", "How often to compare the list of snapshots that all servers share with what is there.");
-    pub(in crate::cli) const S3_RETENTION: Flag = flag("etcd-s3-retention", Int, "5", "Scheduled snapshots of this server to keep in the bucket; if not given, as many as --etcd-snapshot-retention. 0 for all.");
+    pub(in crate::cli) const S3_RETENTION: Flag = flag("etcd-s3-retention", Int, "5", "Scheduled snapshots of this server to keep in the bucket; if not given, as many as --etcd-snapshot-retention, and at least 5. 0 for all.");
 }
 
 // Where they are, and what they are wrapped in.

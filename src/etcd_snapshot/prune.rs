@@ -25,7 +25,7 @@ async fn prune(asked: &Asked) -> Result<String, String> {
         );
     }
     if asked.settings.given("etcd-s3-retention") && !asked.settings.given("etcd-s3") {
-        return Err("--s3-retention needs --s3 and --s3-bucket: the bucket that it is for".to_owned());
+        eprintln!("skiff etcd-snapshot: --s3-retention has no effect without --s3 and --s3-bucket");
     }
     let retention = keep.map(|keep| i64::try_from(keep).unwrap_or(i64::MAX));
     let done: Done = asked.ask(Operation::Prune, vec![name], retention).await?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use skiff_backup::envelope::Compression;
 use skiff_backup::place::check_name;
 use skiff_control_plane::layout::Layout;
-use skiff_control_plane::snapshots::{Places, S3, Schedule, Settings as Snapshots};
+use skiff_control_plane::snapshots::{Places, S3, Schedule, Settings as Snapshots, inherited_retention};
 
 use crate::cli::{Settings, value};
 
@@ -119,7 +119,7 @@ pub(crate) fn s3(settings: &Settings) -> Result<Option<S3>, String> {
         timeout: settings.duration("etcd-s3-timeout"),
         retention: match settings.given("etcd-s3-retention") {
             true => count(settings, "etcd-s3-retention")?,
-            false => count(settings, "etcd-snapshot-retention")?,
+            false => inherited_retention(count(settings, "etcd-snapshot-retention")?),
         },
     }))
 }
@@ -147,6 +147,7 @@ mod tests {
     fn the_bucket_keeps_as_many_as_the_folder_unless_it_has_its_own_retention() {
         assert_eq!(bucket_retention(&[]), 5);
         assert_eq!(bucket_retention(&["--etcd-snapshot-retention=30"]), 30);
+        assert_eq!(bucket_retention(&["--etcd-snapshot-retention=2"]), 5, "an upgrade deletes none");
         assert_eq!(bucket_retention(&["--etcd-snapshot-retention=0"]), 0);
         assert_eq!(bucket_retention(&["--etcd-snapshot-retention=30", "--etcd-s3-retention=5"]), 5);
         assert_eq!(bucket_retention(&["--etcd-snapshot-retention=30", "--etcd-s3-retention=0"]), 0);

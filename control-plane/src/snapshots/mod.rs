@@ -34,7 +34,7 @@ use std::time::{Duration, SystemTime};
 pub use file::{Metadata, Problem, SnapshotFile, Spec, Status};
 pub use keeper::Keeper;
 pub use places::Places;
-pub use request::{Done, FileList, Operation, Request, look};
+pub use request::{Done, FileList, Operation, Request, inherited_retention, look};
 pub use s3::S3;
 pub use schedule::Schedule;
 
