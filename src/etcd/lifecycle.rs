@@ -23,6 +23,8 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The log and the state have this long to reach the disk.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Clients wait this long for the first leader after a start. Told "no leader", they would give up their watches.
+const FIRST_LEADER_WAIT: Duration = Duration::from_secs(2);
 /// Pause between two looks whether requests can be answered.
 const READY_PAUSE: Duration = Duration::from_millis(20);
 
@@ -194,7 +196,18 @@ impl Ports {
                     slots: slots.clone(),
                 };
                 tracing::info!(%url, "serving {name} traffic");
-                clients.spawn(serve(listener, port, stop.clone()));
+                let (mut leader, mut stop) = (member.store().leader(), stop.clone());
+                clients.spawn(async move {
+                    if name == "client" {
+                        let known =
+                            tokio::time::timeout(FIRST_LEADER_WAIT, leader.wait_for(|leader| *leader != 0));
+                        tokio::select! {
+                            _ = known => {}
+                            () = stop.wait() => {}
+                        }
+                    }
+                    serve(listener, port, stop).await;
+                });
             }
         }
         clients.spawn(compactor::run(member.store(), config.auto_compaction, stop));

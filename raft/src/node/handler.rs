@@ -120,6 +120,10 @@ impl PeerHandler for Node {
 }
 
 async fn answer(core: &Arc<Core>, ask: Ask) -> Result<Answer> {
+    // Nothing was done, so the follower may ask the next leader.
+    if core.is_stopping() && matches!(ask, Ask::Write(_) | Ask::ReadIndex(_)) {
+        return Err(NodeError::NotLeader.into());
+    }
     core.check_running()?;
     Ok(match ask {
         Ask::Write(batch) => Answer::Write(write(core, batch).await?),

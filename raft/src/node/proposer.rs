@@ -31,6 +31,8 @@ use crate::types::{Proposal, TypeConfig};
 
 /// Pause before a refused proposal is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
+/// How long a member that stops waits for the outcome of forwarded writes.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a proposal waits, at most, for all but one of those before it.
 const LINGER: Duration = Duration::from_millis(1);
 
@@ -62,11 +64,14 @@ struct Waiter {
 struct Pending {
     counters: Arc<Counters>,
     bytes: usize,
+    forwarded: bool,
 }
 
 #[derive(Default)]
 struct Counters {
     commands: AtomicUsize,
+    /// Of the commands, those that came from peers.
+    forwarded: AtomicUsize,
     bytes: AtomicUsize,
 }
 
@@ -74,6 +79,9 @@ impl Drop for Pending {
     fn drop(&mut self) {
         self.counters.commands.fetch_sub(1, Ordering::Relaxed);
         self.counters.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+        if self.forwarded {
+            self.counters.forwarded.fetch_sub(1, Ordering::Relaxed);
+        }
         METRICS.proposals_pending.dec();
     }
 }
@@ -113,7 +121,10 @@ impl Proposer {
         let commands = self.counters.commands.fetch_add(1, Ordering::Relaxed);
         let total = self.counters.bytes.fetch_add(bytes, Ordering::Relaxed);
         METRICS.proposals_pending.inc();
-        let pending = Pending { counters: self.counters.clone(), bytes };
+        if forwarded {
+            self.counters.forwarded.fetch_add(1, Ordering::Relaxed);
+        }
+        let pending = Pending { counters: self.counters.clone(), bytes, forwarded };
         if commands >= self.limit.0 || (total > 0 && total + bytes > self.limit.1) {
             return Err(NodeError::TooManyRequests.into());
         }
@@ -121,6 +132,15 @@ impl Proposer {
         let ask = Ask { command, waiter: Waiter { bytes, forwarded, answer, _pending: pending } };
         self.queue.send(ask).map_err(|_| NodeError::Stopped)?;
         Ok(wait)
+    }
+
+    /// Waits until every write that a peer has forwarded has its outcome, for a bounded time. A member that
+    /// stopped earlier would leave them in doubt.
+    pub(crate) async fn finish_forwarded(&self) {
+        let deadline = tokio::time::Instant::now() + FINISH_TIMEOUT;
+        while self.counters.forwarded.load(Ordering::Relaxed) > 0 && tokio::time::Instant::now() < deadline {
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
     }
 
     fn again(&self, asks: Vec<Ask>) {

@@ -207,6 +207,9 @@ impl Node {
     pub async fn stop(&self) {
         let core = &self.core;
         self.hand_over().await;
+        if !core.is_stopping() && !core.is_leader() {
+            core.proposer.finish_forwarded().await;
+        }
         core.end(End::Stopped);
         match tokio::time::timeout(SHUTDOWN, core.raft().shutdown()).await {
             Ok(Ok(())) => {}
