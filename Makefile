@@ -21,7 +21,7 @@ export SKIFF_DATA_DIR ?=
 # Releases link the compiled RocksDB statically; everything else takes an installed one if it can.
 WITH_ROCKSDB := scripts/with-rocksdb.sh
 
-.PHONY: help run server etcd quick build pgo static test soak test-build simulate verify fix
+.PHONY: help run server etcd quick build pgo static test soak test-build simulate bench-node verify fix
 .PHONY: rocksdb runtime mysql deps deps-test env
 
 help: ## Lists the targets.
@@ -60,6 +60,9 @@ test-build: deps-test runtime mysql ## Compiles the tests.
 simulate: rocksdb ## Runs new seeds of simulated members for MINUTES (10).
 	CARGO_PROFILE_RELEASE_LTO=off SKIFF_SIM_MINUTES=$(or $(MINUTES),10) cargo test $(CARGO_FLAGS) --release -p skiff-raft --test simulation -- \
 		--ignored --nocapture soak
+
+bench-node: quick runtime ## Measures the node; ARGS="--kubelet PATH" sets upstream's beside it.
+	$(WITH_ROCKSDB) cargo run $(CARGO_FLAGS) -p skiff-testbed --bin bench-node -- --skiff $(CARGO_TARGET_DIR)/quick/skiff $(ARGS)
 
 verify: deps ## Checks format, lints and docs; changes nothing.
 	cargo fmt --all --check

@@ -145,3 +145,16 @@ fn resolv_conf_follows_the_dns_policy() {
         assert_lines(&output, expected);
     }
 }
+
+#[test]
+fn an_init_container_leaves_variables_in_a_file() {
+    let ns = scenario("env-file");
+    let spec = r#"
+        volumes: [{name: config, emptyDir: {}}]
+        initContainers:
+        - {name: init, script: echo "WORD='two words'" > /config/env, volumeMounts: [{name: config, mountPath: /config}]}
+        containers:
+        - script: echo $FROM_FILE
+          env: [{name: FROM_FILE, valueFrom: {fileKeyRef: {volumeName: config, path: env, key: WORD}}}]"#;
+    assert_eq!(ns.output_of("box", spec), "two words\n");
+}

@@ -17,6 +17,7 @@ mod network;
 mod node_object;
 mod probes;
 mod resources;
+mod runtime;
 mod security;
 mod shared;
 mod static_pods;

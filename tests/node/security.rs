@@ -112,3 +112,23 @@ fn namespaces_are_shared_as_the_spec_says() {
     let [main, _] = of_pod("on-host", "hostPID: true, hostIPC: true");
     assert_eq!(same(&main, &of_host), [true, true]);
 }
+
+#[test]
+fn root_in_a_user_namespace_is_another_user_on_the_node() {
+    let ns = scenario("user-namespace");
+    let spec = "
+        hostUsers: false
+        volumes: [{name: data, emptyDir: {}}]
+        containers:
+        - serve: touch /data/file; stat -c %u /data/file; cat /proc/self/uid_map
+          volumeMounts: [{name: data, mountPath: /data}]";
+    let ranges = ["first", "second"].map(|name| {
+        ns.create_pod(name, spec);
+        let output = ns.wait_log(name, "main", "65536\n");
+        let ["0", "0", first, "65536"] = output.split_whitespace().collect::<Vec<_>>()[..] else {
+            panic!("{output}")
+        };
+        first.parse::<u32>().unwrap()
+    });
+    assert!(ranges[0] != ranges[1] && !ranges.contains(&0), "{ranges:?}");
+}

@@ -41,7 +41,6 @@ pub(crate) struct Shared {
 pub(crate) static SHARED: LazyLock<Shared> = LazyLock::new(|| {
     let options = Options {
         agents: 1,
-        server_args: &["--egress-selector-mode=cluster"],
         kubelet_args: &[
             "max-pods=250",
             "allowed-unsafe-sysctls=net.core.somaxconn",

@@ -84,7 +84,7 @@ path = {root}
 
 [{CRI}]
 stream_server_address = "127.0.0.1"
-stream_server_port = "10010"
+stream_server_port = "0"
 sandbox_image = {sandbox_image}
 enable_selinux = {selinux}
 enable_unprivileged_ports = true

@@ -30,6 +30,9 @@ use crate::{Config, KubeletError, eviction, logs, node, pods, runtime};
 /// A file that upstream's kubelet always keeps in its root folder, and this one never.
 const UPSTREAM_STATE: &str = "cpu_manager_state";
 
+/// A file by which the scripts of `install.sh` know a root folder as Skiff's.
+const MARK: &str = "skiff-kubelet";
+
 /// The kubelet of one node.
 pub struct Kubelet {
     config: Arc<Config>,
@@ -138,6 +141,11 @@ impl Kubelet {
     }
 }
 
+/// Fails where a root folder is that of upstream's kubelet, beside which nothing of a node is to start. It blocks.
+pub fn check_root(root: &Path) -> Result<(), KubeletError> {
+    if root.join(UPSTREAM_STATE).exists() { Err(KubeletError::ForeignRoot(root.to_owned())) } else { Ok(()) }
+}
+
 /// Makes the kubelet's folders, and locks its root.
 fn claim_folders(config: &Config) -> Result<File, KubeletError> {
     let failed = |path: &Path| {
@@ -145,9 +153,7 @@ fn claim_folders(config: &Config) -> Result<File, KubeletError> {
         move |source: io::Error| KubeletError::File { path, source }
     };
     let root = &config.root_dir;
-    if root.join(UPSTREAM_STATE).exists() {
-        return Err(KubeletError::ForeignRoot(root.clone()));
-    }
+    check_root(root)?;
     for (dir, mode) in
         [(&root.join("pods"), 0o750), (&config.pod_logs_dir, 0o750), (&config.container_logs_dir, 0o755)]
     {
@@ -158,7 +164,7 @@ fn claim_folders(config: &Config) -> Result<File, KubeletError> {
     }
     let lock = File::open(root).map_err(failed(root))?;
     match lock.try_lock() {
-        Ok(()) => Ok(lock),
+        Ok(()) => File::create(root.join(MARK)).map(|_| lock).map_err(failed(root)),
         Err(TryLockError::WouldBlock) => Err(KubeletError::ForeignRoot(root.clone())),
         Err(TryLockError::Error(error)) => Err(failed(root)(error)),
     }

@@ -40,7 +40,7 @@ mod worker;
 
 pub use config::{Config, ConfigError, FlagEffect, Signal, Threshold};
 pub use error::KubeletError;
-pub use kubelet::Kubelet;
+pub use kubelet::{Kubelet, check_root};
 
 /// What the node reports as `kubeletVersion`.
 pub const VERSION: &str = concat!("v1.36.0+skiff", env!("CARGO_PKG_VERSION"));

@@ -42,6 +42,10 @@ pub(super) async fn prepare(
         ));
     }
     runtime(&config).await.map_err(Fault::Temporary)?;
+    let root = config.kubelet.root_dir.clone();
+    blocking(move || skiff_kubelet::check_root(&root).map_err(|error| error.to_string()))
+        .await
+        .map_err(Fault::Temporary)?;
     if config.protect_kernel_defaults {
         let read = |name: &str| std::fs::read_to_string(format!("/proc/sys/{}", name.replace('.', "/"))).ok();
         blocking(move || tunables(read)).await.map_err(Fault::Temporary)?;

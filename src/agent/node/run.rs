@@ -120,10 +120,12 @@ impl Joined {
         let Some(cluster) = cluster else {
             return Err(Fault::temporary("the cluster's settings are not known"));
         };
-        tokio::select! {
+        let ended = tokio::select! {
             ended = self.run_with(&cluster) => ended,
             Ok(()) = settings.changed() => Err(Fault::Reconfigured),
-        }
+        };
+        self.runtime.stop().await;
+        ended
     }
 
     async fn run_with(&self, cluster: &ClusterSettings) -> Result<Infallible, Fault> {

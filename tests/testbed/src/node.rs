@@ -60,8 +60,14 @@ impl Node {
 
     /// Starts Skiff; it is not ready yet.
     pub fn start(&self) {
+        self.start_with(&[]);
+    }
+
+    /// Starts Skiff with more flags, for this run.
+    pub fn start_with(&self, flags: &[&str]) {
         let mut line = vec![self.skiff.display().to_string()];
         line.extend(self.arguments.iter().cloned());
+        line.extend(flags.iter().map(|flag| (*flag).to_owned()));
         line.extend(self.kubelet_args().iter().map(|flag| format!("--kubelet-arg={flag}")));
         let before = self.pid.lock().replace(self.host.daemon("skiff", &line));
         assert_eq!(before, None, "{} was started twice", self.name());
@@ -96,6 +102,19 @@ impl Node {
                 .find(|process| process.program() == "containerd")
                 .ok_or_else(|| "it does not".to_owned())
         })
+    }
+
+    /// Stops Skiff and runs containerd as it did; gives containerd's process id.
+    pub fn containerd_without_skiff(&self) -> u32 {
+        let containerd = self.containerd();
+        let environment =
+            self.host.read(&format!("/proc/{}/environ", containerd.pid)).expect("its environment");
+        self.end("TERM");
+        self.host.end(containerd.pid, "TERM");
+        let mut line = vec!["env"];
+        line.extend(environment.split_terminator('\0'));
+        line.extend(containerd.arguments.iter().map(String::as_str));
+        self.host.daemon("containerd", &line)
     }
 
     /// What `ctr` prints in the namespace of Kubernetes. `line` is read by a shell.

@@ -58,6 +58,9 @@ pub(crate) fn allocated_before(pod: &Pod) -> Option<Pod> {
             container.resources = Some(resources);
         }
     }
+    if let Some(resources) = &status.resources {
+        allocated.spec.get_or_insert_default().resources = Some(resources.clone());
+    }
     is_requested(&allocated, pod).then_some(allocated)
 }
 

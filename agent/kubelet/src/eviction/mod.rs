@@ -81,6 +81,7 @@ async fn synchronize(
         let message = format!("Attempting to reclaim {}", resource(signal));
         context.recorder.warning(&context.node_reference(), "EvictionThresholdMet", message);
         if !matches!(signal, Signal::MemoryAvailable | Signal::PidAvailable) {
+            remove_dead_containers(context).await;
             images::remove_unused(context, u64::MAX).await;
             breach = observe().await?.1;
         }
@@ -89,6 +90,17 @@ async fn synchronize(
         Some(breach) => Ok(relieve(context, breach, resources.dedicated_image_fs).await),
         None => Ok(storage_limits::enforce(context).await),
     }
+}
+
+/// Has the pods that have ended give up their containers, which also hold images, and their logs.
+async fn remove_dead_containers(context: &Context) {
+    let mut ended = context.pods.all();
+    ended.retain(|handle| handle.state().stage == Stage::Released);
+    for handle in &ended {
+        handle.state().reclaim = true;
+        handle.wake();
+    }
+    holds_within(KILL_TIMEOUT, || ended.iter().all(|handle| !handle.state().reclaim)).await;
 }
 
 /// The resource as messages name it.
@@ -145,16 +157,17 @@ async fn evict(
     context.metrics.evictions.with_label_values(&[signal]).inc();
     handle.kill(Kill { cause, reason: "Evicted".to_owned(), message, grace });
     let grace = Duration::from_secs(grace.unwrap_or(30).clamp(0, 3600).unsigned_abs());
+    let is_released = || handle.state().stage == Stage::Released;
     // Only once the pod is killed, or it would fill the reserve too.
-    if !is_released_within(handle, grace + KILL_TIMEOUT).await {
+    if !holds_within(grace + KILL_TIMEOUT, is_released).await {
         reserve::release(context).await;
-        is_released_within(handle, RELEASE_TIMEOUT).await;
+        holds_within(RELEASE_TIMEOUT, is_released).await;
     }
 }
 
-async fn is_released_within(handle: &PodHandle, limit: Duration) -> bool {
+async fn holds_within(limit: Duration, holds: impl Fn() -> bool) -> bool {
     let deadline = Instant::now() + limit;
-    while handle.state().stage < Stage::Released {
+    while !holds() {
         if Instant::now() >= deadline {
             return false;
         }

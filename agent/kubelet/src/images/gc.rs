@@ -111,9 +111,7 @@ async fn unused(context: &Context) -> skiff_cri::Result<Vec<skiff_cri::pb::Image
             used.extend(context.cri.image_status(name).await?.map(|image| image.id));
         }
     }
-    context.images.last_used.lock().retain(|id, at| {
-        at.elapsed() < context.config.minimum_image_ttl || images.iter().any(|image| image.id == *id)
-    });
+    context.images.observe(&images);
     images.retain(|image| {
         let in_use =
             used.contains(&image.id) || image.repo_digests.iter().any(|digest| used.contains(digest));

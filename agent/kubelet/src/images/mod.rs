@@ -6,9 +6,10 @@ mod pulls;
 mod records;
 mod reference;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use parking_lot::Mutex;
+use skiff_cri::pb;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -22,11 +23,26 @@ pub(crate) struct Images {
     pulls: Semaphore,
     /// When each image, by its id, was last needed or seen in use.
     last_used: Mutex<HashMap<String, Instant>>,
+    /// The ids in the last list.
+    listed: Mutex<Option<HashSet<String>>>,
 }
 
 impl Images {
     pub(crate) fn new(config: &Config) -> Images {
-        Images { pulls: Semaphore::new(config.max_parallel_image_pulls), last_used: Mutex::default() }
+        Images {
+            pulls: Semaphore::new(config.max_parallel_image_pulls),
+            last_used: Mutex::default(),
+            listed: Mutex::default(),
+        }
+    }
+
+    /// Takes a list of all images. Those that are new since the last, such as imported ones, count as just used.
+    pub(crate) fn observe(&self, images: &[pb::Image]) {
+        let ids: HashSet<_> = images.iter().map(|image| image.id.clone()).collect();
+        if let Some(before) = self.listed.lock().replace(ids.clone()) {
+            ids.difference(&before).for_each(|id| self.touch(id));
+            self.last_used.lock().retain(|id, _| ids.contains(id) || !before.contains(id));
+        }
     }
 
     fn touch(&self, id: &str) {

@@ -24,6 +24,8 @@ use crate::context::Context;
 const REPORT_INTERVAL: Duration = Duration::from_secs(300);
 /// Images that something else has added or removed are noticed within this time.
 const IMAGES_INTERVAL: Duration = Duration::from_secs(60);
+/// A runtime that hangs must not hold up the status that says so.
+const IMAGES_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(7));
 
 /// Registers the node and keeps its status current. Like upstream's, a node that is deleted is registered again
@@ -124,7 +126,8 @@ async fn register(context: &Context, api: &Api<Node>) -> Result<(), Error> {
 /// Writes the status where it differs; says whether it did.
 async fn update(context: &Context, api: &Api<Node>, old: &Node, heartbeat: bool) -> Result<bool, Error> {
     let mut new = old.clone();
-    let images = context.cri.list_images().await.ok();
+    let images = timeout(IMAGES_TIMEOUT, context.cri.list_images()).await.ok().and_then(Result::ok);
+    images.iter().for_each(|images| context.images.observe(images));
     status::fill(context, new.status.get_or_insert_default(), images, heartbeat);
     let Some(patch) = Patch::between(old, &new) else { return Ok(false) };
     api.patch_status(&context.config.node_name, &patch).await?;

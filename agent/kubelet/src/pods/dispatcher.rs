@@ -15,7 +15,7 @@ use skiff_kube::{Api, Object};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::{Kill, KillCause, PodHandle, is_static, mirror, orphans};
+use super::{Kill, KillCause, PodHandle, is_static, mirror, orphans, static_pods};
 use crate::admission::{self, Candidate, Rejection, resize};
 use crate::context::Context;
 use crate::job::blocking;
@@ -47,6 +47,12 @@ pub(super) async fn run(context: &Arc<Context>, informer: &Informer<Pod>) {
     informer.list().iter().for_each(|pod| context.pods.outdated.add(pod.key()));
 
     let mut dispatcher = Dispatcher { context, informer, workers: JoinSet::new(), burstable_shares: None };
+    // Those that the files no longer have end as their own spec says, and before their successors start.
+    for pod in static_pods::remembered(&context.config.root_dir).await {
+        if !context.pods.is_in_files(pod.uid()) {
+            dispatcher.remove(pod);
+        }
+    }
     let mut search = Instant::now();
     loop {
         // Read before the pods are, or a pod of the first list could be taken for an orphan.
@@ -59,9 +65,7 @@ pub(super) async fn run(context: &Arc<Context>, informer: &Informer<Pod>) {
             for orphan in found.into_iter().flatten() {
                 if !desired.contains(orphan.uid()) && context.pods.get(orphan.uid()).is_none() {
                     tracing::info!(pod = %orphan.key(), uid = orphan.uid(), "removing an orphaned pod");
-                    let handle = PodHandle::new(Arc::new(orphan), None);
-                    handle.state().removed = true;
-                    dispatcher.spawn(handle);
+                    dispatcher.remove(Arc::new(orphan));
                 }
             }
         }
@@ -183,6 +187,13 @@ impl Dispatcher<'_> {
         if changed {
             handle.wake();
         }
+    }
+
+    /// Starts a worker for what is left of a pod that no source has.
+    fn remove(&mut self, pod: Arc<Pod>) {
+        let handle = PodHandle::new(pod, None);
+        handle.state().removed = true;
+        self.spawn(handle);
     }
 
     fn spawn(&mut self, handle: PodHandle) {

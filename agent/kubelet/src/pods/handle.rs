@@ -31,6 +31,8 @@ pub(crate) struct PodState {
     pub(crate) removed: bool,
     /// The kubelet ends it.
     pub(crate) kill: Option<Kill>,
+    /// Its dead containers and their logs are to be removed, since the disk is full. The worker clears it.
+    pub(crate) reclaim: bool,
 
     /// The newest status; before the worker has one, what the API server had. `None` where that is final.
     pub(crate) status: Option<Arc<PodStatus>>,
@@ -97,6 +99,7 @@ impl PodHandle {
             resize_pending: None,
             removed: false,
             kill: None,
+            reclaim: false,
             status: status.map(Arc::new),
             observed: false,
             stage: Stage::Running,
@@ -119,8 +122,11 @@ impl PodHandle {
 
     /// Has the pod fail, unless that is decided already.
     pub(crate) fn kill(&self, kill: Kill) {
-        self.state().kill.get_or_insert(kill);
-        self.wake();
+        let mut state = self.state();
+        if state.kill.is_none() {
+            state.kill = Some(kill);
+            self.wake();
+        }
     }
 
     /// The pod with its newest status; `None` once it is removed.

@@ -19,7 +19,7 @@ use skiff_kube::{Api, Backoff, Object, ObjectKey, Selector};
 use tokio::sync::{Notify, watch};
 
 pub(crate) use handle::{Kill, KillCause, PodHandle, PodState, Running, Stage};
-pub(crate) use static_pods::is_static;
+pub(crate) use static_pods::{is_static, remember_static};
 
 use crate::context::Context;
 

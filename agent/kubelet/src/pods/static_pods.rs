@@ -20,6 +20,10 @@ use crate::names::{is_dns_label, is_dns_subdomain};
 
 const SOURCE: &str = "kubernetes.io/config.source";
 const HASH: &str = "kubernetes.io/config.hash";
+/// The file that a pod was read from.
+const PATH: &str = "skiff.io/manifest-path";
+/// In the folder of a static pod: the pod as it was started.
+const REMEMBERED: &str = "static-pod.json";
 /// The largest file.
 const MAX_BYTES: u64 = 1 << 20;
 
@@ -46,6 +50,29 @@ enum ManifestError {
     Reference(&'static str),
 }
 
+/// Keeps a static pod's JSON in its folder, for a kubelet that finds its file changed, gone or broken. It blocks.
+pub(crate) fn remember_static(pod_dir: &Path, json: &[u8]) -> io::Result<()> {
+    let (file, draft) = (pod_dir.join(REMEMBERED), pod_dir.join(format!("{REMEMBERED}.new")));
+    if fs::read(&file).is_ok_and(|known| known == json) {
+        return Ok(());
+    }
+    fs::write(&draft, json).and_then(|()| fs::rename(draft, file))
+}
+
+/// The static pods that have a folder.
+pub(super) async fn remembered(root_dir: &Path) -> Vec<Arc<Pod>> {
+    let dir = root_dir.join("pods");
+    blocking(move || {
+        let folders = fs::read_dir(dir).into_iter().flatten().flatten();
+        folders
+            .filter_map(|folder| {
+                Pod::decode(&fs::read(folder.path().join(REMEMBERED)).ok()?).ok().map(Arc::new)
+            })
+            .collect()
+    })
+    .await
+}
+
 /// Keeps `Pods::from_files` current.
 pub(super) async fn follow(context: Arc<Context>) {
     let publish = |pods| {
@@ -54,6 +81,8 @@ pub(super) async fn follow(context: Arc<Context>) {
     };
     let Some(path) = context.config.static_pod_path.clone() else { return publish(Vec::new()) };
     let (mut watch, mut files) = (DirWatch::new(&path), Files::default());
+    let known = remembered(&context.config.root_dir).await.into_iter();
+    files.pods.extend(known.filter_map(|pod| Some((pod.annotation(PATH)?.into(), pod))));
     loop {
         let (path, node) = (path.clone(), context.config.node_name.clone());
         files = blocking(move || {
@@ -124,7 +153,12 @@ fn read(file: &Path, node: &str) -> Result<Pod, ManifestError> {
     if fs::File::open(file)?.take(MAX_BYTES + 1).read_to_string(&mut text)? as u64 > MAX_BYTES {
         return Err(ManifestError::TooLarge);
     }
-    parse(&text, node)
+    let mut pod = parse(&text, node)?;
+    pod.metadata
+        .annotations
+        .get_or_insert_default()
+        .insert(PATH.to_owned(), file.to_string_lossy().into_owned());
+    Ok(pod)
 }
 
 fn parse(text: &str, node: &str) -> Result<Pod, ManifestError> {

@@ -165,3 +165,31 @@ pub(crate) async fn hook(
         Err(HookError::Empty)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use tonic::transport::Server;
+    use tonic::transport::server::TcpIncoming;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_grpc_probe_succeeds_only_for_a_service_that_is_serving() {
+        let (reporter, service) = tonic_health::server::health_reporter();
+        reporter.set_service_status("down", tonic_health::ServingStatus::NotServing).await;
+        let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let authority = incoming.local_addr().unwrap().to_string();
+        tokio::spawn(Server::builder().add_service(service).serve_with_incoming(incoming));
+        let outcome = async |service: &str| {
+            grpc(&authority, &GRPCAction { port: 0, service: Some(service.into()) }).await
+        };
+        assert_eq!(outcome("").await, Outcome::Success);
+        assert_eq!(
+            outcome("down").await,
+            Outcome::Failure("service unhealthy (responded with \"NOT_SERVING\")".into())
+        );
+        assert!(
+            matches!(outcome("unknown").await, Outcome::Failure(message) if message.contains("NotFound"))
+        );
+    }
+}

@@ -3,9 +3,9 @@
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use reqwest::Client;
 use reqwest::header::{ACCEPT, HeaderMap, HeaderName, HeaderValue, USER_AGENT};
 use reqwest::redirect::Policy;
-use reqwest::{Client, Response};
 use skiff_kube::core::HTTPGetAction;
 use skiff_token::AnyCertificate;
 use tokio::time::timeout;
@@ -66,7 +66,8 @@ fn failed(url: &str, error: &reqwest::Error) -> HttpError {
     HttpError::Failed { url: url.to_owned(), cause: cause.to_string() }
 }
 
-async fn get(url: &str, action: &HTTPGetAction, agent: &'static str) -> Result<Response, HttpError> {
+/// Gives the status and the beginning of the body.
+async fn get(url: &str, action: &HTTPGetAction, agent: &'static str) -> Result<(u16, String), HttpError> {
     if action.http_headers.as_ref().is_some_and(|headers| headers.len() > MAX_HEADERS) {
         return Err(HttpError::Invalid("number of headers"));
     }
@@ -83,13 +84,13 @@ async fn get(url: &str, action: &HTTPGetAction, agent: &'static str) -> Result<R
     let client = CLIENT.as_ref().ok_or(HttpError::Invalid("TLS configuration"))?;
     let mut response = client.get(url).headers(headers).send().await.map_err(|error| failed(url, &error))?;
     // A server that is cut off in the middle of its answer logs an error each time.
-    let mut read = 0;
-    while read < MAX_BODY
+    let mut body = Vec::new();
+    while body.len() < MAX_BODY
         && let Some(piece) = response.chunk().await.map_err(|error| failed(url, &error))?
     {
-        read += piece.len();
+        body.extend(piece.iter().take(MAX_BODY - body.len()));
     }
-    Ok(response)
+    Ok((response.status().as_u16(), String::from_utf8_lossy(&body).into_owned()))
 }
 
 pub(super) async fn probe(target: &Target, action: &HTTPGetAction, limit: Duration) -> Outcome {
@@ -98,10 +99,12 @@ pub(super) async fn probe(target: &Target, action: &HTTPGetAction, limit: Durati
         let late = |_| HttpError::Failed { url: url.clone(), cause: "context deadline exceeded".to_owned() };
         timeout(limit, get(&url, action, PROBE_AGENT)).await.map_err(late)?
     };
-    match answer.await.map(|response| response.status().as_u16()) {
-        Ok(200..300) => Outcome::Success,
-        Ok(300..400) => Outcome::Warning("Probe terminated redirects".to_owned()),
-        Ok(status) => Outcome::Failure(format!("HTTP probe failed with statuscode: {status}")),
+    match answer.await {
+        Ok((200..300, _)) => Outcome::Success,
+        Ok((300..400, body)) => {
+            Outcome::Warning(format!("Probe terminated redirects, Response body: {body}"))
+        }
+        Ok((status, _)) => Outcome::Failure(format!("HTTP probe failed with statuscode: {status}")),
         Err(error @ HttpError::Invalid(_)) => Outcome::Unknown(error.to_string()),
         Err(error) => Outcome::Failure(error.to_string()),
     }

@@ -104,6 +104,14 @@ pub(super) fn of_sandbox(config: &Config, pod: &Pod) -> [pb::LinuxContainerResou
     ]
 }
 
+/// The limits on CPU and memory that a container has from its pod, for want of its own.
+pub(crate) fn inherited_limits(pod: &Pod, member: &Member<'_>) -> [Option<i64>; 2] {
+    ["cpu", "memory"].map(|name| {
+        limit(spec(pod).resources.as_ref(), name)
+            .filter(|_| limit(member.spec.resources.as_ref(), name).is_none())
+    })
+}
+
 /// The settings of a container.
 pub(crate) fn of_container(context: &Context, pod: &Pod, member: &Member<'_>) -> pb::LinuxContainerResources {
     let own = member.spec.resources.as_ref();

@@ -16,6 +16,7 @@ use skiff_kube::{Api, Backoff, Error, Object, ObjectKey};
 use skiff_volumes::Sources;
 use tokio::time::sleep;
 
+use super::Member;
 use crate::context::Context;
 use crate::pods::PodHandle;
 
@@ -34,6 +35,33 @@ pub(crate) struct PodSources {
 impl PodSources {
     pub(crate) fn new(context: Arc<Context>, handle: Arc<PodHandle>) -> PodSources {
         PodSources { context, handle, config_maps: Mutex::default(), secrets: Mutex::default() }
+    }
+
+    /// Watches what the variables of containers come from.
+    pub(crate) fn watch_environment(&self, members: &[Member<'_>]) {
+        for Member { spec, .. } in members {
+            let whole = spec.env_from.iter().flatten().map(|from| {
+                (
+                    from.config_map_ref.as_ref().map(|map| &map.name),
+                    from.secret_ref.as_ref().map(|secret| &secret.name),
+                )
+            });
+            let keys =
+                spec.env.iter().flatten().filter_map(|variable| variable.value_from.as_ref()).map(|from| {
+                    (
+                        from.config_map_key_ref.as_ref().map(|map| &map.name),
+                        from.secret_key_ref.as_ref().map(|secret| &secret.name),
+                    )
+                });
+            for (config_map, secret) in whole.chain(keys) {
+                if let Some(name) = config_map {
+                    self.subscription(&self.config_maps, &self.context.config_maps, name);
+                }
+                if let Some(name) = secret {
+                    self.subscription(&self.secrets, &self.context.secrets, name);
+                }
+            }
+        }
     }
 
     /// Ends the watches.

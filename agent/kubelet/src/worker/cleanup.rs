@@ -72,19 +72,22 @@ impl Worker {
     /// Releases the cgroup and volumes of a pod that has stopped. Its containers and logs stay until it is
     /// removed, unless it was evicted. It breaks when nothing is left of a removed pod.
     pub(super) async fn release(&mut self, state: &PodState) -> ControlFlow<()> {
-        if state.stage == Stage::Released && !state.removed {
+        if state.stage == Stage::Released && !state.removed && !state.reclaim {
             return ControlFlow::Continue(());
         }
         let evicted = state
             .kill
             .as_ref()
             .is_some_and(|kill| matches!(kill.cause, KillCause::NodePressure | KillCause::StorageLimit));
-        if let Err(error) = self.try_release(state.removed || evicted || self.view.sandboxes.is_empty()).await
+        if let Err(error) = self
+            .try_release(state.removed || state.reclaim || evicted || self.view.sandboxes.is_empty())
+            .await
         {
             self.failed("clean up after the pod", &error);
             return ControlFlow::Continue(());
         }
-        self.handle.state().stage = Stage::Released;
+        let mut shared = self.handle.state();
+        (shared.stage, shared.reclaim) = (Stage::Released, shared.reclaim && !state.reclaim);
         self.context.pods.outdated.add(self.handle.key.clone());
         if state.removed { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }

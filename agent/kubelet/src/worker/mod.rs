@@ -195,7 +195,7 @@ impl Worker {
 
     async fn sync(&mut self) -> ControlFlow<()> {
         let refreshed = self.view.refresh(&self.context.cri, &self.handle.uid).await;
-        if self.ending.is_none() {
+        if self.ending.is_none() && self.handle.state().kill.is_none() {
             self.enforce_deadline(&self.handle.pod());
         }
         let state = self.handle.state().clone();
@@ -204,8 +204,11 @@ impl Worker {
             self.supervise(pod, members).await;
         }
         if let Err(error) = refreshed {
-            // Probes go on while the runtime is away.
+            // Probes and volumes go on while the runtime is away.
             if self.view.is_known && self.ending.is_none() {
+                if self.has_dir {
+                    self.sync_volumes(pod).await;
+                }
                 self.publish(pod, members, Stage::Running);
             }
             tracing::debug!(pod = %self.handle.key, %error, "cannot list the pod's containers; trying again");

@@ -47,7 +47,13 @@ pub(super) fn has_finished(pod: &Pod, members: &[Member<'_>], view: &View) -> bo
     let last_run = |member: &Member<'_>| {
         view.latest(member.name()).filter(|run| run.has_exited() && !will_restart(pod, member, run))
     };
-    with_role(members, Role::Init).any(|member| last_run(member).is_some_and(|run| !run.has_succeeded()))
+    // A new sandbox would run the init containers a second time.
+    let runs_once = with_role(members, Role::Regular).all(|member| !restarts_on_failure(pod, member));
+    let has_run =
+        members.iter().any(|member| member.role != Role::Ephemeral && view.latest(member.name()).is_some());
+    (runs_once && has_run && !view.has_ready_sandbox(pod))
+        || with_role(members, Role::Init)
+            .any(|member| last_run(member).is_some_and(|run| !run.has_succeeded()))
         || with_role(members, Role::Regular).all(|member| last_run(member).is_some())
 }
 
@@ -126,7 +132,12 @@ pub(super) mod tests {
             run
         });
         View {
-            sandboxes: vec![Sandbox { id: "new".to_owned(), ..Sandbox::default() }],
+            sandboxes: vec![Sandbox {
+                id: "new".to_owned(),
+                ready: true,
+                has_ip: true,
+                ..Sandbox::default()
+            }],
             instances: instances.collect(),
             ..View::default()
         }
@@ -168,6 +179,20 @@ pub(super) mod tests {
                 let spec = json!({"restartPolicy": policy, "initContainers": init, "containers": [{"name": "a"}, {"name": "b"}]});
                 assert_eq!(next(&spec, runs), expected, "{policy}: {runs}");
             }
+        }
+    }
+
+    #[test]
+    fn a_pod_that_never_restarts_gets_no_second_sandbox_once_something_has_run() {
+        for (policy, runs, finished) in
+            [("Never", "", false), ("Never", "i=0", true), ("OnFailure", "i=0", false)]
+        {
+            let pod = pod(
+                json!({"restartPolicy": policy, "initContainers": [{"name": "i"}], "containers": [{"name": "a"}]}),
+            );
+            let mut view = view(runs);
+            view.sandboxes[0].ready = false;
+            assert_eq!(has_finished(&pod, &members(&pod), &view), finished, "{policy}: {runs}");
         }
     }
 

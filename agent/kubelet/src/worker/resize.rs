@@ -12,7 +12,7 @@ use skiff_kube::core::{Pod, ResourceRequirements};
 use super::Worker;
 use super::view::Stop;
 use crate::job::blocking;
-use crate::spec::resources::{class, limit, of_container, pod_limits, request};
+use crate::spec::resources::{class, inherited_limits, limit, of_container, pod_limits, request};
 use crate::spec::{Member, Role};
 
 const RESIZE_RETRY: Duration = Duration::from_secs(5);
@@ -62,11 +62,14 @@ impl Worker {
     /// The running containers whose resources are not the allocated ones, with their ids and those resources.
     fn outdated<'a, 'p>(
         &self,
+        pod: &Pod,
         members: &'a [Member<'p>],
     ) -> Vec<(&'a Member<'p>, String, ResourceRequirements)> {
         let outdated = members.iter().filter(|member| member.role != Role::Ephemeral).filter_map(|member| {
             let run = self.view.latest(member.name()).filter(|run| run.is_running())?;
-            let actuated = run.resources.as_ref().filter(|actuated| differ(actuated, member))?;
+            let pod_resized = run.inherited.is_some_and(|limits| limits != inherited_limits(pod, member));
+            let actuated =
+                run.resources.as_ref().filter(|actuated| pod_resized || differ(actuated, member))?;
             Some((member, run.id().to_owned(), actuated.clone()))
         });
         outdated.collect()
@@ -75,7 +78,8 @@ impl Worker {
     /// Whether something has yet to get the allocated resources.
     pub(super) fn is_resizing(&self, pod: &Pod, members: &[Member<'_>]) -> bool {
         let desired = || pod_limits(&self.context.config, pod);
-        !self.outdated(members).is_empty() || self.resize.cgroup.as_ref().is_some_and(|set| *set != desired())
+        !self.outdated(pod, members).is_empty()
+            || self.resize.cgroup.as_ref().is_some_and(|set| *set != desired())
     }
 
     /// Creates the pod's cgroup, or moves it towards the allocated resources. Only the first can fail.
@@ -88,7 +92,7 @@ impl Worker {
             self.record_resize(pod, members, "ResizeStarted", "started");
         }
         let (desired, containers_pending) =
-            (pod_limits(&self.context.config, pod), !self.outdated(members).is_empty());
+            (pod_limits(&self.context.config, pod), !self.outdated(pod, members).is_empty());
         if self.resize.cgroup.as_ref() != Some(&desired) {
             let (cgroups, class, uid, known) =
                 (self.context.cgroups.clone(), class(pod), pod.uid().to_owned(), self.resize.cgroup.clone());
@@ -121,7 +125,7 @@ impl Worker {
     /// Says whether it has changed a container.
     pub(super) async fn resize_containers(&mut self, pod: &Pod, members: &[Member<'_>]) -> bool {
         let mut changed = false;
-        for (member, id, actuated) in self.outdated(members) {
+        for (member, id, actuated) in self.outdated(pod, members) {
             let mut policies = member
                 .spec
                 .resize_policy
@@ -138,7 +142,10 @@ impl Worker {
             match self.update_container(pod, member, &id, &actuated).await {
                 Ok(()) => {
                     let allocated = member.spec.resources.clone().unwrap_or_default();
-                    changed |= self.view.by_id(&id).map(|run| run.resources = Some(allocated)).is_some();
+                    if let Some(run) = self.view.by_id(&id) {
+                        (run.resources, run.inherited, changed) =
+                            (Some(allocated), Some(inherited_limits(pod, member)), true);
+                    }
                 }
                 Err(error) => self.resize_failed(pod, &error),
             }

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use super::{Pace, Worker};
 use crate::job::blocking;
+use crate::pods::{is_static, remember_static};
 use crate::spec::{Member, SpecError, is_host_network, sandbox};
 
 impl Worker {
@@ -19,9 +20,12 @@ impl Worker {
         let warn = |reason, message: String| context.recorder.warning(&pod.reference(), reason, message);
         if !self.has_dir {
             let dir = context.config.pod_dir(pod.uid());
-            if let Err(error) =
-                blocking(move || DirBuilder::new().recursive(true).mode(0o750).create(dir)).await
-            {
+            let manifest = is_static(pod).then(|| pod.encode());
+            let made = blocking(move || {
+                DirBuilder::new().recursive(true).mode(0o750).create(&dir)?;
+                manifest.map_or(Ok(()), |manifest| remember_static(&dir, &manifest))
+            });
+            if let Err(error) = made.await {
                 warn("Failed", format!("error making pod data directories: {error}"));
                 return self.try_later();
             }
@@ -31,12 +35,22 @@ impl Worker {
             warn("FailedCreatePodContainer", format!("unable to ensure pod container exists: {error}"));
             return self.try_later();
         }
-        let set_up = self.volumes.set_up(pod, &context.machine.allocatable, &self.sources).await;
+        // What a restart needs is fetched now: the API server may be away by then.
+        self.sources.watch_environment(members);
+        if self.handler.is_none() {
+            self.handler = sandbox::handler(&context, pod).await.ok();
+        }
+        self.sync_volumes(pod).await
+    }
+
+    /// Says whether all volumes can be mounted.
+    pub(super) async fn sync_volumes(&mut self, pod: &Pod) -> bool {
+        let set_up = self.volumes.set_up(pod, &self.context.machine.allocatable, &self.sources).await;
         if let Some(at) = set_up.refresh_at {
             self.wake_in(at.saturating_duration_since(Instant::now()));
         }
         for failure in &set_up.failures {
-            warn("FailedMount", failure.to_string());
+            self.context.recorder.warning(&pod.reference(), "FailedMount", failure.to_string());
         }
         // One that is out of date is better than none.
         set_up.failures.iter().all(|failure| self.volumes.volume(&failure.volume).is_some())

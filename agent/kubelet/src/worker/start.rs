@@ -9,6 +9,7 @@ use skiff_cri::pb;
 use skiff_kube::Object;
 use skiff_kube::core::Pod;
 use skiff_volumes::Volume;
+use tokio::time::sleep;
 
 use super::supervise::age;
 use super::view::Instance;
@@ -16,7 +17,7 @@ use super::{Blocked, Pace, Waiting, Worker, plan};
 use crate::images::Wanted;
 use crate::job::{Job, blocking};
 use crate::logs;
-use crate::prober::action;
+use crate::prober::action::{self, HookError};
 use crate::spec::container::{self, HASH, Setting, hash};
 use crate::spec::{Member, Role, SpecError, describe};
 
@@ -27,6 +28,8 @@ const MAX_BACKOFF: Duration = Duration::from_secs(300);
 const BACKOFF_RESET: Duration = Duration::from_secs(600);
 /// A configuration that cannot be made is tried again when a source changes, and this often.
 const CONFIG_RETRY: Duration = Duration::from_secs(10);
+
+const HOOK_RETRY: Duration = Duration::from_secs(2);
 
 /// How the starts of one container have gone.
 #[derive(Default)]
@@ -152,8 +155,15 @@ impl Worker {
         }
         if let Some(hook) = hook {
             let target = self.target(pod, member, &id);
-            let job =
-                Job::spawn(&self.handle.notify, async move { action::hook(&context, &target, &hook).await });
+            let job = Job::spawn(&self.handle.notify, async move {
+                loop {
+                    match action::hook(&context, &target, &hook).await {
+                        // Hooks run at least once: a restart of the runtime is no failure of the container.
+                        Err(HookError::Runtime(error)) if error.is_unavailable() => sleep(HOOK_RETRY).await,
+                        result => return result,
+                    }
+                }
+            });
             self.post_start = Some((id, job));
         }
         Ok(())

@@ -5,7 +5,7 @@ use skiff_kube::core::{
     ContainerUser, HostIP, LinuxContainerUser, Pod, PodIP, PodStatus,
 };
 use skiff_kube::meta::Time;
-use skiff_kube::pod::{is_terminal, qos};
+use skiff_kube::pod::{is_terminal, qos, requests, spec};
 
 use super::conditions::{self, Facts};
 use super::view::{Instance, LOST, View};
@@ -84,6 +84,10 @@ impl Worker {
         let PodStatus { host_ip, host_ips, pod_ip, pod_ips, .. } = self.addresses(pod);
         (status.host_ip, status.host_ips, status.pod_ip, status.pod_ips) =
             (host_ip, host_ips, pod_ip, pod_ips);
+
+        if let Some(resources) = &spec(pod).resources {
+            (status.resources, status.allocated_resources) = (Some(resources.clone()), Some(requests(pod)));
+        }
 
         let report = Report {
             pod,
@@ -168,7 +172,7 @@ impl Report<'_> {
             let terminated = ContainerStateTerminated { exit_code, reason, message, ..Default::default() };
             return ContainerState { terminated: Some(terminated), ..Default::default() };
         }
-        let has_init = skiff_kube::pod::spec(self.pod).init_containers.iter().flatten().next().is_some();
+        let has_init = spec(self.pod).init_containers.iter().flatten().next().is_some();
         let usual =
             if has_init && member.role != Role::Ephemeral { "PodInitializing" } else { "ContainerCreating" };
         waiting_state(waiting.map_or((usual, ""), |waiting| (waiting.reason, &waiting.message)))

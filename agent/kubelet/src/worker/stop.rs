@@ -21,6 +21,8 @@ use crate::spec::{Member, Role, grace_period};
 
 /// What a container has between SIGTERM and SIGKILL at least, whatever its hook took.
 const MIN_GRACE: i64 = 2;
+/// A pod with more seconds than these to stop has its volumes kept current: its token may expire.
+const LONG_GRACE: i64 = 60;
 /// After a stop that the runtime has confirmed and not done.
 const STOP_AGAIN: Duration = Duration::from_secs(1);
 
@@ -121,11 +123,11 @@ impl Worker {
         }
         self.stop_containers(state, members);
         if self.view.is_running() {
-            // A preStop hook may take long, and need its token.
-            if self.has_dir && !state.removed {
-                self.volumes.set_up(pod, &self.context.machine.allocatable, &self.sources).await;
-            }
             self.publish(pod, members, Stage::Running);
+            if !state.removed && pod.metadata.deletion_timestamp.is_some() && ending_grace(state) > LONG_GRACE
+            {
+                self.sync_volumes(pod).await;
+            }
             return ControlFlow::Continue(());
         }
         if state.stage == Stage::Running {

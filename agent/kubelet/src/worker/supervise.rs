@@ -16,6 +16,7 @@ use crate::job::blocking;
 use crate::prober::action::Target;
 use crate::prober::{Kind, Prober};
 use crate::spec::container::{HASH, hash, termination_log};
+use crate::spec::resources::inherited_limits;
 use crate::spec::{Member, Role};
 
 /// The bytes of a termination message: of one container, and of all of a pod.
@@ -43,6 +44,7 @@ impl Worker {
             }
             if run.is_running() && !run.starting {
                 run.resources.get_or_insert_with(|| member.spec.resources.clone().unwrap_or_default());
+                run.inherited.get_or_insert_with(|| inherited_limits(pod, member));
                 self.probe(pod, member, run);
                 if run.stop.is_none() && self.ending.is_none() {
                     run.stop = reason_to_stop(pod, member, run);
@@ -91,11 +93,7 @@ impl Worker {
         let Err(error) = result else { return run.starting = false };
         // The hook's output may hold secrets, and events are read more widely than pods.
         self.context.recorder.warning(&member.reference(pod), "FailedPostStartHook", "PostStartHook failed");
-        run.stop = Some(Stop {
-            message: "FailedPostStartHook".to_owned(),
-            grace: None,
-            restart: restarts_on_failure(pod, member),
-        });
+        run.stop = Some(Stop { message: "FailedPostStartHook".to_owned(), grace: None, restart: false });
         let waiting =
             Waiting { reason: "PostStartHookError", message: format!("PostStartHook failed: {error}") };
         self.starts.entry(member.name().to_owned()).or_default().waiting = Some(waiting);

@@ -48,6 +48,8 @@ pub(super) struct Instance {
     pub(super) message: Option<String>,
     /// The resources that it runs with.
     pub(super) resources: Option<ResourceRequirements>,
+    /// The limits that it has from its pod.
+    pub(super) inherited: Option<[Option<i64>; 2]>,
     /// Its postStart hook has not ended.
     pub(super) starting: bool,
     /// It is to be stopped, although its pod goes on.

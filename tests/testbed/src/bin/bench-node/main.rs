@@ -58,7 +58,7 @@ fn main() {
     let skiff = measure("skiff", node.pid());
 
     // A kubelet would remove sandboxes that belong to no pod.
-    let containerd = upstream::containerd_without_agent(node);
+    let containerd = node.containerd_without_skiff();
     eprintln!("CRI alone: {} pods, one by one", flags.starts);
     let cri_start = cri::start_latency(node, flags.starts);
 

@@ -17,18 +17,6 @@ const SYSCTLS: [(&str, u32); 6] = [
     ("kernel/keys/root_maxbytes", 25_000_000),
 ];
 
-/// Stops the agent and runs containerd as the agent did; gives its process id.
-pub(crate) fn containerd_without_agent(node: &Node) -> u32 {
-    let containerd = node.containerd();
-    let environment = node.host.read(&format!("/proc/{}/environ", containerd.pid)).expect("its environment");
-    node.end("TERM");
-    node.host.end(containerd.pid, "TERM");
-    let mut line = vec!["env"];
-    line.extend(environment.split_terminator('\0'));
-    line.extend(containerd.arguments.iter().map(String::as_str));
-    node.host.daemon("containerd", &line)
-}
-
 /// Starts the kubelet and waits until it serves; gives its process id.
 pub(crate) fn start_kubelet(cluster: &Cluster, kubelet: &Path) -> u32 {
     let node = cluster.worker();
