@@ -109,7 +109,10 @@ async fn run_once(config: &Config) -> Result<(), Ended> {
         let work = async {
             placed.map_err(Ended::Offline)?;
             serve_cluster(config, &identity, &pki, &data, listener, &stop, &mut ports).await?;
-            match upkeep::kubeconfig(config, &pki).await {}
+            tokio::select! {
+                never = upkeep::kubeconfig(config, &pki) => match never {},
+                () = offline::better_address(config, &identity) => Err(Ended::Offline(offline::Needed::Any)),
+            }
         };
         tokio::select! {
             ended = work => ended,

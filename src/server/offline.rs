@@ -110,6 +110,23 @@ pub(super) async fn check_servers(config: &Config, identity: &Identity, data: &D
     Ok(())
 }
 
+/// Returns when a server on a fallback address has got a default route with another, as one does that started
+/// before its network. Agents learn the address that it announces, and could not reach it on loopback.
+pub(super) async fn better_address(config: &Config, identity: &Identity) {
+    if !identity.is_fallback {
+        return std::future::pending().await;
+    }
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let server = config.server.clone();
+        match tokio::task::spawn_blocking(move || own_address(server.as_ref())).await {
+            Ok(Ok(address)) if address == identity.address => return std::future::pending().await,
+            Ok(Ok(_)) => return,
+            _ => {}
+        }
+    }
+}
+
 /// Waits until the host has such an address, and puts it into the settings. False after a signal.
 ///
 /// # Errors

@@ -179,6 +179,19 @@ fn without_a_default_route_a_server_uses_another_address_or_loopback() {
 }
 
 #[test]
+fn a_server_that_started_before_its_network_leaves_loopback() {
+    let scratch = Scratch::new("degraded");
+    let lab = Lab::new(scratch.path());
+    let mut host = lab.host(1);
+    host.script("ip address flush dev eth0");
+    host.start(&[]);
+    host.ready();
+    host.script("ip address add 10.77.0.1/24 dev eth0; ip route add default via 10.77.0.254");
+    logged(&host, &["ready: other servers join with --server https://10.77.0.1:6443"]);
+    assert_eq!(host.readyz(), "ok 200");
+}
+
+#[test]
 fn one_of_several_servers_waits_for_the_address_that_the_others_know() {
     let scratch = Scratch::new("degraded");
     let lab = Lab::new(scratch.path());
