@@ -33,9 +33,9 @@ INSTALL_SKIFF_BIN_DIR       for the binary and scripts (/usr/local/bin)
 INSTALL_SKIFF_BIN_DIR_READ_ONLY
                             true: write nothing there; the scripts go to /etc/skiff
 INSTALL_SKIFF_SYSTEMD_DIR   for the unit and its variables (/etc/systemd/system)
-INSTALL_SKIFF_SYMLINK       the links kubectl, ctr, crictl and etcdutl to the binary:
-                            skip, force, or by default only where there is no
-                            such command
+INSTALL_SKIFF_SYMLINK       the links kubectl, ctr, crictl and etcdutl to the binary
+                            are made where there is no such command; skip: none
+                            is made; force: etcdutl is, in any case
 INSTALL_SKIFF_RUNTIME_DIR   a folder with containerd, runc, the CNI plugins and
                             kubectl, to be copied to <bin dir>/../lib/skiff/bin;
                             what is missing comes from the system's packages
@@ -270,11 +270,8 @@ install_binary() {
 install_links() {
     [ "${INSTALL_SKIFF_SYMLINK:-}" != skip ] && ! asked BIN_DIR_READ_ONLY || return 0
     for link in $LINKS; do
-        if [ "${INSTALL_SKIFF_SYMLINK:-}" != force ]; then
-            ! command -v "$link" >/dev/null 2>&1 && [ ! -e "$BIN_DIR/$link" ] || continue
-        elif [ "$link" != etcdutl ] && [ -f "$BIN_DIR/$link" ] && [ ! -L "$BIN_DIR/$link" ]; then
-            say "$BIN_DIR/$link stays: it is the program that skiff $link runs"
-            continue
+        if [ "$link ${INSTALL_SKIFF_SYMLINK:-}" != "etcdutl force" ]; then
+            if command -v "$link" >/dev/null 2>&1 || [ -e "$BIN_DIR/$link" ]; then continue; fi
         fi
         ln -sf skiff "$BIN_DIR/$link"
     done
@@ -317,7 +314,7 @@ copy_runtime() {
     for program in containerd containerd-shim-runc-v2 ctr runc crun crictl kubectl \
         bridge host-local loopback portmap bandwidth; do
         from=$INSTALL_SKIFF_RUNTIME_DIR/$program
-        [ -f "$from" ] && ! cmp -s "$from" "$RUNTIME_DIR/$program" || continue
+        if [ ! -f "$from" ] || cmp -s "$from" "$RUNTIME_DIR/$program"; then continue; fi
         # A copy may lack libraries that the original finds beside itself.
         copy=$RUNTIME_DIR/.new
         if cp "$from" "$copy" && chmod 755 "$copy" && runs "$copy" && mv -f "$copy" "$RUNTIME_DIR/$program"; then
@@ -353,11 +350,11 @@ install_runtime() { # install_runtime <name>
     for manager in apt-get dnf zypper apk pacman none; do
         ! command -v $manager >/dev/null 2>&1 || break
     done
-    packages=$(missing_packages $manager | xargs)
+    packages=$(missing_packages "$manager" | xargs)
     [ -n "$packages" ] || return 0
     had_containerd=true
     has_program containerd || had_containerd=false
-    [ $manager = none ] || say "installing $packages; INSTALL_SKIFF_SKIP_RUNTIME=true leaves that out"
+    [ "$manager" = none ] || say "installing $packages; INSTALL_SKIFF_SKIP_RUNTIME=true leaves that out"
     # Not from our input, which may be this script; and the packages' scripts get no token.
     # shellcheck disable=SC2046,SC2086 # an argument for each
     if (unset INSTALL_SKIFF_EXEC $(variables SKIFF_) && add_packages $manager $packages </dev/null); then
@@ -499,8 +496,8 @@ services() {
 stop() { if [ $INIT = systemd ]; then systemctl stop "$1"; else rc-service "$1" stop; fi; }
 
 KUBELET=$(readlink -f /var/lib/kubelet)
-# Upstream's kubelet, also that of K3s, writes this file, and skiff does not.
-owns_kubelet_dir() { [ -d "$KUBELET" ] && [ ! -e "$KUBELET/cpu_manager_state" ]; }
+# Whether a kubelet's root folder has skiff's mark, and not the file that upstream's kubelet writes.
+is_our_root() { [ -e "$1/skiff-kubelet" ] && [ ! -e "$1/cpu_manager_state" ]; }
 SCRIPT
 }
 
@@ -574,7 +571,20 @@ mounts_below() {
     awk -v folder="$1/" 'index($2, folder) == 1 { print $2 }' /proc/self/mounts | sed 's/\\/\\0/g' | LC_ALL=C sort -r
 }
 
+# The root folders of skiff's kubelet: the usual one, and any other below which volumes are mounted.
+kubelet_roots() {
+    { echo "$KUBELET" && mounts_below "" | sed -n 's,/pods/[^/]*/volume[^/]*/.*,,p'; } | sort -u |
+        while IFS= read -r root; do
+            root=$(printf '%b' "$root")
+            ! is_our_root "$root" || printf '%s\n' "$root"
+        done
+}
+
 unmount_below() {
+    # A subPath of a hostPath shares mounts with the host, whose own would be unmounted with their copies.
+    mounts_below "$1" | grep '/volume-subpaths/[^/]*/[^/]*/[^/]*$' | while IFS= read -r point; do
+        mount --make-rprivate "$(printf '%b' "$point")"
+    done
     mounts_below "$1" | while IFS= read -r point; do
         point=$(printf '%b' "$point")
         umount "$point" 2>/dev/null || umount -l "$point"
@@ -630,15 +640,15 @@ for id in $containers; do
     rm -rf "/run/containerd/runc/k8s.io/$id" /var/lib/cni/results/*-"$id"-*
 done
 unmount_below $STATE
-if owns_kubelet_dir; then
-    unmount_below "$KUBELET"
+kubelet_roots | while IFS= read -r root; do
+    unmount_below "$root"
     # Only cgroups without a process can be removed.
     find /sys/fs/cgroup -depth -type d \( -path '/sys/fs/cgroup/kubepods*' -o -path '/sys/fs/cgroup/*/kubepods*' \) \
         2>/dev/null | while IFS= read -r cgroup; do
         uid=$(printf '%s\n' "$cgroup" | tr _ - | sed -n 's/.*[/-]pod\([0-9a-f-]\{32,36\}\).*/\1/p')
-        [ -z "$uid" ] || [ ! -d "$KUBELET/pods/$uid" ] || rmdir "$cgroup" 2>/dev/null
+        [ -z "$uid" ] || [ ! -d "$root/pods/$uid" ] || rmdir "$cgroup" 2>/dev/null || true
     done
-fi
+done || exit 1
 # Other runtimes name their bridge cni0 too.
 [ ! -d $STATE/cni/networks/skiff ] || ip link delete cni0 2>/dev/null
 for tool in iptables ip6tables; do remove_iptables_rules $tool; done
@@ -694,7 +704,8 @@ printf '%s\n' "$data" | while IFS= read -r folder; do
     [ ! -e "$folder/node/password" ] || rm -rf "${folder:?}/node"
     rmdir "$folder" 2>/dev/null
 done
-if owns_kubelet_dir; then
+# Upstream's kubelet makes device-plugins here, and logs beside us, whatever its own root folder is.
+if is_our_root "$KUBELET" && [ ! -e "$KUBELET/device-plugins" ]; then
     # The killall script has left nothing mounted below it. It may itself be a disk, which stays.
     rm -rf "$KUBELET" /var/log/pods /var/log/containers 2>/dev/null
 elif [ -d "$KUBELET" ]; then

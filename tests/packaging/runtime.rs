@@ -79,7 +79,7 @@ const PODS: &str = r#"set -e
     pod /run/skiff/containerd aa11 'sleep 1000'
     pod /run/containerd bb22 'tail -f /dev/null'
     mkdir -p /srv/host '/var/lib/kubelet/pods/1/sub 1' /var/log/pods/1 /run/skiff/cni/networks/skiff
-    touch /srv/host/precious
+    touch /srv/host/precious /var/lib/kubelet/skiff-kubelet
     mount --bind /srv/host '/var/lib/kubelet/pods/1/sub 1'
     ip link add cni0 type bridge
     fails() { if "$@"; then echo "succeeded: $*" >&2; exit 1; fi; }
@@ -107,6 +107,21 @@ fn pods_go_with_their_mounts_and_network_and_those_of_others_stay() {
         test -e /srv/host/precious
         pidof tail
         test $(grep -c bb22 /proc/mounts) = 2";
+    machine_with_a_shim().sh(&format!("{PODS}{checks}")).ok();
+}
+
+#[test]
+fn nothing_of_the_host_goes_with_a_sub_path_below_another_root_folder() {
+    let checks = "root=/var/lib/skiff/kubelet; point=$root/pods/2/volume-subpaths/v/c/0
+        mkdir -p $point /srv/shared /var/lib/kubelet/device-plugins; touch $root/skiff-kubelet
+        mount -t tmpfs tmpfs /srv/shared; mount --make-shared /srv/shared
+        mount --bind /srv/shared $point
+        mkdir /srv/shared/disk; mount -t tmpfs tmpfs /srv/shared/disk; touch /srv/shared/disk/precious
+        test -e $point/disk/precious
+        skiff-uninstall.sh | grep 'another kubelet'
+        test ! -e /var/lib/skiff
+        test -e /srv/shared/disk/precious
+        test -d /var/log/pods/1";
     machine_with_a_shim().sh(&format!("{PODS}{checks}")).ok();
 }
 
