@@ -21,6 +21,7 @@ fn what_is_called_done_has_a_test() {
                 "api" => "control-plane/apiserver/tests/api",
                 "controllers" => "control-plane/controllers/tests/controllers",
                 "server" => "tests/server",
+                "node" => "tests/node",
                 other => panic!("{other} is no program of tests"),
             };
             let code = read(&format!("{folder}/{file}.rs"));
