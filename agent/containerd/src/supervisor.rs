@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,7 +38,12 @@ pub struct Containerd {
 impl Containerd {
     /// Finds the programs, writes the configuration and starts containerd. Returns when CRI
     /// answers and the sandbox image is there. Needs root.
-    pub async fn start(config: Config) -> Result<Containerd, Error> {
+    pub fn start(config: Config) -> Pin<Box<dyn Future<Output = Result<Containerd, Error>> + Send>> {
+        // Boxed, or the whole crate would be compiled in the one that awaits it.
+        Box::pin(Containerd::launch(config))
+    }
+
+    async fn launch(config: Config) -> Result<Containerd, Error> {
         let (setup, lock) = blocking(move || {
             let setup = Setup::detect(config)?;
             let lock = process::lock(&setup.config)?;

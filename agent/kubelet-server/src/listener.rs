@@ -50,7 +50,12 @@ pub(crate) struct Connection {
 }
 
 /// Serves until it is dropped, which ends every connection and stream.
-pub async fn serve(listener: TcpListener, options: Options, host: Arc<dyn Host>) {
+pub fn serve(listener: TcpListener, options: Options, host: Arc<dyn Host>) -> BoxFuture<'static, ()> {
+    // Boxed, or all routes would be compiled in the crate that awaits it.
+    Box::pin(accept(listener, options, host))
+}
+
+async fn accept(listener: TcpListener, options: Options, host: Arc<dyn Host>) {
     let acceptor = TlsAcceptor::from(tls::config(options.certificate.clone()));
     let server = Arc::new(Server::new(options, host));
     let mut connections = JoinSet::new();

@@ -6,6 +6,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use parking_lot::RwLock;
 use skiff_cgroups::{Cgroups, Driver};
 use skiff_cri::{Cri, pb};
@@ -64,8 +65,13 @@ impl Kubelet {
 
     /// Runs pods until it is dropped, which leaves their containers running. It waits for the runtime and the
     /// API server for as long as they are away.
-    pub async fn run(self: Arc<Self>) -> KubeletError {
-        let (context, _lock) = match Box::pin(self.set_up()).await {
+    pub fn run(self: Arc<Self>) -> BoxFuture<'static, KubeletError> {
+        // Boxed, or the whole kubelet would be compiled in the crate that awaits it.
+        Box::pin(self.run_loops())
+    }
+
+    async fn run_loops(self: Arc<Self>) -> KubeletError {
+        let (context, _lock) = match self.set_up().await {
             Ok(set_up) => set_up,
             Err(error) => return error,
         };
