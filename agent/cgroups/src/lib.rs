@@ -187,10 +187,12 @@ impl Cgroups {
     }
 
     fn ensure(&self, name: &CgroupName, limits: &Limits, unlisted: UnlistedHugePages) -> Result<(), Error> {
+        let rounded = self.systemd.as_ref().map(|_| systemd::rounded(limits));
+        let limits = rounded.as_ref().unwrap_or(limits);
         if let Some(systemd) = &self.systemd {
             systemd.ensure(name, limits, self.is_v2(), &self.memory_dir(name))?;
         }
-        // With systemd too: it knows neither hugetlb nor v1's cpuset, and rounds the CPU quota.
+        // With systemd too: it knows neither hugetlb nor v1's cpuset.
         let path = self.path(name);
         self.layout.create(&path, self.driver())?;
         limits::write(&self.layout, &path, limits, unlisted)

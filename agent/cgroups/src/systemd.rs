@@ -19,8 +19,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 const MANAGER: [&str; 3] =
     ["org.freedesktop.systemd1", "/org/freedesktop/systemd1", "org.freedesktop.systemd1.Manager"];
 
-/// systemd keeps a quota over a reload in whole percent. Rounded down, it would be below the containers'.
-const QUOTA_STEP: u64 = 10_000;
+/// One percent of a CPU.
+const QUOTA_STEP: u64 = QUOTA_PERIOD.unsigned_abs() / 100;
 
 #[derive(Debug)]
 pub(crate) struct Systemd {
@@ -87,6 +87,8 @@ impl Systemd {
             .args(MANAGER)
             .args([method, signature, unit])
             .args(arguments.split(' '))
+            // It would report its failures there, as if it were the service.
+            .env_remove("NOTIFY_SOCKET")
             .stdin(Stdio::null())
             .output();
         let message = match output {
@@ -98,11 +100,18 @@ impl Systemd {
     }
 }
 
+/// Rounds the CPU quota up to whole percent, which is what systemd keeps over a reload.
+///
+/// runc does so for containers, and cgroup v1 refuses a container's quota that is above its pod's.
+pub(crate) fn rounded(limits: &Limits) -> Limits {
+    let quota = positive(limits.cpu_quota).and_then(|quota| quota.checked_next_multiple_of(QUOTA_STEP));
+    Limits { cpu_quota: quota.and_then(|quota| quota.try_into().ok()), ..limits.clone() }
+}
+
 /// Each as `busctl` takes it: name, type and value.
 fn properties(limits: &Limits, v2: bool) -> Vec<String> {
     let per_second = positive(limits.cpu_quota)
-        .and_then(|quota| quota.checked_mul(1_000_000 / QUOTA_PERIOD.unsigned_abs()))
-        .and_then(|quota| quota.checked_next_multiple_of(QUOTA_STEP));
+        .and_then(|quota| quota.checked_mul(1_000_000 / QUOTA_PERIOD.unsigned_abs()));
     let numbers = [
         if v2 { ("CPUWeight", Some(limits.v2_weight())) } else { ("CPUShares", Some(limits.v1_shares())) },
         ("CPUQuotaPerSecUSec", per_second),

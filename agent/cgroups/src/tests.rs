@@ -211,7 +211,7 @@ fn a_slice_is_started_updated_and_stopped() {
     assert_eq!(cgroups.pod_parent(Qos::Guaranteed, "a-b"), format!("/{SLICE}"));
     cgroups.ensure_pod(Qos::Guaranteed, "a-b", &limits()).unwrap();
     cgroups.ensure_pod(Qos::Guaranteed, "a-b", &limits()).unwrap();
-    assert_eq!(tree.get(&format!("{SLICE}/cpu.max")), "12300 100000");
+    assert_eq!(tree.get(&format!("{SLICE}/cpu.max")), "13000 100000");
     cgroups.ensure_pod(Qos::Guaranteed, "a-b", &Limits { memory: None, ..limits() }).unwrap();
     assert_eq!(cgroups.pod_uids().unwrap(), ["a-b"]);
     cgroups.remove_pod("a-b").unwrap();
