@@ -110,7 +110,9 @@ fn network(usage: &pb::NetworkUsage) -> NetworkStats {
         tx_bytes: value(&interface.tx_bytes),
         tx_errors: value(&interface.tx_errors),
     });
-    NetworkStats::new(Time(timestamp(usage.timestamp)), interfaces.collect())
+    // containerd reads the counters when it is asked, and gives no time.
+    let time = if usage.timestamp == 0 { Timestamp::now() } else { timestamp(usage.timestamp) };
+    NetworkStats::new(Time(time), interfaces.collect())
 }
 
 /// The sum of the figures that are known.
@@ -135,5 +137,18 @@ fn add_memory(a: MemoryStats, b: MemoryStats) -> MemoryStats {
         rss_bytes: add(a.rss_bytes, b.rss_bytes),
         page_faults: add(a.page_faults, b.page_faults),
         major_page_faults: add(a.major_page_faults, b.major_page_faults),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn network_counters_without_a_time_are_of_now() {
+        let time = |timestamp| network(&pb::NetworkUsage { timestamp, ..Default::default() }).time.0;
+        let before = Timestamp::now();
+        assert!(time(0) >= before);
+        assert_eq!(time(5_000_000_000).as_second(), 5);
     }
 }
