@@ -319,12 +319,17 @@ copy_runtime() {
         copy=$RUNTIME_DIR/.new
         if cp "$from" "$copy" && chmod 755 "$copy" && runs "$copy" && mv -f "$copy" "$RUNTIME_DIR/$program"; then
             CHANGED=true
+            for library in $(foreign_libraries "$RUNTIME_DIR/$program"); do
+                say "$RUNTIME_DIR/$program loads $library: keep that file, and let no one else write to it"
+            done
         else
             rm -f "$copy"
             say "$from is left out: a copy of it does not run here"
         fi
     done
 }
+# The libraries that a program loads from outside the system's folders, such as from a build's cache.
+foreign_libraries() { ldd "$1" 2>/dev/null | awk '$2 == "=>" && $3 ~ "^/" && $3 !~ "^/(usr/|lib)" { print $3 }'; }
 # Whether a program starts at all; not each one succeeds with --help.
 runs() { "$1" --help >/dev/null 2>&1 </dev/null || [ $? -lt 126 ]; }
 
@@ -646,7 +651,9 @@ kubelet_roots | while IFS= read -r root; do
     find /sys/fs/cgroup -depth -type d \( -path '/sys/fs/cgroup/kubepods*' -o -path '/sys/fs/cgroup/*/kubepods*' \) \
         2>/dev/null | while IFS= read -r cgroup; do
         uid=$(printf '%s\n' "$cgroup" | tr _ - | sed -n 's/.*[/-]pod\([0-9a-f-]\{32,36\}\).*/\1/p')
-        [ -z "$uid" ] || [ ! -d "$root/pods/$uid" ] || rmdir "$cgroup" 2>/dev/null || true
+        if [ -z "$uid" ] || [ ! -d "$root/pods/$uid" ] || ! rmdir "$cgroup" 2>/dev/null; then continue; fi
+        # systemd would make the cgroup of an active slice again at its next reload.
+        case "$cgroup" in *.slice) systemctl stop "${cgroup##*/}" 2>/dev/null || true ;; esac
     done
 done || exit 1
 # Other runtimes name their bridge cni0 too.
