@@ -32,11 +32,16 @@ fn lose_all_but_the_disk(node: &Node) {
     {
         node.host.end(process.pid, "KILL");
     }
-    let is_volatile = |mount: &&String| mount.starts_with("/run/") || mount.starts_with("/var/lib/kubelet/");
+    let is_volatile = |mount: &&String| {
+        mount.starts_with("/run/skiff/")
+            || mount.starts_with("/run/netns")
+            || mount.starts_with("/run/containerd/")
+            || mount.starts_with("/var/lib/kubelet/")
+    };
     for mount in node.host.mounts().iter().rev().filter(is_volatile) {
         node.host.script(&format!("umount --lazy {mount}"));
     }
-    node.host.script("rm -r /run/*; ip link delete cni0; nft flush ruleset");
+    node.host.script("rm -rf /run/skiff /run/netns /run/containerd; ip link delete cni0; nft flush ruleset");
 }
 
 #[test]

@@ -23,6 +23,10 @@ rmdir /run/cgroup
 mount --bind /proc/sys /proc/sys
 mount --bind /proc/sys/net /proc/sys/net
 mount -o remount,bind,ro /proc/sys
+# The kernel lets a user namespace mount proc only where one is mounted with nothing on top of it.
+mkdir -p /run/testbed/proc
+chmod 700 /run/testbed
+mount -t proc proc /run/testbed/proc
 
 mount --rbind /tmp /tmp
 mount --bind "$dir" "$dir"
