@@ -16,10 +16,8 @@ pub(super) const PRUNE: Subcommand = Subcommand {
 async fn prune(asked: &Asked) -> Result<String, String> {
     asked.no_words()?;
     let name = asked.settings.text("name").to_owned();
-    // What is not given is as the server has it, whose flags this command does not see.
-    let given = asked.settings.given("etcd-snapshot-retention");
-    let keep = given.then(|| count(&asked.settings, "etcd-snapshot-retention")).transpose()?;
-    if keep == Some(0) {
+    let keep = count(&asked.settings, "etcd-snapshot-retention")?;
+    if keep == 0 {
         return Err(
             "--snapshot-retention must be 1 at least: 0 keeps all, and there is nothing to do".to_owned()
         );
@@ -27,11 +25,10 @@ async fn prune(asked: &Asked) -> Result<String, String> {
     if asked.settings.given("etcd-s3-retention") && !asked.settings.given("etcd-s3") {
         eprintln!("skiff etcd-snapshot: --s3-retention has no effect without --s3 and --s3-bucket");
     }
-    let retention = keep.map(|keep| i64::try_from(keep).unwrap_or(i64::MAX));
-    let done: Done = asked.ask(Operation::Prune, vec![name], retention).await?;
-    match (done.deleted.is_empty() && done.problems.is_empty(), keep) {
-        (true, Some(keep)) => Ok(format!("nothing to delete: there are not more than {keep}\n")),
-        (true, None) => Ok("nothing to delete: there are not more than the server keeps\n".to_owned()),
-        (false, _) => told(done),
+    let keep = i64::try_from(keep).unwrap_or(i64::MAX);
+    let done: Done = asked.ask(Operation::Prune, vec![name], Some(keep)).await?;
+    match done.deleted.is_empty() && done.problems.is_empty() {
+        true => Ok(format!("nothing to delete: there are not more than {keep}\n")),
+        false => told(done),
     }
 }

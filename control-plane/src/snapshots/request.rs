@@ -162,8 +162,8 @@ impl Keeper {
                 .map_err(|_| Error::Refused("the retention must not be below 0".to_owned()))
         };
         let asked = request.retention.map(given).transpose()?;
-        let keep = asked.unwrap_or(inherited_retention(self.settings.retention));
-        let own = self.settings.places.s3.as_ref().map_or(keep, |s3| inherited_retention(s3.retention));
+        let keep = asked.unwrap_or(self.settings.retention);
+        let own = self.settings.places.s3.as_ref().map_or(keep, |s3| s3.retention);
         let in_bucket = bucket_retention(request.s3.as_ref().map_or(0, |s3| s3.retention), asked, own);
         let deleted = self.prune(&places, name, keep, in_bucket).await?;
         if let Err(error) = self.reconcile(None).await {
