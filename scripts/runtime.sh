@@ -129,7 +129,9 @@ from_debian() { # <suite>
     read_suite "$1" || return 0
     have crictl || wanted+=(crictl)
     for component in "${wanted[@]}"; do
-        unpack_from_read_suite "$(debian_package "$component")" 2>/dev/null || continue
+        # Debian 12 has kubectl under an older name.
+        unpack_from_read_suite "$(debian_package "$component")" 2>/dev/null ||
+            { [ "$component" = kubectl ] && unpack_from_read_suite kubernetes-client 2>/dev/null; } || continue
         take copy "$component" 0 "$work"/unpacked/usr/{bin,sbin,lib/cni,libexec/cni}
     done
 }
