@@ -124,8 +124,7 @@ impl Worker {
         self.stop_containers(state, members);
         if self.view.is_running() {
             self.publish(pod, members, Stage::Running);
-            if !state.removed && pod.metadata.deletion_timestamp.is_some() && ending_grace(state) > LONG_GRACE
-            {
+            if !state.removed && ending_grace(state) > LONG_GRACE {
                 self.sync_volumes(pod).await;
             }
             return ControlFlow::Continue(());
