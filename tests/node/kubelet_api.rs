@@ -1,4 +1,4 @@
-//! The API server's proxies, and the kubelet's own port: who may use it, and its stats and metrics.
+//! The API server's proxies, and the kubelet's own port: its authorization, and its stats and metrics.
 
 use serde_json::{Value, json};
 use skiff_testbed::{eventually, expect_eq, items, require};

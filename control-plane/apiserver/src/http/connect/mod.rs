@@ -60,7 +60,7 @@ impl ApiServer {
         let audit = self.audit.as_ref().zip(real);
         seen.trail = audit.and_then(|(audit, real)| audit.begin(&parts, real, &question, "v1"));
         self.authorizer.check(&question).await?;
-        // A WebSocket handshake is a GET, and must not let who may only read run commands.
+        // A WebSocket handshake is a GET, which must not let a user with only `get` run commands.
         // Through the node proxy it would reach the kubelet with this server's rights.
         let upgrades_to_kubelet =
             route.connector == Connector::NodeProxy && parts.headers.contains_key("upgrade");

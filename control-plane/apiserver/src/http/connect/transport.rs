@@ -123,7 +123,7 @@ pub(super) fn remove_hop_by_hop(headers: &mut HeaderMap) {
     }
 }
 
-/// A client's headers as a backend gets them: without credentials, and with the wish to upgrade.
+/// A client's headers as a backend gets them: without credentials, and with the upgrade request.
 pub(super) fn forwarded(client: &HeaderMap) -> HeaderMap {
     let mut headers = client.clone();
     remove_hop_by_hop(&mut headers);
