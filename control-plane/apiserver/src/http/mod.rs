@@ -18,7 +18,9 @@ mod objects;
 mod openapi;
 mod path;
 mod remote;
+mod reviews;
 mod special;
+mod tokens;
 mod watch;
 
 use std::sync::Arc;
