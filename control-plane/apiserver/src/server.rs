@@ -11,11 +11,7 @@ use serde_json::{Value, json};
 use skiff_store::Store;
 use tokio::sync::watch;
 
-use crate::admission::{
-    Admission, Classes, DefaultTolerationSeconds, Escalation, LimitRanger, NamespaceLifecycle,
-    NodeRestriction, PodSecurity, Policies, Priority, ResourceQuota, ServiceAccount, SigningRequests,
-    Webhooks,
-};
+use crate::admission::{self, AdmissionConfig};
 use crate::aggregation::Remotes;
 use crate::audit::Audit;
 use crate::auth::{Authenticator, Authorizer, ServiceKeys, Tokens};
@@ -106,26 +102,8 @@ impl ApiServer {
         let caches = Caches::new(storage.clone(), caller.clone());
         let authorizer = Arc::new(Authorizer::new(&registry, &caches).map_err(text)?);
         let served = watch::Sender::new(registry.clone());
-        let admission: Vec<Box<dyn Admission>> = vec![
-            Box::new(NamespaceLifecycle::new(&registry).map_err(text)?),
-            Box::new(LimitRanger::new(&registry).map_err(text)?),
-            Box::new(ServiceAccount::new(&registry).map_err(text)?),
-            Box::new(NodeRestriction),
-            Box::new(Priority::new(&registry).map_err(text)?),
-            Box::new(DefaultTolerationSeconds),
-            Box::new(Classes::new(&registry).map_err(text)?),
-            Box::new(SigningRequests::new(authorizer.clone())),
-            Box::new(Policies::new(&registry, served.subscribe(), authorizer.clone(), true).map_err(text)?),
-            Box::new(Webhooks::new(&registry, authorizer.clone(), caller.clone(), true).map_err(text)?),
-            // From here on nothing is changed any more; what was added keeps to the limits too.
-            Box::new(LimitRanger::new(&registry).map_err(text)?),
-            Box::new(PodSecurity::new(&registry).map_err(text)?),
-            Box::new(Escalation::new(authorizer.clone())),
-            Box::new(Policies::new(&registry, served.subscribe(), authorizer.clone(), false).map_err(text)?),
-            Box::new(Webhooks::new(&registry, authorizer.clone(), caller.clone(), false).map_err(text)?),
-            // Last: whatever was refused before has used nothing.
-            Box::new(ResourceQuota::new(&registry).map_err(text)?),
-        ];
+        let admission =
+            admission::chain(&AdmissionConfig::default(), &served, &authorizer, &caller).map_err(text)?;
         let addresses = registry.get("networking.k8s.io", "v1", "ipaddresses").cloned();
         let services = options.ranges.clone().zip(addresses);
         let services = services.map(|(ranges, addresses)| Services { ranges, addresses });

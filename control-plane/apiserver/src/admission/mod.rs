@@ -1,6 +1,8 @@
 //! What every write has to pass, one after the other. Each may change the object or refuse it.
 
+mod chain;
 mod classes;
+mod config;
 mod escalation;
 mod judge;
 mod limits;
@@ -20,7 +22,9 @@ mod webhooks;
 use async_trait::async_trait;
 use serde_json::Value;
 
+pub(crate) use chain::{Chain, chain};
 pub use classes::Classes;
+pub use config::{AdmissionConfig, AdmissionConfigError};
 pub use escalation::Escalation;
 pub use limits::LimitRanger;
 pub use namespace::NamespaceLifecycle;

@@ -107,7 +107,7 @@ impl Engine {
 
     /// Runs the admission chain for a CONNECT request.
     pub(crate) async fn admit_connect(&self, attempt: ConnectAttempt<'_>) -> Result<()> {
-        for admission in &self.admission {
+        for admission in &self.admission.plugins {
             admission
                 .admit_connect(self, ConnectAttempt { options: &mut *attempt.options, ..attempt })
                 .await?;
@@ -124,7 +124,7 @@ impl Engine {
         mut object: Option<&mut Value>,
         old: Option<&Value>,
     ) -> Result<()> {
-        for admission in &self.admission {
+        for admission in &self.admission.plugins {
             let attempt = Attempt { writer, target, operation, object: object.as_deref_mut(), old };
             admission.admit(self, attempt).await?;
         }

@@ -44,7 +44,7 @@ pub(crate) use services::Services;
 pub use services::{Network, Ranges};
 pub(crate) use update::check_namespace;
 
-use crate::admission::Admission;
+use crate::admission::Chain;
 use crate::auth::User;
 use crate::cache::Caches;
 use crate::error::{Error, Result};
@@ -59,7 +59,7 @@ const MAX_TRIES: usize = 32;
 pub struct Engine {
     pub(crate) storage: Storage,
     pub(crate) caches: Caches,
-    admission: Vec<Box<dyn Admission>>,
+    admission: Chain,
     leases: Leases,
     services: Option<Services>,
 }
@@ -119,7 +119,7 @@ impl Engine {
     pub(crate) fn new(
         storage: Storage,
         caches: Caches,
-        admission: Vec<Box<dyn Admission>>,
+        admission: Chain,
         services: Option<Services>,
     ) -> Engine {
         Engine { storage, caches, admission, leases: Leases::default(), services }

@@ -57,6 +57,7 @@ impl Engine {
             let why = "uid mismatch: the provided object specified uid, and no existing object was found";
             return Err(Error::conflict(resource, &target.name, why));
         }
+        self.admission.authorize_create(writer, target).await?;
         let new = change::applied(writer, target, None, configuration, *force, &*target.schema()?)?;
         let made = self.create_named(writer, resource, &target.namespace, new, true).await?;
         Ok((made, true))
