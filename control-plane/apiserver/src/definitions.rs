@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use crate::engine::{Change, DeleteOptions, ListQuery, Propagation, Target, Writer};
 use crate::error::Result;
 use crate::object;
+use crate::recovery::{recover, recover_sync};
 use crate::resource::{CLEANUP, Resource, custom_resources};
 use crate::selector::Selector;
 use crate::server::ApiServer;
@@ -46,7 +47,7 @@ impl ApiServer {
             let mut waits = false;
             for definition in &all {
                 // One that cannot be brought in order keeps no other waiting.
-                waits |= !self.tend_definition(&of, definition).await.unwrap_or_else(|error| {
+                waits |= !recover(self.tend_definition(&of, definition)).await.unwrap_or_else(|error| {
                     let name = definition.name();
                     tracing::warn!(%error, name, "cannot look after a definition; it is tried again");
                     false
@@ -70,7 +71,11 @@ impl ApiServer {
                 known => {
                     let before = known.map(|(_, resources)| resources).unwrap_or_default();
                     let value = definition.value().unwrap_or_default();
-                    let resources: Vec<_> = custom_resources(&value).into_iter().map(Arc::new).collect();
+                    let resources = recover_sync(|| Ok(custom_resources(&value))).unwrap_or_else(|error| {
+                        tracing::error!(%error, name = definition.name(), "a definition is not served");
+                        Vec::new()
+                    });
+                    let resources: Vec<_> = resources.into_iter().map(Arc::new).collect();
                     // Its status alone is no other resource.
                     if is_same(&before, &resources) {
                         before
@@ -128,9 +133,9 @@ impl ApiServer {
             return Ok(true);
         }
         let served = custom_resources(definition);
-        // As they are kept, where that is served: whoever converts them may be gone already.
-        let as_kept = served.iter().find(|one| one.is_as_kept()).or(served.first());
-        if let Some(resource) = as_kept.cloned().map(Arc::new) {
+        // As they are kept: whoever converts them may be gone already.
+        let as_kept = served.iter().find(|one| one.is_as_kept()).cloned();
+        if let Some(resource) = as_kept.or_else(|| storage_version(definition)).map(Arc::new) {
             let all = ListQuery::newest(Selector::default());
             let one = ListQuery { limit: 1, ..all.clone() };
             let options =
@@ -157,6 +162,15 @@ impl ApiServer {
             done => done.map(|_| true),
         }
     }
+}
+
+/// The resource of the storage version, served or not, without its schema: enough to delete objects.
+fn storage_version(definition: &Value) -> Option<Resource> {
+    let versions = definition["spec"]["versions"].as_array()?;
+    let name = &versions.iter().find(|version| object::flag(version, "storage"))?["name"];
+    let mut definition = definition.clone();
+    definition["spec"]["versions"] = json!([{ "name": name, "served": true, "storage": true }]);
+    custom_resources(&definition).pop()
 }
 
 /// Whether two definitions make the same resources.

@@ -21,6 +21,7 @@ use crate::cache::Followed;
 use crate::engine::{Change, DeleteOptions, ListQuery, Listed, Propagation, Target, Writer};
 use crate::error::{Error, Result};
 use crate::object;
+use crate::recovery::recover;
 use crate::resource::{Part, Resource};
 use crate::selector::Selector;
 use crate::server::ApiServer;
@@ -84,7 +85,7 @@ impl ApiServer {
         loop {
             for name in std::mem::take(&mut due) {
                 // One that cannot be looked after keeps no other waiting.
-                let is_done = self.tend_one(&name).await.unwrap_or_else(|error| {
+                let is_done = recover(self.tend_one(&name)).await.unwrap_or_else(|error| {
                     tracing::warn!(%error, namespace = name, "cannot look after a namespace; it is tried again");
                     false
                 });
@@ -172,11 +173,17 @@ impl ApiServer {
         }
         let registry = self.registry();
         let pods = registry.get("", "v1", "pods").into_iter();
-        let kept = |resource: &&Arc<Resource>| {
-            resource.namespaced && resource.is_as_kept() && resource.builtin() != "Pod"
+        // Each resource once: in its storage version, or in another where that is not served.
+        let as_kept = registry.iter().filter(|resource| resource.is_as_kept());
+        let mut seen: BTreeSet<String> = as_kept.map(|resource| resource.qualified()).collect();
+        let is_cleared = |resource: &&Arc<Resource>| {
+            resource.namespaced
+                && resource.builtin() != "Pod"
+                && (resource.is_as_kept() || resource.custom.is_some() && seen.insert(resource.qualified()))
         };
+        let resources: Vec<&Arc<Resource>> = pods.chain(registry.iter().filter(is_cleared)).collect();
         let mut remains = Remains::default();
-        for resource in pods.chain(registry.iter().filter(kept)) {
+        for resource in resources {
             remains.add(resource, &self.clear(resource, &namespace.name).await?)?;
             // What pods use must outlive them.
             if resource.builtin() == "Pod" && !remains.is_empty() {

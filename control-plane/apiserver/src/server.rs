@@ -20,6 +20,7 @@ use crate::egress::NodeDialer;
 use crate::engine::{Engine, Ranges, Services};
 use crate::fairness::Fairness;
 use crate::http::Documents;
+use crate::recovery::{recover, supervise};
 use crate::resource::Registry;
 use crate::storage::{Keys, Storage};
 use crate::webhook::{Caller, FrontProxy};
@@ -134,7 +135,7 @@ impl ApiServer {
     /// Makes what a cluster has from its beginning. Ends when it is there.
     pub fn prepare(&self) -> BoxFuture<'_, ()> {
         async {
-            while let Err(error) = self.bootstrap().await {
+            while let Err(error) = recover(self.bootstrap()).await {
                 tracing::warn!(%error, "cannot make yet what a cluster has from its beginning; it is tried again");
                 tokio::time::sleep(PAUSE).await;
             }
@@ -149,11 +150,11 @@ impl ApiServer {
     pub fn run(&self) -> BoxFuture<'_, ()> {
         async {
             futures::join!(
-                self.tend_namespaces(),
-                self.tend_definitions(),
-                self.tend_apis(),
-                self.tend_fairness(),
-                self.engine.storage.compact()
+                supervise("namespaces", || self.tend_namespaces()),
+                supervise("customresourcedefinitions", || self.tend_definitions()),
+                supervise("apiservices", || self.tend_apis()),
+                supervise("flowcontrol", || self.tend_fairness()),
+                supervise("compaction", || self.engine.storage.compact())
             );
         }
         .boxed()

@@ -1,21 +1,21 @@
 //! How every controller works: it follows resources, learns from each change which of its
 //! objects are due, and brings these in order, one by one.
 
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures::FutureExt;
 use futures::stream::{self, BoxStream, FuturesUnordered, SelectAll, StreamExt};
 use skiff_apiserver::cache::{Change, Followed, Follower};
 use skiff_apiserver::error::{Error, Result};
+use skiff_apiserver::recovery::{recover, recover_sync};
 use skiff_apiserver::storage::Stored;
 use tokio::time::Instant;
 
 use crate::key::Key;
 use crate::lister::Lister;
 use crate::metrics;
+use crate::pacing::{Pacing, Writes};
 use crate::queue::Queue;
 use crate::work::{Tools, Work};
 
@@ -55,7 +55,7 @@ pub(crate) fn itself(change: &Change) -> Vec<Key> {
 /// Works for as long as it is polled.
 pub(crate) async fn run(controller: Arc<dyn Controller>, tools: Tools) {
     loop {
-        let error = match work(&*controller, &tools).await {
+        let error = match recover(work(&*controller, &tools)).await {
             Err(error) => error,
             Ok(()) => return,
         };
@@ -88,52 +88,77 @@ async fn work(controller: &dyn Controller, tools: &Tools) -> Result<()> {
     for (kind, objects, revision) in first {
         for object in objects {
             let new = Change { revision, before: None, after: Some(object) };
-            controller.due(kind, &new).into_iter().for_each(|key| queue.add(key));
+            due(controller, kind, &new).into_iter().for_each(|key| queue.add(key));
         }
     }
+    let mut pacing = Pacing::new(Instant::now());
     let mut working = FuturesUnordered::new();
     loop {
-        while working.len() < WORKERS
-            && let Some(key) = queue.next(Instant::now())
+        let now = Instant::now();
+        let paused = pacing.paused_until(now);
+        while paused.is_none()
+            && working.len() < WORKERS
+            && let Some(key) = queue.next(now)
         {
-            working.push(attempt(controller, tools, key));
+            match pacing.start(&key, now) {
+                Ok(()) => working.push(attempt(controller, tools, key)),
+                Err(until) => queue.defer(key, until),
+            }
         }
-        let wakes = queue.wakes();
+        // With every worker busy, nothing can start before one of them ends.
+        let wakes = paused.or(queue.wakes()).filter(|_| working.len() < WORKERS);
         tokio::select! {
             Some((kind, followed)) = changes.next() => {
                 let mut added = 0;
                 for change in followed?.changes {
-                    for key in controller.due(kind, &change) {
-                        queue.add(key);
+                    for key in due(controller, kind, &change) {
+                        if pacing.changed(&key, change.revision) {
+                            queue.add(key);
+                        }
                         added += 1;
                     }
                 }
                 metrics::added(controller.name(), added, queue.waiting());
             }
-            Some((key, outcome)) = working.next(), if !working.is_empty() => match outcome {
-                Ok(again) => queue.done(key, again, Instant::now()),
-                Err(error) => {
-                    let told = key.to_string();
-                    let pause = queue.failed(key, Instant::now());
-                    tell(controller.name(), &told, &error, pause);
+            Some((key, outcome, writes)) = working.next(), if !working.is_empty() => {
+                let now = Instant::now();
+                if pacing.finish(&key, writes, outcome.is_err(), now) {
+                    queue.add(key.clone());
                 }
-            },
-            () = tokio::time::sleep_until(wakes.unwrap_or_else(Instant::now)), if wakes.is_some() => {}
+                match outcome {
+                    Ok(again) => queue.done(key, again, now),
+                    Err(error) => {
+                        let told = key.to_string();
+                        tell(controller.name(), &told, &error, queue.failed(key, now));
+                    }
+                }
+            }
+            () = tokio::time::sleep_until(wakes.unwrap_or(now)), if wakes.is_some() => {}
         }
     }
 }
 
-async fn attempt(controller: &dyn Controller, tools: &Tools, key: Key) -> (Key, Result<Option<Duration>>) {
+/// [`Controller::due`]; a change at which it panics is skipped, since it would panic there again.
+fn due(controller: &dyn Controller, kind: &str, change: &Change) -> Vec<Key> {
+    recover_sync(|| Ok(controller.due(kind, change))).unwrap_or_else(|error| {
+        tracing::error!(controller = controller.name(), kind, object = ?itself(change), %error, "a change is skipped");
+        Vec::new()
+    })
+}
+
+async fn attempt(
+    controller: &dyn Controller,
+    tools: &Tools,
+    key: Key,
+) -> (Key, Result<Option<Duration>>, Writes) {
     let began = Instant::now();
     let work = Work::new(tools, controller.name());
-    // An object that nobody thought of must not stop the work on all others.
-    let outcome = AssertUnwindSafe(controller.reconcile(&work, &key)).catch_unwind().await;
-    let outcome = outcome.unwrap_or_else(|_| Err(Error::internal("a controller has failed at this object")));
+    let outcome = recover(controller.reconcile(&work, &key)).await;
     // Who looks again too early would do everything a second time.
     let settled = work.settle().await;
     let outcome = outcome.and_then(|again| settled.map(|()| again));
     metrics::worked(controller.name(), began.elapsed(), outcome.is_err());
-    (key, outcome)
+    (key, outcome, work.into_writes())
 }
 
 /// Somebody else being faster is nothing to worry about.
@@ -144,3 +169,6 @@ fn tell(controller: &str, key: &str, error: &Error, pause: Duration) {
         _ => tracing::warn!(controller, key, %error, retry_ms, "cannot bring an object in order yet"),
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -8,6 +8,7 @@ use skiff_apiserver::Client;
 use skiff_apiserver::engine::Target;
 use skiff_apiserver::error::Result;
 use skiff_apiserver::object;
+use skiff_apiserver::recovery::recover;
 use skiff_apiserver::resource::Resource;
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -87,7 +88,7 @@ impl Scribe {
                 continue;
             }
             self.memory.combine(&mut note, now);
-            if let Err(error) = self.write(note, now).await {
+            if let Err(error) = recover(self.write(note, now)).await {
                 tracing::debug!(%error, "an event could not be written");
             }
         }

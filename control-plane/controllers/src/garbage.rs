@@ -15,6 +15,7 @@ use skiff_apiserver::engine::{DeleteOptions, FOREGROUND, ORPHAN, Propagation, Ta
 use skiff_apiserver::error::{Error, Result};
 use skiff_apiserver::object;
 use skiff_apiserver::ownership::{Graph, Node, Owned, Uid};
+use skiff_apiserver::recovery::recover;
 use tokio::time::Instant;
 
 use crate::queue::Queue;
@@ -28,7 +29,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// Collects garbage for as long as it is polled.
 pub(crate) async fn run(client: Client) {
     loop {
-        let Err(error) = collect(&client).await else { return };
+        let Err(error) = recover(collect(&client)).await else { return };
         tracing::warn!(%error, "the garbage collector has lost track; everything is read anew");
         tokio::time::sleep(PAUSE).await;
     }
@@ -46,11 +47,11 @@ async fn collect(client: &Client) -> Result<()> {
         {
             let collector = &collector;
             working.push(async move {
-                let outcome = collector.look(&uid).await;
+                let outcome = recover(collector.look(&uid)).await;
                 (uid, outcome)
             });
         }
-        let wakes = queue.wakes();
+        let wakes = queue.wakes().filter(|_| working.len() < WORKERS);
         tokio::select! {
             due = changes.next() => due?.into_iter().for_each(|uid| queue.add(uid)),
             Some((uid, outcome)) = working.next(), if !working.is_empty() => match outcome {

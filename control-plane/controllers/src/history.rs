@@ -64,12 +64,12 @@ pub(crate) async fn current(
     let newest = old.last().map_or(0, |revision| revision.number);
     let wanted = data(owner.object);
     let Some(place) = old.iter().rposition(|revision| revision.object["data"] == wanted) else {
-        return Ok((create(work, revisions, owner, wanted, newest + 1).await?, old));
+        return Ok((create(work, revisions, owner, wanted, newest.saturating_add(1)).await?, old));
     };
     let mut now = old.remove(place);
     if now.number < newest {
         // It came back: it is the newest again.
-        let number = newest + 1;
+        let number = newest.saturating_add(1);
         let change = move |revision: &mut Value| {
             revision["revision"] = number.into();
             Ok(())

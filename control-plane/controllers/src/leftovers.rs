@@ -23,22 +23,25 @@ use crate::work::{Work, exactly};
 
 /// A node must be gone for so long: it may only be made anew.
 const PATIENCE: Duration = Duration::from_secs(40);
-/// Pods that are over and are kept, at most.
-const MAX_OVER: usize = 12_500;
+/// The default of `--terminated-pod-gc-threshold`.
+pub(crate) const TERMINATED_POD_GC_THRESHOLD: usize = 12_500;
 
 /// Looks for such pods.
 pub(crate) struct Leftovers {
     pods: Lister,
     nodes: Lister,
     gone: Mutex<HashMap<String, Instant>>,
+    /// Terminated pods that are kept; 0 for all.
+    threshold: usize,
 }
 
 impl Leftovers {
-    pub(crate) fn new(client: &Client) -> Result<Leftovers> {
+    pub(crate) fn new(client: &Client, threshold: usize) -> Result<Leftovers> {
         Ok(Leftovers {
             pods: Lister::new(client, "", "pods")?,
             nodes: Lister::new(client, "", "nodes")?,
             gone: Mutex::default(),
+            threshold,
         })
     }
 
@@ -55,12 +58,12 @@ impl Leftovers {
     async fn thin_out(&self, work: &Work) -> Result<()> {
         let mut over = self.pods.known();
         over.retain(|pod| self.is_over(pod) && !pod.is_deleting());
-        if over.len() <= MAX_OVER {
+        if self.threshold == 0 || over.len() <= self.threshold {
             return Ok(());
         }
         let mut over = Pod::all(&over)?;
         over.sort_by_key(Pod::created);
-        for pod in &over[..over.len() - MAX_OVER] {
+        for pod in &over[..over.len() - self.threshold] {
             self.end(work, pod).await?;
         }
         Ok(())

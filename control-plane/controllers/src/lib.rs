@@ -5,7 +5,7 @@
 //! controller (`controller::Controller`) says what it follows, which of its objects are
 //! due after a change, and how one is brought in order. Everything else is the same for all.
 //!
-//! * `controller`, `queue`, `work`: how each works.
+//! * `controller`, `queue`, `pacing`, `work`: how each works.
 //! * `owner`, `pod`, `conditions`: what many of them need.
 //! * `replicas`, `deployments`, `endpoints`, ...: one module for each kind of work.
 //! * `certificates`: requests for certificates are approved, signed and forgotten.
@@ -43,6 +43,7 @@ mod manager;
 mod metrics;
 mod nodes;
 mod owner;
+mod pacing;
 mod placement;
 mod pod;
 mod queue;

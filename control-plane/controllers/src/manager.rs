@@ -21,7 +21,7 @@ use crate::election::Candidate;
 use crate::endpoints::{Endpoints, Mirrors};
 use crate::events::Recorder;
 use crate::jobs::Jobs;
-use crate::leftovers::Leftovers;
+use crate::leftovers::{Leftovers, TERMINATED_POD_GC_THRESHOLD};
 use crate::nodes::Nodes;
 use crate::quotas::Quotas;
 use crate::ranges::{NodeRanges, PodNetworks};
@@ -62,6 +62,7 @@ pub struct Manager {
     signer: Option<Arc<dyn Signer>>,
     figures: Arc<dyn Figures>,
     networks: Option<PodNetworks>,
+    terminated_pod_gc_threshold: usize,
 }
 
 impl Manager {
@@ -73,7 +74,15 @@ impl Manager {
         let client = Client::new(server, &format!("system:{}", component.name()), component.name());
         let candidate = Candidate::new(&client, component.name(), identity)?;
         let figures = Arc::new(client.clone());
-        Ok(Manager { component, client, candidate, signer: None, figures, networks: None })
+        Ok(Manager {
+            component,
+            client,
+            candidate,
+            signer: None,
+            figures,
+            networks: None,
+            terminated_pod_gc_threshold: TERMINATED_POD_GC_THRESHOLD,
+        })
     }
 
     /// Has requests for certificates signed, which else wait for somebody who does.
@@ -92,6 +101,12 @@ impl Manager {
     #[must_use]
     pub fn with_networks(self, networks: PodNetworks) -> Manager {
         Manager { networks: Some(networks), ..self }
+    }
+
+    /// Deletes the oldest terminated pods where there are more than so many; 0 keeps all.
+    #[must_use]
+    pub fn with_terminated_pod_gc_threshold(self, terminated_pod_gc_threshold: usize) -> Manager {
+        Manager { terminated_pod_gc_threshold, ..self }
     }
 
     /// Works whenever this server leads, until it is to stop.
@@ -135,6 +150,8 @@ impl Manager {
             let ranges = NodeRanges::new(client, networks.clone())?;
             tasks.spawn(controller::run(Arc::new(ranges), tools.clone()));
         }
+        let leftovers = Leftovers::new(client, self.terminated_pod_gc_threshold)?;
+        tasks.spawn(controller::run(Arc::new(leftovers), tools.clone()));
         for controller in controllers(client)? {
             tasks.spawn(controller::run(controller, tools.clone()));
         }
@@ -154,7 +171,6 @@ fn controllers(client: &Client) -> Result<Vec<Arc<dyn Controller>>> {
         Arc::new(Endpoints::new(client)?),
         Arc::new(Mirrors::new(client)?),
         Arc::new(Nodes::new(client)?),
-        Arc::new(Leftovers::new(client)?),
         Arc::new(Roles::new(client)?),
         Arc::new(Budgets::new(client)?),
         Arc::new(Quotas::new(client)?),

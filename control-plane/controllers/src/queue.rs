@@ -103,6 +103,11 @@ impl<K: Clone + Hash + Ord> Queue<K> {
         pause
     }
 
+    /// Puts back what [`Queue::next`] gave, until a time. Its failures still count.
+    pub(crate) fn defer(&mut self, key: K, until: Instant) {
+        self.end(key, Some(until));
+    }
+
     fn end(&mut self, key: K, again: Option<Instant>) {
         let changed = self.busy.remove(&key).unwrap_or(false);
         if changed {

@@ -20,7 +20,7 @@ use crate::pod::{self, Name, Pod};
 use crate::work::{Work, exactly};
 
 /// Pods that are made or deleted in one go.
-const BURST: usize = 500;
+pub(crate) const BURST: usize = 500;
 /// Those of them that are at the store at a time.
 const AT_ONCE: usize = 32;
 
@@ -89,6 +89,8 @@ impl Replicas {
         });
         conditions::keep(&mut status, set);
         match failure {
+            // The message may name a generated pod: rewritten at each attempt, the status would never settle.
+            Some(_) if conditions::holds(&status, "ReplicaFailure") => {}
             Some(error) => {
                 let reason = if active.len() < wanted(set) { "FailedCreate" } else { "FailedDelete" };
                 conditions::set(&mut status, "ReplicaFailure", "True", reason, &error.to_string());
@@ -159,7 +161,7 @@ pub(crate) async fn create(
     let namespace = object::text(owner, "metadata.namespace");
     let (mut made, mut batch) = (0, 1);
     while made < count {
-        let size = batch.min(count - made).min(AT_ONCE);
+        let size = batch.min(count - made);
         let tries = (made..made + size).map(|index| work.create(pods, namespace, make(index)));
         let mut failure = None;
         for outcome in join_all(tries).await {
@@ -179,14 +181,14 @@ pub(crate) async fn create(
             work.warn(owner, "FailedCreate", format!("Error creating: {error}"));
             return Err(error);
         }
-        (made, batch) = (made + size, batch * 2);
+        (made, batch) = (made + size, (batch * 2).min(AT_ONCE));
     }
     Ok(())
 }
 
-/// Deletes some pods.
+/// Deletes some pods, at most [`BURST`]: their deletion brings the owner up again for the rest.
 pub(crate) async fn delete(work: &Work, pods: &Lister, owner: &Value, victims: &[&Pod]) -> Result<()> {
-    for some in victims.chunks(AT_ONCE) {
+    for some in victims[..victims.len().min(BURST)].chunks(AT_ONCE) {
         let tries = some.iter().map(async |pod| {
             let deleted = work.delete(pods, &pod.key(), exactly(pod.uid())).await;
             match &deleted {

@@ -1,6 +1,6 @@
 //! Stateful sets: pods with names of their own, made and ended in order, each with its volumes.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -17,11 +17,9 @@ use crate::key::Key;
 use crate::lister::Lister;
 use crate::owner::{self, Owner};
 use crate::pod::{self, Name, Pod};
-use crate::replicas::{counted, create, delete, min_ready, wanted};
+use crate::replicas::{BURST, counted, create, delete, min_ready, wanted};
 use crate::work::{Work, uid};
 
-/// Pods that are made in one go.
-const BURST: usize = 500;
 const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
 const POD_INDEX: &str = "apps.kubernetes.io/pod-index";
 
@@ -283,7 +281,8 @@ impl StatefulSets {
             end: first.saturating_add(wanted(set.object) as u64),
             current,
             update,
-            partition: first + spec["updateStrategy"]["rollingUpdate"]["partition"].as_u64().unwrap_or(0),
+            partition: first
+                .saturating_add(spec["updateStrategy"]["rollingUpdate"]["partition"].as_u64().unwrap_or(0)),
             parallel: spec["podManagementPolicy"] == "Parallel",
             min_ready: min_ready(set.object),
             now: object::now(),
@@ -292,15 +291,20 @@ impl StatefulSets {
     }
 
     async fn follow(&self, work: &Work, set: &Owner<'_>, picture: &Picture, plan: &Plan) -> Result<()> {
-        let mut claims = HashMap::new();
-        for number in &plan.make {
-            claims.insert(*number, self.claim_volumes(work, set, *number).await?);
+        // Slow start, for the claims too: where pods are refused, few claims are made in vain.
+        let (mut rest, mut batch) = (plan.make.as_slice(), 1);
+        while !rest.is_empty() {
+            let (numbers, later) = rest.split_at(rest.len().min(batch));
+            let mut claims = Vec::new();
+            for number in numbers {
+                claims.push(self.claim_volumes(work, set, *number).await?);
+            }
+            create(work, &self.pods, set.object, numbers.len(), |index| {
+                StatefulSets::new_pod(set, picture.revision(numbers[index]), numbers[index], &claims[index])
+            })
+            .await?;
+            (rest, batch) = (later, batch * 2);
         }
-        create(work, &self.pods, set.object, plan.make.len(), |index| {
-            let number = plan.make[index];
-            StatefulSets::new_pod(set, picture.revision(number), number, &claims[&number])
-        })
-        .await?;
         let victims: Vec<&Pod> = plan.end.iter().filter_map(|number| picture.pods.get(number)).collect();
         delete(work, &self.pods, set.object, &victims).await
     }

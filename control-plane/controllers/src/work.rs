@@ -13,6 +13,7 @@ use skiff_apiserver::object;
 use crate::events::{Note, Recorder};
 use crate::key::Key;
 use crate::lister::Lister;
+use crate::pacing::Writes;
 
 /// What all controllers use.
 #[derive(Clone)]
@@ -26,14 +27,25 @@ pub(crate) struct Work {
     tools: Tools,
     controller: &'static str,
     written: Mutex<Vec<(Arc<Cache>, i64)>>,
+    writes: Mutex<Writes>,
 }
 
 impl Work {
     pub(crate) fn new(tools: &Tools, controller: &'static str) -> Work {
-        Work { tools: tools.clone(), controller, written: Mutex::default() }
+        Work { tools: tools.clone(), controller, written: Mutex::default(), writes: Mutex::default() }
+    }
+
+    /// What was written, or tried to.
+    pub(crate) fn into_writes(self) -> Writes {
+        self.writes.into_inner()
+    }
+
+    fn attempt(&self) {
+        self.writes.lock().attempts += 1;
     }
 
     fn note(&self, of: &Lister, revision: i64) {
+        self.writes.lock().revisions.insert(revision);
         let mut written = self.written.lock();
         match written.iter_mut().find(|(cache, _)| Arc::ptr_eq(cache, &of.cache)) {
             Some((_, newest)) => *newest = revision.max(*newest),
@@ -43,6 +55,7 @@ impl Work {
 
     /// Makes an object.
     pub(crate) async fn create(&self, of: &Lister, namespace: &str, object: Value) -> Result<Value> {
+        self.attempt();
         let made = self.tools.client.create(&of.resource, namespace, object).await?;
         self.note(of, revision(&made));
         Ok(made)
@@ -99,6 +112,7 @@ impl Work {
             "" => of.target(key),
             part => of.target(key).below(part),
         };
+        self.attempt();
         let changed = self.tools.client.edit(&target, checked).await?;
         self.note(of, revision(&changed));
         Ok(changed)
@@ -106,6 +120,7 @@ impl Work {
 
     /// Deletes the object with this id. One that is gone already is none to complain about.
     pub(crate) async fn delete(&self, of: &Lister, key: &Key, options: DeleteOptions) -> Result<()> {
+        self.attempt();
         match self.tools.client.delete(&of.target(key), &options).await {
             Ok(deleted) => self.note(of, deleted.revision),
             Err(error) if error.code() == 404 => {}

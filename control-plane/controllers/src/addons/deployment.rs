@@ -9,6 +9,7 @@ use sha2::{Digest, Sha256};
 use skiff_apiserver::engine::Target;
 use skiff_apiserver::error::{Error, Result};
 use skiff_apiserver::object;
+use tokio::io::AsyncReadExt;
 
 use super::belonging::{self, KINDS, Kinds, LABEL, NAMESPACE};
 use super::folder::File;
@@ -41,7 +42,7 @@ impl Deployment<'_> {
         };
         let text = read(&self.file.path).await;
         if self.file.disabled {
-            let parsed = text.as_ref().ok().and_then(|text| manifest::parse(text).ok());
+            let parsed = parse(text.unwrap_or_default()).await;
             return self.remove(&work, &addon, &parsed.unwrap_or_default()).await;
         }
         let text = text.map_err(|problem| told("ReadManifestFailed", "Read", problem))?;
@@ -49,8 +50,7 @@ impl Deployment<'_> {
         if !self.anew && object::text(&addon, "spec.checksum") == checksum {
             return Ok(());
         }
-        let objects =
-            manifest::parse(&text).map_err(|problem| told("ParseManifestFailed", "Parse", problem))?;
+        let objects = parse(text).await.map_err(|problem| told("ParseManifestFailed", "Parse", problem))?;
         work.tell(&addon, "ApplyingManifest", format!("Applying manifest at {path:?}"));
         let applied = self.apply(&work, &addon, &objects).await;
         applied.map_err(|error| told("ApplyManifestFailed", "Applying", error.to_string()))?;
@@ -193,9 +193,16 @@ fn place(target: &Target) -> Place {
 }
 
 async fn read(path: &Path) -> std::result::Result<String, String> {
-    let metadata = tokio::fs::metadata(path).await.map_err(|error| error.to_string())?;
-    if metadata.len() > MAX_BYTES {
+    let file = tokio::fs::File::open(path).await.map_err(|error| error.to_string())?;
+    // The size that a file claims may be wrong, or grow.
+    let mut bytes = Vec::new();
+    file.take(MAX_BYTES + 1).read_to_end(&mut bytes).await.map_err(|error| error.to_string())?;
+    if bytes.len() as u64 > MAX_BYTES {
         return Err(format!("the file is longer than {MAX_BYTES} bytes"));
     }
-    tokio::fs::read_to_string(path).await.map_err(|error| error.to_string())
+    String::from_utf8(bytes).map_err(|error| error.to_string())
+}
+
+async fn parse(text: String) -> std::result::Result<Vec<Value>, String> {
+    tokio::task::spawn_blocking(move || manifest::parse(&text)).await.map_err(|error| error.to_string())?
 }

@@ -8,6 +8,8 @@ use tokio::task::spawn_blocking;
 
 /// Folders within folders; links may make circles.
 const MAX_DEPTH: usize = 8;
+/// Files and folders that are visited in all; links may lead to each many times.
+const MAX_ENTRIES: usize = 10_000;
 
 /// Where manifests are.
 #[derive(Clone)]
@@ -57,7 +59,7 @@ impl Folder {
 
     fn read(&self) -> io::Result<Vec<File>> {
         let mut found = Vec::new();
-        match walk(&self.path, MAX_DEPTH, &mut found) {
+        match walk(&self.path, MAX_DEPTH, &mut 0, &mut found) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             walked => walked?,
         }
@@ -91,8 +93,17 @@ impl Folder {
     }
 }
 
-fn walk(folder: &Path, depth: usize, found: &mut Vec<(PathBuf, Stamp)>) -> io::Result<()> {
+fn walk(
+    folder: &Path,
+    depth: usize,
+    visited: &mut usize,
+    found: &mut Vec<(PathBuf, Stamp)>,
+) -> io::Result<()> {
     for entry in std::fs::read_dir(folder)? {
+        *visited += 1;
+        if *visited > MAX_ENTRIES {
+            return Err(io::Error::other(format!("it has more than {MAX_ENTRIES} entries, links followed")));
+        }
         let path = entry?.path();
         let metadata = match std::fs::metadata(&path) {
             Ok(metadata) => metadata,
@@ -101,7 +112,7 @@ fn walk(folder: &Path, depth: usize, found: &mut Vec<(PathBuf, Stamp)>) -> io::R
             Err(error) => return Err(error),
         };
         if metadata.is_dir() && depth > 0 {
-            walk(&path, depth - 1, found)?;
+            walk(&path, depth - 1, visited, found)?;
         } else if metadata.is_file() {
             let modified = metadata.modified().unwrap_or(SystemTime::UNIX_EPOCH);
             found.push((path, Stamp { modified, len: metadata.len() }));
@@ -126,6 +137,16 @@ fn is_manifest(path: &Path) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn links_that_multiply_the_folder_are_an_error() {
+        let folder = tempfile::tempdir().unwrap();
+        for name in 0..20 {
+            std::os::unix::fs::symlink(".", folder.path().join(name.to_string())).unwrap();
+        }
+        let error = Folder { path: folder.path().to_owned(), disabled: Vec::new() }.read().unwrap_err();
+        assert!(error.to_string().contains("more than 10000 entries"), "{error}");
+    }
 
     #[test]
     fn some_files_count() {

@@ -23,6 +23,7 @@ use futures::future::BoxFuture;
 use serde_json::json;
 use skiff_apiserver::engine::Target;
 use skiff_apiserver::error::Result;
+use skiff_apiserver::recovery::recover;
 use skiff_apiserver::{ApiServer, Client};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -68,7 +69,7 @@ impl AddOns {
 
     async fn work(&self) {
         loop {
-            let Err(error) = self.tend().await else { return };
+            let Err(error) = recover(self.tend()).await else { return };
             tracing::warn!(%error, "cannot look after the folder of manifests; it is tried again");
             tokio::time::sleep(PAUSE).await;
         }
@@ -156,7 +157,7 @@ impl AddOns {
                 };
                 // After a start all is applied, whatever has become of it meanwhile.
                 let deployment = Deployment { tools, addons, file, anew: !done.contains(&path) };
-                match deployment.run().await {
+                match recover(deployment.run()).await {
                     Ok(()) => {
                         done.insert(path.clone());
                         queue.done(path, None, Instant::now());

@@ -97,7 +97,7 @@ impl Family {
 
     /// The number of the new template.
     pub(super) fn revision(&self) -> i64 {
-        self.old.iter().map(Member::revision).max().unwrap_or(0) + 1
+        self.old.iter().map(Member::revision).max().unwrap_or(0).saturating_add(1)
     }
 
     /// The deployment got another size since the sets got theirs.

@@ -40,7 +40,7 @@ impl Limits {
 
     /// As many pods as there may be in all.
     pub(super) fn most(&self) -> i64 {
-        self.wanted + self.surge
+        (self.wanted + self.surge).min(i32::MAX.into())
     }
 }
 
@@ -129,8 +129,10 @@ fn portion(limits: &Limits, set: &Size, left: i64) -> i64 {
     let part = match limits.wanted {
         0 => -set.wanted,
         _ => {
-            let before = set.most.filter(|most| *most > 0).unwrap_or(limits.most());
-            let size = (set.wanted * limits.most() * 2 + before) / (before * 2);
+            // An annotation, which anybody may write.
+            let before =
+                set.most.filter(|most| (1..=i32::MAX.into()).contains(most)).unwrap_or(limits.most());
+            let size = (set.wanted * limits.most() + before / 2) / before;
             size - set.wanted
         }
     };
@@ -209,6 +211,20 @@ mod tests {
         assert_eq!(share(&limits, &[with(8, 13), with(5, 13)]), [(0, 15), (1, 10)]);
         let none = Limits { wanted: 0, ..limits };
         assert_eq!(share(&none, &[with(8, 13), with(5, 13)]), [(0, 0), (1, 0)]);
+    }
+
+    #[test]
+    fn the_largest_numbers_do_not_overflow() {
+        let most = i64::from(i32::MAX);
+        let limits = limits(most, "100%", "0");
+        for annotated in [1, most, i64::MAX] {
+            let set = Size { wanted: most, available: 0, most: Some(annotated) };
+            let sizes = share(&limits, &[set, set]);
+            assert!(
+                !sizes.is_empty() && sizes.iter().all(|(_, size)| (0..=most).contains(size)),
+                "{sizes:?}"
+            );
+        }
     }
 
     #[test]

@@ -1,11 +1,11 @@
 //! Jobs: pods that run until enough of them have succeeded, or too many have failed.
 
+mod indexes;
 mod places;
 mod policy;
 mod success;
 mod tally;
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -24,13 +24,11 @@ use crate::key::Key;
 use crate::lister::Lister;
 use crate::owner::{self, Owner};
 use crate::pod::{self, Name, Pod};
-use crate::replicas::{counted, create, delete};
+use crate::replicas::{BURST, counted, create, delete};
 use crate::work::{Work, exactly};
 
 /// Seconds before a failed pod is replaced: twice as many after each further failure.
 const BACKOFF_SECONDS: (i64, i64) = (10, 600);
-/// Pods that are made at once.
-const BURST: i64 = 500;
 
 /// Looks after all jobs.
 pub(crate) struct Jobs {
@@ -109,6 +107,7 @@ impl Jobs {
 
     /// Ends pods that are not wanted any more, without counting them.
     async fn stop(&self, work: &Work, job: &Owner<'_>, pods: &[&Pod]) -> Result<()> {
+        let pods = &pods[..pods.len().min(BURST)];
         for pod in pods {
             self.release(work, pod).await?;
         }
@@ -145,7 +144,7 @@ impl Jobs {
                 as i64,
             false => 0,
         };
-        let missing = (wanted - count - ending).clamp(0, BURST);
+        let missing = (wanted - count - ending).clamp(0, BURST as i64) as usize;
         if missing == 0 {
             return Ok(None);
         }
@@ -159,14 +158,24 @@ impl Jobs {
             return Ok(Some(wait));
         }
         let due = |place| failures.as_ref().and_then(|failures| failures.due(place)).unwrap_or(now);
-        let mut places = free_places(spec, &active, tally);
-        let next = places.iter().flatten().map(|place| due(*place) - now).filter(|wait| *wait > 0).min();
-        places.retain(|place| place.is_none_or(|place| due(place) <= now));
-        places.truncate(missing as usize);
+        let taken = active.iter().filter_map(|worker| worker.index).collect();
+        let mut next: Option<i64> = None;
+        let places: Vec<Option<u64>> = match tally.pending(job.object, &taken) {
+            None => vec![None; missing],
+            // Only an index with a failed pod waits, so the search is no longer than the list of pods.
+            Some(pending) => {
+                let is_due = |place: &u64| {
+                    let wait = due(*place) - now;
+                    next = next.into_iter().chain((wait > 0).then_some(wait)).min();
+                    wait <= 0
+                };
+                pending.iter().filter(is_due).take(missing).map(Some).collect()
+            }
+        };
         let template = template(spec);
         let new = |number: usize| new_pod(job, &template, places[number], failures.as_ref());
         create(work, &self.pods, job.object, places.len(), new).await?;
-        Ok(next.filter(|_| (places.len() as i64) < missing))
+        Ok(next.filter(|_| places.len() < missing))
     }
 }
 
@@ -187,17 +196,7 @@ fn backoff(workers: &[Worker], late: bool) -> Option<i64> {
 
 /// Seconds before a pod is replaced after so many failures.
 fn pause(failures: i64) -> i64 {
-    BACKOFF_SECONDS.0.saturating_mul(1 << (failures - 1).clamp(0, 20)).min(BACKOFF_SECONDS.1)
-}
-
-/// The places where pods may begin, in order; as many without a number where places do not count.
-fn free_places(spec: &Value, active: &[&Worker], tally: &Tally) -> Vec<Option<u64>> {
-    if tally.done.is_none() {
-        return vec![None; BURST as usize];
-    }
-    let taken: BTreeSet<u64> = active.iter().filter_map(|worker| worker.index).collect();
-    let places = 0..spec["completions"].as_u64().unwrap_or(0);
-    places.filter(|place| !tally.is_settled_at(*place) && !taken.contains(place)).map(Some).collect()
+    BACKOFF_SECONDS.0.saturating_mul(1 << (failures.clamp(1, 21) - 1)).min(BACKOFF_SECONDS.1)
 }
 
 /// The template, with what every pod of a job has.

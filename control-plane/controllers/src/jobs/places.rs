@@ -66,23 +66,24 @@ impl<'a> Places<'a> {
 
     /// Whether a pod still tells what the next one has to know.
     pub(super) fn needs(&self, worker: &Worker) -> bool {
-        self.last.values().any(|last| last.pod.uid() == worker.pod.uid())
+        let last = worker.index.and_then(|index| self.last.get(&index));
+        last.is_some_and(|last| last.pod.uid() == worker.pod.uid())
     }
 
     /// When the next pod of a place may begin.
     pub(super) fn due(&self, place: u64) -> Option<i64> {
         let last = self.last.get(&place)?;
-        Some(last.ended_at() + pause(before(last) + 1))
+        Some(last.ended_at() + pause(before(last).saturating_add(1)))
     }
 
     /// Tells the next pod of a place how often those before it have failed.
     pub(super) fn mark(&self, place: u64, annotations: &mut Value) {
-        let (mut failures, mut ignored) = (0, 0);
+        let (mut failures, mut ignored) = (0_i64, 0_i64);
         if let Some(last) = self.last.get(&place) {
             (failures, ignored) = (number(last, FAILURES), number(last, IGNORED));
             match policy::judge(self.job, &last.object) {
-                Verdict::Ignored => ignored += 1,
-                _ => failures += 1,
+                Verdict::Ignored => ignored = ignored.saturating_add(1),
+                _ => failures = failures.saturating_add(1),
             }
         }
         annotations[FAILURES] = failures.to_string().into();

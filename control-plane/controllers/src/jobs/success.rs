@@ -1,19 +1,17 @@
 //! What a job says about when enough has succeeded: `spec.successPolicy`.
 
-use std::collections::BTreeSet;
-
 use serde_json::Value;
 
-use super::tally::ranges;
+use super::indexes::Indexes;
 
 /// The number of the first rule that is met, where these places are done.
-pub(super) fn met(job: &Value, done: &BTreeSet<u64>) -> Option<usize> {
+pub(super) fn met(job: &Value, done: &Indexes) -> Option<usize> {
     let rules = job["spec"]["successPolicy"]["rules"].as_array()?;
     rules.iter().position(|rule| {
-        let among = rule["succeededIndexes"].as_str().map(ranges);
-        let count = among.as_ref().map_or(done.len(), |among| among.intersection(done).count());
+        let among = rule["succeededIndexes"].as_str().map(|text| Indexes::parse(text, u64::MAX));
+        let count = among.as_ref().map_or(done.len(), |among| among.len() - among.difference(done).len());
         match (rule["succeededCount"].as_u64(), &among) {
-            (Some(enough), _) => count as u64 >= enough,
+            (Some(enough), _) => count >= enough,
             (None, Some(all)) => !all.is_empty() && count == all.len(),
             (None, None) => false,
         }
@@ -29,7 +27,7 @@ mod tests {
     #[test]
     fn a_rule_names_places_a_number_or_both() {
         let rules = |rules: Value| json!({ "spec": { "successPolicy": { "rules": rules } } });
-        let done = BTreeSet::from([1, 2, 5]);
+        let done = Indexes::from_iter([1, 2, 5]);
         let first = |rule: Value| met(&rules(json!([rule])), &done).is_some();
         assert!(first(json!({ "succeededIndexes": "1-2" })));
         assert!(!first(json!({ "succeededIndexes": "1-3" })));
@@ -37,6 +35,7 @@ mod tests {
         assert!(!first(json!({ "succeededIndexes": "3-5", "succeededCount": 2 })));
         assert!(first(json!({ "succeededCount": 3 })) && !first(json!({ "succeededCount": 4 })));
         assert!(!first(json!({})) && !first(json!({ "succeededIndexes": "" })));
+        assert!(!first(json!({ "succeededIndexes": "0-1999999999" })));
         let two = rules(json!([{ "succeededCount": 9 }, { "succeededIndexes": "5" }]));
         assert_eq!(met(&two, &done), Some(1));
         assert_eq!(met(&json!({ "spec": {} }), &done), None);

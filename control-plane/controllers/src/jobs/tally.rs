@@ -6,12 +6,11 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use skiff_apiserver::object;
 
+use super::indexes::Indexes;
 use super::places;
 use super::policy::{self, Verdict};
 use crate::pod::Pod;
 
-/// The places that a job may have.
-const MOST_PLACES: usize = 100_000;
 /// Keeps a pod until it is noted.
 pub(super) const TRACKING: &str = "batch.kubernetes.io/job-tracking";
 /// The place of a pod among those of its job.
@@ -73,13 +72,17 @@ pub(super) struct Tally {
     succeeding: BTreeSet<String>,
     failing: BTreeSet<String>,
     /// The places that are done, where places count.
-    pub(super) done: Option<BTreeSet<u64>>,
+    pub(super) done: Option<Indexes>,
     /// The places that have failed for good, where failures count by place.
-    pub(super) lost: Option<BTreeSet<u64>>,
+    pub(super) lost: Option<Indexes>,
 }
 
 fn uids(list: &Value) -> BTreeSet<String> {
     list.as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
+}
+
+fn completions(job: &Value) -> u64 {
+    job["spec"]["completions"].as_u64().unwrap_or(0)
 }
 
 impl Tally {
@@ -87,52 +90,59 @@ impl Tally {
         let status = &job["status"];
         let count = |field: &str| status[field].as_i64().unwrap_or(0);
         let indexed = job["spec"]["completionMode"] == "Indexed";
+        let indexes = |field| Indexes::parse(object::text(status, field), completions(job));
         Tally {
             succeeded: count("succeeded"),
             failed: count("failed"),
             succeeding: uids(&status["uncountedTerminatedPods"]["succeeded"]),
             failing: uids(&status["uncountedTerminatedPods"]["failed"]),
-            done: indexed.then(|| ranges(object::text(status, "completedIndexes"))),
-            lost: job["spec"]["backoffLimitPerIndex"]
-                .is_i64()
-                .then(|| ranges(object::text(status, "failedIndexes"))),
+            done: indexed.then(|| indexes("completedIndexes")),
+            lost: job["spec"]["backoffLimitPerIndex"].is_i64().then(|| indexes("failedIndexes")),
         }
     }
 
     /// Takes over what has become of a job's pods.
     pub(super) fn update(&mut self, job: &Value, workers: &[Worker], late: bool) {
         let ignored = |worker: &Worker| policy::judge(job, &worker.object) == Verdict::Ignored;
-        let is_held = |uid: &String| workers.iter().any(|worker| worker.tracked && worker.pod.uid() == uid);
-        let before = self.succeeding.len() + self.failing.len();
+        let held: BTreeSet<&str> =
+            workers.iter().filter(|worker| worker.tracked).map(|worker| worker.pod.uid()).collect();
+        let is_held = |uid: &String| held.contains(uid.as_str());
         let (succeeded, failed) = (self.succeeding.len(), self.failing.len());
         self.succeeding.retain(is_held);
         self.failing.retain(is_held);
-        debug_assert!(before >= self.succeeding.len() + self.failing.len());
         self.succeeded += (succeeded - self.succeeding.len()) as i64;
         self.failed += (failed - self.failing.len()) as i64;
+        let index = |worker: &Worker| worker.index.filter(|index| *index < completions(job));
+        let mut completed = Vec::new();
         for worker in workers.iter().filter(|worker| worker.tracked) {
             let uid = worker.pod.uid().to_owned();
-            match (worker.end(late), worker.index, &mut self.done) {
-                (Some(End::Succeeded), Some(index), Some(done)) => drop(done.insert(index)),
-                (Some(End::Succeeded), _, None) => drop(self.succeeding.insert(uid)),
-                (Some(End::Failed), ..) if !ignored(worker) => drop(self.failing.insert(uid)),
+            match worker.end(late) {
+                Some(End::Succeeded) if self.done.is_some() => completed.extend(index(worker)),
+                Some(End::Succeeded) => drop(self.succeeding.insert(uid)),
+                Some(End::Failed) if !ignored(worker) => drop(self.failing.insert(uid)),
                 _ => {}
             }
         }
-        if let Some(done) = &self.done {
-            self.succeeded = done.len() as i64;
-        }
+        let Some(done) = &mut self.done else { return };
+        *done = done.union(&completed.into_iter().collect());
+        self.succeeded = done.len() as i64;
         if let Some(lost) = &mut self.lost {
             let failed =
                 workers.iter().filter(|worker| worker.has_failed(late) && places::is_lost(job, worker));
-            lost.extend(failed.filter_map(|worker| worker.index));
-            lost.retain(|place| self.done.as_ref().is_none_or(|done| !done.contains(place)));
+            *lost = lost.union(&failed.filter_map(index).collect()).difference(done);
         }
+    }
+
+    /// The indexes that are neither settled nor `taken`; `None` for a Job without indexes.
+    pub(super) fn pending(&self, job: &Value, taken: &Indexes) -> Option<Indexes> {
+        let unavailable =
+            self.lost.iter().fold(self.done.as_ref()?.union(taken), |all, lost| all.union(lost));
+        Some(unavailable.complement(completions(job)))
     }
 
     /// Whether a place is done, or has failed for good.
     pub(super) fn is_settled_at(&self, place: u64) -> bool {
-        [&self.done, &self.lost].into_iter().flatten().any(|places| places.contains(&place))
+        [&self.done, &self.lost].into_iter().flatten().any(|places| places.contains(place))
     }
 
     /// Places that have failed for good.
@@ -164,51 +174,10 @@ impl Tally {
         }
         status["uncountedTerminatedPods"] = uncounted;
         if let Some(done) = self.done.as_ref().filter(|done| !done.is_empty()) {
-            status["completedIndexes"] = text(done).into();
+            status["completedIndexes"] = done.to_string().into();
         }
         if let Some(lost) = &self.lost {
-            status["failedIndexes"] = text(lost).into();
+            status["failedIndexes"] = lost.to_string().into();
         }
-    }
-}
-
-/// Reads `1,3-5`.
-pub(super) fn ranges(text: &str) -> BTreeSet<u64> {
-    let parts = text.split(',').filter_map(|part| {
-        let (first, last) = part.split_once('-').unwrap_or((part, part));
-        let (first, last): (u64, u64) = (first.parse().ok()?, last.parse().ok()?);
-        Some(first..=last)
-    });
-    // As many as a job may have: who writes more is not followed.
-    parts.flatten().take(MOST_PLACES).collect()
-}
-
-/// Writes `1,3-5`.
-fn text(numbers: &BTreeSet<u64>) -> String {
-    let mut runs: Vec<(u64, u64)> = Vec::new();
-    for &number in numbers {
-        match runs.last_mut() {
-            Some((_, last)) if *last + 1 == number => *last = number,
-            _ => runs.push((number, number)),
-        }
-    }
-    let part = |(first, last): &(u64, u64)| match last - first {
-        0 => first.to_string(),
-        1 => format!("{first},{last}"),
-        _ => format!("{first}-{last}"),
-    };
-    runs.iter().map(part).collect::<Vec<_>>().join(",")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn places_are_written_in_runs() {
-        for written in ["", "0", "1,3-5,7", "2,3", "0-9"] {
-            assert_eq!(text(&ranges(written)), written);
-        }
-        assert_eq!(ranges("x,3-2,18446744073709551615"), BTreeSet::from([u64::MAX]));
     }
 }

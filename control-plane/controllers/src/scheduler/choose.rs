@@ -194,7 +194,7 @@ fn balance(pod: &Wish, node: &Node) -> i64 {
 /// More is better where the images are there already.
 fn images(pod: &Wish, node: &Node) -> i64 {
     let size = |image: &String| node.images.get(image).copied().unwrap_or(0);
-    let total: i64 = pod.images.iter().map(size).sum();
+    let total: i64 = pod.images.iter().map(size).fold(0, i64::saturating_add);
     let most = IMAGE_BYTES.1 * pod.images.len().max(1) as i64;
     (total.clamp(IMAGE_BYTES.0, most) - IMAGE_BYTES.0) * 100 / (most - IMAGE_BYTES.0)
 }

@@ -17,6 +17,7 @@ mod resources;
 mod state;
 mod wish;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{FuturesUnordered, StreamExt};
 use skiff_apiserver::cache::Change;
 use skiff_apiserver::error::Result;
+use skiff_apiserver::recovery::{recover, recover_sync};
 use skiff_apiserver::selector::LabelSelector;
 use skiff_apiserver::storage::Stored;
 use tokio::time::Instant;
@@ -35,6 +37,7 @@ use self::preempt::Sacrifice;
 use self::state::State;
 use self::wish::Wish;
 use crate::conditions;
+use crate::controller::itself;
 use crate::key::Key;
 use crate::lister::Lister;
 use crate::metrics;
@@ -49,7 +52,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// Schedules for as long as it is polled.
 pub(crate) async fn run(tools: Tools) {
     loop {
-        let Err(error) = schedule(&tools).await else { return };
+        let Err(error) = recover(schedule(&tools)).await else { return };
         tracing::warn!(%error, "the scheduler has lost track; everything is read anew");
         tokio::time::sleep(PAUSE).await;
     }
@@ -62,6 +65,8 @@ struct Scheduler {
     state: State,
     pending: Pending,
     promised: Promised,
+    /// The UIDs of the victims of each nominated pod.
+    victims: HashMap<String, Vec<String>>,
     turn: usize,
 }
 
@@ -69,8 +74,8 @@ struct Scheduler {
 enum Written {
     /// The pod is on its node.
     Bound,
-    /// It is not; whether it is worth another try.
-    Failed(Arc<Wish>, bool),
+    /// Its binding or its preemption has failed; how often it had before, where it is worth another try.
+    Failed(Arc<Wish>, Option<u32>),
     /// Something else was told.
     Told,
 }
@@ -87,27 +92,30 @@ async fn schedule(tools: &Tools) -> Result<()> {
         state: State::default(),
         pending: Pending::default(),
         promised: Promised::default(),
+        victims: HashMap::new(),
         turn: 0,
     };
     scheduler.budgets.cache.reaches(1).await?;
     let (all, revision) = nodes.cache.objects("").await?;
     let mut node_changes = nodes.cache.follow(revision);
     for node in &all {
-        scheduler.state.set_node(node.name(), Some(node))?;
+        scheduler.node_changed(node.name(), Some(node));
     }
     let (all, revision) = scheduler.pods.cache.objects("").await?;
     let mut pod_changes = scheduler.pods.cache.follow(revision);
     let mut writing = Writing::new();
     for pod in all {
-        scheduler.take(&Change { revision, before: None, after: Some(pod) }, &writing)?;
+        scheduler.pod_changed(&Change { revision, before: None, after: Some(pod) }, &writing);
     }
     loop {
         let now = Instant::now();
         scheduler.pending.wake(now);
         if writing.len() < WRITING
-            && let Some((pod, failures)) = scheduler.pending.next(now)
+            && let Some((pod, failures)) = scheduler.pending.next()
+            && let Err(error) = recover_sync(|| scheduler.decide(pod.clone(), failures, &writing))
         {
-            scheduler.decide(pod, failures, &writing)?;
+            tracing::error!(pod = %pod.key, %error, "a pod cannot be scheduled");
+            scheduler.failed(pod, Some(failures));
         }
         scheduler.pending.tell();
         let goes_on = writing.len() < WRITING && !scheduler.pending.is_idle();
@@ -115,24 +123,18 @@ async fn schedule(tools: &Tools) -> Result<()> {
         tokio::select! {
             followed = pod_changes.next() => {
                 for change in followed?.changes {
-                    scheduler.take(&change, &writing)?;
+                    scheduler.pod_changed(&change, &writing);
                 }
             }
             followed = node_changes.next() => {
                 for change in followed?.changes {
                     let name = change.after.as_ref().or(change.before.as_ref()).map_or("", |node| node.name());
-                    if scheduler.state.set_node(name, change.after.as_ref())? {
-                        scheduler.pending.hope(|_| true);
-                    }
+                    scheduler.node_changed(name, change.after.as_ref());
                 }
             }
             Some(written) = writing.next(), if !writing.is_empty() => {
-                if let Written::Failed(pod, again) = written {
-                    scheduler.state.remove(&pod.uid);
-                    if again {
-                        scheduler.pending.rest(pod, 0, false, Instant::now());
-                        scheduler.pending.hope(|_| true);
-                    }
+                if let Written::Failed(pod, failures) = written {
+                    scheduler.failed(pod, failures);
                 }
             }
             () = tokio::task::yield_now(), if goes_on => {}
@@ -142,6 +144,50 @@ async fn schedule(tools: &Tools) -> Result<()> {
 }
 
 impl Scheduler {
+    fn node_changed(&mut self, name: &str, node: Option<&Arc<Stored>>) {
+        match recover_sync(|| self.state.set_node(name, node)) {
+            Ok(true) => self.pending.hope(|_| true),
+            // A pod that was nominated to a deleted node must preempt on another.
+            Ok(false) if node.is_none() => {
+                self.pending.hope(|pod| self.promised.get(&pod.uid).is_some_and(|(node, _)| node == name));
+            }
+            Ok(false) => {}
+            Err(error) => tracing::error!(node = name, %error, "the scheduler skips a change of a node"),
+        }
+    }
+
+    fn pod_changed(&mut self, change: &Change, writing: &Writing) {
+        if let Err(error) = recover_sync(|| self.take(change, writing)) {
+            tracing::error!(pod = ?itself(change), %error, "the scheduler skips a change of a pod");
+        }
+    }
+
+    /// Frees what was held for a pod, which tries again after its back-off if `failures` says so.
+    fn failed(&mut self, pod: Arc<Wish>, failures: Option<u32>) {
+        // It may have been bound meanwhile, by a binding that only seemed to fail or by somebody else.
+        let current = self.pods.get(&pod.key).filter(|now| now.value().is_ok_and(|now| uid(&now) == pod.uid));
+        if current.as_ref().is_some_and(|now| !self.pods.field(now, "spec.nodeName").is_empty()) {
+            return;
+        }
+        self.gone(&pod.uid);
+        if let Some(failures) = failures.filter(|_| current.is_some()) {
+            self.pending.rest(pod.clone(), failures, false, Instant::now());
+            self.pending.hope(|other| other.uid == pod.uid);
+        }
+    }
+
+    /// Ends a pod's nomination; answers whether it had one.
+    fn withdraw(&mut self, uid: &str) -> bool {
+        self.victims.remove(uid);
+        self.promised.remove(uid).is_some()
+    }
+
+    /// Whether a nominated pod only waits for its victims to terminate. Upstream: `PodEligibleToPreemptOthers`.
+    fn awaits_victims(&self, uid: &str, candidates: &[String]) -> bool {
+        self.promised.get(uid).is_some_and(|(node, _)| candidates.contains(node))
+            && self.victims.get(uid).into_iter().flatten().any(|victim| self.state.is_placed(victim))
+    }
+
     /// Takes over a change of a pod.
     fn take(&mut self, change: &Change, writing: &Writing) -> Result<()> {
         let Some(stored) = &change.after else {
@@ -166,7 +212,7 @@ impl Scheduler {
             self.gone(&pod.uid);
         } else if !pod.node().is_empty() {
             self.pending.remove(&pod.uid);
-            self.promised.remove(&pod.uid);
+            self.withdraw(&pod.uid);
             let node = pod.node().to_owned();
             self.state.place(pod, &node);
             // It may be one that others want to be near to.
@@ -183,7 +229,7 @@ impl Scheduler {
 
     fn gone(&mut self, uid: &str) {
         self.pending.remove(uid);
-        let promised = self.promised.remove(uid).is_some();
+        let promised = self.withdraw(uid);
         if self.state.remove(uid) || promised {
             self.pending.hope(|_| true);
         }
@@ -197,27 +243,30 @@ impl Scheduler {
         let (reasons, soft) = match choice {
             Choice::Node(node) => {
                 self.state.place(pod.clone(), &node);
-                writing.push(self.bind(pod, node).boxed());
+                let failed = Written::Failed(pod.clone(), Some(failures));
+                push(writing, self.bind(pod, node, failures), failed);
                 return Ok(());
             }
             Choice::None(reasons, soft) => (reasons, soft),
         };
         let Some(stored) = self.pods.get(&pod.key) else { return Ok(()) };
-        let sacrifice = match self.promised.contains_key(&pod.uid) {
-            // Those who have to go are on their way.
-            true => None,
-            false => {
-                preempt::find(&pod, &self.state, &self.promised, &soft, &|victim| self.is_protected(victim))
+        let mut sacrifice = None;
+        if !self.awaits_victims(&pod.uid, &soft) {
+            if self.withdraw(&pod.uid) {
+                self.pending.hope(|_| true);
             }
-        };
-        let node = sacrifice.as_ref().map(|sacrifice| sacrifice.node.clone());
-        if let Some(node) = &node {
-            self.promised.insert(pod.uid.clone(), (node.clone(), pod.clone()));
+            sacrifice =
+                preempt::find(&pod, &self.state, &self.promised, &soft, &|victim| self.is_protected(victim));
         }
         let message = explain(self.state.real().count(), &reasons, soft.len(), sacrifice.is_some());
         if let Some(sacrifice) = sacrifice {
-            writing.push(self.displace(&pod, sacrifice).boxed());
+            self.promised.insert(pod.uid.clone(), (sacrifice.node.clone(), pod.clone()));
+            self.victims
+                .insert(pod.uid.clone(), sacrifice.victims.iter().map(|one| one.uid.clone()).collect());
+            let failed = Written::Failed(pod.clone(), Some(failures));
+            push(writing, self.displace(pod.clone(), sacrifice, failures), failed);
         }
+        let node = self.promised.get(&pod.uid).map(|(node, _)| node.clone());
         self.tell(&pod, stored, "Unschedulable", message, node, writing);
         let promised = self.promised.contains_key(&pod.uid);
         self.pending.rest(pod, failures, promised, Instant::now());
@@ -236,7 +285,7 @@ impl Scheduler {
     }
 
     /// Writes down where a pod is.
-    fn bind(&self, pod: Arc<Wish>, node: String) -> impl Future<Output = Written> + use<> {
+    fn bind(&self, pod: Arc<Wish>, node: String, failures: u32) -> impl Future<Output = Written> + use<> {
         let (tools, target) = (self.tools.clone(), self.pods.target(&pod.key));
         let stored = self.pods.get(&pod.key);
         async move {
@@ -250,14 +299,19 @@ impl Scheduler {
                 }
                 Err(error) => {
                     tracing::debug!(pod = %pod.key, %error, "a pod could not be given to its node");
-                    Written::Failed(pod, !matches!(error.code(), 404 | 409))
+                    Written::Failed(pod, (!matches!(error.code(), 404 | 409)).then_some(failures))
                 }
             }
         }
     }
 
     /// Ends those who have to go.
-    fn displace(&self, pod: &Wish, sacrifice: Sacrifice) -> impl Future<Output = Written> + use<> {
+    fn displace(
+        &self,
+        pod: Arc<Wish>,
+        sacrifice: Sacrifice,
+        failures: u32,
+    ) -> impl Future<Output = Written> + use<> {
         let (tools, pods, by) = (self.tools.clone(), self.pods.clone(), pod.uid.clone());
         async move {
             let work = Work::new(&tools, NAME);
@@ -268,10 +322,12 @@ impl Scheduler {
                 let mut status = object["status"].clone();
                 let message = format!("{NAME}: preempting to accommodate a higher priority pod");
                 conditions::set(&mut status, "DisruptionTarget", "True", "PreemptionByScheduler", &message);
-                let told = work.report(&pods, &victim.key, &object, status).await;
-                let ended = work.delete(&pods, &victim.key, exactly(&victim.uid)).await;
-                if let Err(error) = told.and(ended) {
+                if let Err(error) = work.report(&pods, &victim.key, &object, status).await {
+                    tracing::debug!(pod = %victim.key, %error, "a victim was not told of its preemption");
+                }
+                if let Err(error) = work.delete(&pods, &victim.key, exactly(&victim.uid)).await {
                     tracing::warn!(pod = %victim.key, %error, "a pod that has to make room could not be ended");
+                    return Written::Failed(pod, Some(failures));
                 }
                 work.tell(&object, "Preempted", format!("Preempted by pod {by} on node {}", sacrifice.node));
             }
@@ -296,6 +352,8 @@ impl Scheduler {
             conditions::set(&mut status, "PodScheduled", "False", reason, &message);
             if let Some(node) = node {
                 status["nominatedNodeName"] = node.into();
+            } else if let Some(fields) = status.as_object_mut().filter(|_| reason == "Unschedulable") {
+                fields.shift_remove("nominatedNodeName");
             }
             if status == object["status"] {
                 return Written::Told;
@@ -309,8 +367,13 @@ impl Scheduler {
             }
             Written::Told
         };
-        writing.push(told.boxed());
+        push(writing, told, Written::Told);
     }
+}
+
+/// Starts a write, which comes to `panicked` if it panics.
+fn push(writing: &Writing, write: impl Future<Output = Written> + Send + 'static, panicked: Written) {
+    writing.push(recover(write.map(Ok)).map(move |written| written.unwrap_or(panicked)).boxed());
 }
 
 /// Whether only the status of a pod has changed, or what others note about it.

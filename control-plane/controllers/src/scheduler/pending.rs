@@ -2,7 +2,7 @@
 //! something has changed, and not too often.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,10 +21,13 @@ type Place = (Reverse<i64>, u64);
 /// Pods that wait.
 #[derive(Debug, Default)]
 pub(super) struct Pending {
-    ready: BTreeMap<Place, Arc<Wish>>,
+    /// With how often each has found no node.
+    ready: BTreeMap<Place, (Arc<Wish>, u32)>,
     places: HashMap<String, Place>,
     /// Those that found no node: how often, until when they rest, and whether anything changed.
     resting: HashMap<String, Rest>,
+    /// When each of those may try again.
+    timers: BTreeSet<(Instant, String)>,
     count: u64,
 }
 
@@ -37,48 +40,61 @@ struct Rest {
     hopes: bool,
 }
 
+impl Rest {
+    fn timer(&self) -> (Instant, String) {
+        (if self.hopes { self.until } else { self.until + REST }, self.pod.uid.clone())
+    }
+}
+
 impl Pending {
     /// Adds a pod that is new or has changed.
     pub(super) fn add(&mut self, pod: Arc<Wish>) {
         self.remove(&pod.uid);
+        self.activate(pod, 0);
+    }
+
+    fn activate(&mut self, pod: Arc<Wish>, failures: u32) {
         self.count += 1;
         let place = (Reverse(pod.priority), self.count);
         self.places.insert(pod.uid.clone(), place);
-        self.ready.insert(place, pod);
+        self.ready.insert(place, (pod, failures));
     }
 
     pub(super) fn remove(&mut self, uid: &str) {
         if let Some(place) = self.places.remove(uid) {
             self.ready.remove(&place);
         }
-        self.resting.remove(uid);
+        if let Some(rest) = self.resting.remove(uid) {
+            self.timers.remove(&rest.timer());
+        }
     }
 
     /// The next pod, and how often it has found no node.
-    pub(super) fn next(&mut self, now: Instant) -> Option<(Arc<Wish>, u32)> {
-        if let Some((_, pod)) = self.ready.pop_first() {
-            self.places.remove(&pod.uid);
-            return Some((pod, 0));
-        }
-        let rested = self.resting.iter().filter(|(_, rest)| rest.hopes && rest.until <= now);
-        let (uid, _) = rested.max_by_key(|(_, rest)| rest.pod.priority)?;
-        let rest = self.resting.remove(&uid.clone())?;
-        Some((rest.pod, rest.failures))
+    pub(super) fn next(&mut self) -> Option<(Arc<Wish>, u32)> {
+        let (_, (pod, failures)) = self.ready.pop_first()?;
+        self.places.remove(&pod.uid);
+        Some((pod, failures))
     }
 
     /// A pod has found no node, for the next time. One that was promised a place needs no pause.
     pub(super) fn rest(&mut self, pod: Arc<Wish>, failures: u32, promised: bool, now: Instant) {
+        self.remove(&pod.uid);
         let pause = match promised {
             true => Duration::ZERO,
             false => PAUSES.0.saturating_mul(1 << failures.min(10)).min(PAUSES.1),
         };
-        let rest = Rest { until: now + pause, failures: failures + 1, hopes: false, pod };
+        let rest = Rest { until: now + pause, failures: failures.saturating_add(1), hopes: false, pod };
+        self.timers.insert(rest.timer());
         self.resting.insert(rest.pod.uid.clone(), rest);
     }
 
     /// Something has changed: those that found no node may try again, if that can help them.
     pub(super) fn hope(&mut self, helps: impl Fn(&Wish) -> bool) {
-        self.resting.values_mut().filter(|rest| helps(&rest.pod)).for_each(|rest| rest.hopes = true);
+        for rest in self.resting.values_mut().filter(|rest| !rest.hopes && helps(&rest.pod)) {
+            self.timers.remove(&rest.timer());
+            rest.hopes = true;
+            self.timers.insert(rest.timer());
+        }
     }
 
     pub(super) fn contains(&self, uid: &str) -> bool {
@@ -87,13 +103,16 @@ impl Pending {
 
     /// When somebody may try again.
     pub(super) fn wakes(&self) -> Option<Instant> {
-        self.resting.values().map(|rest| if rest.hopes { rest.until } else { rest.until + REST }).min()
+        self.timers.first().map(|(time, _)| *time)
     }
 
-    /// Lets those try again that have rested for very long.
+    /// Makes those ready whose time has come.
     pub(super) fn wake(&mut self, now: Instant) {
-        let long = self.resting.values_mut().filter(|rest| rest.until + REST <= now);
-        long.for_each(|rest| rest.hopes = true);
+        while self.wakes().is_some_and(|time| time <= now) {
+            if let Some(rest) = self.timers.pop_first().and_then(|(_, uid)| self.resting.remove(&uid)) {
+                self.activate(rest.pod, rest.failures);
+            }
+        }
     }
 
     /// Tells how many wait.

@@ -2,6 +2,7 @@
 
 mod addons;
 mod autoscaling;
+mod bounds;
 mod cluster;
 mod daemons;
 mod deployments;

@@ -1,6 +1,7 @@
 //! Which node a pod gets, and what happens where there is none.
 
 use serde_json::{Value, json};
+use skiff_apiserver::engine::Propagation;
 
 use crate::cluster::{Cluster, template};
 
@@ -60,4 +61,28 @@ async fn a_pod_that_is_held_back_waits_until_it_is_let_go() {
     cluster.until(("", "pods", "held"), gated).await;
     cluster.edit(("", "pods", "held"), |pod| pod["spec"]["schedulingGates"] = json!([])).await;
     cluster.until(("", "pods", "held"), runs).await;
+}
+
+#[tokio::test]
+async fn a_preemptor_whose_nominated_node_is_deleted_preempts_on_another() {
+    let cluster = Cluster::start().await;
+    cluster.add_node("n2").await;
+    let class = json!({ "metadata": { "name": "high" }, "value": 1000 });
+    cluster.create("scheduling.k8s.io", "priorityclasses", class).await;
+    for node in ["n1", "n2"] {
+        let mut low = pod(node, "8", "");
+        // It never finishes terminating.
+        low["metadata"]["finalizers"] = json!(["example.com/stay"]);
+        low["spec"]["nodeName"] = node.into();
+        cluster.create("", "pods", low).await;
+        cluster.until(("", "pods", node), runs).await;
+    }
+    cluster.create("", "pods", pod("important", "8", "high")).await;
+    let place = ("", "pods", "important");
+    let nominated = cluster.until(place, |pod| pod["status"]["nominatedNodeName"].is_string()).await;
+    let first = nominated["status"]["nominatedNodeName"].as_str().unwrap();
+    let other = if first == "n1" { "n2" } else { "n1" };
+    cluster.delete(("", "nodes", first), Propagation::Background).await;
+    cluster.until(place, |pod| pod["status"]["nominatedNodeName"] == other).await;
+    cluster.until(("", "pods", other), |pod| pod["metadata"]["deletionTimestamp"].is_string()).await;
 }

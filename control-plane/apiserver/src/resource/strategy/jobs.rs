@@ -7,6 +7,13 @@ use crate::object;
 
 /// Most pods at a time where places count.
 const MOST_AT_ONCE: i64 = 100_000;
+/// Above so many completions, `backoffLimitPerIndex` needs tighter limits, or the status would not fit.
+const COMPLETIONS_SOFT_LIMIT: i64 = 100_000;
+const MAX_FAILED_INDEXES: i64 = 100_000;
+/// For `parallelism` and `maxFailedIndexes` above the soft limit.
+const LIMIT_FOR_HIGH_COMPLETIONS: i64 = 10_000;
+/// Of `podFailurePolicy` and of `successPolicy`.
+const MAX_RULES: usize = 20;
 /// Only jobs whose places count have these.
 const OF_PLACES: [&str; 3] = ["backoffLimitPerIndex", "maxFailedIndexes", "successPolicy"];
 /// What a job keeps from its beginning.
@@ -20,6 +27,11 @@ pub(super) fn validate(job: &Value, old: Option<&Value>) -> Vec<Cause> {
     let spec = &job["spec"];
     let mut causes = numbers(spec);
     causes.extend(places(spec));
+    // A Job that was stored beyond these limits can still be updated, and so finished and deleted.
+    let before = old.map(|old| sizes(&old["spec"])).unwrap_or_default();
+    let is_new =
+        |cause: &Cause| !before.iter().any(|old| old.field == cause.field && old.message == cause.message);
+    causes.extend(sizes(spec).into_iter().filter(is_new));
     causes.extend(restarts(spec));
     causes.extend(old.into_iter().flat_map(|old| changes(spec, old)));
     causes
@@ -81,6 +93,39 @@ fn places(spec: &Value) -> Vec<Cause> {
     if has(spec, "successPolicy") && spec["successPolicy"]["rules"].as_array().is_none_or(Vec::is_empty) {
         let why = "at least one rules must be specified when the successPolicy is specified";
         causes.push(Cause::required("spec.successPolicy.rules", why));
+    }
+    causes
+}
+
+/// The limits that bound a Job's status and the work for each of its pods.
+fn sizes(spec: &Value) -> Vec<Cause> {
+    let above = |field: &str, limit: i64| spec[field].as_i64().is_some_and(|number| number > limit);
+    let too_large = |field: &str, limit: i64, when: &str| {
+        let why = format!("must be less than or equal to {limit}{when}");
+        above(field, limit).then(|| Cause::invalid(format!("spec.{field}"), &spec[field], why))
+    };
+    let mut causes = Vec::from_iter(too_large("maxFailedIndexes", MAX_FAILED_INDEXES, ""));
+    if has(spec, "backoffLimitPerIndex") && above("completions", COMPLETIONS_SOFT_LIMIT) {
+        if !has(spec, "maxFailedIndexes") {
+            let why = format!("must be specified when completions is above {COMPLETIONS_SOFT_LIMIT}");
+            causes.push(Cause::required("spec.maxFailedIndexes", &why));
+        }
+        let when = format!(
+            " when completions are above {COMPLETIONS_SOFT_LIMIT} and used with backoff limit per index"
+        );
+        for field in ["parallelism", "maxFailedIndexes"] {
+            causes.extend(too_large(field, LIMIT_FOR_HIGH_COMPLETIONS, &when));
+        }
+    }
+    for policy in ["podFailurePolicy", "successPolicy"] {
+        let rules = spec[policy]["rules"].as_array().map_or(0, Vec::len);
+        if rules > MAX_RULES {
+            causes.push(Cause {
+                reason: "FieldValueTooMany",
+                message: format!("Too many: {rules}: must have at most {MAX_RULES} items"),
+                field: format!("spec.{policy}.rules"),
+            });
+        }
     }
     causes
 }
@@ -162,6 +207,17 @@ mod tests {
             fields(&wrong),
             ["spec.backoffLimitPerIndex", "spec.maxFailedIndexes", "spec.successPolicy.rules"]
         );
+    }
+
+    #[test]
+    fn high_completions_need_tighter_limits_unless_the_job_is_stored_already() {
+        let huge = job(json!({
+            "completionMode": "Indexed", "completions": 100_001, "parallelism": 10_001, "backoffLimitPerIndex": 1,
+            "successPolicy": { "rules": vec![json!({ "succeededCount": 1 }); 21] },
+        }));
+        let wrong = ["spec.maxFailedIndexes", "spec.parallelism", "spec.successPolicy.rules"];
+        assert_eq!(fields(&validate(&huge, None)), wrong);
+        assert!(validate(&huge, Some(&huge)).is_empty());
     }
 
     #[test]
