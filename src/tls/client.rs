@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use rustls::ClientConfig;
-use rustls::client::WebPkiServerVerifier;
-use skiff_token::AnyCertificate;
+use skiff_tls::{HostCheck, ServerVerifier};
 
 use super::options::TlsOptions;
 use super::verify::{Conditions, Restricted};
@@ -58,19 +57,16 @@ fn build(options: &TlsOptions) -> Result<Arc<ClientConfig>, String> {
         .map_err(|e| e.to_string())?;
     let builder = match &options.ca {
         Some(ca) => {
-            let verifier = WebPkiServerVerifier::builder_with_provider(load::roots(ca)?, provider);
-            let inner = verifier.build().map_err(|e| e.to_string())?;
+            let inner = Arc::new(ServerVerifier::new(load::roots(ca)?, HostCheck::SubjectAltName, &provider));
             let verifier = Restricted { conditions: Conditions::new(options)?, inner };
             builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
         }
-        None => builder.dangerous().with_custom_certificate_verifier(AnyCertificate::new(provider)),
+        None => builder
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(ServerVerifier::insecure(&provider))),
     };
     match options.client.as_ref().or(options.server.as_ref()) {
-        Some(files) => {
-            let (chain, key) = load::identity(files)?;
-            let config = builder.with_client_auth_cert(chain, key);
-            config.map(Arc::new).map_err(|e| format!("{}: {e}", files.cert.display()))
-        }
+        Some(files) => Ok(Arc::new(builder.with_client_cert_resolver(load::resolver(files, &provider)?))),
         None => Ok(Arc::new(builder.with_no_client_auth())),
     }
 }

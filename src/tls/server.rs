@@ -39,17 +39,16 @@ impl ServerTls {
 
 fn build(options: &TlsOptions) -> Result<Arc<ServerConfig>, String> {
     let files = options.server.as_ref().ok_or("no certificate is configured")?;
-    let (chain, key) = load::identity(files)?;
-    let builder = ServerConfig::builder_with_provider(super::provider(&options.suites))
+    let provider = super::provider(&options.suites);
+    let resolver = load::resolver(files, &provider)?;
+    let builder = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&options.versions)
         .map_err(|e| e.to_string())?;
     let builder = match load::client_verifier(options)? {
         Some(verifier) => builder.with_client_cert_verifier(verifier),
         None => builder.with_no_client_auth(),
     };
-    let mut config = builder
-        .with_single_cert(chain, key)
-        .map_err(|e| format!("{} with {}: {e}", files.cert.display(), files.key.display()))?;
+    let mut config = builder.with_cert_resolver(resolver);
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     Ok(Arc::new(config))
 }

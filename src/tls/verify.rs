@@ -8,15 +8,14 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme,
 };
-use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
+use skiff_tls::Crls;
+use x509_parser::prelude::{FromDer, X509Certificate};
 
-use super::load::at;
 use super::names;
 use super::options::TlsOptions;
 
@@ -28,19 +27,9 @@ struct Revoked(HashSet<Vec<u8>>);
 impl Revoked {
     /// Reads lists, PEM or DER.
     fn read(path: &Path) -> Result<Revoked, String> {
-        let bytes = std::fs::read(path).map_err(|e| at(path, e))?;
-        let lists: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(&bytes).collect();
-        let lists = match lists.map_err(|e| at(path, e))? {
-            lists if lists.is_empty() => vec![CertificateRevocationListDer::from(bytes)],
-            lists => lists,
-        };
-        let mut serials = HashSet::new();
-        for list in lists {
-            let (_, parsed) = CertificateRevocationList::from_der(&list)
-                .map_err(|e| at(path, format!("not a list of revoked certificates: {e}")))?;
-            serials.extend(parsed.iter_revoked_certificates().map(|entry| number(entry.raw_serial())));
-        }
-        Ok(Revoked(serials))
+        let mut lists = Crls::default();
+        lists.add_file(path).map_err(|e| e.to_string())?;
+        Ok(Revoked(lists.serial_numbers().collect()))
     }
 
     fn check(&self, certificate: &CertificateDer<'_>) -> Result<(), Error> {
@@ -49,16 +38,11 @@ impl Revoked {
         }
         let (_, parsed) = X509Certificate::from_der(certificate)
             .map_err(|_| Error::InvalidCertificate(CertificateError::BadEncoding))?;
-        if self.0.contains(&number(parsed.raw_serial())) {
+        if self.0.contains(&parsed.serial.to_bytes_be()) {
             return Err(Error::InvalidCertificate(CertificateError::Revoked));
         }
         Ok(())
     }
-}
-
-/// A serial number without the zeros that lead it.
-fn number(serial: &[u8]) -> Vec<u8> {
-    serial.iter().copied().skip_while(|byte| *byte == 0).collect()
 }
 
 /// What certificates must fulfil.

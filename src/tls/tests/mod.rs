@@ -13,6 +13,7 @@ use super::options::KeyFiles;
 use super::reload::Reload;
 use super::*;
 
+mod openssl_defaults;
 mod restrictions;
 mod versions;
 

@@ -23,10 +23,12 @@ async fn agreed(
     versions: &[&'static rustls::SupportedProtocolVersion],
 ) -> Option<(ProtocolVersion, CipherSuite)> {
     let server = ServerTls::new(server).unwrap().unwrap();
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add_parsable_certificates(load::certificates(ca).unwrap());
     let client = rustls::ClientConfig::builder_with_provider(provider(&[]))
         .with_protocol_versions(versions)
         .unwrap()
-        .with_root_certificates(load::roots(ca).unwrap())
+        .with_root_certificates(roots)
         .with_no_client_auth();
     let (near, far) = tokio::io::duplex(16 << 10);
     let name = ServerName::try_from("localhost").unwrap();

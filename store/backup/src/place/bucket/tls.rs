@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature};
+use rustls::ClientConfig;
+use rustls::crypto::ring;
+use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use skiff_tls::{HostCheck, Roots, ServerVerifier};
 
 use super::BucketConfig;
 use crate::{Error, Result};
@@ -20,31 +20,28 @@ pub(super) fn config(config: &BucketConfig) -> Result<ClientConfig> {
     let builder = ClientConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
         .map_err(|error| Error::place("TLS", error))?;
-    let builder = if config.skip_ssl_verify {
-        builder.dangerous().with_custom_certificate_verifier(Arc::new(Anybody(provider)))
+    let verifier = if config.skip_ssl_verify {
+        ServerVerifier::insecure(&provider)
     } else {
-        builder.with_root_certificates(roots(&config.endpoint_ca)?)
+        ServerVerifier::new(roots(&config.endpoint_ca)?, HostCheck::SubjectAltName, &provider)
     };
-    Ok(builder.with_no_client_auth())
+    Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth())
 }
 
-fn roots(endpoint_ca: &str) -> Result<RootCertStore> {
-    let mut roots = RootCertStore::empty();
+fn roots(endpoint_ca: &str) -> Result<Roots> {
     if endpoint_ca.is_empty() {
-        // Some of a system's may be odd, and all may be missing where no TLS is needed.
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        return Ok(roots);
+        return Ok(Roots::system());
     }
+    let mut certificates = Vec::new();
     for pem in texts(endpoint_ca)? {
         for certificate in CertificateDer::pem_slice_iter(&pem) {
-            let certificate = certificate.map_err(refused)?;
-            roots.add(certificate).map_err(refused)?;
+            certificates.push(certificate.map_err(refused)?);
         }
     }
-    if roots.is_empty() {
+    if certificates.is_empty() {
         return Err(refused("there is no certificate in it"));
     }
-    Ok(roots)
+    Roots::new(certificates).map_err(refused)
 }
 
 /// What the setting leads to: PEM.
@@ -61,43 +58,4 @@ fn texts(endpoint_ca: &str) -> Result<Vec<Vec<u8>>> {
 
 fn refused(why: impl std::fmt::Display) -> Error {
     Error::Refused(format!("the authorities of the bucket's endpoint: {why}"))
-}
-
-/// Believes any certificate, but none whose key the server does not have.
-#[derive(Debug)]
-struct Anybody(Arc<CryptoProvider>);
-
-impl ServerCertVerifier for Anybody {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, cert, dss, &self.0.signature_verification_algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, cert, dss, &self.0.signature_verification_algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
-    }
 }
