@@ -131,6 +131,11 @@ pub trait PeerClient: Send + Sync + 'static {
     /// The members as of now: connections to others may be closed.
     fn set_members(&self, _members: &[(u64, MemberNode)]) {}
 
+    /// True if the member's host actively refuses connections at all its peer URLs: no process listens there.
+    async fn refuses_connections(&self, _node: &MemberNode, _timeout: Duration) -> bool {
+        false
+    }
+
     /// True if the member answered the last call made to it.
     fn is_active(&self, _member: u64) -> bool {
         true

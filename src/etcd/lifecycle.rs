@@ -23,8 +23,6 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The log and the state have this long to reach the disk.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Clients wait this long for the first leader after a start. Told "no leader", they would give up their watches.
-const FIRST_LEADER_WAIT: Duration = Duration::from_secs(2);
 /// Pause between two looks whether requests can be answered.
 const READY_PAUSE: Duration = Duration::from_millis(20);
 
@@ -161,6 +159,8 @@ impl Ports {
         let slots = Arc::new(Semaphore::new(process::connection_slots()));
         let options = ConnectionOptions::for_clients(&config.listen);
         let mut api = member::api_config(config, opened.tokens);
+        // Told "no leader" after a start, clients would give up their watches.
+        let first_leader_wait = api.request_timeout;
         api.tracing = opened.tracing.take().map(|(tracing, exporter)| {
             clients.spawn(exporter.run(stop.clone()));
             tracing
@@ -200,7 +200,7 @@ impl Ports {
                 clients.spawn(async move {
                     if name == "client" {
                         let known =
-                            tokio::time::timeout(FIRST_LEADER_WAIT, leader.wait_for(|leader| *leader != 0));
+                            tokio::time::timeout(first_leader_wait, leader.wait_for(|leader| *leader != 0));
                         tokio::select! {
                             _ = known => {}
                             () = stop.wait() => {}

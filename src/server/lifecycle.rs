@@ -246,6 +246,7 @@ async fn open(config: &Config, identity: &Identity, pki: &Arc<Pki>) -> Result<Da
         &config.etcd_args,
     )?;
     let running = Running::start(settings).await?;
+    running.node().allow_early_reconfiguration();
     Ok(Data::Own(Box::new(running)))
 }
 

@@ -93,6 +93,8 @@ pub(super) fn settings(
         ("listen-metrics-urls", metrics),
         ("initial-cluster", cluster),
         ("initial-cluster-state", state.to_owned()),
+        // K3s's. Its heartbeat interval of 500 ms is not taken over: a crashed leader is missed sooner at 100.
+        ("election-timeout", "5000".to_owned()),
         ("cert-file", file("etcd/server-client", "crt")),
         ("key-file", file("etcd/server-client", "key")),
         ("trusted-ca-file", file(Ca::EtcdServer.path(), "crt")),

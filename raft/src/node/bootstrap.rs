@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use skiff_store::error::{Error, Result};
+use skiff_store::pb::etcdserverpb as pb;
 
 use super::config::{InitialState, NodeConfig};
 use super::log_place;
@@ -108,10 +109,18 @@ async fn refuse_second_life(config: &NodeConfig, peers: &dyn PeerClient, own: u6
             return Err(Error::Other("the member has been permanently removed from the cluster".into()));
         }
         if info.members.iter().any(|member| member.id == own && !member.name.is_empty()) {
-            return Err(Error::Other(format!("member {own:x} has already been bootstrapped")));
+            return Err(already_bootstrapped(own));
         }
     }
     Ok(())
+}
+
+fn already_bootstrapped(member: u64) -> Error {
+    Error::Other(format!(
+        "member {member:x} has already been bootstrapped, but its data directory is empty: remove it from the \
+         cluster (etcdctl member remove), add it again (etcdctl member add), and start it with \
+         --initial-cluster-state=existing"
+    ))
 }
 
 /// What the other members of the initial cluster say of it, as far as they answer.
@@ -145,6 +154,13 @@ async fn existing(config: &NodeConfig, peers: &dyn PeerClient) -> Result<Bootstr
             own.join(",")
         )));
     };
+    // The member that answered first may lag. A learner has promised nothing.
+    let has_voted = |known: &pb::Member| known.id == member.id && !known.name.is_empty() && !known.is_learner;
+    if has_voted(member)
+        || ask_others(config, peers).await.iter().flat_map(|info| &info.members).any(has_voted)
+    {
+        return Err(already_bootstrapped(member.id));
+    }
     let metadata = Metadata {
         cluster_id: info.cluster_id,
         member_id: member.id,

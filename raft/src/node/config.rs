@@ -43,7 +43,7 @@ pub struct NodeConfig {
     pub version: String,
     /// Time between heartbeats.
     pub heartbeat_interval: Duration,
-    /// Time without a leader after which one is elected, at most.
+    /// A follower campaigns after one to two times this much silence of its leader.
     pub election_timeout: Duration,
     /// Ask before electing, so that a member that cannot win disturbs nobody.
     pub pre_vote: bool,
@@ -174,28 +174,36 @@ impl NodeConfig {
         }
     }
 
-    /// For how long a follower votes for nobody else after it has heard its leader.
-    pub(super) fn leader_lease(&self) -> Duration {
-        self.election_timeout / 2
+    /// The time between two heartbeats: at most a fifth of the election timeout, as etcd demands.
+    pub(super) fn tick(&self) -> Duration {
+        self.heartbeat_interval.min(self.election_timeout / 5).max(Duration::from_millis(1))
     }
 
-    /// openraft's settings.
-    ///
-    /// A follower elects after the leader's lease, which is the greater
-    /// election timeout, plus a random time between both: to elect within
-    /// etcd's timeout of 1000 ms they are 250 and 500 ms.
+    /// How long a leader goes on without an answer from its quorum: the longest that etcd's does.
+    pub(super) fn quorum_timeout(&self) -> Duration {
+        2 * self.election_timeout
+    }
+
+    /// How long a heartbeat or a vote may take, the peer's fsync included: longer than any timer that waits for it.
+    pub(super) fn rpc_timeout(&self) -> Duration {
+        3 * self.election_timeout
+    }
+
+    /// openraft's settings. Its timers serve as the deadlines of RPCs alone: the node sends heartbeats and starts
+    /// elections itself.
     ///
     /// # Errors
     /// Where the times contradict each other.
     pub fn raft(&self) -> Result<Config> {
-        let timeout = self.election_timeout.as_millis() as u64;
-        // Well below the smaller election timeout, whatever was configured.
-        let heartbeat = (self.heartbeat_interval.as_millis() as u64).clamp(1, (timeout / 8).max(1));
+        let deadline = self.rpc_timeout().as_millis() as u64;
         Config {
             cluster_name: "skiff".into(),
-            heartbeat_interval: heartbeat,
-            election_timeout_min: timeout / 4,
-            election_timeout_max: self.leader_lease().as_millis() as u64,
+            enable_heartbeat: false,
+            enable_elect: false,
+            heartbeat_interval: deadline,
+            // openraft wants them in this order.
+            election_timeout_min: deadline + 1,
+            election_timeout_max: deadline + 2,
             install_snapshot_timeout: 10 * 60 * 1000,
             max_payload_entries: 256,
             // Never by number of entries: the node flushes by bytes and time.
@@ -203,9 +211,6 @@ impl NodeConfig {
             max_in_snapshot_log_to_keep: self.catchup_entries,
             purge_batch_size: 256,
             enable_pre_vote: Some(self.pre_vote),
-            // A leader that lost its quorum falls silent for a while, so that
-            // members it can reach, but which cannot elect it, elect another.
-            quorum_loss_probe_interval: Some(2 * timeout),
             // A disk that lied about a sync gives a member an older log back. The others have what it lost:
             // the sooner it has it again, the better.
             allow_log_reversion: Some(true),
@@ -231,6 +236,6 @@ mod tests {
         assert_eq!(config.request_timeout(), Duration::from_secs(7));
         assert_eq!(config.quota(), Some(2 << 30));
         let raft = config.raft().unwrap();
-        assert_eq!((raft.election_timeout_min, raft.election_timeout_max), (250, 500));
+        assert!(raft.heartbeat_interval >= 2000, "no deadline ends before etcd's election timer");
     }
 }

@@ -14,7 +14,9 @@ use skiff_store::error::{Error, NodeError};
 use skiff_store::pb::etcdserverpb as pb;
 
 use super::config::NodeConfig;
+use super::contact::Contact;
 use super::corruption::HashBook;
+use super::health::Health;
 use super::proposer::Proposer;
 use super::read_index::Reads;
 use crate::clock::Clock;
@@ -24,7 +26,7 @@ use crate::pb::skiff::raft::v1::{reply::Answer, request::Ask};
 use crate::peer::{CallError, PeerClient, Request};
 use crate::state::{Shared, StateDir, StateMachine};
 use crate::tokens::Tokens;
-use crate::types::{MemberNode, Membership, StoredMembership, TypeConfig};
+use crate::types::{MemberNode, Membership, StoredMembership, TypeConfig, Vote};
 use crate::wal::Wal;
 use crate::watch;
 
@@ -54,9 +56,8 @@ pub(crate) struct Core {
     pub(crate) learner: AtomicBool,
     /// This member is known to wait for no vote, see [`is_promised`].
     pub(crate) counted: AtomicBool,
-    /// When this member last heard of its leader, in ms since `started`.
-    pub(crate) heard: AtomicU64,
-    pub(crate) started: tokio::time::Instant,
+    pub(crate) contact: Contact,
+    pub(crate) health: Health,
     /// This member's attributes are in the state.
     pub(crate) published: watch::Sender<bool>,
     /// Serializes membership changes proposed here.
@@ -102,16 +103,9 @@ impl Core {
         self.term.load(Ordering::Acquire)
     }
 
-    /// Notes a sign of life from the leader.
-    pub(crate) fn hear(&self) {
-        let now = self.clock.now().saturating_duration_since(self.started);
-        self.heard.store(now.as_millis() as u64, Ordering::Relaxed);
-    }
-
-    /// Time since the last sign of life from a leader.
-    pub(crate) fn silence(&self) -> Duration {
-        let now = self.clock.now().saturating_duration_since(self.started);
-        now.saturating_sub(Duration::from_millis(self.heard.load(Ordering::Relaxed)))
+    /// Whether a message under `vote` is the leader's, and not a deposed one's.
+    pub(crate) fn is_current(&self, vote: &Vote) -> bool {
+        vote.leader_id().term >= self.term()
     }
 
     /// The index a read may be answered at, where this member alone is the

@@ -15,7 +15,7 @@ use skiff_store::pb::skiff::v1::{Command, CommandBatch};
 
 use super::core::Core;
 use super::differences::PROGRAM_VERSION;
-use super::{Node, corruption, leadership, leases, membership, quota, wire};
+use super::{Node, corruption, election, leadership, leases, membership, quota, wire};
 use crate::metrics::METRICS;
 use crate::pb::skiff::raft::v1::{self as pb, reply::Answer, request::Ask};
 use crate::peer::{PeerHandler, Reply, Request, TransferLeaderRequest, TransferLeaderResponse};
@@ -48,8 +48,13 @@ impl PeerHandler for Node {
         &self,
         request: AppendEntriesRequest<TypeConfig>,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RaftError<TypeConfig>> {
-        self.core.hear();
-        self.core.raft().append_entries(request).await
+        let core = &self.core;
+        let answering = core.is_current(&request.vote).then(|| core.contact.answering());
+        let response = core.raft().append_entries(request).await;
+        if answering.is_some() {
+            core.contact.touch();
+        }
+        response
     }
 
     fn stream_append(
@@ -57,7 +62,11 @@ impl PeerHandler for Node {
         requests: BoxStream<'static, AppendEntriesRequest<TypeConfig>>,
     ) -> BoxStream<'static, Result<StreamAppendResult<TypeConfig>, Fatal<TypeConfig>>> {
         let core = self.core.clone();
-        let requests = requests.inspect(move |_| core.hear());
+        let requests = requests.inspect(move |request| {
+            if core.is_current(&request.vote) {
+                core.contact.hear_leader();
+            }
+        });
         self.core.raft().stream_append(requests).boxed()
     }
 
@@ -65,14 +74,20 @@ impl PeerHandler for Node {
         &self,
         request: VoteRequest<TypeConfig>,
     ) -> Result<VoteResponse<TypeConfig>, RaftError<TypeConfig>> {
-        self.core.raft().vote(request).await
+        match election::refusal(&self.core, &request).await? {
+            Some(refusal) => Ok(refusal),
+            None => self.core.raft().vote(request).await,
+        }
     }
 
     async fn pre_vote(
         &self,
         request: VoteRequest<TypeConfig>,
     ) -> Result<VoteResponse<TypeConfig>, RaftError<TypeConfig>> {
-        self.core.raft().pre_vote(request).await
+        match election::refusal(&self.core, &request).await? {
+            Some(refusal) => Ok(refusal),
+            None => self.core.raft().pre_vote(request).await,
+        }
     }
 
     async fn transfer_leader(
@@ -111,7 +126,9 @@ impl PeerHandler for Node {
         meta: SnapshotMeta,
         dir: SnapshotDir,
     ) -> Result<SnapshotResponse<TypeConfig>, Fatal<TypeConfig>> {
-        self.core.hear();
+        if self.core.is_current(&vote) {
+            self.core.contact.hear_leader();
+        }
         METRICS.snapshot_apply_in_progress.set(1);
         let installed = self.core.raft().install_full_snapshot(vote, Snapshot { meta, snapshot: dir }).await;
         METRICS.snapshot_apply_in_progress.set(0);

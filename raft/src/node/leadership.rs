@@ -9,6 +9,7 @@
 //! is left where those that are asked do not answer soon.
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -42,13 +43,29 @@ pub(crate) fn latest_term(core: &Core) -> Option<u64> {
 
 /// The read index of this member, if it leads and that is sure. `told` is who has said his term after the reader came.
 pub(crate) async fn read_index(core: &Arc<Core>, told: Option<(u64, u64)>) -> Option<u64> {
-    if let Some(lead) = lead(core).await {
-        let mut agree = BTreeSet::from([core.member_id]);
-        agree.extend(told.filter(|(_, term)| *term <= lead.term).map(|(member, _)| member));
-        if lead.is_sure(&agree) || ask(core, &lead, agree).await {
-            return Some(lead.committed);
+    let Some(lead) = lead(core).await else { return by_heartbeats(core).await };
+    let mut agree = BTreeSet::from([core.member_id]);
+    agree.extend(told.filter(|(_, term)| *term <= lead.term).map(|(member, _)| member));
+    if lead.is_sure(&agree) {
+        return Some(lead.committed);
+    }
+    let mut asked = pin!(ask(core, &lead, agree));
+    match tokio::time::timeout(core.config.heartbeat_interval / 2, &mut asked).await {
+        Ok(true) => Some(lead.committed),
+        Ok(false) => by_heartbeats(core).await,
+        Err(_) => {
+            core.reads.order.0.fetch_add(1, Ordering::Relaxed);
+            // Over a slow link the first question is still the faster one.
+            tokio::select! {
+                biased;
+                true = asked => Some(lead.committed),
+                index = by_heartbeats(core) => index,
+            }
         }
     }
+}
+
+async fn by_heartbeats(core: &Core) -> Option<u64> {
     let linearizer = core.raft().get_read_linearizer(ReadPolicy::ReadIndex).await.ok()?;
     Some(linearizer.read_log_id().index())
 }
@@ -88,17 +105,19 @@ async fn ask(core: &Arc<Core>, lead: &Lead, mut agree: BTreeSet<u64>) -> bool {
         let answer = core.call(*member, Ask::Term(pb::AskTerm {}), timeout).await;
         matches!(answer, Ok(Answer::Term(reply)) if reply.term <= lead.term).then_some(*member)
     });
-    match tokio::time::timeout(core.config.heartbeat_interval / 2, join_all(asked)).await {
-        Ok(answers) => agree.extend(answers.into_iter().flatten()),
-        Err(_) => drop(core.reads.order.0.fetch_add(1, Ordering::Relaxed)),
-    }
+    agree.extend(join_all(asked).await.into_iter().flatten());
     lead.is_sure(&agree)
 }
 
 impl Lead {
     fn is_sure(&self, agree: &BTreeSet<u64>) -> bool {
-        self.voters.iter().all(|voters| voters.intersection(agree).count() * 2 > voters.len())
+        is_quorum(&self.voters, agree)
     }
+}
+
+/// Whether `members` are a majority of each set of voters.
+pub(super) fn is_quorum(voters: &[BTreeSet<u64>], members: &BTreeSet<u64>) -> bool {
+    voters.iter().all(|voters| voters.intersection(members).count() * 2 > voters.len())
 }
 
 #[cfg(test)]

@@ -11,11 +11,12 @@ use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
-use openraft::{ChangeMembers, Instant, Precondition};
+use openraft::{ChangeMembers, Precondition};
 use skiff_store::error::{ApiError, Error, NodeError, Result};
 use skiff_store::pb::etcdserverpb as pb;
 
 use super::core::{Core, is_voter};
+use super::health;
 use crate::identity;
 use crate::metrics::METRICS;
 use crate::pb::skiff::raft::v1::{MemberChange, MemberChangeReply, member_change::Change};
@@ -69,9 +70,9 @@ async fn add(core: &Arc<Core>, mut urls: Vec<String>, learner: bool) -> Result<(
         }
     } else if core.config.strict_reconfig {
         ready_to_add(&members)?;
-        if !all_connected(core) {
-            return Err(NodeError::UnhealthyCluster.into());
-        }
+    }
+    if core.config.strict_reconfig && !health::may_add(core, learner) {
+        return Err(NodeError::UnhealthyCluster.into());
     }
     let node = MemberNode { peer_urls: urls, wanted_voter: !learner };
     let index = append(core, |_, nodes| {
@@ -88,11 +89,7 @@ async fn remove(core: &Arc<Core>, id: u64) -> Result<u64> {
     };
     if core.config.strict_reconfig && !member.is_learner {
         ready_to_remove(&members, id)?;
-        // A member that is down adds nothing to the quorum: it may go. Of the
-        // others enough must be connected to go on without this one.
-        let rest = members.iter().filter(|m| !m.is_learner && m.id != id);
-        let connected = rest.clone().filter(|m| is_connected(core, m.id)).count();
-        if is_connected(core, id) && connected < rest.count() / 2 + 1 {
+        if !health::may_remove(core, id) {
             return Err(NodeError::UnhealthyCluster.into());
         }
     }
@@ -309,23 +306,6 @@ fn ready_to_promote(members: &[pb::Member], id: u64) -> Result<()> {
         return Err(ApiError::NotEnoughStartedMembers.into());
     }
     Ok(())
-}
-
-/// The member answered lately; this one always has.
-fn is_connected(core: &Core, id: u64) -> bool {
-    if id == core.member_id {
-        return true;
-    }
-    let metrics = core.raft().metrics();
-    let metrics = metrics.borrow_watched();
-    let heartbeats = metrics.heartbeat.as_ref();
-    let answered = heartbeats.and_then(|all| all.get(&id).cloned().flatten());
-    answered.is_some_and(|at| at.elapsed() <= 5 * core.config.election_timeout)
-}
-
-/// All voters that count for the quorum are connected.
-fn all_connected(core: &Core) -> bool {
-    core.membership().voter_ids().all(|id| is_connected(core, id))
 }
 
 /// Entries of the leader's log a member has not got; `None` if unknown.

@@ -11,11 +11,15 @@
 pub(crate) mod bootstrap;
 mod cluster;
 mod config;
+mod contact;
 mod core;
 mod corruption;
 mod differences;
+mod election;
 mod force;
 mod handler;
+mod health;
+mod heartbeat;
 mod leadership;
 mod leases;
 mod log_place;
@@ -75,6 +79,12 @@ impl Node {
         self.core.is_leader()
     }
 
+    /// Narrows the strict reconfiguration check for members that add and remove each other as they start: a peer
+    /// counts as soon as it is connected, and a learner, which costs no quorum, is added whoever is down.
+    pub fn allow_early_reconfiguration(&self) {
+        self.core.health.allows_early.store(true, std::sync::atomic::Ordering::Relaxed);
+    }
+
     /// The last entry of the leader's log that another member has, as far as this
     /// one knows, which must lead for that.
     pub fn replicated(&self, id: u64) -> Option<u64> {
@@ -90,9 +100,8 @@ impl Node {
         }
     }
 
-    /// Waits until this member's name and client URLs are in the replicated
-    /// state: a leader is known and has taken a write. Also ends when the node
-    /// does.
+    /// Waits until this member's name and client URLs, and the cluster version, are in the replicated
+    /// state: a leader is known and has taken a write. Also ends when the node does.
     pub async fn published(&self) {
         let mut published = self.core.published.subscribe();
         let _ = self.core.until_stop(published.wait_for(|published| *published)).await;

@@ -292,8 +292,19 @@ fn try_again(core: &Arc<Core>, mut asks: Vec<Ask>) {
 async fn forward(core: Arc<Core>, to: u64, asks: Vec<Ask>, permit: OwnedSemaphorePermit) {
     let commands = asks.iter().map(|ask| ask.command.clone()).collect();
     let question = Question::Write(CommandBatch { commands });
-    let called = core.call(to, question, core.config.request_timeout()).await;
+    let mut leader = core.watch_leader();
+    let mut call = std::pin::pin!(core.call(to, question, core.config.request_timeout()));
+    let answered = tokio::select! {
+        biased;
+        called = &mut call => Some(called),
+        _ = leader.wait_for(|leader| *leader != to) => None,
+    };
+    // What waits for a silent leader must not hold back the writes to the next one.
     drop(permit);
+    let called = match answered {
+        Some(called) => called,
+        None => call.await,
+    };
     match called {
         Ok(Answer::Write(replies)) => {
             let index = replies.index;

@@ -109,19 +109,27 @@ fn serve(core: &Arc<Core>, index: u64, waiters: Vec<oneshot::Sender<u64>>) {
 
 /// One round: confirms who leads and returns the read index.
 async fn confirm(core: &Arc<Core>) -> Option<u64> {
-    let leader = core.leader();
-    if leader == core.member_id {
-        return leadership::read_index(core, None).await;
-    }
+    let mut watch = core.watch_leader();
+    let leader = *watch.borrow_and_update();
     if leader == 0 {
         // Wakes with the next leader, or soon.
-        let mut watch = core.watch_leader();
         let _ = tokio::time::timeout(Duration::from_millis(200), watch.wait_for(|id| *id != 0)).await;
         return None;
     }
+    tokio::select! {
+        biased;
+        index = confirm_with(core, leader) => index,
+        _ = watch.changed() => None,
+    }
+}
+
+async fn confirm_with(core: &Arc<Core>, leader: u64) -> Option<u64> {
+    if leader == core.member_id {
+        return leadership::read_index(core, None).await;
+    }
     let (asker, term) = leadership::latest_term(core).map_or((0, 0), |term| (core.member_id, term));
     let question = ReadIndex { asker, term };
-    match core.call(leader, Question::ReadIndex(question), core.config.election_timeout).await {
+    match core.call(leader, Question::ReadIndex(question), core.config.rpc_timeout()).await {
         Ok(Answer::ReadIndex(reply)) => Some(reply.index),
         Ok(_) => None,
         Err(error) => {

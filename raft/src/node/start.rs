@@ -14,11 +14,13 @@ use skiff_store::mvcc::{EntryOutcome, Mvcc};
 use tokio::sync::Semaphore;
 
 use super::bootstrap::bootstrap;
+use super::contact::Contact;
 use super::core::{Core, End};
 use super::proposer::{self, Proposer};
 use super::read_index::{self, Reads};
 use super::{
-    Node, NodeConfig, cluster, corruption, force, leases, log_place, membership, quota, tasks, version,
+    Node, NodeConfig, cluster, corruption, election, force, health, heartbeat, leases, log_place, membership,
+    quota, tasks, version,
 };
 use crate::clock::Clock;
 use crate::codec;
@@ -39,8 +41,8 @@ use crate::watch;
 const HEAVY_READS: usize = 8;
 /// How long the log may take to stop; what it acknowledged is durable anyway.
 const SHUTDOWN: Duration = Duration::from_secs(5);
-/// How long a stop may take to hand leadership over.
-const HANDOVER: Duration = Duration::from_secs(1);
+/// How long a stop may take to hand leadership over: three votes are synced one after the other.
+const HANDOVER: Duration = Duration::from_millis(2500);
 
 /// What a node stands on: all of it can be simulated.
 pub struct Parts {
@@ -163,7 +165,8 @@ impl Node {
             lessor,
             tokens,
             peers,
-            started: parts.clock.now(),
+            contact: Contact::new(parts.clock.clone(), config.rpc_timeout()),
+            health: Default::default(),
             clock: parts.clock,
             proposer,
             reads,
@@ -172,7 +175,6 @@ impl Node {
             term: Default::default(),
             learner: AtomicBool::new(false),
             counted: AtomicBool::new(false),
-            heard: Default::default(),
             published: watch::Sender::new(false),
             changing: Default::default(),
             ended: watch::Sender::new(None),
@@ -182,9 +184,11 @@ impl Node {
             config,
         });
         spawn_tasks(&core, queue, read_queue, before);
-        if let Some(members) = start.initial {
-            initialize(&core, members).await?;
-        }
+        let campaigning = match start.initial {
+            Some(members) => initialize(&core, members).await?,
+            None => false,
+        };
+        tokio::spawn(election::run(core.clone(), campaigning));
         Ok(Arc::new(Node {
             tail,
             recovered: Default::default(),
@@ -211,7 +215,10 @@ impl Node {
             core.proposer.finish_forwarded().await;
         }
         core.end(End::Stopped);
-        match tokio::time::timeout(SHUTDOWN, core.raft().shutdown()).await {
+        // In a task of its own: after a shutdown that was cancelled, every call into openraft panics.
+        let raft = core.raft().clone();
+        let shutdown = tokio::spawn(async move { raft.shutdown().await });
+        match tokio::time::timeout(SHUTDOWN, shutdown).await.map(Result::flatten) {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::warn!(%error, "the log did not stop in order"),
             Err(_) => tracing::warn!("the log did not stop in time"),
@@ -267,6 +274,7 @@ fn spawn_tasks(
     tokio::spawn(tasks::observe(core.clone()));
     tokio::spawn(tasks::follow_membership(core.clone(), members));
     tokio::spawn(tasks::ask_if_removed(core.clone()));
+    tokio::spawn(heartbeat::run(core.clone()));
     tokio::spawn(super::vacancy::run(core.clone()));
     tokio::spawn(proposer::run(core.clone(), queue));
     tokio::spawn(read_index::run(core.clone(), reads));
@@ -284,26 +292,25 @@ fn spawn_tasks(
 
 /// Gives an empty log its first membership. All members of a new cluster do
 /// it with the same one, which is safe; one that has a log already does not.
-async fn initialize(core: &Arc<Core>, members: std::collections::BTreeMap<u64, MemberNode>) -> Result<()> {
+/// Answers whether it was empty: this member campaigns then.
+async fn initialize(core: &Arc<Core>, members: std::collections::BTreeMap<u64, MemberNode>) -> Result<bool> {
     match core.raft().initialize(members).await {
-        Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
+        Ok(()) => Ok(true),
+        Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(false),
         Err(e) => Err(Error::Other(format!("initialize the log: {e}"))),
     }
 }
 
-/// Hands leadership to the voter that has most of the log, of those that may have it.
+/// Hands leadership to the connected voter that has most of the log, of those that may have it.
 pub(super) async fn hand_over(core: &Arc<Core>, may: impl Fn(u64) -> bool) {
     use openraft::async_runtime::WatchReceiver;
-    let best = {
-        let metrics = core.raft().metrics();
-        let metrics = metrics.borrow_watched();
-        let voters: Vec<u64> = metrics.membership_config.voter_ids().collect();
-        let progress = metrics.replication.iter().flatten();
-        progress
-            .filter(|(id, at)| **id != core.member_id && at.is_some() && voters.contains(id) && may(**id))
-            .max_by_key(|(_, at)| at.map(|at| at.index))
-            .map(|(id, _)| *id)
-    };
+    let replication = core.raft().metrics().borrow_watched().replication.clone().unwrap_or_default();
+    let voters: Vec<u64> = core.membership().voter_ids().collect();
+    let best = replication
+        .into_iter()
+        .filter(|(id, at)| *id != core.member_id && at.is_some() && voters.contains(id) && may(*id))
+        .max_by_key(|(id, at)| (health::is_connected(core, *id), at.map(|at| at.index)))
+        .map(|(id, _)| id);
     if let Some(to) = best
         && let Err(error) = cluster::transfer(core, to, HANDOVER).await
     {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
+use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
-use openraft::{Instant, ServerState};
 use skiff_store::pb::skiff::v1::{Command, command::Op};
 use tokio::time::MissedTickBehavior;
 
@@ -88,17 +88,15 @@ fn until_next_look(core: &Core, leader: u64) -> Duration {
     if !settled {
         return OBSERVE_TICK;
     }
-    let silence = match leader == core.member_id {
-        true => {
-            core.raft().metrics().borrow_watched().last_quorum_acked.map_or(Duration::ZERO, |at| at.elapsed())
-        }
-        false => core.silence(),
-    };
-    core.config.election_timeout.saturating_sub(silence).max(OBSERVE_TICK)
+    silence_limit(core, leader).saturating_sub(core.contact.silence()).max(OBSERVE_TICK)
 }
 
-/// Who leads, as far as this member can tell: a leader that is silent for an
-/// election timeout, or that has lost its quorum for as long, is none.
+/// After how much silence, of the leader or of this member's quorum, there is no leader.
+fn silence_limit(core: &Core, leader: u64) -> Duration {
+    if leader == core.member_id { core.config.quorum_timeout() } else { core.config.election_timeout }
+}
+
+/// Who leads, as far as this member can tell; 0 for nobody.
 fn look(core: &Core, follows: &mut Option<(u64, u64)>) -> u64 {
     let metrics = core.raft().metrics();
     let metrics = metrics.borrow_watched();
@@ -115,16 +113,19 @@ fn look(core: &Core, follows: &mut Option<(u64, u64)>) -> u64 {
     let Some(leader) = metrics.current_leader else { return 0 };
     if *follows != Some((term, leader)) {
         *follows = Some((term, leader));
-        core.hear();
+        core.contact.touch();
     }
+    let is_recent = core.contact.silence() < silence_limit(core, leader);
     let alive = if leader == core.member_id {
-        let alone = membership.voter_ids().all(|id| id == core.member_id);
-        let acked = metrics.last_quorum_acked.is_some_and(|at| at.elapsed() < core.config.election_timeout);
-        // A fresh leader has until then to hear from its quorum.
-        metrics.state == ServerState::Leader
-            && (alone || acked || core.silence() < core.config.election_timeout)
+        if membership.voter_ids().all(|id| id == core.member_id) {
+            // It is its own quorum.
+            core.contact.touch();
+            metrics.state == ServerState::Leader
+        } else {
+            metrics.state == ServerState::Leader && is_recent
+        }
     } else {
-        core.silence() < core.config.election_timeout
+        is_recent
     };
     if alive { leader } else { 0 }
 }
@@ -204,8 +205,16 @@ pub(crate) async fn ask_if_removed(core: Arc<Core>) {
     }
 }
 
-/// Publishes this member's name and client URLs until they are in the state.
+/// Publishes this member's name and client URLs, and waits for the cluster version.
 pub(crate) async fn publish(core: Arc<Core>) {
+    publish_attributes(&core).await;
+    while core.shared.mvcc.cluster_version().is_empty() {
+        tokio::time::sleep(OBSERVE_TICK).await;
+    }
+    core.published.send_replace(true);
+}
+
+async fn publish_attributes(core: &Arc<Core>) {
     let own = core.config.attributes(core.member_id);
     let mut leader = core.watch_leader();
     loop {
@@ -214,7 +223,6 @@ pub(crate) async fn publish(core: Arc<Core>) {
             m.name == own.name && m.client_ur_ls == own.client_ur_ls
         };
         if known.is_some_and(same) {
-            core.published.send_replace(true);
             return;
         }
         let membership = core.membership();
@@ -225,17 +233,13 @@ pub(crate) async fn publish(core: Arc<Core>) {
             match core.execute(command).await {
                 Ok(_) => {
                     tracing::info!("published this member's attributes to the cluster");
-                    core.published.send_replace(true);
                     return;
                 }
                 Err(error) => tracing::debug!(%error, "cannot publish yet"),
             }
         }
         // A new leader is told at once.
-        let pause = tokio::time::timeout(PUBLISH_PAUSE, leader.changed());
-        if core.until_stop(pause).await.is_none() {
-            return;
-        }
+        let _ = tokio::time::timeout(PUBLISH_PAUSE, leader.changed()).await;
     }
 }
 

@@ -1,9 +1,8 @@
-//! A leader that is known to be gone is replaced sooner than one that is only silent.
+//! Fast failover: a leader that is provably gone is replaced without waiting for the election timeout.
 //!
-//! Nobody votes before the leader's lease is over. Then followers wait for a random time: the leader may just be slow,
-//! and they must not all stand at once. Where nobody takes a connection at its address, as after a crash of its process,
-//! they stand in the order of their ids instead. They ask for pre-votes first (Ongaro's thesis, 9.6), so one that errs
-//! disturbs nobody.
+//! The proof is that its host refuses connections at every peer URL, as after a crash of the process, or that it is no
+//! member any more. A leader that is only silent, or whose host cannot be reached, gets its whole timeout. Each voter
+//! finds the proof for itself, and they campaign in the order of their ids.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,10 +10,15 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver;
 
 use super::core::Core;
+use super::election;
 use crate::pb::skiff::raft::v1::{AskTerm, request::Ask};
 use crate::peer::CallError;
+use crate::types::Vote;
 
-/// Looks for the leader whenever it has been silent for its lease, until the node stops.
+/// After so many missed heartbeats the leader is looked for.
+const MISSED: u32 = 3;
+
+/// Looks for the leader whenever it misses heartbeats, until the node stops.
 pub(super) async fn run(core: Arc<Core>) {
     let work = async {
         loop {
@@ -24,33 +28,45 @@ pub(super) async fn run(core: Arc<Core>) {
     core.until_stop(work).await;
 }
 
-/// Stands for election if it is time; answers when to look again.
+/// Campaigns if the leader is gone; answers when to look again.
 async fn look(core: &Core) -> Duration {
-    let lease = core.config.leader_lease();
-    let Some((leader, place)) = followed(core) else { return lease };
-    // Time for one election. Half of it before the first: the others may have heard the leader a little later.
-    let turn = lease / 5;
-    let left = (lease + turn / 2 + turn * place).saturating_sub(core.silence());
-    if !left.is_zero() {
-        return left;
+    let tick = core.config.tick();
+    let is_missing = || core.contact.has_leader() && core.contact.silence() >= tick * MISSED;
+    let Some((vote, place)) = followed(core).filter(|_| core.contact.has_leader()) else {
+        return tick * MISSED;
+    };
+    if !is_missing() {
+        return (tick * MISSED).saturating_sub(core.contact.silence());
     }
-    let answer = core.call(leader, Ask::Term(AskTerm {}), turn).await;
-    if matches!(answer, Err(CallError::Unreachable(_))) && followed(core) == Some((leader, place)) {
-        tracing::info!(
-            leader = format!("{leader:x}"),
-            "the leader takes no connections; standing for election"
-        );
-        // Fails only where the log has stopped, which others tell.
-        let _ = core.raft().trigger().elect(true).await;
+    let leader = vote.leader_id().voted_for;
+    if !is_gone(core, leader).await || !is_missing() {
+        return tick;
     }
-    lease
+    tracing::info!(leader = format!("{leader:x}"), "the leader is gone; starting an election");
+    core.contact.forget_leader();
+    // A tick is time for one election. Half of one before the first: the others may have heard the leader later.
+    tokio::time::sleep(tick / 2 + tick * place).await;
+    if !core.contact.has_leader() && election::role(core).await.is_ok_and(|role| role.vote == vote) {
+        // Fails only where Raft has stopped, which `observe` reports.
+        let _ = election::campaign(core, vote).await;
+    }
+    tick
 }
 
-/// The leader, and this member's place among the other voters, if it is one of them.
-fn followed(core: &Core) -> Option<(u64, u32)> {
-    let metrics = core.raft().metrics();
+async fn is_gone(core: &Core, leader: u64) -> bool {
+    let Some(node) = core.membership().get_node(&leader).cloned() else { return true };
+    let timeout = core.config.election_timeout;
+    // First on the connection that is there: a live leader is not bothered with new ones.
+    let answer = core.call(leader, Ask::Term(AskTerm {}), timeout).await;
+    matches!(answer, Err(CallError::Unreachable(_) | CallError::Lost(_)))
+        && core.peers.refuses_connections(&node, timeout).await
+}
+
+/// The leader's vote, and this member's place among the other voters, if it is one of them.
+fn followed(core: &Core) -> Option<(Vote, u32)> {
+    let metrics = core.raft().server_metrics();
     let metrics = metrics.borrow_watched();
-    let leader = metrics.current_leader.filter(|leader| *leader == core.leader())?;
+    let leader = metrics.vote.is_committed().then(|| metrics.vote.leader_id().voted_for)?;
     let mut others = metrics.membership_config.membership().voter_ids().filter(|id| *id != leader);
-    others.position(|id| id == core.member_id).map(|place| (leader, place as u32))
+    others.position(|id| id == core.member_id).map(|place| (metrics.vote, place as u32))
 }

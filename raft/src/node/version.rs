@@ -37,7 +37,7 @@ pub(crate) async fn run(core: Arc<Core>) {
             differences.forget();
         }
         let pause =
-            if core.shared.mvcc.cluster_version().is_empty() { Duration::from_millis(100) } else { TICK };
+            if core.shared.mvcc.cluster_version().is_empty() { Duration::from_millis(50) } else { TICK };
         let next = tokio::time::timeout(pause, leader.changed());
         if core.until_stop(next).await.is_none() {
             return;

@@ -1,6 +1,7 @@
 //! The asking side: all peers of this member.
 
 use std::collections::HashMap;
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use async_trait::async_trait;
 use parking_lot::RwLock;
 use tonic::{Code, Status};
 
+use super::connector::dial;
 use super::faults::Faults;
 use super::identity::{Identity, RefusalKind};
 use super::link::{Lane, Link, describe};
@@ -172,6 +174,16 @@ impl PeerClient for Transport {
     async fn call_url(&self, url: &str, request: Request, timeout: Duration) -> Result<Reply, CallError> {
         let url = url.parse::<PeerUrl>().map_err(|error| CallError::Unreachable(error.to_string()))?;
         self.ask(&self.new_link(0, vec![url]), request, timeout).await
+    }
+
+    async fn refuses_connections(&self, node: &MemberNode, timeout: Duration) -> bool {
+        let urls = parse_urls(0, &node.peer_urls);
+        let dials = futures::future::join_all(urls.iter().map(|url| dial(url, self.options.local_address)));
+        let Ok(dialled) = tokio::time::timeout(timeout, dials).await else { return false };
+        let mut kinds = dialled.iter().map(|dialled| dialled.as_ref().err().map(std::io::Error::kind));
+        // A Unix socket's file goes with its process.
+        !urls.is_empty()
+            && kinds.all(|kind| matches!(kind, Some(ErrorKind::ConnectionRefused | ErrorKind::NotFound)))
     }
 
     fn set_members(&self, members: &[(u64, MemberNode)]) {

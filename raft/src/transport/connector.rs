@@ -2,7 +2,7 @@
 
 use std::future::Future;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -13,7 +13,7 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpSocket, TcpStream, lookup_host};
+use tokio::net::{TcpSocket, TcpStream, UnixStream, lookup_host};
 use tokio_rustls::TlsConnector;
 use tower_service::Service;
 
@@ -117,38 +117,47 @@ impl Connector {
             .unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "connecting took too long")))
     }
 
-    async fn dial(&self, url: &PeerUrl) -> io::Result<TcpStream> {
-        let to = (url.host.as_str(), url.port);
-        let Some(from) = self.options.local_address else { return TcpStream::connect(to).await };
-        let unsuitable = format!("no address of this name can be reached from {from}");
-        let mut last = io::Error::new(io::ErrorKind::AddrNotAvailable, unsuitable);
-        for to in lookup_host(to).await?.filter(|to| to.is_ipv4() == from.is_ipv4()) {
-            let socket = if from.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-            socket.bind(SocketAddr::new(from, 0))?;
-            match socket.connect(to).await {
-                Ok(stream) => return Ok(stream),
-                Err(error) => last = error,
-            }
-        }
-        Err(last)
-    }
-
     async fn open(&self, url: &PeerUrl) -> io::Result<Box<dyn PeerIo>> {
-        let tcp = self.dial(url).await?;
-        tcp.set_nodelay(true)?;
+        let socket = dial(url, self.options.local_address).await?;
         if !url.tls {
-            return Ok(Box::new(tcp));
+            return Ok(socket);
         }
         let tls = self.tls.as_ref().ok_or_else(|| {
             io::Error::new(io::ErrorKind::InvalidInput, "peer uses TLS, but no peer TLS is configured here")
         })?;
         let mut config = (*tls.client_config()).clone();
         config.alpn_protocols = vec![b"h2".to_vec()];
-        let name = ServerName::try_from(url.host.clone())
+        let name = if url.is_unix() { "localhost" } else { &url.host };
+        let name = ServerName::try_from(name.to_owned())
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
-        let stream = TlsConnector::from(Arc::new(config)).connect(name, tcp).await?;
+        let stream = TlsConnector::from(Arc::new(config)).connect(name, socket).await?;
         Ok(Box::new(stream))
     }
+}
+
+/// Opens a socket to a peer, from the address `from` if there is one.
+pub(super) async fn dial(url: &PeerUrl, from: Option<IpAddr>) -> io::Result<Box<dyn PeerIo>> {
+    if url.is_unix() {
+        return Ok(Box::new(UnixStream::connect(&url.host).await?));
+    }
+    let tcp = dial_tcp((&url.host, url.port), from).await?;
+    tcp.set_nodelay(true)?;
+    Ok(Box::new(tcp))
+}
+
+async fn dial_tcp(to: (&str, u16), from: Option<IpAddr>) -> io::Result<TcpStream> {
+    let Some(from) = from else { return TcpStream::connect(to).await };
+    let unsuitable = format!("no address of this name can be reached from {from}");
+    let mut last = io::Error::new(io::ErrorKind::AddrNotAvailable, unsuitable);
+    for to in lookup_host(to).await?.filter(|to| to.is_ipv4() == from.is_ipv4()) {
+        let socket = if from.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+        socket.bind(SocketAddr::new(from, 0))?;
+        match socket.connect(to).await {
+            Ok(stream) => return Ok(stream),
+            Err(error) => last = error,
+        }
+    }
+    Err(last)
 }
 
 impl Service<Uri> for Connector {

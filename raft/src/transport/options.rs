@@ -40,6 +40,20 @@ pub struct TransportOptions {
     pub snapshot_chunk_bytes: usize,
 }
 
+impl TransportOptions {
+    /// The defaults, stretched so that no connection is given up on a link or a peer that this election timeout bears.
+    #[must_use]
+    pub fn for_election_timeout(timeout: Duration) -> Self {
+        let default = Self::default();
+        TransportOptions {
+            // A TLS handshake takes two round trips and more.
+            connect_timeout: default.connect_timeout + 2 * timeout,
+            keepalive_timeout: default.keepalive_timeout.max(timeout),
+            ..default
+        }
+    }
+}
+
 impl Default for TransportOptions {
     fn default() -> Self {
         TransportOptions {

@@ -5,15 +5,15 @@ use std::str::FromStr;
 
 use http::Uri;
 
-/// Where a member listens for its peers: `http://host:port` or
-/// `https://host:port`.
+/// Where a member listens for its peers: `http://host:port`, `https://host:port`, `unix://path` or
+/// `unixs://path`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerUrl {
     /// TLS is used.
     pub tls: bool,
-    /// Name or address, without the brackets of an IPv6 address.
+    /// Name or address, without the brackets of an IPv6 address; of a Unix socket its path.
     pub host: String,
-    /// Port.
+    /// Port; 0 for a Unix socket.
     pub port: u16,
 }
 
@@ -27,21 +27,31 @@ pub struct InvalidPeerUrl {
     pub reason: &'static str,
 }
 
+impl PeerUrl {
+    pub(crate) fn is_unix(&self) -> bool {
+        self.port == 0
+    }
+}
+
 impl FromStr for PeerUrl {
     type Err = InvalidPeerUrl;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let invalid = |reason| InvalidPeerUrl { url: text.to_owned(), reason };
+        if let Some((scheme @ ("unix" | "unixs"), path)) = text.split_once("://") {
+            let url = PeerUrl { tls: scheme == "unixs", host: path.to_owned(), port: 0 };
+            return if path.is_empty() { Err(invalid("the socket's path is missing")) } else { Ok(url) };
+        }
         let uri: Uri = text.parse().map_err(|_| invalid("not a URL"))?;
         let tls = match uri.scheme_str() {
             Some("http") => false,
             Some("https") => true,
-            _ => return Err(invalid("the scheme must be http or https")),
+            _ => return Err(invalid("the scheme must be http, https, unix or unixs")),
         };
         let host =
             uri.host().filter(|host| !host.is_empty()).ok_or_else(|| invalid("the host is missing"))?;
         let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
-        let port = uri.port_u16().ok_or_else(|| invalid("the port is missing"))?;
+        let port = uri.port_u16().filter(|port| *port != 0).ok_or_else(|| invalid("the port is missing"))?;
         if !matches!(uri.path(), "" | "/") {
             return Err(invalid("a path is not allowed"));
         }
@@ -52,7 +62,9 @@ impl FromStr for PeerUrl {
 impl fmt::Display for PeerUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let scheme = if self.tls { "https" } else { "http" };
-        if self.host.contains(':') {
+        if self.is_unix() {
+            write!(f, "{}://{}", if self.tls { "unixs" } else { "unix" }, self.host)
+        } else if self.host.contains(':') {
             write!(f, "{scheme}://[{}]:{}", self.host, self.port)
         } else {
             write!(f, "{scheme}://{}:{}", self.host, self.port)
@@ -66,7 +78,13 @@ mod tests {
 
     #[test]
     fn reads_and_writes_urls() {
-        for text in ["http://10.0.0.1:2380", "https://node.example:1", "http://[::1]:2380"] {
+        for text in [
+            "http://10.0.0.1:2380",
+            "https://node.example:1",
+            "http://[::1]:2380",
+            "unix://localhost:2380",
+            "unixs:///run/a",
+        ] {
             assert_eq!(text.parse::<PeerUrl>().unwrap().to_string(), text);
         }
         assert_eq!("https://[::1]:2380".parse::<PeerUrl>().unwrap().host, "::1");
@@ -74,9 +92,17 @@ mod tests {
 
     #[test]
     fn refuses_what_cannot_be_dialled() {
-        for text in
-            ["", "localhost:2380", "ftp://a:1", "http://a", "http://a:1/path", "http://:1", "http://a:99999"]
-        {
+        for text in [
+            "",
+            "localhost:2380",
+            "ftp://a:1",
+            "http://a",
+            "http://a:1/path",
+            "http://:1",
+            "http://a:99999",
+            "http://a:0",
+            "unix://",
+        ] {
             assert!(text.parse::<PeerUrl>().is_err(), "{text}");
         }
     }
