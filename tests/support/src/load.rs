@@ -106,6 +106,8 @@ impl Load {
                 index,
                 pause: options.pause,
                 connections: Vec::new(),
+                last: None,
+                avoided: None,
                 version: Vec::new(),
             };
             clients.push(if index < options.writers {
@@ -200,14 +202,29 @@ struct Agent {
     index: u64,
     pause: Duration,
     connections: Vec<(String, Client)>,
+    /// Where the last call went, and when.
+    last: Option<(String, Instant)>,
+    /// A server that let a call run into its deadline, and until when it is left alone. Otherwise the rate of writes
+    /// beside a server that is unplugged would be the deadline's and not the cluster's.
+    avoided: Option<(String, Instant)>,
     /// Last mod revision seen of each shared key.
     version: Vec<i64>,
 }
 
 impl Agent {
     fn client(&mut self) -> Client {
-        let addresses = lock(&self.shared.addresses).clone();
+        let mut addresses = lock(&self.shared.addresses).clone();
+        if let Some((address, _)) = self.last.take().filter(|(_, since)| since.elapsed() >= CALL_DEADLINE) {
+            self.avoided = Some((address, Instant::now() + CALL_DEADLINE));
+        }
+        if let Some((avoided, until)) = &self.avoided
+            && Instant::now() < *until
+            && addresses.iter().any(|address| address != avoided)
+        {
+            addresses.retain(|address| address != avoided);
+        }
         let address: String = self.rng.pick(&addresses).clone();
+        self.last = Some((address.clone(), Instant::now()));
         if let Some((_, client)) = self.connections.iter().find(|(known, _)| *known == address) {
             return client.clone();
         }
