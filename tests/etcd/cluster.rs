@@ -5,7 +5,9 @@ use std::time::{Duration, Instant};
 use skiff_test_support::cluster::retry;
 use skiff_test_support::load::{Load, LoadOptions, history};
 use skiff_test_support::pb::etcdserverpb::*;
-use skiff_test_support::{Client, Cluster, ClusterOptions, Member, Program, Scratch, history as checks};
+use skiff_test_support::{
+    Client, Cluster, ClusterOptions, Member, MemberOptions, Program, Scratch, history as checks,
+};
 use tonic::{Code, Status};
 
 fn subject() -> Program {
@@ -106,6 +108,27 @@ async fn another_member_leads_when_the_leader_is_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn peers_talk_over_unix_sockets() {
+    let scratch = Scratch::new("unix-peers");
+    let url = |name: &str| format!("unix://{}", scratch.path().join(format!("{name}.sock")).display());
+    let mut started = ["m1", "m2"].map(|name| {
+        let mut options = MemberOptions::single(subject(), &scratch.path().join(name))
+            .flag(&format!("--listen-peer-urls={}", url(name)))
+            .flag(&format!("--initial-advertise-peer-urls={}", url(name)));
+        options.name = name.to_owned();
+        options.initial_cluster = format!("m1={},m2={}", url("m1"), url("m2"));
+        let mut member = Member::new(options);
+        member.start().expect("it starts");
+        member
+    });
+    for member in &mut started {
+        member.ready().await.expect("two members are a quorum");
+    }
+    started[0].client().put(put("k", "v")).await.expect("a write");
+    assert_eq!(started[1].client().range(get("k")).await.expect("a read").count, 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leadership_moves_on_request() {
     let scratch = Scratch::new("move-leader");
     let cluster = three(&scratch).await;
@@ -171,7 +194,7 @@ async fn a_learner_is_added_promoted_and_removed() {
     fresh.put(put("k", "w")).await.expect("a voter takes writes");
     assert!(members(&client).await.iter().all(|member| !member.is_learner));
     cluster.check_hashes().await.expect("all members hold the same state");
-    client.member_remove(MemberRemoveRequest { id }).await.expect("it is removed");
+    retry(|| client.member_remove(MemberRemoveRequest { id })).await.expect("it is removed");
     assert_eq!(members(&client).await.len(), 3);
     cluster.members[index].wait_exit(Duration::from_secs(60)).await.expect("a removed member ends");
     client.put(put("k", "x")).await.expect("the rest goes on");

@@ -1,5 +1,8 @@
 //! Three servers that are written to, and lose one of them, or all.
 
+use std::time::Duration;
+
+use rustix::process::Signal;
 use skiff_test_support::{Scratch, settings};
 
 use super::faults::{cut_off, reconnect, slow_disk};
@@ -94,6 +97,25 @@ fn writes_go_on_while_a_disk_is_slow() {
         drop(slow);
         heals(&traffic, &mut hosts, index, pid);
     }
+    traffic.end();
+}
+
+/// K3s gives its leader five seconds.
+#[test]
+fn a_leader_that_pauses_for_three_seconds_stays() {
+    let scratch = Scratch::new("drills");
+    let lab = Lab::new(scratch.path());
+    let hosts = cluster(&lab, 3);
+    let traffic = Traffic::start(&lab, &hosts);
+    traffic.goes_on("nothing is wrong");
+    let leader = traffic.leader();
+    let term = || traffic.status(leader).expect("a status").raft_term;
+    let before = term();
+    hosts[leader].signal(Signal::STOP);
+    std::thread::sleep(Duration::from_secs(3));
+    hosts[leader].signal(Signal::CONT);
+    traffic.goes_on("the leader is awake again");
+    assert_eq!(term(), before);
     traffic.end();
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use skiff_store::{Cluster as _, Store};
 
-use crate::harness::{Cluster, get, put, until};
+use crate::harness::{Cluster, get, once_healthy, put, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn any_member_takes_any_request() {
@@ -161,7 +161,7 @@ async fn a_dead_learner_does_not_hold_back_the_log_of_a_sole_voter() {
     .await;
     cluster.published().await;
     let url = cluster.next_url();
-    cluster.node(0).add(vec![url], true).await.unwrap();
+    once_healthy(async || cluster.node(0).add(vec![url.clone()], true).await).await.unwrap();
     let learner = cluster.join().await;
     put(cluster.node(0), "k", "v").await.unwrap();
     until("the learner to have it", || cluster.node(learner).status().revision >= 2).await;

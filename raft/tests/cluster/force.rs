@@ -4,7 +4,7 @@ use skiff_raft::disk::Fault;
 use skiff_raft::node::End;
 use skiff_store::{Cluster as _, Store};
 
-use crate::harness::{Cluster, get, put, until};
+use crate::harness::{Cluster, get, once_healthy, put, until};
 
 const KEYS: usize = 60;
 
@@ -53,7 +53,7 @@ async fn a_survivor_goes_on_alone_and_grows_again() {
     let mut fresh = Vec::new();
     for _ in 0..2 {
         let url = cluster.next_url();
-        cluster.node(2).add(vec![url], false).await.unwrap();
+        once_healthy(async || cluster.node(2).add(vec![url.clone()], false).await).await.unwrap();
         fresh.push(cluster.join().await);
     }
     let revision = cluster.node(2).status().revision;
@@ -83,7 +83,7 @@ async fn a_start_without_the_flag_arms_it_again() {
     cluster.boot(2).await;
     let url = cluster.next_url();
     cluster.published().await;
-    cluster.node(2).add(vec![url], false).await.unwrap();
+    once_healthy(async || cluster.node(2).add(vec![url.clone()], false).await).await.unwrap();
     let second = cluster.join().await;
     until("its vote", || !cluster.node(second).status().is_learner).await;
     cluster.stop(2).await;

@@ -67,6 +67,16 @@ impl Cluster {
 
     /// Starts a new cluster whose settings `tune` changes.
     pub(crate) async fn start_tuned(count: usize, tune: fn(&mut NodeConfig)) -> Self {
+        let mut cluster = Self::prepared(count, tune);
+        for index in 0..count {
+            cluster.boot(index).await;
+        }
+        cluster.leader().await;
+        cluster
+    }
+
+    /// The members of a new cluster, none of them started.
+    pub(crate) fn prepared(count: usize, tune: fn(&mut NodeConfig)) -> Self {
         if std::env::var_os("SKIFF_TEST_LOG").is_some() {
             let _ =
                 tracing_subscriber::fmt().with_max_level(tracing::Level::INFO).with_ansi(false).try_init();
@@ -76,10 +86,6 @@ impl Cluster {
         for _ in 0..count {
             cluster.prepare(initial.clone(), InitialState::New);
         }
-        for index in 0..count {
-            cluster.boot(index).await;
-        }
-        cluster.leader().await;
         cluster
     }
 
@@ -311,4 +317,19 @@ pub(crate) async fn get(node: &Node, key: &str, serializable: bool) -> Result<Op
     let key = Bytes::copy_from_slice(key.as_bytes());
     let reply = node.range(pb::RangeRequest { key, serializable, ..Default::default() }).await?;
     Ok(reply.kvs.first().map(|kv| String::from_utf8_lossy(&kv.value).into_owned()))
+}
+
+/// Repeats a change of the membership while the strict reconfiguration check finds the connections too young.
+pub(crate) async fn once_healthy<T>(mut change: impl AsyncFnMut() -> Result<T>) -> Result<T> {
+    let deadline = tokio::time::Instant::now() + PATIENCE;
+    loop {
+        match change().await {
+            Err(skiff_store::Error::Node(skiff_store::NodeError::UnhealthyCluster))
+                if tokio::time::Instant::now() < deadline =>
+            {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+            done => return done,
+        }
+    }
 }

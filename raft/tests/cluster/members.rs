@@ -1,10 +1,10 @@
 //! Members that come and go.
 
-use skiff_raft::node::End;
+use skiff_raft::node::{End, InitialState};
 use skiff_store::pb::etcdserverpb::DowngradeRequest;
 use skiff_store::{ApiError, Cluster as _, Error, NodeError, Store};
 
-use crate::harness::{Cluster, get, put, until};
+use crate::harness::{Cluster, get, once_healthy, put, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_know_each_other() {
@@ -59,7 +59,8 @@ async fn a_learner_joins_catches_up_and_is_promoted() {
         put(cluster.node(leader), &format!("k{i}"), "v").await.unwrap();
     }
     let url = cluster.next_url();
-    let (added, members) = cluster.node(leader).add(vec![url.clone()], true).await.unwrap();
+    let (added, members) =
+        once_healthy(async || cluster.node(leader).add(vec![url.clone()], true).await).await.unwrap();
     assert!(added.is_learner);
     assert_eq!(members.len(), 4);
     let again = cluster.node(leader).add(vec![url], true).await;
@@ -93,7 +94,7 @@ async fn an_added_member_counts_from_its_first_answer() {
     put(cluster.node(0), "k", "v").await.unwrap();
     cluster.published().await;
     let url = cluster.next_url();
-    cluster.node(0).add(vec![url], false).await.unwrap();
+    once_healthy(async || cluster.node(0).add(vec![url.clone()], false).await).await.unwrap();
     let new = cluster.join().await;
     assert_eq!(get(cluster.node(new), "k", false).await.unwrap().as_deref(), Some("v"));
     let leader = cluster.leader().await;
@@ -110,7 +111,8 @@ async fn a_single_member_grows_to_three_and_shrinks_again() {
     cluster.published().await;
     for size in 2..=3 {
         let url = cluster.next_url();
-        let (added, _) = cluster.node(0).add(vec![url], false).await.unwrap();
+        let (added, _) =
+            once_healthy(async || cluster.node(0).add(vec![url.clone()], false).await).await.unwrap();
         assert!(!added.is_learner);
         // It has not started: the others go on without it.
         for _ in 0..300 {
@@ -127,7 +129,7 @@ async fn a_single_member_grows_to_three_and_shrinks_again() {
     let leader = cluster.leader().await;
     let leaves = (leader + 1) % 3;
     let id = cluster.node(leaves).id();
-    let left = cluster.node(leader).remove(id).await.unwrap();
+    let left = once_healthy(async || cluster.node(leader).remove(id).await).await.unwrap();
     assert_eq!(left.len(), 2);
     put(cluster.node(leader), "after", "v").await.unwrap();
     let gone = cluster.node(leader).remove(id).await;
@@ -150,7 +152,7 @@ async fn a_removed_leader_steps_down_and_the_rest_goes_on() {
     let leader = cluster.leader().await;
     let id = cluster.node(leader).id();
     put(cluster.node(leader), "k", "v").await.unwrap();
-    cluster.node((leader + 1) % 3).remove(id).await.unwrap();
+    once_healthy(async || cluster.node((leader + 1) % 3).remove(id).await).await.unwrap();
     let next = cluster.leader_other_than(Some(leader)).await;
     put(cluster.node(next), "k", "w").await.unwrap();
     assert_eq!(cluster.node(next).members(true).await.unwrap().len(), 2);
@@ -165,8 +167,85 @@ async fn a_member_that_lost_its_data_does_not_begin_anew() {
     let lost = (leader + 1) % 3;
     cluster.stop(lost).await;
     cluster.wipe(lost);
-    let error = cluster.try_boot(lost).await.err().expect("refused");
-    assert!(error.to_string().contains("already been bootstrapped"), "{error}");
+    for state in [InitialState::New, InitialState::Existing] {
+        cluster.members[lost].config.initial_state = state;
+        let error = cluster.try_boot(lost).await.err().expect("refused");
+        assert!(error.to_string().contains("already been bootstrapped"), "{state:?}: {error}");
+    }
+    cluster.end().await;
+}
+
+/// Nobody is there to refuse its start, and with a member that lags it would be a quorum.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_lost_its_data_elects_nobody() {
+    let mut cluster = Cluster::start(3).await;
+    cluster.published().await;
+    let leader = cluster.leader().await;
+    let (lost, lagging) = ((leader + 1) % 3, (leader + 2) % 3);
+    until("all names everywhere", || {
+        let members = futures::executor::block_on(cluster.node(lagging).members(false)).unwrap();
+        members.iter().all(|member| !member.name.is_empty())
+    })
+    .await;
+    cluster.stop(lagging).await;
+    put(cluster.node(leader), "acknowledged", "v").await.unwrap();
+    cluster.crash(leader).await;
+    cluster.crash(lost).await;
+    cluster.wipe(lost);
+    cluster.boot(lost).await;
+    cluster.boot(lagging).await;
+    let refused = put(cluster.node(lagging), "later", "v").await;
+    assert!(refused.is_err(), "{refused:?}");
+    cluster.boot(leader).await;
+    cluster.leader().await;
+    assert_eq!(get(cluster.node(lagging), "acknowledged", false).await.unwrap().as_deref(), Some("v"));
+    cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_initial_member_that_starts_late_has_its_vote() {
+    let mut cluster = Cluster::prepared(3, |_| ());
+    cluster.boot(0).await;
+    cluster.boot(1).await;
+    let leader = cluster.leader().await;
+    put(cluster.node(leader), "k", "v").await.unwrap();
+    cluster.crash(leader).await;
+    cluster.boot(2).await;
+    cluster.leader_other_than(Some(leader)).await;
+    assert_eq!(get(cluster.node(2), "k", false).await.unwrap().as_deref(), Some("v"));
+    cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_strict_check_wants_a_quorum_that_has_been_connected_for_a_while() {
+    let begun = std::time::Instant::now();
+    let mut cluster = Cluster::start(3).await;
+    cluster.published().await;
+    let leader = cluster.leader().await;
+    let url = || vec!["http://10.9.9.9:1".to_owned()];
+    let (learner, _) = once_healthy(async || cluster.node(leader).add(url(), true).await).await.unwrap();
+    assert!(begun.elapsed().as_secs() >= 5, "a learner was added after {:?}", begun.elapsed());
+    cluster.node(leader).remove(learner.id).await.unwrap();
+
+    let (down, up) = ((leader + 1) % 3, (leader + 2) % 3);
+    cluster.crash(down).await;
+    // Until its heartbeats are missed.
+    while let Ok((learner, _)) = cluster.node(leader).add(url(), true).await {
+        cluster.node(leader).remove(learner.id).await.unwrap();
+        assert!(begun.elapsed().as_secs() < 60, "learners are added although a voter is down");
+        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+    }
+    let refused = [
+        cluster.node(leader).add(url(), true).await.err(),
+        cluster.node(leader).add(url(), false).await.err(),
+        cluster.node(leader).remove(cluster.node(up).id()).await.err(),
+    ];
+    assert!(
+        refused.iter().all(|e| matches!(e, Some(Error::Node(NodeError::UnhealthyCluster)))),
+        "{refused:?}"
+    );
+    cluster.node(leader).allow_early_reconfiguration();
+    cluster.node(leader).add(url(), true).await.unwrap();
     cluster.end().await;
 }
 

@@ -126,6 +126,10 @@ impl PeerClient for Endpoint {
         let to = self.wires.by_url(url).ok_or_else(|| CallError::Unreachable("nobody".into()))?;
         Ok(to.call(request).await)
     }
+
+    async fn refuses_connections(&self, node: &MemberNode, _timeout: Duration) -> bool {
+        node.peer_urls.iter().all(|url| self.wires.by_url(url).is_none())
+    }
 }
 
 impl RaftNetworkFactory<TypeConfig> for Endpoint {

@@ -6,7 +6,7 @@ use skiff_store::pb::skiff::v1::auth_change::Change;
 use skiff_store::pb::skiff::v1::{AuthChange, Authenticate, UserAdd};
 use skiff_store::{ApiError, Cluster as _, Error, Store, StoreExt, Write};
 
-use crate::harness::{Cluster, put, until};
+use crate::harness::{Cluster, once_healthy, put, until};
 
 /// Keeps so little of the log that a member that was away needs a snapshot.
 fn forgetful(config: &mut NodeConfig) {
@@ -96,7 +96,7 @@ async fn a_learner_has_the_leaders_hashes() {
         .unwrap();
     cluster.published().await;
     let url = cluster.next_url();
-    cluster.node(0).add(vec![url], true).await.unwrap();
+    once_healthy(async || cluster.node(0).add(vec![url.clone()], true).await).await.unwrap();
     let learner = cluster.join().await;
     for round in 1..3 {
         write_much(cluster.node(0), round).await;

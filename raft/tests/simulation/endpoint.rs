@@ -98,6 +98,15 @@ impl PeerClient for Endpoint {
         };
         self.net.ask(letter, work).await
     }
+
+    async fn refuses_connections(&self, node: &MemberNode, timeout: Duration) -> bool {
+        let Some(to) = node.peer_urls.first().and_then(|url| machine(url)) else { return false };
+        let letter = Letter { from: self.at, to, what: "dial", timeout, may_double: false, bulk: 0 };
+        matches!(
+            self.net.ask(letter, |_| std::future::ready(()).boxed()).await,
+            Err(CallError::Unreachable(_))
+        )
+    }
 }
 
 impl RaftNetworkFactory<TypeConfig> for Endpoint {

@@ -7,8 +7,12 @@ use crate::schedule::{Event, Fault, Schedule};
 use crate::trace::Trace;
 use crate::world::World;
 
-/// The earliest end of a follower's own timer: the lease and the shortest wait, from a heartbeat ago.
-const TIMER: Millis = 500 + 250 - 100;
+/// The earliest end of a follower's election timer, from a heartbeat ago.
+const TIMER: Millis = 1000 - 100;
+/// Its latest end, and a round of pre-votes that came too early.
+const LATEST: Millis = 2000 + 500;
+/// Three missed heartbeats, and a turn for each of two voters.
+const FAST: Millis = 300 + 200;
 
 /// From a fault of the leader of three until another one leads.
 fn vacancy(seed: u64, fault: fn(usize) -> Fault) -> Millis {
@@ -29,6 +33,15 @@ fn a_leader_that_is_gone_is_not_waited_for_as_a_silent_one_is() {
     for seed in 0..5 {
         let gone = vacancy(seed, Fault::Kill);
         let silent = vacancy(seed, |machine| Fault::Pause(machine, Pause::Process));
-        assert!(gone < TIMER && TIMER <= silent, "seed {seed}: {gone} ms and {silent} ms");
+        assert!(gone < FAST && (TIMER..LATEST).contains(&silent), "seed {seed}: {gone} ms and {silent} ms");
+    }
+}
+
+#[test]
+fn a_leader_that_cannot_be_reached_is_not_taken_for_gone() {
+    let isolate = |leader| Fault::Cut((0..3).flat_map(|other| [(leader, other), (other, leader)]).collect());
+    for seed in 0..3 {
+        let unreachable = vacancy(seed, isolate);
+        assert!((TIMER..LATEST).contains(&unreachable), "seed {seed}: {unreachable} ms");
     }
 }

@@ -80,6 +80,8 @@ pub(crate) struct Machine {
     paused: Option<(Millis, Millis, Pause)>,
     /// Milliseconds until a blocking call is done, about.
     pub(crate) disk_delay: u32,
+    /// The time from one sync of the log to the next, and until when.
+    pub(crate) slow_sync: (Millis, Millis),
     /// Where it is to lose its power.
     pub(crate) fuse: Option<Fuse>,
     /// For how long it is down, where it has lost its power there.
@@ -115,6 +117,7 @@ impl Machine {
             credit: 0,
             paused: None,
             disk_delay: 1,
+            slow_sync: (1, 0),
             fuse: None,
             down: None,
             running: None,
@@ -254,7 +257,10 @@ impl Machine {
         }
         let running = self.running.as_mut()?;
         let (random, delay) = (&mut self.random, self.disk_delay);
+        let (period, until) = self.slow_sync;
+        let is_syncing = now < until && !(now + self.seed % period).is_multiple_of(period);
         let turn = |name: &'static str| match name {
+            "wal-writer" if is_syncing => false,
             "wal-writer" | "blocking" => random.random_ratio(1, delay.max(1)),
             _ => random.random_ratio(3, 4),
         };

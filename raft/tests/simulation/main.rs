@@ -26,6 +26,7 @@ mod oracle;
 mod planted;
 mod run;
 mod schedule;
+mod steady;
 mod trace;
 mod world;
 

@@ -75,6 +75,8 @@ struct Inner {
     /// Links that carry nothing, from and to, with the end of that.
     cuts: Vec<(Millis, Vec<(usize, usize)>)>,
     noises: Vec<(Millis, Noise)>,
+    /// What each message takes at least, and until when.
+    latency: (Millis, Millis),
     snapshots: usize,
 }
 
@@ -87,6 +89,7 @@ impl Net {
             parcels: BTreeMap::new(),
             cuts: Vec::new(),
             noises: Vec::new(),
+            latency: (0, 0),
             snapshots: 0,
         };
         Arc::new(Self { trace, repeats, inner: Mutex::new(inner) })
@@ -102,11 +105,17 @@ impl Net {
         self.inner.lock().noises.push((until, noise));
     }
 
+    /// Makes all links slow until then.
+    pub(crate) fn slow_down(&self, latency: Millis, until: Millis) {
+        self.inner.lock().latency = (latency, until);
+    }
+
     /// Ends all faults.
     pub(crate) fn heal(&self) {
         let mut inner = self.inner.lock();
         inner.cuts.clear();
         inner.noises.clear();
+        inner.latency = (0, 0);
     }
 
     /// Snapshots that arrived.
@@ -137,7 +146,8 @@ impl Net {
         let mut inner = self.inner.lock();
         let noise = inner.noise();
         let lost = inner.random.random_range(0..100) < noise.lost;
-        let delay = 1 + inner.random.random_range(0..=1 + noise.delay + letter.bulk);
+        let latency = if inner.now < inner.latency.1 { inner.latency.0 } else { 0 };
+        let delay = 1 + latency + inner.random.random_range(0..=1 + noise.delay + letter.bulk);
         let due = inner.now + delay;
         self.trace.note(format_args!("{} {}>{} {what} +{delay} {lost}", inner.now, parcel.from, parcel.to));
         if !lost {

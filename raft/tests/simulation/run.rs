@@ -37,7 +37,7 @@ thread_local! {
     static PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-fn listen_to_panics() {
+pub(crate) fn listen_to_panics() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
         let before = std::panic::take_hook();
@@ -85,7 +85,7 @@ pub(crate) fn run(
 }
 
 /// A millisecond, and a look at what it brought.
-fn step(world: &mut World) -> Result<(), String> {
+pub(crate) fn step(world: &mut World) -> Result<(), String> {
     world.tick();
     if world.now.is_multiple_of(COMPARE) {
         compare_logs(world)?;

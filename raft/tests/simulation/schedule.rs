@@ -21,6 +21,8 @@ pub(crate) enum Fault {
     /// Nothing goes from the first to the second machine of each pair.
     Cut(Vec<(usize, usize)>),
     Noise(Noise),
+    /// Every message takes so much longer.
+    Latency(Millis),
     /// The power goes, where told so only after that many more changes of the disk.
     PowerCut(usize, Option<u32>),
     /// The power goes in the middle of something, after so many times that it does not.
@@ -33,6 +35,8 @@ pub(crate) enum Fault {
     /// The clock runs too fast by this many parts in a thousand.
     Haste(usize, i64),
     SlowDisk(usize, u32),
+    /// The log is synced once in so many milliseconds.
+    SlowSync(usize, Millis),
     /// So many syncs and writes fail.
     BadDisk(usize, u32, u32),
     FullDisk(usize),
@@ -85,6 +89,14 @@ impl Schedule {
                 Event { at, span, fault: fault(kind, machines, &mut random) }
             })
             .collect();
+        // Some clusters are slow all along.
+        let lasting = |fault| Event { at: 0, span: TROUBLE, fault };
+        match random.random_range(0..6) {
+            0 => events.push(lasting(Fault::Latency(random.random_range(20..100)))),
+            1 => events
+                .extend((0..machines).map(|at| lasting(Fault::SlowSync(at, random.random_range(20..250))))),
+            _ => {}
+        }
         events.sort_by_key(|event| event.at);
         Self { machines, first, events }
     }

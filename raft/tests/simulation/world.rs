@@ -325,6 +325,8 @@ impl World {
         match &event.fault {
             Fault::Cut(links) => self.net.cut(links.clone(), now + span),
             Fault::Noise(noise) => self.net.disturb(*noise, now + span),
+            Fault::Latency(latency) => self.net.slow_down(*latency, now + span),
+            Fault::SlowSync(index, period) => self.machines[*index].slow_sync = (*period, now + span),
             Fault::PowerCut(index, None) => self.do_later(Later::PowerCut(*index, span)),
             Fault::PowerCut(index, Some(writes)) => {
                 self.machines[*index].disk().inject(DiskFault::LosePowerAfter(*writes));
@@ -415,6 +417,7 @@ impl World {
             self.do_later(Later::RightTime(index));
             self.machines[index].resume(self.now);
             self.machines[index].fuse = None;
+            self.machines[index].slow_sync = (1, 0);
             if self.machines[index].is_member() {
                 self.boot(index);
             }
