@@ -1,17 +1,23 @@
-//! Finds out who asks.
+//! Finds out who asks. Upstream: pkg/kubeapiserver/authenticator.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use axum::http::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL};
 use axum::http::{Extensions, HeaderMap, HeaderName, HeaderValue};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use parking_lot::{Mutex, RwLock};
 use percent_encoding::percent_decode_str;
 use skiff_streaming::websocket;
 
 use super::bootstrap::{self, BootstrapToken};
-use super::tokens::{Bound, Shown};
-use super::{Authorizer, Question, Tokens, User};
+use super::config::{ConfigFile, files};
+use super::jwt::Jwt;
+use super::oidc::Issuers;
+use super::service_accounts::Validator;
+use super::token::{Authenticated, TokenError, intersection};
+use super::{AuthenticationConfig, Authorizer, Question, Tokens, User};
 use crate::engine::{Engine, Target};
 use crate::error::{Error, Result};
 use crate::object;
@@ -20,8 +26,12 @@ use crate::resource::Registry;
 /// The most groups or notes that somebody may take on.
 const MAX_TAKEN: usize = 100;
 const EXTRA: &str = "impersonate-extra-";
-/// What load balancers ask without showing who they are. As with K3s, nothing else is anybody's.
-const HEALTH: [&str; 3] = ["/healthz", "/livez", "/readyz"];
+/// A longer bearer token is not looked at.
+const MAX_TOKEN_BYTES: usize = 64 << 10;
+/// Between two readings of the file of `authentication-config`.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+/// Between two lines in the log about rejected tokens, which anybody can send.
+const LOG_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Who a client is by the certificate that it showed, and that the port has verified. Whoever
 /// serves the API puts it among the extensions of a request.
@@ -37,13 +47,86 @@ pub struct Certified {
 pub struct Authenticator {
     tokens: Arc<Tokens>,
     registry: Arc<Registry>,
+    validator: Validator,
+    config: AuthenticationConfig,
+    /// Those of `config`, until its file changes.
+    oidc: RwLock<Issuers>,
+    last_logged: Mutex<Option<Instant>>,
+}
+
+/// What came of a bearer token.
+pub(crate) enum Review {
+    Accepted(Authenticated),
+    /// With the text for a TokenReview's `status.error`.
+    Rejected(String),
 }
 
 impl Authenticator {
     /// Believes these tokens, and certificates that the port has checked.
     #[must_use]
     pub fn new(tokens: Arc<Tokens>, registry: Arc<Registry>) -> Authenticator {
-        Authenticator { tokens, registry }
+        Authenticator::with_config(tokens, registry, &AuthenticationConfig::default())
+    }
+
+    /// As [`Authenticator::new`], with flags. `tokens` come from [`Tokens::with_config`] with the same flags, and
+    /// [`Authenticator::run`] must be polled.
+    #[must_use]
+    pub fn with_config(
+        tokens: Arc<Tokens>,
+        registry: Arc<Registry>,
+        config: &AuthenticationConfig,
+    ) -> Authenticator {
+        Authenticator {
+            tokens,
+            validator: Validator { registry: registry.clone(), lookup: config.service_account_lookup },
+            registry,
+            config: config.clone(),
+            oidc: RwLock::new(config.oidc.clone()),
+            last_logged: Mutex::default(),
+        }
+    }
+
+    /// Keeps the OIDC issuers' keys fresh and reloads the file of `authentication-config`, for as long as it is
+    /// polled. It ends at once where there is neither.
+    pub async fn run(&self) {
+        let file = self.config.file.as_ref();
+        if file.is_none() && self.config.oidc.is_empty() {
+            return;
+        }
+        // Texts of the file; none where it could not be read.
+        let mut handled = file.map(|file| file.text.clone());
+        let mut previous = handled.clone();
+        loop {
+            self.oidc.read().refresh();
+            tokio::time::sleep(RELOAD_INTERVAL).await;
+            let Some(file) = file else { continue };
+            let path = file.path.clone();
+            let Ok(read) = tokio::task::spawn_blocking(move || files::read_text(&path)).await else {
+                continue;
+            };
+            let text = read.as_ref().ok().cloned();
+            // Read the same twice, it is not half written: its first half may be valid without its rules.
+            if text == previous && text != handled {
+                handled = text.clone();
+                match read {
+                    Ok(text) => self.reload(file.clone(), text).await,
+                    Err(error) => tracing::error!(%error, "authentication-config is not reloaded"),
+                }
+            }
+            previous = text;
+        }
+    }
+
+    async fn reload(&self, file: ConfigFile, text: String) {
+        let current = self.oidc.read().clone();
+        match tokio::task::spawn_blocking(move || file.reload(&text, &current)).await {
+            Ok(Ok(issuers)) => {
+                *self.oidc.write() = issuers;
+                tracing::info!("reloaded authentication-config");
+            }
+            Ok(Err(error)) => tracing::error!(%error, "authentication-config is not reloaded"),
+            Err(error) => tracing::error!(%error, "authentication-config is not reloaded"),
+        }
     }
 
     /// Who sends a request.
@@ -72,7 +155,7 @@ impl Authenticator {
             return user.ok_or_else(Error::unauthorized);
         }
         match extensions.get::<Certified>() {
-            None if HEALTH.contains(&path) => Ok(User::anonymous()),
+            None if self.config.anonymous.allows(path) => Ok(User::anonymous()),
             None => Err(Error::unauthorized()),
             Some(Certified { name, .. }) if name.is_empty() => Err(Error::unauthorized()),
             Some(Certified { name, groups }) => Ok(User::known(name, groups.clone())),
@@ -84,16 +167,79 @@ impl Authenticator {
     /// # Errors
     /// The store's.
     pub async fn by_token(&self, engine: &Engine, token: &str, audiences: &[String]) -> Result<Option<User>> {
-        if let Some((id, secret)) = bootstrap::halves(token) {
-            // They are for this server alone.
-            return if audiences.is_empty() {
-                self.by_bootstrap_token(engine, id, secret).await
-            } else {
-                Ok(None)
-            };
+        Ok(match self.review(engine, token, audiences).await? {
+            Review::Accepted(authenticated) => Some(authenticated.user),
+            Review::Rejected(_) => None,
+        })
+    }
+
+    /// Reviews a token for these audiences; none given stands for this server's.
+    pub(crate) async fn review(&self, engine: &Engine, token: &str, audiences: &[String]) -> Result<Review> {
+        let audiences = if audiences.is_empty() { self.tokens.api_audiences() } else { audiences };
+        let mut reasons = Vec::new();
+        if !token.is_empty() && token.len() <= MAX_TOKEN_BYTES {
+            let jwt = Jwt::parse(token);
+            // One that rejects leaves the token to the next: a webhook may know another cluster's tokens.
+            for source in
+                [Source::File, Source::ServiceAccount, Source::Bootstrap, Source::Oidc, Source::Webhook]
+            {
+                match self.ask(source, engine, token, jwt.as_ref(), audiences).await {
+                    Ok(Some(authenticated)) => return Ok(Review::Accepted(authenticated)),
+                    Ok(None) => {}
+                    Err(TokenError::Storage(error)) => return Err(error),
+                    Err(reason) => reasons.push(reason.to_string()),
+                }
+            }
         }
-        let Some(shown) = self.tokens.check(token, audiences) else { return Ok(None) };
-        Ok(self.is_there(engine, &shown).await?.then_some(shown.user))
+        if reasons.is_empty() {
+            return Ok(Review::Rejected("invalid bearer token".to_owned()));
+        }
+        let error = format!("[invalid bearer token, {}]", reasons.join(", "));
+        let mut last_logged = self.last_logged.lock();
+        if last_logged.is_none_or(|last| last.elapsed() >= LOG_INTERVAL) {
+            *last_logged = Some(Instant::now());
+            tracing::info!(
+                error = error.chars().take(1024).collect::<String>(),
+                "a bearer token is rejected"
+            );
+        }
+        Ok(Review::Rejected(error))
+    }
+
+    async fn ask(
+        &self,
+        source: Source,
+        engine: &Engine,
+        token: &str,
+        jwt: Option<&Jwt<'_>>,
+        wanted: &[String],
+    ) -> Result<Option<Authenticated>, TokenError> {
+        let api_audiences = self.tokens.api_audiences();
+        let user = match (source, jwt) {
+            (Source::ServiceAccount, Some(jwt)) => {
+                let Some(verified) = self.tokens.verify(jwt, wanted)? else { return Ok(None) };
+                self.validator.validate(engine, token, &verified).await?;
+                return Ok(Some(Authenticated { user: verified.user, audiences: verified.audiences }));
+            }
+            (Source::Webhook, _) => {
+                let Some(webhook) = &self.config.webhook else { return Ok(None) };
+                return Box::pin(webhook.authenticate(token, wanted, api_audiences)).await;
+            }
+            (Source::File, _) => self.config.token_file.as_ref().and_then(|file| file.user(token)),
+            (Source::Bootstrap, _) => match bootstrap::halves(token) {
+                Some((id, secret)) => self.by_bootstrap_token(engine, id, secret).await?,
+                None => None,
+            },
+            (Source::Oidc, Some(jwt)) => {
+                let issuers = self.oidc.read().clone();
+                issuers.authenticate(jwt).await?
+            }
+            (Source::ServiceAccount | Source::Oidc, None) => None,
+        };
+        // These tokens are for this server alone.
+        let authenticated =
+            user.map(|user| Authenticated { user, audiences: intersection(wanted, api_audiences) });
+        Ok(authenticated.filter(|authenticated| !authenticated.audiences.is_empty()))
     }
 
     async fn by_bootstrap_token(&self, engine: &Engine, id: &str, secret: &str) -> Result<Option<User>> {
@@ -109,32 +255,16 @@ impl Authenticator {
             Err(error) => Err(error),
         }
     }
+}
 
-    /// Whether the account is still the one that the token was made for, and what it is bound to.
-    async fn is_there(&self, engine: &Engine, shown: &Shown) -> Result<bool> {
-        let bound = [
-            ("serviceaccounts", Some(&shown.account)),
-            ("pods", shown.pod.as_ref()),
-            ("secrets", shown.secret.as_ref()),
-        ];
-        for (plural, bound) in bound {
-            let Some(Bound { name, uid }) = bound else { continue };
-            let resource = self.registry.get("", "v1", plural).ok_or_else(Error::unknown_resource)?;
-            let target = Target {
-                resource: resource.clone(),
-                namespace: shown.namespace.clone(),
-                name: name.clone(),
-                part: None,
-            };
-            match engine.get(&target, true).await {
-                Ok(found) if object::text(&found.value()?, "metadata.uid") == uid => {}
-                Ok(_) => return Ok(false),
-                Err(error) if error.code() == 404 => return Ok(false),
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(true)
-    }
+/// The authenticators of bearer tokens.
+#[derive(Clone, Copy)]
+enum Source {
+    File,
+    ServiceAccount,
+    Bootstrap,
+    Oidc,
+    Webhook,
 }
 
 /// What a header says. A name that cannot be read is refused: passed over, it would leave the

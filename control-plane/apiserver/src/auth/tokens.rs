@@ -1,23 +1,53 @@
-//! Tokens of service accounts: signed, for an audience, for a while, and for as long as what
-//! they are bound to is there.
+//! Signs and verifies service account tokens: bound ones, and the legacy ones of Secrets. Upstream:
+//! pkg/serviceaccount.
 
-use jsonwebtoken::{Header, Validation, decode_header};
+use jsonwebtoken::{Algorithm, Header};
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::keys::{Key, Keys};
-use super::{ServiceKeys, User};
+use super::jwt::Jwt;
+use super::keys::Keys;
+use super::token::{TokenError, intersection};
+use super::user::CREDENTIAL_ID;
+use super::{AuthenticationConfig, ServiceKeys, User};
+use crate::engine::uid;
 use crate::object;
 
-/// The longest that a token counts, whatever is asked for.
-const MAX_SECONDS: i64 = 365 * 24 * 60 * 60;
+/// The longest that may be asked for.
+pub(crate) const MAX_SECONDS: i64 = 1 << 32;
 /// The shortest that may be asked for.
 pub(crate) const MIN_SECONDS: i64 = 10 * 60;
-/// Clocks of servers may differ by so much.
-const LEEWAY_SECONDS: u64 = 10;
-/// No token is longer: what is, is not looked at.
-const MAX_LENGTH: usize = 16 << 10;
+/// Clocks may differ by so much.
+pub(super) const LEEWAY_SECONDS: i64 = 60;
+/// The lifetime that the ServiceAccount admission plugin asks for, by which its tokens are recognised.
+const INJECTED_SECONDS: i64 = 60 * 60 + 7;
+/// What `service-account-extend-token-expiration` makes of it, for clients that read their token only once.
+const EXTENDED_SECONDS: i64 = 365 * 24 * 60 * 60;
+const LEGACY_ISSUER: &str = "kubernetes/serviceaccount";
+
+/// The `service-account-*` flags and `api-audiences`.
+#[derive(Debug, Clone)]
+pub(super) struct TokenSettings {
+    /// The first one is named in new tokens; all are accepted.
+    pub(super) issuers: Vec<String>,
+    pub(super) audiences: Vec<String>,
+    pub(super) jwks_uri: Option<String>,
+    pub(super) max_seconds: i64,
+    pub(super) extend_expiration: bool,
+}
+
+impl Default for TokenSettings {
+    fn default() -> Self {
+        TokenSettings {
+            issuers: Vec::new(),
+            audiences: Vec::new(),
+            jwks_uri: None,
+            max_seconds: MAX_SECONDS,
+            extend_expiration: true,
+        }
+    }
+}
 
 /// What a token is bound to beside its account.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,6 +55,7 @@ pub struct Bound {
     /// The object's name.
     pub name: String,
     /// Its id: one that comes later by the same name is another.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub uid: String,
 }
 
@@ -37,7 +68,7 @@ pub struct TokenRequest {
     pub account: Bound,
     /// The pod that it is for.
     pub pod: Option<Bound>,
-    /// The node that the pod is on.
+    /// The node that the pod is on; without a pod, the node that it is bound to.
     pub node: Option<Bound>,
     /// The secret that it is bound to.
     pub secret: Option<Bound>,
@@ -53,6 +84,7 @@ struct Claims {
     exp: i64,
     iat: i64,
     iss: String,
+    #[serde(default)]
     jti: String,
     #[serde(rename = "kubernetes.io")]
     kubernetes: Private,
@@ -70,21 +102,53 @@ struct Private {
     #[serde(skip_serializing_if = "Option::is_none")]
     secret: Option<Bound>,
     serviceaccount: Bound,
+    /// When the token would have ended, had it not been extended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warnafter: Option<i64>,
 }
 
-/// What a good token says.
+#[derive(Debug, Serialize, Deserialize)]
+struct LegacyClaims {
+    iss: String,
+    #[serde(rename = "kubernetes.io/serviceaccount/namespace")]
+    namespace: String,
+    #[serde(rename = "kubernetes.io/serviceaccount/secret.name")]
+    secret: String,
+    #[serde(rename = "kubernetes.io/serviceaccount/service-account.name")]
+    name: String,
+    #[serde(rename = "kubernetes.io/serviceaccount/service-account.uid")]
+    uid: String,
+    sub: String,
+}
+
+/// What a token ends with, beside its ServiceAccount.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Binding {
+    Account,
+    Pod(Bound),
+    Secret(Bound),
+    Node(Bound),
+    /// The Secret that holds it.
+    Legacy {
+        secret: String,
+    },
+}
+
+/// What a token with a good signature says.
 #[derive(Debug, Clone)]
-pub(super) struct Shown {
+pub(super) struct Verified {
     pub(super) user: User,
+    /// Those of the audiences asked about that it is for.
+    pub(super) audiences: Vec<String>,
     pub(super) namespace: String,
     pub(super) account: Bound,
-    pub(super) pod: Option<Bound>,
-    pub(super) secret: Option<Bound>,
+    pub(super) binding: Binding,
 }
 
 /// Makes and checks tokens.
 pub struct Tokens {
-    issuer: String,
+    /// With at least one issuer and one audience.
+    settings: TokenSettings,
     keys: RwLock<Keys>,
 }
 
@@ -94,7 +158,26 @@ impl Tokens {
     /// # Errors
     /// A sentence: a key cannot be used.
     pub fn new(keys: &ServiceKeys, issuer: &str) -> Result<Tokens, String> {
-        Ok(Tokens { issuer: issuer.to_owned(), keys: RwLock::new(Keys::read(keys)?) })
+        Tokens::with_config(keys, issuer, &AuthenticationConfig::default())
+    }
+
+    /// As [`Tokens::new`], with flags; `issuer` counts where they name none.
+    ///
+    /// # Errors
+    /// As [`Tokens::new`].
+    pub fn with_config(
+        keys: &ServiceKeys,
+        issuer: &str,
+        config: &AuthenticationConfig,
+    ) -> Result<Tokens, String> {
+        let mut settings = config.service_accounts.clone();
+        if settings.issuers.is_empty() {
+            settings.issuers.push(issuer.to_owned());
+        }
+        if settings.audiences.is_empty() {
+            settings.audiences = settings.issuers.clone();
+        }
+        Ok(Tokens { settings, keys: RwLock::new(Keys::read(keys)?) })
     }
 
     /// Uses other keys from now on.
@@ -109,7 +192,32 @@ impl Tokens {
     /// Who it is that makes tokens, as they say it.
     #[must_use]
     pub fn issuer(&self) -> &str {
-        &self.issuer
+        &self.settings.issuers[0]
+    }
+
+    /// The audiences that stand for this API server.
+    pub(crate) fn api_audiences(&self) -> &[String] {
+        &self.settings.audiences
+    }
+
+    /// The longest lifetime that a TokenRequest is granted.
+    pub(crate) fn max_seconds(&self) -> i64 {
+        self.settings.max_seconds
+    }
+
+    /// The OpenID discovery document of a server that clients reach at this host and port.
+    #[must_use]
+    pub fn discovery(&self, address: &str) -> Value {
+        let jwks_uri = self.settings.jwks_uri.clone();
+        let algorithms: std::collections::BTreeSet<String> =
+            self.keys.read().checking.iter().map(|key| format!("{:?}", key.algorithm)).collect();
+        json!({
+            "issuer": self.issuer(),
+            "jwks_uri": jwks_uri.unwrap_or_else(|| format!("https://{address}/openid/v1/jwks")),
+            "response_types_supported": ["id_token"],
+            "subject_types_supported": ["public"],
+            "id_token_signing_alg_values_supported": algorithms,
+        })
     }
 
     /// The public keys, in the form of JWKS.
@@ -125,78 +233,140 @@ impl Tokens {
     /// A sentence: it cannot be signed.
     pub fn make(&self, request: &TokenRequest) -> Result<(String, i64), String> {
         let now = object::now();
-        let end = now + request.seconds.min(MAX_SECONDS);
+        let end = now + request.seconds.min(self.max_seconds());
         let audiences = match request.audiences.as_slice() {
-            [] => vec![self.issuer.clone()],
-            audiences => audiences.to_vec(),
+            [] => self.api_audiences(),
+            audiences => audiences,
         };
-        let id: [u8; 16] = rand::random();
+        let is_extended = self.settings.extend_expiration
+            && request.pod.is_some()
+            && end == now + INJECTED_SECONDS
+            && audiences.iter().all(|audience| self.api_audiences().contains(audience));
         let claims = Claims {
-            aud: audiences,
-            exp: end,
+            aud: audiences.to_vec(),
+            exp: if is_extended { now + EXTENDED_SECONDS } else { end },
             iat: now,
-            iss: self.issuer.clone(),
-            jti: id.iter().map(|byte| format!("{byte:02x}")).collect(),
+            iss: self.issuer().to_owned(),
+            jti: uid(),
             nbf: now,
-            sub: format!("system:serviceaccount:{}:{}", request.namespace, request.account.name),
+            sub: username(&request.namespace, &request.account.name),
             kubernetes: Private {
                 namespace: request.namespace.clone(),
                 node: request.node.clone(),
                 pod: request.pod.clone(),
                 secret: request.secret.clone(),
                 serviceaccount: request.account.clone(),
+                warnafter: is_extended.then_some(end),
             },
         };
+        self.sign(&claims).map(|token| (token, end))
+    }
+
+    /// Makes the token of a Secret of type `kubernetes.io/service-account-token`. It has no expiry and no audience.
+    ///
+    /// # Errors
+    /// As [`Tokens::make`].
+    pub fn make_legacy(&self, namespace: &str, account: &Bound, secret: &str) -> Result<String, String> {
+        self.sign(&LegacyClaims {
+            iss: LEGACY_ISSUER.to_owned(),
+            namespace: namespace.to_owned(),
+            secret: secret.to_owned(),
+            name: account.name.clone(),
+            uid: account.uid.clone(),
+            sub: username(namespace, &account.name),
+        })
+    }
+
+    fn sign(&self, claims: &impl Serialize) -> Result<String, String> {
         let keys = self.keys.read();
         let own = keys.checking.first().ok_or("there is no key for service accounts")?;
         let header = Header { kid: Some(own.id.clone()), typ: None, ..Header::new(own.algorithm) };
-        let token = jsonwebtoken::encode(&header, &claims, &keys.signing);
-        token.map(|token| (token, end)).map_err(|e| format!("cannot sign a token: {e}"))
+        jsonwebtoken::encode(&header, claims, &keys.signing).map_err(|e| format!("cannot sign a token: {e}"))
     }
 
-    /// Checks a token for these audiences; none given stands for this server. Whether its account is still there is for the caller
-    /// to ask.
-    pub(super) fn check(&self, token: &str, audiences: &[String]) -> Option<Shown> {
-        if token.len() > MAX_LENGTH {
-            return None;
+    /// Verifies a token for these audiences; none where another issuer has made it. Whether what it is bound to is
+    /// still there is for the caller to ask.
+    pub(super) fn verify(&self, jwt: &Jwt<'_>, wanted: &[String]) -> Result<Option<Verified>, TokenError> {
+        let is_legacy = jwt.issuer() == LEGACY_ISSUER && jwt.claims.get("kubernetes.io").is_none();
+        if !is_legacy && !self.settings.issuers.iter().any(|issuer| issuer == jwt.issuer()) {
+            return Ok(None);
         }
-        let header = decode_header(token).ok()?;
-        let keys = self.keys.read();
-        let is_named = |key: &&Key| header.kid.as_ref().is_none_or(|kid| *kid == key.id);
-        let mut fitting = keys.checking.iter().filter(is_named).filter(|key| key.algorithm == header.alg);
-        let claims = fitting.find_map(|key| {
-            let mut validation = Validation::new(key.algorithm);
-            validation.leeway = LEEWAY_SECONDS;
-            validation.validate_nbf = true;
-            validation.set_issuer(&[&self.issuer]);
-            match audiences {
-                [] => validation.set_audience(&[&self.issuer]),
-                audiences => validation.set_audience(audiences),
-            }
-            validation.set_required_spec_claims(&["exp", "iss", "aud", "sub"]);
-            jsonwebtoken::decode::<Claims>(token, &key.key, &validation).ok()
-        })?;
-        let claims = claims.claims;
-        let Private { namespace, pod, secret, node, serviceaccount } = claims.kubernetes;
-        if claims.sub != format!("system:serviceaccount:{namespace}:{}", serviceaccount.name) {
-            return None;
+        let algorithm: Algorithm = jwt.header.alg.parse().map_err(|_| TokenError::Signature)?;
+        let is_signed = self.keys.read().checking.iter().any(|key| {
+            key.algorithm == algorithm
+                && jwt.may_name(&key.id)
+                && jsonwebtoken::crypto::verify(jwt.signature, jwt.signed.as_bytes(), &key.key, algorithm)
+                    .unwrap_or(false)
+        });
+        if !is_signed {
+            return Err(TokenError::Signature);
         }
-        let groups = vec!["system:serviceaccounts".to_owned(), format!("system:serviceaccounts:{namespace}")];
-        let mut user = User { uid: serviceaccount.uid.clone(), ..User::known(&claims.sub, groups) };
-        let mut note = |key: &str, value: String| {
-            user.extra.insert(format!("authentication.kubernetes.io/{key}"), vec![value]);
-        };
-        note("credential-id", format!("JTI={}", claims.jti));
-        for (kind, bound) in [("node", &node), ("pod", &pod)] {
-            if let Some(bound) = bound {
-                note(&format!("{kind}-name"), bound.name.clone());
-                if !bound.uid.is_empty() {
-                    note(&format!("{kind}-uid"), bound.uid.clone());
-                }
-            }
+        let found = if is_legacy { self.api_audiences().to_vec() } else { jwt.audiences() };
+        let audiences = intersection(wanted, &found);
+        if audiences.is_empty() {
+            return Err(TokenError::Audiences { found, wanted: wanted.to_vec() });
         }
-        Some(Shown { user, namespace, account: serviceaccount, pod, secret })
+        let verified = if is_legacy { legacy(jwt, audiences) } else { bound(jwt, audiences) }?;
+        if jwt.claims["sub"] != verified.user.name.as_str() {
+            return Err(TokenError::Claims);
+        }
+        Ok(Some(verified))
     }
+}
+
+fn username(namespace: &str, name: &str) -> String {
+    format!("system:serviceaccount:{namespace}:{name}")
+}
+
+fn user(namespace: &str, account: &Bound) -> User {
+    let groups = vec!["system:serviceaccounts".to_owned(), format!("system:serviceaccounts:{namespace}")];
+    User { uid: account.uid.clone(), ..User::known(&username(namespace, &account.name), groups) }
+}
+
+fn legacy(jwt: &Jwt<'_>, audiences: Vec<String>) -> Result<Verified, TokenError> {
+    let LegacyClaims { namespace, secret, name, uid, .. } =
+        LegacyClaims::deserialize(&jwt.claims).map_err(|_| TokenError::Claims)?;
+    let account = Bound { name, uid };
+    Ok(Verified {
+        user: user(&namespace, &account),
+        audiences,
+        namespace,
+        account,
+        binding: Binding::Legacy { secret },
+    })
+}
+
+fn bound(jwt: &Jwt<'_>, audiences: Vec<String>) -> Result<Verified, TokenError> {
+    let claims = Claims::deserialize(&jwt.claims).map_err(|_| TokenError::Claims)?;
+    let now = object::now();
+    if claims.exp < now - LEEWAY_SECONDS {
+        return Err(TokenError::Expired);
+    }
+    if claims.nbf.max(claims.iat) > now + LEEWAY_SECONDS {
+        return Err(TokenError::NotYetValid);
+    }
+    let Private { namespace, pod, secret, node, serviceaccount: account, .. } = claims.kubernetes;
+    let mut user = user(&namespace, &account);
+    if !claims.jti.is_empty() {
+        user.extra.insert(CREDENTIAL_ID.to_owned(), vec![format!("JTI={}", claims.jti)]);
+    }
+    for (kind, bound) in [("node", &node), ("pod", &pod)] {
+        let Some(Bound { name, uid }) = bound else { continue };
+        for (field, value) in
+            [("name", name), ("uid", uid)].into_iter().filter(|(_, value)| !value.is_empty())
+        {
+            user.extra.insert(format!("authentication.kubernetes.io/{kind}-{field}"), vec![value.clone()]);
+        }
+    }
+    let binding = match (pod, secret, node) {
+        (None, None, None) => Binding::Account,
+        // A pod's token names its node for information only.
+        (Some(pod), None, _) => Binding::Pod(pod),
+        (None, Some(secret), None) => Binding::Secret(secret),
+        (None, None, Some(node)) => Binding::Node(node),
+        _ => return Err(TokenError::Claims),
+    };
+    Ok(Verified { user, audiences, namespace, account, binding })
 }
 
 #[cfg(test)]
@@ -205,6 +375,13 @@ mod tests {
 
     fn bound(name: &str) -> Bound {
         Bound { name: name.to_owned(), uid: format!("{name}-id") }
+    }
+
+    impl Tokens {
+        fn check(&self, token: &str, audiences: &[String]) -> Option<Verified> {
+            let audiences = if audiences.is_empty() { self.api_audiences() } else { audiences };
+            self.verify(&Jwt::parse(token)?, audiences).ok().flatten()
+        }
     }
 
     fn request(audiences: &[&str]) -> TokenRequest {
@@ -237,7 +414,7 @@ mod tests {
         assert!(Tokens::new(&keys, "https://there").unwrap().check(&token, &[]).is_none());
         let strangers = crate::testing::service_keys();
         assert!(Tokens::new(&strangers, "https://here").unwrap().check(&token, &[]).is_none());
-        let ended = TokenRequest { seconds: -60, ..request(&[]) };
+        let ended = TokenRequest { seconds: -LEEWAY_SECONDS - 5, ..request(&[]) };
         assert!(tokens.check(&tokens.make(&ended).unwrap().0, &[]).is_none());
         for nonsense in ["", "a", "a.b.c", &token[..token.len() - 4]] {
             assert!(tokens.check(nonsense, &[]).is_none());

@@ -9,6 +9,11 @@ const MASTERS: &str = "system:masters";
 /// Everybody who is known is in it.
 pub(super) const AUTHENTICATED: &str = "system:authenticated";
 
+const UNAUTHENTICATED: &str = "system:unauthenticated";
+const ANONYMOUS: &str = "system:anonymous";
+/// The extra that tells one credential of a user from another.
+pub(super) const CREDENTIAL_ID: &str = "authentication.kubernetes.io/credential-id";
+
 /// Who asks.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct User {
@@ -36,8 +41,16 @@ impl User {
     /// Somebody who has shown nothing.
     #[must_use]
     pub fn anonymous() -> User {
-        let groups = vec!["system:unauthenticated".to_owned()];
-        User { name: "system:anonymous".to_owned(), groups, ..User::default() }
+        let groups = vec![UNAUTHENTICATED.to_owned()];
+        User { name: ANONYMOUS.to_owned(), groups, ..User::default() }
+    }
+
+    /// Adds `system:authenticated`, unless the authenticator has said otherwise.
+    pub(super) fn authenticated(mut self) -> User {
+        if self.name != ANONYMOUS && !self.is_in(AUTHENTICATED) && !self.is_in(UNAUTHENTICATED) {
+            self.groups.push(AUTHENTICATED.to_owned());
+        }
+        self
     }
 
     /// This server itself.

@@ -1,0 +1,85 @@
+//! HTTP requests to OIDC issuers and token webhooks, bounded in time and size.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use reqwest::{ClientBuilder, RequestBuilder, StatusCode, Url};
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject;
+use serde::de::DeserializeOwned;
+
+use crate::webhook::{client_tls, told};
+
+pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
+
+/// Why there is no usable response. None holds anything of a body, which may have a token in it.
+#[derive(Debug, Clone, thiserror::Error)]
+pub(super) enum FetchError {
+    #[error("{0}")]
+    Connection(String),
+    #[error("no response within {} s", TIMEOUT.as_secs())]
+    Timeout,
+    #[error("the response is {0}")]
+    Status(StatusCode),
+    #[error("the response is larger than {MAX_RESPONSE_BYTES} bytes")]
+    TooLarge,
+    #[error("the response is not the expected JSON (line {line}, column {column})")]
+    Json { line: usize, column: usize },
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ClientError {
+    #[error("the CA bundle holds no PEM certificate")]
+    NoCertificate,
+    #[error("TLS cannot be set up: {0}")]
+    Tls(String),
+    #[error("{0}")]
+    Http(#[from] reqwest::Error),
+}
+
+impl From<reqwest::Error> for FetchError {
+    fn from(error: reqwest::Error) -> FetchError {
+        match error.is_timeout() {
+            true => FetchError::Timeout,
+            false => FetchError::Connection(told(&error.without_url())),
+        }
+    }
+}
+
+pub(super) fn is_loopback(url: &str) -> bool {
+    let Ok(url) = Url::parse(url) else { return false };
+    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+}
+
+/// A client for `url`, with `ca` and `identity` as [`client_tls`] takes them. As in Go, the proxy variables hold
+/// for all but loopback.
+pub(super) fn client(
+    url: &str,
+    ca: Option<&[u8]>,
+    identity: Option<(&[u8], &[u8])>,
+) -> Result<ClientBuilder, ClientError> {
+    if ca.is_some_and(|ca| !ca.is_empty() && CertificateDer::pem_slice_iter(ca).next().is_none()) {
+        return Err(ClientError::NoCertificate);
+    }
+    let tls = client_tls(ca, identity).map_err(ClientError::Tls)?;
+    let builder = reqwest::Client::builder().tls_backend_preconfigured(tls).timeout(TIMEOUT);
+    Ok(if is_loopback(url) { builder.no_proxy() } else { builder })
+}
+
+pub(super) async fn json<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, FetchError> {
+    let mut response = request.header(reqwest::header::ACCEPT, "application/json, */*").send().await?;
+    if !response.status().is_success() {
+        return Err(FetchError::Status(response.status()));
+    }
+    let mut body = Vec::new();
+    while let Some(chunk) = response.chunk().await? {
+        if body.len() + chunk.len() > MAX_RESPONSE_BYTES {
+            return Err(FetchError::TooLarge);
+        }
+        body.extend_from_slice(&chunk);
+    }
+    serde_json::from_slice(&body)
+        .map_err(|error| FetchError::Json { line: error.line(), column: error.column() })
+}
