@@ -8,10 +8,12 @@
 //! FAILPOINTS='wal-synced=100*off->return' skiff etcd
 //! ```
 //!
-//! A release build has none of it.
+//! At the name of a [`Bug`], `return` plants that bug. A release build has none of it.
 
+mod bug;
 mod point;
 
+pub use bug::Bug;
 pub use point::Point;
 
 /// A place has been reached.
@@ -21,6 +23,12 @@ pub fn reach(point: Point) {
     fail::fail_point!(point.name(), |_| end_here(point));
     #[cfg(not(debug_assertions))]
     let _ = point;
+}
+
+/// Whether a bug is planted; never in a release build.
+#[inline]
+pub fn is_planted(bug: Bug) -> bool {
+    cfg!(debug_assertions) && fail::eval(bug.name(), |_| ()).is_some()
 }
 
 /// Ends the process without a word to anybody else.
@@ -44,8 +52,9 @@ fn end_here(point: Point) {
 pub fn configure(text: &str) -> Result<(), String> {
     for part in text.split(';').map(str::trim).filter(|part| !part.is_empty()) {
         let (name, actions) = part.split_once('=').unwrap_or((part, ""));
-        if Point::ALL.iter().all(|point| point.name() != name) {
-            let names: Vec<&str> = Point::ALL.iter().map(|point| point.name()).collect();
+        let points = Point::ALL.iter().map(|point| point.name());
+        let names: Vec<&str> = points.chain(Bug::ALL.iter().map(|bug| bug.name())).collect();
+        if !names.contains(&name) {
             return Err(format!("FAILPOINTS: there is no place {name:?}, but {}", names.join(", ")));
         }
         fail::cfg(name, actions).map_err(|error| format!("FAILPOINTS: {part:?}: {error}"))?;

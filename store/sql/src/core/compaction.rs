@@ -15,10 +15,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use skiff_store::Result;
-use skiff_store::failpoint::{Point, reach};
+use skiff_store::failpoint::{Bug, Point, is_planted, reach};
 use skiff_store::mvcc::Unreadable;
 
 use super::failure::Failure;
+use super::shrink::Postponed;
 use super::{Core, blocking, replica, rows, schema, space, statements};
 use crate::db::{DbError, DbErrorKind, Dialect, Session, Value};
 use crate::metrics::METRICS;
@@ -32,14 +33,18 @@ const PAUSE: Duration = Duration::from_secs(1);
 pub(crate) async fn run(core: Arc<Core>) {
     // A server may have died in the middle.
     let mut looked_at = i64::MIN;
+    let mut postponed: Option<Postponed> = None;
     while core.sleep(TICK).await {
         let target = core.mvcc.compact_revision();
         if target <= 0 || target == looked_at {
+            if let Some(due) = postponed.take_if(|postponed| postponed.is_due()) {
+                postponed = space::resume(&core, due).await;
+            }
             continue;
         }
         match compact(&core, target).await {
-            Ok(()) => {
-                looked_at = target;
+            Ok(left) => {
+                (looked_at, postponed) = (target, left);
                 METRICS.compactions.with_label_values(&["success"]).inc();
             }
             Err(error) => {
@@ -61,12 +66,13 @@ pub(crate) async fn run(core: Arc<Core>) {
     }
 }
 
-async fn compact(core: &Arc<Core>, target: i64) -> Result<(), Failure> {
+/// Returns what is left to do of giving the space back.
+async fn compact(core: &Arc<Core>, target: i64) -> Result<Option<Postponed>, Failure> {
     let mut session = core.db.session().await?;
     ensure_progress(session.as_mut()).await?;
     loop {
         if *core.stop.borrow() {
-            return Ok(());
+            return Ok(None);
         }
         session.begin().await?;
         let done = locked_progress(core, session.as_mut()).await?;
@@ -90,8 +96,7 @@ async fn compact(core: &Arc<Core>, target: i64) -> Result<(), Failure> {
     }
     compact_replica(core, target).await?;
     core.compacted.send_replace(target);
-    space::give_back(core, session.as_mut(), &schema::TABLES).await;
-    Ok(())
+    Ok(space::give_back(core, session.as_mut(), &schema::TABLES).await)
 }
 
 /// The id that is a batch of rows after `done`; `None` where fewer follow. Rows are counted,
@@ -108,7 +113,7 @@ async fn compact_replica(core: &Arc<Core>, target: i64) -> Result<()> {
     loop {
         // No entry is applied, and so no compaction, between the check and the end of the step.
         let _replica = core.replica.lock().await;
-        if core.mvcc.compact_revision() != target {
+        if core.mvcc.compact_revision() != target && !is_planted(Bug::SqlReplicaCompactsAhead) {
             return Ok(());
         }
         core.replica_compacted.store(target, Ordering::Release);

@@ -20,6 +20,7 @@ mod space;
 mod takeover;
 mod tls;
 mod vanished;
+mod workload;
 
 /// Runs tests on every kind of database; `make test` leaves MySQL, whose dialect is nearly
 /// MariaDB's, to `make soak`.

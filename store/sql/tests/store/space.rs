@@ -5,8 +5,8 @@ use skiff_sql::{SqlConfig, SqlStore};
 use skiff_store::StoreExt;
 use skiff_store::conformance::support::*;
 
-use crate::base::Base;
-use crate::mended::{number, run, until};
+use crate::base::{Base, Kind};
+use crate::mended::{number, until};
 
 crate::on_each! { the_log_stays_short_without_compaction compaction_gives_space_back }
 
@@ -15,6 +15,9 @@ const KEYS: usize = 40;
 const VALUE: usize = 512;
 /// Bytes that the log may hold here.
 const LOG: i64 = 200_000;
+/// Pages of `kine` on Postgres: more than 1,100 after 200 rounds, about half of them at most once it has shrunk.
+const TABLE_PAGES: &str = "SELECT pg_relation_size('kine') / 8192";
+const SHRUNK: i64 = 700;
 
 fn short_log() -> SqlConfig {
     SqlConfig { max_log_bytes: LOG, ..SqlConfig::default() }
@@ -82,21 +85,34 @@ async fn compaction_gives_space_back(base: Base) {
             DialectKind::Postgres => {
                 let done = "SELECT MIN(vacuum_count) FROM pg_stat_user_tables";
                 until("the tables are vacuumed", async || number(db.as_ref(), done).await >= round).await;
-                let table = "SELECT pg_relation_size('kine') / 8192";
-                // Postgres does not cut a table that somebody reads at that moment: the next time does.
-                until("the table shrinks", async || {
-                    let is_small = number(db.as_ref(), table).await < 700;
-                    if !is_small {
-                        run(db.as_ref(), "VACUUM kine").await;
-                    }
-                    is_small
-                })
-                .await;
+                until("the table shrinks", async || number(db.as_ref(), TABLE_PAGES).await < SHRUNK).await;
             }
             _ => {}
         }
         sizes.push(full - empty);
     }
     assert!(sizes[3] <= sizes[0] * 2, "pages after each churn: {sizes:?}");
+    server.stop().await;
+}
+
+/// A backup's snapshot, or a short one while any database of the server has an old transaction.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn postgres_shrinks_the_table_once_an_old_snapshot_has_ended() {
+    let base = Base::new(Kind::Postgres).await.expect("PostgreSQL");
+    let server = base.server_with(short_log()).await;
+    let db = base.database().await;
+    let last = churn(&server, 200).await;
+    let full = number(db.as_ref(), TABLE_PAGES).await;
+    let mut reader = db.session().await.expect("a session");
+    reader.begin_snapshot().await.expect("a transaction");
+    reader.query("SELECT 1", &[]).await.expect("a snapshot");
+    compact(&*server, last, true).await;
+    let vacuums = "SELECT vacuum_count FROM pg_stat_user_tables WHERE relname = 'kine'";
+    until("the first attempt is over", async || number(db.as_ref(), vacuums).await >= 2).await;
+    let blocked = number(db.as_ref(), TABLE_PAGES).await;
+    assert!((full..full + 100).contains(&blocked), "{full} pages became {blocked}");
+    reader.rollback().await.expect("the end of the snapshot");
+    until("the table shrinks", async || number(db.as_ref(), TABLE_PAGES).await < SHRUNK).await;
+    drop(reader);
     server.stop().await;
 }
