@@ -20,8 +20,10 @@ export SKIFF_DATA_DIR ?=
 
 # Releases link the compiled RocksDB statically; everything else takes an installed one if it can.
 WITH_ROCKSDB := scripts/with-rocksdb.sh
+# Hosts made of namespaces need root, and that of a user namespace is enough.
+AS_ROOT = $(if $(filter 0,$(shell id -u)),,env PATH="$$PATH:/usr/sbin:/sbin" unshare --map-root-user --net --mount)
 
-.PHONY: help run server etcd quick build pgo static test soak test-build simulate bench-node verify fix
+.PHONY: help run server etcd quick build pgo static test soak test-build consistency simulate bench-node verify fix
 .PHONY: rocksdb runtime mysql deps deps-test env
 
 help: ## Lists the targets.
@@ -56,6 +58,10 @@ soak: test-build ## Runs the tests with long soaks and full matrices.
 
 test-build: deps-test runtime mysql ## Compiles the tests.
 	$(WITH_ROCKSDB) cargo test $(CARGO_FLAGS) --workspace --no-run
+
+consistency: quick ## Checks the store under faults for a minute, and prints the path of the report.
+	$(WITH_ROCKSDB) cargo build $(CARGO_FLAGS) --profile quick -p jepsen-tests
+	@$(AS_ROOT) $(CARGO_TARGET_DIR)/quick/jepsen-tests quick $(ARGS)
 
 simulate: rocksdb ## Runs new seeds of simulated members for MINUTES (10).
 	CARGO_PROFILE_RELEASE_LTO=off SKIFF_SIM_MINUTES=$(or $(MINUTES),10) cargo test $(CARGO_FLAGS) --release -p skiff-raft --test simulation -- \

@@ -14,13 +14,14 @@ use skiff_test_support::Fault;
 
 /// The servers did something wrong.
 const GUILTY: u8 = 1;
-/// Nothing can be said of them.
+/// Nothing can be said of them: the run could not be done, or it missed its planted bug.
 const NO_VERDICT: u8 = 2;
 
 fn main() -> ExitCode {
     let done = match Arguments::parse().command {
         Command::Run(options) => run(&options),
         Command::Soak(options) => drive::soak(&options),
+        Command::Quick(options) => drive::quick(&options),
         Command::Check { file, report } => judge(&file, report.as_deref(), &[]),
         Command::List => {
             print!("{}", drive::list());
@@ -56,6 +57,13 @@ fn run(options: &Options) -> Result<bool, Fault> {
     }
     let well = judge(&ran.history, Some(&plan.out), &ran.faults)?;
     let page = plan.out.join(report::PAGE);
+    if let (true, Some(plant)) = (well, plan.plant) {
+        let missed = format!("the planted bug {} was not found", plant.name());
+        let history = read(&ran.history)?;
+        let (verdicts, faults) = (check::check(&history), std::slice::from_ref(&missed));
+        Report { history: &history, verdicts: &verdicts, faults }.write(&plan.out)?;
+        return Err(format!("{missed}: {}", page.display()).into());
+    }
     println!("{}: {}", if well { "nothing is wrong" } else { "WRONG" }, page.display());
     if !well {
         println!("again: {}", plan.replay);
@@ -76,8 +84,7 @@ async fn interrupted() -> Fault {
 /// Judges a history, and shows it in a folder. Answers whether nothing is wrong with it, and
 /// there were no other `faults`.
 fn judge(file: &Path, folder: Option<&Path>, faults: &[String]) -> Result<bool, Fault> {
-    let open = std::fs::File::open(file).map_err(|error| format!("{}: {error}", file.display()))?;
-    let history = history::read(BufReader::new(open))?;
+    let history = read(file)?;
     let verdicts = check::check(&history);
     for verdict in &verdicts {
         println!(
@@ -91,9 +98,17 @@ fn judge(file: &Path, folder: Option<&Path>, faults: &[String]) -> Result<bool, 
         }
     }
     let report = Report { history: &history, verdicts: &verdicts, faults };
+    if let Some([p50, p99]) = report.latency() {
+        println!("latency: p50 {p50:.1?}, p99 {p99:.1?}");
+    }
     if let Some(folder) = folder {
         std::fs::create_dir_all(folder)?;
         report.write(folder)?;
     }
     Ok(report.is_well())
+}
+
+fn read(file: &Path) -> Result<history::History, Fault> {
+    let open = std::fs::File::open(file).map_err(|error| format!("{}: {error}", file.display()))?;
+    Ok(history::read(BufReader::new(open))?)
 }

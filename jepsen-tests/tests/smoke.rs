@@ -15,9 +15,16 @@ type Chance = (usize, u32);
 const SURE: Chance = (1, 8);
 /// The writes that a disk has lost may be some that nobody saw.
 const LIKELY: Chance = (4, 20);
+/// A compaction has to arrive while the one before it is at work.
+const RACE: Chance = (6, 4);
 
 /// Each bug, when it has to be found, and what goes on in the runs.
-const PLANTED: [(&str, Chance, &[&str]); 10] = [
+const PLANTED: [(&str, Chance, &[&str]); 11] = [
+    (
+        "replica-compacts-ahead",
+        RACE,
+        &["--target=kine-sqlite", "--workload=churn", "--nemesis=compact-burst"],
+    ),
     ("stale-read", SURE, &["--target=skiff", "--workload=register", "--nemesis=pause"]),
     ("lost-write", SURE, &["--target=kine-sqlite", "--workload=register", "--nemesis=none"]),
     ("repeated-write", SURE, &["--target=kine-sqlite", "--workload=queue", "--nemesis=none"]),
@@ -31,7 +38,7 @@ const PLANTED: [(&str, Chance, &[&str]); 10] = [
 ];
 
 /// How many of those `make test` plants; `make soak` plants all.
-const IN_EVERY_RUN: usize = 6;
+const IN_EVERY_RUN: usize = 7;
 
 fn harness() -> Command {
     Command::new(env!("CARGO_BIN_EXE_jepsen-tests"))
@@ -69,6 +76,35 @@ fn planted_bugs_are_found_soak() {
     find(&PLANTED[IN_EVERY_RUN..]);
 }
 
+/// No write is ever lost in a workload without puts outside of transactions.
+#[test]
+fn a_planted_bug_that_is_not_found_fails_the_run() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let run = harness()
+        .args(["run", "--time=1s", "--target=kine-sqlite", "--workload=churn", "--nemesis=none"])
+        .args(["--plant=lost-write", "--out"])
+        .arg(folder.path())
+        .output()
+        .expect("the harness starts");
+    let missed = "the planted bug lost-write was not found";
+    assert!(run.status.code() == Some(2) && String::from_utf8_lossy(&run.stderr).contains(missed), "{run:?}");
+    let page = std::fs::read_to_string(folder.path().join("report.html")).expect("a report");
+    assert!(page.contains(missed) && !page.contains("Nothing is wrong"));
+}
+
+#[test]
+fn the_quick_check_ends_with_the_path_of_its_report() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let run = harness().args(["quick", "--time=2s", "--out"]).arg(folder.path()).output().expect("it starts");
+    let said = String::from_utf8_lossy(&run.stdout);
+    assert!(run.status.success(), "{said}{}", String::from_utf8_lossy(&run.stderr));
+    let path = said.lines().last().and_then(|line| line.strip_prefix("report: ")).expect("the path");
+    let page = std::fs::read_to_string(path).expect("the report");
+    let links: Vec<&str> = page.split("href=\"").skip(1).filter_map(|rest| rest.split('"').next()).collect();
+    assert_eq!(links.len(), 3, "{page}");
+    assert!(links.iter().all(|link| folder.path().join(link).exists()), "{links:?}");
+}
+
 fn find(planted: &[(&str, Chance, &[&str])]) {
     let folder = tempfile::tempdir().expect("a folder");
     for &(plant, (runs, seconds), choice) in planted {
@@ -83,7 +119,7 @@ fn find(planted: &[(&str, Chance, &[&str])]) {
             run.args(["run", &time, &plant, &format!("--out={}", out.display())]).args(choice);
             (run.output().expect("the harness starts"), out)
         };
-        let found = (1..runs).map(run).find(|(run, _)| run.status.code() != Some(0));
+        let found = (1..runs).map(run).find(|(run, _)| run.status.code() == Some(1));
         let (run, out) = found.unwrap_or_else(|| run(runs));
         let said = String::from_utf8_lossy(&run.stdout);
         let wrong = String::from_utf8_lossy(&run.stderr);

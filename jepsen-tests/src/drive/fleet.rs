@@ -28,6 +28,8 @@ pub(crate) struct Machines {
     pub(crate) power: Option<u64>,
     /// They say durable what they lose then.
     pub(crate) lying_disks: bool,
+    /// The failpoint of a bug that is planted in every server.
+    pub(crate) bug: Option<&'static str>,
 }
 
 /// A server on a host of its own.
@@ -148,6 +150,7 @@ impl Fleet {
         let mut options = MemberOptions::on(&host, program.clone(), &dir);
         let clock = if machines.clocks { Some(Clock::new(&dir)?) } else { None };
         options.environment.extend(clock.iter().flat_map(Clock::environment));
+        options.environment.extend(machines.bug.map(|bug| ("FAILPOINTS", format!("{bug}=return"))));
         if machines.power.is_some() {
             host.script(&format!("mount --bind '{}' '{}'", power.display(), dir.display()))?;
         } else if machines.small_disks {

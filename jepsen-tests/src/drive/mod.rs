@@ -9,7 +9,9 @@ mod nemesis;
 mod options;
 mod plan;
 mod plant;
+mod quick;
 mod recorder;
+mod reload;
 mod run;
 #[path = "../../../store/sql/tests/support/mod.rs"]
 mod servers;
@@ -24,6 +26,7 @@ use clap::ValueEnum;
 pub(crate) use options::{Arguments, Command, Options};
 pub(crate) use plan::Plan;
 use plant::Plant;
+pub(crate) use quick::quick;
 pub(crate) use run::run;
 pub(crate) use soak::soak;
 
@@ -32,7 +35,7 @@ pub(crate) fn list() -> String {
     let mut text = String::new();
     let mut table = |title: &str, rows: &mut dyn Iterator<Item = (&str, &str)>| {
         text += &format!("{title}\n");
-        rows.for_each(|(name, about)| text += &format!("  {name:17}{about}\n"));
+        rows.for_each(|(name, about)| text += &format!("  {name:24}{about}\n"));
     };
     table("targets:", &mut target::NAMED.iter().map(|(name, _, about)| (*name, *about)));
     table("workloads:", &mut workload::ALL.iter().map(|workload| (workload.name, workload.about)));

@@ -22,6 +22,8 @@ pub(crate) enum Command {
     Run(Options),
     /// Does many short runs, of one target and workload after the other.
     Soak(Soak),
+    /// Checks Raft members, SQLite and the checkers themselves in about a minute.
+    Quick(Quick),
     /// Judges the history of a run again.
     Check {
         /// The run's history.jsonl.
@@ -50,7 +52,7 @@ pub(crate) struct Options {
     /// hang, and connections of a cluster or to a database are cut.
     #[arg(long, value_name = "NAMES")]
     pub(crate) nemesis: Option<String>,
-    /// A bug to put between servers and clients, which has to be found.
+    /// A bug to plant. The run then ends with status 1 if it is found, and with 2 if not.
     #[arg(long, value_enum, value_name = "BUG")]
     pub(crate) plant: Option<Plant>,
     /// How long the faults go on: 60, 60s, 10m or 8h.
@@ -94,6 +96,23 @@ pub(crate) struct Soak {
     /// Where the seeds of the runs come from.
     #[arg(long)]
     pub(crate) seed: Option<u64>,
+}
+
+/// The check of `make consistency`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Quick {
+    /// How long the faults of all runs go on together; starting and judging take about 20 s more.
+    #[arg(long, default_value = "40s", value_parser = duration)]
+    pub(crate) time: Duration,
+    /// The seed of the runs; a new one by default.
+    #[arg(long)]
+    pub(crate) seed: Option<u64>,
+    /// Where the reports go; a new folder below the build folder by default.
+    #[arg(long, value_name = "FOLDER")]
+    pub(crate) out: Option<PathBuf>,
+    /// The skiff to attack; by default the one built beside this program.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) binary: Option<PathBuf>,
 }
 
 /// A time as a number with a unit; seconds without.

@@ -66,6 +66,13 @@ impl Plan {
         if options.plant == Some(Plant::LyingDisk) && !nemeses.iter().any(|nemesis| nemesis.name == "power") {
             return Err("a disk that lies shows it only when its power goes: --nemesis=power".into());
         }
+        if options.plant == Some(Plant::ReplicaCompactsAhead) {
+            if !matches!(target, Target::Kine(_)) {
+                return Err("only servers of a database have a replica: --target=kine-sqlite".into());
+            }
+            // It would replace the failpoint that plants the bug.
+            nemeses.retain(|nemesis| nemesis.name != "failpoint");
+        }
         let label = target.to_string().replace([':', ','], "-");
         let out = match &options.out {
             Some(out) => std::path::absolute(out)?,
@@ -130,7 +137,8 @@ impl Plan {
         let has = |name: &str| self.nemeses.iter().any(|nemesis| nemesis.name == name);
         let power = has("power").then_some(self.seed);
         let lying_disks = self.plant == Some(Plant::LyingDisk);
-        Machines { clocks: has("clock"), small_disks: has("disk-full"), power, lying_disks }
+        let bug = self.plant.and_then(Plant::failpoint);
+        Machines { clocks: has("clock"), small_disks: has("disk-full"), power, lying_disks, bug }
     }
 
     /// Makes the folder for the results; one that has some already is not touched.

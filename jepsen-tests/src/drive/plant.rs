@@ -1,12 +1,18 @@
-//! Bugs put on purpose between servers and clients, or below the servers: whoever looks for bugs has to find these.
+//! Bugs put on purpose between servers and clients, into the servers or below them: whoever looks for bugs has to find these.
 
 use clap::ValueEnum;
 use jepsen_tests::history::{Action, Answer, Body, Done, Outcome, Put, Range, Request, Txn};
 use skiff_test_support::pb::etcdserverpb::LeaseTimeToLiveRequest;
 use skiff_test_support::{Client, Rng};
 
+use self::bug::Bug;
 use super::call::call;
 use super::decode;
+
+/// The names of the bugs that a debug build can put back: the harness links nothing of the product.
+#[allow(dead_code, unreachable_pub)]
+#[path = "../../../store/src/failpoint/bug.rs"]
+mod bug;
 
 /// Of writes and of deliveries, so many in a hundred go wrong.
 const OFTEN: u64 = 4;
@@ -34,6 +40,8 @@ pub(crate) enum Plant {
     OpenLock,
     /// A disk says of each sync that it is done when only the one before it is (with the nemesis power)
     LyingDisk,
+    /// An SQL server compacts its replica beyond the database, and deleted keys return (debug builds)
+    ReplicaCompactsAhead,
 }
 
 impl Plant {
@@ -46,6 +54,11 @@ impl Plant {
     pub(crate) fn about(self) -> String {
         let value = self.to_possible_value();
         value.and_then(|value| value.get_help().map(ToString::to_string)).unwrap_or_default()
+    }
+
+    /// The failpoint that plants it, where it is in the servers.
+    pub(super) fn failpoint(self) -> Option<&'static str> {
+        (self == Plant::ReplicaCompactsAhead).then_some(Bug::SqlReplicaCompactsAhead.name())
     }
 
     /// Makes a call, and answers it as such servers would.

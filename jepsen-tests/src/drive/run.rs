@@ -16,6 +16,7 @@ use super::fleet::Fleet;
 use super::nemesis::{Scene, rage};
 use super::plan::Plan;
 use super::recorder::Recorder;
+use super::reload::reload;
 use super::session::Session;
 use super::shared::Shared;
 use super::target::Target;
@@ -26,7 +27,7 @@ const PATIENCE: Duration = Duration::from_millis(1_500);
 /// How long the clients go on when all is healed.
 const AFTERWARDS: Duration = Duration::from_secs(3);
 /// How long anything may take that must succeed on healed servers.
-const HEALED: Duration = Duration::from_secs(60);
+pub(super) const HEALED: Duration = Duration::from_secs(60);
 /// How long a watch of the witness lasts.
 const WITNESSED: Duration = Duration::from_secs(5);
 
@@ -61,7 +62,8 @@ pub(crate) async fn run(plan: &Plan, bridge: Option<Bridge>) -> Result<Ran, Faul
     };
     let recorder = Recorder::new(&history, about)?;
     let shared = Arc::new(Shared::new(recorder, endpoints, base, PATIENCE, plan.pause, plan.plant));
-    let mut scene = Scene { fleet, shared: shared.clone(), rng: Rng::derive(plan.seed, u64::MAX) };
+    let mut scene =
+        Scene { fleet, shared: shared.clone(), rng: Rng::derive(plan.seed, u64::MAX), compacted: base };
 
     let clients = clients(plan, &shared).await?;
     let witness = tokio::spawn(witness(
@@ -87,6 +89,15 @@ pub(crate) async fn run(plan: &Plan, bridge: Option<Bridge>) -> Result<Ran, Faul
     }
     shared.complete();
     witness.await?;
+    if faults.is_empty() && matches!(plan.target, Target::Kine(_)) {
+        match reload(&mut scene).await {
+            Ok(()) => {
+                faults.extend(last_reads(plan, &shared).await);
+                faults.extend(same_everywhere(&scene.fleet).await);
+            }
+            Err(fault) => faults.push(format!("the replicas cannot be reloaded: {fault}")),
+        }
+    }
     shared.recorder.finish()?;
     let [answered, failed, unknown] = shared.recorder.counts();
     println!("{answered} operations answered, {failed} failed, {unknown} in doubt");

@@ -1,13 +1,15 @@
 //! The few operations that show an anomaly, drawn as they lay in time.
 
 use super::page::escape;
-use super::words;
+use super::{CHARACTER, words};
 use crate::check::Anomaly;
 use crate::history::{History, Operation};
 
 const WIDTH: f64 = 960.0;
 const LEFT: f64 = 110.0;
-const ROW: f64 = 40.0;
+/// The height of a line of text, and of the bar below an operation's lines with its margin.
+const LINE: f64 = 16.0;
+const BAR: f64 = 24.0;
 
 /// An anomaly with its name, why it cannot be, and the drawing.
 pub(super) fn anomaly(anomaly: &Anomaly, history: &History) -> String {
@@ -30,34 +32,39 @@ fn draw(operations: &[(usize, &Operation)], history: &History) -> String {
         let at = moments.partition_point(|moment| *moment < time) as f64;
         LEFT + (WIDTH - LEFT - 10.0) * (at + 0.5) / moments.len() as f64
     };
-    let height = ROW * operations.len() as f64 + 22.0;
-    let mut text = format!("<svg class=\"anomaly\" viewBox=\"0 0 {WIDTH} {height:.0}\" role=\"img\">");
-    for (row, (index, operation)) in operations.iter().enumerate() {
-        let y = ROW * row as f64;
+    let (mut text, mut y) = (String::new(), 0.0);
+    for (index, operation) in operations {
         let (from, to) = (x(operation.start), x(operation.end));
         // An outcome in doubt is open at its end: it may still happen.
         let (class, to) = match operation.answer() {
             Some(_) => ("ok", to),
             None => ("open", WIDTH),
         };
-        let (anchor, at) = if from > WIDTH / 2.0 { ("end", to.min(WIDTH - 10.0)) } else { ("start", from) };
         let client = history.run.clients.get(operation.client as usize).map_or("", |client| client);
         text += &format!(
-            "<text class=\"who\" x=\"0\" y=\"{:.1}\">{index}<title>process {} at {}</title></text>\
-             <text x=\"{at:.1}\" y=\"{:.1}\" text-anchor=\"{anchor}\">{}</text>\
-             <rect class=\"{class}\" x=\"{from:.1}\" y=\"{:.1}\" width=\"{:.1}\" height=\"9\" rx=\"3\">\
-             <title>{:.6} to {:.6} s</title></rect>",
-            y + 16.0,
+            "<text class=\"who\" x=\"0\" y=\"{:.1}\">{index}<title>process {} at {}</title></text>",
+            y + LINE,
             operation.process,
             escape(client),
-            y + 16.0,
-            escape(&words::operation(operation)),
-            y + 22.0,
+        );
+        let lines = wrap(&words::operation(operation), ((WIDTH - LEFT) / CHARACTER) as usize);
+        let longest = lines.iter().map(|line| line.chars().count()).max().unwrap_or(0);
+        let at = from.min(WIDTH - CHARACTER * longest as f64).floor();
+        for line in lines {
+            y += LINE;
+            text += &format!("<text x=\"{at}\" y=\"{y:.1}\">{}</text>", escape(&line));
+        }
+        text += &format!(
+            "<rect class=\"{class}\" x=\"{from:.1}\" y=\"{:.1}\" width=\"{:.1}\" height=\"9\" rx=\"3\">\
+             <title>{:.6} to {:.6} s</title></rect>",
+            y + 6.0,
             (to - from).max(4.0),
             operation.start as f64 / 1e9,
             operation.end as f64 / 1e9,
         );
+        y += BAR;
     }
+    let height = y + 22.0;
     let ends = moments.first().zip(moments.last());
     if let Some((first, last)) = ends {
         let y = height - 4.0;
@@ -68,5 +75,17 @@ fn draw(operations: &[(usize, &Operation)], history: &History) -> String {
             *last as f64 / 1e9,
         );
     }
-    text + "</svg>"
+    format!("<svg class=\"anomaly\" viewBox=\"0 0 {WIDTH} {height:.0}\" role=\"img\">{text}</svg>")
+}
+
+/// Lines of at most `columns` characters, broken at a space where there is one.
+fn wrap(mut text: &str, columns: usize) -> Vec<String> {
+    let mut lines = Vec::new();
+    while let Some((limit, _)) = text.char_indices().nth(columns) {
+        let end = text[..limit].rfind(' ').filter(|space| *space > 0).unwrap_or(limit);
+        lines.push(text[..end].to_owned());
+        text = text[end..].trim_start();
+    }
+    lines.push(text.to_owned());
+    lines
 }

@@ -2,6 +2,7 @@
 //! programs read.
 
 mod anomaly;
+mod index;
 mod page;
 mod series;
 mod summary;
@@ -10,7 +11,9 @@ mod words;
 
 use std::io;
 use std::path::Path;
+use std::time::Duration;
 
+pub use self::index::{IndexRow, index};
 use crate::check::Verdict;
 use crate::history::History;
 
@@ -18,6 +21,9 @@ use crate::history::History;
 pub const PAGE: &str = "report.html";
 /// The name of the summary beside it.
 pub const SUMMARY: &str = "summary.json";
+
+/// The width of a character in the drawings, whose font is monospace at 12 px.
+const CHARACTER: f64 = 7.3;
 
 /// A run and what was found in it.
 #[derive(Clone, Copy, Debug)]
@@ -35,6 +41,11 @@ impl Report<'_> {
     pub fn is_well(&self) -> bool {
         let judged = self.verdicts.iter().any(|verdict| verdict.judged > 0);
         judged && self.faults.is_empty() && self.verdicts.iter().all(Verdict::holds)
+    }
+
+    /// The p50 and p99 of the latency of all answered calls; none without one.
+    pub fn latency(&self) -> Option<[Duration; 2]> {
+        series::Series::of(self.history).latency
     }
 
     /// The page.

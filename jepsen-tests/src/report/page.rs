@@ -19,13 +19,15 @@ pub(super) fn page(report: &Report<'_>) -> String {
     };
     let title = format!("{} · {}", escape(&run.workload), escape(&run.target));
     let [answered, failed, unknown] = series.counts;
-    let mut page = format!(
-        "<!doctype html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">\
-         <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\
-         <title>{verdict}: {title}</title><style>{STYLE}</style></head><body>\
-         <header><h1 class=\"{class}\">{verdict}</h1><p>{title}</p></header>\
-         <dl><div><dt>time</dt><dd>{:.1} s</dd></div><div><dt>answered</dt><dd>{answered}</dd></div>\
+    let [p50, p99] = match series.latency {
+        Some(both) => both.map(|latency| format!("{latency:.1?}")),
+        None => ["-".to_owned(), "-".to_owned()],
+    };
+    let mut page = head(class, verdict, &title);
+    page += &format!(
+        "<dl><div><dt>time</dt><dd>{:.1} s</dd></div><div><dt>answered</dt><dd>{answered}</dd></div>\
          <div><dt>failed</dt><dd>{failed}</dd></div><div><dt>in doubt</dt><dd>{unknown}</dd></div>\
+         <div><dt>latency p50</dt><dd>{p50}</dd></div><div><dt>latency p99</dt><dd>{p99}</dd></div>\
          <div><dt>seed</dt><dd>{}</dd></div></dl>",
         series.time as f64 / 1e9,
         run.seed,
@@ -36,7 +38,7 @@ pub(super) fn page(report: &Report<'_>) -> String {
     if !report.faults.is_empty() {
         let faults: String =
             report.faults.iter().map(|fault| format!("<li>{}</li>", escape(fault))).collect();
-        page += &format!("<h2>Wrong with the servers</h2><ul>{faults}</ul>");
+        page += &format!("<h2>Failures beside the history</h2><ul>{faults}</ul>");
     }
     let anomalies: Vec<_> = report.verdicts.iter().flat_map(|verdict| &verdict.anomalies).collect();
     if !anomalies.is_empty() {
@@ -49,6 +51,16 @@ pub(super) fn page(report: &Report<'_>) -> String {
     page += "<h2>What was judged</h2>";
     page += &table(report.verdicts);
     page + "</body></html>\n"
+}
+
+/// The beginning of a page, through its heading. The texts are markup.
+pub(super) fn head(class: &str, verdict: &str, title: &str) -> String {
+    format!(
+        "<!doctype html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">\
+         <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\
+         <title>{verdict}: {title}</title><style>{STYLE}</style></head><body>\
+         <header><h1 class=\"{class}\">{verdict}</h1><p>{title}</p></header>"
+    )
 }
 
 fn table(verdicts: &[Verdict]) -> String {

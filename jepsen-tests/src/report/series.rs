@@ -1,5 +1,7 @@
 //! Throughput and latency over time.
 
+use std::time::Duration;
+
 use crate::history::{History, Outcome, Request};
 
 /// How many parts the time of a run is cut into.
@@ -11,7 +13,7 @@ const SECOND: f64 = 1e9;
 pub(super) struct Part {
     /// Calls that ended in it, per second: answered, failed, in doubt.
     pub(super) rates: [f64; 3],
-    /// Seconds within which half of the answers came, and 99 in a hundred.
+    /// The p50 and p99 of the answered calls, in seconds.
     pub(super) latencies: Option<[f64; 2]>,
 }
 
@@ -23,6 +25,8 @@ pub(super) struct Series {
     pub(super) parts: Vec<Part>,
     /// Calls in all: answered, failed, in doubt.
     pub(super) counts: [u64; 3],
+    /// The p50 and p99 of all answered calls.
+    pub(super) latency: Option<[Duration; 2]>,
 }
 
 impl Series {
@@ -46,17 +50,20 @@ impl Series {
             }
         }
         let long = time as f64 / SECOND / PARTS as f64;
-        let parts = parts.into_iter().map(|(ended, mut latencies)| {
-            latencies.sort_unstable();
-            let quantile =
-                |part: f64| latencies[((latencies.len() - 1) as f64 * part) as usize] as f64 / SECOND;
-            Part {
-                rates: ended.map(|count| count as f64 / long),
-                latencies: (!latencies.is_empty()).then(|| [quantile(0.5), quantile(0.99)]),
-            }
+        let latency = percentiles(parts.iter().flat_map(|(_, latencies)| latencies).copied().collect());
+        let parts = parts.into_iter().map(|(ended, latencies)| Part {
+            rates: ended.map(|count| count as f64 / long),
+            latencies: percentiles(latencies).map(|both| both.map(|latency| latency.as_secs_f64())),
         });
-        Self { time, parts: parts.collect(), counts }
+        Self { time, parts: parts.collect(), counts, latency }
     }
+}
+
+/// The p50 and p99 of latencies in nanoseconds, by nearest rank.
+fn percentiles(mut latencies: Vec<u64>) -> Option<[Duration; 2]> {
+    latencies.sort_unstable();
+    let at = |percent: usize| Duration::from_nanos(latencies[(latencies.len() * percent).div_ceil(100) - 1]);
+    (!latencies.is_empty()).then(|| [at(50), at(99)])
 }
 
 /// Whether it is one call that is answered at once: a lock waits for others, a watch goes on, and

@@ -9,7 +9,7 @@ use super::{Report, words};
 
 pub(super) fn summary(report: &Report<'_>) -> Value {
     let history = report.history;
-    let Series { time, counts: [answered, failed, unknown], .. } = Series::of(history);
+    let Series { time, counts: [answered, failed, unknown], latency, .. } = Series::of(history);
     let mut kinds: BTreeMap<&str, u64> = BTreeMap::new();
     for operation in &history.operations {
         *kinds.entry(words::kind(&operation.request)).or_default() += 1;
@@ -23,6 +23,7 @@ pub(super) fn summary(report: &Report<'_>) -> Value {
         "run": history.run,
         "seconds": time as f64 / 1e9,
         "calls": { "answered": answered, "failed": failed, "unknown": unknown },
+        "latency_seconds": latency.map(|[p50, p99]| json!({ "p50": p50.as_secs_f64(), "p99": p99.as_secs_f64() })),
         "operations": kinds,
         "nemeses": faults,
         "verdicts": report.verdicts,

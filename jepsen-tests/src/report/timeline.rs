@@ -1,13 +1,14 @@
 //! Faults, throughput and latency, one below the other over the same time.
 
+use super::CHARACTER;
 use super::page::escape;
 use super::series::{Part, Series};
 use crate::history::{Fault, History};
 
 const WIDTH: f64 = 960.0;
-/// What stands left of the plots, and right of them.
-const LEFT: f64 = 96.0;
-const RIGHT: f64 = 12.0;
+/// Room left of the plots, unless a fault's name needs more; right of them, for half a label of time.
+const MIN_LEFT: f64 = 96.0;
+const RIGHT: f64 = 32.0;
 const LANE: f64 = 18.0;
 const PANEL: f64 = 130.0;
 const GAP: f64 = 34.0;
@@ -15,6 +16,8 @@ const GAP: f64 = 34.0;
 /// Where times and values are drawn.
 struct Plot {
     time: u64,
+    /// Where the plots begin.
+    left: f64,
     top: f64,
     /// The value at the bottom and at the top.
     low: f64,
@@ -34,20 +37,21 @@ pub(super) fn timeline(history: &History, series: &Series) -> String {
     }
     let lanes = 20.0 + LANE * kinds.len() as f64;
     let height = lanes + 2.0 * (GAP + PANEL) + 30.0;
-    let mut plot = Plot { time: series.time, top: 0.0, low: 0.0, high: 1.0, text: String::new() };
+    let left = kinds.iter().map(|kind| width(kind) + 12.0).fold(MIN_LEFT, f64::max);
+    let mut plot = Plot { time: series.time, left, top: 0.0, low: 0.0, high: 1.0, text: String::new() };
     plot.text += &format!(
         "<svg class=\"timeline\" viewBox=\"0 0 {WIDTH} {height:.0}\" role=\"img\" \
          aria-label=\"Faults, throughput and latency over time\">"
     );
     plot.title(14.0, "faults", &[]);
     if kinds.is_empty() {
-        plot.text += &format!("<text x=\"{LEFT}\" y=\"14\" class=\"faint\">none</text>");
+        plot.text += &format!("<text x=\"{left:.1}\" y=\"14\" class=\"faint\">none</text>");
     }
     for (lane, kind) in kinds.iter().enumerate() {
         let y = 20.0 + LANE * lane as f64;
         plot.text += &format!(
             "<text x=\"{}\" y=\"{:.1}\" class=\"label\">{}</text>",
-            LEFT - 8.0,
+            left - 8.0,
             y + 12.0,
             escape(kind)
         );
@@ -81,7 +85,7 @@ fn latency(plot: &mut Plot, series: &Series, faults: &[&Fault], top: f64) {
     // Whole powers of ten, so that a line says where one is.
     let (low, high) = (all().fold(1.0, f64::min).max(1e-6).log10(), all().fold(1e-6, f64::max).log10());
     plot.panel(top, low.floor(), high.ceil().max(low.floor() + 1.0), faults);
-    plot.title(top - 8.0, "latency", &[("half of all within", "c0"), ("99 of 100 within", "c3")]);
+    plot.title(top - 8.0, "latency", &[("p50", "c0"), ("p99", "c3")]);
     for power in plot.low as i32..=plot.high as i32 {
         let text = match power {
             0.. => format!("{} s", 10_i64.pow(power.unsigned_abs())),
@@ -96,7 +100,7 @@ fn latency(plot: &mut Plot, series: &Series, faults: &[&Fault], top: f64) {
 
 impl Plot {
     fn x(&self, time: u64) -> f64 {
-        LEFT + (WIDTH - LEFT - RIGHT) * (time as f64 / self.time as f64).min(1.0)
+        self.left + (WIDTH - self.left - RIGHT) * (time as f64 / self.time as f64).min(1.0)
     }
 
     fn y(&self, value: f64) -> f64 {
@@ -125,7 +129,7 @@ impl Plot {
 
     fn title(&mut self, y: f64, title: &str, legend: &[(&str, &str)]) {
         self.text += &format!("<text x=\"0\" y=\"{y:.1}\" class=\"title\">{title}</text>");
-        let mut x = LEFT + 30.0;
+        let mut x = self.left.max(width(title) + 16.0);
         for (name, class) in legend {
             self.text += &format!(
                 "<line class=\"{class}\" x1=\"{x:.1}\" x2=\"{:.1}\" y1=\"{:.1}\" y2=\"{:.1}\"/>\
@@ -135,25 +139,25 @@ impl Plot {
                 y - 4.0,
                 x + 21.0,
             );
-            x += 46.0 + 6.5 * name.len() as f64;
+            x += 46.0 + width(name);
         }
     }
 
     /// A line across, with its value.
     fn level(&mut self, value: f64, text: &str) {
-        let y = self.y(value);
+        let (left, y) = (self.left, self.y(value));
         self.text += &format!(
-            "<line class=\"grid\" x1=\"{LEFT}\" x2=\"{:.1}\" y1=\"{y:.1}\" y2=\"{y:.1}\"/>\
+            "<line class=\"grid\" x1=\"{left:.1}\" x2=\"{:.1}\" y1=\"{y:.1}\" y2=\"{y:.1}\"/>\
              <text class=\"label\" x=\"{:.1}\" y=\"{:.1}\">{text}</text>",
             WIDTH - RIGHT,
-            LEFT - 8.0,
+            left - 8.0,
             y + 4.0,
         );
     }
 
     /// A value over time; where there is none the line is broken.
     fn line(&mut self, parts: &[Part], class: &str, value: impl Fn(&Part) -> Option<f64>) {
-        let wide = (WIDTH - LEFT - RIGHT) / parts.len() as f64;
+        let wide = (WIDTH - self.left - RIGHT) / parts.len() as f64;
         let mut path = String::new();
         let mut pen = 'M';
         for (at, part) in parts.iter().enumerate() {
@@ -161,7 +165,7 @@ impl Plot {
                 pen = 'M';
                 continue;
             };
-            let x = LEFT + wide * (at as f64 + 0.5);
+            let x = self.left + wide * (at as f64 + 0.5);
             // A part between two empty ones is a point: a line of no length with round ends.
             path += &format!("{pen}{x:.1} {:.1}", self.y(value));
             if pen == 'M' {
@@ -175,13 +179,19 @@ impl Plot {
     fn seconds(&mut self, y: f64) {
         let long = self.time as f64 / 1e9;
         let step = round(long / 8.0);
+        let decimals = (-step.log10()).ceil().max(0.0) as usize;
         let mut second = 0.0;
         while second <= long {
             let x = self.x((second * 1e9) as u64);
-            self.text += &format!("<text class=\"time\" x=\"{x:.1}\" y=\"{y:.1}\">{second} s</text>");
+            self.text +=
+                &format!("<text class=\"time\" x=\"{x:.1}\" y=\"{y:.1}\">{second:.decimals$} s</text>");
             second += step;
         }
     }
+}
+
+fn width(text: &str) -> f64 {
+    CHARACTER * text.chars().count() as f64
 }
 
 /// The next greater number that people count by: 1, 2 or 5 times a power of ten.

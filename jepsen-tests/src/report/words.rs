@@ -5,7 +5,7 @@ use crate::history::{
 };
 
 /// The longest text of one operation, in characters.
-const LONGEST: usize = 160;
+const LONGEST: usize = 1000;
 /// The most parts of one that are told.
 const PARTS: usize = 6;
 

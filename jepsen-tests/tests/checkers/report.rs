@@ -77,3 +77,48 @@ fn a_run_that_nobody_judged_is_not_well() {
     let verdicts = check(&history);
     assert!(Report { history: &history, verdicts: &verdicts, faults: &[] }.is_well());
 }
+
+#[test]
+fn latency_is_reported_as_p50_and_p99() {
+    let put = Intent { what: What::Put, key: 0, before: 0, after: 0, fate: Fate::Answered };
+    let (mut history, _) = model::run(&vec![put; 200]);
+    for (operation, millis) in history.operations.iter_mut().zip(1..) {
+        operation.end = operation.start + millis * 1_000_000;
+    }
+    let report = Report { history: &history, verdicts: &[], faults: &[] };
+    assert_eq!(report.summary()["latency_seconds"], serde_json::json!({"p50": 0.1, "p99": 0.198}));
+    let page = report.html();
+    for text in ["p50</dt><dd>100.0ms", "p99</dt><dd>198.0ms", ">p50</text>", ">p99</text>"] {
+        assert!(page.contains(text), "{text:?} is missing");
+    }
+}
+
+#[test]
+fn every_label_lies_within_its_drawing() {
+    // The advance of DejaVu Sans Mono and Menlo at 12 px; other monospace fonts are narrower.
+    const CHARACTER: f64 = 7.23;
+    let mut history = wrong();
+    history.faults[1].kind = "partition-one-way and longer".into();
+    let long = "a-long-value ".repeat(30) + "its-end";
+    history.operations.iter_mut().skip(2000).find_map(model::shown).unwrap()[0].value = long;
+    let verdicts = check(&history);
+    let page = Report { history: &history, verdicts: &verdicts, faults: &[] }.html();
+    assert!(page.contains("font: 12px ui-monospace, monospace"));
+    let mut labels = Vec::new();
+    for element in page.split("<text ").skip(1) {
+        let (attributes, rest) = element.split_once('>').unwrap();
+        let label = rest.split('<').next().unwrap().replace("&quot;", "\"");
+        let x: f64 = attributes.split("x=\"").nth(1).unwrap().split('"').next().unwrap().parse().unwrap();
+        let width = CHARACTER * label.chars().count() as f64;
+        let left = match attributes {
+            _ if attributes.contains("\"label\"") || attributes.contains("\"end\"") => x - width,
+            _ if attributes.contains("\"time\"") => x - width / 2.0,
+            _ => x,
+        };
+        assert!(left >= 0.0 && left + width <= 960.0, "{label:?} spans {left} to {}", left + width);
+        labels.push(label);
+    }
+    for end in ["and longer", "its-end"] {
+        assert!(labels.iter().any(|label| label.contains(end)), "{end:?} is in none of {labels:?}");
+    }
+}

@@ -17,6 +17,7 @@ use jepsen_tests::history;
 use skiff_test_support::{Fault, Rng};
 use tokio::time::Instant;
 
+pub(super) use self::upkeep::compact_in_a_burst;
 use super::fleet::Fleet;
 use super::shared::Shared;
 use super::target::{Database, Target};
@@ -30,6 +31,8 @@ pub(crate) struct Scene {
     pub(crate) shared: Arc<Shared>,
     /// Whom it hits, when, and how hard.
     pub(crate) rng: Rng,
+    /// Where the last burst of compactions ended.
+    pub(crate) compacted: i64,
 }
 
 impl Scene {
@@ -115,7 +118,7 @@ macro_rules! nemeses {
 }
 
 /// All of them. A name that ends where another one goes on with a dash stands for all of these.
-pub(crate) static ALL: [Nemesis; 20] = nemeses![
+pub(crate) static ALL: [Nemesis; 21] = nemeses![
     "kill" "ends processes with SIGKILL, and starts them again" ours, false, process::Kill::default();
     "power" "machines lose their power, and with it what was not synced" cluster, false, process::Power::default();
     "failpoint" "processes end in the middle of something (debug builds)" failpoints, true,
@@ -141,6 +144,8 @@ pub(crate) static ALL: [Nemesis; 20] = nemeses![
         upkeep::Upgrade;
     "restore" "makes all members anew from a snapshot" cluster, true, restore::Restore;
     "compact" "compacts the history" |_, _| true, false, upkeep::Compact;
+    "compact-burst" "compacts many times in a row, so that compactions overlap" |_, _| true, false,
+        upkeep::CompactBurst;
     "defrag" "defragments a server" |_, _| true, false, upkeep::Defragment;
     "database-kill" "ends the database with SIGKILL, and starts it again" has_database, false, database::Kill;
     "database-cut" "nothing gets through between servers and database" has_database, false,

@@ -12,6 +12,9 @@ use crate::drive::session::Session;
 
 /// How far behind the newest revision it may be compacted.
 const BEHIND: u64 = 400;
+/// Compactions of a burst, and the pause between two.
+const BURST: i64 = 100;
+const GAP: Duration = Duration::from_millis(3);
 /// How long a server may take to defragment itself.
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -33,6 +36,37 @@ impl Strike for Compact {
             Outcome::Failed(said) | Outcome::Unknown(said) => format!("at {revision}: {said}"),
         })
     }
+}
+
+/// Compacts again and again, without waiting for the work that each compaction causes.
+pub(super) struct CompactBurst;
+
+#[async_trait]
+impl Strike for CompactBurst {
+    async fn begin(&mut self, scene: &mut Scene) -> Result<String, Fault> {
+        let last = scene.shared.newest() - scene.rng.below(BEHIND) as i64;
+        Ok(format!("{} times, up to {last}", compact_in_a_burst(scene, last).await))
+    }
+}
+
+/// Compacts in small steps up to `last`, and stops where the server gives no answer. Answers how many
+/// compactions succeeded.
+pub(crate) async fn compact_in_a_burst(scene: &mut Scene, last: i64) -> u64 {
+    let victim = scene.victim();
+    let mut session = Session::pinned(&scene.shared, victim);
+    let step = (last - scene.compacted) / BURST + 1;
+    let mut succeeded = 0;
+    while scene.compacted < last {
+        scene.compacted = last.min(scene.compacted + step);
+        match session.call(Request::Compact(scene.compacted)).await {
+            Outcome::Ok(_) => succeeded += 1,
+            // Another nemesis has compacted further.
+            Outcome::Failed(said) if said.contains("compacted") => continue,
+            _ => break,
+        }
+        tokio::time::sleep(GAP).await;
+    }
+    succeeded
 }
 
 /// Defragments.

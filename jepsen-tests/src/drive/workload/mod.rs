@@ -2,6 +2,7 @@
 
 mod append;
 mod bank;
+mod churn;
 mod kubernetes;
 mod lease;
 mod lock;
@@ -42,7 +43,7 @@ pub(crate) trait Work: Send {
 }
 
 /// All of them.
-pub(crate) const ALL: [Workload; 10] = [
+pub(crate) const ALL: [Workload; 11] = [
     Workload {
         name: "register",
         about: "reads, writes and deletes keys, and swaps them by their value",
@@ -101,6 +102,12 @@ pub(crate) const ALL: [Workload; 10] = [
         name: "kubernetes",
         about: "what an API server does: guarded writes, lists in pages, watches, events",
         client: kubernetes::new,
+        expect: Vec::new,
+    },
+    Workload {
+        name: "churn",
+        about: "transactions of several keys, deletes and leases, on keys that are then left alone",
+        client: churn::new,
         expect: Vec::new,
     },
 ];
