@@ -321,6 +321,12 @@ pub trait Store: Send + Sync + 'static {
     /// This member's state, without waiting.
     fn status(&self) -> Status;
 
+    /// Why this member cannot keep what it is given: its disk fails, or it has ended for an error. For health
+    /// checks; a full disk is no such fault, as in etcd. Never waits.
+    fn storage_fault(&self) -> Option<String> {
+        None
+    }
+
     /// What every request needs of the status. Called once or twice a request:
     /// must be cheap.
     fn vitals(&self) -> Vitals;

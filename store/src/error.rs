@@ -232,6 +232,10 @@ pub enum Error {
     /// The disk or the database failed.
     #[error("storage: {0}")]
     Storage(String),
+    /// The engine has stopped after an I/O error, and no retry helps: what it had not synced cannot be trusted.
+    /// Opened again, it holds what was durable before.
+    #[error("storage has failed: {0}")]
+    EngineFailed(String),
     /// Anything else.
     #[error("{0}")]
     Other(String),
@@ -243,13 +247,20 @@ impl Error {
         matches!(self, Error::Api(_))
     }
 
+    /// True for ENOSPC and EDQUOT, which pass once there is room. RocksDB gives no more of them than their text.
+    pub fn is_disk_full(&self) -> bool {
+        let Error::Storage(text) = self else { return false };
+        let text = text.to_ascii_lowercase();
+        text.contains("no space left on device") || text.contains("quota exceeded")
+    }
+
     /// The class of the error.
     pub fn code(&self) -> Code {
         match self {
             Error::Api(e) => e.code(),
             Error::Node(e) => e.code(),
             Error::Corruption(_) => Code::DataLoss,
-            Error::Unavailable(_) => Code::Unavailable,
+            Error::Unavailable(_) | Error::EngineFailed(_) => Code::Unavailable,
             Error::Storage(_) | Error::Other(_) => Code::Unknown,
         }
     }

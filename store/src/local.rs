@@ -280,7 +280,7 @@ impl Store for LocalStore {
             revision: mvcc.revision(),
             compact_revision: mvcc.compact_revision(),
             db_size: mvcc.bytes_total(),
-            db_size_in_use: mvcc.bytes_in_use(),
+            db_size_in_use: mvcc.db_size_in_use(),
             alarms: mvcc.alarms(),
             cluster_version: mvcc.cluster_version(),
             storage_version: config.cluster_version.clone(),

@@ -156,9 +156,9 @@ impl<'a> Permit<'a> {
                 let own = self.has_role(&request.role);
                 self.permit(Access::Admin).or_else(|error| if own { Ok(()) } else { Err(error) })
             }
-            Read::Hash(_) | Read::HashKv(_) | Read::AuthStatus | Read::UserList | Read::RoleList => {
-                self.permit(Access::Admin)
-            }
+            Read::Hash(_) | Read::HashKv(_) | Read::UserList | Read::RoleList => self.permit(Access::Admin),
+            // A client asks this to learn whether it has to authenticate.
+            Read::AuthStatus => Ok(()),
             // For those who check passwords, never for a client.
             Read::Credentials(_) => Err(ApiError::PermissionDenied),
         }

@@ -428,6 +428,7 @@ fn no_way_leads_around_a_permission() {
     use crate::api::Read;
     let keys = |keys| Read::LeaseTimeToLive(pb::LeaseTimeToLiveRequest { id: 1, keys });
     assert_eq!(permit.read(&keys(false)), Ok(()));
+    assert_eq!(permit.read(&Read::AuthStatus), Ok(()));
     for read in [
         keys(true),
         Read::LeaseLeases(pb::LeaseLeasesRequest {}),
@@ -435,7 +436,6 @@ fn no_way_leads_around_a_permission() {
         Read::Hash(pb::HashRequest {}),
         Read::UserList,
         Read::RoleList,
-        Read::AuthStatus,
         Read::UserGet(pb::AuthUserGetRequest { name: ROOT.into() }),
         Read::RoleGet(pb::AuthRoleGetRequest { role: "other".into() }),
         Read::Credentials("u".into()),

@@ -120,7 +120,7 @@ pub async fn status(make: &dyn Make) {
     assert_eq!(status.revision, last);
     assert!(status.raft_applied_index > new.raft_applied_index);
     assert!(status.raft_index >= status.raft_applied_index);
-    assert!(status.db_size_in_use > new.db_size_in_use);
+    assert!(status.db_size_in_use > new.db_size_in_use && new.db_size_in_use > 0);
     let vitals = s.vitals();
     assert_eq!((vitals.revision, vitals.member_id, vitals.leader), (last, status.member_id, status.leader));
     assert_eq!(*s.leader().borrow(), status.leader);

@@ -144,6 +144,10 @@ pub trait Engine: Send + Sync + 'static {
     fn snapshot(&self) -> Arc<dyn Snapshot>;
     /// Makes everything written so far durable.
     fn flush(&self) -> Result<()>;
+    /// Fails as a write would: flushes and compactions may have stopped the engine while nobody wrote. Blocks.
+    fn check_writable(&self) -> Result<()> {
+        Ok(())
+    }
     /// Makes a copy in `dir`, which must not exist, out of hard links where it
     /// can. The copy holds everything written before the call.
     fn checkpoint(&self, dir: &Path) -> Result<()>;

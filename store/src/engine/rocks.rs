@@ -15,6 +15,11 @@
 //! on; some seconds after there is room again for half of
 //! [`RocksOptions::memtable_bytes`], everything works again by itself.
 //!
+//! Any other I/O error of a flush, a compaction or the manifest stops RocksDB for
+//! good: [`Error::EngineFailed`]. It is not resumed, since a sync that is repeated
+//! may succeed for pages that the kernel has dropped. Opening it again discards
+//! the unfinished tables and writes a new manifest.
+//!
 //! Not detected here: a manifest cut off at its end (as by a crash) takes back
 //! the last flushes. The state is then an older one of the same history, and the
 //! log above must notice when it cannot replay from there.
@@ -165,7 +170,8 @@ impl RocksEngine {
             for (start, end) in starts.zip(ends) {
                 self.db.compact_range_cf_opt(family(&self.db, cf)?, start, end, &options);
                 if self.background_errors() > failed_before {
-                    return Err(Error::Storage(format!("reclaim {}: compaction failed", cf.name())));
+                    let failed = Error::Storage(format!("reclaim {}: compaction failed", cf.name()));
+                    return Err(self.or_failure(failed));
                 }
                 done += 1;
                 progress(done, pieces);
@@ -174,12 +180,11 @@ impl RocksEngine {
         Ok(())
     }
 
-    /// Fails while RocksDB has stopped, as after a full disk. Every flush asked
-    /// for in that state takes a second of its recovery, so none may be.
-    fn check_writable(&self) -> Result<()> {
-        match self.db.write_opt(WriteBatch::default(), &self.write) {
-            Err(e) if !is_stall(&e) => Err(error("write", e)),
-            _ => Ok(()),
+    /// Why RocksDB has stopped, where it has for good; else `error`.
+    fn or_failure(&self, error: Error) -> Error {
+        match self.check_writable() {
+            Err(failed @ Error::EngineFailed(_)) => failed,
+            _ => error,
         }
     }
 
@@ -219,11 +224,12 @@ impl Engine for RocksEngine {
         loop {
             let stall = match self.try_write(self.translate(&batch)?) {
                 Err(e) if is_stall(&e) => e,
-                done => return done.map_err(|e| error("write", e)),
+                done => return done.map_err(write_error),
             };
             let failed = self.background_errors();
             if failed >= *failed_before.get_or_insert(failed) + FAILURES_WHILE_BEHIND {
-                return Err(error("write: flushes fail", stall));
+                // Any other failure in the background would have stopped RocksDB.
+                return Err(error("write: No space left on device to flush or compact", stall));
             }
             std::thread::sleep(STALL_PAUSE);
         }
@@ -249,7 +255,15 @@ impl Engine for RocksEngine {
         let mut options = FlushOptions::default();
         options.set_wait(true);
         let flush = || self.db.flush_cfs_opt(&families, &options);
-        BACKGROUND.hurry_after(FLUSH_PATIENCE, flush).map_err(|e| error("flush", e))
+        BACKGROUND.hurry_after(FLUSH_PATIENCE, flush).map_err(|e| self.or_failure(error("flush", e)))
+    }
+
+    /// Every flush asked for after a full disk takes a second of RocksDB's recovery, so none may be while this fails.
+    fn check_writable(&self) -> Result<()> {
+        match self.db.write_opt(WriteBatch::default(), &self.write) {
+            Err(e) if !is_stall(&e) => Err(write_error(e)),
+            _ => Ok(()),
+        }
     }
 
     fn checkpoint(&self, dir: &Path) -> Result<()> {
@@ -258,7 +272,7 @@ impl Engine for RocksEngine {
         // Flushes everything, all families together, before it links the tables.
         Checkpoint::new(&self.db)
             .and_then(|checkpoint| checkpoint.create_checkpoint(dir))
-            .map_err(|e| error(&format!("checkpoint to {}", dir.display()), e))?;
+            .map_err(|e| self.or_failure(error(&format!("checkpoint to {}", dir.display()), e)))?;
         mirror::detach(dir)
     }
 
@@ -339,6 +353,15 @@ fn error(what: &str, e: rocksdb::Error) -> Error {
         ErrorKind::Corruption => Error::Corruption(format!("{what}: {e}")),
         _ => Error::Storage(format!("{what}: {e}")),
     }
+}
+
+/// Classes an error of a write. Without a log of its own a write does no I/O: such an error is the one that has
+/// stopped RocksDB, which goes on by itself only after ENOSPC.
+fn write_error(e: rocksdb::Error) -> Error {
+    if e.kind() == ErrorKind::IOError && !e.as_ref().contains("No space left on device") {
+        return Error::EngineFailed(e.into_string());
+    }
+    error("write", e)
 }
 
 /// Classes an error of opening: there, a missing file is damage.

@@ -19,8 +19,9 @@
 //! key stands there, which no client can write, read or watch. Reading drops it.
 //!
 //! Not here: what only concerns the cluster that the snapshot was taken of, and
-//! what a restore replaces in either direction: its members and versions, and
-//! the membership of its log. A written snapshot leaves these empty.
+//! what a restore replaces in either direction: its members and cluster version, and
+//! the membership of its log. A written snapshot leaves these empty. It carries the
+//! storage version of the store that gave it, as etcd's do since 3.6.
 
 mod fill;
 mod read;
@@ -69,6 +70,7 @@ mod entry {
     pub(super) const INDEX: &[u8] = b"consistent_index";
     pub(super) const FINISHED: &[u8] = b"finishedCompactRev";
     pub(super) const SCHEDULED: &[u8] = b"scheduledCompactRev";
+    pub(super) const STORAGE_VERSION: &[u8] = b"storageVersion";
     pub(super) const TERM: &[u8] = b"term";
     pub(super) const FORMAT: &[u8] = b"format";
     pub(super) const NOTES: &[u8] = b"notes";

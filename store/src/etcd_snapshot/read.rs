@@ -91,6 +91,21 @@ impl EtcdSnapshot {
         self.notes.clone()
     }
 
+    /// The storage version ("3.7.0"); `None` in a snapshot of etcd 3.5 or older.
+    ///
+    /// # Errors
+    /// [`Error::Corruption`] where it contradicts itself.
+    pub fn storage_version(&self) -> Result<Option<String>> {
+        let mut version = None;
+        self.each(bucket::META, |key, value| {
+            if key == entry::STORAGE_VERSION && !value.is_empty() {
+                version = Some(String::from_utf8_lossy(&value).into_owned());
+            }
+            Ok(())
+        })?;
+        Ok(version)
+    }
+
     /// Counts and hashes everything.
     ///
     /// # Errors

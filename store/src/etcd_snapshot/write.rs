@@ -211,6 +211,9 @@ fn meta(chronicle: &Chronicle) -> Few {
         pairs.push((entry::FINISHED.to_vec(), compacted.clone()));
         pairs.push((entry::SCHEDULED.to_vec(), compacted));
     }
+    if !stored.cluster_version.is_empty() {
+        pairs.push((entry::STORAGE_VERSION.to_vec(), stored.cluster_version.clone().into_bytes()));
+    }
     pairs.push((entry::TERM.to_vec(), stored.applied_term.to_be_bytes().to_vec()));
     pairs
 }

@@ -1,10 +1,15 @@
-//! Hashes that members compare.
+//! Hashes of the key space, as etcd's `mvcc/hash.go`.
 //!
-//! HashKV at revision R covers every version that a store compacted at C keeps
-//! and that was written at or before R: for each key all versions above C, and
-//! the newest at or below C unless it is a tombstone below C. It is computed
-//! from what is readable, not from what happens to be stored, so it is the
-//! same on a member whose physical compaction is behind.
+//! HashKV at revision R covers what a read at R sees. No compaction changes it,
+//! also not one at R itself.
+//!
+//! The hash of the history at R covers every version that a store compacted at C
+//! keeps and that was written at or before R: for each key all versions above C,
+//! and the newest at or below C unless it is a tombstone below C. Members compare
+//! it with their peers', of whatever release: its value is frozen.
+//!
+//! Both are computed from what is readable, not from what happens to be stored,
+//! so they are the same on a member whose physical compaction is behind.
 
 use bytes::Bytes;
 use prost::Message;
@@ -21,17 +26,26 @@ use crate::pb::etcdserverpb as pb;
 /// # Errors
 /// The revision is compacted or in the future; faults of the engine.
 pub(crate) fn hash_kv(view: &View, request: &pb::HashKvRequest) -> Result<pb::HashKvResponse> {
+    answer(view, request.revision, hash_live)
+}
+
+/// As [`hash_kv`], of the history.
+pub(crate) fn hash_history(view: &View, revision: i64) -> Result<pb::HashKvResponse> {
+    answer(view, revision, hash_kept)
+}
+
+fn answer(view: &View, revision: i64, hash: fn(&View, i64) -> Result<u32>) -> Result<pb::HashKvResponse> {
     let stored = &view.state.stored;
-    if request.revision > stored.revision {
+    if revision > stored.revision {
         return Err(ApiError::FutureRevision.into());
     }
-    if request.revision > 0 && request.revision < stored.compact_revision {
+    if revision > 0 && revision < stored.compact_revision {
         return Err(ApiError::Compacted.into());
     }
-    let revision = if request.revision <= 0 { stored.revision } else { request.revision };
+    let revision = if revision <= 0 { stored.revision } else { revision };
     Ok(pb::HashKvResponse {
         header: header(stored.revision),
-        hash: hash_versions(view, revision)?,
+        hash: hash(view, revision)?,
         compact_revision: stored.compact_revision,
         hash_revision: revision,
     })
@@ -39,7 +53,7 @@ pub(crate) fn hash_kv(view: &View, request: &pb::HashKvRequest) -> Result<pb::Ha
 
 /// Answers a Hash: the newest key space, the leases, the users and the roles.
 pub(crate) fn hash(view: &View) -> Result<pb::HashResponse> {
-    let mut crc = hash_versions(view, view.state.stored.revision)?;
+    let mut crc = hash_kept(view, view.state.stored.revision)?;
     for (id, lease) in view.state.leases.iter() {
         crc = crc32c::crc32c_append(crc, &id.to_be_bytes());
         crc = crc32c::crc32c_append(crc, &lease.stored.ttl.to_be_bytes());
@@ -54,9 +68,18 @@ pub(crate) fn hash(view: &View) -> Result<pb::HashResponse> {
     Ok(pb::HashResponse { header: header(view.state.stored.revision), hash: crc })
 }
 
-fn hash_versions(view: &View, revision: i64) -> Result<u32> {
+/// What a read at a revision sees is what a compaction just above it would leave of the versions up to it.
+fn hash_live(view: &View, revision: i64) -> Result<u32> {
+    hash_versions(view, crc32c::crc32c(b"key"), revision, revision.saturating_add(1))
+}
+
+fn hash_kept(view: &View, revision: i64) -> Result<u32> {
     let compacted = view.state.stored.compact_revision;
-    let mut crc = crc32c::crc32c(&compacted.to_be_bytes());
+    hash_versions(view, crc32c::crc32c(&compacted.to_be_bytes()), revision, compacted)
+}
+
+/// Appends to `crc` the versions up to `revision` that a compaction at `compacted` keeps.
+fn hash_versions(view: &View, mut crc: u32, revision: i64, compacted: i64) -> Result<u32> {
     let mut cursor = view.snapshot.cursor(Cf::Kv, false);
     cursor.seek(&[])?;
     let mut key = Bytes::new();

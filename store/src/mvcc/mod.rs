@@ -233,12 +233,21 @@ impl Mvcc {
     /// snapshot. Watchers go on from where they are.
     pub fn install(&self, engine: Arc<dyn Engine>) -> Result<()> {
         let (view, loaded) = load(engine.as_ref(), &self.config)?;
-        let _applier = self.applier.lock();
-        let mut compaction = self.compaction.lock();
-        *compaction = loaded;
-        self.shared.note(&compaction);
-        *self.shared.current.write() = (engine, Arc::new(view));
-        self.hub.reset();
+        let (old_engine, old_view) = {
+            let _applier = self.applier.lock();
+            let mut compaction = self.compaction.lock();
+            *compaction = loaded;
+            self.shared.note(&compaction);
+            let old = std::mem::replace(&mut *self.shared.current.write(), (engine, Arc::new(view)));
+            self.hub.reset();
+            old
+        };
+        // Closing an engine flushes it: outside of the locks, and not by a reader on an async worker.
+        if Arc::strong_count(&old_view) > 1
+            && let Err(error) = old_engine.flush()
+        {
+            tracing::debug!(%error, "cannot flush a replaced state");
+        }
         Ok(())
     }
 
@@ -358,6 +367,23 @@ impl Mvcc {
         let (engine, view) = self.shared.current.read().clone();
         engine.flush()?;
         Ok(view.state.stored.applied_index)
+    }
+
+    /// As [`Engine::check_writable`]. Blocks.
+    ///
+    /// # Errors
+    /// Those that a write would meet.
+    pub fn check_writable(&self) -> Result<()> {
+        self.shared.engine().check_writable()
+    }
+
+    /// As a HashKV, of the kept history too: what members compare among themselves. Hashes are comparable at the
+    /// same compacted revision, between all releases. Blocks.
+    ///
+    /// # Errors
+    /// The revision is compacted or in the future; faults of the engine.
+    pub fn hash_history(&self, revision: i64) -> Result<pb::HashKvResponse> {
+        hash::hash_history(&self.shared.view(), revision)
     }
 
     /// Rewrites the index file, if there is to be one and much has changed
@@ -517,6 +543,11 @@ impl Mvcc {
     /// physical compaction has got.
     pub fn bytes_in_use(&self) -> i64 {
         self.shared.view().state.stored.bytes_written - self.shared.bytes_removed.load(Ordering::Relaxed)
+    }
+
+    /// etcd's `dbSizeInUse`: [`Mvcc::bytes_in_use`] and the row that names the format. Never 0: tools divide by it.
+    pub fn db_size_in_use(&self) -> i64 {
+        self.bytes_in_use() + (FORMAT_ROW.len() + size_of_val(&FORMAT)) as i64
     }
 
     /// Bytes the engine occupies.

@@ -21,6 +21,7 @@ mod at_once;
 mod chain;
 mod chronicle;
 mod fuzz;
+mod hashes;
 mod offline;
 mod saving;
 
@@ -415,9 +416,10 @@ fn open(engine: &Arc<dyn Engine>) -> Arc<Mvcc> {
     Mvcc::open(engine.clone(), MvccConfig { compaction_batch: 2, ..Default::default() }).unwrap()
 }
 
-fn hash_kv(mvcc: &Mvcc, revision: i64) -> pb::HashKvResponse {
+/// The hash of the history, and HashKV's beside it.
+fn hash_kv(mvcc: &Mvcc, revision: i64) -> (pb::HashKvResponse, u32) {
     match mvcc.read(None, &Read::HashKv(pb::HashKvRequest { revision })).unwrap() {
-        ReadReply::HashKv(response) => response,
+        ReadReply::HashKv(response) => (mvcc.hash_history(revision).unwrap(), response.hash),
         other => panic!("{other:?}"),
     }
 }
@@ -579,7 +581,7 @@ fn a_newer_format_is_refused_by_name() {
 #[test]
 fn an_empty_store_can_be_compacted_at_zero_once() {
     let mut harness = Harness::new();
-    assert_eq!(hash_kv(&harness.mvcc, 0).compact_revision, -1);
+    assert_eq!(hash_kv(&harness.mvcc, 0).0.compact_revision, -1);
     for revision in [-1, 0, 0] {
         harness.push(Op::Compact(pb::CompactionRequest { revision, physical: false }));
     }
@@ -587,7 +589,7 @@ fn an_empty_store_can_be_compacted_at_zero_once() {
     let outcomes = harness.mvcc.apply(&std::mem::take(&mut harness.batch)).unwrap();
     let failed: Vec<_> = outcomes[0].replies.iter().map(Result::is_err).collect();
     assert_eq!(failed, [true, false, true]);
-    assert_eq!(hash_kv(&harness.mvcc, 0).compact_revision, 0);
+    assert_eq!(hash_kv(&harness.mvcc, 0).0.compact_revision, 0);
 }
 
 #[test]

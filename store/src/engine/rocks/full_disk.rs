@@ -56,6 +56,7 @@ fn on_a_small_disk() {
     let full = (0..20_000).find_map(|i| write(i).err().map(|e| (i, e)));
     let (written, fault) = full.expect("the disk is full");
     assert!(matches!(&fault, Error::Storage(text) if text.contains("No space left")), "{fault}");
+    assert!(fault.is_disk_full());
     let mut refused = Batch::default();
     refused.put(Cf::Kv, "refused", "value");
     assert!(!engine.write_at_once(&refused));

@@ -7,7 +7,7 @@ use rocksdb::{IngestExternalFileOptions, SstFileWriter, properties};
 
 use super::options::LEVEL_ZERO_STOP;
 use super::{RocksEngine, STALL_PAUSE, error, family};
-use crate::engine::Cf;
+use crate::engine::{Cf, Engine};
 use crate::error::{Error, Result};
 
 /// As [`Engine::load`](crate::engine::Engine::load).
