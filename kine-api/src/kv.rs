@@ -19,6 +19,24 @@ pub(crate) struct KvService(pub(crate) Api);
 
 type RangeStream = Pin<Box<dyn Stream<Item = Result<pb::RangeStreamResponse, Status>> + Send>>;
 
+/// About how many bytes of pairs a chunk of a sorted RangeStream holds.
+const CHUNK_BYTES: usize = 256 << 10;
+
+/// Cuts an answer into the chunks of a stream: header, `more` and `count` come with the last.
+fn chunks(mut whole: pb::RangeResponse) -> skiff_store::RangeStream {
+    let (mut chunks, mut kvs, mut bytes) = (Vec::new(), Vec::new(), 0);
+    for kv in std::mem::take(&mut whole.kvs) {
+        if bytes >= CHUNK_BYTES {
+            chunks.push(pb::RangeResponse { kvs: std::mem::take(&mut kvs), ..Default::default() });
+            bytes = 0;
+        }
+        bytes += kv.encoded_len();
+        kvs.push(kv);
+    }
+    chunks.push(pb::RangeResponse { kvs, ..whole });
+    Box::pin(futures::stream::iter(chunks).map(Ok))
+}
+
 impl KvService {
     /// A learner serves what it may answer from its own state.
     fn refuse_on_learner(&self, serializable: bool) -> Result<(), Status> {
@@ -65,7 +83,12 @@ impl Kv for KvService {
             ));
         }
         let caller = self.0.caller(from).await?;
-        let pieces = self.0.store.read_stream(Some(&caller), request).await.map_err(to_status)?;
+        let pieces = if request.sort_target() == pb::range_request::SortTarget::Key {
+            self.0.store.read_stream(Some(&caller), request).await.map_err(to_status)?
+        } else {
+            // A target without an order sorts ascending, for which all pairs are needed first.
+            chunks(self.0.store.by(&caller).range(request).await.map_err(to_status)?)
+        };
         metrics::MVCC.range.inc();
         let api = self.0.clone();
         let stream = pieces.map(move |piece| {

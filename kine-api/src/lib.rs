@@ -32,6 +32,7 @@ mod concurrency;
 mod config;
 mod direct;
 mod gateway;
+mod grpc_health;
 mod http;
 mod kv;
 mod layer;

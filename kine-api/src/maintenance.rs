@@ -107,7 +107,7 @@ impl Maintenance for MaintenanceService {
         request: Request<pb::StatusRequest>,
     ) -> Result<Response<pb::StatusResponse>, Status> {
         let (from, _) = self.0.split(request);
-        self.0.authorize(from, Access::Admin).await?;
+        self.0.authorize(from, Access::Identified).await?;
         let member = self.0.store.status();
         Ok(Response::new(pb::StatusResponse {
             header: Some(self.0.header(0)),

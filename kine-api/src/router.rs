@@ -8,6 +8,7 @@ use axum::response::Response;
 use http::StatusCode;
 use skiff_store::{Cluster, Store};
 use tokio::sync::watch;
+use tonic_health::pb::health_server::HealthServer;
 use tonic_reflection::server::Builder as Reflection;
 
 use crate::api::Api;
@@ -15,6 +16,7 @@ use crate::auth::AuthService;
 use crate::cluster::ClusterService;
 use crate::concurrency::{ElectionService, LockService};
 use crate::direct::{self, Direct};
+use crate::grpc_health::HealthService;
 use crate::layer::{self, Cutter, Gate};
 use crate::lease::LeaseService;
 use crate::maintenance::MaintenanceService;
@@ -96,9 +98,7 @@ fn grpc(api: &Api, cutter: &Cutter) -> Router {
     etcd!("etcdserverpb.Auth", auth_server::AuthServer<_>, AuthService);
     etcd!("v3lockpb.Lock", lock_server::LockServer<_>, LockService);
     etcd!("v3electionpb.Election", election_server::ElectionServer<_>, ElectionService);
-    // As etcd: the empty service name is served, any other is not known.
-    let (_, health) = tonic_health::server::health_reporter();
-    serve!("grpc.health.v1.Health", health);
+    serve!("grpc.health.v1.Health", HealthServer::new(HealthService(api.clone())));
     match reflection().build_v1() {
         Ok(service) => {
             serve!("grpc.reflection.v1.ServerReflection", service);

@@ -32,11 +32,17 @@ impl Drop for Guard {
         if self.kept.load(std::sync::atomic::Ordering::Acquire) {
             return;
         }
-        match std::fs::remove_dir_all(&self.path) {
+        let path = std::mem::take(&mut self.path);
+        let delete = move || match std::fs::remove_dir_all(&path) {
             Err(e) if e.kind() != io::ErrorKind::NotFound => {
-                tracing::warn!(path = %self.path.display(), error = %e, "cannot delete a snapshot");
+                tracing::warn!(path = %path.display(), error = %e, "cannot delete a snapshot");
             }
             _ => {}
+        };
+        // Not on an async worker. What is left when the process ends is deleted by the next start.
+        match tokio::runtime::Handle::try_current() {
+            Ok(runtime) if crate::host::SimHost::current().is_none() => drop(runtime.spawn_blocking(delete)),
+            _ => delete(),
         }
     }
 }

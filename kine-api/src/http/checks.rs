@@ -17,6 +17,8 @@ pub(super) enum Check {
     LinearizableRead,
     /// This member votes.
     NonLearner,
+    /// This member's disk takes writes. etcd has no such check: it ends at the first I/O error.
+    Storage,
 }
 
 impl Check {
@@ -26,7 +28,13 @@ impl Check {
             Check::SerializableRead => "serializable_read",
             Check::LinearizableRead => "linearizable_read",
             Check::NonLearner => "non_learner",
+            Check::Storage => "storage",
         }
+    }
+
+    /// Whether `?verbose` lists it when it passes: a healthy member's answer is etcd's.
+    pub(super) fn is_listed(self) -> bool {
+        self != Check::Storage
     }
 
     /// Runs the check; the error is the reason it failed.
@@ -38,6 +46,7 @@ impl Check {
             }
             Check::SerializableRead => read(api, true).await,
             Check::LinearizableRead => read(api, false).await,
+            Check::Storage => api.store.storage_fault().map_or(Ok(()), Err),
             Check::NonLearner => {
                 let learner = api.store.vitals().is_learner;
                 if learner { Err("not supported for learner".to_owned()) } else { Ok(()) }

@@ -39,6 +39,9 @@ fn body(health: &str, reason: &str) -> String {
 
 /// Why the member is not healthy.
 async fn reason(api: &Api, excluded_alarms: &[&str], serializable: bool) -> Option<String> {
+    if let Some(fault) = api.store.storage_fault() {
+        return Some(format!("STORAGE ERROR:{fault}"));
+    }
     let status = api.store.status();
     for alarm in &status.alarms {
         if excluded_alarms.contains(&alarm.alarm().as_str_name()) {

@@ -21,10 +21,16 @@ struct Probe {
 }
 
 const PROBES: [Probe; 2] = [
-    Probe { name: "livez", checks: &[Check::SerializableRead] },
+    Probe { name: "livez", checks: &[Check::SerializableRead, Check::Storage] },
     Probe {
         name: "readyz",
-        checks: &[Check::DataCorruption, Check::SerializableRead, Check::LinearizableRead, Check::NonLearner],
+        checks: &[
+            Check::DataCorruption,
+            Check::SerializableRead,
+            Check::LinearizableRead,
+            Check::NonLearner,
+            Check::Storage,
+        ],
     },
 ];
 
@@ -88,6 +94,7 @@ async fn run(target: &Target, check: Check, details: &mut String) -> bool {
     let status = if outcome.is_ok() { "success" } else { "error" };
     metrics::HEALTHCHECKS.with_label_values(&[labels[0], labels[1], status]).inc();
     let written = match &outcome {
+        Ok(()) if !check.is_listed() => Ok(()),
         Ok(()) => writeln!(details, "[+]{} ok", check.name()),
         Err(reason) => writeln!(details, "[-]{} failed: {reason}", check.name()),
     };

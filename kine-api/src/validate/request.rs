@@ -19,13 +19,11 @@ pub(crate) fn range(request: &RangeRequest) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// Whether a range can be streamed in key order: sorted by nothing but the
-/// ascending key, and not filtered by revisions.
+/// Whether RangeStream takes a range, as etcd's `checkRangeStreamRequest`: without an
+/// order or by ascending key, and not filtered by revisions.
 pub(crate) fn range_stream(request: &RangeRequest) -> bool {
-    let by_key =
-        request.sort_target == SortTarget::Key as i32 && request.sort_order != SortOrder::Descend as i32;
-    let unsorted =
-        request.sort_order == SortOrder::None as i32 && request.sort_target == SortTarget::Key as i32;
+    let by_key = request.sort_target() == SortTarget::Key && request.sort_order() == SortOrder::Ascend;
+    let unsorted = request.sort_order() == SortOrder::None;
     let unfiltered = request.min_mod_revision == 0
         && request.max_mod_revision == 0
         && request.min_create_revision == 0

@@ -219,7 +219,6 @@ async fn every_call_asks_who_calls() {
         cluster.member_update(MemberUpdateRequest { id: 1, peer_ur_ls: urls.clone() });
         cluster.member_promote(MemberPromoteRequest { id: 1 });
         maintenance.alarm(AlarmRequest { action: 1, member_id: 0, alarm: 0 });
-        maintenance.status(StatusRequest {});
         maintenance.defragment(DefragmentRequest {});
         maintenance.hash(HashRequest {});
         maintenance.hash_kv(HashKvRequest { revision: 0 });
@@ -227,7 +226,6 @@ async fn every_call_asks_who_calls() {
         maintenance.move_leader(MoveLeaderRequest { target_id: 1 });
         maintenance.downgrade(DowngradeRequest { action: 0, version: "3.5".into() });
         auth.auth_enable(AuthEnableRequest {});
-        auth.auth_status(AuthStatusRequest {});
         auth.user_list(AuthUserListRequest {});
         auth.user_get(AuthUserGetRequest { name: "root".into() });
         auth.role_list(AuthRoleListRequest {});
@@ -256,9 +254,14 @@ async fn every_call_asks_who_calls() {
         lease.lease_leases(LeaseLeasesRequest {});
         cluster.member_list(MemberListRequest { linearizable: true });
         maintenance.alarm(AlarmRequest::default());
+        maintenance.status(StatusRequest {});
         auth.user_get(AuthUserGetRequest { name: "u".into() });
         auth.role_get(AuthRoleGetRequest { role: "r".into() });
     }
+    for anyone in [nobody, &user] {
+        assert!(anyone.auth().auth_status(AuthStatusRequest {}).await.unwrap().get_ref().enabled);
+    }
+    told(forged.auth().auth_status(AuthStatusRequest {}).await, BAD_TOKEN);
     // A transaction that touches no key is anybody's, as in etcd.
     nobody.kv().txn(TxnRequest::default()).await.unwrap();
     // Whoever may not ask at all is told of a wrong request first, as in etcd.

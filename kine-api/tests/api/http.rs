@@ -73,6 +73,31 @@ async fn probes() {
 }
 
 #[tokio::test]
+async fn a_storage_fault_fails_every_probe_while_it_lasts() {
+    use tonic_health::pb::HealthCheckRequest;
+    use tonic_health::pb::health_check_response::ServingStatus::{NotServing, Serving};
+    let store = OddStore::new();
+    let (at, _shutdown) = start(&store).await;
+    let mut grpc = tonic_health::pb::health_client::HealthClient::new(connect(&at).await);
+    let mut changes = grpc.watch(HealthCheckRequest::default()).await.unwrap().into_inner();
+    assert_eq!(within(changes.message()).await.unwrap().unwrap().status(), Serving);
+    for (fault, code, status) in [(Some("Input/output error"), 503, NotServing), (None, 200, Serving)] {
+        *store.fault.lock() = fault.map(str::to_owned);
+        for path in ["/livez", "/readyz", "/livez/storage", "/health", "/health?serializable=true"] {
+            let answer = get(&at, path).await;
+            assert_eq!(
+                (answer.status, answer.body.contains("Input/output")),
+                (code, fault.is_some()),
+                "{path}"
+            );
+        }
+        assert_eq!(get(&at, "/livez?exclude=storage").await.status, 200);
+        assert_eq!(grpc.check(HealthCheckRequest::default()).await.unwrap().get_ref().status(), status);
+        assert_eq!(within(changes.message()).await.unwrap().unwrap().status(), status);
+    }
+}
+
+#[tokio::test]
 async fn version_metrics_and_the_rest() {
     let store = OddStore::new();
     let (at, _shutdown) = start(&store).await;

@@ -257,24 +257,29 @@ async fn range_stream() {
         return;
     }
     let server = Server::start().await;
-    for i in 0..300 {
+    for i in (0..300).rev() {
         server.put(&server.key(&format!("{i:03}")), &"v".repeat(10_000)).await;
     }
     let request =
         RangeRequest { key: server.key(""), range_end: server.end(), limit: 250, ..Default::default() };
-    let whole = server.kv().range(request.clone()).await.unwrap().into_inner();
-    let mut stream = server.kv().range_stream(request.clone()).await.unwrap().into_inner();
-    let mut merged = RangeResponse::default();
-    let mut chunks = 0;
-    while let Some(chunk) = within(stream.message()).await.unwrap() {
-        let chunk = chunk.range_response.unwrap();
-        assert!(merged.header.is_none(), "a header before the last chunk");
-        merged.kvs.extend(chunk.kvs);
-        (merged.header, merged.more, merged.count) = (chunk.header, chunk.more, chunk.count);
-        chunks += 1;
+    // By key, and by mod revision without an order.
+    for (sort_target, by_key) in [(0, true), (3, false)] {
+        let request = RangeRequest { sort_target, ..request.clone() };
+        let whole = server.kv().range(request.clone()).await.unwrap().into_inner();
+        let mut stream = server.kv().range_stream(request).await.unwrap().into_inner();
+        let mut merged = RangeResponse::default();
+        let mut chunks = 0;
+        while let Some(chunk) = within(stream.message()).await.unwrap() {
+            let chunk = chunk.range_response.unwrap();
+            assert!(merged.header.is_none(), "a header before the last chunk");
+            merged.kvs.extend(chunk.kvs);
+            (merged.header, merged.more, merged.count) = (chunk.header, chunk.more, chunk.count);
+            chunks += 1;
+        }
+        assert!(chunks > 1);
+        assert_eq!(merged, whole);
+        assert_eq!(merged.kvs.is_sorted_by_key(|kv| kv.key.clone()), by_key);
     }
-    assert!(chunks > 1);
-    assert_eq!(merged, whole);
     let sorted = RangeRequest { sort_order: 2, ..request };
     let error = match server.kv().range_stream(sorted).await {
         Ok(mut stream) => stream.get_mut().message().await.unwrap_err(),

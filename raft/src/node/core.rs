@@ -44,6 +44,7 @@ pub(crate) struct Core {
     pub(crate) state_dir: Arc<StateDir>,
     /// Where the log lies.
     pub(crate) log_dir: PathBuf,
+    pub(crate) disk: super::disk::DiskState,
     pub(crate) lessor: Arc<Lessor>,
     pub(crate) tokens: Arc<Tokens>,
     pub(crate) peers: Arc<dyn PeerClient>,
@@ -185,7 +186,11 @@ impl Core {
 
     /// Fails once the node has ended.
     pub(crate) fn check_running(&self) -> Result<(), Error> {
-        if self.is_stopping() { Err(NodeError::Stopped.into()) } else { Ok(()) }
+        match &*self.ended.borrow() {
+            None => Ok(()),
+            Some(End::Failed(why)) => Err(Error::Unavailable(format!("server stopped: {why}"))),
+            Some(End::Stopped | End::Removed) => Err(NodeError::Stopped.into()),
+        }
     }
 }
 

@@ -189,7 +189,7 @@ async fn answer(core: &Arc<Core>, ask: Ask) -> Result<Answer> {
             term: core.term(),
             unix_millis: core.clock.since_epoch().as_millis() as u64,
             program_version: PROGRAM_VERSION.to_owned(),
-            has_room: !quota::is_full(core),
+            has_room: super::disk::has_room(core),
         }),
         Ask::HashKv(request) => Answer::HashKv(corruption::answer(core, request).await?),
         Ask::Downgrade(_) => return Err(Error::Other("not asked of peers".into())),

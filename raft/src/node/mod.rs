@@ -15,6 +15,7 @@ mod contact;
 mod core;
 mod corruption;
 mod differences;
+mod disk;
 mod election;
 mod force;
 mod handler;

@@ -20,7 +20,7 @@ use super::proposer::{self, Proposer};
 use super::read_index::{self, Reads};
 use super::{
     Node, NodeConfig, cluster, corruption, election, force, health, heartbeat, leases, log_place, membership,
-    quota, tasks, version,
+    tasks, version,
 };
 use crate::clock::Clock;
 use crate::codec;
@@ -180,6 +180,7 @@ impl Node {
             ended: watch::Sender::new(None),
             snapshot_fault: Default::default(),
             log_dir,
+            disk: Default::default(),
             hashes,
             config,
         });
@@ -281,7 +282,7 @@ fn spawn_tasks(
     tokio::spawn(leases::run(core.clone()));
     tokio::spawn(membership::run(core.clone()));
     tokio::spawn(version::run(core.clone()));
-    tokio::spawn(quota::run(core.clone()));
+    tokio::spawn(super::disk::run(core.clone()));
     tokio::spawn(corruption::periodic(core.clone()));
     tokio::spawn(corruption::at_compactions(core.clone()));
     tokio::spawn(tasks::compact(core.clone()));

@@ -151,7 +151,7 @@ impl Store for Node {
             revision: mvcc.revision(),
             compact_revision: mvcc.compact_revision(),
             db_size: mvcc.bytes_total(),
-            db_size_in_use: mvcc.bytes_in_use(),
+            db_size_in_use: mvcc.db_size_in_use(),
             db_size_quota: core.config.quota().unwrap_or(0),
             is_learner: core.is_learner(),
             alarms: mvcc.alarms(),
@@ -160,6 +160,10 @@ impl Store for Node {
             storage_version: mvcc.cluster_version(),
             downgrade: mvcc.downgrade(),
         }
+    }
+
+    fn storage_fault(&self) -> Option<String> {
+        super::disk::fault(&self.core)
     }
 
     fn vitals(&self) -> Vitals {
@@ -283,10 +287,7 @@ impl Core {
 
     /// Faults beside alarms, in etcd's words.
     fn faults(&self) -> Vec<String> {
-        let mut faults = Vec::new();
-        if self.shared.is_stuck() {
-            faults.push("the state cannot be written: is the disk full?".into());
-        }
+        let mut faults = super::disk::errors(self);
         let applied = self.shared.applied_index();
         faults.extend(
             self.snapshot_fault.lock().iter().filter(|(at, _)| *at == applied).map(|(_, why)| why.clone()),

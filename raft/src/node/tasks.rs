@@ -71,7 +71,12 @@ pub(crate) async fn observe(core: Arc<Core>) {
         };
         match core.until_stop(wake).await {
             Some(true) => {}
-            Some(false) => return core.end(End::Failed("the log has stopped".into())),
+            Some(false) => {
+                // openraft leaves the reason in other metrics than those that were waited for.
+                let fatal = core.raft().metrics().borrow_watched().running_state.clone().err();
+                return core
+                    .end(End::Failed(fatal.map_or_else(|| "Raft has panicked".into(), |e| e.to_string())));
+            }
             None => return,
         }
     }
@@ -141,7 +146,7 @@ pub(crate) async fn follow_membership(core: Arc<Core>, mut before: BTreeSet<u64>
         let ids = note(&core, &now);
         let left: BTreeSet<u64> = before.difference(&ids).copied().collect();
         if !left.is_empty() || !written {
-            written = remember(&core, &left);
+            written = remember(&core, &left).await;
         }
         if left.contains(&core.member_id) {
             tracing::error!("the member has been permanently removed from the cluster");
@@ -170,10 +175,9 @@ fn note(core: &Core, membership: &StoredMembership) -> BTreeSet<u64> {
 }
 
 /// Answers whether it is written down.
-fn remember(core: &Core, left: &BTreeSet<u64>) -> bool {
-    let mut metadata = core.metadata.lock();
-    metadata.removed.extend(left);
-    let saved = metadata.save(&core.config.data_dir.join("member"));
+async fn remember(core: &Arc<Core>, left: &BTreeSet<u64>) -> bool {
+    core.metadata.lock().removed.extend(left);
+    let saved = super::disk::save_metadata(core).await;
     if let Err(error) = &saved {
         tracing::error!(%error, "cannot write down which members left; trying again");
     }
@@ -198,7 +202,7 @@ pub(crate) async fn ask_if_removed(core: Arc<Core>) {
         let told = answers.iter().any(|answer| matches!(answer, Err(CallError::Removed)));
         let alone = answers.is_empty() && core.shared.applied_index() == 0;
         if told || alone && bootstrap::was_removed(&core.config, core.peers.as_ref(), core.member_id).await {
-            remember(&core, &BTreeSet::from([core.member_id]));
+            remember(&core, &BTreeSet::from([core.member_id])).await;
             tracing::error!("the member has been permanently removed from the cluster");
             return core.end(End::Removed);
         }

@@ -31,6 +31,7 @@ impl MemberFiles {
     /// missing; [`Error::Storage`] where a newer version wrote it, or the disk
     /// fails.
     pub fn open(data_dir: &Path) -> Result<Self> {
+        super::refuse_etcd_data_dir(data_dir)?;
         let dir = data_dir.join("member");
         if !dir.is_dir() {
             return Err(Error::Other(format!(

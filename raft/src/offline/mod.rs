@@ -13,11 +13,13 @@
 //! brings them.
 
 mod dump;
+mod etcd_dir;
 mod files;
 mod restore;
 mod state;
 
 pub use dump::dumped;
+pub use etcd_dir::refuse_etcd_data_dir;
 pub use files::MemberFiles;
 pub use restore::{Restored, restore};
 pub use state::MemberState;

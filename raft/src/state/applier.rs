@@ -248,18 +248,19 @@ impl State {
     }
 
     /// Repeats what a fault of the disk made fail until it succeeds, or until
-    /// the node stops. Meanwhile the state stays readable as it was.
+    /// the node stops. Meanwhile the state stays readable as it was. An engine that
+    /// has [failed](Error::EngineFailed) ends the node: its next start replays the log.
     pub(super) fn patiently<T>(&self, what: &str, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
         let mut pause = RETRY.0;
         loop {
             match attempt() {
                 Ok(done) => {
-                    self.shared.set_stuck(false);
+                    self.shared.set_stuck(None);
                     return Ok(done);
                 }
                 Err(Error::Storage(why)) if !self.stop.load(Ordering::Relaxed) => {
                     tracing::error!(error = %why, "cannot {what}; trying again");
-                    self.shared.set_stuck(true);
+                    self.shared.set_stuck(Some(Error::Storage(why)));
                     host::sleep(pause);
                     pause = (pause * 2).min(RETRY.1);
                 }

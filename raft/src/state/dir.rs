@@ -230,7 +230,11 @@ fn remove_others(root: &Path, keep: Option<u64>) -> io::Result<()> {
         let path = entry?.path();
         if path.is_dir() && Some(&path) != keep.as_ref() {
             tracing::info!(dir = %path.display(), "deleting a state that is not in use");
-            fs::remove_dir_all(&path)?;
+            match fs::remove_dir_all(&path) {
+                // A dropped `SnapshotDir` was being deleted.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                removed => removed?,
+            }
         }
     }
     Ok(())

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
+use skiff_store::error::Error;
 use skiff_store::mvcc::Mvcc;
 use tokio::sync::Notify;
 
@@ -29,6 +30,8 @@ pub struct Shared {
     flush_at: (u64, u64),
     /// The engine cannot write, as on a full disk; the applier tries again.
     stuck: AtomicBool,
+    /// What it last failed with, while `stuck`.
+    stuck_on: Mutex<Option<Error>>,
 }
 
 impl Shared {
@@ -52,6 +55,7 @@ impl Shared {
             flush: Notify::new(),
             flush_at,
             stuck: AtomicBool::new(false),
+            stuck_on: Mutex::default(),
         }
     }
 
@@ -107,8 +111,16 @@ impl Shared {
         self.stuck.load(Ordering::Relaxed)
     }
 
-    pub(super) fn set_stuck(&self, stuck: bool) {
-        self.stuck.store(stuck, Ordering::Relaxed);
+    /// The error that the applier is trying to get past.
+    pub(crate) fn stuck_on(&self) -> Option<Error> {
+        self.stuck_on.lock().clone()
+    }
+
+    pub(super) fn set_stuck(&self, on: Option<Error>) {
+        if on.is_some() || self.is_stuck() {
+            self.stuck.store(on.is_some(), Ordering::Relaxed);
+            *self.stuck_on.lock() = on;
+        }
     }
 
     pub(super) fn set_durable(&self, applied: Option<LogId>, membership: Arc<StoredMembership>) {

@@ -226,6 +226,11 @@ impl Wal {
         self.inner.shared.health.subscribe()
     }
 
+    /// The error for which writes fail and are being tried again; a full disk is none.
+    pub fn failure(&self) -> Option<String> {
+        self.inner.shared.health.failure()
+    }
+
     /// Bytes of the segment files that hold the log.
     pub fn disk_bytes(&self) -> u64 {
         let state = self.inner.shared.lock();

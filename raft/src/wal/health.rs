@@ -1,4 +1,5 @@
 use std::io;
+use std::path::Path;
 
 use parking_lot::Mutex;
 
@@ -27,7 +28,8 @@ pub(super) enum Reporter {
 
 /// Collects what the log's threads see and publishes the worst of it.
 pub(super) struct HealthBoard {
-    reports: Mutex<[Health; 2]>,
+    /// By reporter; with the error, unless all is well.
+    reports: Mutex<[(Health, String); 2]>,
     publish: watch::Sender<Health>,
 }
 
@@ -40,16 +42,20 @@ impl HealthBoard {
         self.publish.subscribe()
     }
 
-    pub(super) fn report(&self, reporter: Reporter, health: Health) {
+    /// The error that makes the log fail, other than for want of room.
+    pub(super) fn failure(&self) -> Option<String> {
+        let reports = self.reports.lock();
+        reports.iter().find(|(health, _)| *health == Health::Failing).map(|(_, error)| error.clone())
+    }
+
+    /// Notes how an attempt ended: with an error in `dir`, or well.
+    pub(super) fn report(&self, reporter: Reporter, failed: Option<(&Path, &io::Error)>) {
         let mut reports = self.reports.lock();
-        reports[reporter as usize] = health;
-        let worst = if reports.contains(&Health::DiskFull) {
-            Health::DiskFull
-        } else if reports.contains(&Health::Failing) {
-            Health::Failing
-        } else {
-            Health::Ok
-        };
+        reports[reporter as usize] = failed.map_or_else(Default::default, |(dir, error)| {
+            (health_of(error), format!("{}: {error}", dir.display()))
+        });
+        let is_reported = |wanted: &Health| reports.iter().any(|(health, _)| health == wanted);
+        let worst = [Health::DiskFull, Health::Failing].into_iter().find(is_reported).unwrap_or_default();
         self.publish.send_if_modified(|current| std::mem::replace(current, worst) != worst);
     }
 }

@@ -79,7 +79,8 @@
 //! growing pauses, until it is durable. Nothing is reported before, and the
 //! process never ends for it. Room for the next segment is taken ahead of time;
 //! when that fails, [`Wal::health`] says [`Health::DiskFull`] while up to a
-//! segment of writes still goes through, which is time to raise the alarm.
+//! segment of writes still goes through, which is time to raise the alarm. Any
+//! other error that lasts is told by [`Wal::failure`].
 //!
 //! # Upgrades
 //!

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use parking_lot::{Condvar, Mutex};
 
 use super::error::Error;
-use super::health::{Reporter, health_of};
+use super::health::Reporter;
 use super::shared::Shared;
 use crate::disk::{Disk, DiskFile};
 
@@ -166,11 +166,11 @@ impl Spares {
             match prepared {
                 Ok(path) => {
                     self.keep(path);
-                    shared.health.report(Reporter::Spares, super::Health::Ok);
+                    shared.health.report(Reporter::Spares, None);
                     pause = shared.options.retry_min;
                 }
                 Err(error) => {
-                    shared.health.report(Reporter::Spares, health_of(&error));
+                    shared.health.report(Reporter::Spares, Some((&self.dir, &error)));
                     tracing::warn!(%error, dir = %self.dir.display(), "cannot prepare a log segment");
                     if self.sleep(pause) {
                         return;

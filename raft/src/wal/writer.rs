@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use skiff_store::failpoint::{Point, reach};
 
 use super::format::{BatchKind, DATA_START, Record, SegmentHeader, encode_batch, encode_mark, stride};
-use super::health::{Health, Reporter, health_of};
+use super::health::Reporter;
 use super::metrics::METRICS;
 use super::segment::{Location, Segment, segment_path};
 use super::shared::{Batch, Next, Shared, State};
@@ -88,7 +88,7 @@ impl Writer {
         };
         match self.try_persist(&batch.records) {
             Ok(placed) => {
-                self.shared.health.report(Reporter::Writer, Health::Ok);
+                self.shared.health.report(Reporter::Writer, None);
                 self.complete(batch, placed);
                 Turn::Worked
             }
@@ -116,7 +116,7 @@ impl Writer {
         // The first retry goes to another file and comes at once; only a
         // failure there is one of the disk.
         if !pause.is_zero() {
-            self.shared.health.report(Reporter::Writer, health_of(error));
+            self.shared.health.report(Reporter::Writer, Some((&self.shared.options.dir, error)));
         }
         let options = &self.shared.options;
         let next = (pause * 2).clamp(options.retry_min, options.retry_max);

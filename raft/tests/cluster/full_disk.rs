@@ -1,5 +1,6 @@
-//! Disks without room: a member waits for it and goes on.
+//! Disks without room, and disks that fail: a member waits and goes on.
 
+use skiff_raft::disk::Fault;
 use skiff_store::pb::etcdserverpb as pb;
 use skiff_store::{ApiError, Cluster as _, Error, Store, StoreExt};
 
@@ -148,5 +149,97 @@ async fn a_quota_alarm_outlives_restarts_until_it_is_ended() {
     // Read through the cluster: by then this member has applied everything.
     assert_eq!(get(cluster.node(leader), "small", false).await.unwrap().as_deref(), Some("v"));
     assert!(cluster.node(leader).status().alarms.is_empty(), "an ended alarm does not come back");
+    cluster.end().await;
+}
+
+/// Restarts the only member with another reserve; `1 << 60` is more than any disk has free.
+async fn restart_with_reserve(cluster: &mut Cluster, reserve: u64) {
+    cluster.crash(0).await;
+    cluster.members[0].config.disk_reserve = reserve;
+    cluster.boot(0).await;
+    cluster.leader().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_alarm_of_a_full_disk_ends_by_itself_after_a_restart() {
+    let mut cluster = Cluster::start_tuned(1, |config| config.disk_reserve = 1 << 60).await;
+    until("the alarm", || cluster.node(0).status().alarms.len() == 1).await;
+    assert_eq!(cluster.node(0).storage_fault(), None, "a full disk fails no liveness probe");
+    restart_with_reserve(&mut cluster, 1 << 60).await;
+    let refused = put(cluster.node(0), "k", "v").await;
+    assert!(matches!(refused, Err(Error::Api(ApiError::NoSpace))), "{refused:?}");
+    restart_with_reserve(&mut cluster, 1).await;
+    get(cluster.node(0), "k", false).await.unwrap();
+    until("the alarm to end", || cluster.node(0).status().alarms.is_empty()).await;
+    put(cluster.node(0), "k", "v").await.unwrap();
+    cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_operators_alarm_outlasts_a_full_disk() {
+    let mut cluster = Cluster::start(3).await;
+    let (raised, witness) = (cluster.node(0).id(), cluster.node(1).id());
+    let request = pb::AlarmRequest {
+        action: pb::alarm_request::AlarmAction::Activate as i32,
+        member_id: raised,
+        alarm: pb::AlarmType::Nospace as i32,
+    };
+    cluster.node(0).alarm(request).await.unwrap();
+    // The second member's own alarm comes and goes after the first has looked at its disk.
+    for (reserve, expected) in [(1 << 60, vec![raised.min(witness), raised.max(witness)]), (1, vec![raised])]
+    {
+        for index in [0, 1] {
+            cluster.crash(index).await;
+            cluster.members[index].config.disk_reserve = reserve;
+            cluster.boot(index).await;
+        }
+        let alarms = || cluster.node(2).status().alarms.into_iter().map(|alarm| alarm.member_id);
+        until("the other member's alarm to change", || alarms().eq(expected.iter().copied())).await;
+    }
+    cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_whose_log_fails_says_why_and_raises_no_alarm() {
+    let cluster = Cluster::start(3).await;
+    let failing = cluster.leader().await;
+    let node = cluster.node(failing).clone();
+    cluster.disk(failing).inject(Fault::FailSyncs(u32::MAX));
+    // Whatever comes of it: the others may commit it alone.
+    let _ = put(&node, "k", "v").await;
+    until("the fault", || node.storage_fault().is_some()).await;
+    let errors = node.status().errors;
+    assert!(errors.iter().any(|error| error.contains("the log cannot be written")), "{errors:?}");
+    let leader = cluster.node(cluster.leader_other_than(Some(failing)).await).clone();
+    let revision = put(&leader, "meanwhile", "v").await.unwrap();
+    assert!(leader.status().alarms.is_empty());
+
+    cluster.disk(failing).clear_faults();
+    until("it to go on", || node.storage_fault().is_none() && node.status().revision >= revision).await;
+    cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_fatal_error_of_raft_keeps_its_reason() {
+    let mut cluster = Cluster::start(3).await;
+    let away = (cluster.leader().await + 1) % 3;
+    cluster.stop(away).await;
+    let leader = cluster.leader().await;
+    let node = cluster.node(leader).clone();
+    // More than the cache holds: whoever sends them to the lagging member reads the file.
+    for i in 0..30 {
+        put(&node, &format!("k{i}"), &"x".repeat(100_000)).await.unwrap();
+    }
+    let segment = cluster.members[leader].config.data_dir.join("member/wal/0000000000000001.wal");
+    assert!(cluster.disk(leader).flip_bit(&segment, 450_000, 0));
+    cluster.boot(away).await;
+    until("the leader to end", || node.ended().borrow().is_some()).await;
+    let told = [
+        format!("{:?}", *node.ended().borrow()),
+        node.status().errors.join(" "),
+        node.storage_fault().unwrap(),
+        put(&node, "k", "v").await.unwrap_err().to_string(),
+    ];
+    assert!(told.iter().all(|text| text.contains(segment.to_str().unwrap())), "{told:#?}");
     cluster.end().await;
 }

@@ -78,8 +78,13 @@ async fn a_snapshot_arrives_whole_and_the_receivers_vote_comes_back() {
     let reply = network.full_snapshot(leader(), snapshot(root.path()), never(), option()).await.unwrap();
     assert_eq!(reply.vote, higher);
     assert_eq!(*handler.installed.lock(), [(meta(), files())]);
-    assert!(handler.snapshot_dirs().is_empty(), "the handler kept nothing, so nothing is left");
-    assert_eq!(fs::read_dir(root.path()).unwrap().count(), 0, "the sender's copy is released");
+    eventually("both copies are released", async || {
+        match (handler.snapshot_dirs().len(), fs::read_dir(root.path()).unwrap().count()) {
+            (0, 0) => Ok(()),
+            left => Err(left),
+        }
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -181,6 +186,9 @@ async fn damaged_and_incomplete_snapshots_are_refused_and_removed() {
         let (refused, handler) = send(parts.clone()).await;
         assert_eq!(refused.unwrap_err().code(), code, "{parts:?}");
         assert!(handler.installed.lock().is_empty());
-        assert!(handler.snapshot_dirs().is_empty(), "{parts:?}");
+        eventually("nothing is left", async || {
+            handler.snapshot_dirs().is_empty().then_some(()).ok_or(&parts)
+        })
+        .await;
     }
 }

@@ -236,7 +236,7 @@ impl Store for SqlStore {
         let core = &self.core;
         let mvcc: &Mvcc = &core.mvcc;
         let index = mvcc.applied_index();
-        let in_use = mvcc.bytes_in_use();
+        let in_use = mvcc.db_size_in_use();
         Status {
             cluster_id: core.cluster_id,
             member_id: core.member.id,
@@ -255,6 +255,10 @@ impl Store for SqlStore {
             downgrade: mvcc.downgrade(),
             ..Status::default()
         }
+    }
+
+    fn storage_fault(&self) -> Option<String> {
+        self.core.contact.storage_fault()
     }
 
     fn vitals(&self) -> Vitals {

@@ -13,7 +13,15 @@ impl ApiServer {
     /// `/healthz`, `/livez`, `/readyz`, and their single checks.
     pub(super) async fn health(&self, segments: &[&str], parameters: &Parameters) -> Response {
         let probe = segments[0];
-        let mut checks = vec![("ping", Ok(())), ("etcd", self.reaches_store().await)];
+        let fault = self.engine.storage.fault();
+        let etcd = match &fault {
+            Some(fault) => {
+                tracing::warn!(probe, fault, "the etcd check failed");
+                Err(fault.as_str())
+            }
+            None => self.reaches_store().await,
+        };
+        let mut checks = vec![("ping", Ok(())), ("etcd", etcd)];
         let prepared = if self.is_prepared() { Ok(()) } else { Err("not finished") };
         checks.push(("poststarthook/rbac/bootstrap-roles", prepared));
         if probe == "readyz" {

@@ -56,6 +56,11 @@ impl Storage {
         Storage { store, keys: Arc::default() }
     }
 
+    /// As [`Store::storage_fault`].
+    pub(crate) fn fault(&self) -> Option<String> {
+        self.store.storage_fault()
+    }
+
     /// Reads one; `stale` allows one that this server has, without asking the others.
     ///
     /// # Errors

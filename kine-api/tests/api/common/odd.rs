@@ -24,6 +24,7 @@ pub struct OddStore {
     pub learner: AtomicBool,
     pub alarms: Mutex<Vec<AlarmMember>>,
     pub delay_ms: AtomicU64,
+    pub fault: Mutex<Option<String>>,
 }
 
 impl OddStore {
@@ -38,6 +39,7 @@ impl OddStore {
             learner: AtomicBool::new(false),
             alarms: Mutex::default(),
             delay_ms: AtomicU64::new(0),
+            fault: Mutex::default(),
         })
     }
 
@@ -84,6 +86,10 @@ impl Store for OddStore {
             alarms: self.alarms.lock().clone(),
             ..self.inner.status()
         }
+    }
+
+    fn storage_fault(&self) -> Option<String> {
+        self.fault.lock().clone()
     }
 
     fn vitals(&self) -> Vitals {

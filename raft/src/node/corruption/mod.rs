@@ -17,7 +17,6 @@ mod judge;
 use std::sync::Arc;
 use std::time::Duration;
 
-use skiff_store::api::{Read, ReadReply};
 use skiff_store::error::{ApiError, Error, Result};
 use skiff_store::mvcc::Mvcc;
 use skiff_store::pb::etcdserverpb as pb;
@@ -33,14 +32,11 @@ use crate::pb::skiff::raft::v1::{reply::Answer, request::Ask};
 use crate::peer::{PeerClient, Request};
 use crate::types::{MemberNode, StoredMembership};
 
-/// Hashes this member's state at a revision; 0 for the newest.
+/// Hashes this member's history up to a revision; 0 for the newest. Not what a client's HashKV answers: peers
+/// of every release must agree on it.
 pub(crate) async fn hash(mvcc: &Arc<Mvcc>, revision: i64) -> Result<pb::HashKvResponse> {
     let mvcc = mvcc.clone();
-    let read = Read::HashKv(pb::HashKvRequest { revision });
-    match blocking(move || mvcc.read(None, &read)).await? {
-        ReadReply::HashKv(reply) => Ok(reply),
-        other => Err(Error::Other(format!("the store answered a hash with {other:?}"))),
-    }
+    blocking(move || mvcc.hash_history(revision)).await
 }
 
 /// Answers a peer: what was noted at a compaction, or a hash made now.

@@ -25,9 +25,9 @@ pub(crate) async fn receive(
     mut parts: impl Stream<Item = Result<SnapshotPart, Status>> + Unpin,
     idle: Duration,
 ) -> Result<SnapshotDir, ReceiveError> {
-    let mut writer = Writer::new(dir, files)?;
     let (sender, mut receiver) = mpsc::channel::<SnapshotPart>(QUEUED_PARTS);
     let writing = tokio::task::spawn_blocking(move || {
+        let mut writer = Writer::new(dir, files)?;
         while let Some(part) = receiver.blocking_recv() {
             writer.part(part.part)?;
         }

@@ -34,6 +34,8 @@ struct State {
     grace_until: Option<Instant>,
     last_error: Option<String>,
     fatal: Option<Error>,
+    /// Why the replica's engine has stopped, while no other can be filled.
+    replica_fault: Option<String>,
 }
 
 impl Contact {
@@ -138,12 +140,23 @@ impl Contact {
         }
     }
 
+    /// Notes why the replica takes no writes, or that it does.
+    pub(crate) fn set_replica_fault(&self, fault: Option<String>) {
+        self.state.lock().replica_fault = fault;
+    }
+
+    /// As [`skiff_store::Store::storage_fault`].
+    pub(crate) fn storage_fault(&self) -> Option<String> {
+        let state = self.state.lock();
+        state.fatal.as_ref().map(ToString::to_string).or_else(|| state.replica_fault.clone())
+    }
+
     /// What is wrong, for the status.
     pub(crate) fn faults(&self) -> Vec<String> {
         let state = self.state.lock();
         let fatal = state.fatal.as_ref().map(ToString::to_string);
         let failing = state.last_error.as_ref().map(|error| format!("the datastore fails: {error}"));
-        fatal.into_iter().chain(failing).collect()
+        fatal.into_iter().chain(state.replica_fault.clone()).chain(failing).collect()
     }
 
     /// What a request is told that ran out of time.

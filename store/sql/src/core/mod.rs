@@ -23,6 +23,7 @@ mod pruning;
 mod reads;
 pub(crate) mod repair;
 mod replica;
+mod replica_disk;
 mod resurrected;
 pub(crate) mod rows;
 pub(crate) mod schema;

@@ -120,6 +120,7 @@ pub(crate) fn spawn(core: &Arc<Core>, queues: Queues, tasks: &mut JoinSet<()>) {
     tasks.spawn(supervise::again(core.clone(), "sync", sync::run));
     tasks.spawn(supervise::again(core.clone(), "compaction", compaction::run));
     tasks.spawn(supervise::again(core.clone(), "housekeeping", housekeeping::run));
+    tasks.spawn(supervise::again(core.clone(), "check of the replica's disk", super::replica_disk::run));
 }
 
 /// Gives unused space of the database back, as far as that goes while others

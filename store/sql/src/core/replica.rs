@@ -53,26 +53,43 @@ impl Engines {
     /// # Errors
     /// Faults of the disk.
     pub(crate) fn make(&mut self) -> Result<Arc<dyn Engine>> {
-        let Some(dir) = &self.dir else { return Ok(Arc::new(MemEngine::new())) };
-        self.remove_all_but(self.live);
-        self.count += 1;
-        let engine = RocksEngine::open(&dir.join(self.count.to_string()), &RocksOptions::default())?;
-        Ok(Arc::new(engine))
+        self.making()()
     }
-}
 
-impl Engines {
+    /// The blocking part of [`Engines::make`].
+    fn making(&mut self) -> impl FnOnce() -> Result<Arc<dyn Engine>> + Send + use<> {
+        let remove = self.removal();
+        self.count += 1;
+        let dir = self.dir.as_ref().map(|dir| dir.join(self.count.to_string()));
+        move || {
+            remove();
+            Ok(match dir {
+                Some(dir) => Arc::new(RocksEngine::open(&dir, &RocksOptions::default())?) as Arc<dyn Engine>,
+                None => Arc::new(MemEngine::new()),
+            })
+        }
+    }
+
     /// Notes that the engine made last is read from now on.
     pub(crate) fn installed(&mut self) {
-        self.live = self.count;
-        self.remove_all_but(self.live);
+        self.installing()();
     }
 
-    fn remove_all_but(&self, kept: u64) {
-        let Some(dir) = &self.dir else { return };
-        for old in (1..=self.count).filter(|number| *number != kept) {
-            // Most are long gone.
-            let _ = std::fs::remove_dir_all(dir.join(old.to_string()));
+    /// As [`Engines::installed`]; answers the blocking part.
+    fn installing(&mut self) -> impl FnOnce() + Send + use<> {
+        self.live = self.count;
+        self.removal()
+    }
+
+    /// Removes all that were made so far but the live one.
+    fn removal(&self) -> impl FnOnce() + Send + use<> {
+        let (dir, count, live) = (self.dir.clone(), self.count, self.live);
+        move || {
+            let Some(dir) = dir else { return };
+            for old in (1..=count).filter(|number| *number != live) {
+                // Most are long gone.
+                let _ = std::fs::remove_dir_all(dir.join(old.to_string()));
+            }
         }
     }
 }
@@ -194,7 +211,7 @@ impl Replica {
     pub(crate) async fn reload(&mut self, core: &Core) -> Result<()> {
         tracing::info!(index = core.mvcc.applied_index(), "filling the replica anew");
         METRICS.reloads.inc();
-        let engine = self.engines.make()?;
+        let engine = blocking(self.engines.making()).await?;
         let (loaded, hold) = load(&core.db, engine.clone()).await?;
         if loaded.index < core.mvcc.applied_index() || loaded.revision < core.mvcc.revision() {
             return Err(gone_back_to(core, loaded.index));
@@ -204,7 +221,7 @@ impl Replica {
         core.replica_compacted.store(0, Ordering::Release);
         self.hold = hold;
         loaded.note(&core.tail);
-        self.engines.installed();
+        drop(tokio::task::spawn_blocking(self.engines.installing()));
         core.tokens.clear();
         self.broken = false;
         core.applied.send_replace(core.mvcc.applied_index());
