@@ -88,6 +88,12 @@ impl Endpoint {
         }
     }
 
+    /// True where both name one socket, with TLS or without.
+    pub(crate) fn same_socket(&self, other: &Endpoint) -> bool {
+        let is_unix = |url: &Endpoint| matches!(url.scheme, Scheme::Unix | Scheme::Unixs);
+        (is_unix(self), &self.host, self.port) == (is_unix(other), &other.host, other.port)
+    }
+
     /// The address, if the host is one.
     pub(crate) fn ip(&self) -> Option<IpAddr> {
         self.host.parse().ok()

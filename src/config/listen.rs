@@ -75,7 +75,9 @@ pub(super) fn listen(settings: &Settings) -> Result<Listen, String> {
     if listen.client.is_empty() {
         return Err("--listen-client-urls must not be empty".to_owned());
     }
-    if let Some(url) = listen.client_http.iter().find(|url| listen.client.contains(url)) {
+    if let Some(url) =
+        listen.client_http.iter().find(|url| listen.client.iter().any(|other| other.same_socket(url)))
+    {
         return Err(format!(
             "cannot bind both --listen-client-urls and --listen-client-http-urls on the same url {url}"
         ));
@@ -137,4 +139,14 @@ pub(super) fn check_tls(
         }
     }
     Ok(())
+}
+
+/// Metrics over HTTPS use the clients' certificate; the words are etcd's.
+pub(super) fn check_metrics_tls(urls: &[Endpoint], tls: &TlsOptions) -> Result<(), String> {
+    match urls.iter().find(|url| url.scheme.tls() && !tls.enabled()) {
+        Some(url) => Err(format!(
+            "client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url {url}"
+        )),
+        None => Ok(()),
+    }
 }

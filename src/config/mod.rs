@@ -22,7 +22,7 @@ pub(crate) use listen::Listen;
 
 use bootstrap::bootstrap;
 use limits::{auto_compaction, limits, positive};
-use listen::{advertised, check_tls, listen, local_address};
+use listen::{advertised, check_metrics_tls, check_tls, listen, local_address};
 
 use crate::cli::Settings;
 use crate::logging::LogOptions;
@@ -123,6 +123,14 @@ impl Config {
         check_tls("client", &listen.client, &client_tls, &mut warnings)?;
         check_tls("client", &listen.client_http, &client_tls, &mut warnings)?;
         check_tls("peer", &listen.peer, &peer_tls, &mut warnings)?;
+        check_metrics_tls(&listen.metrics, &client_tls)?;
+        if peer_tls.server.is_some() && peer_tls.ca.is_none() {
+            warnings.push(
+                "--peer-trusted-ca-file is not given: whoever connects to the peer port is not authenticated, and \
+                 other members must have certificates of the system's CAs"
+                    .to_owned(),
+            );
+        }
         let (heartbeat, election) = times(settings)?;
         let auth = AuthOptions::from_settings(settings, &mut warnings)?;
         let local_address = local_address(settings, &advertise_peer)?;

@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 
 use super::member::{self, Member};
 use crate::config::{Config, Endpoint};
-use crate::serve::{Access, ConnectionOptions, Listener, Port, Serves, Stop, bind, serve};
+use crate::serve::{Access, ConnectionOptions, Listener, Port, Serves, Stop, bind, serve, serve_either};
 use crate::tls::{PeerClientTls, ServerTls};
 use crate::{compactor, otlp, process, profiling};
 
@@ -29,15 +29,34 @@ const READY_PAUSE: Duration = Duration::from_millis(20);
 /// Everything that is opened before the member starts, so that a used port or
 /// a bad certificate is reported before anything is written.
 struct Opened {
-    client: Vec<(Endpoint, Listener)>,
-    client_http: Vec<(Endpoint, Listener)>,
-    metrics: Vec<(Endpoint, Listener)>,
+    client: Vec<Bound>,
+    client_http: Vec<Bound>,
+    metrics: Vec<Bound>,
     peer: Vec<(Endpoint, Listener)>,
     client_tls: Option<Arc<ServerTls>>,
     peer_tls: Option<Arc<ServerTls>>,
     peer_client_tls: Option<Arc<PeerClientTls>>,
     tokens: TokenKind,
     tracing: Option<(Tracing, otlp::Exporter)>,
+}
+
+/// A listener of clients with its URL, and a second one where it serves both http and https.
+struct Bound {
+    url: Endpoint,
+    other: Option<Endpoint>,
+    listener: Listener,
+}
+
+/// Binds each socket once.
+fn bind_shared(urls: &[Endpoint], reuse_port: bool) -> Result<Vec<Bound>, String> {
+    let mut all: Vec<Bound> = Vec::new();
+    for url in urls {
+        match all.iter_mut().find(|bound| bound.url.same_socket(url)) {
+            Some(bound) => bound.other = Some(url.clone()),
+            None => all.push(Bound { url: url.clone(), other: None, listener: bind(url, reuse_port)? }),
+        }
+    }
+    Ok(all)
 }
 
 /// Runs a member until a signal, or until it cannot go on.
@@ -80,6 +99,7 @@ impl Running {
     /// A sentence: a folder is in use, a port taken, a certificate unusable, the
     /// data damaged, or this member does not belong to the cluster.
     pub(crate) async fn start(mut config: Config) -> Result<Running, String> {
+        skiff_raft::offline::refuse_etcd_data_dir(&config.data_dir).map_err(|error| error.to_string())?;
         let lock = process::lock_dir("data directory", &config.data_dir)?;
         let log_lock =
             config.wal_dir.as_ref().map(|dir| process::lock_dir("log directory", dir)).transpose()?;
@@ -131,9 +151,9 @@ fn open(config: &mut Config) -> Result<Opened, String> {
             .collect::<Result<Vec<_>, String>>()
     };
     Ok(Opened {
-        client: bind_all(&config.listen.client)?,
-        client_http: bind_all(&config.listen.client_http)?,
-        metrics: bind_all(&config.listen.metrics)?,
+        client: bind_shared(&config.listen.client, config.listen.reuse_port)?,
+        client_http: bind_shared(&config.listen.client_http, config.listen.reuse_port)?,
+        metrics: bind_shared(&config.listen.metrics, config.listen.reuse_port)?,
         peer: bind_all(&config.listen.peer)?,
         client_tls: ServerTls::new(&config.client_tls)?,
         peer_tls: ServerTls::new(&config.peer_tls)?,
@@ -178,7 +198,7 @@ impl Ports {
             ("metrics", &metrics, None, opened.metrics, None),
         ];
         for (name, router, direct, listeners, serves) in each {
-            for (url, listener) in listeners {
+            let port_of = |url: &Endpoint| {
                 let tls = opened.client_tls.clone().filter(|_| url.scheme.tls());
                 let access = Access::new(&config.host_whitelist, tls.is_some());
                 let access = match serves {
@@ -186,7 +206,8 @@ impl Ports {
                     None => access,
                 };
                 let router = access.guard(router.clone());
-                let port = Port {
+                tracing::info!(%url, "serving {name} traffic");
+                Port {
                     name,
                     router,
                     direct: direct.clone(),
@@ -194,8 +215,10 @@ impl Ports {
                     certificates: false,
                     options: options.clone(),
                     slots: slots.clone(),
-                };
-                tracing::info!(%url, "serving {name} traffic");
+                }
+            };
+            for Bound { url, other, listener } in listeners {
+                let (port, other) = (port_of(&url), other.as_ref().map(port_of));
                 let (mut leader, mut stop) = (member.store().leader(), stop.clone());
                 clients.spawn(async move {
                     if name == "client" {
@@ -206,7 +229,7 @@ impl Ports {
                             () = stop.wait() => {}
                         }
                     }
-                    serve(listener, port, stop).await;
+                    serve_either(listener, port, other, stop).await;
                 });
             }
         }

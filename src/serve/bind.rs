@@ -2,12 +2,14 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use rustix::fs::Mode;
-use rustix::net::sockopt;
+use rustix::net::{RecvFlags, sockopt};
+use tokio::io::Interest;
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream};
 
 use crate::config::{Endpoint, Scheme};
@@ -49,6 +51,21 @@ pub(crate) enum Socket {
     Tcp(TcpStream),
     /// A Unix socket.
     Unix(UnixStream),
+}
+
+impl Socket {
+    /// Waits for the first byte and leaves it to be read; `None` where the client has closed.
+    pub(super) async fn peek(&self) -> io::Result<Option<u8>> {
+        let peek = |fd: BorrowedFd<'_>| {
+            let mut first = [0];
+            let (read, _) = rustix::net::recv(fd, &mut first[..], RecvFlags::PEEK)?;
+            Ok((read > 0).then_some(first[0]))
+        };
+        match self {
+            Socket::Tcp(stream) => stream.async_io(Interest::READABLE, || peek(stream.as_fd())).await,
+            Socket::Unix(stream) => stream.async_io(Interest::READABLE, || peek(stream.as_fd())).await,
+        }
+    }
 }
 
 impl Listener {

@@ -31,6 +31,8 @@ use crate::tls;
 
 /// An HTTP/1 client that has not sent its request's head by then is let go.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
+/// The first byte of a TLS connection, with which no HTTP request begins.
+const TLS_HANDSHAKE: u8 = 0x16;
 /// Bytes of replies buffered for one stream.
 const SEND_BUFFER: usize = 1 << 20;
 /// Windows of a client's stream and connection: room for the largest request
@@ -111,7 +113,17 @@ impl ConnectionOptions {
 
 /// Serves a connection until it ends, or until requests under way have ended
 /// after the word to stop.
-pub(super) async fn run(socket: Socket, port: Port, stop: Stop) {
+pub(super) async fn run(socket: Socket, mut port: Port, other: Option<Port>, mut stop: Stop) {
+    if let Some(other) = other {
+        let first = tokio::select! {
+            () = stop.wait() => return,
+            first = tokio::time::timeout(HEAD_TIMEOUT, socket.peek()) => first,
+        };
+        let Ok(Ok(Some(first))) = first else { return };
+        if (first == TLS_HANDSHAKE) == other.tls.is_some() {
+            port = other;
+        }
+    }
     match (socket, port.tls.clone()) {
         (Socket::Tcp(stream), None) => {
             let remote = stream.peer_addr().ok();

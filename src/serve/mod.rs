@@ -78,6 +78,17 @@ pub(crate) struct Port {
 /// end and returns when all connections are closed. The caller sets the
 /// deadline: connections end when the future is dropped.
 pub(crate) fn serve(listener: Listener, port: Port, stop: Stop) -> impl Future<Output = ()> + Send {
+    serve_either(listener, port, None, stop)
+}
+
+/// As [`serve`], where `other` may share the listener: of two ports one has TLS and the other none, and a
+/// connection's first byte tells which it is for.
+pub(crate) fn serve_either(
+    listener: Listener,
+    port: Port,
+    other: Option<Port>,
+    stop: Stop,
+) -> impl Future<Output = ()> + Send {
     let mut stopping = stop.clone();
     async move {
         let mut connections = JoinSet::new();
@@ -94,7 +105,7 @@ pub(crate) fn serve(listener: Listener, port: Port, stop: Stop) -> impl Future<O
                 () = stopping.wait() => break,
                 accepted = listener.accept() => match accepted {
                     Ok(socket) => {
-                        let run = connection::run(socket, port.clone(), stop.clone());
+                        let run = connection::run(socket, port.clone(), other.clone(), stop.clone());
                         connections.spawn(async move {
                             run.await;
                             drop(slot);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use rustls::ClientConfig;
-use skiff_tls::{HostCheck, ServerVerifier};
+use skiff_tls::{HostCheck, Roots, ServerVerifier};
 
 use super::options::TlsOptions;
 use super::verify::{Conditions, Restricted};
@@ -18,15 +18,13 @@ impl PeerClientTls {
     /// Loads the files; `None` if TLS between peers is not configured.
     ///
     /// # Errors
-    /// A sentence with the path or the missing flag.
+    /// A sentence with the path.
     pub(crate) fn new(options: &TlsOptions) -> Result<Option<Arc<PeerClientTls>>, String> {
         if !options.enabled() {
             return Ok(None);
         }
-        if options.ca.is_none() && !options.auto {
-            return Err("TLS between peers needs --peer-trusted-ca-file: the authorities to trust".to_owned());
-        }
-        Self::load(options).map(Some)
+        // As in etcd: without a CA file the system's CAs count, but not for --peer-auto-tls.
+        Self::trusting(options, (options.ca.is_none() && !options.auto).then(Roots::system)).map(Some)
     }
 
     /// Loads the files of connections to an external etcd.
@@ -34,6 +32,11 @@ impl PeerClientTls {
     /// # Errors
     /// A sentence with the path.
     pub(crate) fn load(options: &TlsOptions) -> Result<Arc<PeerClientTls>, String> {
+        Self::trusting(options, None)
+    }
+
+    /// `fallback` is trusted where the options name no CA file; without either, any certificate is.
+    fn trusting(options: &TlsOptions, fallback: Option<Roots>) -> Result<Arc<PeerClientTls>, String> {
         let mut files = Vec::new();
         if let Some(own) = options.client.as_ref().or(options.server.as_ref()) {
             files.extend([own.cert.clone(), own.key.clone()]);
@@ -41,7 +44,7 @@ impl PeerClientTls {
         files.extend(options.ca.clone());
         files.extend(options.crl.clone());
         let owned = options.clone();
-        Ok(Arc::new(PeerClientTls { config: Reload::new(files, move || build(&owned))? }))
+        Ok(Arc::new(PeerClientTls { config: Reload::new(files, move || build(&owned, fallback.clone()))? }))
     }
 
     /// The settings for the next connection.
@@ -50,14 +53,14 @@ impl PeerClientTls {
     }
 }
 
-fn build(options: &TlsOptions) -> Result<Arc<ClientConfig>, String> {
+fn build(options: &TlsOptions, fallback: Option<Roots>) -> Result<Arc<ClientConfig>, String> {
     let provider = super::provider(&options.suites);
     let builder = ClientConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(&options.versions)
         .map_err(|e| e.to_string())?;
-    let builder = match &options.ca {
-        Some(ca) => {
-            let inner = Arc::new(ServerVerifier::new(load::roots(ca)?, HostCheck::SubjectAltName, &provider));
+    let builder = match options.ca.as_deref().map(load::roots).transpose()?.or(fallback) {
+        Some(roots) => {
+            let inner = Arc::new(ServerVerifier::new(roots, HostCheck::SubjectAltName, &provider));
             let verifier = Restricted { conditions: Conditions::new(options)?, inner };
             builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
         }

@@ -33,12 +33,13 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Problem> {
 /// As `etcdutl snapshot status`.
 pub(super) fn snapshot(arguments: &Arguments) -> Result<(), Problem> {
     let path = PathBuf::from(arguments.word("a snapshot")?);
-    let summary = summary(path, arguments)?;
+    let (summary, version) = summary(path, arguments)?;
     let mut answer = Map::new();
     answer.insert("hash".into(), summary.hash.into());
     answer.insert("revision".into(), summary.revision.into());
     answer.insert("totalKey".into(), summary.total_key.into());
     answer.insert("totalSize".into(), summary.total_size.into());
+    answer.extend(version.map(|version| ("version".to_owned(), Value::from(version))));
     let text = |name: &str| answer.get(name).map(Value::to_string).unwrap_or_default();
     let hash = answer.get("hash").and_then(Value::as_u64).unwrap_or_default();
     let size = answer.get("totalSize").and_then(Value::as_u64).unwrap_or_default();
@@ -48,21 +49,23 @@ pub(super) fn snapshot(arguments: &Arguments) -> Result<(), Problem> {
     output::answer(arguments, &answer, &simple, &columns)
 }
 
-/// A native snapshot has no buckets to count: it tells of its keys.
-fn summary(path: PathBuf, arguments: &Arguments) -> Result<Summary, String> {
+/// With the storage version. A native snapshot has no buckets to count: it tells of its keys.
+fn summary(path: PathBuf, arguments: &Arguments) -> Result<(Summary, Option<String>), String> {
     let file = open_snapshot(&path)?;
     if !is_native(&file) {
-        let summary = EtcdSnapshot::open(file, checksum(arguments)).and_then(|snapshot| snapshot.summary());
+        let summary = EtcdSnapshot::open(file, checksum(arguments))
+            .and_then(|snapshot| Ok((snapshot.summary()?, snapshot.storage_version()?)));
         return summary.map_err(|error| format!("{}: {error}", path.display()));
     }
     let source = Source::open(&Place::Snapshot(path), arguments)?;
     let state = source.state()?;
-    Ok(Summary {
+    let summary = Summary {
         hash: hashkv::hash(&source, &state, 0)?.hash,
         revision: state.mvcc.revision(),
         total_key: state.mvcc.key_count() as u64,
         total_size: source.size,
-    })
+    };
+    Ok((summary, Some(state.mvcc.cluster_version()).filter(|version| !version.is_empty())))
 }
 
 fn describe_store(

@@ -5,6 +5,7 @@ mod clients;
 mod datastores;
 mod degraded;
 mod disaster;
+mod disk_errors;
 mod doors;
 mod drills;
 mod faults;

@@ -197,5 +197,5 @@ fn what_is_missing_is_named() {
     let error = ServerTls::new(&tls).err().unwrap();
     assert!(error.contains("/no/"), "{error}");
     let error = PeerClientTls::new(&tls).err().unwrap();
-    assert!(error.contains("--peer-trusted-ca-file"), "{error}");
+    assert!(error.contains("/no/"), "{error}");
 }

@@ -1,12 +1,13 @@
 //! The differences that are meant: the whole list, each as narrow as it can be.
 //!
-//! The server compared with is etcd 3.5; this project answers as etcd 3.6 where the two differ.
+//! The server compared with is etcd 3.5; this project answers as etcd 3.7 where the two differ.
 
 use bytes::Bytes;
 use skiff_test_support::pb::etcdserverpb::*;
 use skiff_test_support::pb::mvccpb::KeyValue;
 
 use super::answer::Answer;
+use super::call::Call;
 use super::op::Op;
 
 /// etcd sorts with an unstable algorithm, which keeps the order of up to this many items.
@@ -19,15 +20,11 @@ pub(crate) fn hash_kv(answer: &mut HashKvResponse) {
     answer.hash_revision = 0;
 }
 
-/// Fields since 3.6, and what is in use of an empty store.
+/// Fields since 3.6.
 pub(crate) fn status(answer: &mut StatusResponse) {
     answer.storage_version.clear();
     answer.db_size_quota = 0;
     answer.downgrade_info = None;
-    // bbolt's own pages are in use before anything is written; here nothing is.
-    if answer.header.is_some_and(|header| header.revision <= 1) {
-        answer.db_size_in_use = 0;
-    }
 }
 
 /// etcd leaves these headers out (Defragment, MoveLeader) or their revision (MemberList); here every header
@@ -53,6 +50,17 @@ pub(crate) fn settle(sent: &Op, compacted: i64, expected: &mut Answer, found: &m
             Answer::Error(2, raw),
             Answer::Error(3 | 7 | 16, text),
         ) if refusal(raw, "auth: ").is_some() && refusal(raw, "auth: ") == refusal(text, "etcdserver: ") => {
+            *found = expected.clone();
+        }
+        // etcd 3.5 keeps these for the role root; since 3.7 Status is for any user, AuthStatus for anyone.
+        (Op::Status, Answer::Error(2, raw), Answer::Status(_)) if is_not_root(raw, "auth: ") => {
+            *found = expected.clone();
+        }
+        (Op::Call(Call::AuthStatus(_)), Answer::Error(_, raw), Answer::Plain(status))
+            if status.contains("enabled: true")
+                && (is_not_root(raw, "etcdserver: ")
+                    || refusal(raw, "etcdserver: ") == Some("user name is empty")) =>
+        {
             *found = expected.clone();
         }
         // etcd remembers the hashes it took when it compacted and answers with them even after a later
@@ -87,6 +95,11 @@ pub(crate) fn settle(sent: &Op, compacted: i64, expected: &mut Answer, found: &m
 /// What follows the prefix of an error, which through the gateway stands within a body.
 fn refusal<'a>(text: &'a str, prefix: &str) -> Option<&'a str> {
     text.split_once(prefix)?.1.split('"').next()
+}
+
+/// Whether an error refuses a user for not having the role root.
+fn is_not_root(text: &str, prefix: &str) -> bool {
+    matches!(refusal(text, prefix), Some("permission denied" | "user not found" | "user name not found"))
 }
 
 fn ties_in_txn(request: &TxnRequest, answer: &mut TxnResponse) {
