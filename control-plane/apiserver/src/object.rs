@@ -104,3 +104,11 @@ pub fn essence(object: &Value) -> Value {
     }
     object
 }
+
+/// An object without some fields of its `metadata`, `spec` or `status`.
+pub(crate) fn without(mut object: Value, section: &str, fields: &[&str]) -> Value {
+    if let Some(section) = object.get_mut(section).and_then(Value::as_object_mut) {
+        section.retain(|field, _| !fields.contains(&field.as_str()));
+    }
+    object
+}

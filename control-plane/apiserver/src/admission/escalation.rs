@@ -1,16 +1,23 @@
-//! Nobody gives others rights that he has not himself, by a role or by a binding, unless he
-//! may `escalate` or `bind`.
+//! Privilege escalation prevention: a role or binding is written only by who holds all that it grants, or has
+//! the verb `escalate` or `bind`. Upstream: the `policybased` storages of pkg/registry/rbac.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use serde_json::Value;
 
 use super::{Admission, Attempt, Operation};
-use crate::auth::{Authorizer, Question, Rule};
-use crate::engine::Engine;
+use crate::auth::{Authorizer, Binding, BudgetExceeded, Coverage, Question, RoleKind, Rule, User, quoted};
+use crate::engine::{Engine, Target};
 use crate::error::{Error, Result};
 use crate::object;
+
+const GROUP: &str = "rbac.authorization.k8s.io";
+/// The comparisons that one check may take; binding `admin` takes about 100,000.
+const BUDGET: usize = 50_000_000;
+/// The missing permissions that a refusal names.
+const MAX_REPORTED: usize = 100;
 
 /// Keeps rights from growing.
 pub struct Escalation {
@@ -23,65 +30,111 @@ impl Escalation {
     pub fn new(authorizer: Arc<Authorizer>) -> Escalation {
         Escalation { authorizer }
     }
+
+    async fn admit_role(&self, user: &User, target: &Target, new: &Value, old: Option<&Value>) -> Result<()> {
+        let escalate = Question {
+            group: GROUP,
+            resource: &target.resource.plural,
+            namespace: &target.namespace,
+            // As for `create` itself, `resourceNames` do not apply to a new object.
+            name: if old.is_some() { &target.name } else { "" },
+            ..Question::of(user, "escalate")
+        };
+        if self.authorizer.allows(&escalate).await? {
+            return Ok(());
+        }
+        self.confirm_held(user, target, Rule::all(new)).await?;
+        // An aggregated role gets the rules of whichever roles its selectors match.
+        let is_aggregated = |role: &Value| {
+            role["aggregationRule"]["clusterRoleSelectors"].as_array().is_some_and(|all| !all.is_empty())
+        };
+        if (is_aggregated(new) || old.is_some_and(is_aggregated))
+            && !self.missing(user, target, Rule::everything().into()).await?.is_empty()
+        {
+            let why = "must have cluster-admin privileges to use the aggregationRule";
+            return Err(Error::forbidden(&target.resource, &target.name, why));
+        }
+        Ok(())
+    }
+
+    async fn admit_binding(&self, user: &User, target: &Target, new: &Value) -> Result<()> {
+        let role_ref = Binding::read(new).role_ref;
+        let namespace = target.namespace.as_str();
+        let is_resolvable = role_ref.kind == RoleKind::ClusterRole || !namespace.is_empty();
+        let Some(resource) = role_ref.kind.resource().filter(|_| is_resolvable) else {
+            let why = format!("unsupported role reference kind: {:?}", object::text(new, "roleRef.kind"));
+            return Err(Error::forbidden(&target.resource, &target.name, why));
+        };
+        let bind = Question {
+            group: GROUP,
+            resource,
+            namespace,
+            name: &role_ref.name,
+            ..Question::of(user, "bind")
+        };
+        if self.authorizer.allows(&bind).await? {
+            return Ok(());
+        }
+        let scope = if role_ref.kind == RoleKind::Role { namespace } else { "" };
+        self.confirm_held(user, target, self.authorizer.rules_of_role(scope, &role_ref.name).await?).await
+    }
+
+    async fn confirm_held(&self, user: &User, target: &Target, granted: Vec<Rule>) -> Result<()> {
+        let missing = self.missing(user, target, granted).await?;
+        if missing.is_empty() {
+            return Ok(());
+        }
+        let missing: BTreeSet<String> = missing.iter().map(Rule::to_string).collect();
+        let why = format!(
+            "user {:?} (groups={}) is attempting to grant RBAC permissions not currently held:\n{}",
+            user.name,
+            quoted(&user.groups),
+            Vec::from_iter(missing).join("\n"),
+        );
+        Err(Error::forbidden(&target.resource, &target.name, why))
+    }
+
+    /// What of `granted` the user does not hold in the target's namespace.
+    async fn missing(&self, user: &User, target: &Target, granted: Vec<Rule>) -> Result<Vec<Rule>> {
+        let held = self.authorizer.rules_of(user, &target.namespace).await?;
+        let compare = move || -> Result<Vec<Rule>, BudgetExceeded> {
+            let (mut coverage, mut missing) = (Coverage::new(&held, BUDGET), Vec::new());
+            for rule in &granted {
+                if missing.len() < MAX_REPORTED {
+                    missing.extend(coverage.missing(rule, MAX_REPORTED - missing.len())?);
+                }
+            }
+            Ok(missing)
+        };
+        tokio::task::spawn_blocking(compare).await.map_err(Error::internal)?.map_err(|BudgetExceeded| {
+            let why = "the rules have too many combinations to check for privilege escalation; writing them \
+                       requires the verb escalate or bind";
+            Error::forbidden(&target.resource, &target.name, why)
+        })
+    }
 }
 
 #[async_trait]
 impl Admission for Escalation {
     async fn admit(&self, _engine: &Engine, attempt: Attempt<'_>) -> Result<()> {
         let (target, user) = (attempt.target, &attempt.writer.user);
-        let resource = &target.resource;
-        let Some(new) = attempt.object else { return Ok(()) };
-        if resource.group != "rbac.authorization.k8s.io" || attempt.operation == Operation::Delete {
+        let Some(new) = attempt.object.as_deref() else { return Ok(()) };
+        if target.resource.group != GROUP || attempt.operation == Operation::Delete || user.is_master() {
             return Ok(());
         }
-        if user.is_master() || attempt.old.is_some_and(|old| is_as_powerful(old, new)) {
+        if attempt.old.is_some_and(|old| without_gc_fields(old) == without_gc_fields(new)) {
             return Ok(());
         }
-        let (verb, of, name, rules) = match new.get("roleRef") {
-            Some(role) => {
-                let of = if role["kind"] == "Role" { "roles" } else { "clusterroles" };
-                let name = object::text(role, "name").to_owned();
-                let space = if of == "roles" { target.namespace.as_str() } else { "" };
-                ("bind", of, name.clone(), self.authorizer.rules_of_role(space, &name).await?)
-            }
-            None => {
-                let mut rules = Rule::all(new);
-                // Such a role gets whatever others give it.
-                if new.get("aggregationRule").is_some_and(|rule| !rule.is_null()) {
-                    rules.extend(Rule::everything());
-                }
-                ("escalate", resource.plural.as_str(), target.name.clone(), rules)
-            }
-        };
-        let question = Question {
-            user,
-            verb,
-            group: &resource.group,
-            resource: of,
-            subresource: "",
-            namespace: &target.namespace,
-            name: &name,
-            path: "",
-            selector: "",
-        };
-        if self.authorizer.allows(&question).await? {
-            return Ok(());
-        }
-        let own = self.authorizer.rules_of(user, &target.namespace).await?;
-        match rules.iter().find(|rule| !rule.is_covered(&own)) {
-            None => Ok(()),
-            Some(missing) => {
-                let why = format!(
-                    "user {:?} (groups={:?}) is attempting to grant RBAC permissions not currently held:\n{missing}",
-                    user.name, user.groups
-                );
-                Err(Error::forbidden(resource, &target.name, why))
-            }
+        match target.resource.builtin() {
+            "Role" | "ClusterRole" => self.admit_role(user, target, new, attempt.old).await,
+            "RoleBinding" | "ClusterRoleBinding" => self.admit_binding(user, target, new).await,
+            _ => Ok(()),
         }
     }
 }
 
-/// Whether a change gives nothing new.
-fn is_as_powerful(old: &Value, new: &Value) -> bool {
-    ["rules", "aggregationRule", "roleRef", "subjects"].iter().all(|field| old.get(field) == new.get(field))
+/// What the garbage collector changes needs no check. A label does: it can aggregate a role into another.
+fn without_gc_fields(object: &Value) -> Value {
+    let fields = ["ownerReferences", "finalizers", "managedFields", "resourceVersion", "selfLink"];
+    object::without(object.clone(), "metadata", &fields)
 }

@@ -4,11 +4,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::http::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL};
-use axum::http::{Extensions, HeaderMap, HeaderName, HeaderValue};
+use axum::http::{Extensions, HeaderMap};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use parking_lot::{Mutex, RwLock};
-use percent_encoding::percent_decode_str;
 use skiff_streaming::websocket;
 
 use super::bootstrap::{self, BootstrapToken};
@@ -17,15 +16,12 @@ use super::jwt::Jwt;
 use super::oidc::Issuers;
 use super::service_accounts::Validator;
 use super::token::{Authenticated, TokenError, intersection};
-use super::{AuthenticationConfig, Authorizer, Question, Tokens, User};
+use super::{AuthenticationConfig, Tokens, User};
 use crate::engine::{Engine, Target};
 use crate::error::{Error, Result};
 use crate::object;
 use crate::resource::Registry;
 
-/// The most groups or notes that somebody may take on.
-const MAX_TAKEN: usize = 100;
-const EXTRA: &str = "impersonate-extra-";
 /// A longer bearer token is not looked at.
 const MAX_TOKEN_BYTES: usize = 64 << 10;
 /// Between two readings of the file of `authentication-config`.
@@ -265,84 +261,4 @@ enum Source {
     Bootstrap,
     Oidc,
     Webhook,
-}
-
-/// What a header says. A name that cannot be read is refused: passed over, it would leave the
-/// request with the rights of whoever sent it.
-fn values(headers: &HeaderMap, name: &str) -> Result<Vec<String>> {
-    let text = |value: &HeaderValue| String::from_utf8(value.as_bytes().to_vec());
-    let values = headers.get_all(name).iter().take(MAX_TAKEN).map(text);
-    values.collect::<Result<_, _>>().map_err(|_| Error::bad_request(format!("the header {name} is no UTF-8")))
-}
-
-/// Who somebody wants to be for a request, if he says so and may.
-///
-/// # Errors
-/// 400: he does not say who. 403: he may not.
-pub(crate) async fn impersonated(user: User, headers: &HeaderMap, authorizer: &Authorizer) -> Result<User> {
-    let one = |name| values(headers, name).map(|all| all.into_iter().next().unwrap_or_default());
-    let (name, uid) = (one("impersonate-user")?, one("impersonate-uid")?);
-    let groups = values(headers, "impersonate-group")?;
-    let notes: Vec<&HeaderName> =
-        headers.keys().filter(|name| name.as_str().starts_with(EXTRA)).take(MAX_TAKEN).collect();
-    if name.is_empty() {
-        if uid.is_empty() && groups.is_empty() && notes.is_empty() {
-            return Ok(user);
-        }
-        return Err(Error::bad_request("requested impersonation of groups, a uid or extras without a user"));
-    }
-    let mut taken = User { name: name.clone(), uid: uid.clone(), groups, ..User::default() };
-    for header in notes {
-        let key = percent_decode_str(&header.as_str()[EXTRA.len()..]).decode_utf8_lossy().into_owned();
-        taken.extra.insert(key, values(headers, header.as_str())?);
-    }
-    let account = name.strip_prefix("system:serviceaccount:").and_then(|rest| rest.split_once(':'));
-    let mut wanted: Vec<(&str, &str, &str, &str)> = match account {
-        Some((namespace, name)) => vec![("", "serviceaccounts", namespace, name)],
-        None => vec![("", "users", "", name.as_str())],
-    };
-    wanted.extend(taken.groups.iter().map(|group| ("", "groups", "", group.as_str())));
-    if !uid.is_empty() {
-        wanted.push(("authentication.k8s.io", "uids", "", uid.as_str()));
-    }
-    for (key, values) in &taken.extra {
-        wanted.extend(
-            values.iter().map(|value| ("authentication.k8s.io", key.as_str(), "extra", value.as_str())),
-        );
-    }
-    for (group, resource, namespace, name) in wanted {
-        // An extra's key is a subresource: `userextras/scopes`.
-        let (resource, subresource, namespace) =
-            if namespace == "extra" { ("userextras", resource, "") } else { (resource, "", namespace) };
-        let question = Question {
-            user: &user,
-            verb: "impersonate",
-            group,
-            resource,
-            subresource,
-            namespace,
-            name,
-            path: "",
-            selector: "",
-        };
-        if !authorizer.allows(&question).await? {
-            let message = format!(
-                "{resource} {name:?} is forbidden: User {:?} cannot impersonate resource {resource:?} in API group \
-                 {group:?} at the cluster scope",
-                user.name
-            );
-            return Err(Error::new(403, "Forbidden", message));
-        }
-    }
-    if let Some((namespace, _)) = account
-        && taken.groups.is_empty()
-    {
-        taken.groups =
-            vec!["system:serviceaccounts".to_owned(), format!("system:serviceaccounts:{namespace}")];
-    }
-    Ok(if taken.name == "system:anonymous" {
-        taken
-    } else {
-        User { uid: taken.uid, extra: taken.extra, ..User::known(&taken.name, taken.groups) }
-    })
 }

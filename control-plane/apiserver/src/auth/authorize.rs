@@ -1,10 +1,11 @@
-//! Whether somebody may, by the roles that are bound to him, or as a node.
+//! The authorizer chain: `system:masters`, then Node, then RBAC.
+//! Upstream: pkg/kubeapiserver/authorizer, plugin/pkg/auth/authorizer/rbac.
 
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::index::{Binding, Index};
+use super::index::{Binding, Grant, Index, RoleKind, RoleRef};
 use super::nodes::Nodes;
 use super::{Rule, User};
 use crate::cache::{Cache, Caches};
@@ -51,6 +52,73 @@ impl<'a> Question<'a> {
             selector: "",
         }
     }
+
+    /// Whether a resource is meant, and not a non-resource URL.
+    pub(crate) fn is_resource_request(&self) -> bool {
+        !self.resource.is_empty() || self.path.is_empty()
+    }
+
+    /// The 403 that refuses it; `reason` may be empty.
+    pub(crate) fn forbidden(&self, reason: &str) -> Error {
+        let Question { user, verb, group, resource, .. } = *self;
+        let reason = if reason.is_empty() { String::new() } else { format!(": {reason}") };
+        if !self.is_resource_request() {
+            let message =
+                format!("forbidden: User {:?} cannot {verb} path {:?}{reason}", user.name, self.path);
+            return Error::new(403, "Forbidden", message);
+        }
+        let what = match self.subresource {
+            "" => resource.to_owned(),
+            subresource => format!("{resource}/{subresource}"),
+        };
+        let scope = match self.namespace {
+            "" => "at the cluster scope".to_owned(),
+            namespace => format!("in the namespace {namespace:?}"),
+        };
+        let why = format!(
+            "User {:?} cannot {verb} resource {what:?} in API group {group:?} {scope}{reason}",
+            user.name
+        );
+        Error::forbidden_in(group, resource, self.name, why)
+    }
+}
+
+/// What the chain answers.
+pub(crate) enum Decision {
+    /// By `system:masters` or the Node authorizer.
+    Allowed,
+    /// By RBAC.
+    Granted(Grant),
+    /// With the authorizers' reasons, if they have any.
+    Refused(String),
+}
+
+impl Decision {
+    pub(crate) fn is_allowed(&self) -> bool {
+        !matches!(self, Decision::Refused(_))
+    }
+
+    /// The `status.reason` of an access review.
+    pub(crate) fn reason(self) -> String {
+        match self {
+            Decision::Allowed => String::new(),
+            Decision::Granted(grant) => format!("RBAC: allowed by {grant}"),
+            Decision::Refused(reason) => reason,
+        }
+    }
+}
+
+/// The errors of bindings whose role does not exist, as one text; empty for none.
+fn unresolved(grants: &[Grant]) -> String {
+    const MAX_REPORTED: usize = 20;
+    let mut errors: Vec<String> = Vec::new();
+    for grant in grants.iter().filter(|grant| grant.rules.is_none()).take(MAX_REPORTED) {
+        let error = grant.binding.role_ref.not_found();
+        if !errors.contains(&error) {
+            errors.push(error);
+        }
+    }
+    if errors.len() > 1 { format!("[{}]", errors.join(", ")) } else { errors.concat() }
 }
 
 /// Decides by roles and bindings, which it follows.
@@ -87,48 +155,55 @@ impl Authorizer {
     /// # Errors
     /// The roles are not known yet: nobody but the masters may anything.
     pub async fn allows(&self, question: &Question<'_>) -> Result<bool> {
-        if question.user.is_master() {
-            return Ok(true);
+        Ok(self.decide(question).await?.is_allowed())
+    }
+
+    /// The same, with the reason.
+    pub(crate) async fn decide(&self, question: &Question<'_>) -> Result<Decision> {
+        if !question.user.is_master() {
+            self.refresh().await?;
+            if question.user.node().is_some() {
+                self.nodes.refresh(question).await?;
+            }
         }
-        self.refresh().await?;
-        if question.user.node().is_some() {
-            self.nodes.refresh().await?;
-        }
-        Ok(self.known_to_allow(question))
+        Ok(self.known_decision(question))
     }
 
     /// Whether somebody may, by what was known at the last [`Authorizer::refresh`].
     pub(crate) fn known_to_allow(&self, question: &Question<'_>) -> bool {
-        let rules = self.index.lock().rules(question.user, question.namespace);
-        question.user.is_master()
-            || rules.iter().flat_map(|rules| rules.iter()).any(|rule| rule.allows(question))
-            || question.user.node().is_some_and(|node| self.nodes.allows(node, question))
+        self.known_decision(question).is_allowed()
+    }
+
+    fn known_decision(&self, question: &Question<'_>) -> Decision {
+        if question.user.is_master() {
+            return Decision::Allowed;
+        }
+        let mut reasons = Vec::new();
+        match question.user.node().map(|node| self.nodes.authorize(node, question)) {
+            Some(Ok(())) => return Decision::Allowed,
+            Some(Err(reason)) if !reason.is_empty() => reasons.push(reason),
+            _ => {}
+        }
+        let mut grants = self.index.lock().grants(question.user, question.namespace);
+        if let Some(found) = grants.iter().position(|grant| grant.rules().any(|rule| rule.allows(question))) {
+            return Decision::Granted(grants.swap_remove(found));
+        }
+        let errors = unresolved(&grants);
+        if !errors.is_empty() {
+            reasons.push(format!("RBAC: {errors}"));
+        }
+        Decision::Refused(reasons.join("\n"))
     }
 
     /// Lets pass who may.
     ///
     /// # Errors
-    /// 403, with what he may not.
+    /// 403, with what was asked and the reason.
     pub async fn check(&self, question: &Question<'_>) -> Result<()> {
-        if self.allows(question).await? {
-            return Ok(());
+        match self.decide(question).await? {
+            Decision::Refused(reason) => Err(question.forbidden(&reason)),
+            _ => Ok(()),
         }
-        let Question { user, verb, group, namespace, .. } = question;
-        if question.resource.is_empty() {
-            let message = format!("forbidden: User {:?} cannot {verb} path {:?}", user.name, question.path);
-            return Err(Error::new(403, "Forbidden", message));
-        }
-        let what = match question.subresource {
-            "" => question.resource.to_owned(),
-            below => format!("{}/{below}", question.resource),
-        };
-        let place = match *namespace {
-            "" => "at the cluster scope".to_owned(),
-            namespace => format!("in the namespace {namespace:?}"),
-        };
-        let why =
-            format!("User {:?} cannot {verb} resource {what:?} in API group {group:?} {place}", user.name);
-        Err(Error::forbidden_in(group, question.resource, question.name, why))
     }
 
     /// All rules that count for somebody, in the cluster and in a namespace.
@@ -136,9 +211,17 @@ impl Authorizer {
     /// # Errors
     /// As [`Authorizer::allows`].
     pub async fn rules_of(&self, user: &User, namespace: &str) -> Result<Vec<Rule>> {
+        Ok(self.resolve(user, namespace).await?.0)
+    }
+
+    /// The same, and the errors of bindings whose role does not exist.
+    pub(crate) async fn resolve(&self, user: &User, namespace: &str) -> Result<(Vec<Rule>, String)> {
         self.refresh().await?;
-        let rules = self.index.lock().rules(user, namespace);
-        Ok(rules.iter().flat_map(|rules| rules.iter().cloned()).collect())
+        let grants = self.index.lock().grants(user, namespace);
+        // A role that is bound many times is copied once.
+        let mut seen = std::collections::HashSet::new();
+        let distinct = grants.iter().filter(|grant| seen.insert(&grant.binding.role_ref));
+        Ok((distinct.flat_map(Grant::rules).cloned().collect(), unresolved(&grants)))
     }
 
     /// The rules of a role; of one of the cluster where the namespace is empty.
@@ -147,13 +230,12 @@ impl Authorizer {
     /// 404: there is none.
     pub async fn rules_of_role(&self, namespace: &str, name: &str) -> Result<Vec<Rule>> {
         self.refresh().await?;
-        let index = self.index.lock();
-        let roles = if namespace.is_empty() { &index.cluster_roles } else { &index.roles };
-        let rules = roles.get(namespace, name).map(|rules| rules.to_vec());
-        rules.ok_or_else(|| {
-            let plural = if namespace.is_empty() { "clusterroles" } else { "roles" };
-            Error::new(404, "NotFound", format!("{plural}.{GROUP} {name:?} not found"))
-        })
+        let kind = if namespace.is_empty() { RoleKind::ClusterRole } else { RoleKind::Role };
+        let role_ref = RoleRef { kind, name: name.to_owned() };
+        let rules = self.index.lock().role(namespace, &role_ref);
+        let plural = kind.resource().unwrap_or_default();
+        let not_found = || Error::new(404, "NotFound", format!("{plural}.{GROUP} {name:?} not found"));
+        rules.map(|rules| rules.to_vec()).ok_or_else(not_found)
     }
 
     /// Takes over what has changed.

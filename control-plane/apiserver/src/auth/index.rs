@@ -1,25 +1,26 @@
-//! Roles and bindings in the form in which they are asked. An object is read again only when
-//! it has changed.
+//! Roles and bindings, parsed once for each revision. Upstream: the rule resolver of pkg/registry/rbac/validation.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::{Rule, User};
 use crate::object;
 use crate::storage::Stored;
 
-/// Objects of one resource, each as something that is made of it.
+/// The objects of one resource by namespace and name, each with its revision.
 #[derive(Debug)]
 pub(super) struct Parsed<T> {
     revision: i64,
-    by_key: HashMap<(String, String), (i64, Arc<T>)>,
+    by_namespace: BTreeMap<String, BTreeMap<String, (i64, Arc<T>)>>,
 }
 
 impl<T> Default for Parsed<T> {
     fn default() -> Self {
-        Parsed { revision: 0, by_key: HashMap::new() }
+        Parsed { revision: 0, by_namespace: BTreeMap::new() }
     }
 }
 
@@ -30,68 +31,138 @@ impl<T> Parsed<T> {
     }
 
     /// Takes over what there is at a revision.
-    pub(super) fn update(&mut self, objects: &[Arc<Stored>], revision: i64, make: impl Fn(&Value) -> T) {
-        let mut by_key = HashMap::with_capacity(objects.len());
+    pub(super) fn update(&mut self, objects: &[Arc<Stored>], revision: i64, parse: impl Fn(&Value) -> T) {
+        let mut before = std::mem::take(&mut self.by_namespace);
         for object in objects {
-            let key = (object.namespace().to_owned(), object.name().to_owned());
-            let known = self.by_key.remove(&key).filter(|(revision, _)| *revision == object.revision);
-            let made = known.or_else(|| {
-                // One that cannot be read gives no rights.
-                let value = object.value().ok()?;
-                Some((object.revision, Arc::new(make(&value))))
-            });
-            by_key.extend(made.map(|made| (key, made)));
+            let known = before.get_mut(object.namespace()).and_then(|names| names.remove(object.name()));
+            let known = known.filter(|(revision, _)| *revision == object.revision);
+            // One that cannot be read grants nothing.
+            let parsed = known.or_else(|| Some((object.revision, Arc::new(parse(&object.value().ok()?)))));
+            let names = self.by_namespace.entry(object.namespace().to_owned()).or_default();
+            names.extend(parsed.map(|parsed| (object.name().to_owned(), parsed)));
         }
-        *self = Parsed { revision, by_key };
+        self.revision = revision;
     }
 
-    pub(super) fn get(&self, namespace: &str, name: &str) -> Option<&Arc<T>> {
-        self.by_key.get(&(namespace.to_owned(), name.to_owned())).map(|(_, made)| made)
+    fn get(&self, namespace: &str, name: &str) -> Option<&Arc<T>> {
+        self.by_namespace.get(namespace)?.get(name).map(|(_, parsed)| parsed)
     }
 
-    /// Those of a namespace, or of the cluster where it is empty.
-    pub(super) fn of<'a>(&'a self, namespace: &'a str) -> impl Iterator<Item = &'a Arc<T>> {
-        let all = self.by_key.iter().filter(move |((of, _), _)| of == namespace);
-        all.map(|(_, (_, made))| made)
+    /// Those of a namespace, or the cluster-scoped ones where it is empty.
+    fn of(&self, namespace: &str) -> impl Iterator<Item = &Arc<T>> + use<'_, T> {
+        self.by_namespace.get(namespace).into_iter().flat_map(BTreeMap::values).map(|(_, parsed)| parsed)
     }
 }
 
-/// Who has a role.
+/// `roleRef.kind`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Deserialize)]
+pub(crate) enum RoleKind {
+    Role,
+    ClusterRole,
+    /// Validation refuses it, and it grants nothing.
+    #[default]
+    #[serde(other)]
+    Unknown,
+}
+
+impl RoleKind {
+    pub(crate) fn resource(self) -> Option<&'static str> {
+        match self {
+            RoleKind::Role => Some("roles"),
+            RoleKind::ClusterRole => Some("clusterroles"),
+            RoleKind::Unknown => None,
+        }
+    }
+}
+
+#[derive(Debug, Default, PartialEq, Eq, Hash, Deserialize)]
+#[serde(default)]
+pub(crate) struct RoleRef {
+    pub(crate) kind: RoleKind,
+    pub(crate) name: String,
+}
+
+impl RoleRef {
+    pub(super) fn not_found(&self) -> String {
+        match self.kind.resource().and_then(|plural| plural.strip_suffix('s')) {
+            Some(singular) => format!("{singular}.rbac.authorization.k8s.io {:?} not found", self.name),
+            None => format!("unsupported role reference kind of {:?}", self.name),
+        }
+    }
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Subject {
+    kind: String,
+    name: String,
+    namespace: String,
+}
+
+impl Subject {
+    fn is(&self, user: &User) -> bool {
+        match self.kind.as_str() {
+            "User" => user.name == self.name,
+            "Group" => user.is_in(&self.name),
+            "ServiceAccount" if !self.namespace.is_empty() => {
+                let account = user.name.strip_prefix("system:serviceaccount:");
+                account.and_then(|account| account.split_once(':')) == Some((&self.namespace, &self.name))
+            }
+            _ => false,
+        }
+    }
+}
+
+/// A RoleBinding, or a ClusterRoleBinding where the namespace is empty.
 #[derive(Debug)]
-pub(super) struct Binding {
-    /// The role is one of the cluster.
-    pub(super) of_cluster: bool,
-    /// Its name.
-    pub(super) role: String,
-    users: Vec<String>,
-    groups: Vec<String>,
+pub(crate) struct Binding {
+    namespace: String,
+    name: String,
+    pub(crate) role_ref: RoleRef,
+    subjects: Vec<Subject>,
 }
 
 impl Binding {
-    pub(super) fn read(binding: &Value) -> Binding {
-        let subjects = binding.get("subjects").and_then(Value::as_array);
-        let (mut users, mut groups) = (Vec::new(), Vec::new());
-        for subject in subjects.into_iter().flatten() {
-            let name = object::text(subject, "name");
-            match object::text(subject, "kind") {
-                "User" => users.push(name.to_owned()),
-                "Group" => groups.push(name.to_owned()),
-                "ServiceAccount" => {
-                    let namespace = match object::text(subject, "namespace") {
-                        "" => object::text(binding, "metadata.namespace"),
-                        namespace => namespace,
-                    };
-                    users.push(format!("system:serviceaccount:{namespace}:{name}"));
-                }
-                _ => {}
-            }
+    pub(crate) fn read(binding: &Value) -> Binding {
+        let namespace = object::text(binding, "metadata.namespace").to_owned();
+        let mut subjects = Vec::<Subject>::deserialize(&binding["subjects"]).unwrap_or_default();
+        for subject in subjects.iter_mut().filter(|subject| subject.namespace.is_empty()) {
+            subject.namespace.clone_from(&namespace);
         }
-        let of_cluster = object::text(binding, "roleRef.kind") == "ClusterRole";
-        Binding { of_cluster, role: object::text(binding, "roleRef.name").to_owned(), users, groups }
+        Binding {
+            namespace,
+            name: object::text(binding, "metadata.name").to_owned(),
+            role_ref: RoleRef::deserialize(&binding["roleRef"]).unwrap_or_default(),
+            subjects,
+        }
     }
+}
 
-    pub(super) fn is_for(&self, user: &User) -> bool {
-        self.users.contains(&user.name) || self.groups.iter().any(|group| user.is_in(group))
+/// A binding that applies to a user.
+pub(crate) struct Grant {
+    pub(super) binding: Arc<Binding>,
+    /// Which of its subjects the user is.
+    subject: usize,
+    /// `None` if its role does not exist.
+    pub(super) rules: Option<Arc<Vec<Rule>>>,
+}
+
+impl Grant {
+    pub(super) fn rules(&self) -> impl Iterator<Item = &Rule> {
+        self.rules.iter().flat_map(|rules| rules.iter())
+    }
+}
+
+impl fmt::Display for Grant {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Binding { namespace, name, role_ref, subjects } = &*self.binding;
+        match namespace.as_str() {
+            "" => write!(f, "ClusterRoleBinding {name:?}")?,
+            _ => write!(f, "RoleBinding {:?}", format!("{name}/{namespace}"))?,
+        }
+        let Subject { kind, name, namespace } = &subjects[self.subject];
+        let subject = if kind == "ServiceAccount" { format!("{name}/{namespace}") } else { name.clone() };
+        write!(f, " of {:?} {:?} to {kind} {subject:?}", role_ref.kind, role_ref.name)
     }
 }
 
@@ -105,16 +176,23 @@ pub(super) struct Index {
 }
 
 impl Index {
-    /// The rules that count for somebody, in the cluster and in a namespace.
-    pub(super) fn rules(&self, user: &User, namespace: &str) -> Vec<Arc<Vec<Rule>>> {
-        let wide = self.cluster_bindings.of("").filter(|binding| binding.is_for(user));
-        let wide = wide.filter_map(|binding| self.cluster_roles.get("", &binding.role));
-        let here =
-            self.bindings.of(namespace).filter(|binding| !namespace.is_empty() && binding.is_for(user));
-        let here = here.filter_map(|binding| match binding.of_cluster {
-            true => self.cluster_roles.get("", &binding.role),
-            false => self.roles.get(namespace, &binding.role),
-        });
-        wide.chain(here).cloned().collect()
+    /// The rules of the role that a binding in `namespace` refers to.
+    pub(super) fn role(&self, namespace: &str, role_ref: &RoleRef) -> Option<Arc<Vec<Rule>>> {
+        match role_ref.kind {
+            RoleKind::ClusterRole => self.cluster_roles.get("", &role_ref.name).cloned(),
+            RoleKind::Role if !namespace.is_empty() => self.roles.get(namespace, &role_ref.name).cloned(),
+            _ => None,
+        }
+    }
+
+    /// The bindings that apply to a user: the cluster's, then those of the namespace.
+    pub(super) fn grants(&self, user: &User, namespace: &str) -> Vec<Grant> {
+        let namespaced = self.bindings.of(namespace).filter(|_| !namespace.is_empty());
+        let grant = |binding: &Arc<Binding>| {
+            let subject = binding.subjects.iter().position(|subject| subject.is(user))?;
+            let rules = self.role(&binding.namespace, &binding.role_ref);
+            Some(Grant { binding: binding.clone(), subject, rules })
+        };
+        self.cluster_bindings.of("").chain(namespaced).filter_map(grant).collect()
     }
 }

@@ -1,4 +1,5 @@
-//! A rule of a role: what may be done with what.
+//! A PolicyRule: which requests it matches, and whether other rules cover it.
+//! Upstream: pkg/apis/rbac/v1/evaluation_helpers.go, component-helpers/auth/rbac/validation.
 
 use std::fmt;
 
@@ -60,7 +61,7 @@ impl Rule {
         if !has(&self.verbs, question.verb) {
             return false;
         }
-        if question.resource.is_empty() {
+        if !question.is_resource_request() {
             return self.paths.iter().any(|path| matches_path(path, question.path));
         }
         has(&self.groups, question.group)
@@ -74,57 +75,119 @@ impl Rule {
     /// Whether others together allow all that this one does.
     #[must_use]
     pub fn is_covered(&self, others: &[Rule]) -> bool {
-        let of_paths = self.verbs.iter().all(|verb| {
-            self.paths.iter().all(|path| {
-                others
-                    .iter()
-                    .any(|rule| has(&rule.verbs, verb) && rule.paths.iter().any(|p| covers_path(p, path)))
-            })
-        });
-        of_paths
-            && self.single().all(|(verb, group, resource, name)| {
-                let (resource, subresource) = resource.split_once('/').unwrap_or((resource, ""));
-                others.iter().any(|rule| {
-                    has(&rule.verbs, verb)
-                        && has(&rule.groups, group)
-                        && rule.resources.iter().any(|r| matches_resource(r, resource, subresource))
-                        && (rule.names.is_empty()
-                            || name.is_some_and(|name| rule.names.iter().any(|n| n == name)))
-                })
-            })
+        Coverage::new(others, usize::MAX).missing(self, 1).is_ok_and(|missing| missing.is_empty())
+    }
+}
+
+/// The rules have more combinations than the budget allows to compare.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct BudgetExceeded;
+
+/// Finds what a rule grants beyond the rules that are held. A rule grants the product of its lists, which
+/// may be vast, so every comparison is paid from a budget.
+pub(crate) struct Coverage<'a> {
+    held: Vec<&'a Rule>,
+    budget: usize,
+}
+
+impl<'a> Coverage<'a> {
+    pub(crate) fn new(held: &'a [Rule], budget: usize) -> Coverage<'a> {
+        Coverage { held: held.iter().collect(), budget }
     }
 
-    /// Every single thing that it allows with resources.
-    fn single(&self) -> impl Iterator<Item = (&str, &str, &str, Option<&str>)> {
-        let names: Vec<Option<&str>> = match self.names.as_slice() {
-            [] => vec![None],
-            names => names.iter().map(|name| Some(name.as_str())).collect(),
-        };
-        self.verbs.iter().flat_map(move |verb| {
-            let names = names.clone();
-            self.groups.iter().flat_map(move |group| {
-                let names = names.clone();
-                self.resources.iter().flat_map(move |resource| {
-                    names
-                        .clone()
-                        .into_iter()
-                        .map(move |name| (verb.as_str(), group.as_str(), resource.as_str(), name))
-                })
-            })
-        })
+    /// The grants of `rule` that are not held, one rule for each resource name or URL; at most `limit`.
+    pub(crate) fn missing(&mut self, rule: &Rule, limit: usize) -> Result<Vec<Rule>, BudgetExceeded> {
+        let Coverage { held, budget } = self;
+        let mut missing = Vec::new();
+        for path in &rule.paths {
+            let held = narrow(held, budget, |held| &held.paths, |held| matches_path(held, path))?;
+            let verbs = missing_verbs(&held, budget, rule)?;
+            if !verbs.is_empty() {
+                missing.push(Rule { verbs, paths: vec![path.clone()], ..Rule::default() });
+            }
+            if missing.len() >= limit {
+                return Ok(missing);
+            }
+        }
+        let names: Vec<Option<&String>> =
+            if rule.names.is_empty() { vec![None] } else { rule.names.iter().map(Some).collect() };
+        for group in &rule.groups {
+            let held = narrow(held, budget, |held| &held.groups, |held| held == ANY || held == group)?;
+            for resource in &rule.resources {
+                let held =
+                    narrow(&held, budget, |held| &held.resources, |held| covers_resource(held, resource))?;
+                let unnamed: Vec<&Rule> = held.iter().copied().filter(|held| held.names.is_empty()).collect();
+                if missing_verbs(&unnamed, budget, rule)?.is_empty() {
+                    continue;
+                }
+                for name in &names {
+                    let mut held = narrow(&held, budget, |held| &held.names, |held| Some(held) == *name)?;
+                    held.extend(&unnamed);
+                    let verbs = missing_verbs(&held, budget, rule)?;
+                    if !verbs.is_empty() {
+                        missing.push(Rule {
+                            verbs,
+                            groups: vec![group.clone()],
+                            resources: vec![resource.clone()],
+                            names: name.iter().copied().cloned().collect(),
+                            paths: Vec::new(),
+                        });
+                    }
+                    if missing.len() >= limit {
+                        return Ok(missing);
+                    }
+                }
+            }
+        }
+        Ok(missing)
     }
+}
+
+/// The rules with a matching entry in one of their lists.
+fn narrow<'a>(
+    rules: &[&'a Rule],
+    budget: &mut usize,
+    list: fn(&Rule) -> &Vec<String>,
+    matches: impl Fn(&String) -> bool,
+) -> Result<Vec<&'a Rule>, BudgetExceeded> {
+    let cost = rules.iter().map(|rule| 1 + list(rule).len()).sum::<usize>();
+    *budget = budget.checked_sub(1 + cost).ok_or(BudgetExceeded)?;
+    Ok(rules.iter().copied().filter(|rule| list(rule).iter().any(&matches)).collect())
+}
+
+/// The first verbs of `rule` that none of `held` has.
+fn missing_verbs(held: &[&Rule], budget: &mut usize, rule: &Rule) -> Result<Vec<String>, BudgetExceeded> {
+    const MAX_REPORTED: usize = 16;
+    let mut missing = Vec::new();
+    for verb in &rule.verbs {
+        if narrow(held, budget, |held| &held.verbs, |held| held == ANY || held == verb)?.is_empty() {
+            missing.push(verb.clone());
+        }
+        if missing.len() == MAX_REPORTED {
+            break;
+        }
+    }
+    Ok(missing)
+}
+
+/// A list as Go's `%q` prints it.
+pub(crate) fn quoted(list: &[String]) -> String {
+    let items: Vec<String> = list.iter().map(|item| format!("{item:?}")).collect();
+    format!("[{}]", items.join(" "))
 }
 
 impl fmt::Display for Rule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.paths.as_slice() {
-            [] => write!(f, "{{APIGroups:{:?}, Resources:{:?}", self.groups, self.resources)?,
-            paths => write!(f, "{{NonResourceURLs:{paths:?}")?,
-        }
-        if !self.names.is_empty() {
-            write!(f, ", ResourceNames:{:?}", self.names)?;
-        }
-        write!(f, ", Verbs:{:?}}}", self.verbs)
+        let lists = [
+            ("APIGroups", &self.groups),
+            ("Resources", &self.resources),
+            ("NonResourceURLs", &self.paths),
+            ("ResourceNames", &self.names),
+            ("Verbs", &self.verbs),
+        ];
+        let lists = lists.into_iter().filter(|(_, list)| !list.is_empty());
+        let lists: Vec<String> = lists.map(|(field, list)| format!("{field}:{}", quoted(list))).collect();
+        write!(f, "{{{}}}", lists.join(", "))
     }
 }
 
@@ -134,24 +197,23 @@ fn has(allowed: &[String], wanted: &str) -> bool {
 
 /// `*` is for all, `*/scale` for that subresource of all.
 fn matches_resource(allowed: &str, resource: &str, subresource: &str) -> bool {
-    if allowed == ANY {
-        return true;
+    if subresource.is_empty() {
+        return allowed == ANY || allowed == resource;
     }
-    match allowed.split_once('/') {
-        Some((of, below)) => below == subresource && !subresource.is_empty() && (of == ANY || of == resource),
-        None => subresource.is_empty() && allowed == resource,
+    let parent = allowed.strip_suffix(subresource).and_then(|rest| rest.strip_suffix('/'));
+    allowed == ANY || parent.is_some_and(|parent| parent == ANY || parent == resource)
+}
+
+/// The same for the entry of another rule.
+fn covers_resource(allowed: &str, entry: &str) -> bool {
+    allowed == entry || {
+        let (resource, subresource) = entry.split_once('/').unwrap_or((entry, ""));
+        matches_resource(allowed, resource, subresource)
     }
 }
 
 fn matches_path(allowed: &str, path: &str) -> bool {
-    match allowed.strip_suffix(ANY) {
-        Some(beginning) => path.starts_with(beginning),
-        None => allowed == path,
-    }
-}
-
-fn covers_path(allowed: &str, path: &str) -> bool {
-    allowed == path || allowed.ends_with(ANY) && matches_path(allowed, path.trim_end_matches(ANY))
+    allowed == path || allowed.ends_with(ANY) && path.starts_with(allowed.trim_end_matches(ANY))
 }
 
 #[cfg(test)]
@@ -213,5 +275,16 @@ mod tests {
         ] {
             assert!(!more.is_covered(&own), "{more}");
         }
+    }
+
+    #[test]
+    fn a_vast_product_ends_at_the_budget() {
+        let held = [rule("get", "", "pods", "")];
+        let repeat = |word: &str| vec![word.to_owned(); 1000];
+        let vast =
+            Rule { verbs: repeat("get"), groups: repeat(""), resources: repeat("pods"), ..Rule::default() };
+        assert_eq!(Coverage::new(&held, 100_000).missing(&vast, 1), Err(BudgetExceeded));
+        let named = Rule { names: repeat("a"), ..rule("get", "", "pods", "") };
+        assert_eq!(Coverage::new(&held, 100).missing(&named, 1), Ok(Vec::new()));
     }
 }

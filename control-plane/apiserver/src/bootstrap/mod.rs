@@ -3,27 +3,22 @@
 
 pub(crate) mod flows;
 mod policy;
+mod rbac;
 
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::{Value, json};
 
 use crate::auth::Rule;
-use crate::engine::{Change, ListQuery, Target, Writer};
+use crate::engine::{Change, Target, Writer};
 use crate::error::{Error, Result};
 use crate::object;
-use crate::resource::Resource;
-use crate::selector::Selector;
 use crate::server::ApiServer;
 
 const NAMESPACES: [&str; 4] = ["default", "kube-system", "kube-public", "kube-node-lease"];
 /// Objects that are made at a time.
 const AT_ONCE: usize = 32;
-const RBAC: &str = "rbac.authorization.k8s.io";
-/// Its objects are kept as they should be, unless they say otherwise.
-const AUTOUPDATE: &str = "rbac.authorization.k8s.io/autoupdate";
 
 /// The rules of a default role.
 pub(crate) fn default_rules(name: &str) -> Vec<Rule> {
@@ -41,15 +36,7 @@ impl ApiServer {
         for name in NAMESPACES {
             self.ensure("", "namespaces", "", json!({ "metadata": { "name": name } })).await?;
         }
-        // The store writes together what comes together.
-        let rights = policy::all().into_iter();
-        let rights: Vec<_> =
-            rights.map(|(resource, namespace, object)| self.grant(resource, namespace, object)).collect();
-        stream::iter(rights).buffer_unordered(AT_ONCE).try_collect::<()>().await?;
-        for plural in ["clusterroles", "clusterrolebindings", "roles", "rolebindings"] {
-            self.follow_up(self.registry.get(RBAC, "v1", plural).ok_or_else(Error::unknown_resource)?)
-                .await?;
-        }
+        self.reconcile_rbac().await?;
         for (name, value) in
             [("system-cluster-critical", 2_000_000_000), ("system-node-critical", 2_000_001_000)]
         {
@@ -66,21 +53,6 @@ impl ApiServer {
             (Some(ranges), Some(server)) => self.lead_here(ranges.network.first(), server).await,
             _ => Ok(()),
         }
-    }
-
-    /// Makes one of the rights, or adds what it lacks.
-    async fn grant(&self, resource: &str, namespace: &str, object: Value) -> Result<()> {
-        match self.ensure(RBAC, resource, namespace, object.clone()).await? {
-            true => Ok(()),
-            false => self.complete(resource, namespace, object).await,
-        }
-    }
-
-    /// Waits until the cache knows what is in the store: from then on rights count.
-    async fn follow_up(&self, resource: &Arc<Resource>) -> Result<()> {
-        let all = self.engine.list(resource, &ListQuery::newest(Selector::default())).await?;
-        let newest = all.objects.iter().map(|object| object.revision).max().unwrap_or(1);
-        self.engine.caches.of(resource)?.reaches(newest).await
     }
 
     pub(crate) fn target(&self, group: &str, plural: &str, namespace: &str, name: &str) -> Result<Target> {
@@ -111,35 +83,6 @@ impl ApiServer {
             Err(error) if error.code() == 409 => Ok(false),
             made => made.map(|_| true),
         }
-    }
-
-    /// Gives a role the rules that it lacks, and a binding its subjects: a newer server may know
-    /// more.
-    async fn complete(&self, plural: &str, namespace: &str, wanted: Value) -> Result<()> {
-        let name = wanted["metadata"]["name"].as_str().unwrap_or_default().to_owned();
-        let target = self.target(RBAC, plural, namespace, &name)?;
-        let change = Change::edit(move |object| {
-            if object["metadata"]["annotations"].get(AUTOUPDATE).is_some_and(|value| value == "false") {
-                return Ok(());
-            }
-            let own = Rule::all(object);
-            for field in ["rules", "subjects"] {
-                let Some(wanted) = wanted.get(field).and_then(Value::as_array) else { continue };
-                if object.get(field).is_none_or(Value::is_null) {
-                    object[field] = json!([]);
-                }
-                let Some(has) = object[field].as_array_mut() else { continue };
-                for one in wanted {
-                    let covered = field == "rules"
-                        && Rule::all(&json!({ "rules": [one] })).iter().all(|rule| rule.is_covered(&own));
-                    if !covered && !has.contains(one) {
-                        has.push(one.clone());
-                    }
-                }
-            }
-            Ok(())
-        });
-        self.engine.update(&Writer::server(), &target, &change).await.map(drop)
     }
 
     /// Tells clients of the network that services have their addresses from.

@@ -1,10 +1,12 @@
-//! Reads the default roles.
+//! Reads the default roles and bindings. Upstream: plugin/pkg/auth/authorizer/rbac/bootstrappolicy.
 
 use serde_json::{Value, json};
 
 /// The text they are kept in.
 const TEXT: &str = include_str!("roles.txt");
-const GROUP: &str = "rbac.authorization.k8s.io";
+pub(super) const GROUP: &str = "rbac.authorization.k8s.io";
+/// `"false"` keeps a default role or binding from being reconciled.
+pub(super) const AUTOUPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
 /// Roles that are the sum of others.
 const SUMS: [(&str, &[&str]); 3] =
     [("admin", &["admin", "edit", "view"]), ("edit", &["edit", "view"]), ("view", &["view"])];
@@ -29,8 +31,8 @@ pub(super) fn all() -> Vec<Default> {
                 role["rules"] = json!([]);
                 roles.push((if namespace.is_empty() { "clusterroles" } else { "roles" }, namespace, role));
             }
-            ["bind", role, subjects] if !line.starts_with(' ') => {
-                bindings.push(binding(namespace, role, subjects))
+            ["bind", role, subjects, name @ ..] if !line.starts_with(' ') => {
+                bindings.push(binding(namespace, name.first().unwrap_or(role), role, subjects))
             }
             rule => {
                 if let Some((_, _, role)) = roles.last_mut()
@@ -53,7 +55,7 @@ fn object(kind: &str, name: &str) -> Value {
         "metadata": {
             "name": name,
             "labels": { "kubernetes.io/bootstrapping": "rbac-defaults" },
-            "annotations": { format!("{GROUP}/autoupdate"): "true" },
+            "annotations": { AUTOUPDATE: "true" },
         },
     })
 }
@@ -77,22 +79,22 @@ fn read_rule(words: &[&str]) -> Value {
     }
 }
 
-fn binding(namespace: &'static str, role: &str, subjects: &str) -> Default {
+fn binding(namespace: &'static str, name: &str, role: &str, subjects: &str) -> Default {
     let (resource, kind, of) = match namespace {
         "" => ("clusterrolebindings", "ClusterRoleBinding", "ClusterRole"),
         _ => ("rolebindings", "RoleBinding", "Role"),
     };
-    let name = if namespace.is_empty() { role.to_owned() } else { format!("system::{role}") };
-    let mut binding = object(kind, &name);
-    let subjects = subjects.split(',').map(|subject| match subject.split_once(':') {
-        Some(("account", account)) => {
-            let (namespace, name) = account.split_once('/').unwrap_or(("kube-system", account));
-            json!({ "kind": "ServiceAccount", "name": name, "namespace": namespace })
-        }
-        Some(("user", name)) => json!({ "kind": "User", "apiGroup": GROUP, "name": name }),
-        Some((_, name)) => json!({ "kind": "Group", "apiGroup": GROUP, "name": name }),
-        None => Value::Null,
-    });
+    let mut binding = object(kind, name);
+    let subjects =
+        subjects.split(',').filter(|subject| *subject != "-").map(|subject| match subject.split_once(':') {
+            Some(("account", account)) => {
+                let (namespace, name) = account.split_once('/').unwrap_or(("kube-system", account));
+                json!({ "kind": "ServiceAccount", "name": name, "namespace": namespace })
+            }
+            Some(("user", name)) => json!({ "kind": "User", "apiGroup": GROUP, "name": name }),
+            Some((_, name)) => json!({ "kind": "Group", "apiGroup": GROUP, "name": name }),
+            None => Value::Null,
+        });
     binding["subjects"] = subjects.collect();
     binding["roleRef"] = json!({ "apiGroup": GROUP, "kind": of, "name": role });
     (resource, namespace, binding)

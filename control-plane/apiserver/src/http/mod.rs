@@ -18,6 +18,7 @@ mod objects;
 mod openapi;
 mod path;
 mod remote;
+mod request_info;
 mod reviews;
 mod special;
 mod tokens;
@@ -36,7 +37,6 @@ use axum::response::Response;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use http_body_util::{BodyExt, Limited};
-use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
 pub(crate) use self::body::read;
@@ -47,6 +47,7 @@ use self::negotiate::{Answer, Media};
 use self::objects::Asked;
 pub(crate) use self::openapi::Documents;
 use self::path::{Parameters, Verb};
+use self::request_info::RequestInfo;
 use crate::aggregation::Remote;
 use crate::audit::Trail;
 use crate::auth::{Certified, Question, User, impersonated};
@@ -144,15 +145,15 @@ impl ApiServer {
     async fn answer_remote(
         &self,
         remote: &Remote,
+        info: &RequestInfo,
         users: (&User, Option<&User>),
         parts: Parts,
         body: Body,
         seen: &mut Seen,
     ) -> Result<Response> {
         let parameters = Parameters::of(&parts.uri)?;
-        let path = percent_decode_str(parts.uri.path()).decode_utf8();
-        let path = path.map_err(|_| Error::bad_request("the path is no UTF-8"))?.into_owned();
-        let question = remote::question(users.0, &parts.method, &path, &parameters)?;
+        remote::check(&parts.method, info)?;
+        let question = info.question(users.0);
         let goes_on = question.verb == Verb::Watch.name();
         seen.asks = Asks::remote(&parts.method, &remote.group, &remote.version, goes_on);
         let _seat = self.admit(&parts, users.1, &question, &remote.version, &parameters, seen).await?;
@@ -166,47 +167,33 @@ impl ApiServer {
             self.authenticator.identify(&self.engine, &path, &parts.headers, &parts.extensions).await?;
         let real = self.audit.as_ref().map(|_| user.clone());
         let real = real.as_ref();
-        let verb = parts.method.as_str().to_lowercase();
-        let user = impersonated(user, &parts.headers, &self.authorizer).await.inspect_err(|_| {
-            // Who may not be somebody else is worth a line, too.
-            seen.trail = self.audit.as_ref().zip(real).and_then(|(audit, real)| {
-                audit.begin(&parts, real, &Question { path: &path, ..Question::of(real, &verb) }, "")
-            });
-        })?;
+        let info = RequestInfo::new(&parts.method, &parts.uri)?;
+        let user = impersonated(&info.question(&user), &parts.headers, &self.authorizer).await.inspect_err(
+            |_| {
+                // Who may not be somebody else is worth a line, too.
+                let audit = self.audit.as_ref().zip(real);
+                seen.trail = audit
+                    .and_then(|(audit, real)| audit.begin(&parts, real, &info.question(real), &info.version));
+            },
+        )?;
         let remotes = self.remotes.borrow().clone();
         if let Some(remote) = remotes.at(&path) {
-            return self.answer_remote(remote, (&user, real), parts, body, seen).await;
+            return self.answer_remote(remote, &info, (&user, real), parts, body, seen).await;
         }
-        if let Some(route) = Route::parse(&self.registry, &parts.method, &path)? {
-            return self.answer_connect(route, (user, real), parts, body, seen).boxed().await;
-        }
+        let call = match Route::parse(&self.registry, &parts.method, &path) {
+            Ok(Some(route)) => {
+                return self.answer_connect(route, (user, real), parts, body, seen).boxed().await;
+            }
+            Ok(None) => path::parse(&self.registry(), &parts.method, &info),
+            Err(error) => Err(error),
+        };
         let parameters = Parameters::of(&parts.uri)?;
-        let Some(call) = path::parse(&self.registry(), &parts.method, &path, &parameters)? else {
-            let question = Question { path: &path, ..Question::of(&user, &verb) };
-            let _seat = self.admit(&parts, real, &question, "", &parameters, seen).await?;
-            return self.answer_path(&parts, &path, &parameters).await;
-        };
-        seen.asks = Asks::of(&call, &parts.method, &parameters);
-        let target = &call.target;
-        // A namespace is in itself, so that rights in it reach it.
-        let namespace = match target.resource.builtin() {
-            "Namespace" => &target.name,
-            _ => &target.namespace,
-        };
-        let named = parameters.get("fieldSelector").strip_prefix("metadata.name=");
-        let named = named.filter(|name| target.name.is_empty() && !name.contains(','));
-        let question = Question {
-            user: &user,
-            verb: call.verb.name(),
-            group: &target.resource.group,
-            resource: &target.resource.plural,
-            subresource: target.part.as_ref().map_or("", |part| part.name),
-            namespace,
-            name: named.unwrap_or(&target.name),
-            path: "",
-            selector: parameters.get("fieldSelector"),
-        };
-        let _seat = self.admit(&parts, real, &question, &target.resource.version, &parameters, seen).await?;
+        if let Ok(Some(call)) = &call {
+            seen.asks = Asks::of(call, &parts.method, &parameters);
+        }
+        // Authorization comes first: only who may ask learns what is not served.
+        let _seat = self.admit(&parts, real, &info.question(&user), &info.version, &parameters, seen).await?;
+        let Some(call) = call? else { return self.answer_path(&parts, &info.path, &parameters).await };
         // Nothing further on has a use for it.
         parts.extensions.clear();
         let _counted = (call.verb != Verb::Watch).then(|| Counted::in_flight(call.verb.writes()));

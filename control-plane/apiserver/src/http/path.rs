@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use axum::extract::Query;
 use axum::http::{Method, Uri};
-use percent_encoding::percent_decode_str;
 
+use super::request_info::RequestInfo;
 use crate::engine::Target;
 use crate::error::{Error, Result};
-use crate::resource::Registry;
+use crate::resource::{Names, Registry};
 
 /// What is to be done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -100,54 +100,38 @@ impl Parameters {
     }
 }
 
-/// Reads the path of a resource; `None` where it is none of the API's.
+/// Finds the resource of a request; `None` for a non-resource URL. It reads nothing but `info`, so what is
+/// served is what was authorized.
 ///
 /// # Errors
-/// 404: there is no such resource. 405: it does not do that.
-pub(super) fn parse(
-    registry: &Registry,
-    method: &Method,
-    path: &str,
-    parameters: &Parameters,
-) -> Result<Option<Call>> {
-    let parts = path.trim_matches('/').split('/').map(|part| percent_decode_str(part).decode_utf8());
-    let parts =
-        parts.collect::<Result<Vec<_>, _>>().map_err(|_| Error::bad_request("the path is no UTF-8"))?;
-    let parts: Vec<&str> = parts.iter().map(AsRef::as_ref).collect();
-    let (group, version, mut rest) = match parts.as_slice() {
-        ["api", version, rest @ ..] if !rest.is_empty() => ("", *version, rest),
-        ["apis", group, version, rest @ ..] if !rest.is_empty() => (*group, *version, rest),
-        _ => return Ok(None),
-    };
-    // An old way to ask for a watch.
-    let watches = rest[0] == "watch" && rest.len() > 1;
-    if watches {
-        rest = &rest[1..];
+/// 400: a name is no path segment. 404: there is no such resource. 405: it does not do that.
+pub(super) fn parse(registry: &Registry, method: &Method, info: &RequestInfo) -> Result<Option<Call>> {
+    let Some((plural, rest)) = info.parts.split_first() else { return Ok(None) };
+    if info.path.trim_end_matches('/').contains("//") || rest.len() > 2 {
+        return Err(Error::unknown_resource());
     }
-    // A namespace's own subresources are no resources in it.
-    let known = registry.get("", "v1", "namespaces").is_some_and(|namespaces| {
-        group.is_empty() && rest.len() == 3 && namespaces.subresource(rest[2]).is_some()
-    });
-    let (namespace, rest) = match rest {
-        ["namespaces", namespace, rest @ ..] if !rest.is_empty() && !known => (*namespace, rest),
-        rest => ("", rest),
-    };
-    let resource = registry.get(group, version, rest[0]).ok_or_else(Error::unknown_resource)?;
-    let name = rest.get(1).copied().unwrap_or_default();
-    let part = match rest.get(2) {
-        Some(part) if rest.len() == 3 => {
-            Some(resource.subresource(part).ok_or_else(Error::unknown_resource)?)
-        }
-        Some(_) => return Err(Error::unknown_resource()),
-        None => None,
-    };
+    let resource = registry.get(&info.group, &info.version, plural).ok_or_else(Error::unknown_resource)?;
+    let name = rest.first().map_or("", String::as_str);
+    let part = rest.get(1).map(|part| resource.subresource(part).ok_or_else(Error::unknown_resource));
+    let part = part.transpose()?;
+    let namespace = if info.is_nested { info.namespace.as_str() } else { "" };
     // What lies in namespaces is reached through one, unless all are meant.
     if resource.namespaced == namespace.is_empty() && (!resource.namespaced || !name.is_empty()) {
         return Err(Error::unknown_resource());
     }
-    let watches = watches || name.is_empty() && parameters.is_on("watch");
-    let verb = Verb::of(method, !name.is_empty(), watches && part.is_none());
+    let watches = info.verb == Verb::Watch.name();
+    if info.verb == "proxy" || watches && part.is_some() {
+        return Err(Error::unknown_resource());
+    }
+    let verb = Verb::of(method, !name.is_empty(), watches).filter(|verb| verb.name() == info.verb);
     let verb = verb.ok_or_else(Error::method_not_allowed)?;
+    let needs_namespace = resource.namespaced && verb.writes() && namespace.is_empty();
+    if needs_namespace {
+        return Err(Error::method_not_allowed());
+    }
+    if let Some(problem) = Names::Path.problem(name) {
+        return Err(Error::bad_request(format!("Name parameter invalid: {name:?}: {problem}")));
+    }
     let makes_sense = match verb {
         Verb::Create => name.is_empty() || part.is_some(),
         Verb::Update | Verb::Patch => !name.is_empty(),
@@ -183,7 +167,7 @@ mod tests {
     fn read(method: Method, path: &str) -> Result<Option<Read>, u16> {
         let uri: Uri = path.parse().unwrap();
         let registry = Registry::builtin();
-        let call = parse(&registry, &method, uri.path(), &Parameters::of(&uri).unwrap());
+        let call = parse(&registry, &method, &RequestInfo::new(&method, &uri).unwrap());
         let call = call.map_err(|error| error.code())?;
         Ok(call.map(|Call { target, verb }| {
             let part = target.part.map_or("", |part| part.name).to_owned();

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::auth::User;
+use crate::admission::NodeRestriction;
 use crate::engine::{Change, DeleteOptions, ListQuery, Target, Writer};
 use crate::error::{Cause, Error, Result};
 use crate::object;
@@ -14,7 +14,16 @@ impl ApiServer {
     /// Answers a body.
     pub(super) async fn special(&self, target: &Target, writer: &Writer, mut object: Value) -> Result<Value> {
         match target.part.as_ref().map(|part| part.part) {
-            Some(Part::Token) => return self.token(target, writer, object).await,
+            Some(Part::Token) => {
+                NodeRestriction::admit_token_request(self, &writer.user, target, &object).await?;
+                return self.token(target, writer, object).await;
+            }
+            Some(Part::Binding | Part::Eviction)
+                if ![target.name.as_str(), ""].contains(&object::text(&object, "metadata.name")) =>
+            {
+                let kind = &target.schema()?.gvk.kind;
+                return Err(Error::bad_request(format!("name in URL does not match name in {kind} object")));
+            }
             Some(Part::Binding) => return self.bind(target, writer, &object).await,
             Some(Part::Eviction) => return self.evict(target, writer, &object).await,
             Some(_) => return Err(Error::method_not_allowed()),
@@ -31,27 +40,9 @@ impl ApiServer {
             }
             "SelfSubjectReview" => json!({ "userInfo": user.info() }),
             "TokenReview" => self.review_token(&object).await?,
-            "SelfSubjectAccessReview" => self.review_access(user, &object).await?,
             "SelfSubjectRulesReview" => self.review_rules(user, &object).await?,
-            "SubjectAccessReview" | "LocalSubjectAccessReview" => {
-                let texts = |path| {
-                    let list = object::at(&object, path).and_then(Value::as_array).into_iter().flatten();
-                    list.filter_map(Value::as_str).map(str::to_owned).collect::<Vec<_>>()
-                };
-                let user = User {
-                    name: object::text(&object, "spec.user").to_owned(),
-                    groups: texts("spec.groups"),
-                    ..User::default()
-                };
-                if user.name.is_empty() && user.groups.is_empty() {
-                    let cause = Cause::invalid(
-                        "spec.user",
-                        &"".into(),
-                        "at least one of user or group must be specified",
-                    );
-                    return Err(Error::invalid(&target.resource, "", &[cause]));
-                }
-                self.review_access(&user, &object).await?
+            "SelfSubjectAccessReview" | "SubjectAccessReview" | "LocalSubjectAccessReview" => {
+                self.review_access(target, user, &mut object).await?
             }
             _ => return Err(Error::method_not_allowed()),
         };

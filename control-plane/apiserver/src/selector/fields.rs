@@ -55,6 +55,20 @@ impl FieldSelector {
         self.0.iter().all(|term| (value(term) == term.value) == term.equal)
     }
 
+    /// The values that a selector requires `field` to equal, whatever the resource; `None` if it is malformed.
+    pub(crate) fn required_values(text: &str, field: &str) -> Option<Vec<String>> {
+        let mut values = Vec::new();
+        for term in split(text).filter(|term| !term.is_empty()) {
+            let (key, value) = term.split_once('=')?;
+            let value =
+                unescape(if key.ends_with('!') { value } else { value.strip_prefix('=').unwrap_or(value) })?;
+            if key == field {
+                values.push(value);
+            }
+        }
+        Some(values)
+    }
+
     pub(super) fn is_everything(&self) -> bool {
         self.0.is_empty()
     }

@@ -197,7 +197,7 @@ async fn nobody_makes_a_role_that_gets_what_others_give_it() {
     let sum =
         json!({ "metadata": { "name": "sum" }, "aggregationRule": { "clusterRoleSelectors": selectors } });
     let refused = as_account(&server, &token, "POST", &path, sum).await;
-    assert!(refused.bad().2.contains("not currently held"), "{}", refused.body);
+    assert!(refused.bad().2.ends_with("privileges to use the aggregationRule"), "{}", refused.body);
 }
 
 #[tokio::test]
@@ -251,9 +251,13 @@ async fn a_node_sees_what_its_pods_use_and_writes_about_itself() {
         assert_eq!(ask("GET", path, Value::Null).await.bad().0, 403, "{path}");
     }
 
-    ask("POST", all, json!({ "metadata": { "name": "n1" } })).await.good();
+    let registered = ask("POST", all, json!({ "metadata": { "name": "n1" } })).await.good();
     let refused = ask("POST", all, json!({ "metadata": { "name": "n2" } })).await;
-    assert!(refused.bad().2.ends_with("node \"n1\" cannot modify another node"), "{}", refused.body);
+    assert!(
+        refused.bad().2.ends_with("node \"n1\" is not allowed to modify node \"n2\""),
+        "{}",
+        refused.body
+    );
     let label =
         json!({ "metadata": { "name": "n1", "labels": { "node-restriction.kubernetes.io/a": "b" } } });
     let refused = ask("PUT", &format!("{all}/n1"), label).await;
@@ -265,7 +269,8 @@ async fn a_node_sees_what_its_pods_use_and_writes_about_itself() {
 
     let tokens = format!("{ACCOUNTS}/default/token");
     assert_eq!(ask("POST", &tokens, json!({ "spec": {} })).await.bad().0, 403);
-    let bound = json!({ "kind": "Pod", "name": "own", "uid": text(&own, "/metadata/uid") });
+    let bound =
+        json!({ "apiVersion": "v1", "kind": "Pod", "name": "own", "uid": text(&own, "/metadata/uid") });
     ask("POST", &tokens, json!({ "spec": { "boundObjectRef": bound } })).await.good();
 
     assert_eq!(ask("POST", &format!("{core}/pods"), pod("new", "n1")).await.bad().0, 403);
@@ -273,6 +278,9 @@ async fn a_node_sees_what_its_pods_use_and_writes_about_itself() {
     let mut shown = pod("shown", "n1");
     shown["metadata"]["annotations"] = json!({ "kubernetes.io/config.mirror": "x" });
     shown["spec"]["volumes"] = json!([]);
+    let uid = text(&registered, "/metadata/uid");
+    shown["metadata"]["ownerReferences"] =
+        json!([{ "apiVersion": "v1", "kind": "Node", "name": "n1", "uid": uid, "controller": true }]);
     let mut prying = shown.clone();
     prying["spec"]["imagePullSecrets"] = json!([{ "name": "other" }]);
     let refused = ask("POST", &format!("{core}/pods"), prying).await;

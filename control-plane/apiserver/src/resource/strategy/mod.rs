@@ -9,6 +9,7 @@ mod flows;
 mod jobs;
 mod pods;
 mod prepare;
+mod rbac;
 mod resize;
 mod scalers;
 mod services;
@@ -124,6 +125,7 @@ pub const POD: Strategy = Strategy {
     returned: true,
     created: prepare::pod,
     updated: prepare::pod_update,
+    reported: prepare::pod_status,
     validate: pods::pod,
     ..Strategy::PLAIN
 };
@@ -205,7 +207,7 @@ pub const FLOW_SCHEMA: Strategy = Strategy { validate: flows::schema, ..Strategy
 /// Of priority levels.
 pub const PRIORITY_LEVEL: Strategy = Strategy { validate: flows::level, ..Strategy::COUNTED };
 /// Of roles and their bindings.
-pub const RBAC: Strategy = Strategy { names: Names::Path, validate: validate::role_ref, ..Strategy::PLAIN };
+pub const RBAC: Strategy = Strategy { names: Names::Path, validate: rbac::validate, ..Strategy::PLAIN };
 /// Of who serves a group and version.
 pub const API_SERVICE: Strategy =
     Strategy { names: Names::Path, validate: validate::api_service, ..Strategy::PLAIN };

@@ -35,6 +35,13 @@ pub(super) fn pod_update(new: &mut Value, old: &Value) {
     }
 }
 
+/// The status subresource cannot change a pod's ownerReferences: its node could have it garbage collected, or
+/// adopted by a controller.
+pub(super) fn pod_status(new: &mut Value, old: &Value) {
+    // Without metadata there is nothing to keep.
+    let _ = object::set(new, "ownerReferences", object::at(old, "metadata.ownerReferences").cloned());
+}
+
 /// `Guaranteed` where every container may use exactly what it asks for, of both processor and
 /// memory; `BestEffort` where none asks for anything.
 pub(crate) fn service_class(pod: &Value) -> &'static str {

@@ -86,16 +86,6 @@ pub(super) fn signing_request(request: &Value, old: Option<&Value>) -> Vec<Cause
     causes
 }
 
-/// A binding is for one role, for good.
-pub(super) fn role_ref(new: &Value, old: Option<&Value>) -> Vec<Cause> {
-    match old.and_then(|old| old.get("roleRef")) {
-        Some(role) if new.get("roleRef") != Some(role) => {
-            vec![Cause::invalid("roleRef", &new["roleRef"], "cannot change roleRef")]
-        }
-        _ => Vec::new(),
-    }
-}
-
 /// What an `APIService` is called says what it is for; and either this server serves it, or another program does.
 pub(super) fn api_service(service: &Value, _: Option<&Value>) -> Vec<Cause> {
     let (spec, mut causes) = (&service["spec"], Vec::new());
