@@ -23,7 +23,7 @@ Usage:
   skiff node             Nodes of a cluster: list, delete.
   skiff token            Tokens to join with: create, list, delete, generate, rotate.
   skiff certificate      Certificates: check, rotate, rotate-ca.
-  skiff etcd-snapshot    Snapshots of a cluster's data: save, ls, delete, prune, verify, diff.
+  skiff etcd-snapshot    Snapshots of a cluster's data: save, ls, restore, delete, prune, verify.
   skiff secrets-encrypt  Encryption of secrets in a cluster's data: status, enable, rotate-keys.
   skiff check-config     Tell whether this machine has what a node needs.
   skiff etcd [flags]     Run a member of an etcd-compatible store.

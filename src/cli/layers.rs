@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use super::file;
 use super::flag::{Flag, Kind, Table};
-use super::settings::{Request, SEPARATOR, Settings, UsageError, unknown};
+use super::settings::{Origin, Request, SEPARATOR, Settings, UsageError, unknown};
 
 /// Most files beside the config file.
 const MAX_DROP_INS: usize = 1024;
@@ -65,6 +65,13 @@ impl Settings {
                 files(table, Path::new(path), false, &mut settings.warnings)?
             }
         };
+        for (given, origin) in [
+            (&layer, Origin::File),
+            (&environment, Origin::Environment),
+            (&command_line, Origin::CommandLine),
+        ] {
+            settings.origins.extend(given.keys().map(|name| (*name, origin)));
+        }
         layer.extend(environment);
         layer.extend(command_line);
         for (name, given) in foreign {

@@ -22,4 +22,4 @@ pub(crate) mod upkeep;
 pub(crate) mod value;
 
 pub(crate) use nearest::nearest;
-pub(crate) use settings::{Request, Settings};
+pub(crate) use settings::{Origin, Request, Settings};

@@ -73,11 +73,21 @@ pub(crate) enum Request {
     Version,
 }
 
+/// Where a setting comes from; a later one overrides an earlier one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Origin {
+    File,
+    Environment,
+    CommandLine,
+}
+
 /// Values by flag name, and what to warn about once there is a logger.
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
     table: &'static Table,
     values: BTreeMap<&'static str, String>,
+    /// Of settings that were read in layers.
+    pub(super) origins: BTreeMap<&'static str, Origin>,
     /// Warnings, in the order they came up.
     pub(crate) warnings: Vec<String>,
 }
@@ -149,7 +159,7 @@ impl Settings {
     }
 
     pub(super) fn new(table: &'static Table) -> Settings {
-        Settings { table, values: BTreeMap::new(), warnings: Vec::new() }
+        Settings { table, values: BTreeMap::new(), origins: BTreeMap::new(), warnings: Vec::new() }
     }
 
     /// The file rules alone, as with etcd; what else was given is named.
@@ -233,6 +243,11 @@ impl Settings {
     /// True if the setting was given, by whatever way.
     pub(crate) fn given(&self, name: &str) -> bool {
         self.values.contains_key(name)
+    }
+
+    /// The layer that gave a setting; none for a default, or another program's variable.
+    pub(crate) fn origin(&self, name: &str) -> Option<Origin> {
+        self.origins.get(name).copied()
     }
 
     /// The value of a flag, or its default. Only for names in the table.

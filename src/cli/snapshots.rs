@@ -27,7 +27,7 @@ mod when {
 
     pub(in crate::cli) const DISABLE: Flag = flag("etcd-disable-snapshots", Bool, "false", "Take no snapshots on a schedule; skiff etcd-snapshot save still does.");
     pub(in crate::cli) const NAME: Flag = flag("etcd-snapshot-name", Text, "etcd-snapshot", "What the names of scheduled snapshots begin with; the node's name and the time follow.");
-    pub(in crate::cli) const SCHEDULE: Flag = flag("etcd-snapshot-schedule-cron", Text, "0 */12 * * *", "When to take them: the five fields of cron in the machine's time zone, or @hourly, @daily, @weekly, @monthly, @every 30m.");
+    pub(in crate::cli) const SCHEDULE: Flag = flag("etcd-snapshot-schedule-cron", Text, "0 */12 * * *", "When to take them: the five fields of cron in the machine's time zone, or @hourly, @daily, @weekly, @monthly, @every 30m. CRON_TZ=Europe/Berlin in front names another zone.");
     pub(in crate::cli) const RETENTION: Flag = flag("etcd-snapshot-retention", Int, "5", "Scheduled snapshots of this server to keep in the folder; the oldest go first. 0 for all.");
     pub(in crate::cli) const ARCHIVE: Flag = flag("etcd-snapshot-archive-interval", Duration, "0s", "Keep every change too, written so often while something changes: a restore can then go to any revision or moment. 0 for off.");
     pub(in crate::cli) const RECONCILE: Flag = flag("etcd-snapshot-reconcile-interval", Duration, "10m", "How often to compare the list of snapshots that all servers share with what is there.");
@@ -47,7 +47,7 @@ mod places {
     pub(in crate::cli) const S3_ENDPOINT: Flag = flag("etcd-s3-endpoint", Text, "s3.amazonaws.com", "Where S3 is: host, or host:port.");
     pub(in crate::cli) const S3_ENDPOINT_CA: Flag = flag("etcd-s3-endpoint-ca", Text, "", "Authorities (PEM) of its certificate, in place of the system's.");
     pub(in crate::cli) const S3_SKIP_VERIFY: Flag = flag("etcd-s3-skip-ssl-verify", Bool, "false", "Do not check its certificate. Whoever is between can read and change snapshots.");
-    pub(in crate::cli) const S3_ACCESS_KEY: Flag = flag("etcd-s3-access-key", Text, "", "Access key; AWS_ACCESS_KEY_ID if not given, or the role of the machine.").variable("AWS_ACCESS_KEY_ID");
+    pub(in crate::cli) const S3_ACCESS_KEY: Flag = flag("etcd-s3-access-key", Text, "", "Access key; if not given AWS_ACCESS_KEY_ID, then ~/.aws/credentials (AWS_SHARED_CREDENTIALS_FILE, AWS_PROFILE), then the machine's IAM role.").variable("AWS_ACCESS_KEY_ID");
     pub(in crate::cli) const S3_SECRET_KEY: Flag = flag("etcd-s3-secret-key", Text, "", "Its secret; AWS_SECRET_ACCESS_KEY if not given. Better there or in a file: arguments can be seen by others.").variable("AWS_SECRET_ACCESS_KEY");
     pub(in crate::cli) const S3_SESSION_TOKEN: Flag = flag("etcd-s3-session-token", Text, "", "Token of a temporary access key; AWS_SESSION_TOKEN if not given.").variable("AWS_SESSION_TOKEN");
     pub(in crate::cli) const S3_BUCKET: Flag = flag("etcd-s3-bucket", Text, "", "The bucket's name.");

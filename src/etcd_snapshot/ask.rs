@@ -2,14 +2,15 @@
 
 use serde::de::DeserializeOwned;
 use skiff_control_plane::join::JoinError;
-use skiff_control_plane::snapshots::{Done, Operation, Request};
+use skiff_control_plane::snapshots::{Done, Operation, Request, S3};
 use skiff_control_plane::supervisor::Line;
 use skiff_token::wire::SNAPSHOT;
 
 use super::Asked;
 use super::progress::Bar;
+use crate::cli::Origin;
 use crate::remote;
-use crate::server::snapshots::{absolute, compression, s3};
+use crate::server::snapshots::{absolute, compression, is_s3_turned_off, s3};
 
 /// Why there is no answer.
 pub(super) enum Failed {
@@ -73,6 +74,14 @@ impl Asked {
     ) -> Result<Request, String> {
         let dir = self.settings.text("etcd-snapshot-dir");
         let mut bucket = s3(&self.settings)?;
+        if bucket.is_none() && !is_s3_turned_off(&self.settings) {
+            // The server would use its own bucket, and its own value of these.
+            let is_off =
+                |flag: &&str| !self.settings.bool(flag) && self.settings.origin(flag) > Some(Origin::File);
+            for flag in ["etcd-s3-insecure", "etcd-s3-skip-ssl-verify"].into_iter().filter(is_off) {
+                eprintln!("skiff etcd-snapshot: --{flag}=false has no effect without --s3 and --s3-bucket");
+            }
+        }
         if let Some(bucket) = bucket.as_mut().filter(|_| operation == Operation::Prune) {
             // In a request 0 says that none was given, so "all" is the largest number.
             bucket.retention = match (self.settings.given("etcd-s3-retention"), bucket.retention) {
@@ -88,7 +97,7 @@ impl Asked {
             compress: None,
             compression: compression(&self.settings)?,
             retention,
-            s3: bucket,
+            s3: bucket.or_else(|| is_s3_turned_off(&self.settings).then(S3::disabled)),
         })
     }
 }

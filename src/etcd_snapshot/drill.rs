@@ -18,7 +18,7 @@ async fn run(asked: &Asked) -> Result<String, String> {
         _ => return Err("name one snapshot, or none for the newest".to_owned()),
     };
     let wanted = Restore { path: name.to_owned(), until: Until::End };
-    let report = drill(&asked.repository()?, &asked.layout(), &wanted).await?;
+    let report = drill(&asked.repository_of(name)?, &asked.layout(), &wanted).await?;
     Ok(match asked.settings.text("output") {
         "json" => format!("{report:#}\n"),
         "yaml" => output::yaml(&report),

@@ -16,7 +16,16 @@ pub(super) const LS: Subcommand = Subcommand {
 
 async fn ls(asked: &Asked) -> Result<String, String> {
     asked.no_words()?;
-    let (listed, list) = match asked.ask::<Value>(Operation::List, Vec::new(), None).await {
+    let token = asked.layout().token();
+    let names_a_server = ["etcd-server", "etcd-token"].iter().any(|flag| asked.settings.given(flag));
+    let answer = match token.try_exists() {
+        // A new machine, before a restore.
+        Ok(false) if !names_a_server => {
+            Err(Failed::Unreachable(format!("no server is asked: {} is not there", token.display())))
+        }
+        _ => asked.ask::<Value>(Operation::List, Vec::new(), None).await,
+    };
+    let (listed, list) = match answer {
         Ok(value) => {
             let list = serde_json::from_value(value.clone());
             (value, list.map_err(|e| format!("the answer is not understood: {e}"))?)

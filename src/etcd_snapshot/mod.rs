@@ -26,7 +26,7 @@ use skiff_control_plane::layout::Layout;
 
 use crate::cli::snapshots::ETCD_SNAPSHOT;
 use crate::cli::{Request, Settings, help, nearest};
-use crate::server::snapshots::places;
+use crate::server::snapshots::{places, places_of, repository_of};
 use crate::{USAGE, etcd, process, remote};
 
 /// All of them, as `--help` lists them.
@@ -76,6 +76,11 @@ impl Asked {
     /// The snapshots where they are, by the settings.
     fn repository(&self) -> Result<Repository, String> {
         places(&self.settings, &self.layout())?.repository().map_err(|problem| problem.to_string())
+    }
+
+    /// Where one snapshot is, by the settings and its name or `s3://` URL.
+    fn repository_of(&self, snapshot: &str) -> Result<Repository, String> {
+        repository_of(&places_of(&self.settings, &self.layout(), snapshot)?, snapshot)
     }
 }
 

@@ -1,8 +1,12 @@
-//! `skiff etcd-snapshot restore`: another name of the server's own command, whose flags follow.
+//! `skiff etcd-snapshot restore`: another name of `skiff server --cluster-reset`. It takes the server's
+//! flags, and the names that `save` has for them.
 
 use std::process::ExitCode;
 
 use super::{Subcommand, misused};
+use crate::cli::flag::Kind;
+use crate::cli::server::SERVER;
+use crate::cli::snapshots::ETCD_SNAPSHOT;
 use crate::server;
 
 pub(super) const RESTORE: Subcommand = Subcommand {
@@ -15,19 +19,86 @@ pub(super) const RESTORE: Subcommand = Subcommand {
 
 const USAGE: &str = "skiff etcd-snapshot restore <name> [flags]";
 
+const HELP: &str = "\
+Restores a snapshot: replaces the cluster's data, and keeps the old data beside it. Stop
+all servers first. The same as skiff server --cluster-reset --cluster-reset-restore-path.
+
+Usage:
+  skiff etcd-snapshot restore <name> [flags]   One that ls shows, or \"newest\".
+  skiff etcd-snapshot restore <file> [flags]   A file, also of etcd, K3s and RKE2.
+  skiff etcd-snapshot restore s3://BUCKET/FOLDER/NAME --s3 [flags]
+                                               One in a bucket; NAME may be \"newest\".
+
+It reads the server's config file and takes all flags of skiff server. On a new machine
+it needs --token or --token-file: the token that the cluster had at the snapshot. With
+--to-revision or --to-time it stops at an earlier state. The flags of snapshots and S3
+also have the short names that skiff etcd-snapshot --help lists, such as --s3-endpoint.
+";
+
 /// Runs it with what stands behind its name.
-pub(super) fn main(mut arguments: impl Iterator<Item = String>) -> ExitCode {
-    let path = match arguments.next() {
-        Some(help) if ["-h", "--help", "-help"].contains(&help.as_str()) => {
-            return server::main([help].into_iter());
-        }
-        Some(path) if !path.starts_with('-') => path,
-        _ => {
-            return misused(&format!(
-                "name the snapshot first: {USAGE}; skiff etcd-snapshot ls tells of them"
-            ));
-        }
+pub(super) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
+    let (flags, words) = server_flags(arguments);
+    if flags.iter().any(|flag| ["-h", "--help", "-help"].contains(&flag.as_str())) {
+        print!("{HELP}");
+        return ExitCode::SUCCESS;
+    }
+    let mut words = words.into_iter();
+    let Some(path) = words.next() else {
+        return misused(&format!("name the snapshot: {USAGE}; skiff etcd-snapshot ls tells of them"));
     };
     let reset = ["--cluster-reset".to_owned(), format!("--cluster-reset-restore-path={path}")];
-    server::main(reset.into_iter().chain(arguments))
+    server::main(reset.into_iter().chain(flags).chain(words))
+}
+
+/// Splits arguments into flags with their values, under the server's names, and other words.
+fn server_flags(mut arguments: impl Iterator<Item = String>) -> (Vec<String>, Vec<String>) {
+    let (mut flags, mut words) = (Vec::new(), Vec::new());
+    while let Some(argument) = arguments.next() {
+        let Some(body) = argument.strip_prefix("--").or_else(|| argument.strip_prefix('-')) else {
+            words.push(argument);
+            continue;
+        };
+        let (name, inline) = body.split_at(body.find('=').unwrap_or(body.len()));
+        let renamed = || match ETCD_SNAPSHOT.find(name)?.name {
+            "etcd-token" => SERVER.find("token"),
+            long => SERVER.find(long),
+        };
+        match SERVER.find(name).or_else(renamed) {
+            Some(flag) => {
+                flags.push(format!("--{}{inline}", flag.name));
+                if inline.is_empty() && flag.kind != Kind::Bool {
+                    flags.extend(arguments.next());
+                }
+            }
+            // The server names it as unknown.
+            None => flags.push(argument),
+        }
+    }
+    (flags, words)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn split(line: &str) -> (String, String) {
+        let (flags, words) = server_flags(line.split(' ').map(str::to_owned));
+        (flags.join(" "), words.join(" "))
+    }
+
+    #[test]
+    fn every_short_name_of_save_is_taken() {
+        for flag in ETCD_SNAPSHOT.flags.iter().filter(|flag| flag.name.starts_with("etcd-s")) {
+            for alias in flag.aliases.iter().filter(|alias| alias.len() > 1) {
+                assert_eq!(split(&format!("--{alias}=x")).0, format!("--{}=x", flag.name));
+            }
+        }
+    }
+
+    #[test]
+    fn values_stay_as_they_are_and_the_name_may_stand_anywhere() {
+        let (flags, words) = split("--s3 name --s3-secret-key --dir --etcd-token=a=b -d x --nonsense");
+        assert_eq!(flags, "--etcd-s3 --etcd-s3-secret-key --dir --token=a=b --data-dir x --nonsense");
+        assert_eq!(words, "name");
+    }
 }

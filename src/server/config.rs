@@ -11,7 +11,7 @@ use skiff_control_plane::join::ServerUrl;
 use skiff_control_plane::join::critical;
 use skiff_control_plane::layout::Layout;
 use skiff_control_plane::pki::{DAY, MAX_LIFETIME, MIN_LIFETIME};
-use skiff_control_plane::snapshots::Settings as Snapshots;
+use skiff_control_plane::snapshots::{Settings as Snapshots, TimeZone};
 use skiff_control_plane::supervisor::Role;
 use skiff_controllers::{Component, PodNetworks};
 use skiff_sql::db::PoolOptions;
@@ -115,6 +115,8 @@ pub(super) struct Config {
     pub(super) learner_timeout: Duration,
     /// How it looks after snapshots.
     pub(super) snapshots: Snapshots,
+    /// The time zone of their schedule.
+    pub(super) snapshot_zone: TimeZone,
     /// Serve the store's metrics to others.
     pub(super) expose_metrics: bool,
     /// Serve the supervisor's.
@@ -167,7 +169,7 @@ impl Config {
         }
         let agent_token = secret(settings, "agent-token")?.map(|token| password_of(&token));
         let datastore = datastore(settings, &layout)?;
-        let snapshots = snapshots::snapshots(settings, &layout)?;
+        let (snapshots, snapshot_zone) = snapshots::snapshots(settings, &layout)?;
         if matches!(datastore, Some(Datastore::Etcd(_))) && snapshots.archive.is_some() {
             return Err(
                 "--etcd-snapshot-archive-interval cannot be used with an etcd elsewhere, which gives whole \
@@ -220,6 +222,7 @@ impl Config {
             etcd_args: settings.strings("etcd-arg"),
             learner_timeout: learner_timeout(settings)?,
             snapshots,
+            snapshot_zone,
             expose_metrics: settings.bool("etcd-expose-metrics"),
             metrics: settings.bool("supervisor-metrics"),
             reset: Reset::from_settings(settings)?,

@@ -385,7 +385,7 @@ async fn serve_cluster(
         config.snapshots.clone(),
     )?;
     let _ = supervisor.snapshots.set(snapshots.clone());
-    ports.spawn(upkeep::snapshots(snapshots, stop.clone()));
+    ports.spawn(upkeep::snapshots(snapshots, config.snapshot_zone, stop.clone()));
     let port_stop = upkeep::after_nodes(supervisor.tunnels.clone(), stop.clone(), ports);
     ports.spawn(serve(listener, port, port_stop));
     ports.spawn(upkeep::shared(supervisor.clone(), api.clone(), identity.node.clone(), stop.clone()));

@@ -17,6 +17,7 @@ mod node;
 mod node_roles;
 mod offline;
 pub(crate) mod reset;
+mod s3_url;
 pub(crate) mod snapshots;
 mod succession;
 mod upkeep;

@@ -4,35 +4,41 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use skiff_backup::Repository;
 use skiff_backup::envelope::Compression;
 use skiff_backup::place::check_name;
 use skiff_control_plane::layout::Layout;
-use skiff_control_plane::snapshots::{Places, S3, Schedule, Settings as Snapshots, inherited_retention};
+use skiff_control_plane::snapshots::{
+    Places, S3, Schedule, Settings as Snapshots, TimeZone, inherited_retention,
+};
 
-use crate::cli::{Settings, value};
+use super::s3_url::S3Url;
+use crate::cli::{Origin, Settings, value};
 
 /// The list that servers share is not compared more often.
 const MIN_RECONCILE: Duration = Duration::from_secs(1);
 /// Changes are not archived more often.
 const MIN_ARCHIVE: Duration = Duration::from_secs(1);
 
-/// How this server is to look after snapshots.
+/// How this server is to look after snapshots, and the time zone of their schedule.
 ///
 /// # Errors
 /// A sentence for the user, naming the flag.
-pub(super) fn snapshots(settings: &Settings, layout: &Layout) -> Result<Snapshots, String> {
+pub(super) fn snapshots(settings: &Settings, layout: &Layout) -> Result<(Snapshots, TimeZone), String> {
     // Whoever keeps the data takes the snapshots of the schedule.
     let keeps_data = !settings.bool("disable-etcd");
     let name = settings.text("etcd-snapshot-name");
     check_name(name).map_err(|problem| format!("--etcd-snapshot-name: {problem}"))?;
-    let schedule = Schedule::parse(settings.text("etcd-snapshot-schedule-cron"), value::duration)
+    let (zone, schedule) = TimeZone::split(settings.text("etcd-snapshot-schedule-cron"))
+        .map_err(|problem| format!("--etcd-snapshot-schedule-cron: {problem}"))?;
+    let schedule = Schedule::parse(schedule, value::duration)
         .map_err(|problem| format!("--etcd-snapshot-schedule-cron: {problem}"))?;
     let at_least = |flag: &str, least: Duration| match settings.duration(flag) {
         given if given >= least => Ok(given),
         _ => Err(format!("--{flag} must be at least {} s", least.as_secs())),
     };
-    Ok(Snapshots {
-        places: places(settings, layout)?,
+    let snapshots = Snapshots {
+        places: places_of(settings, layout, settings.text("cluster-reset-restore-path"))?,
         schedule: (!settings.bool("etcd-disable-snapshots") && keeps_data).then_some(schedule),
         name: name.to_owned(),
         retention: count(settings, "etcd-snapshot-retention")?,
@@ -42,7 +48,8 @@ pub(super) fn snapshots(settings: &Settings, layout: &Layout) -> Result<Snapshot
             _ => Some(at_least("etcd-snapshot-archive-interval", MIN_ARCHIVE)?),
         },
         reconcile: at_least("etcd-snapshot-reconcile-interval", MIN_RECONCILE)?,
-    })
+    };
+    Ok((snapshots, zone))
 }
 
 /// Where snapshots are kept. [`Places::repository`] makes a repository of it.
@@ -50,6 +57,15 @@ pub(super) fn snapshots(settings: &Settings, layout: &Layout) -> Result<Snapshot
 /// # Errors
 /// A sentence for the user, naming the flag.
 pub(crate) fn places(settings: &Settings, layout: &Layout) -> Result<Places, String> {
+    places_of(settings, layout, "")
+}
+
+/// Where one snapshot is: an `s3://` URL names the bucket and the folder, whatever the settings say.
+///
+/// # Errors
+/// As [`places`].
+pub(crate) fn places_of(settings: &Settings, layout: &Layout, snapshot: &str) -> Result<Places, String> {
+    let url = S3Url::parse(snapshot).map_err(|problem| problem.to_string())?;
     let places = Places {
         dir: match settings.text("etcd-snapshot-dir") {
             "" => layout.snapshots(),
@@ -57,11 +73,23 @@ pub(crate) fn places(settings: &Settings, layout: &Layout) -> Result<Places, Str
         },
         compression: compression(settings)?.unwrap_or_default(),
         key_files: settings.list("etcd-snapshot-key-file").iter().map(PathBuf::from).collect(),
-        s3: s3(settings)?,
+        s3: s3_at(settings, url)?,
     };
     // What cannot be is told now, and not when a snapshot is due.
     places.repository().map_err(|problem| format!("snapshots: {problem}"))?;
     Ok(places)
+}
+
+/// The repository to look for a snapshot in, given [`places_of`] it: for an `s3://` URL the bucket alone.
+///
+/// # Errors
+/// A sentence: a setting cannot be.
+pub(crate) fn repository_of(places: &Places, snapshot: &str) -> Result<Repository, String> {
+    let bucket = match S3Url::parse(snapshot).map_err(|problem| problem.to_string())? {
+        Some(_) => places.bucket_repository().map_err(|problem| problem.to_string())?,
+        None => None,
+    };
+    bucket.map_or_else(|| places.repository().map_err(|problem| problem.to_string()), Ok)
 }
 
 /// A path as it is from everywhere.
@@ -79,16 +107,24 @@ pub(crate) fn compression(settings: &Settings) -> Result<Option<Compression>, St
         "zstd" => Compression::Zstd,
         _ => Compression::None,
     };
-    match (settings.given("etcd-snapshot-compression"), settings.given("etcd-snapshot-compress")) {
-        (true, _) if named == Compression::None && settings.bool("etcd-snapshot-compress") => {
+    let compress = settings.bool("etcd-snapshot-compress");
+    let by_switch = if compress { Compression::Zip } else { Compression::None };
+    // Where they disagree, the command line overrides the environment, and that the files.
+    match (settings.origin("etcd-snapshot-compression"), settings.origin("etcd-snapshot-compress")) {
+        (None, None) => Ok(None),
+        (Some(_), _) if compress == (named != Compression::None) => Ok(Some(named)),
+        (of_name, of_switch) if of_switch > of_name => Ok(Some(by_switch)),
+        (of_name, of_switch) if of_switch == of_name && compress => {
             Err("--etcd-snapshot-compress and --etcd-snapshot-compression=none contradict each other"
                 .to_owned())
         }
-        (true, _) => Ok(Some(named)),
-        (false, true) if settings.bool("etcd-snapshot-compress") => Ok(Some(Compression::Zip)),
-        (false, true) => Ok(Some(Compression::None)),
-        (false, false) => Ok(None),
+        _ => Ok(Some(named)),
     }
+}
+
+/// Whether the command line or the environment turns the bucket off, which the server may have on.
+pub(crate) fn is_s3_turned_off(settings: &Settings) -> bool {
+    !settings.bool("etcd-s3") && settings.origin("etcd-s3") > Some(Origin::File)
 }
 
 /// The bucket, where there is to be one.
@@ -96,11 +132,22 @@ pub(crate) fn compression(settings: &Settings) -> Result<Option<Compression>, St
 /// # Errors
 /// A sentence for the user, naming the flag.
 pub(crate) fn s3(settings: &Settings) -> Result<Option<S3>, String> {
-    if !settings.bool("etcd-s3") {
+    s3_at(settings, None)
+}
+
+fn s3_at(settings: &Settings, url: Option<S3Url<'_>>) -> Result<Option<S3>, String> {
+    // A URL with a way to get there needs no --etcd-s3.
+    let is_reachable = ["etcd-s3-endpoint", "etcd-s3-access-key"].iter().any(|flag| settings.given(flag));
+    let is_implied = url.is_some() && is_reachable && !is_s3_turned_off(settings);
+    if !settings.bool("etcd-s3") && !is_implied {
         return Ok(None);
     }
     let text = |flag: &str| settings.text(flag).to_owned();
-    if settings.text("etcd-s3-bucket").is_empty() {
+    let (bucket, folder) = match url {
+        Some(url) => (url.bucket.to_owned(), url.folder.to_owned()),
+        None => (text("etcd-s3-bucket"), text("etcd-s3-folder")),
+    };
+    if bucket.is_empty() {
         return Err("--etcd-s3 needs --etcd-s3-bucket: the name of the bucket".to_owned());
     }
     Ok(Some(S3 {
@@ -111,10 +158,10 @@ pub(crate) fn s3(settings: &Settings) -> Result<Option<S3>, String> {
         access_key: text("etcd-s3-access-key"),
         secret_key: text("etcd-s3-secret-key"),
         session_token: text("etcd-s3-session-token"),
-        bucket: text("etcd-s3-bucket"),
+        bucket,
         bucket_lookup: text("etcd-s3-bucket-lookup-type"),
         region: text("etcd-s3-region"),
-        folder: text("etcd-s3-folder"),
+        folder,
         proxy: text("etcd-s3-proxy"),
         timeout: settings.duration("etcd-s3-timeout"),
         retention: match settings.given("etcd-s3-retention") {
@@ -141,6 +188,59 @@ mod tests {
             panic!("the flags are refused");
         };
         s3(&settings).expect("settings of S3").expect("a bucket").retention
+    }
+
+    fn layered(file: &str, line: &str) -> Settings {
+        let config = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&config, file).unwrap();
+        let named = format!("--config={}", config.path().display());
+        let arguments = line.split_whitespace().map(str::to_owned).chain([named]);
+        let Ok(Request::Run(settings)) = Settings::parse_layers(&SERVER, arguments, []) else {
+            panic!("the flags are refused");
+        };
+        settings
+    }
+
+    #[test]
+    fn a_flag_overrides_what_the_file_says_of_compression_by_either_name() {
+        let (zstd, on) = ("etcd-snapshot-compression: zstd", "etcd-snapshot-compress: true");
+        for (file, line, expected) in [
+            (zstd, "", Compression::Zstd),
+            (zstd, "--etcd-snapshot-compress=false", Compression::None),
+            (zstd, "--etcd-snapshot-compress", Compression::Zstd),
+            (on, "", Compression::Zip),
+            (on, "--etcd-snapshot-compress=false", Compression::None),
+            (on, "--etcd-snapshot-compression=none", Compression::None),
+            ("etcd-snapshot-compression: none", "--etcd-snapshot-compress", Compression::Zip),
+            ("etcd-snapshot-compress: false", "--etcd-snapshot-compression=zstd", Compression::Zstd),
+        ] {
+            assert_eq!(compression(&layered(file, line)), Ok(Some(expected)), "{file}, {line}");
+        }
+        assert!(
+            compression(&layered(on, "--etcd-snapshot-compress --etcd-snapshot-compression=none")).is_err()
+        );
+    }
+
+    #[test]
+    fn false_overrides_the_file_for_every_boolean() {
+        let booleans = SERVER.flags.iter().filter(|flag| flag.kind == crate::cli::flag::Kind::Bool);
+        for name in booleans.map(|flag| flag.name) {
+            assert!(!layered(&format!("{name}: true"), &format!("--{name}=false")).bool(name), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_url_names_the_bucket_and_the_folder() {
+        let place = |file: &str, line: &str, url: &str| {
+            let s3 = s3_at(&layered(file, line), S3Url::parse(url).unwrap()).unwrap();
+            s3.map(|s3| format!("{}/{}", s3.bucket, s3.folder))
+        };
+        let own = "etcd-s3: true\netcd-s3-bucket: own\netcd-s3-folder: here\netcd-s3-endpoint: minio";
+        assert_eq!(place(own, "", "name").unwrap(), "own/here");
+        assert_eq!(place(own, "", "s3://b/f/g/name").unwrap(), "b/f/g");
+        assert_eq!(place(own, "", "s3://b/name").unwrap(), "b/");
+        assert_eq!(place("debug: false", "--etcd-s3-endpoint=minio", "s3://b/f/name").unwrap(), "b/f");
+        assert_eq!(place(own, "--etcd-s3=false", "s3://b/name"), None);
     }
 
     #[test]

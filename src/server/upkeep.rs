@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use skiff_apiserver::ApiServer;
 use skiff_control_plane::bootstrap::authorities::Mover;
 use skiff_control_plane::pki::{Ca, Expiry, Pki};
-use skiff_control_plane::snapshots::Keeper;
+use skiff_control_plane::snapshots::{Keeper, TimeZone};
 use skiff_control_plane::supervisor::{Role, Supervisor, write_files};
 use skiff_control_plane::token::bootstrap;
 use skiff_control_plane::tunnels::NodeTunnels;
@@ -139,10 +139,10 @@ pub(super) async fn kubeconfig(config: &Config, pki: &Pki) -> Infallible {
 }
 
 /// Looks after snapshots.
-pub(super) async fn snapshots(keeper: Arc<Keeper>, mut stop: Stop) {
+pub(super) async fn snapshots(keeper: Arc<Keeper>, zone: TimeZone, mut stop: Stop) {
     tokio::select! {
         () = stop.wait() => {}
-        () = keeper.run() => {}
+        () = keeper.run_in(zone) => {}
     }
 }
 

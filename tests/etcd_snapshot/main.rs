@@ -299,3 +299,25 @@ fn an_export_is_whole_or_not_there() {
     let left: Vec<_> = fs::read_dir(scratch.path()).expect("a directory").collect();
     assert_eq!(left.len(), 1, "{left:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_warns_of_objects_that_another_api_server_has_encrypted() {
+    let scratch = Scratch::new("encrypted");
+    let dir = |name: &str| scratch.path().join(name);
+    let mut old = started(skiff(), &dir("old")).await;
+    let encrypted = "k8s:enc:aescbc:v1:aescbckey:noise";
+    for (name, value) in [("a", "k8s\0plain"), ("b", encrypted), ("c", encrypted)] {
+        let key = format!("/registry/secrets/default/{name}").into();
+        old.client().put(PutRequest { key, value: value.into(), ..Default::default() }).await.expect("a put");
+    }
+    old.stop().await.expect("it stops");
+    util(&skiff(), &["snapshot", "export", path(&old.data_dir()), path(&dir("file"))]).ok();
+    fs::write(dir("config.yaml"), "node-name: n1\nnode-ip: 127.0.0.1\n").expect("a file");
+    let mut restore = Command::new(SKIFF);
+    restore.args(["etcd-snapshot", "restore", &format!("file://{}", path(&dir("file")))]);
+    restore.args(["--config", path(&dir("config.yaml")), "--data-dir", path(&dir("data"))]);
+    let said = Finished::from(restore.stdin(Stdio::null()).output().expect("it runs")).ok();
+    let warning =
+        "encrypted with a key that is not restored: 2 in all, the first is /registry/secrets/default/b.";
+    assert!(said.contains(warning), "{said}");
+}

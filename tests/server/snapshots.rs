@@ -209,3 +209,48 @@ fn a_bucket_gets_what_it_missed() {
     assert!(!host.log().contains("hunter2"), "a secret is in the log");
     host.stop();
 }
+
+#[test]
+fn a_new_host_lists_a_bucket_and_restores_from_its_url() {
+    S3Server::install();
+    let scratch = Scratch::new("server");
+    let lab = Lab::new(scratch.path());
+    let mut host = lab.host(1);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let s3 = host.inside(|| runtime.block_on(S3Server::start(None)));
+    host.inside(|| s3.make_bucket("copies"));
+    let credentials = host.dir.join("credentials");
+    let text = "\u{feff}[backup]\r\naws_access_key_id = me\r\naws_secret_access_key = hunter2\r\n";
+    std::fs::write(&credentials, text).expect("a file");
+    host.set("AWS_SHARED_CREDENTIALS_FILE", credentials.display().to_string());
+    host.set("AWS_PROFILE", "backup".to_owned());
+    // Should the file not be read, the role is asked for here, and not at a metadata address.
+    host.set("AWS_CONTAINER_CREDENTIALS_FULL_URI", format!("http://127.0.0.1:{}/no-role", s3.port));
+    host.set("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", "/nonexistent".to_owned());
+    let endpoint = format!("--s3-endpoint=127.0.0.1:{}", s3.port);
+    let short = ["--s3", &endpoint, "--s3-insecure", "--s3-bucket=copies", "--s3-folder=my a+b"];
+    let long = short.map(|flag| flag.replace("--s3", "--etcd-s3"));
+    host.start(&long.each_ref().map(String::as_str));
+    host.ready();
+
+    let local = snapshot(&host, &["save", "--name=local", "--s3=false"]).expect("a snapshot");
+    assert!(!local.contains("s3://"), "{local}");
+    let said = snapshot(&host, &["save"]).expect("in both places");
+    let url = format!("s3://copies/my a+b/{}", saved(&said));
+    assert!(said.contains(&url), "{said}");
+    let listed = snapshot(&host, &["ls", "--s3=false"]).expect("the list");
+    assert!(listed.contains(&saved(&said)) && !listed.contains("s3://"), "{listed}");
+    snapshot(&host, &["delete", &saved(&said), "--s3=false"]).expect("the folder's copy goes");
+    host.stop();
+
+    let token = format!(
+        "--etcd-token={}",
+        std::fs::read_to_string(host.server_dir().join("token")).expect("a token").trim()
+    );
+    std::fs::remove_dir_all(host.server_dir()).expect("a new machine");
+    let listed = snapshot(&host, &[&["ls"][..], &short].concat()).expect("a list without a token");
+    assert!(listed.contains(&url) && !listed.contains("local-"), "{listed}");
+    let restored =
+        snapshot(&host, &["restore", &url, &endpoint, "--s3-insecure", &token]).expect("a restore");
+    assert!(restored.contains(&format!("Restored {url},")) && !restored.contains("WARNING"), "{restored}");
+}

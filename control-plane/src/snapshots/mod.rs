@@ -15,6 +15,7 @@
 
 mod archive;
 mod chores;
+mod cron;
 mod file;
 mod keeper;
 mod ledger;
@@ -31,6 +32,7 @@ mod upkeep;
 
 use std::time::{Duration, SystemTime};
 
+pub use cron::{TimeZone, UnknownTimeZone};
 pub use file::{Metadata, Problem, SnapshotFile, Spec, Status};
 pub use keeper::Keeper;
 pub use places::Places;

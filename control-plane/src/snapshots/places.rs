@@ -32,6 +32,15 @@ impl Places {
         Ok(self.open()?.all())
     }
 
+    /// The snapshots in the bucket alone; none where there is no bucket.
+    ///
+    /// # Errors
+    /// As [`Places::repository`].
+    pub fn bucket_repository(&self) -> Result<Option<Repository>> {
+        let open = self.open()?;
+        Ok(open.bucket.as_ref().map(|bucket| open.only(bucket)))
+    }
+
     pub(super) fn open(&self) -> Result<Open> {
         let bucket = self.s3.as_ref().map(S3::open).transpose()?;
         Ok(Open {

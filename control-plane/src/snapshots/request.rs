@@ -57,7 +57,7 @@ pub struct Request {
     /// To prune: how many to keep.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<i64>,
-    /// A bucket.
+    /// A bucket, or [`S3::disabled`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub s3: Option<S3>,
 }
@@ -103,7 +103,7 @@ impl Keeper {
             check_name(name)?;
         }
         let done = match request.operation {
-            Operation::List => return self.answer_list().await,
+            Operation::List => return self.answer_list(&request).await,
             Operation::Save => self.answer_save(&request, progress).await?,
             Operation::Delete => self.answer_delete(&request).await?,
             Operation::Prune => self.answer_prune(&request).await?,
@@ -111,8 +111,11 @@ impl Keeper {
         Ok(json!(done))
     }
 
-    async fn answer_list(&self) -> Result<Value> {
-        let (items, problems) = self.list().await?;
+    async fn answer_list(&self, request: &Request) -> Result<Value> {
+        let (mut items, problems) = self.list().await?;
+        if request.s3.as_ref().is_some_and(S3::is_disabled) {
+            items.retain(|file| !file.is_in_bucket());
+        }
         let items = items.iter().map(|file| {
             let mut item = json!(file);
             item["apiVersion"] = json!("k3s.cattle.io/v1");
@@ -192,7 +195,7 @@ impl Keeper {
             places.dir.clone_from(dir);
         }
         if let Some(s3) = &request.s3 {
-            places.s3 = Some(s3.clone().over(own.s3.as_ref()));
+            places.s3 = (!s3.is_disabled()).then(|| s3.clone().over(own.s3.as_ref()));
         }
         match places.dir == own.dir && places.s3 == own.s3 {
             // What was read of a bucket before need not be read again.

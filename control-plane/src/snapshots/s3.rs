@@ -9,6 +9,9 @@ use skiff_backup::place::{Bucket, BucketConfig};
 /// How long a request may take where nobody says otherwise.
 const TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
+/// No bucket can have this name, so a server that does not know it refuses the request.
+const DISABLED: &str = "(disabled)";
+
 /// Settings of a bucket; texts are empty where nothing was given.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -64,6 +67,16 @@ impl std::fmt::Debug for S3 {
 }
 
 impl S3 {
+    /// In a request: use no bucket, not even the server's own.
+    #[must_use]
+    pub fn disabled() -> S3 {
+        S3 { bucket: DISABLED.to_owned(), ..S3::default() }
+    }
+
+    pub(super) fn is_disabled(&self) -> bool {
+        self.bucket == DISABLED
+    }
+
     /// The bucket. Nothing is asked of it yet.
     ///
     /// # Errors

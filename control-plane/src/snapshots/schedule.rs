@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-use chrono::{DateTime, Local};
+use chrono::{DateTime, Local, Utc};
 use croner::Cron;
 use croner::parser::{CronParser, Seconds, Year};
 
-/// The shortest interval.
+use super::cron::{TimeZone, translate};
+
+/// The shortest interval; robfig/cron rounds a shorter one up to it too.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest: a clock cannot be added more to for ever.
 const MAX_INTERVAL: Duration = Duration::from_secs(10 * 366 * 24 * 3600);
@@ -22,12 +24,13 @@ const EVERY: &str = "@every ";
 pub enum Schedule {
     /// So long after the last one.
     Every(Duration),
-    /// By the machine's clock, in its time zone.
+    /// By the machine's clock, in its time zone unless another one is given.
     Cron(Box<Cron>),
 }
 
 impl Schedule {
-    /// Reads a schedule; `duration` reads the interval behind `@every`.
+    /// Reads a schedule; `duration` reads the interval behind `@every`. A time zone in front is
+    /// for [`TimeZone::split`] to take off.
     ///
     /// # Errors
     /// A sentence.
@@ -38,53 +41,60 @@ impl Schedule {
         let text = text.trim();
         if let Some(interval) = text.strip_prefix(EVERY) {
             let interval = duration(interval.trim())?;
-            return match (MIN_INTERVAL..=MAX_INTERVAL).contains(&interval) {
-                true => Ok(Schedule::Every(interval)),
-                false => Err("the interval must be a second at least, and ten years at most".to_owned()),
-            };
+            return Ok(Schedule::Every(interval.clamp(MIN_INTERVAL, MAX_INTERVAL)));
         }
         let parser = CronParser::builder().seconds(Seconds::Disallowed).year(Year::Disallowed).build();
-        // K3s's parser knows one name more.
-        let text = if text.eq_ignore_ascii_case("@midnight") { "@daily" } else { text };
-        let cron = parser.parse(text).map_err(|problem| {
+        let cron = parser.parse(&translate(text)).map_err(|problem| {
             format!(
                 "{problem}; it is five fields, minute, hour, day of the month, month and day of the week, as in \
                  \"0 */12 * * *\", or @hourly, @daily, @weekly, @monthly, @every 30m"
             )
         })?;
-        // The 30th of February never comes.
-        cron.find_next_occurrence(&Local::now(), false).map_err(|_| "that time never comes".to_owned())?;
         Ok(Schedule::Cron(Box::new(cron)))
+    }
+
+    /// Whether its time never comes. K3s takes the 30th of February, and users turn snapshots off with it.
+    pub(super) fn is_never(&self) -> bool {
+        matches!(self, Schedule::Cron(cron) if cron.find_next_occurrence(&Utc::now(), false).is_err())
     }
 
     /// Waits for the next time.
     pub async fn next(&self) {
+        self.next_in(TimeZone::default()).await;
+    }
+
+    /// Waits for the next time in a zone.
+    pub async fn next_in(&self, zone: TimeZone) {
         let cron = match self {
             Schedule::Every(interval) => return tokio::time::sleep(*interval).await,
             Schedule::Cron(cron) => cron,
         };
-        let mut due = next_of(cron, Local::now());
+        let mut due = next_of(cron, zone, Utc::now());
         loop {
-            let now = Local::now();
+            let now = Utc::now();
             let Ok(left) = (due - now).to_std() else { return };
             if left.is_zero() {
                 return;
             }
             tokio::time::sleep(left.min(LOOK)).await;
             // A clock that was set back brings an earlier time.
-            due = due.min(next_of(cron, now));
+            due = due.min(next_of(cron, zone, now));
         }
     }
 }
 
-/// The first time after this one. There is one: it was looked for when the schedule was read.
-fn next_of(cron: &Cron, now: DateTime<Local>) -> DateTime<Local> {
-    cron.find_next_occurrence(&now, false).unwrap_or(now + MAX_INTERVAL)
+/// The first time after this one; a distant one where there is none.
+fn next_of(cron: &Cron, zone: TimeZone, now: DateTime<Utc>) -> DateTime<Utc> {
+    let next = match zone.0 {
+        Some(zone) => cron.find_next_occurrence(&now.with_timezone(&zone), false).map(|next| next.to_utc()),
+        None => cron.find_next_occurrence(&now.with_timezone(&Local), false).map(|next| next.to_utc()),
+    };
+    next.unwrap_or(now + MAX_INTERVAL)
 }
 
 #[cfg(test)]
 mod tests {
-    use chrono::TimeZone;
+    use chrono::TimeZone as _;
 
     use super::*;
 
@@ -98,7 +108,7 @@ mod tests {
 
     #[test]
     fn five_fields_names_and_intervals() {
-        let now = Local.with_ymd_and_hms(2026, 3, 3, 10, 30, 0).unwrap();
+        let now = Local.with_ymd_and_hms(2026, 3, 3, 10, 30, 0).unwrap().to_utc();
         for (text, seconds) in [
             ("0 */12 * * *", 5400),
             ("@hourly", 1800),
@@ -108,9 +118,47 @@ mod tests {
             (" 31 * * * * ", 60),
         ] {
             let Ok(Schedule::Cron(cron)) = parse(text) else { panic!("{text}") };
-            assert_eq!((next_of(&cron, now) - now).num_seconds(), seconds, "{text}");
+            assert_eq!((next_of(&cron, TimeZone::default(), now) - now).num_seconds(), seconds, "{text}");
         }
         assert!(matches!(parse("@every 90s"), Ok(Schedule::Every(interval)) if interval.as_secs() == 90));
+    }
+
+    /// The next two times after Tuesday, 3 March 2026, 10:30 UTC.
+    fn next_two(text: &str) -> String {
+        let (zone, text) = TimeZone::split(text).unwrap();
+        let Ok(Schedule::Cron(cron)) = parse(text) else { panic!("{text}") };
+        let first = next_of(&cron, zone, Utc.with_ymd_and_hms(2026, 3, 3, 10, 30, 0).unwrap());
+        [first, next_of(&cron, zone, first)].map(|time| time.format("%m-%d %H:%M").to_string()).join(", ")
+    }
+
+    #[test]
+    fn the_forms_of_robfig_cron_mean_what_they_mean_there() {
+        for (text, times) in [
+            ("TZ=UTC 0/15 * * * *", "03-03 10:45, 03-03 11:00"),
+            ("TZ=UTC 5/90 ?/6 * * *", "03-03 12:05, 03-03 18:05"),
+            ("TZ=UTC ? ? ? ? ?", "03-03 10:31, 03-03 10:32"),
+            ("TZ=UTC 0,,20, 11 * * *", "03-03 11:00, 03-03 11:20"),
+            ("TZ=UTC 0 0 1 Feb/3 *", "05-01 00:00, 08-01 00:00"),
+            ("TZ=UTC 0 0 * * mon/3", "03-05 00:00, 03-09 00:00"),
+            ("TZ=UTC 0 0 ? mar-APR FRI-sat", "03-06 00:00, 03-07 00:00"),
+            // Either field of days may match, unless one is a wildcard.
+            ("TZ=UTC 0 0 4 * fri", "03-04 00:00, 03-06 00:00"),
+            ("TZ=UTC 0 0 */10 * fri", "03-06 00:00, 03-11 00:00"),
+            ("TZ=UTC 0 0 */1 * fri", "03-06 00:00, 03-13 00:00"),
+            ("TZ= @weekly", "03-08 00:00, 03-15 00:00"),
+            ("CRON_TZ=Asia/Kolkata @midnight", "03-03 18:30, 03-04 18:30"),
+            // Summer time begins in between.
+            ("CRON_TZ=Europe/Berlin  0 3 28 * *", "03-28 02:00, 04-28 01:00"),
+            // Beyond robfig/cron.
+            ("TZ=UTC 0 0 * * 7", "03-08 00:00, 03-15 00:00"),
+            ("TZ=UTC 0 0 L * *", "03-31 00:00, 04-30 00:00"),
+        ] {
+            assert_eq!(next_two(text), times, "{text}");
+        }
+        assert!(matches!(parse("@every 0s"), Ok(Schedule::Every(MIN_INTERVAL))));
+        assert!(parse("0 0 30 2 *").unwrap().is_never() && !parse("0 0 29 2 *").unwrap().is_never());
+        assert_eq!(TimeZone::split("TZ=Local @every 90s"), Ok((TimeZone::default(), "@every 90s")));
+        assert!(TimeZone::split("CRON_TZ=Mars/Base @daily").unwrap_err().to_string().contains("Mars/Base"));
     }
 
     #[test]
@@ -122,9 +170,11 @@ mod tests {
             "61 * * * *",
             "@never",
             "@every",
-            "@every 0s",
+            "*/0 * * * *",
+            "9-5 * * * *",
+            ", * * * *",
             "@every x",
-            "0 0 30 2 *",
+            "60/5 * * * *",
         ] {
             assert!(parse(text).is_err(), "{text:?}");
         }

@@ -11,7 +11,7 @@ use super::chores::Chore;
 use super::file::SnapshotFile;
 use super::keeper::Wanted;
 use super::retention::is_whole;
-use super::{Keeper, Schedule, ledger};
+use super::{Keeper, Schedule, TimeZone, ledger};
 
 /// The pause after the first failure; each one doubles it.
 const FIRST_PAUSE: Duration = Duration::from_secs(5);
@@ -22,14 +22,29 @@ impl Keeper {
     /// Takes snapshots by the schedule, archives changes, thins out, and keeps the shared list
     /// right, for as long as it is polled.
     pub async fn run(&self) {
-        tokio::join!(self.follow_schedule(), self.follow_changes(), self.follow_places(), self.do_chores());
+        self.run_in(TimeZone::default()).await;
     }
 
-    async fn follow_schedule(&self) {
+    /// As [`Keeper::run`], with the schedule's times in this zone.
+    pub async fn run_in(&self, zone: TimeZone) {
+        tokio::join!(
+            self.follow_schedule(zone),
+            self.follow_changes(),
+            self.follow_places(),
+            self.do_chores()
+        );
+    }
+
+    async fn follow_schedule(&self, zone: TimeZone) {
         let Some(schedule) = &self.settings.schedule else { return };
+        if schedule.is_never() {
+            return tracing::warn!(
+                "the time of --etcd-snapshot-schedule-cron never comes: no snapshot is scheduled"
+            );
+        }
         let mut failures = 0;
         loop {
-            wait(schedule, failures).await;
+            wait(schedule, zone, failures).await;
             match self.on_schedule().await {
                 Ok(()) => failures = 0,
                 Err(Error::Refused(why)) if self.check_member().is_err() => {
@@ -184,11 +199,11 @@ impl Keeper {
 }
 
 /// Waits for the next time, or for the end of the pause after a failure.
-async fn wait(schedule: &Schedule, failures: u32) {
+async fn wait(schedule: &Schedule, zone: TimeZone, failures: u32) {
     match failures {
-        0 => schedule.next().await,
+        0 => schedule.next_in(zone).await,
         _ => tokio::select! {
-            () = schedule.next() => {}
+            () = schedule.next_in(zone) => {}
             () = tokio::time::sleep(pause(failures)) => {}
         },
     }

@@ -40,6 +40,9 @@ impl fmt::Display for Done {
             Source::Snapshot(chain) => {
                 writeln!(f, "Restored {}, up to revision {}.", chain.name, self.revision)?;
                 self.origin(f, chain.foreign)?;
+                if let Some(encrypted) = &chain.encrypted {
+                    writeln!(f, "{encrypted}")?;
+                }
             }
         }
         match &self.aside {

@@ -18,6 +18,7 @@
 
 mod advice;
 mod database;
+mod encrypted;
 mod flag;
 mod seals;
 mod source;
@@ -43,6 +44,7 @@ pub(crate) use self::wanted::{Reset, Restore, Until};
 use super::config::Config;
 use super::lifecycle::identity;
 use super::member::{self, Place};
+use super::snapshots::repository_of;
 use crate::config::Config as EtcdConfig;
 use crate::process;
 use crate::util::restore::{self, Unmade};
@@ -96,7 +98,7 @@ async fn make(config: &Config, wanted: &Reset) -> Result<Done, String> {
     let source = match &wanted.restore {
         Some(restore) => {
             files::make_dir(&layout.db())?;
-            let snapshots = config.snapshots.places.repository().map_err(|problem| problem.to_string())?;
+            let snapshots = repository_of(&config.snapshots.places, &restore.path)?;
             Source::snapshot(&snapshots, &layout.db().join(FETCHED), restore).await?
         }
         None => Source::own(layout, &layout.db().join(FETCHED))?,

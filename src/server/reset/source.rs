@@ -16,10 +16,12 @@ use skiff_store::engine::rocks::{RocksEngine, RocksOptions, mirror};
 use skiff_store::etcd_snapshot::{Checksum, EtcdSnapshot, fill_chain};
 use skiff_store::mvcc::{Entry, Mvcc, MvccConfig};
 use skiff_store::pb::etcdserverpb as pb;
+use skiff_store::pb::mvccpb::KeyValue;
 use skiff_store::pb::skiff::v1::{Command, command::Op};
 use skiff_store::scratch::Scratch;
 use skiff_store::{Error, Read, ReadReply};
 
+use super::encrypted::Encrypted;
 use super::space;
 use super::wanted::{Restore, Until};
 use crate::process::DirLock;
@@ -44,6 +46,8 @@ pub(crate) struct Chain {
     until: Until,
     /// Records of K3s's that were left out.
     pub(super) foreign: usize,
+    /// Objects whose key is not restored.
+    pub(super) encrypted: Option<Encrypted>,
     _fetched: Scratch,
 }
 
@@ -95,7 +99,14 @@ impl Source {
         }
         space::check(scratch, size.saturating_mul(3) / 2)?;
         let until = restore.until;
-        Ok(Source::Snapshot(Box::new(Chain { name, files, until, foreign: 0, _fetched: fetched })))
+        Ok(Source::Snapshot(Box::new(Chain {
+            name,
+            files,
+            until,
+            foreign: 0,
+            encrypted: None,
+            _fetched: fetched,
+        })))
     }
 
     /// What it is called.
@@ -134,7 +145,7 @@ async fn find(
     scratch: &Path,
     restore: &Restore,
 ) -> Result<(Repository, Vec<Info>), String> {
-    let path = Path::new(&restore.path);
+    let path = Path::new(restore.path.strip_prefix("file://").unwrap_or(&restore.path));
     let failed = |e: std::io::Error| format!("{}: {e}", path.display());
     if path.is_file() {
         let path = std::path::absolute(path).map_err(failed)?;
@@ -160,7 +171,7 @@ async fn find(
     }
     let told = |error: skiff_backup::Error| match is_url {
         true => format!(
-            "{error}. A snapshot in a bucket needs the settings of that: --etcd-s3, --etcd-s3-bucket, ..."
+            "{error}. A snapshot in a bucket needs the settings of that: --etcd-s3, --etcd-s3-endpoint, ..."
         ),
         false => error.to_string(),
     };
@@ -203,7 +214,14 @@ impl Chain {
         let engine = open(dir)?;
         fill_chain(&chain, until, engine.clone())?;
         engine.flush()?;
-        self.foreign = drop_foreign(engine)?;
+        let mvcc = Mvcc::open(engine.clone(), MvccConfig::default())?;
+        let (ours, foreign) = bootstrap(&mvcc)?.into_iter().partition::<Vec<_>, _>(|kv| is_ours(&kv.value));
+        // Our own keys of encryption come with the data.
+        if ours.is_empty() {
+            self.encrypted = Encrypted::find(&mvcc)?;
+        }
+        self.foreign = foreign.len();
+        drop_foreign(&mvcc, &engine, foreign)?;
         Ok(())
     }
 }
@@ -227,25 +245,27 @@ fn open(dir: &Path) -> Result<Arc<RocksEngine>, Error> {
     RocksEngine::open(dir, &options).map(Arc::new)
 }
 
-/// Deletes what K3s's servers share among themselves: it stands where ours will, and only K3s
-/// can open it. Answers how many records these were.
-fn drop_foreign(engine: Arc<RocksEngine>) -> Result<usize, Error> {
-    let mvcc = Mvcc::open(engine.clone(), MvccConfig::default())?;
+/// The records that servers share: ours, or K3s's.
+fn bootstrap(mvcc: &Mvcc) -> Result<Vec<KeyValue>, Error> {
     let (key, range_end) = (Bytes::from_static(BOOTSTRAP.0), Bytes::from_static(BOOTSTRAP.1));
     let request = pb::RangeRequest { key, range_end, ..Default::default() };
-    let ReadReply::Range(found) = mvcc.read(None, &Read::Range(request))? else { return Ok(0) };
-    let foreign = found.kvs.into_iter().filter(|kv| !is_ours(&kv.value));
-    let delete = |kv: skiff_store::pb::mvccpb::KeyValue| {
+    let ReadReply::Range(found) = mvcc.read(None, &Read::Range(request))? else { return Ok(Vec::new()) };
+    Ok(found.kvs)
+}
+
+/// Deletes what K3s's servers share among themselves: it stands where ours will, and only K3s
+/// can open it.
+fn drop_foreign(mvcc: &Mvcc, engine: &RocksEngine, foreign: Vec<KeyValue>) -> Result<(), Error> {
+    let delete = |kv: KeyValue| {
         Command::from(Op::DeleteRange(pb::DeleteRangeRequest { key: kv.key, ..Default::default() }))
     };
-    let commands: Vec<Command> = foreign.map(delete).collect();
-    let count = commands.len();
-    if count > 0 {
+    let commands: Vec<Command> = foreign.into_iter().map(delete).collect();
+    if !commands.is_empty() {
         let (term, index) = (mvcc.chronicle().stored().applied_term, mvcc.applied_index() + 1);
         mvcc.apply(&[Entry { term, index, position: mvcc.position(), commands }])?;
         engine.flush()?;
     }
-    Ok(count)
+    Ok(())
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 
 mod bucket;
 mod folder;
+mod listing;
 mod relay;
 mod support;
 mod trouble;

@@ -4,14 +4,14 @@
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use chrono::{DateTime, Utc};
 use futures::StreamExt;
 use object_store::aws::{AmazonS3, AwsAuthorizer};
 use object_store::client::{HttpClient, HttpRequest, HttpRequestBody};
-use serde::Deserialize;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
+use super::listing::{Object, Objects, Page, Query, Upload, Uploads};
 use crate::{Error, Result};
 
 /// Waits before another try: first so long, then twice as long each time.
@@ -19,6 +19,9 @@ const FIRST_WAIT: Duration = Duration::from_millis(100);
 const LONGEST_WAIT: Duration = Duration::from_secs(15);
 /// Bytes of a page of a listing: 1000 keys of 1024 bytes, and what stands around them.
 const PAGE: usize = 8 << 20;
+const MAX_PAGES: usize = 10_000;
+/// What SigV4 encodes in a query. A space as `+` is a plus to some services.
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// Asks a bucket for listings.
 pub(super) struct Api {
@@ -30,41 +33,6 @@ pub(super) struct Api {
     pub(super) timeout: Duration,
 }
 
-/// An object.
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub(super) struct Object {
-    /// Encoded as in a URL.
-    pub(super) key: String,
-    pub(super) size: u64,
-    pub(super) last_modified: DateTime<Utc>,
-    #[serde(rename = "ETag", default)]
-    pub(super) e_tag: String,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Objects {
-    #[serde(default)]
-    contents: Vec<Object>,
-    next_continuation_token: Option<String>,
-}
-
-/// An upload that was begun.
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub(super) struct Upload {
-    pub(super) key: String,
-    pub(super) upload_id: String,
-    pub(super) initiated: DateTime<Utc>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Uploads {
-    #[serde(rename = "Upload", default)]
-    uploads: Vec<Upload>,
-}
-
 /// Why a request failed, and whether it is of use to try again.
 struct Failed {
     why: String,
@@ -74,25 +42,31 @@ struct Failed {
 impl Api {
     /// The objects right below a prefix, which ends with a slash or is empty.
     pub(super) async fn objects(&self, prefix: &str) -> Result<Vec<Object>> {
-        let mut found = Vec::new();
-        let mut token = None;
-        loop {
-            let mut query =
-                vec![("list-type", "2"), ("prefix", prefix), ("delimiter", "/"), ("encoding-type", "url")];
-            query.extend(token.as_deref().map(|token| ("continuation-token", token)));
-            let page: Objects = self.ask(&query).await?;
-            found.extend(page.contents);
-            match page.next_continuation_token {
-                Some(next) if token.as_ref() != Some(&next) => token = Some(next),
-                _ => return Ok(found),
-            }
-        }
+        self.list::<Objects>(&[("list-type", "2"), ("prefix", prefix), ("delimiter", "/")]).await
     }
 
-    /// Uploads below a prefix that were neither ended nor given up, the first thousand.
+    /// Uploads below a prefix that were neither ended nor given up.
     pub(super) async fn uploads(&self, prefix: &str) -> Result<Vec<Upload>> {
-        let page: Uploads = self.ask(&[("uploads", ""), ("prefix", prefix)]).await?;
-        Ok(page.uploads)
+        self.list::<Uploads>(&[("uploads", ""), ("prefix", prefix)]).await
+    }
+
+    /// The items of all pages. Keys are asked for URL-encoded: XML cannot hold every character of one.
+    async fn list<P: Page>(&self, query: &[(&str, &str)]) -> Result<Vec<P::Item>> {
+        let (mut found, mut from) = (Vec::new(), Query::new());
+        for _ in 0..MAX_PAGES {
+            let mut query = [query, &[("encoding-type", "url")]].concat();
+            query.extend(from.iter().map(|(name, value)| (*name, value.as_str())));
+            let (items, next) = self.ask::<P>(&query).await?.open();
+            found.extend(items);
+            match next {
+                None => return Ok(found),
+                Some(next) if next == from => {
+                    return Err(Error::place(&self.url, "a listing that leads to the same page again"));
+                }
+                Some(next) => from = next,
+            }
+        }
+        Err(Error::place(&self.url, format_args!("a listing of more than {MAX_PAGES} pages")))
     }
 
     async fn ask<T: DeserializeOwned>(&self, query: &[(&str, &str)]) -> Result<T> {
@@ -118,7 +92,9 @@ impl Api {
 
     async fn ask_once(&self, query: &[(&str, &str)]) -> Result<Bytes, Failed> {
         let lasting = |why: String| Failed { why, passing: false };
-        let url = reqwest::Url::parse_with_params(&format!("{}/", self.url), query);
+        let pairs =
+            query.iter().map(|(name, value)| format!("{name}={}", utf8_percent_encode(value, RESERVED)));
+        let url = reqwest::Url::parse(&format!("{}/?{}", self.url, pairs.collect::<Vec<_>>().join("&")));
         let url = url.map_err(|error| lasting(error.to_string()))?;
         let mut request = HttpRequest::new(HttpRequestBody::empty());
         *request.uri_mut() =

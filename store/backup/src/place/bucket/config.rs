@@ -18,8 +18,8 @@ pub struct BucketConfig {
     pub endpoint_ca: String,
     /// Believe any certificate.
     pub skip_ssl_verify: bool,
-    /// With [`BucketConfig::secret_key`] who we are; without both what the machine's role
-    /// or the variables of the environment give.
+    /// With [`BucketConfig::secret_key`] who we are; without both what the environment,
+    /// the shared credentials file or the machine's IAM role gives.
     pub access_key: String,
     /// The secret of the access key.
     pub secret_key: String,

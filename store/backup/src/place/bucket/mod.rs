@@ -8,17 +8,20 @@
 mod api;
 mod client;
 mod config;
+mod credentials;
+mod listing;
 mod tls;
 mod upload;
 
 use std::collections::HashMap;
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
-use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::path::Path;
 use object_store::{GetOptions, GetRange, ObjectMeta, ObjectStore, ObjectStoreExt, RetryConfig};
 use tokio::sync::Mutex;
@@ -28,6 +31,7 @@ pub use config::{BucketConfig, Lookup};
 use super::{Place, Told, check_name, sort, taken};
 use crate::{ByteStream, Error, Info, Result, sidecar};
 use api::Api;
+use credentials::{Chain, Profile};
 
 /// Requests of a listing that are under way at once.
 const AT_ONCE: usize = 32;
@@ -36,18 +40,6 @@ const PARTS: usize = 2;
 /// Bytes of a file that one request reads, and such requests under way at once.
 const READ: u64 = 4 << 20;
 const READS: usize = 4;
-/// Variables that say who a machine is.
-const ROLE: [&str; 9] = [
-    "AWS_ACCESS_KEY_ID",
-    "AWS_SECRET_ACCESS_KEY",
-    "AWS_SESSION_TOKEN",
-    "AWS_WEB_IDENTITY_TOKEN_FILE",
-    "AWS_ROLE_ARN",
-    "AWS_ROLE_SESSION_NAME",
-    "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
-    "AWS_CONTAINER_CREDENTIALS_FULL_URI",
-    "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
-];
 /// More than what is known of any file has.
 const MOST_KNOWN: u64 = 16 << 20;
 
@@ -83,8 +75,9 @@ impl Bucket {
         let folder = Path::parse(config.folder.trim_matches('/')).map_err(|error| refused(&error))?;
         let http = client::client(&config)?;
         let retry = RetryConfig { retry_timeout: config.timeout, ..RetryConfig::default() };
+        let profile = config.access_key.is_empty().then(Profile::of_environment).flatten();
         let builder = match (config.access_key.is_empty(), config.secret_key.is_empty()) {
-            (true, true) => of_machine(),
+            (true, true) => credentials::of_environment(),
             (false, false) => AmazonS3Builder::new()
                 .with_access_key_id(config.access_key)
                 .with_secret_access_key(config.secret_key),
@@ -104,6 +97,10 @@ impl Bucket {
             .with_http_connector(client::Connector(http.clone()));
         if !config.session_token.is_empty() {
             builder = builder.with_token(config.session_token);
+        }
+        if let Some(profile) = profile {
+            let role = builder.clone().build().map_err(|error| refused(&error))?.credentials().clone();
+            builder = builder.with_credentials(Arc::new(Chain::new(profile, role)));
         }
         let s3 = builder.build().map_err(|error| refused(&error))?;
         let within = if folder.as_ref().is_empty() { String::new() } else { format!("{folder}/") };
@@ -190,17 +187,6 @@ impl Bucket {
         *known = futures::stream::iter(reads).buffer_unordered(AT_ONCE).try_collect().await?;
         Ok(known.clone())
     }
-}
-
-/// Who a machine is, by its role or as the variables of the environment say. Where the bucket
-/// is they do not say.
-fn of_machine() -> AmazonS3Builder {
-    ROLE.iter().fold(AmazonS3Builder::new(), |builder, name| {
-        match (std::env::var(name), name.to_ascii_lowercase().parse::<AmazonS3ConfigKey>()) {
-            (Ok(value), Ok(key)) => builder.with_config(key, value),
-            _ => builder,
-        }
-    })
 }
 
 /// The name at the end of a key, if it may be a snapshot's.

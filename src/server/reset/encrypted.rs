@@ -1,0 +1,55 @@
+//! Objects that another API server has encrypted at rest. Its keys are in a file of its own, or in
+//! K3s's bootstrap data, and so are not restored.
+
+use std::fmt;
+
+use bytes::Bytes;
+use skiff_store::mvcc::Mvcc;
+use skiff_store::pb::etcdserverpb as pb;
+use skiff_store::{Error, Read, ReadReply};
+
+/// Where Kubernetes keeps its objects, and how every encryption provider begins a value.
+const REGISTRY: (&[u8], &[u8]) = (b"/registry/", b"/registry0");
+const PREFIX: &[u8] = b"k8s:enc:";
+/// Objects read at once.
+const PAGE: i64 = 1000;
+
+/// The encrypted objects of a snapshot.
+pub(super) struct Encrypted {
+    count: usize,
+    first: String,
+}
+
+impl Encrypted {
+    /// `None` where there is none. Blocks.
+    pub(super) fn find(mvcc: &Mvcc) -> Result<Option<Encrypted>, Error> {
+        let (mut key, range_end) = (Bytes::from_static(REGISTRY.0), Bytes::from_static(REGISTRY.1));
+        let mut found: Option<Encrypted> = None;
+        loop {
+            let request =
+                pb::RangeRequest { key, range_end: range_end.clone(), limit: PAGE, ..Default::default() };
+            let ReadReply::Range(page) = mvcc.read(None, &Read::Range(request))? else { return Ok(found) };
+            for pair in page.kvs.iter().filter(|pair| pair.value.starts_with(PREFIX)) {
+                let first = || Encrypted { count: 0, first: pair.key.escape_ascii().to_string() };
+                found.get_or_insert_with(first).count += 1;
+            }
+            match page.kvs.last() {
+                Some(last) if page.more => key = [&last.key[..], b"\0"].concat().into(),
+                _ => return Ok(found),
+            }
+        }
+    }
+}
+
+impl fmt::Display for Encrypted {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "WARNING: objects in the snapshot are encrypted with a key that is not restored: {} in all, the first is \
+             {}. The API server cannot read, list or delete them. Decrypt them in the old cluster (K3s: \
+             k3s secrets-encrypt disable, a restart, k3s secrets-encrypt reencrypt --force --skip), take a new \
+             snapshot, and restore that.",
+            self.count, self.first
+        )
+    }
+}
