@@ -18,6 +18,7 @@ mod certificate;
 mod check_config;
 mod cli;
 mod compactor;
+mod component_args;
 mod config;
 mod datastore;
 mod etcd;

@@ -16,7 +16,7 @@ pub(super) const FLAGS: &[Flag] = &[
     on(Node, "node-external-dns", Strings, "", "A name of this node outside of its network, the Node's ExternalDNS; may be given several times."),
     on(Node, "node-label", Strings, "", "A label that the Node is registered with, as key=value; may be given several times."),
     on(Node, "node-taint", Strings, "", "A taint that the Node is registered with, as key=value:NoSchedule; may be given several times."),
-    on(Node, "kubelet-arg", Strings, "", "A flag of the kubelet, as flag=value; may be given several times. One that is not honoured is named in a warning."),
+    on(Node, "kubelet-arg", Strings, "", "A flag of the kubelet, as flag=value; may be given several times. One that is not honoured is refused where that would weaken safety, and else named in a warning."),
     on(Node, "resolv-conf", Text, "", "The resolv.conf that pods' DNS settings start from; the host's if not given."),
     on(Node, "flannel-iface", Text, "", "The network interface whose MTU pods get; that of the node's address if not given."),
     on(Node, "protect-kernel-defaults", Bool, "false", "Run no pods while the kernel's tunables differ from what the kubelet expects."),

@@ -22,7 +22,6 @@ pub(super) const fn no(name: &'static str, kind: Kind, default: &'static str, wh
     Flag { group: Group::Refused, effect: Effect::Refused(why), ..off(name, kind, default, why) }
 }
 
-const NO_CONTROLLERS: &str = "controllers and the scheduler take no arguments yet";
 const NO_PACKAGES: &str = "nothing is packaged yet";
 
 #[rustfmt::skip] // one line a flag reads better than eight
@@ -101,14 +100,14 @@ const OWN: &[Flag] = &[
     on(Components, "disable-apiserver", Bool, "false", "Be no API server: nodes are sent to other servers."),
     on(Components, "disable-controller-manager", Bool, "false", "Leave the controllers out: other servers bring objects in order."),
     on(Components, "disable-scheduler", Bool, "false", "Leave the scheduler out: other servers give pods to nodes."),
-    on(Components, "kube-apiserver-arg", Strings, "", "A flag of the API server, as flag=value; may be given several times. Those of the audit log are known: audit-log-path, audit-policy-file, audit-log-maxage, audit-log-maxbackup, audit-log-maxsize."),
+    on(Components, "kube-apiserver-arg", Strings, "", "A flag of the API server, as flag=value; may be given several times. Those of admission, authentication, encryption at rest, TLS and the audit log are honoured. Any other is refused where ignoring it would weaken safety, and else named in a warning."),
+    on(Components, "kube-controller-manager-arg", Strings, "", "A flag of the controller manager, as flag=value; may be given several times. terminated-pod-gc-threshold is honoured; any other is refused or named in a warning."),
+    on(Components, "kube-controller-arg", Strings, "", "The older name of --kube-controller-manager-arg."),
+    on(Components, "kube-scheduler-arg", Strings, "", "A flag of the scheduler, as flag=value; may be given several times. None is honoured: config is refused, any other is named in a warning."),
     on(Components, "disable-agent", Bool, "false", "Be no node: run neither containerd nor the kubelet, and register no Node."),
 
     no("rootless", Bool, "false", "running pods needs root; the control plane alone runs without it, and without this flag"),
-    off("kube-scheduler-arg", Strings, "", NO_CONTROLLERS),
-    off("kube-controller-manager-arg", Strings, "", NO_CONTROLLERS),
-    off("kube-cloud-controller-manager-arg", Strings, "", NO_CONTROLLERS),
-    off("kube-controller-arg", Strings, "", NO_CONTROLLERS),
+    off("kube-cloud-controller-manager-arg", Strings, "", "there is no cloud controller"),
     off("write-kubeconfig-group", Text, "", "the file belongs to the group of who starts the server"),
     off("helm-job-image", Text, "", NO_PACKAGES),
     off("default-local-storage-path", Text, "", NO_PACKAGES),

@@ -9,7 +9,7 @@ use skiff_sql::endpoint::{Endpoint as Datastore, TlsFiles};
 use super::compaction::Plan;
 use super::upstream;
 use crate::cli::{Settings, value};
-use crate::config::{Endpoint, MIN_PROGRESS_INTERVAL};
+use crate::config::{Endpoint, MIN_PROGRESS_INTERVAL, Scheme};
 use crate::logging::LogOptions;
 use crate::tls::TlsOptions;
 
@@ -71,6 +71,16 @@ impl Config {
         if let Datastore::Etcd(etcd) = &datastore {
             upstream::check(etcd).map_err(|problem| format!("--endpoint: {problem}"))?;
         }
+        let mut warnings = settings.warnings.clone();
+        let is_local = matches!(listen.scheme, Scheme::Unix | Scheme::Unixs)
+            || listen.ip().is_some_and(|ip| ip.is_loopback());
+        if !is_local && tls.ca.is_none() {
+            warnings.push(format!(
+                "everybody who reaches {listen} can read and write all data without authentication, unless etcdctl \
+                 auth enable was run; require client certificates with --trusted-ca-file, or \
+                 listen on loopback or a Unix socket"
+            ));
+        }
         let batch = settings.int("compact-batch-size");
         if batch < MIN_BATCH {
             return Err(format!("--compact-batch-size must be at least {MIN_BATCH}"));
@@ -92,7 +102,7 @@ impl Config {
             compaction: Plan::from_settings(settings)?,
             compaction_batch: batch,
             log: LogOptions::for_kine(settings.text("log-format") == "json", settings.bool("debug")),
-            warnings: settings.warnings.clone(),
+            warnings,
         })
     }
 }
@@ -197,7 +207,23 @@ mod tests {
         assert_eq!(config.progress_interval, Duration::from_secs(5));
         assert_eq!(config.pool, PoolOptions::default());
         assert!(config.compaction.is_none() && !config.migrate_schema);
-        assert!(config.warnings.is_empty());
+    }
+
+    #[test]
+    fn a_port_that_is_open_to_everybody_is_warned_of() {
+        let warned = |line: &str| {
+            let warnings = config(&line.split_whitespace().collect::<Vec<_>>()).expect(line).warnings;
+            warnings.iter().any(|warning| warning.contains("without authentication"))
+        };
+        let tls = "--server-cert-file=c --server-key-file=k";
+        assert!(warned("") && warned("--listen-address=:2379") && warned(tls));
+        for closed in [
+            "--listen-address=127.0.0.1:1",
+            "--listen-address=unix://",
+            &format!("{tls} --trusted-ca-file=a"),
+        ] {
+            assert!(!warned(closed), "{closed}");
+        }
     }
 
     #[test]

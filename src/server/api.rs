@@ -45,7 +45,7 @@ pub(super) fn start(
         store,
         keys: keys(pki)?,
         encryption: encryption_keys(encryption)?,
-        audit: config.audit.as_ref().map(AuditLog::open).transpose()?,
+        audit: config.apiserver.audit.as_ref().map(AuditLog::open).transpose()?,
         authorities: authorities(pki)?,
         proxy: Some(proxy(pki)?),
         issuer: format!("https://kubernetes.default.svc.{}", config.cluster_domain),
@@ -56,7 +56,7 @@ pub(super) fn start(
         version: env!("CARGO_PKG_VERSION").to_owned(),
         stop: stop.receiver(),
     };
-    ApiServer::new(options).map(Some)
+    ApiServer::with_config(options, config.apiserver.load()?).map(Some)
 }
 
 fn keys(pki: &Pki) -> Result<ServiceKeys, String> {

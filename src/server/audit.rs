@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use skiff_apiserver::audit::Audit;
 use skiff_control_plane::files;
 
+use crate::component_args::{Arg, ArgError};
 use crate::logging::{Rotated, Rotation};
 
 /// Where to write what.
@@ -18,48 +19,49 @@ pub(super) struct AuditLog {
     rotation: Rotation,
 }
 
-impl AuditLog {
-    /// Reads the API server's own flags; tells of those that have no effect.
+/// The audit flags, while they are read.
+#[derive(Default)]
+pub(super) struct AuditArgs {
+    path: String,
+    policy: String,
+    days: u32,
+    backups: u32,
+    megabytes: u32,
+}
+
+impl AuditArgs {
+    /// Takes an argument; answers whether it is one of these.
     ///
     /// # Errors
-    /// A sentence, naming the flag.
-    pub(super) fn read(arguments: &[String], warnings: &mut Vec<String>) -> Result<Option<AuditLog>, String> {
-        let (mut path, mut policy) = ("", "");
-        let (mut days, mut backups, mut megabytes) = (0, 0, 0);
-        for argument in arguments {
-            let (name, value) = argument.split_once('=').unwrap_or((argument, ""));
-            let number = || {
-                let problem = |_| format!("--kube-apiserver-arg={argument}: {value:?} is no number");
-                value.parse::<u32>().map_err(problem)
-            };
-            match name.trim_start_matches('-') {
-                "audit-log-path" => path = value,
-                "audit-policy-file" => policy = value,
-                "audit-log-maxage" => days = number()?,
-                "audit-log-maxbackup" => backups = number()?,
-                "audit-log-maxsize" => megabytes = number()?,
-                "anonymous-auth" if value == "false" => {}
-                _ => warnings.push(format!(
-                    "--kube-apiserver-arg={argument} has no effect: of the API server's own flags those for the audit \
-                     log are known"
-                )),
-            }
+    /// A number is none.
+    pub(super) fn take(&mut self, arg: &Arg) -> Result<bool, ArgError> {
+        match arg.name.as_str() {
+            "audit-log-path" => self.path.clone_from(&arg.value),
+            "audit-policy-file" => self.policy.clone_from(&arg.value),
+            "audit-log-maxage" => self.days = arg.number()?,
+            "audit-log-maxbackup" => self.backups = arg.number()?,
+            "audit-log-maxsize" => self.megabytes = arg.number()?,
+            _ => return Ok(false),
         }
-        match (path, policy) {
-            ("", "") => Ok(None),
-            ("", _) | (_, "") => {
-                warnings.push(
-                    "no audit log is written: it needs audit-log-path and audit-policy-file".to_owned(),
-                );
-                Ok(None)
-            }
-            (path, policy) => {
-                let rotation = Rotation::new(megabytes, days, backups);
-                Ok(Some(AuditLog { path: path.into(), policy: policy.into(), rotation }))
-            }
-        }
+        Ok(true)
     }
 
+    /// The log that they ask for; a warning where they ask for half of one.
+    pub(super) fn log(self, warnings: &mut Vec<String>) -> Option<AuditLog> {
+        if self.path.is_empty() != self.policy.is_empty() {
+            warnings
+                .push("no audit log is written: it needs audit-log-path and audit-policy-file".to_owned());
+        }
+        let rotation = Rotation::new(self.megabytes, self.days, self.backups);
+        (!self.path.is_empty() && !self.policy.is_empty()).then(|| AuditLog {
+            path: self.path.into(),
+            policy: self.policy.into(),
+            rotation,
+        })
+    }
+}
+
+impl AuditLog {
     /// Opens it.
     ///
     /// # Errors
@@ -82,11 +84,18 @@ impl AuditLog {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::server::SERVER;
+    use crate::cli::{Request, Settings};
+    use crate::server::apiserver_args::ApiServerArgs;
 
     fn read(arguments: &[&str]) -> (Result<Option<AuditLog>, String>, Vec<String>) {
         let mut warnings = Vec::new();
-        let arguments: Vec<String> = arguments.iter().map(|argument| (*argument).to_owned()).collect();
-        (AuditLog::read(&arguments, &mut warnings), warnings)
+        let line = arguments.iter().map(|argument| format!("--kube-apiserver-arg={argument}"));
+        let Ok(Request::Run(settings)) = Settings::parse_layers(&SERVER, line, []) else {
+            panic!("{arguments:?}")
+        };
+        let args = ApiServerArgs::read(&settings, &mut warnings);
+        (args.map(|args| args.audit).map_err(|error| error.to_string()), warnings)
     }
 
     #[test]
@@ -100,12 +109,14 @@ mod tests {
         let rotation = Rotation::new(0, 3, 0);
         assert_eq!(log.unwrap(), Some(AuditLog { path: "/l".into(), policy: "/p".into(), rotation }));
         assert!(warnings.is_empty(), "{warnings:?}");
-        let (log, warnings) = read(&["audit-log-path=/l", "profiling=false"]);
+        let (log, warnings) = read(&["audit-log-path=/l", "event-ttl=2h"]);
         assert_eq!(log.unwrap(), None);
         assert!(
-            warnings[0].contains("profiling=false") && warnings[1].contains("audit-policy-file"),
+            warnings[0].contains("event-ttl") && warnings[1].contains("audit-policy-file"),
             "{warnings:?}"
         );
-        assert!(read(&["audit-log-maxage=x"]).0.unwrap_err().contains("audit-log-maxage=x"));
+        assert!(
+            read(&["audit-log-maxage=x"]).0.unwrap_err().contains("audit-log-maxage: \"x\" is no number")
+        );
     }
 }

@@ -18,11 +18,12 @@ use skiff_sql::db::PoolOptions;
 use skiff_sql::endpoint::{Endpoint as Datastore, TlsFiles};
 use skiff_token::{Bootstrap, Credentials, Password, Token};
 
-use super::audit::AuditLog;
+use super::apiserver_args::ApiServerArgs;
 use super::reset::Reset;
 use super::{address, snapshots};
 use crate::agent::node;
 use crate::cli::Settings;
+use crate::component_args::{ArgError, CONTROLLER_MANAGER, SCHEDULER};
 use crate::config::Endpoint;
 use crate::kine::{self, upstream};
 use crate::logging::LogOptions;
@@ -125,8 +126,10 @@ pub(super) struct Config {
     pub(super) reset: Option<Reset>,
     /// Logs.
     pub(super) log: LogOptions,
-    /// Who did what, if that is to be written down.
-    pub(super) audit: Option<AuditLog>,
+    /// `--kube-apiserver-arg`.
+    pub(super) apiserver: ApiServerArgs,
+    /// The controller manager's flag of that name; 0 keeps all pods.
+    pub(super) terminated_pod_gc_threshold: Option<usize>,
     /// What to tell once there is a logger.
     pub(super) warnings: Vec<String>,
 }
@@ -136,6 +139,19 @@ fn components(settings: &Settings) -> Vec<Component> {
     let all =
         [("disable-controller-manager", Component::Controllers), ("disable-scheduler", Component::Scheduler)];
     all.into_iter().filter(|(flag, _)| !settings.bool(flag)).map(|(_, component)| component).collect()
+}
+
+/// Judges the arguments of the scheduler and the controller manager; answers `terminated-pod-gc-threshold`.
+fn controller_args(settings: &Settings, warnings: &mut Vec<String>) -> Result<Option<usize>, ArgError> {
+    SCHEDULER.args(settings).iter().try_for_each(|arg| SCHEDULER.ignore(arg, warnings))?;
+    let mut threshold = None;
+    for arg in CONTROLLER_MANAGER.args(settings) {
+        match arg.name.as_str() {
+            "terminated-pod-gc-threshold" => threshold = Some(arg.number::<i32>()?.try_into().unwrap_or(0)),
+            _ => CONTROLLER_MANAGER.ignore(&arg, warnings)?,
+        }
+    }
+    Ok(threshold)
 }
 
 /// What nodes get the addresses of their pods from, never those of services.
@@ -179,7 +195,13 @@ impl Config {
         }
         let port = port(settings, "https-listen-port")?;
         let mut warnings = settings.warnings.clone();
-        let audit = AuditLog::read(&settings.strings("kube-apiserver-arg"), &mut warnings)?;
+        let apiserver = ApiServerArgs::read(settings, &mut warnings).map_err(|error| error.to_string())?;
+        let terminated_pod_gc_threshold =
+            controller_args(settings, &mut warnings).map_err(|error| error.to_string())?;
+        if (datastore.is_some() || settings.bool("disable-etcd")) && !settings.strings("etcd-arg").is_empty()
+        {
+            warnings.push("--etcd-arg has no effect: this server runs no store of its own".to_owned());
+        }
         if let mode @ ("cluster" | "disabled") = settings.text("egress-selector-mode") {
             warnings.push(format!(
                 "--egress-selector-mode={mode} has no effect: kubelets and pods are reached through their nodes' tunnels"
@@ -231,7 +253,8 @@ impl Config {
                 settings.text("log"),
                 settings.bool("alsologtostderr"),
             ),
-            audit,
+            apiserver,
+            terminated_pod_gc_threshold,
             warnings,
             layout,
             token,

@@ -53,6 +53,10 @@ pub(super) async fn run(mut config: Config) -> Result<(), String> {
     if let Some(wanted) = &config.reset {
         return reset::run(&config, wanted).await;
     }
+    if config.role != Role::Store {
+        // Before a cluster is founded or joined, which would then lack this server.
+        config.apiserver.load()?;
+    }
     loop {
         match run_once(&config).await {
             Err(Ended::Replaced(successor)) => succession::leave(&mut config, successor).await?,
@@ -245,6 +249,9 @@ async fn open(config: &Config, identity: &Identity, pki: &Arc<Pki>) -> Result<Da
         config.expose_metrics,
         &config.etcd_args,
     )?;
+    if !config.etcd_args.is_empty() {
+        settings.warnings.iter().for_each(|warning| tracing::warn!("--etcd-arg: {warning}"));
+    }
     let running = Running::start(settings).await?;
     running.node().allow_early_reconfiguration();
     Ok(Data::Own(Box::new(running)))
@@ -353,6 +360,8 @@ async fn serve_cluster(
         }),
         ca: Some(pki.file(Ca::Client.path(), "crt")),
         ca_optional: true,
+        versions: config.apiserver.tls.versions(),
+        suites: config.apiserver.tls.suites.clone(),
         ..TlsOptions::none()
     };
     let port = Port {
@@ -396,12 +405,18 @@ async fn serve_cluster(
         Data::Sql(_) | Data::Etcd(_) => {}
     }
     if let Some(api) = api {
+        if let Some(reloader) = config.apiserver.reloader(api.clone(), stop.clone()) {
+            ports.spawn(reloader);
+        }
         api.prepare().await;
         for component in &config.components {
             let manager = Manager::new(api.clone(), *component, &identity.node);
             let manager = manager.map_err(|error| error.to_string())?;
             let manager = manager.with_signer(Arc::new(api::Certifier(pki.clone())));
-            let manager = manager.with_networks(config.pod_networks.clone());
+            let mut manager = manager.with_networks(config.pod_networks.clone());
+            if let Some(threshold) = config.terminated_pod_gc_threshold {
+                manager = manager.with_terminated_pod_gc_threshold(threshold);
+            }
             let stopping = stop.receiver();
             ports.spawn(async move { manager.run(stopping).await });
         }

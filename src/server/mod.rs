@@ -3,6 +3,7 @@
 
 pub(crate) mod address;
 mod api;
+mod apiserver_args;
 mod audit;
 mod borrowed;
 pub(crate) mod config;

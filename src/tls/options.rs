@@ -86,6 +86,11 @@ impl TlsOptions {
         options.check("peer-")
     }
 
+    /// The cipher suites of Go's names, which `flag` has given.
+    pub(crate) fn suites_named(names: &[String], flag: &str) -> Result<Vec<CipherSuite>, String> {
+        suites(names, flag)
+    }
+
     /// Nothing configured.
     pub(crate) fn none() -> TlsOptions {
         TlsOptions {
@@ -142,7 +147,7 @@ impl TlsOptions {
                 .filter(|years| (1..=1000).contains(years))
                 .ok_or("--self-signed-cert-validity must be 1 to 1000 years")?,
             versions: versions(settings)?,
-            suites: suites(settings)?,
+            suites: TlsOptions::suites_named(&settings.list("cipher-suites"), "--cipher-suites")?,
         })
     }
 
@@ -217,11 +222,10 @@ fn versions(settings: &Settings) -> Result<Vec<&'static SupportedProtocolVersion
     Ok(all[low..=high].to_vec())
 }
 
-fn suites(settings: &Settings) -> Result<Vec<CipherSuite>, String> {
-    let names = settings.list("cipher-suites");
+fn suites(names: &[String], flag: &str) -> Result<Vec<CipherSuite>, String> {
     let offered = rustls::crypto::ring::default_provider().cipher_suites;
     let mut suites = Vec::new();
-    for name in &names {
+    for name in names {
         // Go knows the ChaCha suites by a shorter name too.
         let full = if name.ends_with("_CHACHA20_POLY1305") { format!("{name}_SHA256") } else { name.clone() };
         // Those of TLS 1.3 lack a part of the name here.
@@ -231,11 +235,13 @@ fn suites(settings: &Settings) -> Result<Vec<CipherSuite>, String> {
         match offered.iter().map(|suite| suite.suite()).find(is_named) {
             Some(suite) => suites.push(suite),
             None if KNOWN_BUT_NOT_OFFERED.contains(&full.as_str()) => {}
-            None => return Err(format!("unexpected TLS cipher suite {name:?} (--cipher-suites)")),
+            None => return Err(format!("unexpected TLS cipher suite {name:?} ({flag})")),
         }
     }
     if suites.is_empty() && !names.is_empty() {
-        return Err("--cipher-suites: none of the suites is offered; offered are the ECDHE suites with AES-GCM or ChaCha20".to_owned());
+        return Err(format!(
+            "{flag}: none of the suites is offered; offered are the ECDHE suites with AES-GCM or ChaCha20"
+        ));
     }
     Ok(suites)
 }

@@ -24,7 +24,7 @@ use skiff_cri::Cri;
 use skiff_kube::Client;
 use skiff_kube::core::Pod;
 
-pub use listener::serve;
+pub use listener::{Transport, serve, serve_with};
 pub use logs::tail;
 
 /// What the routes need of the kubelet. No method may block.

@@ -16,6 +16,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use parking_lot::Mutex;
 use rustix::net::sockopt;
 use rustls::pki_types::CertificateDer;
+use rustls::{CipherSuite, SupportedProtocolVersion};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
@@ -39,6 +40,28 @@ const KEEPALIVE: Duration = Duration::from_secs(30);
 /// The pause after a failed accept, such as for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(250);
 
+/// The TLS settings and timeouts of the port.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Transport {
+    /// The versions of TLS that are spoken; at least one.
+    pub tls_versions: Vec<&'static SupportedProtocolVersion>,
+    /// The cipher suites of TLS 1.2; empty for all.
+    pub tls12_cipher_suites: Vec<CipherSuite>,
+    /// How long a stream may be silent: upstream's `streamingConnectionIdleTimeout`.
+    pub streaming_idle_timeout: Duration,
+}
+
+impl Default for Transport {
+    fn default() -> Self {
+        Transport {
+            tls_versions: rustls::DEFAULT_VERSIONS.to_vec(),
+            tls12_cipher_suites: Vec::new(),
+            streaming_idle_timeout: Duration::from_secs(4 * 3600),
+        }
+    }
+}
+
 /// What the requests of one connection share.
 pub(crate) struct Connection {
     /// The client's certificate chain, not yet verified.
@@ -47,16 +70,28 @@ pub(crate) struct Connection {
     pub(crate) authorized: Arc<AtomicBool>,
     /// What goes on with the connection after a 101.
     pub(crate) upgraded: Mutex<Option<BoxFuture<'static, ()>>>,
+    /// How long it may be silent then.
+    pub(crate) idle_timeout: Duration,
 }
 
 /// Serves until it is dropped, which ends every connection and stream.
 pub fn serve(listener: TcpListener, options: Options, host: Arc<dyn Host>) -> BoxFuture<'static, ()> {
-    // Boxed, or all routes would be compiled in the crate that awaits it.
-    Box::pin(accept(listener, options, host))
+    serve_with(listener, options, Transport::default(), host)
 }
 
-async fn accept(listener: TcpListener, options: Options, host: Arc<dyn Host>) {
-    let acceptor = TlsAcceptor::from(tls::config(options.certificate.clone()));
+/// As [`serve`], with other than the default transport settings.
+pub fn serve_with(
+    listener: TcpListener,
+    options: Options,
+    transport: Transport,
+    host: Arc<dyn Host>,
+) -> BoxFuture<'static, ()> {
+    // Boxed, or all routes would be compiled in the crate that awaits it.
+    Box::pin(accept(listener, options, transport, host))
+}
+
+async fn accept(listener: TcpListener, options: Options, transport: Transport, host: Arc<dyn Host>) {
+    let acceptor = TlsAcceptor::from(tls::config(options.certificate.clone(), &transport));
     let server = Arc::new(Server::new(options, host));
     let mut connections = JoinSet::new();
     let mut unauthorized = VecDeque::<(AbortHandle, Arc<AtomicBool>)>::new();
@@ -80,7 +115,13 @@ async fn accept(listener: TcpListener, options: Options, host: Arc<dyn Host>) {
             oldest.abort();
         }
         let authorized = Arc::<AtomicBool>::default();
-        let served = serve_connection(socket, acceptor.clone(), server.clone(), authorized.clone());
+        let served = serve_connection(
+            socket,
+            acceptor.clone(),
+            server.clone(),
+            authorized.clone(),
+            transport.streaming_idle_timeout,
+        );
         let task = connections.spawn(async move {
             if let Err(error) = served.await {
                 tracing::debug!(%peer, %error, "a connection to the kubelet failed");
@@ -95,6 +136,7 @@ async fn serve_connection(
     acceptor: TlsAcceptor,
     server: Arc<Server>,
     authorized: Arc<AtomicBool>,
+    idle_timeout: Duration,
 ) -> io::Result<()> {
     socket.set_nodelay(true)?;
     sockopt::set_socket_keepalive(&socket, true)?;
@@ -102,7 +144,8 @@ async fn serve_connection(
     sockopt::set_tcp_keepintvl(&socket, KEEPALIVE)?;
     let stream = timeout(HANDSHAKE_TIMEOUT, acceptor.accept(socket)).await??;
     let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
-    let connection = Arc::new(Connection { certificates, authorized, upgraded: Mutex::new(None) });
+    let connection =
+        Arc::new(Connection { certificates, authorized, upgraded: Mutex::new(None), idle_timeout });
     let shared = connection.clone();
     let service = service_fn(move |request| {
         let (server, connection) = (server.clone(), shared.clone());

@@ -13,11 +13,18 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{NoServerSessionStorage, ResolvesServerCert};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, ServerConfig, SignatureScheme};
 
-pub(crate) fn config(certificate: Arc<dyn ResolvesServerCert>) -> Arc<ServerConfig> {
-    let provider = Arc::new(crypto::ring::default_provider());
+use crate::Transport;
+
+pub(crate) fn config(certificate: Arc<dyn ResolvesServerCert>, transport: &Transport) -> Arc<ServerConfig> {
+    let mut provider = crypto::ring::default_provider();
+    let named = &transport.tls12_cipher_suites;
+    provider
+        .cipher_suites
+        .retain(|suite| named.is_empty() || suite.tls13().is_some() || named.contains(&suite.suite()));
+    let provider = Arc::new(provider);
     let verifier = Arc::new(RequestClientCert(provider.signature_verification_algorithms));
     let mut config = ServerConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
+        .with_protocol_versions(&transport.tls_versions)
         .expect("ring supports TLS 1.2 and 1.3")
         .with_client_cert_verifier(verifier)
         .with_cert_resolver(certificate);

@@ -58,5 +58,5 @@ mod webhook;
 pub use client::Client;
 pub use engine::{Network, Ranges};
 pub use fairness::SEATS;
-pub use server::{ApiServer, Options};
+pub use server::{ApiServer, Config, Options};
 pub use webhook::FrontProxy;

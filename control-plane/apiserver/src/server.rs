@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use crate::admission::{self, AdmissionConfig};
 use crate::aggregation::Remotes;
 use crate::audit::Audit;
-use crate::auth::{Authenticator, Authorizer, ServiceKeys, Tokens};
+use crate::auth::{AuthenticationConfig, Authenticator, Authorizer, ServiceKeys, Tokens};
 use crate::cache::Caches;
 use crate::egress::NodeDialer;
 use crate::engine::{Engine, Ranges, Services};
@@ -22,7 +22,7 @@ use crate::fairness::Fairness;
 use crate::http::Documents;
 use crate::recovery::{recover, supervise};
 use crate::resource::Registry;
-use crate::storage::{Keys, Storage};
+use crate::storage::{EncryptionConfig, Keys, Storage};
 use crate::webhook::{Caller, FrontProxy};
 
 /// The Kubernetes release whose API this is.
@@ -61,6 +61,18 @@ pub struct Options {
     pub stop: watch::Receiver<bool>,
 }
 
+/// What the flags of upstream's kube-apiserver configure; by default as in K3s.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct Config {
+    /// The admission plugins.
+    pub admission: AdmissionConfig,
+    /// How requests are authenticated.
+    pub authentication: AuthenticationConfig,
+    /// Encryption at rest, beside [`Options::encryption`].
+    pub encryption: EncryptionConfig,
+}
+
 /// Serves the Kubernetes API.
 pub struct ApiServer {
     /// The built-in resources.
@@ -94,24 +106,36 @@ impl ApiServer {
     /// # Errors
     /// A sentence: a key cannot be used.
     pub fn new(options: Options) -> Result<Arc<ApiServer>, String> {
+        ApiServer::with_config(options, Config::default())
+    }
+
+    /// The same, configured otherwise than by default.
+    ///
+    /// # Errors
+    /// As [`ApiServer::new`].
+    pub fn with_config(options: Options, config: Config) -> Result<Arc<ApiServer>, String> {
         let registry = Arc::new(Registry::builtin());
         let storage = Storage::new(options.store);
         storage.use_keys(options.encryption);
+        storage.use_encryption_config(config.encryption);
         let text = |error: crate::error::Error| error.to_string();
         let caller = Arc::new(Caller::new(&registry).map_err(text)?);
         caller.show(options.proxy.clone());
         let caches = Caches::new(storage.clone(), caller.clone());
         let authorizer = Arc::new(Authorizer::new(&registry, &caches).map_err(text)?);
         let served = watch::Sender::new(registry.clone());
-        let admission =
-            admission::chain(&AdmissionConfig::default(), &served, &authorizer, &caller).map_err(text)?;
+        let admission = admission::chain(&config.admission, &served, &authorizer, &caller).map_err(text)?;
         let addresses = registry.get("networking.k8s.io", "v1", "ipaddresses").cloned();
         let services = options.ranges.clone().zip(addresses);
         let services = services.map(|(ranges, addresses)| Services { ranges, addresses });
-        let tokens = Arc::new(Tokens::new(&options.keys, &options.issuer)?);
+        let tokens = Arc::new(Tokens::with_config(&options.keys, &options.issuer, &config.authentication)?);
         Ok(Arc::new(ApiServer {
             engine: Engine::new(storage, caches, admission, services),
-            authenticator: Authenticator::new(tokens.clone(), registry.clone()),
+            authenticator: Authenticator::with_config(
+                tokens.clone(),
+                registry.clone(),
+                &config.authentication,
+            ),
             served,
             remotes: watch::Sender::default(),
             caller,
@@ -154,6 +178,7 @@ impl ApiServer {
                 supervise("customresourcedefinitions", || self.tend_definitions()),
                 supervise("apiservices", || self.tend_apis()),
                 supervise("flowcontrol", || self.tend_fairness()),
+                supervise("authentication", || self.authenticator.run()),
                 supervise("compaction", || self.engine.storage.compact())
             );
         }
@@ -184,6 +209,11 @@ impl ApiServer {
         self.engine.storage.use_keys(keys);
     }
 
+    /// Replaces [`Config::encryption`].
+    pub fn set_encryption_config(&self, config: EncryptionConfig) {
+        self.engine.storage.use_encryption_config(config);
+    }
+
     /// Writes all secrets anew that are not encrypted as they would be now; answers how many that were.
     ///
     /// # Errors
@@ -203,13 +233,7 @@ impl ApiServer {
 
     /// What others need to check tokens that are made here.
     pub(crate) fn issuer(&self) -> Value {
-        json!({
-            "issuer": self.tokens.issuer(),
-            "jwks_uri": format!("https://{}/openid/v1/jwks", self.address),
-            "response_types_supported": ["id_token"],
-            "subject_types_supported": ["public"],
-            "id_token_signing_alg_values_supported": ["ES256", "RS256"],
-        })
+        self.tokens.discovery(&self.address)
     }
 }
 

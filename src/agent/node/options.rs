@@ -10,10 +10,11 @@ use ipnet::IpNet;
 use skiff_agent::ClusterSettings;
 use skiff_agent::join::Node;
 use skiff_cgroups::Driver;
-use skiff_kubelet::FlagEffect;
+use skiff_kubelet_server::Transport;
 
 use crate::cli::agent::AGENT;
 use crate::cli::{Settings, value};
+use crate::component_args::{ArgError, KubeletArgs};
 use crate::server::config::addresses;
 
 /// Where a node's password and id are with the default data folder: outside of it, so that
@@ -28,12 +29,15 @@ pub(crate) struct Options {
     pub(crate) node_dir: PathBuf,
     /// Where the kubelet is told to listen.
     pub(super) listen: SocketAddr,
+    kubelet_args: Result<KubeletArgs, ArgError>,
     settings: Settings,
 }
 
 /// What a node runs with.
 pub(super) struct Config {
     pub(super) kubelet: skiff_kubelet::Config,
+    /// TLS and timeouts of the kubelet's port.
+    pub(super) transport: Transport,
     pub(super) containerd: skiff_containerd::Config,
     /// `--container-runtime-endpoint`: the socket of a runtime in place of containerd.
     pub(super) runtime_socket: Option<PathBuf>,
@@ -59,14 +63,12 @@ impl Options {
         let mut kubelet = skiff_kubelet::Config::new(String::new(), Vec::new());
         kubelet.address = settings.text("bind-address").parse().unwrap_or(kubelet.address);
         for argument in settings.strings("kubelet-arg") {
-            if let Ok(FlagEffect::Ignored(name)) = kubelet.set_flag(&argument)
-                && name != PROTECT
-            {
-                warnings.push(format!("--kubelet-arg {name} has no effect: the kubelet does not honour it"));
-            }
+            // A bad value is reported when the node starts.
+            let _ = kubelet.set_flag(&argument);
         }
+        let kubelet_args = KubeletArgs::read(settings, warnings);
         let listen = SocketAddr::new(kubelet.address, kubelet.port);
-        Options { dir: data_dir.join("agent"), node_dir, listen, settings: settings.clone() }
+        Options { dir: data_dir.join("agent"), node_dir, listen, kubelet_args, settings: settings.clone() }
     }
 
     /// Types and checks them, for a node of a cluster.
@@ -92,6 +94,7 @@ impl Options {
         containerd.systemd_cgroup = kubelet.cgroup_driver.map(|driver| driver == Driver::Systemd);
         Ok(Config {
             kubelet,
+            transport: self.kubelet_args.as_ref().map_err(ToString::to_string)?.transport(),
             containerd,
             runtime_socket: socket("container-runtime-endpoint")?,
             image_socket: socket("image-service-endpoint")?,

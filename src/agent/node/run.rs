@@ -18,7 +18,7 @@ use skiff_cri::Cri;
 use skiff_kube::core::Node;
 use skiff_kube::{Client, HttpsClient};
 use skiff_kubelet::Kubelet;
-use skiff_kubelet_server::Host;
+use skiff_kubelet_server::{Host, Transport};
 use skiff_network::PodNetwork;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -148,7 +148,7 @@ impl Joined {
         tracing::info!(node = self.node.name, port = config.kubelet.port, "starting the kubelet");
         tokio::select! {
             error = kubelet.clone().run() => Err(Fault::temporary(error)),
-            fault = self.serve(listener, client, runtime.cri, host) => Err(fault),
+            fault = self.serve(listener, config.transport.clone(), client, runtime.cri, host) => Err(fault),
             never = self.publish_node(kubelet.node()) => Ok(never),
             never = self.keep_network(&config, &runtime.cni_bin_dir, kubelet.node()) => Ok(never),
             never = report_image_failures(&kubelet, runtime.image_failures) => Ok(never),
@@ -179,6 +179,7 @@ impl Joined {
     async fn serve(
         &self,
         listener: TcpListener,
+        transport: Transport,
         client: Arc<dyn Client>,
         cri: Cri,
         host: Arc<dyn Host>,
@@ -195,7 +196,7 @@ impl Joined {
             client_ca: Arc::new(move || identity.client_ca().certificates().to_vec()),
             node_logs_dir: NODE_LOGS.into(),
         };
-        skiff_kubelet_server::serve(listener, options, host).await;
+        skiff_kubelet_server::serve_with(listener, options, transport, host).await;
         Fault::temporary("the kubelet's port is no longer served")
     }
 

@@ -52,9 +52,10 @@ pub(super) async fn upgrade(url: &str, mut request: Request, connection: &Connec
             return refusal(answer).await;
         }
         let runtime = hyper::upgrade::on(&mut answer).await.map_err(io::Error::other)?;
+        let idle_timeout = connection.idle_timeout;
         *connection.upgraded.lock() = Some(Box::pin(async move {
             if let Ok(client) = client.await {
-                relay(TokioIo::new(client), TokioIo::new(runtime)).await;
+                relay(TokioIo::new(client), TokioIo::new(runtime), idle_timeout).await;
             }
         }));
         Ok(answer.map(|_| Body::default()))

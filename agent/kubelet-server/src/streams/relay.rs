@@ -7,8 +7,6 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, split};
 use tokio::time::{Instant, sleep_until};
 
-/// How long a stream may be silent: upstream's `streamingConnectionIdleTimeout`.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(4 * 3600);
 /// How long one direction may be silent after the other has ended.
 const LINGER: Duration = Duration::from_secs(30);
 const BUFFER: usize = 16 << 10;
@@ -17,7 +15,11 @@ const BUFFER: usize = 16 << 10;
 ///
 /// When the runtime closes, the client is still read from: closing a socket with unread input sends a reset,
 /// which would destroy the last output and the exit code on their way.
-pub(super) async fn relay(client: impl AsyncRead + AsyncWrite, runtime: impl AsyncRead + AsyncWrite) {
+pub(super) async fn relay(
+    client: impl AsyncRead + AsyncWrite,
+    runtime: impl AsyncRead + AsyncWrite,
+    idle_timeout: Duration,
+) {
     let ((mut from_client, to_client), (mut from_runtime, to_runtime)) = (split(client), split(runtime));
     let active = Mutex::new(Instant::now());
     let mut input = pin!(async {
@@ -37,7 +39,7 @@ pub(super) async fn relay(client: impl AsyncRead + AsyncWrite, runtime: impl Asy
             }
         }
     };
-    tokio::select! { () = rest => {}, () = silence(&active, IDLE_TIMEOUT) => {} }
+    tokio::select! { () = rest => {}, () = silence(&active, idle_timeout) => {} }
 }
 
 /// Fails only if a write does: a reader that breaks has ended, as many clients do without closing TLS.

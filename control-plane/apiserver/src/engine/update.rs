@@ -137,7 +137,7 @@ impl Engine {
         if !causes.is_empty() {
             return Err(Error::invalid(resource, &target.name, &causes));
         }
-        if is_same(&new, live) {
+        if is_same(&new, live) && !self.storage.is_stale(place(&target.resource)?, &target.key()).await? {
             return Ok(Tried::Done(target.view(live)));
         }
         self.write(writer, target, new, pair).await

@@ -3,9 +3,10 @@
 //! `resourceVersion`.
 //!
 //! What is written is JSON. What another API server has written in protobuf is read. Secrets are
-//! encrypted where there are [`Keys`] for that.
+//! encrypted where there are [`Keys`] for that, and any resource where an [`EncryptionConfig`] says so.
 
 mod compactor;
+mod encryption;
 mod page;
 mod sealing;
 mod stored;
@@ -23,6 +24,7 @@ use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::request_op::Request;
 use pb::response_op::Response;
 
+pub use encryption::{EncryptionConfig, EncryptionConfigError};
 pub use page::{Page, Place};
 pub use sealing::Keys;
 pub use stored::{Controller, Stored};
@@ -46,14 +48,14 @@ pub enum Outcome {
 #[derive(Clone)]
 pub struct Storage {
     store: Arc<dyn Store>,
-    keys: Arc<RwLock<Arc<Keys>>>,
+    encryption: Arc<RwLock<sealing::Encryption>>,
 }
 
 impl Storage {
     /// Those of this store.
     #[must_use]
     pub fn new(store: Arc<dyn Store>) -> Storage {
-        Storage { store, keys: Arc::default() }
+        Storage { store, encryption: Arc::default() }
     }
 
     /// As [`Store::storage_fault`].
@@ -88,7 +90,7 @@ impl Storage {
     /// The store's. After a time-out the outcome is unknown.
     pub async fn put(&self, prefix: &str, key: &str, at: i64, value: Vec<u8>, lease: i64) -> Result<Outcome> {
         let key = full(prefix, key);
-        let value = self.seal(prefix, &key, value)?;
+        let value = self.seal(&key, value)?;
         let put = pb::PutRequest { key: key.clone(), value: value.into(), lease, ..Default::default() };
         self.change(key, at, Request::RequestPut(put)).await
     }

@@ -1,27 +1,28 @@
-//! Encryption of secrets in the store, in the form of other API servers, which read them with the
-//! same key: `k8s:enc:aesgcm:v1:<name of the key>:`, then a nonce and the object in AES-256-GCM. The
-//! object's place is authenticated with it, so that nobody can put one in the place of another.
+//! Encrypts what is written to the store and decrypts what is read: Secrets with the cluster's own keys
+//! (`--secrets-encryption`, as upstream's provider `aesgcm`), and any resource as an EncryptionConfiguration says.
+//!
+//! Where both cover Secrets, the configuration's first provider writes unless it is `identity`; all keys read.
 
 use std::future::ready;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::{StreamExt, TryStreamExt, stream};
-use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
-use ring::rand::{SecureRandom, SystemRandom};
 use skiff_store::StoreExt;
 use skiff_store::pb::etcdserverpb as pb;
 use skiff_store::pb::mvccpb::KeyValue;
 
 use pb::request_op::Request;
 
-use super::{Outcome, Storage, end_of, folder};
+use super::encryption::{Cipher, EncryptionConfig, Providers, Transformer};
+use super::{Outcome, Storage, end_of, folder, full};
 use crate::error::{Error, Result};
 
-/// What is encrypted, by its folder.
-const SEALED: [&str; 1] = ["secrets"];
+/// The prefix of what the cluster's keys encrypt, and where its objects are.
+const SECRETS: &str = "secrets";
+const SECRETS_FOLDER: &[u8] = b"/registry/secrets/";
 /// What all API servers begin an encrypted object with.
 pub(super) const MARK: &[u8] = b"k8s:enc:";
-/// What it begins with here, up to the name of the key.
-const FORM: &str = "k8s:enc:aesgcm:v1:";
 /// Objects that are looked at together.
 const PAGE: i64 = 500;
 /// Objects that are written at a time.
@@ -30,7 +31,7 @@ const AT_ONCE: usize = 32;
 /// The keys for what is encrypted.
 #[derive(Default)]
 pub struct Keys {
-    keys: Vec<(String, LessSafeKey)>,
+    keys: Vec<Transformer>,
     writes: bool,
 }
 
@@ -45,11 +46,9 @@ impl Keys {
         writes: bool,
     ) -> std::result::Result<Keys, String> {
         let read = |(name, secret): (String, [u8; 32])| {
-            if name.is_empty() || name.contains(':') {
-                return Err(format!("{name:?} cannot be the name of a key"));
-            }
-            let key = UnboundKey::new(&AES_256_GCM, &secret).map_err(|e| format!("key {name}: {e}"))?;
-            Ok((name, LessSafeKey::new(key)))
+            let key = Transformer::new(Cipher::AesGcm, &name, secret.to_vec());
+            key.filter(|_| !name.is_empty() && !name.contains(':'))
+                .ok_or_else(|| format!("{name:?} cannot be the name of a key"))
         };
         let keys = keys.into_iter().map(read).collect::<std::result::Result<Vec<_>, String>>()?;
         match writes && keys.is_empty() {
@@ -57,65 +56,98 @@ impl Keys {
             false => Ok(Keys { keys, writes }),
         }
     }
+}
 
-    fn writing(&self) -> Option<&(String, LessSafeKey)> {
-        self.keys.first().filter(|_| self.writes)
+/// All keys that are in use.
+#[derive(Clone, Default)]
+pub(super) struct Encryption {
+    keys: Arc<Keys>,
+    config: Arc<EncryptionConfig>,
+    /// An object was found unencrypted against the configuration, and the log says so.
+    warned: Arc<AtomicBool>,
+}
+
+impl Encryption {
+    fn writer(&self, key: &[u8]) -> Option<&Transformer> {
+        let own = self.keys.keys.first().filter(|_| self.keys.writes && key.starts_with(SECRETS_FOLDER));
+        self.config.providers(key).and_then(Providers::writer).or(own)
     }
 
     /// Whether a value is as it would be written now.
-    fn is_current(&self, value: &[u8]) -> bool {
-        match self.writing() {
-            Some((name, _)) => value.starts_with(format!("{FORM}{name}:").as_bytes()),
-            None => !value.starts_with(MARK),
+    fn is_current(&self, pair: &KeyValue) -> bool {
+        self.writer(&pair.key).map_or(!pair.value.starts_with(MARK), |writer| writer.matches(&pair.value))
+    }
+
+    fn seal(&self, key: &[u8], value: Vec<u8>) -> Result<Vec<u8>> {
+        match self.writer(key) {
+            Some(writer) => writer.encrypt(key, value),
+            None => Ok(value),
         }
     }
 
-    fn seal(&self, place: &[u8], mut value: Vec<u8>) -> Result<Vec<u8>> {
-        let Some((name, key)) = self.writing() else { return Ok(value) };
-        let mut nonce = [0; NONCE_LEN];
-        SystemRandom::new()
-            .fill(&mut nonce)
-            .map_err(|_| Error::internal("the system gives no random numbers"))?;
-        let sealing =
-            key.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(place), &mut value);
-        sealing.map_err(|_| Error::internal("the object is too large to be encrypted"))?;
-        Ok([FORM.as_bytes(), name.as_bytes(), b":", &nonce, &value].concat())
+    /// The object; none where no key fits.
+    fn open(&self, key: &[u8], value: &[u8]) -> Option<Vec<u8>> {
+        let configured = self.config.providers(key).into_iter().flat_map(Providers::readers);
+        configured.chain(&self.keys.keys).find_map(|reader| reader.decrypt(key, value))
     }
 
-    /// The object; none where no key fits.
-    fn open(&self, place: &[u8], value: &[u8]) -> Option<Vec<u8>> {
-        let rest = value.strip_prefix(FORM.as_bytes())?;
-        let end = rest.iter().position(|byte| *byte == b':')?;
-        let (_, key) = self.keys.iter().find(|(name, _)| name.as_bytes() == &rest[..end])?;
-        let (nonce, sealed) = rest[end + 1..].split_first_chunk::<NONCE_LEN>()?;
-        let mut sealed = sealed.to_vec();
-        let opened =
-            key.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(place), &mut sealed).ok()?;
-        Some(opened.to_vec())
+    /// Upstream refuses to read such an object. Here it is read, as releases that ignored the file stored it so.
+    fn note_unencrypted(&self, key: &[u8]) {
+        if self.config.providers(key).is_some_and(|providers| !providers.has_identity())
+            && !self.warned.swap(true, Ordering::Relaxed)
+        {
+            tracing::warn!(
+                key = %String::from_utf8_lossy(key),
+                "objects are stored unencrypted although encryption-provider-config has no identity provider for \
+                 them; write them again with kubectl replace"
+            );
+        }
     }
 }
 
 impl Storage {
     /// Uses these keys from now on.
     pub(crate) fn use_keys(&self, keys: Keys) {
-        *self.keys.write() = keys.into();
+        self.encryption.write().keys = keys.into();
+    }
+
+    /// Uses this configuration from now on.
+    pub(crate) fn use_encryption_config(&self, config: EncryptionConfig) {
+        self.encryption.write().config = config.into();
+    }
+
+    fn encryption(&self) -> Encryption {
+        self.encryption.read().clone()
     }
 
     /// An object as it is written.
-    pub(super) fn seal(&self, prefix: &str, place: &[u8], value: Vec<u8>) -> Result<Vec<u8>> {
-        match SEALED.contains(&prefix) {
-            true => self.keys.read().clone().seal(place, value),
-            false => Ok(value),
-        }
+    pub(super) fn seal(&self, key: &[u8], value: Vec<u8>) -> Result<Vec<u8>> {
+        self.encryption().seal(key, value)
     }
 
     /// Decrypts what was read. What no key fits stays as it is: who reads it as an object is told.
     pub(super) fn open(&self, pair: &mut KeyValue) {
-        if pair.value.starts_with(MARK)
-            && let Some(value) = self.keys.read().clone().open(&pair.key, &pair.value)
-        {
-            pair.value = value.into();
+        if pair.value.starts_with(MARK) {
+            if let Some(value) = self.encryption().open(&pair.key, &pair.value) {
+                pair.value = value.into();
+            }
+        } else if !pair.value.is_empty() {
+            self.encryption.read().note_unencrypted(&pair.key);
         }
+    }
+
+    /// Whether the configuration would store an object otherwise than it is. An update must then write it even
+    /// if it changes nothing: that is how `kubectl replace` moves objects to a new key.
+    ///
+    /// # Errors
+    /// The store's.
+    pub(crate) async fn is_stale(&self, prefix: &str, key: &str) -> Result<bool> {
+        let (encryption, key) = (self.encryption(), full(prefix, key));
+        if encryption.config.providers(&key).is_none() {
+            return Ok(false);
+        }
+        let found = self.store.range(pb::RangeRequest { key, ..Default::default() }).await?;
+        Ok(found.kvs.first().is_some_and(|pair| !encryption.is_current(pair)))
     }
 
     /// Writes anew what is not encrypted as it would be now, until nothing is left; answers how many
@@ -126,10 +158,7 @@ impl Storage {
     pub(crate) async fn reseal(&self) -> Result<u64> {
         let mut all = 0;
         loop {
-            let mut written = 0;
-            for prefix in SEALED {
-                written += self.reseal_folder(prefix).await?;
-            }
+            let written = self.reseal_folder(SECRETS).await?;
             if written == 0 {
                 return Ok(all);
             }
@@ -161,8 +190,8 @@ impl Storage {
 
     /// Answers whether there was something to do; then it is looked at again in the next round.
     async fn reseal_pair(&self, mut pair: KeyValue) -> Result<bool> {
-        let keys = self.keys.read().clone();
-        if keys.is_current(&pair.value) {
+        let keys = self.encryption();
+        if keys.is_current(&pair) {
             return Ok(false);
         }
         self.open(&mut pair);
@@ -187,11 +216,15 @@ mod tests {
         Keys::new(names.iter().map(|name| ((*name).to_owned(), secret(name))), writes).unwrap()
     }
 
+    fn encryption(names: &[&str]) -> Encryption {
+        Encryption { keys: keys(names, true).into(), ..Encryption::default() }
+    }
+
     #[test]
     fn an_object_is_read_with_its_key_and_at_its_place_alone() {
-        let sealed = keys(&["a"], true).seal(b"/registry/secrets/x/y", b"text".to_vec()).unwrap();
+        let sealed = encryption(&["a"]).seal(b"/registry/secrets/x/y", b"text".to_vec()).unwrap();
         assert!(sealed.starts_with(b"k8s:enc:aesgcm:v1:a:") && !sealed.ends_with(b"text"));
-        let open = |names: &[&str], place: &[u8], value: &[u8]| keys(names, true).open(place, value);
+        let open = |names: &[&str], place: &[u8], value: &[u8]| encryption(names).open(place, value);
         assert_eq!(open(&["b", "a"], b"/registry/secrets/x/y", &sealed).unwrap(), b"text");
         assert_eq!(open(&["b"], b"/registry/secrets/x/y", &sealed), None);
         assert_eq!(open(&["a"], b"/registry/secrets/x/z", &sealed), None);

@@ -1,0 +1,99 @@
+//! Encryption at rest by an EncryptionConfiguration: which providers each resource has.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/server/options/encryptionconfig`.
+
+mod file;
+mod provider;
+
+use std::collections::HashMap;
+use std::sync::LazyLock;
+
+pub use file::EncryptionConfigError;
+pub(super) use provider::{Cipher, Transformer};
+
+use super::ROOT;
+use crate::resource::Registry;
+
+/// The built-in resources by their prefixes in the store. That of a custom resource is `group/plural`.
+static BUILTIN: LazyLock<HashMap<String, GroupResource>> = LazyLock::new(|| {
+    let registry = Registry::builtin();
+    let stored = registry.iter().filter(|resource| resource.is_as_kept()).filter_map(|resource| {
+        Some((
+            resource.storage.as_ref()?.prefix.clone(),
+            GroupResource::new(&resource.group, &resource.plural),
+        ))
+    });
+    stored.collect()
+});
+
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct GroupResource {
+    group: String,
+    resource: String,
+}
+
+impl GroupResource {
+    fn new(group: &str, resource: &str) -> GroupResource {
+        GroupResource { group: group.to_owned(), resource: resource.to_owned() }
+    }
+
+    /// That of the object at a key of the store.
+    fn at(key: &[u8]) -> Option<GroupResource> {
+        let mut segments = std::str::from_utf8(key).ok()?.strip_prefix(ROOT)?.split('/');
+        let (first, second) = (segments.next()?, segments.next()?);
+        let builtin = BUILTIN.get(first).or_else(|| BUILTIN.get(&format!("{first}/{second}")));
+        Some(builtin.cloned().unwrap_or_else(|| GroupResource::new(first, second)))
+    }
+
+    /// The wildcards that cover it, the narrower first.
+    fn wildcards(&self) -> [GroupResource; 2] {
+        [GroupResource::new(&self.group, "*"), GroupResource::new("*", "*")]
+    }
+}
+
+/// The providers of a resource, key by key; `None` is `identity`. The first writes, and all read.
+#[derive(Default)]
+pub(super) struct Providers(Vec<Option<Transformer>>);
+
+impl Providers {
+    pub(super) fn writer(&self) -> Option<&Transformer> {
+        self.0.first()?.as_ref()
+    }
+
+    pub(super) fn readers(&self) -> impl Iterator<Item = &Transformer> {
+        self.0.iter().flatten()
+    }
+
+    pub(super) fn has_identity(&self) -> bool {
+        self.0.iter().any(Option::is_none)
+    }
+}
+
+/// The file of `--encryption-provider-config`; by default one that names no resource.
+#[derive(Default)]
+pub struct EncryptionConfig {
+    rules: HashMap<GroupResource, Providers>,
+}
+
+impl EncryptionConfig {
+    /// From its text, in YAML or JSON.
+    ///
+    /// # Errors
+    /// It is invalid, or uses the provider `kms`.
+    pub fn parse(text: &[u8]) -> Result<EncryptionConfig, EncryptionConfigError> {
+        file::parse(text).map(|rules| EncryptionConfig { rules })
+    }
+
+    /// The providers for the object at a key of the store.
+    pub(super) fn providers(&self, key: &[u8]) -> Option<&Providers> {
+        if self.rules.is_empty() {
+            return None;
+        }
+        let resource = GroupResource::at(key)?;
+        let covering = || resource.wildcards().iter().find_map(|wildcard| self.rules.get(wildcard));
+        self.rules.get(&resource).or_else(covering)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,162 @@
+//! The flags of upstream's components, as `--kube-apiserver-arg` and its like pass them on.
+//!
+//! A flag is honoured, or else judged by its component's table: one whose being ignored would weaken safety is
+//! refused, any other is named in a warning. No message holds a flag's value, unless that must be a number.
+//!
+//! K3s: `util.GetArgs`.
+
+mod kubelet;
+mod tables;
+mod tls;
+
+pub(crate) use kubelet::KubeletArgs;
+pub(crate) use tables::{APISERVER, CONTROLLER_MANAGER, SCHEDULER};
+pub(crate) use tls::TlsArgs;
+
+use crate::cli::{Settings, nearest, value};
+
+/// Why a component's flag stops the start.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum ArgError {
+    /// Ignoring it would weaken safety.
+    #[error("--{flag} {name} is refused: {why}")]
+    Refused { flag: &'static str, name: String, why: String },
+    /// Its value, or the file that it names, cannot be used.
+    #[error("--{flag} {name}: {problem}")]
+    Invalid { flag: &'static str, name: String, problem: String },
+}
+
+/// One `name=value`.
+pub(crate) struct Arg {
+    /// The flag of Skiff's that passes it on.
+    flag: &'static str,
+    pub(crate) name: String,
+    /// `true` for a bare name.
+    pub(crate) value: String,
+}
+
+impl Arg {
+    fn parse(flag: &'static str, text: &str) -> Arg {
+        let (name, value) = text.split_once('=').unwrap_or((text, "true"));
+        // `name+=` and `name-=` add to K3s's default, and lists add up here anyway.
+        let name = name.trim().trim_start_matches('-').trim_end_matches(['+', '-']);
+        // What follows a space is a value that has lost its `=`.
+        let (name, value) = name.split_once(' ').unwrap_or((name, value));
+        Arg { flag, name: name.to_ascii_lowercase().replace('_', "-"), value: value.trim().to_owned() }
+    }
+
+    pub(crate) fn invalid(&self, problem: impl ToString) -> ArgError {
+        ArgError::Invalid { flag: self.flag, name: self.name.clone(), problem: problem.to_string() }
+    }
+
+    fn refused(&self, why: impl Into<String>) -> ArgError {
+        ArgError::Refused { flag: self.flag, name: self.name.clone(), why: why.into() }
+    }
+
+    pub(crate) fn bool(&self) -> Result<bool, ArgError> {
+        value::bool(&self.value).map_err(|problem| self.invalid(problem))
+    }
+
+    pub(crate) fn number<T: std::str::FromStr>(&self) -> Result<T, ArgError> {
+        self.value.parse().map_err(|_| self.invalid(format!("{:?} is no number", self.value)))
+    }
+
+    /// Whether its value is this boolean or list, however it is spelled or ordered.
+    fn is(&self, expected: &str) -> bool {
+        let normal = |text: &str| {
+            let mut items =
+                value::bool(text).map_or_else(|_| value::list(text), |flag| vec![flag.to_string()]);
+            items.sort();
+            items
+        };
+        normal(&self.value) == normal(expected)
+    }
+}
+
+/// What becomes of a flag that is not honoured.
+#[derive(Clone, Copy)]
+enum Rule {
+    /// It is warned of.
+    Harmless,
+    /// This value is what Skiff does; any other asks for less safety, and is warned of.
+    Stricter(&'static str),
+    /// This value is what Skiff does; any other is refused, and why.
+    Only(&'static str, &'static str),
+    /// It is refused unless it is empty, and why.
+    Refused(&'static str),
+    /// It is refused where its value turns something off, and else warned of.
+    Switches(fn(&str) -> bool),
+}
+
+/// One of upstream's programs.
+pub(crate) struct Component {
+    /// The flags of Skiff's that pass arguments on to it.
+    flags: &'static [&'static str],
+    /// The safety settings that are honoured, so that a misspelt one is noticed.
+    honoured: &'static [&'static str],
+    /// Names, separated by white space, and their rule; a final `*` stands for any ending. The first that fits counts.
+    rules: &'static [(&'static str, Rule)],
+}
+
+impl Component {
+    /// Its arguments, in order.
+    pub(crate) fn args(&self, settings: &Settings) -> Vec<Arg> {
+        let of = |flag: &&'static str| {
+            let texts = settings.strings(flag).into_iter().filter(|text| !text.trim().is_empty());
+            texts.map(|text| Arg::parse(flag, &text)).collect::<Vec<_>>()
+        };
+        self.flags.iter().flat_map(of).collect()
+    }
+
+    fn rule(&self, name: &str) -> Option<Rule> {
+        let fits =
+            |known: &str| known.strip_suffix('*').map_or(known == name, |start| name.starts_with(start));
+        let mut rules = self.rules.iter().chain(tables::COMMON);
+        rules.find(|(names, _)| names.split_whitespace().any(fits)).map(|(_, rule)| *rule)
+    }
+
+    /// Judges an argument that is not honoured.
+    ///
+    /// # Errors
+    /// Ignoring it would weaken safety.
+    pub(crate) fn ignore(&self, arg: &Arg, warnings: &mut Vec<String>) -> Result<(), ArgError> {
+        match self.rule(&arg.name) {
+            Some(Rule::Stricter(value) | Rule::Only(value, _)) if arg.is(value) => return Ok(()),
+            Some(Rule::Refused(_)) if arg.value.is_empty() => return Ok(()),
+            Some(Rule::Only(value, why)) => {
+                return Err(arg.refused(format!("{why}; only {value} is accepted")));
+            }
+            Some(Rule::Refused(why)) => return Err(arg.refused(why)),
+            Some(Rule::Switches(disables)) if disables(&arg.value) => {
+                return Err(arg.refused("what it turns off would stay on"));
+            }
+            Some(Rule::Harmless | Rule::Stricter(_) | Rule::Switches(_)) => {}
+            None => {
+                let refused =
+                    self.rules.iter().filter(|(_, rule)| matches!(rule, Rule::Only(..) | Rule::Refused(_)));
+                let names = refused
+                    .flat_map(|(names, _)| names.split_whitespace())
+                    .chain(self.honoured.iter().copied());
+                if let Some(meant) = nearest(&arg.name, names).filter(|meant| is_slip(&arg.name, meant)) {
+                    return Err(arg.refused(format!("there is no such flag; is it {meant}?")));
+                }
+            }
+        }
+        warnings.push(format!("--{} {} has no effect: Skiff does not honour it", arg.flag, arg.name));
+        Ok(())
+    }
+}
+
+/// Whether a similar name is a typing error, and not another flag such as one of an older release.
+fn is_slip(typed: &str, meant: &str) -> bool {
+    let words = |name: &str| name.split('-').map(str::to_owned).collect::<Vec<_>>();
+    let (typed, meant) = (words(typed), words(meant));
+    typed.len() == meant.len()
+        && typed
+            .iter()
+            .zip(&meant)
+            .all(|(typed, meant)| nearest(typed, [meant.as_str()].into_iter()).is_some())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,170 @@
+//! The flags of upstream's programs that are not honoured, by what ignoring them would mean.
+
+use super::Rule::{Harmless, Only, Refused, Stricter, Switches};
+use super::{Component, Rule};
+use crate::cli::value;
+
+const OWN_CA: &str =
+    "only the cluster's own CAs and certificates are used; replace them with skiff certificate rotate-ca";
+const OWN_KEYS: &str = "service account tokens are issued and verified with the cluster's own keys";
+const AUTHORIZERS: &str = "requests are authorized by the Node authorizer and RBAC";
+
+/// Whether a list such as `A=true,B=false` has a `false`.
+fn has_false(list: &str) -> bool {
+    let is_off =
+        |item: &String| item.split_once('=').is_some_and(|(_, on)| value::bool(on.trim()) == Ok(false));
+    value::list(list).iter().any(is_off)
+}
+
+/// Whether `--controllers` leaves one out, other than those of a cloud provider, which Skiff does not have.
+fn disables_a_controller(list: &str) -> bool {
+    let cloud = ["service", "service-lb", "route", "node-route", "cloud-node-lifecycle"];
+    let items = value::list(list);
+    let mut disabled = items.iter().filter_map(|item| item.strip_prefix('-'));
+    !items.iter().any(|item| item == "*")
+        || disabled.any(|name| !cloud.contains(&name.trim_end_matches("-controller")))
+}
+
+/// What all of them have.
+pub(super) const COMMON: &[(&str, Rule)] = &[
+    ("feature-gates", Switches(has_false)),
+    ("profiling contention-profiling", Stricter("false")),
+    (
+        "allow-metric-labels* disabled-metrics emulated-version help log-* logging-format min-compatibility-version \
+         permit-address-sharing permit-port-sharing show-hidden-metrics-for-version v version vmodule",
+        Harmless,
+    ),
+];
+
+/// Of the controller manager and the scheduler, which have neither a port nor a connection of their own here.
+const IN_PROCESS: (&str, Rule) = (
+    "authentication-* authorization-* bind-address cert-dir client-ca-file disable-http2-serving \
+     http2-max-streams-per-connection kube-api-* kubeconfig leader-* master requestheader-* secure-port tls-*",
+    Harmless,
+);
+
+pub(crate) static APISERVER: Component = Component {
+    flags: &["kube-apiserver-arg"],
+    honoured: &[
+        "admission-control-config-file",
+        "anonymous-auth",
+        "api-audiences",
+        "audit-log-path",
+        "audit-policy-file",
+        "authentication-config",
+        "enable-admission-plugins",
+        "encryption-provider-config",
+        "oidc-required-claim",
+        "service-account-max-token-expiration",
+        "tls-cipher-suites",
+        "tls-min-version",
+    ],
+    rules: &[
+        ("authorization-mode", Only("Node,RBAC", AUTHORIZERS)),
+        (
+            "authorization-config authorization-policy-file authorization-webhook-config-file",
+            Refused(AUTHORIZERS),
+        ),
+        ("admission-control", Refused("use enable-admission-plugins and disable-admission-plugins")),
+        (
+            "allow-privileged",
+            Only("true", "privileged containers are forbidden by Pod Security admission alone"),
+        ),
+        ("audit-webhook-config-file", Refused("audit events go to audit-log-path alone")),
+        ("audit-log-mode", Switches(|mode| mode == "blocking-strict")),
+        ("bind-address", Only("0.0.0.0", "the API listens where --bind-address says")),
+        (
+            "client-ca-file kubelet-certificate-authority kubelet-client-certificate kubelet-client-key \
+             proxy-client-cert-file proxy-client-key-file requestheader-client-ca-file tls-cert-file \
+             tls-private-key-file tls-sni-cert-key",
+            Refused(OWN_CA),
+        ),
+        ("requestheader-allowed-names", Only("system:auth-proxy", "the front proxy has one name")),
+        ("disable-http2-serving", Only("false", "HTTP/2 is always served")),
+        (
+            "egress-selector-config-file",
+            Refused("kubelets and pods are reached through their nodes' tunnels"),
+        ),
+        ("enable-bootstrap-token-auth", Only("true", "bootstrap tokens are always accepted")),
+        (
+            "etcd-cafile etcd-certfile etcd-keyfile etcd-servers etcd-servers-overrides",
+            Refused("the datastore is set by --datastore-endpoint and the flags beside it"),
+        ),
+        ("etcd-prefix", Only("/registry", "objects have one place in the datastore")),
+        (
+            "service-account-key-file service-account-signing-endpoint service-account-signing-key-file",
+            Refused(OWN_KEYS),
+        ),
+        ("strict-transport-security-directives", Refused("no Strict-Transport-Security header is sent")),
+        ("runtime-config", Switches(has_false)),
+        ("enable-logs-handler", Stricter("false")),
+        ("enable-priority-and-fairness", Stricter("true")),
+        (
+            "advertise-address aggregator-reject-forwarding-redirect audit-log-batch-* audit-log-compress \
+             audit-log-format audit-log-truncate-* audit-log-version audit-webhook-* authorization-webhook-* cert-dir \
+             coordinated-leadership-* cors-allowed-origins debug-socket-path default-not-ready-toleration-seconds \
+             default-unreachable-toleration-seconds delete-collection-workers emulation-forward-compatible \
+             enable-aggregator-routing enable-garbage-collector endpoint-reconciler-type etcd-compaction-interval \
+             etcd-count-metric-poll-period etcd-db-metric-poll-interval etcd-healthcheck-timeout \
+             etcd-readycheck-timeout event-ttl external-hostname goaway-chance http2-max-streams-per-connection \
+             kubelet-preferred-address-types kubelet-timeout kubernetes-service-node-port \
+             lease-reuse-duration-seconds livez-grace-period max-connection-bytes-per-sec \
+             max-mutating-requests-inflight max-requests-inflight min-request-timeout peer-* request-timeout \
+             requestheader-extra-headers-prefix requestheader-group-headers requestheader-uid-headers \
+             requestheader-username-headers runtime-config-emulation-forward-compatible secure-port \
+             service-cluster-ip-range service-node-port-range shutdown-* storage-* \
+             tracing-config-file watch-cache watch-cache-sizes",
+            Harmless,
+        ),
+    ],
+};
+
+pub(crate) static CONTROLLER_MANAGER: Component = Component {
+    flags: &["kube-controller-arg", "kube-controller-manager-arg"],
+    honoured: &["terminated-pod-gc-threshold"],
+    rules: &[
+        (
+            "cluster-signing-duration",
+            Refused("certificates last as long as their request or --certificate-lifetime says"),
+        ),
+        ("cluster-signing-* root-ca-file", Refused(OWN_CA)),
+        ("service-account-private-key-file", Refused(OWN_KEYS)),
+        ("legacy-service-account-token-clean-up-period", Refused("unused token Secrets are not deleted")),
+        (
+            "use-service-account-credentials",
+            Only("false", "the controllers run inside the server, not under RBAC"),
+        ),
+        ("enable-garbage-collector", Only("true", "the garbage collector always runs")),
+        ("controllers", Switches(disables_a_controller)),
+        IN_PROCESS,
+    ],
+};
+
+pub(crate) static SCHEDULER: Component = Component {
+    flags: &["kube-scheduler-arg"],
+    honoured: &[],
+    rules: &[("config", Refused("pods are placed by the default profile, without extenders")), IN_PROCESS],
+};
+
+pub(super) static KUBELET: Component = Component {
+    flags: &["kubelet-arg"],
+    honoured: &[
+        "pod-max-pids",
+        "protect-kernel-defaults",
+        "seccomp-default",
+        "streaming-connection-idle-timeout",
+        "tls-cipher-suites",
+        "tls-min-version",
+    ],
+    rules: &[
+        ("client-ca-file tls-cert-file tls-private-key-file", Refused(OWN_CA)),
+        ("enable-server", Only("true", "the kubelet's port is always served")),
+        ("enable-debugging-handlers", Only("true", "logs, exec, attach and port-forward are always served")),
+        ("enforce-node-allocatable", Switches(|levels| levels.contains("reserved"))),
+        ("anonymous-auth", Stricter("false")),
+        ("authorization-mode", Stricter("Webhook")),
+        ("read-only-port healthz-port", Stricter("0")),
+        ("authentication-token-webhook rotate-certificates rotate-server-certificates", Stricter("true")),
+        ("cloud-config config config-dir", Harmless),
+    ],
+};

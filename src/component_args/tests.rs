@@ -1,0 +1,75 @@
+use super::*;
+use crate::cli::Request;
+use crate::cli::server::SERVER;
+
+fn settings(argument: &str) -> Settings {
+    match Settings::parse_layers(&SERVER, [argument.to_owned()].into_iter(), []) {
+        Ok(Request::Run(settings)) => settings,
+        _ => panic!("{argument}"),
+    }
+}
+
+/// `silent`, `warned` or `refused`.
+fn verdict(component: &Component, text: &str) -> &'static str {
+    let (mut warnings, arg) = (Vec::new(), Arg::parse(component.flags[0], text));
+    let said = component.ignore(&arg, &mut warnings).err().map(|error| error.to_string());
+    assert!(said.iter().chain(&warnings).all(|said| said.contains(&arg.name) && !said.contains("hunter2")));
+    match (said, warnings.len()) {
+        (Some(_), _) => "refused",
+        (None, 0) => "silent",
+        (None, _) => "warned",
+    }
+}
+
+#[test]
+fn what_would_weaken_safety_is_refused_unless_it_is_so_anyway() {
+    for (component, text, expected) in [
+        (&APISERVER, "authorization-mode=RBAC,Node", "silent"),
+        (&APISERVER, "authorization-mode=Node,RBAC,Webhook", "refused"),
+        (&APISERVER, "--Authorization_Config=hunter2", "refused"),
+        (&APISERVER, "client-ca-file hunter2", "refused"),
+        (&APISERVER, "client-ca-file=", "silent"),
+        (&APISERVER, "audit-webhook-config-file=hunter2", "refused"),
+        (&APISERVER, "audit-webhook-mode=batch", "warned"),
+        (&APISERVER, "allow-privileged", "silent"),
+        (&APISERVER, "allow-privileged=0", "refused"),
+        (&APISERVER, "profiling=False", "silent"),
+        (&APISERVER, "profiling=true", "warned"),
+        (&APISERVER, "feature-gates=A=true", "warned"),
+        (&APISERVER, "feature-gates+=A=true,B=false", "refused"),
+        (&APISERVER, "encrytion-provider-config=hunter2", "refused"),
+        (&APISERVER, "insecure-bind-address=hunter2", "warned"),
+        (&CONTROLLER_MANAGER, "bind-address=0.0.0.0", "warned"),
+        (&CONTROLLER_MANAGER, "cluster-signing-kubelet-client-key-file=hunter2", "refused"),
+        (&CONTROLLER_MANAGER, "controllers=*,tokencleaner,-service,-route", "warned"),
+        (&CONTROLLER_MANAGER, "controllers=*,-csrapproving", "refused"),
+        (&SCHEDULER, "config=hunter2", "refused"),
+        (&SCHEDULER, "profiling=false", "silent"),
+    ] {
+        assert_eq!(verdict(component, text), expected, "{text}");
+    }
+}
+
+#[test]
+fn the_kubelet_gets_its_port_settings_and_refuses_what_it_cannot_keep() {
+    let read = |text: &str| KubeletArgs::read(&settings(&format!("--kubelet-arg={text}")), &mut Vec::new());
+    let transport = |text| read(text).unwrap().transport();
+    assert_eq!(transport("streaming-connection-idle-timeout=5m").streaming_idle_timeout.as_secs(), 300);
+    assert_eq!(transport("tls-min-version=VersionTLS13").tls_versions.len(), 1);
+    assert_eq!(transport("tls-cipher-suites=TLS_AES_128_GCM_SHA256").tls_versions.len(), 1);
+    let chacha = transport("tls-cipher-suites=TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305");
+    assert_eq!((chacha.tls_versions.len(), chacha.tls12_cipher_suites.len()), (2, 1));
+    for wrong in
+        ["tls-min-version=1.3", "tls-cipher-suites=NONE", "enable-debugging-handlers=false", "pod_max_pids=9"]
+    {
+        assert!(read(wrong).is_err(), "{wrong}");
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let (file, drop_ins) = (folder.path().join("10.conf"), format!("config-dir={}", folder.path().display()));
+    std::fs::write(&file, "kind: KubeletConfiguration\nmaxPods: 9\n").unwrap();
+    assert!(read(&drop_ins).is_ok());
+    std::fs::write(&file, "\u{feff}podPidsLimit: 9\r\n").unwrap();
+    for text in [drop_ins, format!("config={}", file.display())] {
+        assert!(read(&text).unwrap_err().to_string().contains("sets podPidsLimit"), "{text}");
+    }
+}

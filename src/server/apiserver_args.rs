@@ -1,0 +1,130 @@
+//! `--kube-apiserver-arg`, typed.
+//!
+//! Upstream: `cmd/kube-apiserver/app/options`.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use skiff_apiserver::ApiServer;
+use skiff_apiserver::admission::AdmissionConfig;
+use skiff_apiserver::auth::AuthenticationConfig;
+use skiff_apiserver::storage::EncryptionConfig;
+
+use super::audit::{AuditArgs, AuditLog};
+use crate::cli::Settings;
+use crate::component_args::{APISERVER, ArgError, TlsArgs};
+use crate::serve::Stop;
+
+const FLAG: &str = "kube-apiserver-arg";
+/// How often `encryption-provider-config-automatic-reload` reads the file.
+const RELOAD_PERIOD: Duration = Duration::from_secs(5);
+
+/// The flags of the API server that are honoured.
+#[derive(Default)]
+pub(super) struct ApiServerArgs {
+    pub(super) audit: Option<AuditLog>,
+    /// Of the supervisor's port, which the API shares.
+    pub(super) tls: TlsArgs,
+    enable_admission_plugins: Vec<String>,
+    disable_admission_plugins: Vec<String>,
+    admission_config: Option<PathBuf>,
+    /// Names and values.
+    authentication: Vec<(String, String)>,
+    encryption_config: Option<PathBuf>,
+    reloads_encryption_config: bool,
+}
+
+impl ApiServerArgs {
+    /// Reads them, but not the files that they name; those without effect are added to `warnings`.
+    ///
+    /// # Errors
+    /// The first that is refused or has a bad value.
+    pub(super) fn read(settings: &Settings, warnings: &mut Vec<String>) -> Result<ApiServerArgs, ArgError> {
+        let (mut args, mut audit) = (ApiServerArgs::default(), AuditArgs::default());
+        for arg in APISERVER.args(settings) {
+            let path = || (!arg.value.is_empty()).then(|| PathBuf::from(&arg.value));
+            match arg.name.as_str() {
+                "enable-admission-plugins" => args.enable_admission_plugins.push(arg.value),
+                "disable-admission-plugins" => args.disable_admission_plugins.push(arg.value),
+                "admission-control-config-file" => args.admission_config = path(),
+                "encryption-provider-config" => args.encryption_config = path(),
+                "encryption-provider-config-automatic-reload" => {
+                    args.reloads_encryption_config = arg.bool()?
+                }
+                "bind-address" if arg.value == settings.text("bind-address") => {}
+                name if AuthenticationConfig::knows(name) => args.authentication.push((arg.name, arg.value)),
+                _ if args.tls.take(&arg)? || audit.take(&arg)? => {}
+                _ => APISERVER.ignore(&arg, warnings)?,
+            }
+        }
+        args.audit = audit.log(warnings);
+        Ok(args)
+    }
+
+    /// Reads the files that they name.
+    ///
+    /// # Errors
+    /// A sentence that names the flag.
+    pub(super) fn load(&self) -> Result<skiff_apiserver::Config, String> {
+        let mut config = skiff_apiserver::Config::default();
+        let (enable, disable) = (&self.enable_admission_plugins, &self.disable_admission_plugins);
+        config.admission = AdmissionConfig::from_flags(enable, disable, self.admission_config.as_deref())
+            .map_err(|error| format!("--{FLAG}: {error}"))?;
+        config.authentication = AuthenticationConfig::from_flags(&self.authentication)
+            .map_err(|error| format!("--{FLAG}: {error}"))?;
+        if let Some(path) = &self.encryption_config {
+            config.encryption =
+                parse_encryption_config(path, std::fs::read(path)).map_err(|e| e.to_string())?;
+        }
+        Ok(config)
+    }
+
+    /// The task that applies changes of the EncryptionConfiguration, where that is asked for.
+    pub(super) fn reloader(
+        &self,
+        api: Arc<ApiServer>,
+        mut stop: Stop,
+    ) -> Option<impl Future<Output = ()> + use<>> {
+        let path = self.encryption_config.clone().filter(|_| self.reloads_encryption_config)?;
+        Some(async move {
+            tokio::select! {
+                () = stop.wait() => {}
+                () = reload_encryption_config(&api, &path) => {}
+            }
+        })
+    }
+}
+
+fn parse_encryption_config(
+    path: &Path,
+    read: std::io::Result<Vec<u8>>,
+) -> Result<EncryptionConfig, ArgError> {
+    let parsed = read.map_err(|error| error.to_string());
+    let parsed = parsed.and_then(|text| EncryptionConfig::parse(&text).map_err(|error| error.to_string()));
+    parsed.map_err(|problem| ArgError::Invalid {
+        flag: FLAG,
+        name: "encryption-provider-config".to_owned(),
+        problem: format!("{}: {problem}", path.display()),
+    })
+}
+
+async fn reload_encryption_config(api: &ApiServer, path: &Path) {
+    // The file may have changed since the start, so the first reading counts as a change.
+    let mut seen = None;
+    loop {
+        let read = tokio::fs::read(path).await;
+        let now = Some(read.as_ref().ok().cloned());
+        if now != seen {
+            seen = now;
+            match parse_encryption_config(path, read) {
+                Ok(config) => {
+                    api.set_encryption_config(config);
+                    tracing::info!(file = %path.display(), "the encryption configuration is loaded");
+                }
+                Err(error) => tracing::error!(%error, "the encryption configuration stays as it was"),
+            }
+        }
+        tokio::time::sleep(RELOAD_PERIOD).await;
+    }
+}
