@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 use skiff_test_support::Scratch;
 use skiff_test_support::ports::free_port;
+use skiff_test_support::tools::{Finished, kubectl};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 
@@ -214,4 +215,59 @@ fn an_ended_bootstrap_token_lets_nobody_in_and_changes_nothing() {
     let (well, log) = Process::start(&arguments.collect::<Vec<_>>()).end();
     assert!(!well && log.contains("bootstrap token") && !log.contains("0123456789abcdef"), "{log}");
     assert!(!other.exists());
+}
+
+#[test]
+fn deleting_a_node_frees_its_name_and_an_agent_with_the_token_takes_it_back() {
+    let scratch = Scratch::new("agent");
+    let mut server = Server::start(scratch.path());
+    server.process.wait_for("ready: other servers join");
+    let data = scratch.path().join("server");
+    let token = format!("--token-file={}", server.token.display());
+    let agent =
+        |dir: &str| Process::start(&server.agent(&scratch.path().join(dir), &[&token, "--node-name=a1"]));
+    let until_name_is_taken = |taken: bool| {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            let listed = Command::new(env!("CARGO_BIN_EXE_skiff"))
+                .args(["node", "list", &format!("--server=https://127.0.0.1:{}", server.port)])
+                .arg(format!("--data-dir={}", data.display()))
+                .output();
+            let listed = Finished::from(listed.unwrap()).ok();
+            if listed.lines().any(|line| line.starts_with("a1 ")) == taken {
+                return;
+            }
+            assert!(Instant::now() < deadline, "{listed}");
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    };
+    // Without a container runtime the agent registers no Node, so this does.
+    let node = scratch.path().join("node.json");
+    std::fs::write(&node, r#"{"metadata":{"name":"a1"}}"#).unwrap();
+    let create_and_delete_node = || {
+        let create = ["create", "--raw", "/api/v1/nodes", "-f", node.to_str().unwrap()];
+        for arguments in [&create[..], &["delete", "--raw", "/api/v1/nodes/a1"]] {
+            let config = data.join("server/cred/admin.kubeconfig");
+            Finished::from(
+                Command::new(kubectl()).env("KUBECONFIG", config).args(arguments).output().unwrap(),
+            )
+            .ok();
+        }
+        until_name_is_taken(false);
+    };
+    let join_and_stop = |dir| {
+        let mut process = agent(dir);
+        process.wait_for("the node has joined");
+        until_name_is_taken(true);
+        assert!(process.terminate().0);
+    };
+
+    join_and_stop("first");
+    create_and_delete_node();
+    join_and_stop("first");
+    let (well, log) = agent("reinstalled").end();
+    assert!(!well && log.contains("another password"), "{log}");
+    create_and_delete_node();
+    join_and_stop("reinstalled");
+    agent("first").wait_for("does not confirm that the node's name");
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use skiff_store::pb::etcdserverpb as pb;
+use skiff_store::watch::{WatchSpec, Watcher};
 use skiff_store::{Error, Store, StoreExt};
 
 use pb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -93,6 +94,12 @@ impl Records {
             (rest, Record { value: kv.value, revision: kv.mod_revision })
         });
         Ok(named.collect())
+    }
+
+    /// Watches for deletions below a prefix, from a revision on; 0 for the next one.
+    pub(crate) fn watch_deletions(&self, prefix: &str, start_revision: i64) -> Watcher {
+        let (key, range_end) = (bytes_of(prefix), end_of(prefix));
+        self.store.watch(WatchSpec { key, range_end, start_revision, no_put: true, ..WatchSpec::default() })
     }
 
     /// Makes all changes, or none; answers whether they were made.

@@ -399,6 +399,7 @@ async fn serve_cluster(
     ports.spawn(serve(listener, port, port_stop));
     ports.spawn(upkeep::shared(supervisor.clone(), api.clone(), identity.node.clone(), stop.clone()));
     ports.spawn(upkeep::renewal(supervisor.clone(), stop.clone()));
+    ports.spawn(upkeep::node_names(supervisor.clone(), stop.clone()));
     match data {
         Data::Own(_) => etcdctl::write(&config.layout, pki, &place.client_url())?,
         Data::Borrowed(borrowed) => etcdctl::write(&config.layout, pki, &borrowed.urls().join(","))?,

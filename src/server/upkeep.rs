@@ -39,6 +39,14 @@ pub(super) fn after_nodes(tunnels: Arc<NodeTunnels>, mut stop: Stop, tasks: &mut
     later
 }
 
+/// Frees the names of deleted Nodes.
+pub(super) async fn node_names(supervisor: Arc<Supervisor>, mut stop: Stop) {
+    tokio::select! {
+        () = stop.wait() => {}
+        () = supervisor.free_names_of_deleted_nodes() => {}
+    }
+}
+
 /// Follows what servers share, as this node.
 pub(super) async fn shared(
     supervisor: Arc<Supervisor>,

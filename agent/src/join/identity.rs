@@ -238,6 +238,29 @@ impl Identity {
         Ok(())
     }
 
+    /// Takes the node's name again where the Node was deleted since the last join, as a K3s agent does at each start:
+    /// the kubelet is about to register it, and a free name is anybody's. It ends once a server has answered.
+    pub async fn reclaim_name(self: Arc<Self>) {
+        let path = format!("{}{}", wire::PREFIX, wire::NODE_CLAIM);
+        let mut backoff = Backoff::new(self.options.retry_first, self.options.retry_most);
+        loop {
+            let (servers, tls) = self.trust();
+            let asker = self.asker(&servers);
+            let claimed = match asker.ask(&path, Right::Certificate(tls), Some(Vec::new())).await {
+                Err(JoinError::WrongToken) => asker.ask(&path, Right::Token, Some(Vec::new())).await,
+                claimed => claimed,
+            };
+            match claimed {
+                Ok(_) => return,
+                Err(error) if error.is_temporary() => sleep(backoff.pause()).await,
+                Err(error) => {
+                    tracing::warn!(%error, "the cluster does not confirm that the node's name is this node's");
+                    return;
+                }
+            }
+        }
+    }
+
     /// Asks a server at one of the supervisor's routes; the path that was asked, and the answer.
     pub(crate) async fn ask_supervisor(&self, route: &str) -> Result<(String, Vec<u8>), JoinError> {
         let (servers, tls) = self.trust();

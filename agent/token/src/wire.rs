@@ -10,6 +10,8 @@ pub const PREFIX: &str = "/v1-skiff";
 pub const K3S_PREFIX: &str = "/v1-k3s";
 /// Below [`PREFIX`]: the websocket of a tunnel.
 pub const CONNECT: &str = "/connect";
+/// Below [`PREFIX`]: a POST keeps a name for a node that has its certificates already.
+pub const NODE_CLAIM: &str = "/node-name";
 /// Below [`PREFIX`]: the bundle of authorities that certify clients.
 pub const CLIENT_CA: &str = "/client-ca.crt";
 /// Below [`PREFIX`]: a JSON list of `host:port` of the API servers.

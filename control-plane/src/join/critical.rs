@@ -42,6 +42,11 @@ impl Settings {
         self.0.insert(flag.to_owned(), value.to_owned());
     }
 
+    /// The value of one.
+    pub(crate) fn get(&self, flag: &str) -> Option<&str> {
+        self.0.get(flag).map(String::as_str)
+    }
+
     /// Adds one whose order does not count.
     pub fn set_list(&mut self, flag: &str, values: &[String]) {
         let mut sorted = values.to_vec();

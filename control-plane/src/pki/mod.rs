@@ -283,6 +283,11 @@ impl Pki {
         files::read(&path)?.ok_or_else(|| format!("{} is missing", path.display()))
     }
 
+    /// The names that this server's certificates are made for.
+    pub(crate) fn names(&self) -> Names {
+        self.names.lock().clone()
+    }
+
     /// Signs what a node asks for. Only the key is taken from its request: name,
     /// rights and end are the server's to say.
     ///

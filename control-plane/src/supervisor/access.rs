@@ -1,9 +1,10 @@
 //! Who asks, and whether he may. A handler says what it needs by the type of its
 //! argument: one that asks for [`ServerAccess`] is never called for others.
 
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use axum::extract::FromRequestParts;
+use axum::extract::{ConnectInfo, FromRequestParts};
 use axum::http::header::AUTHORIZATION;
 use axum::http::request::Parts;
 use rustls::pki_types::CertificateDer;
@@ -46,6 +47,8 @@ pub(super) enum Who {
 /// A request of somebody who may what agents may.
 pub(super) struct AgentAccess {
     pub(super) who: Who,
+    /// Where the connection comes from.
+    pub(super) remote: Option<IpAddr>,
     pub(super) supervisor: Arc<Supervisor>,
     _turn: OwnedSemaphorePermit,
 }
@@ -75,7 +78,9 @@ impl FromRequestParts<Arc<Supervisor>> for AgentAccess {
     async fn from_request_parts(parts: &mut Parts, state: &Arc<Supervisor>) -> Result<Self, Refusal> {
         let turn = state.throttle.enter().await?;
         let who = identify(parts, state).await?;
-        Ok(AgentAccess { who, supervisor: state.clone(), _turn: turn })
+        let remote = parts.extensions.get::<ConnectInfo<SocketAddr>>();
+        let remote = remote.map(|ConnectInfo(remote)| remote.ip().to_canonical());
+        Ok(AgentAccess { who, remote, supervisor: state.clone(), _turn: turn })
     }
 }
 

@@ -5,12 +5,14 @@ use std::net::IpAddr;
 use std::time::SystemTime;
 
 use axum::body::Bytes;
-use axum::http::HeaderMap;
 use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use skiff_token::wire;
 
 use super::access::{AgentAccess, Who};
+use super::node_names::{Applicant, Reserved};
+use super::node_password::Holder;
 use super::{PEM, Refusal, authorities, node_password};
 use crate::pki::NodeCertificate;
 
@@ -28,6 +30,8 @@ const K3S_NAME: &str = "k3s-node-name";
 const K3S_PASSWORD: &str = "k3s-node-password";
 const K3S_IP: &str = "k3s-node-ip";
 
+const NO_PASSWORD: &str = "the node's password is missing";
+
 /// The most addresses of a node.
 const MAX_ADDRESSES: usize = 16;
 
@@ -39,29 +43,27 @@ pub(super) async fn sign(
     body: Bytes,
 ) -> Result<Response, Refusal> {
     let supervisor = access.supervisor.clone();
-    let header = |ours: &str, k3s: &str| {
-        let found = headers.get(ours).or_else(|| headers.get(k3s));
-        found.and_then(|value| value.to_str().ok()).map(str::to_owned).filter(|text| !text.is_empty())
-    };
-    let node = header(wire::NODE_NAME, K3S_NAME);
-    // A name counts where it stands in the certificate.
-    let named = matches!(kind, NodeCertificate::ServingKubelet | NodeCertificate::ClientKubelet);
-    let node = match (node, &access.who) {
-        (Some(node), _) => node,
-        (None, Who::Node(node)) => node.clone(),
-        (None, _) if named => return Err(Refusal::bad_request("the node's name is missing")),
-        (None, _) => String::new(),
-    };
+    let mut addresses = addresses(header(&headers, wire::NODE_IP, K3S_IP).as_deref().unwrap_or_default())?;
+    // A name counts where it stands in the certificate, or is the right to it.
+    let named = matches!(kind, NodeCertificate::ServingKubelet | NodeCertificate::ClientKubelet)
+        || matches!(access.who, Who::Node(_));
+    let mut node = String::new();
     if named {
-        check_name(&node)?;
-        let known = matches!(&access.who, Who::Node(name) if *name == node);
-        if !known {
-            let password = header(wire::NODE_PASSWORD, K3S_PASSWORD)
-                .ok_or_else(|| Refusal::bad_request("the node's password is missing"))?;
-            node_password::ensure(&supervisor.records, &node, password).await?;
+        let reserved = Reserved::of(&supervisor).await?;
+        let holder;
+        (node, holder) = authorize(&access, &headers, &reserved).await?;
+        if kind == NodeCertificate::ServingKubelet && holder == Holder::Agent {
+            // Left out, not refused: behind NAT a node may well share an address, and servers verify it by name.
+            let applicant = Applicant { name: &node, remote: access.remote };
+            addresses.retain(|address| {
+                let is_own = reserved.is_own(&applicant, *address);
+                if !is_own {
+                    tracing::warn!(node, %address, "an address that is another's is left out of a node's certificate");
+                }
+                is_own
+            });
         }
     }
-    let addresses = addresses(header(wire::NODE_IP, K3S_IP).as_deref().unwrap_or_default())?;
     let (pki, name) = (supervisor.pki.clone(), node.clone());
     let signed =
         tokio::task::spawn_blocking(move || pki.sign(kind, &body, &name, &addresses, SystemTime::now()));
@@ -70,6 +72,52 @@ pub(super) async fn sign(
         authorities::node_has_moved(supervisor, node);
     }
     Ok(([(CONTENT_TYPE, PEM)], pem).into_response())
+}
+
+/// Keeps a name for a node that has its certificates already.
+pub(super) async fn claim_name(access: AgentAccess, headers: HeaderMap) -> Result<StatusCode, Refusal> {
+    authorize(&access, &headers, &Reserved::of(&access.supervisor).await?).await?;
+    Ok(StatusCode::OK)
+}
+
+fn header(headers: &HeaderMap, ours: &str, k3s: &str) -> Option<String> {
+    let found = headers.get(ours).or_else(|| headers.get(k3s));
+    found.and_then(|value| value.to_str().ok()).map(str::to_owned).filter(|text| !text.is_empty())
+}
+
+/// The name that a request is for, if it is the requester's. A token may take a free name. A certificate counts for its
+/// own name alone, and only with the password: it outlives the node's deletion.
+async fn authorize(
+    access: &AgentAccess,
+    headers: &HeaderMap,
+    reserved: &Reserved,
+) -> Result<(String, Holder), Refusal> {
+    let records = &access.supervisor.records;
+    let name = header(headers, wire::NODE_NAME, K3S_NAME);
+    let password = header(headers, wire::NODE_PASSWORD, K3S_PASSWORD);
+    let (name, password) = match &access.who {
+        Who::Node(own) if name.as_ref().is_some_and(|name| name != own) => {
+            return Err(Refusal::forbidden("header node name does not match auth node name"));
+        }
+        Who::Node(own) => (own.clone(), password.ok_or_else(|| Refusal::forbidden(NO_PASSWORD))?),
+        _ => (
+            name.ok_or_else(|| Refusal::bad_request("the node's name is missing"))?,
+            password.ok_or_else(|| Refusal::bad_request(NO_PASSWORD))?,
+        ),
+    };
+    check_name(&name)?;
+    let applicant = Applicant { name: &name, remote: access.remote };
+    let holder = node_password::verify(records, &name, password.clone()).await?;
+    match holder {
+        Some(Holder::Server) => {}
+        Some(Holder::Agent) => reserved.check_name(&applicant, false)?,
+        None if matches!(access.who, Who::Node(_)) => return Err(node_password::deleted(&name)),
+        None => {
+            reserved.check_name(&applicant, true)?;
+            node_password::ensure(records, &name, password).await?;
+        }
+    }
+    Ok((name, holder.unwrap_or(Holder::Agent)))
 }
 
 /// Reads a node's addresses, separated by commas.

@@ -4,7 +4,7 @@
 //! | who | what |
 //! |---|---|
 //! | anybody | `/ping`, `/cacerts`, `/readyz`, `/livez`, `lineage` |
-//! | an agent, a node, the holder of a bootstrap token | certificates by request, `config`, `apiservers`, `readyz` |
+//! | an agent, a node, the holder of a bootstrap token | certificates by request, `node-name`, `config`, `apiservers`, `readyz` |
 //! | a node, by its certificate | `connect`: its tunnel to this server |
 //! | a server, an administrator | `nodes`, `server-bootstrap`, `members`, `token`, `tokens`, `cert/cacerts`, `encrypt`, `/metrics`, `/db/info`, `/db/snapshot` |
 //! | an administrator, by his certificate | CONNECT to a port of a node |
@@ -20,6 +20,7 @@ mod body;
 mod certificates;
 mod encryption;
 mod members;
+mod node_names;
 pub(crate) mod node_password;
 mod nodes;
 mod refusal;
@@ -164,6 +165,7 @@ impl Supervisor {
             .route(wire::CONFIG, get(config))
             .route(wire::API_SERVERS, get(api_servers))
             .route(wire::CONNECT, get(nodes::connect))
+            .route(wire::NODE_CLAIM, post(certificates::claim_name))
             .route("/nodes", get(nodes::list))
             .route("/nodes/{name}", delete(nodes::remove))
             .route("/client-ca.crt", get(client_authority))

@@ -1,19 +1,26 @@
 //! Keeps a node's name for the node that had it first: the hash of its password
-//! stands in the datastore until the node is deleted.
+//! stands in the datastore until the node is deleted. K3s: `pkg/nodepassword`.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use skiff_store::Error;
+use skiff_store::watch::WatchItem;
+use skiff_token::wire::Refused;
 use std::sync::LazyLock;
+use std::time::Duration;
 use tokio::sync::Semaphore;
 
 use super::{Refusal, Supervisor};
-use crate::records::{Change, Records};
+use crate::records::{Change, Record, Records};
 use crate::token::random;
 
 /// Where the hashes stand, by the nodes' names.
 const PREFIX: &str = "/skiff/node-password/";
+/// Where the API server stores Nodes.
+const NODES: &str = "/registry/minions/";
+/// Between two attempts to watch them.
+const WATCH_PAUSE: Duration = Duration::from_secs(1);
 /// scrypt's cost for new ones: 16 MiB and about 50 ms.
 const LOG_N: u8 = 14;
 /// The highest cost that is paid for a stored one.
@@ -65,28 +72,98 @@ impl Supervisor {
         let put = Change::Put(key, Stored::encode(password, true).await?);
         self.records.change(&[unchanged, put]).await.map(drop).map_err(|e| Refusal::of_store(&e))
     }
+
+    /// Frees the name of each Node that is deleted, for as long as it is polled. Every server does.
+    pub async fn free_names_of_deleted_nodes(&self) {
+        // The first revision that is not handled yet; 0 for the next one.
+        let mut next = 0;
+        loop {
+            if let Err(error) = self.follow_deletions(&mut next).await {
+                tracing::debug!(%error, "cannot watch for deleted Nodes; trying again");
+            }
+            tokio::time::sleep(WATCH_PAUSE).await;
+        }
+    }
+
+    async fn follow_deletions(&self, next: &mut i64) -> Result<(), Error> {
+        let mut watcher = self.records.watch_deletions(NODES, *next);
+        while let Some(item) = watcher.next().await {
+            match item {
+                WatchItem::Events { revision, events } => {
+                    for deleted in events.iter().filter_map(|event| event.kv.as_ref()) {
+                        *next = deleted.mod_revision;
+                        if let Some(node) = String::from_utf8_lossy(&deleted.key).strip_prefix(NODES) {
+                            forget_before(&self.records, node, deleted.mod_revision).await?;
+                        }
+                    }
+                    *next = revision + 1;
+                }
+                WatchItem::Compacted { compact_revision } => *next = compact_revision,
+                WatchItem::Closed(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Frees a name, unless it was taken after this revision: a server may learn of a deletion late.
+async fn forget_before(records: &Records, node: &str, revision: i64) -> Result<(), Error> {
+    let key = format!("{PREFIX}{node}");
+    if let Some(record) = records.get(&key).await?.filter(|record| record.revision < revision)
+        && records.change(&[Change::DeleteAt(key, record.revision)]).await?
+    {
+        tracing::info!(node, "the name of a deleted Node is free again");
+    }
+    Ok(())
+}
+
+/// Who has a name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Holder {
+    Agent,
+    /// A server's own node.
+    Server,
+}
+
+/// Compares a password with that of the node that has the name; none where the name is free.
+pub(super) async fn verify(
+    records: &Records,
+    node: &str,
+    password: String,
+) -> Result<Option<Holder>, Refusal> {
+    if password.len() > MAX_LENGTH {
+        return Err(Refusal::bad_request("the node's password is too long"));
+    }
+    match records.get(&format!("{PREFIX}{node}")).await.map_err(|e| Refusal::of_store(&e))? {
+        Some(found) => compare(node, &found, password).await.map(Some),
+        None => Ok(None),
+    }
+}
+
+/// What a node is told that shows its certificate after its name was freed. An agent tries its token then.
+pub(super) fn deleted(node: &str) -> Refusal {
+    Refusal::unauthorized(
+        Refused::Token,
+        &format!("the node {node} was deleted; it needs a token to join again"),
+    )
 }
 
 /// Makes sure that the name is this node's: takes it, or compares.
 pub(super) async fn ensure(records: &Records, node: &str, password: String) -> Result<(), Refusal> {
-    if password.len() > MAX_LENGTH {
-        return Err(Refusal::bad_request("the node's password is too long"));
+    if verify(records, node, password.clone()).await?.is_some() {
+        return Ok(());
     }
-    let key = format!("{PREFIX}{node}");
-    let read = async || records.get(&key).await.map_err(|e| Refusal::of_store(&e));
-    let found = match read().await? {
-        Some(record) => record,
-        None => {
-            let create = Change::Create(key.clone(), Stored::encode(password.clone(), false).await?);
-            if records.change(&[create]).await.map_err(|e| Refusal::of_store(&e))? {
-                return Ok(());
-            }
-            // Another one took the name meanwhile; or it was freed again.
-            read()
-                .await?
-                .ok_or_else(|| Refusal::unavailable("the node's name is being changed; try again"))?
-        }
-    };
+    let create = Change::Create(format!("{PREFIX}{node}"), Stored::encode(password.clone(), false).await?);
+    // Another one may have taken the name meanwhile, and it may have been freed again.
+    if records.change(&[create]).await.map_err(|e| Refusal::of_store(&e))?
+        || verify(records, node, password).await?.is_some()
+    {
+        return Ok(());
+    }
+    Err(Refusal::unavailable("the node's name is being changed; try again"))
+}
+
+async fn compare(node: &str, found: &Record, password: String) -> Result<Holder, Refusal> {
     let stored: Stored = serde_json::from_slice(&found.value)
         .map_err(|e| Refusal::internal(format!("the password of node {node} is damaged: {e}")))?;
     if stored.version != 1 || stored.log_n > MAX_LOG_N {
@@ -95,7 +172,7 @@ pub(super) async fn ensure(records: &Records, node: &str, password: String) -> R
     let computed = hash(password, stored.salt, stored.log_n).await?;
     // Of hashes of hashes an early end of the comparison tells nothing.
     match Sha256::digest(computed) == Sha256::digest(stored.hash) {
-        true => Ok(()),
+        true => Ok(if stored.server { Holder::Server } else { Holder::Agent }),
         false => Err(Refusal::node_password(format!(
             "the node {node} is known with another password: choose another --node-name, or free the name \
              with `skiff node delete {node}` on a server"

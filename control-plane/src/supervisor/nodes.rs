@@ -1,10 +1,10 @@
 //! Nodes: their tunnels to this server, connections to what listens on them, and their names.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::time::{Duration, SystemTime};
 
 use axum::body::Body;
-use axum::extract::{ConnectInfo, Path, Request};
+use axum::extract::{Path, Request};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use hyper::upgrade::{OnUpgrade, Upgraded};
@@ -42,12 +42,7 @@ pub(super) async fn connect(access: AgentAccess, mut request: Request) -> Result
         return Err(Refusal::forbidden("a tunnel needs the certificate of a node"));
     };
     let tunnels = access.supervisor.tunnels.clone();
-    let remote = request.extensions().get::<ConnectInfo<SocketAddr>>();
-    let node = Node {
-        name: name.clone(),
-        addresses: addresses(request.headers())?,
-        remote: remote.map(|ConnectInfo(remote)| remote.ip().to_canonical()),
-    };
+    let node = Node { name: name.clone(), addresses: addresses(request.headers())?, remote: access.remote };
     let response = match respond(request.headers()) {
         Ok(response) => response,
         Err((status, text)) => return Err(Refusal::new(status, text)),

@@ -35,6 +35,7 @@ async fn supervisor_of(dir: &Path, cluster: Option<Arc<dyn Cluster>>) -> Arc<Sup
     let secrets = Arc::new(SharedSecrets::new(records.clone(), established.key, established.secrets));
     let mut settings = Settings::default();
     settings.set("cluster-domain", "cluster.local");
+    settings.set("service-cidr", "10.43.0.0/16");
     Supervisor::new(layout, pki, records, secrets, cluster, settings, "0", true)
 }
 
@@ -207,12 +208,26 @@ async fn a_nodes_name_is_its_own() {
     ] {
         assert_eq!(sign(path, Some(NODE), &wrong).await.0, StatusCode::BAD_REQUEST, "{wrong:?}");
     }
-    // By its certificate a node needs no password for its own name, and gets no other.
-    for (name, expected) in [("n1", 200), ("n3", 400)] {
-        let mut request = request("POST", path, None, &[("skiff-node-name", name)], csr.clone());
+    // By its certificate a node needs its password too, and gets no other name, not even a free one.
+    for (name, password, expected) in
+        [("n1", "mine", 200), ("n1", "", 403), ("n1", "x", 403), ("n3", "mine", 403)]
+    {
+        let headers = [("skiff-node-name", name), ("skiff-node-password", password)];
+        let mut request = request("POST", path, None, &headers, csr.clone());
         request.extensions_mut().insert(ClientCertificate(certificate.clone()));
-        assert_eq!(ask(&router, request).await.0.as_u16(), expected, "{name}");
+        assert_eq!(ask(&router, request).await.0.as_u16(), expected, "{name} {password}");
     }
+    // A name that is refused is not taken either.
+    let service = [("skiff-node-name", "kubernetes.default.svc"), ("skiff-node-password", "x")];
+    assert_eq!(sign("/v1-skiff/serving-kubelet.crt", Some(NODE), &service).await.0, StatusCode::FORBIDDEN);
+    assert_eq!(node_password::names(&supervisor.records).await.unwrap(), ["n1"]);
+
+    announce(&supervisor.records, "s2", "s2", 0, "10.0.0.9:6443", Role::All).await.unwrap();
+    let greedy = [named[0], named[1], ("skiff-node-ip", "10.0.0.1,10.0.0.9,10.43.0.1")];
+    let (_, pem) = sign("/v1-skiff/serving-kubelet.crt", Some(NODE), &greedy).await;
+    let mut names = crate::pki::Facts::all(pem.as_bytes()).unwrap().remove(0).names;
+    names.sort();
+    assert_eq!(names, ["10.0.0.1", "127.0.0.1", "localhost", "n1"]);
 }
 
 #[tokio::test]
@@ -226,7 +241,19 @@ async fn a_nodes_name_is_free_again_when_the_node_is_deleted() {
         let named = [("skiff-node-name", "n1"), ("skiff-node-password", password)];
         ask(&router, request("POST", "/v1-skiff/client-kubelet.crt", Some(NODE), &named, csr.clone())).await
     };
-    assert_eq!(join("first").await.0, StatusCode::OK);
+    let old = CertificateDer::from_pem_slice(join("first").await.1.as_bytes()).unwrap();
+    let renewals = async || {
+        let mut codes = Vec::new();
+        for (path, _) in certificates::ROUTES {
+            let named = [("skiff-node-name", "n1"), ("skiff-node-password", "first")];
+            let mut request = request("POST", &format!("/v1-skiff{path}"), None, &named, csr.clone());
+            request.extensions_mut().insert(ClientCertificate(old.clone()));
+            codes.push(ask(&router, request).await.0.as_u16());
+        }
+        codes.dedup();
+        codes
+    };
+    assert_eq!(renewals().await, [200]);
     let (status, text) = join("second").await;
     assert!(status == StatusCode::FORBIDDEN && text.contains("skiff node delete n1"), "{text}");
     let delete = |user| request("DELETE", "/v1-skiff/nodes/n1", Some(user), &[], vec![]);
@@ -235,7 +262,9 @@ async fn a_nodes_name_is_free_again_when_the_node_is_deleted() {
     assert_eq!(nodes, r#"[{"name":"n1","connected_seconds":null,"addresses":[]}]"#);
     assert_eq!(ask(&router, delete(SERVER)).await.0, StatusCode::NO_CONTENT);
     assert_eq!(ask(&router, delete(SERVER)).await.0, StatusCode::NOT_FOUND);
+    assert_eq!(renewals().await, [401], "the certificate of a deleted node");
     assert_eq!(join("second").await.0, StatusCode::OK);
+    assert_eq!(renewals().await, [403], "the same when the name is another's");
     assert_eq!(join("first").await.0, StatusCode::FORBIDDEN);
 }
 
