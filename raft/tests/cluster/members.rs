@@ -222,7 +222,9 @@ async fn the_strict_check_wants_a_quorum_that_has_been_connected_for_a_while() {
     let mut cluster = Cluster::start(3).await;
     cluster.published().await;
     let leader = cluster.leader().await;
-    let url = || vec!["http://10.9.9.9:1".to_owned()];
+    // An id follows from the URL and the second, and is never used again.
+    let port = std::sync::atomic::AtomicU16::new(1);
+    let url = || vec![format!("http://10.9.9.9:{}", port.fetch_add(1, std::sync::atomic::Ordering::Relaxed))];
     let (learner, _) = once_healthy(async || cluster.node(leader).add(url(), true).await).await.unwrap();
     assert!(begun.elapsed().as_secs() >= 5, "a learner was added after {:?}", begun.elapsed());
     cluster.node(leader).remove(learner.id).await.unwrap();
