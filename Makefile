@@ -23,7 +23,7 @@ WITH_ROCKSDB := scripts/with-rocksdb.sh
 # Hosts made of namespaces need root, and that of a user namespace is enough.
 AS_ROOT = $(if $(filter 0,$(shell id -u)),,env PATH="$$PATH:/usr/sbin:/sbin" unshare --map-root-user --net --mount)
 
-.PHONY: help run server etcd quick build pgo static test soak test-build consistency simulate bench-node verify fix
+.PHONY: help run server etcd quick build pgo static test soak fuzz test-build consistency simulate bench-node verify fix
 .PHONY: rocksdb runtime mysql deps deps-test env
 
 help: ## Lists the targets.
@@ -66,6 +66,9 @@ consistency: quick ## Checks the store under faults for a minute, and prints the
 simulate: rocksdb ## Runs new seeds of simulated members for MINUTES (10).
 	CARGO_PROFILE_RELEASE_LTO=off SKIFF_SIM_MINUTES=$(or $(MINUTES),10) cargo test $(CARGO_FLAGS) --release -p skiff-raft --test simulation -- \
 		--ignored --nocapture soak
+
+fuzz: ## Fuzzes the decoders; ARGS="yaml 60" picks a target and its seconds.
+	scripts/fuzz.sh $(ARGS)
 
 bench-node: quick runtime ## Measures the node; ARGS="--kubelet PATH" sets upstream's beside it.
 	$(WITH_ROCKSDB) cargo run $(CARGO_FLAGS) -p skiff-testbed --bin bench-node -- --skiff $(CARGO_TARGET_DIR)/quick/skiff $(ARGS)

@@ -1,8 +1,9 @@
 //! Parsed text before anything is known of its kind: fields may be there twice.
 
-use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
+use crate::json::Metered;
+use crate::limits::{LimitError, Meter};
+use serde::de::{Deserialize, DeserializeSeed, Deserializer};
 use serde_json::{Map, Number, Value};
-use std::fmt;
 
 /// A value.
 #[derive(Clone, Debug)]
@@ -36,6 +37,26 @@ impl Node {
         }
     }
 
+    /// Counts it on a meter, as lying within `depth` other values.
+    pub fn measure(&self, meter: &Meter, depth: usize) -> Result<(), LimitError> {
+        match self {
+            Node::Null | Node::Bool(_) => meter.add(1, 0),
+            Node::Number(number) => meter.number(number),
+            Node::String(text) => meter.add(1, text.len()),
+            Node::List(items) => {
+                meter.open(depth)?;
+                items.iter().try_for_each(|item| item.measure(meter, depth + 1))
+            }
+            Node::Object(fields) => {
+                meter.open(depth)?;
+                fields.iter().try_for_each(|(key, node)| {
+                    meter.key(key)?;
+                    node.measure(meter, depth + 1)
+                })
+            }
+        }
+    }
+
     /// A field that is a text.
     pub fn text(&self, name: &str) -> &str {
         let Node::Object(fields) = self else { return "" };
@@ -61,62 +82,9 @@ impl From<Value> for Node {
     }
 }
 
+/// Within the limits of one object.
 impl<'de> Deserialize<'de> for Node {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(Nodes)
-    }
-}
-
-struct Nodes;
-
-impl<'de> Visitor<'de> for Nodes {
-    type Value = Node;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("any JSON value")
-    }
-
-    fn visit_unit<E>(self) -> Result<Node, E> {
-        Ok(Node::Null)
-    }
-
-    fn visit_bool<E>(self, value: bool) -> Result<Node, E> {
-        Ok(Node::Bool(value))
-    }
-
-    fn visit_i64<E>(self, value: i64) -> Result<Node, E> {
-        Ok(Node::Number(value.into()))
-    }
-
-    fn visit_u64<E>(self, value: u64) -> Result<Node, E> {
-        Ok(Node::Number(value.into()))
-    }
-
-    fn visit_f64<E>(self, value: f64) -> Result<Node, E> {
-        Ok(Number::from_f64(value).map_or(Node::Null, Node::Number))
-    }
-
-    fn visit_str<E>(self, value: &str) -> Result<Node, E> {
-        Ok(Node::String(value.into()))
-    }
-
-    fn visit_string<E>(self, value: String) -> Result<Node, E> {
-        Ok(Node::String(value))
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Node, A::Error> {
-        let mut list = Vec::new();
-        while let Some(item) = items.next_element()? {
-            list.push(item);
-        }
-        Ok(Node::List(list))
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Node, A::Error> {
-        let mut object = Vec::new();
-        while let Some(field) = fields.next_entry()? {
-            object.push(field);
-        }
-        Ok(Node::Object(object))
+        Metered { meter: &Meter::object(), depth: 0 }.deserialize(deserializer)
     }
 }

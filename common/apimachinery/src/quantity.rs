@@ -71,7 +71,7 @@ impl<'a> Parts<'a> {
     /// Whether upstream keeps the text: it takes a short path and finds it good enough.
     fn kept(&self) -> bool {
         let digits = self.whole.len().max(1) + self.fraction.len();
-        let scale = self.exponent - self.fraction.len() as i32;
+        let scale = i64::from(self.exponent) - self.fraction.len() as i64;
         let first = self.whole.bytes().next();
         self.notation != Notation::Binary
             && digits <= 18
@@ -96,7 +96,7 @@ impl<'a> Parts<'a> {
             _ if number == 0 => 0,
             (true, power) => number.checked_mul(power?)?,
             // Who asks for some gets some.
-            (false, power) => power.map_or(1, |power| (number + power - 1) / power),
+            (false, power) => power.map_or(1, |power| (number - 1) / power + 1),
         };
         let most = if self.notation == Notation::Binary { i128::from(i64::MAX) * NANO } else { i128::MAX };
         Some(if self.negative { -nanos.min(most) } else { nanos.min(most) })
@@ -159,7 +159,7 @@ impl fmt::Display for Quantity {
             return f.write_str("0");
         }
         // A fraction, or less than the smallest suffix, would be rounded.
-        if notation == Notation::Binary && nanos % NANO == 0 && nanos.abs() >= 1024 * NANO {
+        if notation == Notation::Binary && nanos % NANO == 0 && nanos.unsigned_abs() >= 1024 * NANO as u128 {
             let (mut number, mut times) = (nanos / NANO, 0);
             while number % 1024 == 0 && times < BINARY.len() {
                 (number, times) = (number / 1024, times + 1);

@@ -4,16 +4,12 @@
 //! Upstream: `sigs.k8s.io/yaml`.
 
 use crate::document::Node;
+use crate::limits::{self, LimitError, Meter};
 use serde_json::Number;
 use std::collections::HashMap;
 use std::str::Chars;
-use yaml_rust2::parser::{Event, Parser};
+use yaml_rust2::parser::{Event, Parser, Tag};
 use yaml_rust2::scanner::{Marker, ScanError, TScalarStyle};
-
-/// How deep values nest; the same as in JSON.
-const DEPTH_MAX: usize = 127;
-/// How many values aliases may stand for: a short text could else fill the memory.
-const ALIASED_MAX: usize = 100_000;
 
 /// Why a text is not YAML.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -28,34 +24,42 @@ pub type Read = (Node, Option<String>);
 
 /// Reads the first document of a text.
 pub fn parse(text: &str) -> Result<Read, YamlError> {
-    Ok(Reader::new(text).document()?.unwrap_or((Node::Null, None)))
+    Ok(Reader::new(text, limits::BYTES)?.document()?.unwrap_or((Node::Null, None)))
 }
 
 /// Reads all documents of a text.
 pub fn parse_all(text: &str) -> Result<Vec<Read>, YamlError> {
-    let mut reader = Reader::new(text);
+    let mut reader = Reader::new(text, limits::FILE_BYTES)?;
     std::iter::from_fn(|| reader.document().transpose()).collect()
 }
 
 struct Reader<'a> {
     parser: Parser<Chars<'a>>,
     anchors: HashMap<usize, Node>,
-    aliased: usize,
+    /// Counts the document that is being read, with its aliases expanded.
+    document: Meter,
+    /// Counts all documents, and the copies that anchors keep.
+    file: Meter,
     duplicates: Vec<String>,
 }
 
 impl<'a> Reader<'a> {
-    fn new(text: &'a str) -> Reader<'a> {
-        Reader {
+    fn new(text: &'a str, max_bytes: usize) -> Result<Reader<'a>, YamlError> {
+        if text.len() > max_bytes {
+            return Err(YamlError { line: 1, problem: LimitError::Bytes(max_bytes).to_string() });
+        }
+        Ok(Reader {
             parser: Parser::new_from_str(text.strip_prefix('\u{feff}').unwrap_or(text)),
             anchors: HashMap::new(),
-            aliased: 0,
+            document: Meter::object(),
+            file: Meter::envelope(),
             duplicates: Vec::new(),
-        }
+        })
     }
 
     /// The next document; `None` after the last.
     fn document(&mut self) -> Result<Option<Read>, YamlError> {
+        self.document = Meter::object();
         let node = loop {
             match self.next()? {
                 (Event::StreamEnd, _) => return Ok(None),
@@ -73,33 +77,67 @@ impl<'a> Reader<'a> {
         self.parser.next_token().map_err(|error: ScanError| at(error.marker(), error.info()))
     }
 
+    fn count(
+        &self,
+        marker: &Marker,
+        count: impl Fn(&Meter) -> Result<(), LimitError>,
+    ) -> Result<(), YamlError> {
+        count(&self.document).and_then(|()| count(&self.file)).map_err(|error| at(marker, &error.to_string()))
+    }
+
     fn node(&mut self, (event, marker): (Event, Marker), depth: usize) -> Result<Node, YamlError> {
-        if depth > DEPTH_MAX {
-            return Err(at(&marker, "exceeded max depth"));
-        }
         let (node, anchor) = match event {
             Event::Scalar(text, style, anchor, tag) => {
-                let plain = style == TScalarStyle::Plain && tag.is_none_or(|tag| tag.suffix != "str");
-                (if plain { resolve(text) } else { Node::String(text) }, anchor)
+                let node = scalar(text, style, tag);
+                self.count(&marker, |meter| node.measure(meter, depth))?;
+                (node, anchor)
             }
-            Event::SequenceStart(anchor, _) => (self.list(depth)?, anchor),
-            Event::MappingStart(anchor, _) => (self.object(depth)?, anchor),
-            Event::Alias(anchor) => return self.alias(anchor, &marker),
+            Event::SequenceStart(anchor, _) => {
+                self.count(&marker, |meter| meter.open(depth))?;
+                (self.list(depth)?, anchor)
+            }
+            Event::MappingStart(anchor, _) => {
+                self.count(&marker, |meter| meter.open(depth))?;
+                (self.object(depth)?, anchor)
+            }
+            Event::Alias(anchor) => return self.alias(anchor, &marker, depth),
             _ => return Err(at(&marker, "did not find expected node content")),
         };
-        if anchor != 0 {
-            self.anchors.insert(anchor, node.clone());
-        }
+        self.anchor(anchor, &node, &marker)?;
         Ok(node)
     }
 
-    fn alias(&mut self, anchor: usize, marker: &Marker) -> Result<Node, YamlError> {
+    /// Keeps a copy for aliases, where the node has an anchor.
+    fn anchor(&mut self, anchor: usize, node: &Node, marker: &Marker) -> Result<(), YamlError> {
+        if anchor != 0 {
+            node.measure(&self.file, 0).map_err(|error| excessive(marker, error))?;
+            self.anchors.insert(anchor, node.clone());
+        }
+        Ok(())
+    }
+
+    /// An alias counts as everything that it stands for, at the depth where it stands.
+    fn alias(&self, anchor: usize, marker: &Marker, depth: usize) -> Result<Node, YamlError> {
         let node = self.anchors.get(&anchor).ok_or_else(|| at(marker, "anchor value contains itself"))?;
-        self.aliased += count(node);
-        if self.aliased > ALIASED_MAX {
-            return Err(at(marker, "document contains excessive aliasing"));
+        for meter in [&self.document, &self.file] {
+            node.measure(meter, depth).map_err(|error| excessive(marker, error))?;
         }
         Ok(node.clone())
+    }
+
+    fn key(&mut self, event: Event, marker: &Marker) -> Result<String, YamlError> {
+        let node = match event {
+            Event::Scalar(text, style, anchor, tag) => {
+                let node = scalar(text, style, tag);
+                self.anchor(anchor, &node, marker)?;
+                Some(node)
+            }
+            Event::Alias(anchor) => self.anchors.get(&anchor).cloned(),
+            _ => None,
+        };
+        let key = node.and_then(key).ok_or_else(|| at(marker, "invalid map key"))?;
+        self.count(marker, |meter| meter.key(&key))?;
+        Ok(key)
     }
 
     fn list(&mut self, depth: usize) -> Result<Node, YamlError> {
@@ -122,14 +160,16 @@ impl<'a> Reader<'a> {
             if event == Event::MappingEnd {
                 break;
             }
-            let key =
-                key(self.node((event, marker), depth + 1)?).ok_or_else(|| at(&marker, "invalid map key"))?;
+            let key = self.key(event, &marker)?;
             let value = self.next()?;
             let value = self.node(value, depth + 1)?;
             match places.get(&key) {
                 _ if merge => merged.push(value),
                 Some(place) => {
-                    self.duplicates.push(format!("  line {}: key {key:?} already set in map", marker.line()));
+                    if self.duplicates.len() < limits::CAUSES {
+                        let (line, key) = (marker.line(), limits::quoted(&key));
+                        self.duplicates.push(format!("  line {line}: key {key:?} already set in map"));
+                    }
                     fields[*place].1 = value;
                 }
                 None => {
@@ -158,12 +198,13 @@ fn sources(node: Node) -> Vec<Vec<(String, Node)>> {
     }
 }
 
-fn count(node: &Node) -> usize {
-    match node {
-        Node::List(items) => 1 + items.iter().map(count).sum::<usize>(),
-        Node::Object(fields) => 1 + fields.iter().map(|(_, node)| count(node)).sum::<usize>(),
-        _ => 1,
-    }
+fn scalar(text: String, style: TScalarStyle, tag: Option<Tag>) -> Node {
+    let plain = style == TScalarStyle::Plain && tag.is_none_or(|tag| tag.suffix != "str");
+    if plain { resolve(text) } else { Node::String(text) }
+}
+
+fn excessive(marker: &Marker, error: LimitError) -> YamlError {
+    at(marker, &format!("document contains excessive aliasing: {error}"))
 }
 
 fn key(node: Node) -> Option<String> {
@@ -219,5 +260,5 @@ fn number(text: &str) -> Option<Number> {
 }
 
 fn at(marker: &Marker, problem: &str) -> YamlError {
-    YamlError { line: marker.line(), problem: problem.to_owned() }
+    YamlError { line: marker.line(), problem: limits::quoted(problem) }
 }

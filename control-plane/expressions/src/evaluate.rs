@@ -10,6 +10,10 @@ use crate::scope::{Scope, VARIABLES};
 use crate::syntax::{Each, Kind, Node, Operator, What};
 use crate::value::{Key, Value, compare, equal, field, is_in};
 
+/// What making a list and a map costs besides its elements, as upstream counts it.
+const LIST_COST: usize = 10;
+const MAP_COST: usize = 30;
+
 type Outcome<'a> = Result<Value<'a>, Fault>;
 
 /// The value of an expression.
@@ -27,6 +31,18 @@ struct Run<'s, 'a> {
 impl<'a> Run<'_, 'a> {
     fn value(&mut self, node: &'a Node) -> Outcome<'a> {
         self.budget.pay(1)?;
+        let value = self.evaluate(node)?;
+        match (&node.kind, &value) {
+            (Kind::List(_) | Kind::Map(_) | Kind::Each(_) | Kind::Opt { .. }, _)
+            | (Kind::Call { .. }, Value::Optional(_)) => value.check_depth(0, self.budget)?,
+            // A field of the format `byte` is decoded each time.
+            (Kind::Select { .. } | Kind::Index { .. }, _) => self.budget.pay(value.decoded_bytes() / 8)?,
+            _ => {}
+        }
+        Ok(value)
+    }
+
+    fn evaluate(&mut self, node: &'a Node) -> Outcome<'a> {
         match &node.kind {
             Kind::Literal(value) => Ok(value.clone()),
             Kind::Name(name) => self.name(name),
@@ -71,6 +87,7 @@ impl<'a> Run<'_, 'a> {
     }
 
     fn name(&self, name: &str) -> Outcome<'a> {
+        self.budget.pay(name.len() / 64)?;
         let bound = self.bound.iter().rev().find(|(known, _)| *known == name).map(|(_, value)| value);
         let known = bound.or_else(|| self.scope.get(name)).cloned();
         known.ok_or_else(|| Fault::new(format!("no such attribute(s): {name}")))
@@ -88,6 +105,7 @@ impl<'a> Run<'_, 'a> {
     }
 
     fn field_in(&self, of: &Value<'a>, name: &str) -> Result<Option<Value<'a>>, Fault> {
+        self.budget.pay(name.len() / 64)?;
         match of {
             Value::Json(json, schema) if json.is_object() => Ok(field(json, *schema, name)),
             Value::Map(entries) => Ok(entries.get(&Key::Text(String::from(name).into())).cloned()),
@@ -119,7 +137,9 @@ impl<'a> Run<'_, 'a> {
     }
 
     fn has(&mut self, of: &'a Node, name: &str) -> Outcome<'a> {
-        self.field_of(of, name).map(|found| Value::Bool(found.is_some()))
+        let found = self.field_of(of, name)?;
+        self.budget.pay(found.as_ref().map_or(0, Value::decoded_bytes) / 8)?;
+        Ok(Value::Bool(found.is_some()))
     }
 
     fn index(&mut self, of: &'a Node, index: &'a Node, optional: bool) -> Outcome<'a> {
@@ -141,6 +161,7 @@ impl<'a> Run<'_, 'a> {
     }
 
     fn element(&self, of: &Value<'a>, index: &Value<'a>) -> Result<Option<Value<'a>>, Fault> {
+        self.budget.pay(index.weight())?;
         let key = index.key().ok_or_else(Fault::no_overload)?;
         if of.type_name() == "map" {
             return Ok(of.get(&key));
@@ -162,7 +183,15 @@ impl<'a> Run<'_, 'a> {
         for argument in arguments {
             values.push(self.value(argument)?);
         }
-        body(&values, self.budget)
+        // Any function may read or copy the texts that it is given.
+        self.budget.pay(values.iter().map(Value::weight).sum())?;
+        let made = body(&values, self.budget)?;
+        if let Value::List(elements) = &made
+            && Arc::strong_count(elements) == 1
+        {
+            self.budget.pay_list(elements.len())?;
+        }
+        Ok(made)
     }
 
     fn negate(&mut self, of: &'a Node) -> Outcome<'a> {
@@ -203,6 +232,7 @@ impl<'a> Run<'_, 'a> {
     }
 
     fn list(&mut self, elements: &'a [(bool, Node)]) -> Outcome<'a> {
+        self.budget.pay(LIST_COST)?;
         let mut values = Vec::with_capacity(elements.len());
         for (optional, element) in elements {
             values.extend(present(*optional, self.value(element)?)?);
@@ -211,9 +241,12 @@ impl<'a> Run<'_, 'a> {
     }
 
     fn map(&mut self, entries: &'a [(bool, Node, Node)]) -> Outcome<'a> {
+        self.budget.pay(MAP_COST)?;
         let mut map = BTreeMap::new();
         for (optional, key, value) in entries {
-            let key = self.value(key)?.key().ok_or_else(|| Fault::new("unsupported key type"))?;
+            let key = self.value(key)?;
+            self.budget.pay(key.weight())?;
+            let key = key.key().ok_or_else(|| Fault::new("unsupported key type"))?;
             if let Some(value) = present(*optional, self.value(value)?)?
                 && map.insert(key, value).is_some()
             {
@@ -249,6 +282,9 @@ impl<'a> Run<'_, 'a> {
         let (pairs, is_map) = self.pairs(&each.over)?;
         // With one name a map is the list of its keys.
         let keys_only = each.key.is_none() && is_map;
+        if matches!(each.what, What::Map | What::Entries) {
+            self.budget.pay(MAP_COST)?;
+        }
         let mut sum = Sum::new(each.what);
         for (key, value) in pairs {
             self.budget.pay(1)?;
@@ -263,7 +299,7 @@ impl<'a> Run<'_, 'a> {
                 continue;
             }
             let made = self.with(&names, &each.body);
-            if sum.add(key, item, made)? {
+            if sum.add(key, item, made, self.budget)? {
                 break;
             }
         }
@@ -297,7 +333,13 @@ impl<'a> Sum<'a> {
     }
 
     /// Takes what came of an element; answers whether the others do not matter any more.
-    fn add(&mut self, key: Value<'a>, item: Value<'a>, made: Outcome<'a>) -> Result<bool, Fault> {
+    fn add(
+        &mut self,
+        key: Value<'a>,
+        item: Value<'a>,
+        made: Outcome<'a>,
+        budget: &Budget,
+    ) -> Result<bool, Fault> {
         let decides = match self.what {
             What::All => Some(false),
             What::Exists => Some(true),
@@ -326,12 +368,14 @@ impl<'a> Sum<'a> {
                 self.values.extend(holds.then_some(item));
             }
             What::Map => {
+                budget.pay(key.weight())?;
                 let key = key.key().ok_or_else(Fault::no_overload)?;
                 self.map.insert(key, made);
             }
             What::Entries => {
                 let Value::Map(entries) = &made else { return Err(Fault::no_overload()) };
                 for (key, value) in entries.iter() {
+                    budget.pay(3 + key.value().weight())?;
                     if self.map.insert(key.clone(), value.clone()).is_some() {
                         return Err(Fault::new("insert failed: key already exists"));
                     }

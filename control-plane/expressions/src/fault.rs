@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use skiff_apimachinery::limits;
+
 /// Why an expression has no value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fault {
@@ -12,7 +14,7 @@ pub struct Fault {
 
 impl Fault {
     pub(crate) fn new(message: impl Into<String>) -> Fault {
-        Fault { message: message.into(), is_final: false }
+        Fault { message: limits::truncated(message.into(), limits::CAUSE_BYTES), is_final: false }
     }
 
     pub(crate) fn no_overload() -> Fault {

@@ -32,6 +32,7 @@ pub use rules::{Rules, Violation};
 pub use scope::Scope;
 pub use value::{Key, Text, Value};
 
+use skiff_apimachinery::limits;
 use syntax::Node;
 
 /// An expression, ready to be run.
@@ -75,7 +76,7 @@ impl Expression {
     pub fn message<'a>(&'a self, scope: &Scope<'a>, budget: &Budget) -> Option<String> {
         match self.run(scope, budget) {
             Ok(Value::Text(text)) if !text.trim().is_empty() && !text.contains('\n') => {
-                Some(text.trim().to_owned())
+                Some(limits::truncated(text.trim(), limits::CAUSE_BYTES))
             }
             _ => None,
         }

@@ -1,5 +1,7 @@
 //! Reads expressions: cel-spec's grammar, by recursive descent. Macros become parts of their own.
 
+use skiff_apimachinery::limits::CEL_CHARACTERS;
+
 use crate::functions::{self, Function};
 use crate::scope::VARIABLES;
 use crate::syntax::{Each, Kind, MAX_DEPTH, Node, Operator, What};
@@ -32,6 +34,12 @@ const RESERVED: [&str; 17] = [
 /// # Errors
 /// Says what is wrong, and where.
 pub(crate) fn expression(text: &str, names: &[&str]) -> Result<Node, String> {
+    let size = text.chars().count();
+    if size > CEL_CHARACTERS {
+        return Err(format!(
+            "1:1: expression code point size exceeds limit: size: {size}, limit {CEL_CHARACTERS}"
+        ));
+    }
     let tokens = tokens(text)?;
     let names = names.iter().map(|name| (*name).to_owned()).collect();
     let mut parser = Parser { text, tokens: &tokens, at: 0, depth: 0, names };

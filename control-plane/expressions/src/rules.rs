@@ -6,6 +6,7 @@
 use std::collections::HashMap;
 
 use serde_json::Value as Json;
+use skiff_apimachinery::limits::{self, quoted};
 use skiff_schema::validate::Elements;
 
 use crate::{Budget, Expression, Fault, Scope, Value};
@@ -54,10 +55,6 @@ pub struct Violation {
 
 const REASONS: [&str; 4] =
     ["FieldValueInvalid", "FieldValueForbidden", "FieldValueRequired", "FieldValueDuplicate"];
-/// Violations that are told of an object.
-const MAX_FOUND: usize = 100;
-/// How deep schemas are looked at.
-const MAX_DEPTH: usize = 64;
 
 /// What is wrong with a rule: its place in the schema, and why.
 type Wrong = (String, String);
@@ -86,7 +83,8 @@ impl Rules {
 impl Place {
     /// None where there are no rules here and below.
     fn read(schema: &Json, path: &str, depth: usize) -> Result<Option<Place>, Wrong> {
-        if depth > MAX_DEPTH || !schema.is_object() {
+        // No object has a value at such a depth.
+        if depth > limits::ENVELOPE_DEPTH || !schema.is_object() {
             return Ok(None);
         }
         let mut place = Place::default();
@@ -96,7 +94,9 @@ impl Place {
             place.rules.push(Rule::read(rule).map_err(|(field, why)| (format!("{path}.{field}"), why))?);
         }
         for (name, field) in schema["properties"].as_object().into_iter().flatten() {
-            if let Some(below) = Place::read(field, &format!("{path}properties[{name}]."), depth + 1)? {
+            if let Some(below) =
+                Place::read(field, &format!("{path}properties[{}].", quoted(name)), depth + 1)?
+            {
                 place.fields.insert(name.clone(), below);
             }
         }
@@ -181,9 +181,9 @@ impl Check<'_> {
                 if let Some((below, schema)) = declared.or(other) {
                     let old = at.old.and_then(|old| old.get(name));
                     let path = match is_declared {
-                        true if path.is_empty() => name.clone(),
-                        true => format!("{path}.{name}"),
-                        false => format!("{path}[{name}]"),
+                        true if path.is_empty() => quoted(name),
+                        true => quoted(format_args!("{path}.{name}")),
+                        false => quoted(format_args!("{path}[{name}]")),
                     };
                     self.place(below, at.below(value, old, schema), &path);
                 }
@@ -203,7 +203,7 @@ impl Check<'_> {
             true => at.old.is_some() || rule.optional_old,
             false => !at.is_same,
         };
-        if !is_asked || self.found.len() >= MAX_FOUND {
+        if !is_asked || self.found.len() >= limits::CAUSES {
             return;
         }
         let read = |json| Value::read(json, Some(at.schema));

@@ -4,7 +4,7 @@ use crate::functions::Function;
 use crate::value::Value;
 
 /// How deep expressions may be nested, chains of operators included.
-pub(crate) const MAX_DEPTH: u16 = 100;
+pub(crate) const MAX_DEPTH: u16 = skiff_apimachinery::limits::CEL_DEPTH;
 
 /// A part of an expression.
 #[derive(Debug)]

@@ -6,10 +6,9 @@
 use crate::types::{Field, List, ListKind, Map, Object, Presence, Scalar, Strategy, Type};
 use crate::{Gvk, SchemaError, Schemas};
 use serde_json::{Map as Json, Value};
+use skiff_apimachinery::limits::{DEPTH, LimitError, Meter};
+use std::collections::HashSet;
 use std::sync::Arc;
-
-/// Schemas nest no deeper; upstream's limit on their size keeps them far below.
-const DEPTH_MAX: usize = 100;
 
 /// Compiles a structural schema.
 pub(crate) fn compile(gvk: &Gvk, schema: &Value) -> Result<Type, SchemaError> {
@@ -83,34 +82,38 @@ impl Path {
 }
 
 /// Fills in the defaults of a custom resource. A null that is no value of its own is replaced too.
-pub(crate) fn fill(value: &mut Value, ty: &Type) {
+///
+/// Stops once the defaults alone are beyond the limits of an object.
+pub(crate) fn fill(value: &mut Value, ty: &Type, added: &Meter) -> Result<(), LimitError> {
     match (ty, value) {
         (Type::Object(object), Value::Object(fields)) if !object.typed => {
-            for field in &object.fields {
-                let null = fields.get(&field.name).is_some_and(Value::is_null) && !field.nullable;
-                match &field.default {
-                    Some(default) if null || !fields.contains_key(&field.name) => {
-                        fields.insert(field.name.clone(), default.clone());
-                    }
-                    _ => {}
-                }
-                if let Some(value) = fields.get_mut(&field.name) {
-                    fill(value, &field.ty);
+            for field in object.defaulted.iter().map(|at| &object.fields[*at]) {
+                let is_unset = fields.get(&field.name).is_none_or(|value| value.is_null() && !field.nullable);
+                if let Some(default) = field.default.as_ref().filter(|_| is_unset) {
+                    fields.insert(field.name.clone(), default.clone());
+                    added.key(&field.name)?;
+                    added.value(default, 0)?;
                 }
             }
+            fields.iter_mut().try_for_each(|(name, value)| match object.field(name) {
+                Some(field) => fill(value, &field.ty, added),
+                None => Ok(()),
+            })
         }
         (Type::Map(map), Value::Object(fields)) => {
-            fields.values_mut().for_each(|value| fill(value, &map.values))
+            fields.values_mut().try_for_each(|value| fill(value, &map.values, added))
         }
-        (Type::List(list), Value::Array(items)) => items.iter_mut().for_each(|item| fill(item, &list.items)),
-        _ => {}
+        (Type::List(list), Value::Array(items)) => {
+            items.iter_mut().try_for_each(|item| fill(item, &list.items, added))
+        }
+        _ => Ok(()),
     }
 }
 
 fn ty(schema: &Value, path: &mut Path) -> Result<Type, SchemaError> {
     let Value::Object(schema) = schema else { return Err(path.error("must be an object")) };
-    if path.0.len() > DEPTH_MAX {
-        return Err(path.error(format!("nests deeper than {DEPTH_MAX}")));
+    if path.0.len() > DEPTH {
+        return Err(path.error(format!("nests deeper than {DEPTH}")));
     }
     let flag = |name: &str| schema.get(name) == Some(&Value::Bool(true));
     if flag("x-kubernetes-int-or-string") {
@@ -145,11 +148,12 @@ fn object(schema: &Json<String, Value>, path: &mut Path) -> Result<Type, SchemaE
     }
     let empty = Json::new();
     let properties = schema.get("properties").and_then(Value::as_object).unwrap_or(&empty);
-    let required = schema.get("required").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
+    let required = schema.get("required").and_then(Value::as_array).into_iter().flatten();
+    let required: HashSet<&str> = required.filter_map(Value::as_str).collect();
     let mut fields = Vec::with_capacity(properties.len());
     for (name, property) in properties {
         let ty = path.below(format!("properties[{name}]"), |path| ty(property, path))?;
-        let mut field = field(name, ty, required.iter().any(|required| required == name));
+        let mut field = field(name, ty, required.contains(name.as_str()));
         field.default = property.get("default").cloned();
         field.nullable = property.get("nullable") == Some(&Value::Bool(true));
         fields.push(field);

@@ -3,6 +3,7 @@
 use crate::types::{List, ListKind, Object, Scalar, Type};
 use crate::{builtin, custom};
 use serde_json::Value;
+use skiff_apimachinery::limits::Meter;
 use std::sync::{Arc, LazyLock};
 use std::{fmt, mem};
 
@@ -73,7 +74,8 @@ impl Schema {
     /// Fills in the defaults that a custom resource's schema names, on writing and on reading.
     /// Built-in kinds have rules of their own, which are not in their schemas: nothing happens.
     pub fn fill_defaults(&self, object: &mut Value) {
-        custom::fill(object, &self.root);
+        // Where this stops early the object is beyond the limits, and a write of it is refused.
+        let _ = custom::fill(object, &self.root, &Meter::object());
     }
 
     /// The schema of the kind's list: `PodList` of `Pod`. A custom resource may name its list

@@ -98,7 +98,9 @@ pub struct Object {
     /// Custom resources are validated later, with other words.
     pub typed: bool,
     /// Positions in `fields`, by name.
-    pub(crate) by_name: Vec<u16>,
+    pub(crate) by_name: Vec<u32>,
+    /// Positions in `fields` of those with a default.
+    pub(crate) defaulted: Vec<usize>,
     /// What it is in protobuf, by number.
     pub(crate) message: Vec<Part>,
 }
@@ -129,14 +131,16 @@ impl Object {
             open: false,
             typed: false,
             by_name: Vec::new(),
+            defaulted: Vec::new(),
             message: Vec::new(),
         }
     }
 
     pub(crate) fn new(name: String, fields: Vec<Field>, message: Vec<Part>) -> Self {
-        let mut by_name: Vec<u16> = (0..fields.len() as u16).collect();
+        let mut by_name: Vec<u32> = (0..fields.len() as u32).collect();
         by_name.sort_by(|a, b| fields[*a as usize].name.cmp(&fields[*b as usize].name));
-        Self { name, fields, by_name, message, ..Self::unknown() }
+        let defaulted = (0..fields.len()).filter(|at| fields[*at].default.is_some()).collect();
+        Self { name, fields, by_name, defaulted, message, ..Self::unknown() }
     }
 
     /// The field of a name.

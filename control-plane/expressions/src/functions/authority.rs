@@ -1,6 +1,7 @@
 //! What the writer of an object may do: `authorizer.group('apps').resource('deployments').check('create')`.
 
 use std::fmt;
+use std::sync::Arc;
 
 use super::{Function, method, text};
 use crate::budget::Budget;
@@ -48,9 +49,9 @@ pub trait Authorizer: Send + Sync {
 #[derive(Clone)]
 pub struct Authority<'a> {
     authorizer: &'a dyn Authorizer,
-    ask: Ask,
+    ask: Arc<Ask>,
     /// What the request itself is about.
-    request: Ask,
+    request: Arc<Ask>,
     allowed: Option<bool>,
 }
 
@@ -58,7 +59,14 @@ impl<'a> Authority<'a> {
     /// For the writer of a request, and what it is about.
     #[must_use]
     pub fn new(authorizer: &'a dyn Authorizer, request: Ask) -> Authority<'a> {
-        Authority { authorizer, ask: Ask::default(), request, allowed: None }
+        Authority { authorizer, ask: Arc::default(), request: request.into(), allowed: None }
+    }
+
+    /// Bytes of the question, which each change copies.
+    pub(crate) fn bytes(&self) -> usize {
+        let Ask { path, verb, group, resource, subresource, namespace, name } = &*self.ask;
+        let texts = [path, verb, group, resource, subresource, namespace, name];
+        size_of::<Ask>() + texts.iter().map(|text| text.len()).sum::<usize>()
     }
 
     /// `authorizer.requestResource`.
@@ -85,14 +93,14 @@ fn authority<'v, 'a>(values: &'v [Value<'a>]) -> Result<&'v Authority<'a>, Fault
 
 fn with<'a>(values: &[Value<'a>], set: fn(&mut Ask, String)) -> Result<Value<'a>, Fault> {
     let mut authority = Box::new(authority(values)?.clone());
-    set(&mut authority.ask, text(values, 1)?.to_string());
+    set(Arc::make_mut(&mut authority.ask), text(values, 1)?.to_string());
     Ok(Value::Authority(authority))
 }
 
 fn check<'a>(values: &[Value<'a>], budget: &Budget) -> Result<Value<'a>, Fault> {
     let mut authority = Box::new(authority(values)?.clone());
     budget.pay(COST)?;
-    authority.ask.verb = text(values, 1)?.to_string();
+    Arc::make_mut(&mut authority.ask).verb = text(values, 1)?.to_string();
     authority.allowed = Some(authority.authorizer.may(&authority.ask));
     Ok(Value::Authority(authority))
 }

@@ -176,7 +176,10 @@ fn show(out: &mut String, value: &Value<'_>, budget: &Budget) -> Result<(), Faul
             budget.pay_bytes(text.len())?;
             out.push_str(text);
         }
-        Value::Bytes(bytes) => out.push_str(&String::from_utf8_lossy(bytes)),
+        Value::Bytes(bytes) => {
+            budget.pay_bytes(3 * bytes.len())?;
+            out.push_str(&String::from_utf8_lossy(bytes));
+        }
         Value::Time(time) => out.push_str(&time.to_rfc3339_opts(chrono::SecondsFormat::AutoSi, true)),
         Value::Span(span) => out.push_str(&span_text(*span)),
         Value::Type(name) => out.push_str(name),

@@ -131,6 +131,9 @@ fn flatten<'a>(values: &[Value<'a>], budget: &Budget) -> Result<Value<'a>, Fault
         if elements.iter().all(|element| element.type_name() != "list") {
             break;
         }
+        let length =
+            |element: &Value<'_>| element.len().filter(|_| element.type_name() == "list").unwrap_or(1);
+        budget.pay_list(elements.iter().map(length).sum())?;
         let mut flat = Vec::new();
         for element in elements {
             match element.type_name() {
@@ -164,7 +167,7 @@ fn end<'a>(values: &[Value<'a>], budget: &Budget, last: bool) -> Result<Value<'a
 
 fn range<'a>(values: &[Value<'a>], budget: &Budget) -> Result<Value<'a>, Fault> {
     let end = super::int(values, 0)?.max(0);
-    budget.pay(end as usize)?;
+    budget.pay_list(usize::try_from(end).unwrap_or(usize::MAX))?;
     Ok(Value::list((0..end).map(Value::Int).collect()))
 }
 

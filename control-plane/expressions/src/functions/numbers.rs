@@ -84,6 +84,7 @@ fn double(operator: Operator, left: f64, right: f64) -> Result<Value<'static>, F
 
 /// Two lists as one; of sets each element once.
 fn join<'a>(left: &Value<'a>, right: &Value<'a>, budget: &Budget) -> Result<Value<'a>, Fault> {
+    budget.pay_list(left.len().unwrap_or(0) + right.len().unwrap_or(0))?;
     let mut elements = left.elements(budget)?;
     for element in right.elements(budget)? {
         if !left.is_set() || !crate::value::is_in(&element, left, budget)? {

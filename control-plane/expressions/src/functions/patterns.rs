@@ -5,6 +5,7 @@ use std::sync::{Arc, LazyLock};
 
 use parking_lot::Mutex;
 use regex::{Regex, RegexBuilder};
+use skiff_apimachinery::limits;
 
 use super::{Function, int, method, plain, text};
 use crate::budget::Budget;
@@ -18,13 +19,13 @@ pub(super) const FUNCTIONS: &[Function] = &[
     method("findAll", 1, find_all).or(1),
 ];
 
-/// How large a compiled pattern may be, in bytes.
-const MAX_BYTES: usize = 1 << 20;
 /// Compiled patterns that are kept, and how long their texts may be.
 const KEPT: usize = 64;
 const KEPT_BYTES: usize = 1024;
-/// What compiling a pattern costs.
+/// What compiling a pattern costs: a small one, a large one, and each byte of its text.
 const COST: usize = 1000;
+const LARGE_COST: usize = 50_000;
+const BYTE_COST: usize = 50;
 
 static COMPILED: LazyLock<Mutex<HashMap<String, Arc<Regex>>>> = LazyLock::new(Mutex::default);
 
@@ -33,8 +34,15 @@ pub(super) fn pattern(text: &str, budget: &Budget) -> Result<Arc<Regex>, Fault> 
     if let Some(known) = COMPILED.lock().get(text) {
         return Ok(known.clone());
     }
-    budget.pay(COST)?;
-    let compiled = RegexBuilder::new(text).size_limit(MAX_BYTES).build();
+    budget.pay(COST + text.len().saturating_mul(BYTE_COST))?;
+    let compile = |bytes| RegexBuilder::new(text).size_limit(bytes).build();
+    let compiled = match compile(limits::PATTERN_BYTES / 32) {
+        Err(regex::Error::CompiledTooBig(_)) => {
+            budget.pay(LARGE_COST)?;
+            compile(limits::PATTERN_BYTES)
+        }
+        compiled => compiled,
+    };
     let compiled = Arc::new(compiled.map_err(|error| Fault::new(format!("error parsing regexp: {error}")))?);
     if text.len() > KEPT_BYTES {
         return Ok(compiled);
@@ -73,6 +81,6 @@ fn find_all<'a>(values: &[Value<'a>], budget: &Budget) -> Result<Value<'a>, Faul
         None => usize::MAX,
     };
     budget.pay(text.len())?;
-    let found = pattern.find_iter(text).take(most);
+    let found = pattern.find_iter(text).take(most.min(limits::VALUES + 1));
     Ok(Value::list(found.map(|found| Value::Text(found.as_str().to_owned().into())).collect()))
 }

@@ -120,6 +120,7 @@ fn split<'a>(values: &[Value<'a>], budget: &Budget) -> Result<Value<'a>, Fault> 
     if most == 0 {
         return Ok(Value::list(Vec::new()));
     }
+    budget.pay_list(whole.matches(&**by).take(most).count())?;
     let parts: Vec<&str> = match by.is_empty() {
         // Go has nothing before the first character, nor after the last.
         true => {

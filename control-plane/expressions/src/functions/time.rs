@@ -84,10 +84,11 @@ pub fn parse_span(text: &str) -> Option<TimeDelta> {
         let end = rest.find(|c: char| !c.is_ascii_digit() && c != '.').filter(|end| *end > 0)?;
         let (number, after) = rest.split_at(end);
         let (unit, size) = UNITS.iter().find(|(unit, _)| after.starts_with(unit))?;
-        nanos += match number.parse::<i64>() {
+        let part = match number.parse::<i64>() {
             Ok(number) => i128::from(number) * (*size as i128),
             Err(_) => (number.parse::<f64>().ok()? * size) as i128,
         };
+        nanos = nanos.checked_add(part)?;
         rest = &after[unit.len()..];
     }
     let nanos = i64::try_from(if is_negative { -nanos } else { nanos }).ok()?;

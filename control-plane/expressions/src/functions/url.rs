@@ -27,7 +27,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
     method("getEscapedPath", 0, |values, _| part(values, |url| url.path.clone())),
     method("getQuery", 0, |values, budget| {
         let Value::Url(url) = &values[0] else { return Err(Fault::no_overload()) };
-        budget.pay(url.query.len() + 1)?;
+        budget.pay(30 + url.query.len() + 10 * url.query.matches('&').count())?;
         Ok(Value::Map(Arc::new(url.pairs())))
     }),
 ];
@@ -97,7 +97,7 @@ impl Url {
         port.chars().all(|c| c.is_ascii_digit()).then_some(url)
     }
 
-    pub(super) fn text(&self) -> &str {
+    pub(crate) fn text(&self) -> &str {
         &self.text
     }
 

@@ -57,8 +57,11 @@ pub(crate) fn equal<'a>(one: &Value<'a>, other: &Value<'a>, budget: &Budget) -> 
         (Value::Quantity(one), Value::Quantity(other)) => one.nanos() == other.nanos(),
         (Value::Ip(one), Value::Ip(other)) => one == other,
         (Value::Cidr(one), Value::Cidr(other)) => one == other,
-        (Value::Url(one), Value::Url(other)) => one == other,
-        (Value::Semver(one), Value::Semver(other)) => one.cmp_precedence(other) == Ordering::Equal,
+        (Value::Url(url), Value::Url(other)) => {
+            budget.pay(one.weight())?;
+            url == other
+        }
+        (Value::Semver(_), Value::Semver(_)) => compare(one, other, budget)?.is_eq(),
         (Value::Format(one), Value::Format(other)) => one == other,
         (Value::Optional(one), Value::Optional(other)) => match (one, other) {
             (Some(one), Some(other)) => equal(one, other, budget)?,
@@ -92,6 +95,7 @@ fn equal_many<'a>(one: &Value<'a>, other: &Value<'a>, budget: &Budget) -> Result
         return Ok(true);
     }
     for (key, value) in one.entries(budget)? {
+        budget.pay(key.value().weight())?;
         match other.get(&key) {
             Some(there) if equal(&value, &there, budget)? => {}
             _ => return Ok(false),
@@ -113,7 +117,11 @@ fn is_among<'a>(value: &Value<'a>, all: &[Value<'a>], budget: &Budget) -> Result
 pub(crate) fn is_in<'a>(value: &Value<'a>, all: &Value<'a>, budget: &Budget) -> Result<bool, Fault> {
     match all.type_name() {
         "list" => is_among(value, &all.elements(budget)?, budget),
-        "map" => Ok(value.key().is_some_and(|key| all.get(&key).is_some())),
+        "map" => {
+            let found = value.key().and_then(|key| all.get(&key));
+            budget.pay(value.weight() + found.as_ref().map_or(0, Value::decoded_bytes) / 8)?;
+            Ok(found.is_some())
+        }
         _ => Err(Fault::no_overload()),
     }
 }
@@ -137,9 +145,17 @@ pub(crate) fn compare(one: &Value<'_>, other: &Value<'_>, budget: &Budget) -> Re
         (Value::Time(one), Value::Time(other)) => one.cmp(other),
         (Value::Span(one), Value::Span(other)) => one.cmp(other),
         (Value::Quantity(one), Value::Quantity(other)) => one.nanos().cmp(&other.nanos()),
-        (Value::Semver(one), Value::Semver(other)) => one.cmp_precedence(other),
+        (Value::Semver(version), Value::Semver(other)) => {
+            budget.pay(one.weight())?;
+            version.cmp_precedence(other)
+        }
         _ => return Err(Fault::no_overload()),
     })
+}
+
+/// A value that was read out of an object, once its decoding is paid for.
+fn paid<'a>(value: Value<'a>, budget: &Budget) -> Result<Value<'a>, Fault> {
+    budget.pay(value.decoded_bytes() / 8).map(|()| value)
 }
 
 impl<'a> Value<'a> {
@@ -166,7 +182,7 @@ impl<'a> Value<'a> {
             Value::List(values) => Ok(values.to_vec()),
             Value::Json(Json::Array(values), schema) => {
                 let items = schema.and_then(|schema| schema.get("items"));
-                Ok(values.iter().map(|value| Value::read(value, items)).collect())
+                values.iter().map(|value| paid(Value::read(value, items), budget)).collect()
             }
             _ => Err(Fault::no_overload()),
         }
@@ -182,9 +198,9 @@ impl<'a> Value<'a> {
             Value::Json(Json::Object(fields), schema) => {
                 let read = |(name, value): (&'a String, &'a Json)| {
                     let schema = schema.and_then(|schema| super::json::of_field(schema, name));
-                    (Key::Text(super::Text::Lent(name)), Value::read(value, schema))
+                    Ok((Key::Text(super::Text::Lent(name)), paid(Value::read(value, schema), budget)?))
                 };
-                Ok(fields.iter().map(read).collect())
+                fields.iter().map(read).collect()
             }
             _ => Err(Fault::no_overload()),
         }

@@ -38,7 +38,10 @@ impl<'a> Value<'a> {
 
 /// A text that stands for something else.
 fn formatted<'a>(text: &str, format: &str) -> Option<Value<'a>> {
+    /// No time or duration is written longer.
+    const LONGEST: usize = 256;
     match format {
+        "date-time" | "date" | "duration" if text.len() > LONGEST => None,
         "date-time" => DateTime::parse_from_rfc3339(text).ok().map(Value::Time),
         "date" => DateTime::parse_from_rfc3339(&format!("{text}T00:00:00Z")).ok().map(Value::Time),
         "duration" => parse_span(text).map(Value::Span),

@@ -1,6 +1,7 @@
 //! Values of expressions. Those of objects stay where they are, and are looked at piece by piece.
 
 mod compare;
+mod cost;
 mod json;
 mod text;
 

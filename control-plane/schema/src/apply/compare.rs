@@ -1,7 +1,7 @@
 //! What differs between two objects.
 
 use super::element::Element;
-use super::set::FieldSet;
+use super::set::{Builder, FieldSet};
 use super::shape::{Fields, Shape, item_key, shape};
 use crate::types::{List, Type};
 use serde_json::{Map, Value};
@@ -19,9 +19,9 @@ impl Comparison {
     /// Compares an object as it was with what it became. Items that are there twice are compared
     /// as one; one without a key is passed over.
     pub(super) fn new(old: &Value, new: &Value, ty: &Type) -> Self {
-        let mut walk = Walk { path: Vec::new(), found: Self::default() };
+        let mut walk = Walk::default();
         walk.values(Some(old), Some(new), ty);
-        walk.found
+        Self { added: walk.added.finish(), modified: walk.modified.finish(), removed: walk.removed.finish() }
     }
 
     /// Without fields that the endpoint never changes.
@@ -38,9 +38,11 @@ impl Comparison {
     }
 }
 
+#[derive(Default)]
 struct Walk {
-    path: Vec<Element>,
-    found: Comparison,
+    added: Builder,
+    modified: Builder,
+    removed: Builder,
 }
 
 type Side<'a> = Option<&'a Value>;
@@ -66,35 +68,43 @@ impl Walk {
             // An open field was an object, or became one.
             (Shape::Fields(known), Shape::Leaf) => {
                 self.fields(fields(old), None, known);
-                return self.found.modified.insert(&self.path);
+                return self.modified.insert();
             }
             (Shape::Leaf, Shape::Fields(known)) => {
                 self.fields(None, fields(new), known);
-                return self.found.modified.insert(&self.path);
+                return self.modified.insert();
             }
             _ => return self.leaf(old, new),
         }
         // The object or list itself came or went.
         match (old, new) {
-            (None, _) => self.found.added.insert(&self.path),
-            (_, None) => self.found.removed.insert(&self.path),
+            (None, _) => self.added.insert(),
+            (_, None) => self.removed.insert(),
             _ => {}
         }
     }
 
     fn leaf(&mut self, old: Side<'_>, new: Side<'_>) {
         match (old, new) {
-            (None, _) => self.found.added.insert(&self.path),
-            (_, None) => self.found.removed.insert(&self.path),
-            (old, new) if old != new => self.found.modified.insert(&self.path),
+            (None, _) => self.added.insert(),
+            (_, None) => self.removed.insert(),
+            (old, new) if old != new => self.modified.insert(),
             _ => {}
         }
     }
 
     fn child(&mut self, element: Element, old: Side<'_>, new: Side<'_>, ty: &Type) {
-        self.path.push(element);
-        self.values(old, new, ty);
-        self.path.pop();
+        self.at(&element, |walk| walk.values(old, new, ty));
+    }
+
+    fn at(&mut self, element: &Element, visit: impl FnOnce(&mut Self)) {
+        self.sets().into_iter().for_each(Builder::enter);
+        visit(self);
+        self.sets().into_iter().for_each(|set| set.leave(element));
+    }
+
+    fn sets(&mut self) -> [&mut Builder; 3] {
+        [&mut self.added, &mut self.modified, &mut self.removed]
     }
 
     fn fields(
@@ -145,13 +155,11 @@ impl Walk {
         {
             self.child(key.clone(), None, Some(new), &list.items);
         }
-        self.path.push(key);
-        match (old.len() < 2, new.len() < 2) {
-            (true, _) => self.found.added.insert(&self.path),
-            (_, true) => self.found.removed.insert(&self.path),
-            _ if old != new => self.found.modified.insert(&self.path),
+        self.at(&key, |walk| match (old.len() < 2, new.len() < 2) {
+            (true, _) => walk.added.insert(),
+            (_, true) => walk.removed.insert(),
+            _ if old != new => walk.modified.insert(),
             _ => {}
-        }
-        self.path.pop();
+        });
     }
 }

@@ -1,6 +1,8 @@
 //! One step of a field's path.
 
 use serde_json::{Map, Value};
+use skiff_apimachinery::json;
+use skiff_apimachinery::limits::{Meter, quoted};
 use std::cmp::Ordering;
 use std::fmt;
 
@@ -23,25 +25,38 @@ pub(super) struct Single(pub(super) Value);
 
 impl Ord for Single {
     fn cmp(&self, other: &Self) -> Ordering {
-        fn rank(value: &Value) -> u8 {
-            match value {
-                Value::Number(_) => 0,
-                Value::String(_) => 1,
-                Value::Bool(_) => 2,
-                Value::Array(_) => 3,
-                Value::Object(_) => 4,
-                Value::Null => 5,
-            }
+        order(&self.0, &other.0)
+    }
+}
+
+/// Looks no further than the first difference.
+fn order(a: &Value, b: &Value) -> Ordering {
+    fn rank(value: &Value) -> u8 {
+        match value {
+            Value::Number(_) => 0,
+            Value::String(_) => 1,
+            Value::Bool(_) => 2,
+            Value::Array(_) => 3,
+            Value::Object(_) => 4,
+            Value::Null => 5,
         }
-        match (&self.0, &other.0) {
-            (Value::Number(a), Value::Number(b)) => match (a.as_i64(), b.as_i64()) {
-                (Some(a), Some(b)) => a.cmp(&b),
-                _ => a.as_f64().unwrap_or_default().total_cmp(&b.as_f64().unwrap_or_default()),
-            },
-            (Value::String(a), Value::String(b)) => a.cmp(b),
-            (Value::Bool(a), Value::Bool(b)) => a.cmp(b),
-            (a, b) => rank(a).cmp(&rank(b)).then_with(|| a.to_string().cmp(&b.to_string())),
+    }
+    match (a, b) {
+        (Value::Number(a), Value::Number(b)) => match (a.as_i64(), b.as_i64()) {
+            (Some(a), Some(b)) => a.cmp(&b),
+            _ => a.as_f64().unwrap_or_default().total_cmp(&b.as_f64().unwrap_or_default()),
+        },
+        (Value::String(a), Value::String(b)) => a.cmp(b),
+        (Value::Bool(a), Value::Bool(b)) => a.cmp(b),
+        (Value::Array(a), Value::Array(b)) => {
+            let mut orders = a.iter().zip(b).map(|(a, b)| order(a, b));
+            orders.find(|order| order.is_ne()).unwrap_or(a.len().cmp(&b.len()))
         }
+        (Value::Object(a), Value::Object(b)) => {
+            let mut orders = a.iter().zip(b).map(|(a, b)| a.0.cmp(b.0).then_with(|| order(a.1, b.1)));
+            orders.find(|order| order.is_ne()).unwrap_or(a.len().cmp(&b.len()))
+        }
+        (a, b) => rank(a).cmp(&rank(b)),
     }
 }
 
@@ -63,8 +78,8 @@ impl Element {
     /// Reads a key of `fieldsV1`: `f:spec`, `k:{"name":"a"}`. `None` is a step that is not known,
     /// which upstream passes over.
     pub(super) fn read(text: &str) -> Result<Option<Self>, String> {
-        let wrong = || format!("{text:?} is no path element");
-        let json = |text: &str| serde_json::from_str::<Value>(text).map_err(|_| wrong());
+        let wrong = || format!("{:?} is no path element", quoted(text));
+        let json = |text: &str| json::parse(text.as_bytes(), &Meter::object()).map_err(|_| wrong());
         let (kind, rest) = text.split_once(':').filter(|(kind, _)| kind.len() == 1).ok_or_else(wrong)?;
         Ok(Some(match kind {
             "f" => Element::Field(rest.into()),

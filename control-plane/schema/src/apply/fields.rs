@@ -1,24 +1,25 @@
 //! The fields that an object sets.
 
 use super::element::Element;
-use super::set::FieldSet;
+use super::set::{Builder, FieldSet};
 use super::shape::{Fields, Shape, item_key, shape};
 use crate::go;
 use crate::types::{List, Scalar, Type};
 use serde_json::{Map, Value};
+use skiff_apimachinery::limits::{self, quoted};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The fields that an object sets.
 pub(super) fn fields_of(object: &Value, ty: &Type) -> FieldSet {
     let mut walk = Walk::default();
     walk.value(object, ty);
-    walk.set
+    walk.set.finish()
 }
 
 /// The fields that a configuration sets, or what is wrong about it: unknown fields, values of
 /// another type, items that are there twice.
 pub(super) fn configured(object: &Value, ty: &Type) -> Result<FieldSet, Vec<String>> {
-    walked(object, ty).map(|walk| walk.set)
+    walked(object, ty).map(|walk| walk.set.finish())
 }
 
 /// The lists and objects of a configuration that are owned as a whole, or what is wrong about it.
@@ -35,19 +36,32 @@ fn walked(object: &Value, ty: &Type) -> Result<Walk, Vec<String>> {
 #[derive(Default)]
 struct Walk {
     path: Vec<Element>,
-    set: FieldSet,
+    set: Builder,
     wholes: Vec<String>,
     problems: Vec<String>,
 }
 
 impl Walk {
+    fn enter(&mut self, element: Element) {
+        self.path.push(element);
+        self.set.enter();
+    }
+
+    fn leave(&mut self) {
+        if let Some(element) = self.path.pop() {
+            self.set.leave(&element);
+        }
+    }
+
     fn place(&self) -> String {
-        self.path.iter().map(ToString::to_string).collect()
+        quoted(std::fmt::from_fn(|f| self.path.iter().try_for_each(|element| write!(f, "{element}"))))
     }
 
     fn problem(&mut self, problem: String) {
-        let path = self.place();
-        self.problems.push(if path.is_empty() { problem } else { format!("{path}: {problem}") });
+        if self.problems.len() < limits::CAUSES {
+            let (path, problem) = (self.place(), quoted(problem));
+            self.problems.push(if path.is_empty() { problem } else { format!("{path}: {problem}") });
+        }
     }
 
     fn value(&mut self, value: &Value, ty: &Type) {
@@ -59,8 +73,8 @@ impl Walk {
             (Shape::Items(list), Value::Array(items)) => self.items(items, list),
             (Shape::Fields(_) | Shape::Items(_), _) => {}
             (Shape::Leaf, value) => {
-                self.set.insert(&self.path);
-                if value.is_array() || value.is_object() {
+                self.set.insert();
+                if (value.is_array() || value.is_object()) && self.wholes.len() < limits::CAUSES {
                     self.wholes.push(self.place());
                 }
                 self.inside(value, ty);
@@ -73,19 +87,19 @@ impl Walk {
         match (ty, value) {
             (Type::Object(object), Value::Object(fields)) => {
                 for (name, value) in fields {
-                    self.path.push(Element::Field(name.clone()));
+                    self.enter(Element::Field(name.clone()));
                     match Fields::Object(object).child(name) {
                         Some(ty) => self.check(value, ty),
                         None => self.problem("field not declared in schema".into()),
                     }
-                    self.path.pop();
+                    self.leave();
                 }
             }
             (Type::List(list), Value::Array(items)) => {
                 for (index, item) in items.iter().enumerate() {
-                    self.path.push(Element::Index(index as i64));
+                    self.enter(Element::Index(index as i64));
                     self.check(item, &list.items);
-                    self.path.pop();
+                    self.leave();
                 }
             }
             _ => {}
@@ -101,16 +115,16 @@ impl Walk {
 
     fn fields(&mut self, fields: &Map<String, Value>, known: Fields<'_>) {
         for (name, value) in fields {
-            self.path.push(Element::Field(name.clone()));
+            self.enter(Element::Field(name.clone()));
             match known.child(name) {
                 Some(ty) => self.value(value, ty),
                 None => self.problem("field not declared in schema".into()),
             }
             let empty = value.is_null() || value.as_object().is_some_and(Map::is_empty);
             if empty || !known.names(name) {
-                self.set.insert(&self.path);
+                self.set.insert();
             }
-            self.path.pop();
+            self.leave();
         }
     }
 
@@ -129,12 +143,12 @@ impl Walk {
                     if !seen.insert(key.clone()) {
                         self.problem(format!("duplicate entries for key {key}"));
                     }
-                    self.path.push(key);
+                    self.enter(key);
                     if !twice {
                         self.value(item, &list.items);
                     }
-                    self.set.insert(&self.path);
-                    self.path.pop();
+                    self.set.insert();
+                    self.leave();
                 }
             }
         }

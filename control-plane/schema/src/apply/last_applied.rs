@@ -6,13 +6,15 @@ use super::fields::fields_of;
 use super::set::FieldSet;
 use crate::Schema;
 use serde_json::Value;
+use skiff_apimachinery::json;
+use skiff_apimachinery::limits::Meter;
 
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// Fields that `kubectl apply` set before it applied on the server: they are its own.
 pub(super) fn fields(live: &Value, schema: &Schema, writer: &Writer<'_>) -> FieldSet {
     let text = live["metadata"]["annotations"][LAST_APPLIED].as_str().filter(|_| writer.manager == "kubectl");
-    let Some(last) = text.and_then(|text| serde_json::from_str::<Value>(text).ok()) else {
+    let Some(last) = text.and_then(|text| json::parse(text.as_bytes(), &Meter::object()).ok()) else {
         return FieldSet::default();
     };
     if last["apiVersion"] != schema.gvk.api_version() {

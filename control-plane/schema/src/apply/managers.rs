@@ -3,6 +3,7 @@
 use super::ApplyError;
 use super::set::FieldSet;
 use serde_json::{Map, Value, json};
+use std::collections::{HashMap, HashSet};
 
 /// How many entries of updates an object keeps; older ones become one.
 const UPDATERS_MAX: usize = 10;
@@ -20,10 +21,8 @@ pub(super) struct Manager {
 }
 
 impl Manager {
-    fn same(&self, other: &Self) -> bool {
-        let version = self.applies || self.api_version == other.api_version;
-        (&self.name, self.applies, &self.subresource) == (&other.name, other.applies, &other.subresource)
-            && version
+    fn identity(&self) -> (&str, Option<&str>, &str) {
+        (&self.name, (!self.applies).then_some(&self.api_version), &self.subresource)
     }
 }
 
@@ -82,15 +81,19 @@ impl Managers {
             let (name, api_version, subresource) = (text("manager"), text("apiVersion"), text("subresource"));
             let manager = Manager { name, applies, api_version, subresource };
             let time = entry["time"].as_str().map(Into::into);
-            managers.0.retain(|entry| !entry.manager.same(&manager));
             managers.0.push(Entry { manager, fields, time });
         }
+        // Of entries with the same identity the last one counts.
+        let mut seen = HashSet::new();
+        let mut kept: Vec<bool> =
+            managers.0.iter().rev().map(|it| seen.insert(it.manager.identity())).collect();
+        managers.0.retain(|_| kept.pop().unwrap_or(true));
         Ok(managers)
     }
 
     /// Takes a manager's entry out.
     pub(super) fn take(&mut self, manager: &Manager) -> Option<Entry> {
-        let at = self.0.iter().position(|entry| entry.manager.same(manager))?;
+        let at = self.0.iter().position(|entry| entry.manager.identity() == manager.identity())?;
         Some(self.0.remove(at))
     }
 
@@ -108,17 +111,17 @@ impl Managers {
             return;
         }
         self.0.sort_by(|a, b| (&a.time, &a.manager).cmp(&(&b.time, &b.manager)));
-        let mut at = 0;
-        while many > UPDATERS_MAX && at < self.0.len() {
-            let version = self.0[at].manager.api_version.clone();
-            let older = |entry: &Entry| !entry.manager.applies && entry.manager.api_version == version;
-            let first = self.0[..at].iter().position(older).filter(|_| !self.0[at].manager.applies);
-            let Some(first) = first else {
-                at += 1;
+        let mut oldest: HashMap<String, usize> = HashMap::new();
+        for newer in std::mem::take(&mut self.0) {
+            let next = self.0.len();
+            let first = match many > UPDATERS_MAX && !newer.manager.applies {
+                true => *oldest.entry(newer.manager.api_version.clone()).or_insert(next),
+                false => next,
+            };
+            let Some(bucket) = self.0.get_mut(first) else {
+                self.0.push(newer);
                 continue;
             };
-            let newer = self.0.remove(at);
-            let bucket = &mut self.0[first];
             bucket.manager =
                 Manager { name: OLD_UPDATES.into(), subresource: String::new(), ..newer.manager };
             bucket.fields = std::mem::take(&mut bucket.fields).union(&newer.fields);

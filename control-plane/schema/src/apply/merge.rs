@@ -11,12 +11,14 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) fn merge(live: &Value, configured: &Value, ty: &Type) -> Value {
     match (shape(ty, Some(configured)), live, configured) {
         (Shape::Fields(known), Value::Object(live), Value::Object(configured)) => {
-            let mut merged = live.clone();
-            for (name, value) in configured {
+            let mut merged = Map::with_capacity(live.len());
+            for (name, value) in live {
                 let ty = known.child(name).unwrap_or(&Type::Any);
-                let value = live.get(name).map_or_else(|| value.clone(), |live| merge(live, value, ty));
+                let value = configured.get(name).map_or_else(|| value.clone(), |new| merge(value, new, ty));
                 merged.insert(name.clone(), value);
             }
+            let added = configured.iter().filter(|(name, _)| !live.contains_key(*name));
+            merged.extend(added.map(|(name, value)| (name.clone(), value.clone())));
             Value::Object(merged)
         }
         // Null says nothing about what is inside.

@@ -20,6 +20,7 @@ use compare::Comparison;
 use managers::{Entry, Manager, Managers};
 use serde_json::{Value, json};
 pub use set::FieldSet;
+use skiff_apimachinery::limits::{self, quoted};
 
 /// Who writes, and when.
 #[derive(Clone, Debug)]
@@ -81,6 +82,7 @@ pub fn track(
     schema: &Schema,
     writer: &Writer<'_>,
 ) -> Result<(), ApplyError> {
+    check_limits(live, new)?;
     let sent = &new["metadata"]["managedFields"];
     let mut managers = if *sent == json!([{}]) {
         Managers::default()
@@ -101,7 +103,18 @@ pub fn track(
     let old = live.map_or_else(|| nothing(schema), without_managers);
     update(&old, new, schema, writer, &mut managers);
     managers.write(new);
-    Ok(())
+    check_limits(live, new)
+}
+
+/// Refuses a result beyond the limits, unless an earlier release stored the object so: its finalizers must be
+/// removable.
+fn check_limits(live: Option<&Value>, new: &Value) -> Result<(), ApplyError> {
+    match limits::check(new) {
+        Err(error) if live.is_none_or(|live| limits::check(live).is_ok()) => {
+            Err(ApplyError::Malformed(format!("the object, with its defaults and managedFields, {error}")))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// The object before it was created.
@@ -205,6 +218,7 @@ pub fn apply(
     managers.add(Entry { manager: me, fields: configured.difference(&unmanaged()), time });
     last_applied::refresh(&mut new, configuration, writer);
     managers.write(&mut new);
+    check_limits(live, &new)?;
     Ok(new)
 }
 
@@ -219,7 +233,9 @@ pub fn merged(live: &Value, configuration: &Value, schema: &Schema) -> Result<Va
         let why = format!("may not mutate atomic arrays, maps or structs: {}", wholes.join(", "));
         return Err(ApplyError::Malformed(why));
     }
-    Ok(merge::merge(live, configuration, &schema.root))
+    let merged = merge::merge(live, configuration, &schema.root);
+    check_limits(Some(live), &merged)?;
+    Ok(merged)
 }
 
 /// What upstream says of a configuration that does not fit the schema.
@@ -260,11 +276,11 @@ fn yield_fields(
     if !force {
         let allowed = last_applied::fields(old, schema, writer);
         let conflicts = managers.0.iter().flat_map(|entry| {
-            let manager = entry.manager.to_string();
+            let manager = quoted(&entry.manager);
             let fields = taken(entry).difference(&allowed).leaves();
             fields.into_iter().map(move |field| Conflict { manager: manager.clone(), field })
         });
-        let conflicts: Vec<_> = conflicts.collect();
+        let conflicts: Vec<_> = conflicts.take(limits::CAUSES).collect();
         if !conflicts.is_empty() {
             return Err(ApplyError::Conflicts(conflicts));
         }

@@ -5,7 +5,9 @@ use super::element::Element;
 use super::shape::{Shape, shape};
 use crate::types::Type;
 use serde_json::{Map, Value};
+use skiff_apimachinery::limits::{self, quoted};
 use std::collections::BTreeMap;
+use std::mem;
 
 /// A set of fields, as `fieldsV1` writes it.
 ///
@@ -23,6 +25,39 @@ struct Node {
 impl Node {
     fn useful(&self) -> bool {
         self.member || !self.below.is_empty()
+    }
+}
+
+/// Builds a set along a walk through an object, without looking the path up for each field.
+#[derive(Default)]
+pub(super) struct Builder {
+    current: Node,
+    parents: Vec<Node>,
+}
+
+impl Builder {
+    /// Steps down to a field or an item.
+    pub(super) fn enter(&mut self) {
+        self.parents.push(mem::take(&mut self.current));
+    }
+
+    /// Adds the field where the walk is; the object as a whole is no field.
+    pub(super) fn insert(&mut self) {
+        self.current.member = true;
+    }
+
+    /// Steps up again from this element.
+    pub(super) fn leave(&mut self, element: &Element) {
+        let child = mem::replace(&mut self.current, self.parents.pop().unwrap_or_default());
+        if child.useful() {
+            let known = self.current.below.0.entry(element.clone()).or_default();
+            known.member |= child.member;
+            known.below = child.below.union(&known.below);
+        }
+    }
+
+    pub(super) fn finish(self) -> FieldSet {
+        self.current.below
     }
 }
 
@@ -62,7 +97,7 @@ impl FieldSet {
     }
 
     /// Adds a field; the object as a whole is no field.
-    pub(super) fn insert(&mut self, path: &[Element]) {
+    fn insert(&mut self, path: &[Element]) {
         let Some((first, rest)) = path.split_first() else { return };
         let node = match self.0.get_mut(first) {
             Some(node) => node,
@@ -94,7 +129,7 @@ impl FieldSet {
         for (element, theirs) in &other.0 {
             let ours = self.0.entry(element.clone()).or_default();
             ours.member |= theirs.member;
-            ours.below = std::mem::take(&mut ours.below).union(&theirs.below);
+            ours.below = mem::take(&mut ours.below).union(&theirs.below);
         }
         self
     }
@@ -148,15 +183,20 @@ impl FieldSet {
         Self(nodes.collect())
     }
 
-    /// The paths of fields below which the set has nothing, as conflicts name them.
+    /// The paths of fields below which the set has nothing, as conflicts name them: as many as one error may.
     pub(super) fn leaves(&self) -> Vec<String> {
         let mut leaves = Vec::new();
-        for (element, node) in &self.0 {
-            if node.below.is_empty() {
-                leaves.push(element.to_string());
-            }
-            leaves.extend(node.below.leaves().into_iter().map(|path| format!("{element}{path}")));
-        }
+        self.collect_leaves("", &mut leaves);
         leaves
+    }
+
+    fn collect_leaves(&self, parent: &str, leaves: &mut Vec<String>) {
+        for (element, node) in &self.0 {
+            if leaves.len() == limits::CAUSES {
+                return;
+            }
+            let path = quoted(format_args!("{parent}{element}"));
+            if node.below.is_empty() { leaves.push(path) } else { node.below.collect_leaves(&path, leaves) }
+        }
     }
 }

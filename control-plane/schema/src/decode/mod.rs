@@ -7,8 +7,12 @@ use crate::types::Type;
 use crate::{Gvk, Schema};
 use serde_json::Value;
 use skiff_apimachinery::document::Node;
+use skiff_apimachinery::limits::{self, Meter};
 use skiff_apimachinery::yaml::{self, YamlError};
 use typed::Decoder;
+
+/// Zero values that any object may gain by being decoded.
+const SPARE_VALUES: usize = 100;
 
 /// What is done about fields that are unknown or there twice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -61,7 +65,7 @@ impl From<YamlError> for DecodeError {
 }
 
 impl Document {
-    /// Parses a body. Nesting is bounded; its size is for the caller to bound.
+    /// Parses a body, within the [`limits`].
     pub fn parse(body: &[u8], syntax: Syntax) -> Result<Self, DecodeError> {
         match syntax {
             Syntax::Json => match serde_json::from_slice(body) {
@@ -104,7 +108,10 @@ impl Document {
     /// Checks the value against a schema and prunes what the schema does not know. Returns
     /// the object and its warnings.
     pub fn decode(self, schema: &Schema, mode: FieldValidation) -> Result<(Value, Vec<String>), DecodeError> {
-        let mut decoder = Decoder::default();
+        // What is beyond the limits already was stored by an earlier release. It may not grow much.
+        let input = Meter::object();
+        let _ = self.root.measure(&input, 0);
+        let mut decoder = Decoder::new(limits::VALUES.saturating_sub(input.values()).max(SPARE_VALUES));
         let value = match (&schema.root, self.root) {
             (Type::Object(_), Node::Object(fields)) => decoder.value(Node::Object(fields), &schema.root),
             (Type::Object(object), node) => {

@@ -7,10 +7,8 @@
 use crate::types::{Field, Object, Presence, Scalar, Type};
 use serde_json::{Map, Value};
 use skiff_apimachinery::document::Node;
+use skiff_apimachinery::limits::{self, LimitError, quoted};
 use std::collections::HashSet;
-
-/// More problems than these are not told.
-const PROBLEMS_MAX: usize = 100;
 
 /// A step on the way to a value.
 enum Step<'s> {
@@ -24,6 +22,10 @@ enum Step<'s> {
 pub(super) struct Decoder<'s> {
     path: Vec<Step<'s>>,
     told: HashSet<String>,
+    /// Problems that were met, repeated ones too.
+    met: usize,
+    /// How many zero values may still be filled in.
+    room: usize,
     /// Unknown and duplicate fields, in the order of the text.
     pub(super) problems: Vec<String>,
     /// The first value that does not fit its type.
@@ -31,11 +33,27 @@ pub(super) struct Decoder<'s> {
 }
 
 impl<'s> Decoder<'s> {
+    pub(super) fn new(room: usize) -> Self {
+        Self { room, ..Self::default() }
+    }
+
+    /// Counts a zero value that the text did not have.
+    fn filled(&mut self, zero: Value) -> Value {
+        match self.room.checked_sub(limits::steps(&zero)) {
+            Some(room) => self.room = room,
+            None => drop(self.error.get_or_insert_with(|| LimitError::Values(limits::VALUES).to_string())),
+        }
+        zero
+    }
+
     pub(super) fn value(&mut self, node: Node, ty: &'s Type) -> Value {
+        if self.error.is_some() {
+            return Value::Null;
+        }
         match (ty, node) {
             (Type::Any, node) => self.any(node),
             (Type::Object(object), Node::Object(fields)) => self.object(fields, object),
-            (Type::Object(object), Node::Null) if object.typed => zero_object(object),
+            (Type::Object(object), Node::Null) if object.typed => self.filled(zero_object(object)),
             (Type::Map(map), Node::Object(fields)) => self.map(fields, &map.values),
             (Type::List(list), Node::List(items)) => self.list(items, &list.items),
             (Type::Either(either), Node::Object(fields)) => self.object(fields, &either.object),
@@ -88,7 +106,10 @@ impl<'s> Decoder<'s> {
     /// An item of a list or a map: null is the type's zero.
     fn item(&mut self, node: Node, ty: &'s Type) -> Value {
         match node {
-            Node::Null if self.typed() => zero(ty),
+            Node::Null if self.error.is_none() && self.typed() => match zero(ty) {
+                zero @ Value::Object(_) => self.filled(zero),
+                zero => zero,
+            },
             node => self.value(node, ty),
         }
     }
@@ -120,10 +141,12 @@ impl<'s> Decoder<'s> {
                 node => self.at(Step::Field(object, field), |at| at.value(node, &field.ty)),
             });
         }
-        let fields = object.fields.iter().zip(values);
-        Value::Object(
-            fields.filter_map(|(field, value)| Some((field.name.clone(), present(field, value)?))).collect(),
-        )
+        let fields = object.fields.iter().zip(values).filter_map(|(field, value)| {
+            let is_unset = value.as_ref().is_none_or(Value::is_null);
+            let value = present(field, value)?;
+            Some((field.name.clone(), if is_unset { self.filled(value) } else { value }))
+        });
+        Value::Object(fields.collect())
     }
 
     /// The object of a custom resource: as it was written, without what is unknown.
@@ -167,16 +190,20 @@ impl<'s> Decoder<'s> {
 
     /// Notes an unknown or duplicate field.
     fn problem(&mut self, what: &str, name: &str) {
+        self.met += 1;
+        if self.problems.len() >= limits::CAUSES || self.met > 10 * limits::CAUSES {
+            return;
+        }
         let mut path = String::new();
         for step in &self.path {
             match step {
                 Step::Index(index) => path += &format!("[{index}]"),
-                Step::Key(name) | Step::Field(_, Field { name, .. }) => path += &format!(".{name}"),
+                Step::Key(name) | Step::Field(_, Field { name, .. }) => path += &format!(".{}", quoted(name)),
             }
         }
-        let path = format!("{path}.{name}");
+        let path = quoted(format_args!("{path}.{name}"));
         let problem = format!("{what} field {:?}", path.trim_start_matches('.'));
-        if self.problems.len() < PROBLEMS_MAX && self.told.insert(problem.clone()) {
+        if self.told.insert(problem.clone()) {
             self.problems.push(problem);
         }
     }

@@ -1,18 +1,13 @@
 //! The three kinds of patches. A patched object is held against its schema again by
 //! [`Document::of`](crate::decode::Document::of).
 
+mod operations;
 mod order;
 mod strategic;
 
 use crate::{Schema, Type};
-use json_patch::{AddOperation, PatchOperation};
 use serde_json::Value;
-
-/// How many operations a JSON patch may have.
-const OPERATIONS_MAX: usize = 10_000;
-
-/// How much a JSON patch may copy, in bytes: copies of copies grow fast.
-const COPIED_MAX: usize = 3 * 1024 * 1024;
+use skiff_apimachinery::limits::{PATCH_OPERATIONS, PATCH_STEPS};
 
 /// Why a patch cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -21,9 +16,9 @@ pub enum PatchError {
     #[error("{0}")]
     Malformed(String),
     /// The patch has too many operations: 413.
-    #[error("The allowed maximum operations in a JSON patch is {OPERATIONS_MAX}, got {0}")]
+    #[error("The allowed maximum operations in a JSON patch is {PATCH_OPERATIONS}, got {0}")]
     TooLong(usize),
-    /// The patch does not fit the object, or a `test` failed: 422.
+    /// The patch does not fit the object, a `test` failed, or the result is beyond the limits: 422.
     #[error("{0}")]
     Unfit(String),
 }
@@ -31,41 +26,23 @@ pub enum PatchError {
 /// Applies a JSON patch (RFC 6902). A field that is not there is null, as it is to upstream: controllers test
 /// for that before they add one.
 pub fn json(object: &Value, patch: &Value) -> Result<Value, PatchError> {
-    let operations = patch.as_array().map_or(0, Vec::len);
-    if operations > OPERATIONS_MAX {
-        return Err(PatchError::TooLong(operations));
-    }
-    let patch: json_patch::Patch = serde_json::from_value(patch.clone())
-        .map_err(|error| PatchError::Malformed(format!("error decoding patch: {error}")))?;
-    let (mut patched, mut copied) = (object.clone(), 0);
-    for operation in patch.0 {
-        if let PatchOperation::Copy(copy) = &operation {
-            copied += patched.pointer(copy.from.as_str()).map_or(0, |value| value.to_string().len());
-            if copied > COPIED_MAX {
-                return Err(PatchError::Unfit(format!(
-                    "Unable to complete the copy, the accumulated size increase of copy is {copied}, exceeding the limit {COPIED_MAX}"
-                )));
-            }
-        }
-        let operation = match operation {
-            PatchOperation::Test(test) if test.value.is_null() && lacks(&patched, test.path.as_str()) => {
-                continue;
-            }
-            PatchOperation::Replace(new) if lacks(&patched, new.path.as_str()) => {
-                PatchOperation::Add(AddOperation { path: new.path, value: new.value })
-            }
-            operation => operation,
-        };
-        json_patch::patch_unsafe(&mut patched, &[operation])
-            .map_err(|error| PatchError::Unfit(error.to_string()))?;
-    }
-    Ok(patched)
+    operations::apply(object, patch)
 }
 
-/// Whether a path leads to a field that its object does not have.
-fn lacks(object: &Value, path: &str) -> bool {
-    let parent = path.rsplit_once('/').and_then(|(parent, _)| object.pointer(parent));
-    parent.is_some_and(Value::is_object) && object.pointer(path).is_none()
+/// The work that a patch has caused so far.
+#[derive(Default)]
+struct Steps(usize);
+
+impl Steps {
+    fn take(&mut self, steps: usize) -> Result<(), PatchError> {
+        self.0 += steps;
+        if self.0 > PATCH_STEPS {
+            return Err(PatchError::Unfit(format!(
+                "applying the patch exceeded the limit of {PATCH_STEPS} steps"
+            )));
+        }
+        Ok(())
+    }
 }
 
 /// Applies a merge patch (RFC 7386).
@@ -85,7 +62,7 @@ pub fn strategic(object: &Value, patch: &Value, schema: &Schema) -> Result<Value
         Type::Object(object) => Some(&**object),
         _ => None,
     };
-    strategic::object(fields.clone(), patch.clone(), ty).map(Value::Object)
+    strategic::object(fields.clone(), patch.clone(), ty, &mut Steps::default()).map(Value::Object)
 }
 
 #[cfg(test)]

@@ -1,29 +1,51 @@
 //! In which order the items of a merged list stand.
 
-use super::PatchError;
 use super::strategic::malformed;
+use super::{PatchError, Steps};
 use crate::go;
 use serde_json::{Map, Value};
-use std::cmp::Ordering;
+use skiff_apimachinery::limits::{self, quoted};
+use std::collections::HashMap;
 
 /// What tells an item of a list apart.
 pub(super) fn key_of<'a>(item: &'a Map<String, Value>, key: &str) -> Result<&'a Value, PatchError> {
     let missing = || {
-        let item = go::text(&Value::Object(item.clone()));
+        let item = quoted(go::text(&Value::Object(item.clone())));
         malformed(format!("map: {item} does not contain declared merge key: {key}"))
     };
     item.get(key).ok_or_else(missing)
 }
 
-fn same(a: &Value, b: &Value, key: Option<&str>) -> bool {
-    match key {
-        Some(key) => a.get(key).is_some() && a.get(key) == b.get(key),
-        None => a == b,
-    }
+/// The merge key's value, or the item itself in a list without one.
+fn identity<'a>(item: &'a Value, key: Option<&str>) -> Option<&'a Value> {
+    key.map_or(Some(item), |key| item.get(key))
 }
 
-fn place(item: &Value, list: &[Value], key: Option<&str>) -> Option<usize> {
-    list.iter().position(|other| same(item, other, key))
+/// Where the items of a list stand, by their identity; of equal ones the first.
+#[derive(Default)]
+pub(super) struct Positions(HashMap<Value, usize>);
+
+impl Positions {
+    pub(super) fn of(list: &[Value], key: Option<&str>, steps: &mut Steps) -> Result<Self, PatchError> {
+        let mut positions = Self::default();
+        for (at, item) in list.iter().enumerate() {
+            let identity = identity(item, key);
+            steps.take(identity.map_or(1, limits::steps))?;
+            if let Some(identity) = identity {
+                positions.insert(identity, at);
+            }
+        }
+        Ok(positions)
+    }
+
+    /// Notes a position, unless the identity has one; returns the one that counts.
+    pub(super) fn insert(&mut self, identity: &Value, at: usize) -> usize {
+        *self.0.entry(identity.clone()).or_insert(at)
+    }
+
+    fn find(&self, item: &Value, key: Option<&str>) -> Option<usize> {
+        self.0.get(identity(item, key)?).copied()
+    }
 }
 
 /// Checks that a patch's items stand in the order that the patch itself names.
@@ -32,11 +54,14 @@ pub(super) fn check(items: &[Value], wanted: &[Value], key: Option<&str>) -> Res
         return Ok(());
     }
     let mut rest = wanted.iter();
-    let follows = |item: &Value| rest.any(|other| same(item, other, key));
+    let follows = |item: &Value| {
+        let wanted = identity(item, key);
+        wanted.is_some() && rest.any(|other| identity(other, key) == wanted)
+    };
     if items.iter().filter(|item| item.get("$patch").is_none()).all(follows) {
         return Ok(());
     }
-    let (items, wanted) = (go::text(&Value::from(items)), go::text(&Value::from(wanted)));
+    let (items, wanted) = (quoted(go::text(&Value::from(items))), quoted(go::text(&Value::from(wanted))));
     Err(malformed(format!(
         "The order in patch list:\n{items}\n doesn't match $setElementOrder list:\n{wanted}\n"
     )))
@@ -46,25 +71,21 @@ pub(super) fn check(items: &[Value], wanted: &[Value], key: Option<&str>) -> Res
 /// them. Where the two meet, an item of the server's goes first only if it did before.
 pub(super) fn arrange(
     merged: Vec<Value>,
-    wanted: &[Value],
-    server: &[Value],
+    wanted: &Positions,
+    server: &Positions,
     key: Option<&str>,
 ) -> Vec<Value> {
-    let (mut patched, mut others): (Vec<_>, Vec<_>) =
-        merged.into_iter().partition(|item| place(item, wanted, key).is_some());
-    patched.sort_by_key(|item| place(item, wanted, key));
-    others.sort_by(|a, b| match (place(a, server, key), place(b, server, key)) {
-        (Some(a), Some(b)) => a.cmp(&b),
-        _ => Ordering::Equal,
-    });
+    let placed = merged.into_iter().map(|item| (wanted.find(&item, key), server.find(&item, key), item));
+    let (mut patched, mut others): (Vec<_>, Vec<_>) = placed.partition(|(wanted, ..)| wanted.is_some());
+    patched.sort_by_key(|(wanted, ..)| *wanted);
+    // What the server did not have comes last, in the order of the merge.
+    others.sort_by_key(|(_, before, _)| before.unwrap_or(usize::MAX));
     let mut arranged = Vec::with_capacity(patched.len() + others.len());
     let (mut patched, mut others) = (patched.into_iter().peekable(), others.into_iter().peekable());
-    while let (Some(patch), Some(other)) = (patched.peek(), others.peek()) {
-        let first =
-            matches!((place(other, server, key), place(patch, server, key)), (Some(a), Some(b)) if a < b);
-        arranged.extend(if first { others.next() } else { patched.next() });
+    while let (Some((_, patch, _)), Some((_, other, _))) = (patched.peek(), others.peek()) {
+        let first = matches!((other, patch), (Some(a), Some(b)) if a < b);
+        arranged.extend(if first { others.next() } else { patched.next() }.map(|(.., item)| item));
     }
-    arranged.extend(patched);
-    arranged.extend(others);
+    arranged.extend(patched.chain(others).map(|(.., item)| item));
     arranged
 }

@@ -1,9 +1,12 @@
 //! Strategic merge patches: a merge patch whose lists are merged too, and its directives.
 
-use super::{PatchError, order};
+use super::order::{self, Positions};
+use super::{PatchError, Steps};
 use crate::go;
 use crate::types::{Object, Strategy, Type};
 use serde_json::{Map, Value};
+use skiff_apimachinery::limits::{self, quoted};
+use std::collections::HashSet;
 use std::mem;
 
 type Fields = Map<String, Value>;
@@ -18,12 +21,17 @@ pub(super) fn malformed(problem: impl Into<String>) -> PatchError {
 }
 
 fn unknown_directive(patch: Fields) -> PatchError {
-    let directive = go::text(&patch[DIRECTIVE]);
-    malformed(format!("unknown patch type: {directive} in map: {}", go::text(&Value::Object(patch))))
+    let directive = quoted(go::text(&patch[DIRECTIVE]));
+    malformed(format!("unknown patch type: {directive} in map: {}", quoted(go::text(&Value::Object(patch)))))
 }
 
 /// Merges a patch into an object. Without a type its lists are replaced.
-pub(super) fn object(mut live: Fields, mut patch: Fields, ty: Option<&Object>) -> Result<Fields, PatchError> {
+pub(super) fn object(
+    mut live: Fields,
+    mut patch: Fields,
+    ty: Option<&Object>,
+    steps: &mut Steps,
+) -> Result<Fields, PatchError> {
     match patch.get(DIRECTIVE).map(Value::as_str) {
         Some(Some("replace")) => {
             patch.shift_remove(DIRECTIVE);
@@ -33,40 +41,57 @@ pub(super) fn object(mut live: Fields, mut patch: Fields, ty: Option<&Object>) -
         Some(_) => return Err(unknown_directive(patch)),
         None => {}
     }
-    retain_keys(&mut live, &mut patch)?;
-    ordered_lists(&mut live, &mut patch, ty)?;
+    // A patch can name the same item of a list again and again.
+    steps.take(1 + live.len() / 4)?;
+    retain_keys(&mut live, &mut patch, steps)?;
+    ordered_lists(&mut live, &mut patch, ty, steps)?;
+    let mut removed = HashSet::new();
     for (key, value) in patch {
         if key.starts_with(DELETE) {
-            delete_from(&mut live, list_name(&key, DELETE)?, &value)?;
-        } else if value.is_null() {
-            live.shift_remove(&key);
-        } else {
-            let merged = match live.get_mut(&key).map(mem::take) {
-                Some(live) => field(live, value, ty, &key)?,
-                None => added(value),
-            };
-            match merged {
-                Some(merged) => drop(live.insert(key, merged)),
-                None => drop(live.shift_remove(&key)),
-            }
+            delete_from(&mut live, list_name(&key, DELETE)?, &value, steps)?;
+            continue;
         }
+        let merged = match live.get_mut(&key).map(mem::take) {
+            _ if value.is_null() => None,
+            Some(live) => field(live, value, ty, &key, steps)?,
+            None => added(value),
+        };
+        match merged {
+            Some(merged) => drop(live.insert(key, merged)),
+            None => drop(removed.insert(key)),
+        }
+    }
+    if !removed.is_empty() {
+        steps.take(key_steps(&live))?;
+        live.retain(|key, _| !removed.contains(key));
     }
     Ok(live)
 }
 
+/// What it costs to look all keys up.
+fn key_steps(fields: &Fields) -> usize {
+    fields.keys().map(|key| 1 + key.len() / 64).sum()
+}
+
 /// Merges a field that both sides have.
-fn field(live: Value, patch: Value, ty: Option<&Object>, name: &str) -> Result<Option<Value>, PatchError> {
+fn field(
+    live: Value,
+    patch: Value,
+    ty: Option<&Object>,
+    name: &str,
+    steps: &mut Steps,
+) -> Result<Option<Value>, PatchError> {
     let field = ty.and_then(|ty| ty.field(name));
     match (live, patch) {
         (Value::Object(live), Value::Object(patch)) => {
             let inner = field.and_then(|field| inner(&field.ty));
-            object(live, patch, inner).map(Value::Object).map(Some)
+            object(live, patch, inner, steps).map(Value::Object).map(Some)
         }
         (Value::Array(live), Value::Array(patch)) => {
             let Some(field) = field.filter(|field| field.patch.merge) else {
                 return Ok(Some(Value::Array(patch)));
             };
-            list(live, patch, &field.patch, inner(&field.ty)).map(Value::Array).map(Some)
+            list(live, patch, &field.patch, inner(&field.ty), steps).map(Value::Array).map(Some)
         }
         (_, patch) => Ok(added(patch)),
     }
@@ -97,15 +122,16 @@ fn added(value: Value) -> Option<Value> {
 }
 
 /// `$retainKeys`: fields that it does not name are removed.
-fn retain_keys(live: &mut Fields, patch: &mut Fields) -> Result<(), PatchError> {
+fn retain_keys(live: &mut Fields, patch: &mut Fields, steps: &mut Steps) -> Result<(), PatchError> {
     let Some(keys) = patch.shift_remove(RETAIN_KEYS) else { return Ok(()) };
     let wrong = || malformed("invalid patch format of retainKeys");
-    let keys = keys.as_array().ok_or_else(wrong)?;
-    let retained = |name: &str| keys.iter().any(|key| key == name);
+    let keys: HashSet<&str> = keys.as_array().ok_or_else(wrong)?.iter().filter_map(Value::as_str).collect();
+    let retained = |name: &str| keys.contains(name);
     let directive = |name: &str| name.starts_with(DELETE) || name.starts_with(ORDER);
     if patch.iter().any(|(name, value)| !value.is_null() && !directive(name) && !retained(name)) {
         return Err(wrong());
     }
+    steps.take(key_steps(live))?;
     live.retain(|name, _| retained(name));
     Ok(())
 }
@@ -118,29 +144,36 @@ fn list_name<'a>(directive: &'a str, prefix: &str) -> Result<&'a str, PatchError
 }
 
 /// `$setElementOrder`: lists that are merged, and then put in the order that the patch names.
-fn ordered_lists(live: &mut Fields, patch: &mut Fields, ty: Option<&Object>) -> Result<(), PatchError> {
+fn ordered_lists(
+    live: &mut Fields,
+    patch: &mut Fields,
+    ty: Option<&Object>,
+    steps: &mut Steps,
+) -> Result<(), PatchError> {
     let directives: Vec<String> = patch.keys().filter(|key| key.starts_with(ORDER)).cloned().collect();
     for directive in directives {
         let name = list_name(&directive, ORDER)?;
         let wanted = as_list(patch.shift_remove(&directive).unwrap_or_default())?;
         let field = ty.and_then(|ty| ty.field(name)).ok_or_else(|| {
             let owner = ty.map_or("", |ty| ty.go_name());
+            let name = quoted(name);
             malformed(format!("unable to find api field in struct {owner} for the json field {name:?}"))
         })?;
         let key = field.patch.key.as_deref();
         let server = live.shift_remove(name).map(as_list).transpose()?;
         let change = patch.shift_remove(name).map(as_list).transpose()?;
         order::check(change.as_deref().unwrap_or_default(), &wanted, key)?;
-        let merged = match (server.clone(), change) {
+        let before = Positions::of(server.as_deref().unwrap_or_default(), key, steps)?;
+        let merged = match (server, change) {
             (None, None) => continue,
             (Some(server), None) => server,
             (None, Some(change)) => change.into_iter().filter_map(added).collect(),
             (Some(server), Some(change)) if field.patch.merge => {
-                list(server, change, &field.patch, inner(&field.ty))?
+                list(server, change, &field.patch, inner(&field.ty), steps)?
             }
             (Some(_), Some(change)) => change,
         };
-        let ordered = order::arrange(merged, &wanted, &server.unwrap_or_default(), key);
+        let ordered = order::arrange(merged, &Positions::of(&wanted, key, steps)?, &before, key);
         live.insert(name.into(), Value::Array(ordered));
     }
     Ok(())
@@ -154,9 +187,11 @@ fn as_list(value: Value) -> Result<Vec<Value>, PatchError> {
 }
 
 /// `$deleteFromPrimitiveList`.
-fn delete_from(live: &mut Fields, name: &str, gone: &Value) -> Result<(), PatchError> {
+fn delete_from(live: &mut Fields, name: &str, gone: &Value, steps: &mut Steps) -> Result<(), PatchError> {
     let gone = gone.as_array().ok_or_else(|| malformed("invalid patch format of primitive list"))?;
     if let Some(Value::Array(items)) = live.get_mut(name) {
+        steps.take(items.iter().map(limits::steps).sum())?;
+        let gone: HashSet<&Value> = gone.iter().collect();
         items.retain(|item| !gone.contains(item));
     }
     Ok(())
@@ -168,20 +203,22 @@ fn list(
     patch: Vec<Value>,
     strategy: &Strategy,
     ty: Option<&Object>,
+    steps: &mut Steps,
 ) -> Result<Vec<Value>, PatchError> {
     if live.iter().chain(&patch).any(Value::is_array) {
         return Err(malformed("lists of lists are not supported"));
     }
     let Some(key) = strategy.key.as_deref() else {
-        let server = live.clone();
-        for item in &patch {
-            if !live.contains(item) {
-                live.push(item.clone());
+        let (server, wanted) = (Positions::of(&live, None, steps)?, Positions::of(&patch, None, steps)?);
+        let mut positions = Positions::of(&live, None, steps)?;
+        for item in patch {
+            if positions.insert(&item, live.len()) == live.len() {
+                live.push(item);
             }
         }
-        return Ok(order::arrange(live, &patch, &server, None));
+        return Ok(order::arrange(live, &wanted, &server, None));
     };
-    let mut changes = Vec::with_capacity(patch.len());
+    let (mut changes, mut gone) = (Vec::with_capacity(patch.len()), HashSet::new());
     let mut replace = false;
     for item in patch {
         let Value::Object(item) = item else { return Err(malformed("list element types are not identical")) };
@@ -190,10 +227,7 @@ fn list(
                 order::key_of(&item, key)?;
                 changes.push(item);
             }
-            Some(Some("delete")) => {
-                let gone = order::key_of(&item, key)?;
-                live.retain(|item| item.get(key) != Some(gone));
-            }
+            Some(Some("delete")) => drop(gone.insert(order::key_of(&item, key)?.clone())),
             Some(Some("replace")) => replace = true,
             Some(Some("merge")) => {
                 return Err(malformed("merging lists cannot yet be specified in the patch"));
@@ -204,12 +238,17 @@ fn list(
     if replace {
         return Ok(changes.into_iter().map(Value::Object).collect());
     }
-    let server = live.clone();
-    let wanted: Vec<Value> = changes.iter().cloned().map(Value::Object).collect();
-    for change in changes {
-        let same = live.iter_mut().find(|item| item.get(key) == change.get(key));
-        match same {
-            Some(Value::Object(item)) => *item = object(mem::take(item), change, ty)?,
+    if !gone.is_empty() {
+        live.retain(|item| item.get(key).is_none_or(|identity| !gone.contains(identity)));
+    }
+    let server = Positions::of(&live, Some(key), steps)?;
+    let (mut positions, mut wanted) = (Positions::of(&live, Some(key), steps)?, Positions::default());
+    for (index, change) in changes.into_iter().enumerate() {
+        let identity = order::key_of(&change, key)?;
+        wanted.insert(identity, index);
+        let at = positions.insert(identity, live.len());
+        match live.get_mut(at) {
+            Some(Value::Object(item)) => *item = object(mem::take(item), change, ty, steps)?,
             _ => live.push(Value::Object(change)),
         }
     }

@@ -8,6 +8,7 @@ mod write;
 use crate::{Gvk, Schema, Schemas};
 use read::Messages;
 use serde_json::Value;
+use skiff_apimachinery::limits::{LimitError, Meter};
 pub(crate) use wire::Writer;
 
 /// Why an object cannot be read from or written to protobuf.
@@ -56,7 +57,30 @@ pub fn gvk(body: &[u8]) -> Result<Gvk, ProtobufError> {
 
 /// Decodes an object with its envelope. What the envelope does not say of the kind is `default`'s.
 pub fn decode(body: &[u8], schemas: &Schemas, default: Option<&Gvk>) -> Result<Value, ProtobufError> {
-    Messages { schemas, depth: 0 }.enveloped(body, default)
+    decode_within(body, schemas, default, Meter::object)
+}
+
+/// Decodes an object that another API server has stored. Its limits were not those of requests here.
+pub fn decode_stored(value: &[u8], schemas: &Schemas) -> Result<Value, ProtobufError> {
+    decode_within(value, schemas, None, Meter::envelope)
+}
+
+fn decode_within(
+    body: &[u8],
+    schemas: &Schemas,
+    default: Option<&Gvk>,
+    meter: fn() -> Meter,
+) -> Result<Value, ProtobufError> {
+    let object = Messages { schemas, depth: 0, meter: &meter() }.enveloped(body, default)?;
+    // Lists, maps and raw JSON nest deeper than the messages that hold them.
+    meter().value(&object, 0)?;
+    Ok(object)
+}
+
+impl From<LimitError> for ProtobufError {
+    fn from(error: LimitError) -> Self {
+        wire::malformed(&error.to_string())
+    }
 }
 
 /// A frame of a watch: the length, then a `WatchEvent` (`ADDED`, ...) with the object.

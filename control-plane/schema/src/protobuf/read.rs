@@ -9,9 +9,8 @@ use crate::types::{Either, List, Object, Part, Scalar, Type};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Map, Value};
-
-/// How deep messages nest.
-const DEPTH_MAX: usize = 100;
+use skiff_apimachinery::json;
+use skiff_apimachinery::limits::{self, LimitError, Meter};
 
 /// What was read of a field until now.
 type Slot = Option<Value>;
@@ -21,12 +20,14 @@ type Slot = Option<Value>;
 pub(super) struct Messages<'a> {
     pub(super) schemas: &'a Schemas,
     pub(super) depth: usize,
+    /// Counts values as they are made: two bytes can stand for an object with dozens of them.
+    pub(super) meter: &'a Meter,
 }
 
 impl Messages<'_> {
     fn deeper(self) -> Result<Self, ProtobufError> {
-        if self.depth == DEPTH_MAX {
-            return Err(malformed("messages nest too deeply"));
+        if self.depth == limits::DEPTH {
+            return Err(LimitError::Depth(limits::DEPTH).into());
         }
         Ok(Self { depth: self.depth + 1, ..self })
     }
@@ -34,8 +35,14 @@ impl Messages<'_> {
     pub(super) fn object(self, bytes: &[u8], object: &Object) -> Result<Map<String, Value>, ProtobufError> {
         let mut slots = vec![None; object.fields.len()];
         self.deeper()?.parts(bytes, object, &object.message, &mut slots)?;
-        let fields = object.fields.iter().zip(slots);
-        Ok(fields.filter_map(|(field, value)| Some((field.name.clone(), present(field, value)?))).collect())
+        let mut fields = Map::new();
+        for (field, slot) in object.fields.iter().zip(slots) {
+            let is_unset = slot.is_none();
+            let Some(value) = present(field, slot) else { continue };
+            self.meter.add(if is_unset { limits::steps(&value) } else { 1 }, 0)?;
+            fields.insert(field.name.clone(), value);
+        }
+        Ok(fields)
     }
 
     fn parts(
@@ -71,6 +78,7 @@ impl Messages<'_> {
                         _ => {}
                     }
                 }
+                self.meter.add(1, 0)?;
                 let entries = slot.get_or_insert_with(|| Value::Object(Map::new()));
                 if let Value::Object(entries) = entries {
                     entries.insert(key, value.unwrap_or_else(|| zero(&map.values)));
@@ -91,10 +99,14 @@ impl Messages<'_> {
             (Type::Scalar(scalar @ (Scalar::Bool | Scalar::Int32 | Scalar::Int64)), Wire::Bytes(bytes)) => {
                 let mut reader = Reader(bytes);
                 while !reader.0.is_empty() {
+                    self.meter.add(1, 0)?;
                     items.push(self.scalar(Wire::Varint(reader.varint()?), *scalar)?);
                 }
             }
-            (ty, wire) => items.push(self.single(wire, ty)?),
+            (ty, wire) => {
+                self.meter.add(1, 0)?;
+                items.push(self.single(wire, ty)?);
+            }
         }
         Ok(())
     }
@@ -128,7 +140,7 @@ impl Messages<'_> {
             value = match bytes {
                 [] => Value::Null,
                 bytes if bytes.starts_with(super::PREFIX) => self.deeper()?.enveloped(bytes, None)?,
-                bytes => serde_json::from_slice(bytes)
+                bytes => json::parse(bytes, self.meter)
                     .map_err(|error| malformed(&format!("a raw field holds no JSON: {error}")))?,
             };
         }

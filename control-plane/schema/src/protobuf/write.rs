@@ -70,6 +70,9 @@ fn value(out: &mut Writer, tag: u32, ty: &Type, value: &Value) -> Result<(), Unf
 }
 
 fn items(out: &mut Writer, tag: u32, list: &List, value: &Value) -> Result<(), Unfit> {
+    if value.is_null() {
+        return Ok(());
+    }
     let items = value.as_array().ok_or("must be a list")?;
     items.iter().try_for_each(|item| self::value(out, tag, &list.items, item))
 }

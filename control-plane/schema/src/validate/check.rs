@@ -3,38 +3,72 @@
 use super::{Elements, Invalid, Problem};
 use regex::Regex;
 use serde_json::{Map, Value};
+use skiff_apimachinery::limits::{self, Meter, quoted};
 use std::collections::HashMap;
 
 type Schema = Map<String, Value>;
 
-/// Problems that are told at once.
-const MOST: usize = 100;
-
 pub(super) struct Check<'a> {
-    pub(super) patterns: &'a HashMap<String, Regex>,
+    patterns: &'a HashMap<String, Regex>,
     /// With its separators: `spec`, `.ports`, `[0]`.
-    pub(super) path: Vec<String>,
-    pub(super) found: Vec<Invalid>,
+    path: Vec<String>,
+    found: Vec<Invalid>,
+    /// How many problems are looked for.
+    most: usize,
+    /// A schema's size multiplies with an object's.
+    steps: usize,
 }
 
-impl Check<'_> {
-    fn add(&mut self, problem: Problem) {
-        // Nobody reads more, and a large object may have very many.
-        if self.found.len() >= MOST {
-            return;
+/// A value as a problem keeps it.
+fn shown(value: &Value) -> Value {
+    match Meter::new(limits::DEPTH, limits::CAUSES, limits::QUOTE_BYTES).value(value, 0) {
+        Ok(()) => value.clone(),
+        Err(_) => value.as_str().map_or_else(|| quoted(value), quoted).into(),
+    }
+}
+
+impl<'a> Check<'a> {
+    pub(super) fn run(
+        patterns: &'a HashMap<String, Regex>,
+        object: &Value,
+        old: Option<&Value>,
+        schema: &Value,
+    ) -> Vec<Invalid> {
+        let mut check =
+            Check { patterns, path: Vec::new(), found: Vec::new(), most: limits::CAUSES, steps: 0 };
+        check.value(object, old, schema);
+        if check.steps > limits::VALIDATION_STEPS {
+            let detail = format!("validation exceeded the limit of {} steps", limits::VALIDATION_STEPS);
+            return vec![Invalid { field: "<nil>".into(), problem: Problem::Value(Value::Null, detail) }];
         }
-        let field = if self.path.is_empty() { "<nil>".into() } else { self.path.concat() };
-        self.found.push(Invalid { field, problem });
+        check.found
+    }
+
+    /// Counts steps; false where there is no use in taking them.
+    fn take(&mut self, steps: usize) -> bool {
+        self.steps = self.steps.saturating_add(steps);
+        self.steps <= limits::VALIDATION_STEPS && self.found.len() < self.most
+    }
+
+    fn place(&self) -> String {
+        quoted(self.path.concat())
+    }
+
+    fn add(&mut self, problem: Problem) {
+        if self.take(20) {
+            let field = if self.path.is_empty() { "<nil>".into() } else { self.place() };
+            self.found.push(Invalid { field, problem });
+        }
     }
 
     fn invalid(&mut self, value: &Value, detail: &str) {
-        let detail = format!("{} in body {detail}", self.path.concat());
-        self.add(Problem::Value(value.clone(), detail));
+        let detail = format!("{} in body {detail}", self.place());
+        self.add(Problem::Value(shown(value), detail));
     }
 
     fn field(&mut self, name: &str, run: impl FnOnce(&mut Self)) {
         let dot = if self.path.is_empty() { "" } else { "." };
-        self.path.push(format!("{dot}{name}"));
+        self.path.push(quoted(format_args!("{dot}{name}")));
         run(self);
         self.path.pop();
     }
@@ -42,7 +76,7 @@ impl Check<'_> {
     /// Checks a value that took the place of another one. What is the same as before is not looked at.
     pub(super) fn value(&mut self, value: &Value, old: Option<&Value>, schema: &Value) {
         let Value::Object(schema) = schema else { return };
-        if old == Some(value) {
+        if !self.take(2) || old == Some(value) {
             return;
         }
         if !self.type_fits(value, schema) {
@@ -78,7 +112,7 @@ impl Check<'_> {
             Value::Number(_) => ("integer", wanted == "integer" || wanted == "number"),
         };
         if !fits {
-            let detail = format!("{} in body must be of type {wanted}: {found:?}", self.path.concat());
+            let detail = format!("{} in body must be of type {wanted}: {found:?}", self.place());
             self.add(Problem::Type(found, detail));
         }
         fits
@@ -95,6 +129,9 @@ impl Check<'_> {
         }
         let properties = schema.get("properties").and_then(Value::as_object);
         for (name, value) in fields {
+            if !self.take(1 + name.len() / 64) {
+                return;
+            }
             let known = properties.and_then(|properties| properties.get(name));
             if let Some(schema) = known.or_else(|| schema.get("additionalProperties")) {
                 let old = old.and_then(|old| old.get(name));
@@ -104,6 +141,9 @@ impl Check<'_> {
         for name in
             schema.get("required").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str)
         {
+            if !self.take(1 + name.len() / 64) {
+                return;
+            }
             if !fields.contains_key(name) {
                 self.field(name, |check| check.add(Problem::Required));
             }
@@ -123,6 +163,9 @@ impl Check<'_> {
         let old = old.and_then(|old| Elements::by_keys(old, schema));
         let Some(schema) = schema.get("items") else { return };
         for (index, item) in items.iter().enumerate() {
+            if !self.take(1) {
+                return;
+            }
             let old = old.as_ref().and_then(|old| old.like(item));
             self.path.push(format!("[{index}]"));
             self.value(item, old, schema);
@@ -132,6 +175,7 @@ impl Check<'_> {
 
     fn text(&mut self, text: &str, schema: &Schema) {
         let limit = |name: &str| schema.get(name).and_then(Value::as_u64);
+        self.take(text.len() / 64);
         let length = text.chars().count() as u64;
         if let Some(most) = limit("maxLength").filter(|most| length > *most) {
             self.add(Problem::TooLong(most));
@@ -140,9 +184,10 @@ impl Check<'_> {
             self.invalid(&text.into(), &format!("should be at least {least} chars long"));
         }
         if let Some(pattern) = schema.get("pattern").and_then(Value::as_str)
+            && self.take(text.len().saturating_mul(1 + pattern.len() / 16) / 64 + pattern.len() / 64)
             && self.patterns.get(pattern).is_some_and(|compiled| !compiled.is_match(text))
         {
-            self.invalid(&text.into(), &format!("should match '{pattern}'"));
+            self.invalid(&text.into(), &format!("should match '{}'", quoted(pattern)));
         }
     }
 
@@ -177,17 +222,20 @@ impl Check<'_> {
 
     fn one_of_those(&mut self, value: &Value, schema: &Schema) {
         let Some(allowed) = schema.get("enum").and_then(Value::as_array) else { return };
-        if !allowed.contains(value) {
-            let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), Into::into);
-            self.add(Problem::Unsupported(value.clone(), allowed.iter().map(text).collect()));
+        if self.take(allowed.iter().map(limits::steps).sum::<usize>() / 4) && !allowed.contains(value) {
+            let text = |value: &Value| value.as_str().map_or_else(|| quoted(value), quoted);
+            let allowed: Vec<String> = allowed.iter().take(limits::CAUSES).map(text).collect();
+            self.take(allowed.len());
+            self.add(Problem::Unsupported(shown(value), allowed));
         }
     }
 
     /// `allOf`, `anyOf`, `oneOf`, `not`.
     fn combined(&mut self, value: &Value, schema: &Schema) {
-        let fits = |check: &Self, schema: &Value| {
-            let mut inner = Check { patterns: check.patterns, path: Vec::new(), found: Vec::new() };
+        let fits = |check: &mut Self, schema: &Value| {
+            let mut inner = Check { path: Vec::new(), found: Vec::new(), most: 1, ..*check };
             inner.value(value, None, schema);
+            check.steps = inner.steps;
             inner.found.is_empty()
         };
         let several = |name: &str| schema.get(name).and_then(Value::as_array);

@@ -15,10 +15,8 @@ use crate::SchemaError;
 use check::Check;
 use regex::Regex;
 use serde_json::Value;
+use skiff_apimachinery::limits::{self, quoted};
 use std::collections::HashMap;
-
-/// How large a compiled pattern may be, in bytes.
-const PATTERN_MAX: usize = 1 << 20;
 
 /// The rules of one version of a custom resource.
 #[derive(Debug)]
@@ -31,34 +29,55 @@ impl Rules {
     /// Takes the rules of an `openAPIV3Schema`.
     pub fn new(open_api_v3_schema: &Value) -> Result<Self, SchemaError> {
         let mut patterns = HashMap::new();
-        collect(open_api_v3_schema, &mut patterns)?;
+        collect(open_api_v3_schema, &mut patterns, &mut 0)?;
         Ok(Self { schema: open_api_v3_schema.clone(), patterns })
     }
 
     /// What is wrong about an object; in the order of its schema. What a change leaves as it was is not held
     /// against it: its definition may have become stricter since.
     pub fn check(&self, object: &Value, old: Option<&Value>) -> Vec<Invalid> {
-        let mut check = Check { patterns: &self.patterns, path: Vec::new(), found: Vec::new() };
-        check.value(object, old, &self.schema);
-        check.found
+        Check::run(&self.patterns, object, old, &self.schema)
     }
 }
 
-/// Compiles all patterns below a schema.
-fn collect(schema: &Value, patterns: &mut HashMap<String, Regex>) -> Result<(), SchemaError> {
+/// Compiles all patterns below a schema, and adds up their `bytes`.
+fn collect(
+    schema: &Value,
+    patterns: &mut HashMap<String, Regex>,
+    bytes: &mut usize,
+) -> Result<(), SchemaError> {
     match schema {
         Value::Object(fields) => {
-            if let Some(pattern) = fields.get("pattern").and_then(Value::as_str) {
-                let compiled = regex::RegexBuilder::new(pattern).size_limit(PATTERN_MAX).build();
-                let wrong =
-                    |error| SchemaError { path: "pattern".into(), reason: format!("{pattern:?}: {error}") };
-                patterns.insert(pattern.into(), compiled.map_err(wrong)?);
+            if let Some(pattern) = fields.get("pattern").and_then(Value::as_str)
+                && !patterns.contains_key(pattern)
+            {
+                patterns.insert(pattern.into(), compile(pattern, bytes)?);
             }
-            fields.values().try_for_each(|value| collect(value, patterns))
+            fields.values().try_for_each(|value| collect(value, patterns, bytes))
         }
-        Value::Array(items) => items.iter().try_for_each(|item| collect(item, patterns)),
+        Value::Array(items) => items.iter().try_for_each(|item| collect(item, patterns, bytes)),
         _ => Ok(()),
     }
+}
+
+/// A compiled pattern does not say how large it is: it counts as the smallest limit that it fits in.
+fn compile(pattern: &str, bytes: &mut usize) -> Result<Regex, SchemaError> {
+    let wrong = |reason: String| SchemaError {
+        path: "pattern".into(),
+        reason: format!("{:?}: {}", quoted(pattern), quoted(reason)),
+    };
+    let mut limit = limits::PATTERN_BYTES / 64;
+    let compiled = loop {
+        match regex::RegexBuilder::new(pattern).size_limit(limit).build() {
+            Err(regex::Error::CompiledTooBig(_)) if limit < limits::PATTERN_BYTES => limit *= 8,
+            compiled => break compiled.map_err(|error| wrong(error.to_string()))?,
+        }
+    };
+    *bytes += limit;
+    if *bytes > limits::SCHEMA_PATTERN_BYTES {
+        return Err(wrong(format!("the compiled patterns exceed {} bytes", limits::SCHEMA_PATTERN_BYTES)));
+    }
+    Ok(compiled)
 }
 
 #[cfg(test)]
