@@ -53,6 +53,7 @@ mod replicas;
 mod roles;
 mod scheduler;
 mod stateful;
+mod storage_protection;
 mod tokens;
 mod work;
 

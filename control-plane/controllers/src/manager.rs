@@ -28,6 +28,7 @@ use crate::ranges::{NodeRanges, PodNetworks};
 use crate::replicas::Replicas;
 use crate::roles::Roles;
 use crate::stateful::StatefulSets;
+use crate::storage_protection::StorageProtection;
 use crate::tokens;
 use crate::work::Tools;
 use crate::{garbage, scheduler};
@@ -174,6 +175,9 @@ fn controllers(client: &Client) -> Result<Vec<Arc<dyn Controller>>> {
         Arc::new(Roles::new(client)?),
         Arc::new(Budgets::new(client)?),
         Arc::new(Quotas::new(client)?),
+        Arc::new(StorageProtection::claims(client)?),
+        Arc::new(StorageProtection::volumes(client)?),
+        Arc::new(StorageProtection::attributes_classes(client)?),
         Arc::new(tokens::Cleaner::new(client)?),
         Arc::new(tokens::Signer::new(client)?),
     ])

@@ -1,5 +1,7 @@
-//! What namespaces use of their quotas. The API server counts what is made; here it is counted
-//! anew when something has gone, and now and then.
+//! The usage of ResourceQuotas. Admission charges what is created or grows; here everything is counted again when an
+//! object is deleted or its usage changes, and periodically.
+//!
+//! Upstream: `pkg/controller/resourcequota`.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -8,11 +10,11 @@ use std::time::Duration;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use skiff_apiserver::Client;
 use skiff_apiserver::cache::Change;
 use skiff_apiserver::error::Result;
 use skiff_apiserver::quota::{self, Usage};
 use skiff_apiserver::storage::Stored;
+use skiff_apiserver::{Client, object};
 use tokio::time::Instant;
 
 use crate::controller::{Controller, itself, sides};
@@ -27,7 +29,7 @@ const PAUSE: Duration = Duration::from_secs(300);
 const REST: Duration = Duration::from_secs(1);
 
 /// Resources whose ends are noticed at once: their groups and names.
-const COUNTED: [(&str, &str); 12] = [
+const COUNTED: [(&str, &str); 13] = [
     ("", "pods"),
     ("", "services"),
     ("", "persistentvolumeclaims"),
@@ -40,6 +42,7 @@ const COUNTED: [(&str, &str); 12] = [
     ("apps", "daemonsets"),
     ("batch", "jobs"),
     ("batch", "cronjobs"),
+    ("resource.k8s.io", "resourceclaims"),
 ];
 
 /// Counts what is used.
@@ -72,6 +75,21 @@ impl Quotas {
         known.1.elapsed()
     }
 
+    /// Whether an update changes what an object uses, or which quotas count it.
+    fn changes_usage(&self, kind: &str, before: &Stored, after: &Stored) -> bool {
+        let lister = self.counted.iter().find(|lister| lister.kind() == kind);
+        let ("Pod" | "Service" | "PersistentVolumeClaim", Some(lister)) = (kind, lister) else {
+            return false;
+        };
+        let usage = |stored: &Stored| {
+            let object = stored.value().ok()?;
+            let is_terminating = object["spec"]["activeDeadlineSeconds"].is_number();
+            let classes = quota::volume_attributes_classes(&object).join(",");
+            Some((quota::of(&lister.resource, &object), quota::released_at(&object), is_terminating, classes))
+        };
+        usage(before) != usage(after)
+    }
+
     /// The resources that a quota limits by their number.
     fn others(&self, client: &Client, hard: &Usage) -> Vec<Lister> {
         let names = hard.keys().filter_map(|name| name.strip_prefix("count/"));
@@ -95,25 +113,20 @@ impl Controller for Quotas {
     }
 
     fn due(&self, kind: &str, change: &Change) -> Vec<Key> {
-        if kind == self.quotas.kind() {
-            let limits = |quota: &Arc<Stored>| quota.value().unwrap_or_default()["spec"].clone();
-            return match (&change.before, &change.after) {
-                (Some(before), Some(after)) if limits(before) == limits(after) => Vec::new(),
-                _ => itself(change),
-            };
+        let quotas = self.quotas.within(sides(change).next().map_or("", |object| object.namespace()));
+        let all = || quotas.iter().map(|quota| Key::of(quota));
+        let is_quota = kind == self.quotas.kind();
+        let limits = |quota: &Arc<Stored>| quota.value().unwrap_or_default()["spec"].clone();
+        match (&change.before, &change.after) {
+            (_, None) if is_quota => all().chain(itself(change)).collect(),
+            (Some(before), Some(after)) if is_quota && limits(before) == limits(after) => Vec::new(),
+            _ if is_quota => itself(change),
+            (_, None) => all().collect(),
+            (Some(before), Some(after)) if !quotas.is_empty() && self.changes_usage(kind, before, after) => {
+                all().collect()
+            }
+            _ => Vec::new(),
         }
-        // A pod that is over uses nothing any more.
-        let is_over = |pod: &Stored| {
-            kind == "Pod" && matches!(self.counted[0].field(pod, "status.phase"), "Succeeded" | "Failed")
-        };
-        let ended = change.after.as_ref().is_none_or(|after| {
-            is_over(after) && !change.before.as_ref().is_some_and(|before| is_over(before))
-        });
-        let namespace = sides(change).next().map_or("", |object| object.namespace());
-        if !ended {
-            return Vec::new();
-        }
-        self.quotas.within(namespace).iter().map(|quota| Key::of(quota)).collect()
     }
 
     async fn reconcile(&self, work: &Work, key: &Key) -> Result<Option<Duration>> {
@@ -126,9 +139,10 @@ impl Controller for Quotas {
         let mut used: Usage = hard.keys().map(|name| (name.clone(), 0)).collect();
         let others = self.others(&work.client, &hard);
         let limited = |lister: &&Lister| {
-            lister.resource.group.is_empty()
+            matches!(lister.resource.group.as_str(), "" | "resource.k8s.io")
                 || hard.contains_key(&format!("count/{}", lister.resource.qualified()))
         };
+        let mut pause = PAUSE;
         for lister in self.counted.iter().filter(limited).chain(&others) {
             lister.cache.objects("").await?;
             for stored in lister.within(&key.namespace) {
@@ -136,6 +150,10 @@ impl Controller for Quotas {
                 if !quota::concerns(&object, &lister.resource, &value) {
                     continue;
                 }
+                // A pod that is stuck terminating stops counting without any change.
+                let left = quota::released_at(&value)
+                    .and_then(|time| u64::try_from(time.saturating_sub(object::now())).ok());
+                pause = left.map_or(pause, |seconds| pause.min(Duration::from_secs(seconds + 1)));
                 for (name, amount) in quota::of(&lister.resource, &value) {
                     if let Some(own) = used.get_mut(&name) {
                         *own = own.saturating_add(amount);
@@ -154,6 +172,6 @@ impl Controller for Quotas {
         }
         let status: Value = json!({ "hard": object["spec"]["hard"], "used": quota::write(&used) });
         work.report(&self.quotas, key, &object, status).await?;
-        Ok(Some(PAUSE))
+        Ok(Some(pause))
     }
 }

@@ -13,6 +13,9 @@ use crate::context::Context;
 /// The largest images are listed, each with so many names.
 const MAX_IMAGES: usize = 50;
 const MAX_NAMES: usize = 5;
+/// Without these, the API server refuses to resize a pod's own resources or its init containers.
+const DECLARED_FEATURES: [&str; 2] =
+    ["InPlacePodLevelResourcesVerticalScaling", "InPlacePodVerticalScalingInitContainers"];
 
 /// Sets what the kubelet knows, and keeps what others wrote. `images` is `None` where they are not known.
 pub(super) fn fill(
@@ -25,6 +28,7 @@ pub(super) fn fill(
     status.addresses = Some(addresses(&context.config));
     let endpoint = DaemonEndpoint { port: context.config.port.into() };
     status.daemon_endpoints = Some(NodeDaemonEndpoints { kubelet_endpoint: Some(endpoint) });
+    status.declared_features = Some(DECLARED_FEATURES.map(str::to_owned).into());
     status.node_info = Some(NodeSystemInfo {
         container_runtime_version: runtime.version.clone(),
         ..context.machine.info.clone()

@@ -1,26 +1,46 @@
 //! The enabled admission plugins, in upstream's order.
 //!
-//! Upstream: `k8s.io/apiserver/pkg/admission/chain.go`.
+//! Upstream: `k8s.io/apiserver/pkg/admission/chain.go` and `reinvocation.go`.
 
 use std::sync::Arc;
 
 use tokio::sync::watch;
 
+use super::affinity::LimitPodHardAntiAffinityTopology;
+use super::attributes::{Getter, forbidden};
 use super::config::{AdmissionConfig, Plugin};
+use super::deny::AlwaysDeny;
+use super::event_rate_limit::EventRateLimit;
+use super::external_ips::DenyServiceExternalIps;
+use super::images::AlwaysPullImages;
+use super::namespace::{NamespaceAutoProvision, NamespaceExists};
+use super::node_selector::PodNodeSelector;
+use super::node_taint::TaintNodesByCondition;
+use super::owner_references::OwnerReferencesPermissionEnforcement;
+use super::resize::{NodeDeclaredFeatureValidator, PodResizeValidator};
+use super::storage::{PersistentVolumeClaimResize, StorageObjectInUseProtection};
+use super::toleration_restriction::PodTolerationRestriction;
+use super::tolerations::ExtendedResourceToleration;
+use super::topology::PodTopologyLabels;
 use super::{
-    Admission, Classes, DefaultTolerationSeconds, Escalation, LimitRanger, NamespaceLifecycle,
-    NodeRestriction, PodSecurity, Policies, Priority, ResourceQuota, ServiceAccount, SigningRequests,
-    Webhooks,
+    Admission, Attempt, Attributes, Classes, ConnectAttempt, DefaultTolerationSeconds, Escalation,
+    LimitRanger, NamespaceLifecycle, NodeRestriction, Operation, PodSecurity, Policies, Priority,
+    ResourceQuota, ServiceAccount, SigningRequests, Webhooks,
 };
-use crate::auth::{Authorizer, Question};
-use crate::engine::{Target, Writer};
-use crate::error::{Error, Result};
+use crate::auth::Authorizer;
+use crate::engine::{Engine, Target, Writer};
+use crate::error::Result;
 use crate::resource::Registry;
 use crate::webhook::Caller;
 
 /// What every write has to pass.
 pub(crate) struct Chain {
-    pub(crate) plugins: Vec<Box<dyn Admission>>,
+    /// The plugins before the policies and webhooks of users.
+    builtin: Vec<Box<dyn Admission>>,
+    /// Those, and the plugins after them.
+    dynamic: Vec<Box<dyn Admission>>,
+    /// What upstream does in the storage of a resource, between the two phases. No flag disables it.
+    strategies: Vec<Box<dyn Admission>>,
     authorizer: Arc<Authorizer>,
 }
 
@@ -37,42 +57,120 @@ pub(crate) fn chain(
     let registry = served.borrow().clone();
     let policies = |mutates| Policies::new(&registry, served.subscribe(), authorizer.clone(), mutates);
     let webhooks = |mutates| Webhooks::new(&registry, authorizer.clone(), caller.clone(), mutates);
-    let all: Vec<(Option<Plugin>, Box<dyn Admission>)> = vec![
-        (Some(Plugin::NamespaceLifecycle), Box::new(NamespaceLifecycle::new(&registry)?)),
-        (Some(Plugin::LimitRanger), Box::new(LimitRanger::new(&registry)?)),
-        (Some(Plugin::ServiceAccount), Box::new(ServiceAccount::new(&registry)?)),
-        (Some(Plugin::NodeRestriction), Box::new(NodeRestriction)),
-        (Some(Plugin::Priority), Box::new(Priority::new(&registry)?)),
-        (Some(Plugin::DefaultTolerationSeconds), Box::new(DefaultTolerationSeconds)),
-        (None, Box::new(Classes::new(&registry)?)),
-        (None, Box::new(SigningRequests::new(authorizer.clone()))),
-        (Some(Plugin::MutatingAdmissionPolicy), Box::new(policies(true)?)),
-        (Some(Plugin::MutatingAdmissionWebhook), Box::new(webhooks(true)?)),
-        (Some(Plugin::LimitRanger), Box::new(LimitRanger::new(&registry)?)),
-        (Some(Plugin::PodSecurity), Box::new(PodSecurity::new(&registry)?)),
-        (None, Box::new(Escalation::new(authorizer.clone()))),
-        (Some(Plugin::ValidatingAdmissionPolicy), Box::new(policies(false)?)),
-        (Some(Plugin::ValidatingAdmissionWebhook), Box::new(webhooks(false)?)),
-        (Some(Plugin::ResourceQuota), Box::new(ResourceQuota::new(&registry)?)),
+    let namespaces = || Getter::new(&registry, "", "namespaces");
+    let nodes = || Getter::new(&registry, "", "nodes");
+    let (mut builtin, mut dynamic) = (Vec::new(), Vec::new());
+    for &name in &config.enabled {
+        let plugin: Box<dyn Admission> = match name {
+            Plugin::NamespaceAutoProvision => Box::new(NamespaceAutoProvision(namespaces()?)),
+            Plugin::NamespaceLifecycle => Box::new(NamespaceLifecycle::new(&registry)?),
+            Plugin::NamespaceExists => Box::new(NamespaceExists(namespaces()?)),
+            Plugin::LimitPodHardAntiAffinityTopology => Box::new(LimitPodHardAntiAffinityTopology),
+            Plugin::LimitRanger => Box::new(LimitRanger::new(&registry)?),
+            Plugin::ServiceAccount => Box::new(ServiceAccount::new(&registry)?),
+            Plugin::NodeRestriction => Box::new(NodeRestriction),
+            Plugin::TaintNodesByCondition => Box::new(TaintNodesByCondition),
+            Plugin::AlwaysPullImages => Box::new(AlwaysPullImages),
+            Plugin::PodSecurity => Box::new(PodSecurity::new(&registry)?.with(config.pod_security.clone())),
+            Plugin::PodNodeSelector => {
+                Box::new(PodNodeSelector { namespaces: namespaces()?, config: config.node_selectors.clone() })
+            }
+            Plugin::Priority => Box::new(Priority::new(&registry)?),
+            Plugin::DefaultTolerationSeconds => Box::new(DefaultTolerationSeconds),
+            Plugin::PodTolerationRestriction => Box::new(PodTolerationRestriction {
+                namespaces: namespaces()?,
+                config: config.tolerations.clone(),
+            }),
+            Plugin::EventRateLimit => Box::new(EventRateLimit::new(&config.event_limits)),
+            Plugin::ExtendedResourceToleration => Box::new(ExtendedResourceToleration),
+            Plugin::DefaultStorageClass | Plugin::RuntimeClass | Plugin::DefaultIngressClass => {
+                Box::new(Classes::new(&registry)?.only(name))
+            }
+            Plugin::StorageObjectInUseProtection => Box::new(StorageObjectInUseProtection),
+            Plugin::OwnerReferencesPermissionEnforcement => Box::new(OwnerReferencesPermissionEnforcement {
+                served: served.subscribe(),
+                authorizer: authorizer.clone(),
+            }),
+            Plugin::PersistentVolumeClaimResize => Box::new(PersistentVolumeClaimResize(Getter::new(
+                &registry,
+                "storage.k8s.io",
+                "storageclasses",
+            )?)),
+            Plugin::DenyServiceExternalIPs => Box::new(DenyServiceExternalIps),
+            Plugin::PodTopologyLabels => Box::new(PodTopologyLabels(nodes()?)),
+            Plugin::NodeDeclaredFeatureValidator => Box::new(NodeDeclaredFeatureValidator(nodes()?)),
+            Plugin::PodResizeValidator => Box::new(PodResizeValidator(nodes()?)),
+            Plugin::MutatingAdmissionPolicy => Box::new(policies(true)?),
+            Plugin::MutatingAdmissionWebhook => Box::new(webhooks(true)?),
+            Plugin::ValidatingAdmissionPolicy => Box::new(policies(false)?),
+            Plugin::ValidatingAdmissionWebhook => Box::new(webhooks(false)?),
+            Plugin::ResourceQuota => Box::new(ResourceQuota::new(&registry)?.with(config.quota.clone())),
+            Plugin::AlwaysDeny => Box::new(AlwaysDeny),
+            // `SigningRequests` has these.
+            Plugin::CertificateApproval
+            | Plugin::CertificateSigning
+            | Plugin::CertificateSubjectRestriction => {
+                continue;
+            }
+            // Upstream they do nothing unless a feature gate is set, whose API is not served here.
+            Plugin::PodGroupProtection
+            | Plugin::ClusterTrustBundleAttest
+            | Plugin::PodGroupWorkloadExists
+            | Plugin::JobValidation => continue,
+            // The first does nothing; `AdmissionConfig` refuses the second.
+            Plugin::AlwaysAdmit | Plugin::ImagePolicyWebhook => continue,
+        };
+        if name < Plugin::MutatingAdmissionPolicy { &mut builtin } else { &mut dynamic }.push(plugin);
+    }
+    let strategies: Vec<Box<dyn Admission>> = vec![
+        Box::new(SigningRequests::new(authorizer.clone()).with(config)),
+        Box::new(Escalation::new(authorizer.clone())),
     ];
-    let enabled = all.into_iter().filter(|(name, _)| name.is_none_or(|name| config.enabled.contains(&name)));
-    Ok(Chain { plugins: enabled.map(|(_, plugin)| plugin).collect(), authorizer: authorizer.clone() })
+    Ok(Chain { builtin, dynamic, strategies, authorizer: authorizer.clone() })
 }
 
 impl Chain {
+    /// The mutating phase. Answers with the first refusal.
+    pub(crate) async fn admit(&self, engine: &Engine, mut attempt: Attempt<'_>) -> Result<()> {
+        admit_all(&self.builtin, engine, &mut attempt).await?;
+        // Built-in plugins change only pods and new objects.
+        let may_reinvoke =
+            attempt.operation == Operation::Create || attempt.attributes().written("Pod").is_some();
+        let before = attempt.object.as_deref().filter(|_| may_reinvoke).cloned();
+        admit_all(&self.dynamic, engine, &mut attempt).await?;
+        // A sidecar that a webhook has injected needs its token and its default resources too.
+        if before.is_some_and(|before| Some(&before) != attempt.object.as_deref()) {
+            admit_all(&self.builtin, engine, &mut attempt).await?;
+        }
+        admit_all(&self.strategies, engine, &mut attempt).await
+    }
+
+    /// The validating phase. Quota is last, so that what is refused has not been charged.
+    pub(crate) async fn validate(&self, engine: &Engine, attributes: Attributes<'_>) -> Result<()> {
+        for plugins in [&self.strategies, &self.builtin, &self.dynamic] {
+            for plugin in plugins {
+                plugin.validate(engine, attributes).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Both phases of a CONNECT request.
+    pub(crate) async fn admit_connect(&self, engine: &Engine, attempt: ConnectAttempt<'_>) -> Result<()> {
+        for plugins in [&self.builtin, &self.dynamic] {
+            for plugin in plugins {
+                plugin
+                    .admit_connect(engine, ConnectAttempt { options: &mut *attempt.options, ..attempt })
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
     /// A patch or an update that creates its object needs the verb `create` too.
     pub(crate) async fn authorize_create(&self, writer: &Writer, target: &Target) -> Result<()> {
-        let question = Question {
-            user: &writer.user,
-            verb: "create",
-            group: &target.resource.group,
-            resource: &target.resource.plural,
-            subresource: "",
-            namespace: &target.namespace,
-            name: &target.name,
-            path: "",
-            selector: "",
-        };
+        let attributes = Attributes { writer, target, operation: Operation::Create, object: None, old: None };
+        let question = attributes.question("create");
         if self.authorizer.allows(&question).await? {
             return Ok(());
         }
@@ -84,6 +182,13 @@ impl Chain {
             "User {:?} cannot create resource {:?} in API group {:?} {scope}",
             writer.user.name, question.resource, question.group
         );
-        Err(Error::forbidden(&target.resource, &target.name, why))
+        Err(forbidden(target, why))
     }
+}
+
+async fn admit_all(plugins: &[Box<dyn Admission>], engine: &Engine, attempt: &mut Attempt<'_>) -> Result<()> {
+    for plugin in plugins {
+        plugin.admit(engine, attempt.reborrow()).await?;
+    }
+    Ok(())
 }

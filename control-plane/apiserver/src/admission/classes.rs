@@ -1,5 +1,7 @@
-//! Classes: what one of those that run containers says of its pods, and the class that claims and
-//! ingresses get who name none.
+//! The plugins `RuntimeClass`, `DefaultStorageClass` and `DefaultIngressClass`: pods get the overhead and scheduling
+//! of their RuntimeClass; claims and ingresses that name no class get the default one.
+//!
+//! Upstream: `plugin/pkg/admission/runtimeclass`, `storage/storageclass/setdefault`, `network/defaultingressclass`.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -7,10 +9,12 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use serde_json::{Value, json};
 
+use super::config::Plugin;
 use super::{Admission, Attempt, Operation};
 use crate::engine::{Engine, Target};
 use crate::error::{Error, Result};
 use crate::object;
+use crate::quota::STORAGE_CLASS_ANNOTATION;
 use crate::resource::{Registry, Resource};
 
 /// Marks the class of storage for everybody.
@@ -25,6 +29,8 @@ pub struct Classes {
     runtimes: Arc<Resource>,
     storage: Arc<Resource>,
     ingresses: Arc<Resource>,
+    /// Which of the three plugins it is; none for all.
+    plugin: Option<Plugin>,
 }
 
 impl Classes {
@@ -39,7 +45,13 @@ impl Classes {
             runtimes: of("node.k8s.io", "runtimeclasses")?,
             storage: of("storage.k8s.io", "storageclasses")?,
             ingresses: of("networking.k8s.io", "ingressclasses")?,
+            plugin: None,
         })
+    }
+
+    /// Does the work of one of the three plugins alone.
+    pub(super) fn only(self, plugin: Plugin) -> Classes {
+        Classes { plugin: Some(plugin), ..self }
     }
 
     /// The name of the class for everybody; of several the newest.
@@ -116,13 +128,19 @@ impl Admission for Classes {
         let target = attempt.target;
         let is_new = attempt.operation == Operation::Create && target.part.is_none();
         let (true, Some(object)) = (is_new, attempt.object) else { return Ok(()) };
+        let is = |plugin| self.plugin.is_none_or(|own| own == plugin);
         let (field, class) = match target.resource.builtin() {
-            "Pod" => return self.run(engine, target, object).await,
-            "PersistentVolumeClaim" if object["spec"]["storageClassName"].is_null() => {
+            "Pod" if is(Plugin::RuntimeClass) => return self.run(engine, target, object).await,
+            "PersistentVolumeClaim"
+                if is(Plugin::DefaultStorageClass)
+                    && object["spec"]["storageClassName"].is_null()
+                    && object["metadata"]["annotations"][STORAGE_CLASS_ANNOTATION].is_null() =>
+            {
                 ("storageClassName", self.for_all(engine, &self.storage, STORAGE).await?)
             }
             "Ingress"
-                if object["spec"]["ingressClassName"].is_null()
+                if is(Plugin::DefaultIngressClass)
+                    && object["spec"]["ingressClassName"].is_null()
                     && object["metadata"]["annotations"][OLD_INGRESS].is_null() =>
             {
                 ("ingressClassName", self.for_all(engine, &self.ingresses, INGRESS).await?)

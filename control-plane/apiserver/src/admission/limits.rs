@@ -1,119 +1,34 @@
-//! What pods and claims of a namespace may ask for, and what they ask for where they say nothing:
-//! `LimitRange`.
+//! The plugin `LimitRanger`: the defaults and bounds of a namespace's LimitRanges, for pods, their resizes, and
+//! PersistentVolumeClaims.
+//!
+//! Upstream: `plugin/pkg/admission/limitranger`.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use serde_json::{Value, json};
-use skiff_schema::Quantity;
+use serde::Deserialize;
+use serde_json::Value;
+use skiff_kube::ResourceList;
+use skiff_kube::core::LimitRangeItem;
+use skiff_kube::quantity::nanos;
 
-use super::{Admission, Attempt, Operation};
+use super::attributes::{aggregate, forbidden, items, items_mut};
+use super::{Admission, Attempt, Attributes, Operation};
 use crate::engine::Engine;
 use crate::error::{Error, Result};
-use crate::resource::strategy::service_class;
 use crate::resource::{Part, Registry, Resource};
+use crate::{object, quota};
 
-/// Keeps objects within the limits of their namespaces.
+const ANNOTATION: &str = "kubernetes.io/limit-ranger";
+const CLAIM: &str = "PersistentVolumeClaim";
+
+/// Keeps objects within the LimitRanges of their namespaces.
 pub struct LimitRanger {
     ranges: Arc<Resource>,
 }
 
-fn nanos(amount: &Value) -> Option<i128> {
-    let text = amount.as_str().map_or_else(|| amount.to_string(), str::to_owned);
-    text.parse::<Quantity>().ok().map(|quantity| quantity.nanos())
-}
-
-/// An amount as users write it.
-fn shown(amount: &Value) -> String {
-    amount.as_str().map_or_else(|| amount.to_string(), str::to_owned)
-}
-
-/// The names of the resources that a limit speaks of.
-fn names<'a>(limit: &'a Value, fields: &[&str]) -> BTreeSet<&'a str> {
-    let maps = fields.iter().filter_map(|field| limit[*field].as_object());
-    maps.flat_map(|map| map.keys().map(String::as_str)).collect()
-}
-
-/// Gives a container what it does not say itself.
-fn complete(container: &mut Value, limit: &Value) {
-    for name in names(limit, &["default", "defaultRequest", "max", "min"]) {
-        let first = |fields: &[&str]| {
-            let mut found = fields.iter().map(|field| &limit[*field][name]);
-            found.find(|value| !value.is_null()).cloned()
-        };
-        let resources = &mut container["resources"];
-        let has_limit = !resources["limits"][name].is_null();
-        if !has_limit && let Some(amount) = first(&["default", "max"]) {
-            resources["limits"][name] = amount;
-        }
-        if !resources["requests"][name].is_null() {
-            continue;
-        }
-        // Who limits himself asks for as much.
-        let own = has_limit.then(|| resources["limits"][name].clone());
-        if let Some(amount) = own.or_else(|| first(&["defaultRequest", "default", "max", "min"])) {
-            resources["requests"][name] = amount;
-        }
-    }
-}
-
-/// What is wrong with the requests and limits of something, by one limit.
-fn check(limit: &Value, resources: &Value) -> Vec<String> {
-    let kind = limit["type"].as_str().unwrap_or_default();
-    let mut problems = Vec::new();
-    for name in names(limit, &["max", "min", "maxLimitRequestRatio"]) {
-        let (request, most) = (&resources["requests"][name], &resources["limits"][name]);
-        if let Some(bound) = nanos(&limit["min"][name]) {
-            let told = format!("minimum {name} usage per {kind} is {}", shown(&limit["min"][name]));
-            match nanos(request) {
-                None => problems.push(format!("{told}.  No request is specified")),
-                Some(own) if own < bound => {
-                    problems.push(format!("{told}, but request is {}", shown(request)))
-                }
-                _ => {}
-            }
-        }
-        if let Some(bound) = nanos(&limit["max"][name]) {
-            let told = format!("maximum {name} usage per {kind} is {}", shown(&limit["max"][name]));
-            // Claims have no limits.
-            let (what, own) =
-                if kind == "PersistentVolumeClaim" { ("request", request) } else { ("limit", most) };
-            match nanos(own) {
-                None => problems.push(format!("{told}.  No {what} is specified")),
-                Some(amount) if amount > bound => {
-                    problems.push(format!("{told}, but {what} is {}", shown(own)))
-                }
-                _ => {}
-            }
-        }
-        if let Some(bound) = nanos(&limit["maxLimitRequestRatio"][name])
-            && let (Some(request), Some(most)) = (nanos(request), nanos(most))
-            && most.saturating_mul(1_000_000_000) > bound.saturating_mul(request.max(1))
-        {
-            let told = shown(&limit["maxLimitRequestRatio"][name]);
-            problems.push(format!("{name} max limit to request ratio per {kind} is {told}, but it is more"));
-        }
-    }
-    problems
-}
-
-/// What all containers of a pod ask for together.
-fn total(pod: &Value) -> Value {
-    let mut total = json!({});
-    for container in pod["spec"]["containers"].as_array().into_iter().flatten() {
-        for part in ["requests", "limits"] {
-            for (name, amount) in container["resources"][part].as_object().into_iter().flatten() {
-                let sum = nanos(&total[part][name]).unwrap_or(0).saturating_add(nanos(amount).unwrap_or(0));
-                total[part][name] = Quantity::from_nanos(sum).to_string().into();
-            }
-        }
-    }
-    total
-}
-
 impl LimitRanger {
-    /// Looks at the limits of this registry.
+    /// Reads the LimitRanges of this registry.
     ///
     /// # Errors
     /// It has none.
@@ -122,88 +37,149 @@ impl LimitRanger {
         Ok(LimitRanger { ranges: ranges.ok_or_else(Error::unknown_resource)? })
     }
 
-    /// All limits of a namespace.
-    async fn limits(&self, engine: &Engine, namespace: &str) -> Result<Vec<Value>> {
+    /// The limits of each range that applies to a write.
+    async fn ranges(&self, engine: &Engine, attributes: Attributes<'_>) -> Result<Vec<Vec<LimitRangeItem>>> {
+        let applies = match (attributes.target.resource.builtin(), attributes.operation, attributes.part()) {
+            ("Pod" | CLAIM, Operation::Create, None) => true,
+            // A range that came later must not keep a finalizer from being removed.
+            ("Pod", _, Some(Part::Resize)) | (CLAIM, Operation::Update, None) => {
+                attributes.old.is_some_and(|old| object::text(old, "metadata.deletionTimestamp").is_empty())
+            }
+            _ => false,
+        };
+        if !applies {
+            return Ok(Vec::new());
+        }
         let cache = engine.caches.of(&self.ranges)?;
         cache.reaches(1).await?;
-        let mut limits = Vec::new();
-        for range in cache.within(namespace) {
-            limits.extend(range.value()?["spec"]["limits"].as_array().into_iter().flatten().cloned());
+        let mut ranges = Vec::new();
+        for range in cache.within(&attributes.target.namespace) {
+            let limits = Option::deserialize(&range.value()?["spec"]["limits"]).map_err(Error::internal)?;
+            ranges.push(limits.unwrap_or_default());
         }
-        Ok(limits)
+        Ok(ranges)
+    }
+}
+
+/// Gives containers the requests and limits that they do not set, and says so in an annotation.
+fn set_defaults(pod: &mut Value, limits: &[LimitRangeItem]) {
+    let (mut requests, mut most) = (ResourceList::new(), ResourceList::new());
+    for limit in limits.iter().filter(|limit| limit.type_ == "Container") {
+        requests.extend(limit.default_request.clone().unwrap_or_default());
+        most.extend(limit.default.clone().unwrap_or_default());
+    }
+    let mut notes = Vec::new();
+    for (list, noun) in [("containers", "container"), ("initContainers", "init container")] {
+        for container in items_mut(&mut pod["spec"], list) {
+            for (side, defaults) in [("request", &requests), ("limit", &most)] {
+                let field = format!("{side}s");
+                let mut set = Vec::new();
+                for (name, amount) in defaults {
+                    let own = &mut container["resources"][&field][name];
+                    if own.is_null() {
+                        *own = amount.0.as_str().into();
+                        set.push(name.as_str());
+                    }
+                }
+                if !set.is_empty() {
+                    notes.push(format!(
+                        "{} {side} for {noun} {}",
+                        set.join(", "),
+                        object::text(container, "name")
+                    ));
+                }
+            }
+        }
+    }
+    if !notes.is_empty() {
+        pod["metadata"]["annotations"][ANNOTATION] =
+            format!("LimitRanger plugin set: {}", notes.join("; ")).into();
+    }
+}
+
+/// How the requests and limits of a container, a pod or a claim break one limit.
+fn violations(limit: &LimitRangeItem, requests: &ResourceList, limits: &ResourceList) -> Vec<String> {
+    let kind = limit.type_.as_str();
+    let mut found = Vec::new();
+    for (word, bounds) in [("minimum", &limit.min), ("maximum", &limit.max)] {
+        for (name, bound) in bounds.iter().flatten() {
+            let rule = format!("{word} {name} usage per {kind} is {}", bound.0);
+            // The first must be set.
+            let mut sides = [("request", requests.get(name)), ("limit", limits.get(name))];
+            if word == "maximum" && kind != CLAIM {
+                sides.reverse();
+            }
+            if let (side, None) = sides[0] {
+                found.push(format!("{rule}.  No {side} is specified"));
+                continue;
+            }
+            let is_beyond = |own| if word == "minimum" { own < nanos(bound) } else { own > nanos(bound) };
+            found.extend(sides.into_iter().find_map(|(side, own)| {
+                own.filter(|own| is_beyond(nanos(own))).map(|own| format!("{rule}, but {side} is {}", own.0))
+            }));
+        }
+    }
+    for (name, bound) in limit.max_limit_request_ratio.iter().flatten().filter(|_| kind != CLAIM) {
+        let rule = format!("{name} max limit to request ratio per {kind} is {}", bound.0);
+        match [requests, limits].map(|list| list.get(name).map_or(0, nanos)) {
+            [0, _] => found.push(format!("{rule}, but no request is specified or request is 0")),
+            [_, 0] => found.push(format!("{rule}, but no limit is specified or limit is 0")),
+            [request, most] => {
+                let ratio = most as f64 / request as f64;
+                if (ratio * 1e9).round() > nanos(bound) as f64 {
+                    found.push(format!("{rule}, but provided ratio is {ratio:.6}"));
+                }
+            }
+        }
+    }
+    found
+}
+
+/// The requests and limits in an object that limits of a type are about.
+fn subjects(kind: &str, object: &Value, limit_type: &str) -> Vec<(ResourceList, ResourceList)> {
+    let spec = &object["spec"];
+    match (kind, limit_type) {
+        (CLAIM, CLAIM) => vec![(quota::resource_list(&spec["resources"]["requests"]), ResourceList::new())],
+        ("Pod", "Container") => items(&spec["containers"])
+            .chain(items(&spec["initContainers"]))
+            .map(|container| &container["resources"])
+            .map(|own| (quota::resource_list(&own["requests"]), quota::resource_list(&own["limits"])))
+            .collect(),
+        ("Pod", "Pod") => {
+            let mut pod = quota::pod_resources(object);
+            pod.spec.get_or_insert_default().overhead = None;
+            vec![(skiff_kube::pod::requests(&pod), skiff_kube::pod::limits(&pod))]
+        }
+        _ => Vec::new(),
     }
 }
 
 #[async_trait]
 impl Admission for LimitRanger {
     async fn admit(&self, engine: &Engine, attempt: Attempt<'_>) -> Result<()> {
-        let target = attempt.target;
-        let kind = target.resource.builtin();
-        let is_limited = match &target.part {
-            None => matches!(kind, "Pod" | "PersistentVolumeClaim") && attempt.operation == Operation::Create,
-            Some(subresource) => subresource.part == Part::Resize,
-        };
-        let (true, Some(object)) = (is_limited, attempt.object) else {
+        if attempt.target.resource.builtin() != "Pod" {
+            return Ok(());
+        }
+        let ranges = self.ranges(engine, attempt.attributes()).await?;
+        if let Some(pod) = attempt.object {
+            ranges.iter().for_each(|limits| set_defaults(pod, limits));
+        }
+        Ok(())
+    }
+
+    async fn validate(&self, engine: &Engine, attributes: Attributes<'_>) -> Result<()> {
+        let (kind, Some(object)) = (attributes.target.resource.builtin(), attributes.object) else {
             return Ok(());
         };
-        let limits = self.limits(engine, &target.namespace).await?;
-        let of = |kind: &'static str| limits.iter().filter(move |limit| limit["type"] == kind);
-        let mut problems = Vec::new();
-        if kind == "PersistentVolumeClaim" {
-            of("PersistentVolumeClaim")
-                .for_each(|limit| problems.extend(check(limit, &object["spec"]["resources"])));
-        } else {
-            for list in ["initContainers", "containers"] {
-                for container in
-                    object["spec"].get_mut(list).and_then(Value::as_array_mut).into_iter().flatten()
-                {
-                    of("Container").for_each(|limit| complete(container, limit));
-                    of("Container").for_each(|limit| problems.extend(check(limit, &container["resources"])));
-                }
+        for range in self.ranges(engine, attributes).await? {
+            let problems = range.iter().flat_map(|limit| {
+                let subjects = subjects(kind, object, &limit.type_).into_iter();
+                subjects.flat_map(move |(requests, limits)| violations(limit, &requests, &limits))
+            });
+            if let Some(why) = aggregate(problems) {
+                return Err(forbidden(attributes.target, why));
             }
-            if of("Container").next().is_some() && attempt.old.is_none() {
-                object["status"]["qosClass"] = service_class(object).into();
-            }
-            let total = total(object);
-            of("Pod").for_each(|limit| problems.extend(check(limit, &total)));
         }
-        let why = match problems.as_slice() {
-            [] => return Ok(()),
-            [one] => one.clone(),
-            many => format!("[{}]", many.join(", ")),
-        };
-        Err(Error::forbidden(&target.resource, &target.name, why))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn containers_get_what_they_do_not_say_and_stay_within_bounds() {
-        let limit = json!({
-            "type": "Container",
-            "default": { "cpu": "500m" }, "defaultRequest": { "cpu": "100m" },
-            "max": { "cpu": "1", "memory": "1Gi" }, "min": { "cpu": "50m" },
-        });
-        let completed = |resources: Value| {
-            let mut container = json!({ "resources": resources });
-            complete(&mut container, &limit);
-            container["resources"].clone()
-        };
-        let nothing = completed(json!({}));
-        assert_eq!(nothing["limits"], json!({ "cpu": "500m", "memory": "1Gi" }));
-        assert_eq!(nothing["requests"], json!({ "cpu": "100m", "memory": "1Gi" }));
-        assert!(check(&limit, &nothing).is_empty());
-        assert_eq!(completed(json!({ "limits": { "cpu": "300m" } }))["requests"]["cpu"], "300m");
-        let wrong = json!({ "requests": { "cpu": "10m" }, "limits": { "cpu": "2", "memory": "1Mi" } });
-        assert_eq!(
-            check(&limit, &wrong),
-            [
-                "minimum cpu usage per Container is 50m, but request is 10m",
-                "maximum cpu usage per Container is 1, but limit is 2"
-            ]
-        );
+        Ok(())
     }
 }

@@ -1,27 +1,47 @@
-//! What every write has to pass, one after the other. Each may change the object or refuse it.
+//! Admission control: the plugins that every write passes. In the mutating phase each may change the object or
+//! refuse it; then the object is validated; in the validating phase each may only refuse it.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/admission` and `plugin/pkg/admission`.
 
+mod affinity;
+mod annotations;
+mod attributes;
 mod chain;
 mod classes;
 mod config;
+mod deny;
+mod dynamic;
 mod escalation;
+mod event_rate_limit;
+mod external_ips;
+mod images;
 mod judge;
 mod limits;
 mod namespace;
+mod node_selector;
+mod node_taint;
 mod nodes;
+mod owner_references;
 mod policy;
 mod priority;
 mod quota;
 mod readings;
+mod resize;
 mod security;
 mod service_account;
 mod signing;
+mod storage;
 mod subject;
+mod toleration_restriction;
 mod tolerations;
+mod topology;
 mod webhooks;
 
 use async_trait::async_trait;
 use serde_json::Value;
 
+pub(crate) use annotations::annotated;
+pub use attributes::Attributes;
 pub(crate) use chain::{Chain, chain};
 pub use classes::Classes;
 pub use config::{AdmissionConfig, AdmissionConfigError};
@@ -35,6 +55,7 @@ pub use quota::ResourceQuota;
 pub use security::PodSecurity;
 pub use service_account::ServiceAccount;
 pub use signing::SigningRequests;
+pub use storage::protection_finalizer;
 pub use tolerations::DefaultTolerationSeconds;
 pub use webhooks::Webhooks;
 
@@ -79,14 +100,25 @@ pub struct ConnectAttempt<'a> {
     pub options: &'a mut Value,
 }
 
-/// One thing that writes have to pass.
+/// An admission plugin.
 #[async_trait]
 pub trait Admission: Send + Sync {
-    /// Lets a write pass, maybe with changes.
+    /// The mutating phase: lets a write pass, maybe with changes. The object has not been validated yet, and the
+    /// plugin may be called twice.
     ///
     /// # Errors
     /// It must not be.
-    async fn admit(&self, engine: &Engine, attempt: Attempt<'_>) -> Result<()>;
+    async fn admit(&self, _engine: &Engine, _attempt: Attempt<'_>) -> Result<()> {
+        Ok(())
+    }
+
+    /// The validating phase: lets a write pass as it will be stored.
+    ///
+    /// # Errors
+    /// It is denied.
+    async fn validate(&self, _engine: &Engine, _attributes: Attributes<'_>) -> Result<()> {
+        Ok(())
+    }
 
     /// Lets a CONNECT request pass, maybe with other options.
     ///

@@ -1,21 +1,23 @@
-//! Nothing is made in a namespace that is not there or is about to go.
-
-use std::sync::Arc;
+//! The plugins `NamespaceLifecycle`, `NamespaceExists` and `NamespaceAutoProvision`.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/admission/plugin/namespace/lifecycle` and `plugin/pkg/admission/namespace`.
 
 use async_trait::async_trait;
+use serde_json::json;
 
-use super::{Admission, Attempt, Operation};
-use crate::engine::{Engine, Target};
-use crate::error::{Cause, Error, Result};
+use super::attributes::{Getter, forbidden};
+use super::{Admission, Attempt, Attributes, Operation};
+use crate::engine::{Engine, Writer};
+use crate::error::{Cause, Result};
 use crate::object;
-use crate::resource::{Registry, Resource};
+use crate::resource::Registry;
 
 /// Namespaces that the cluster cannot do without.
 const KEPT: [&str; 3] = ["default", "kube-system", "kube-public"];
 
-/// Keeps objects and their namespaces together.
+/// Nothing is created in a namespace that is absent or terminating.
 pub struct NamespaceLifecycle {
-    namespaces: Arc<Resource>,
+    namespaces: Getter,
 }
 
 impl NamespaceLifecycle {
@@ -24,8 +26,7 @@ impl NamespaceLifecycle {
     /// # Errors
     /// It has none.
     pub fn new(registry: &Registry) -> Result<NamespaceLifecycle> {
-        let namespaces = registry.get("", "v1", "namespaces").cloned();
-        Ok(NamespaceLifecycle { namespaces: namespaces.ok_or_else(Error::unknown_resource)? })
+        Ok(NamespaceLifecycle { namespaces: Getter::new(registry, "", "namespaces")? })
     }
 }
 
@@ -35,28 +36,13 @@ impl Admission for NamespaceLifecycle {
         let target = attempt.target;
         let is_namespace = target.resource.builtin() == "Namespace";
         if attempt.operation == Operation::Delete && is_namespace && KEPT.contains(&target.name.as_str()) {
-            return Err(Error::forbidden(
-                &target.resource,
-                &target.name,
-                "this namespace may not be deleted",
-            ));
+            return Err(forbidden(target, "this namespace may not be deleted"));
         }
         if attempt.operation != Operation::Create || !target.resource.namespaced {
             return Ok(());
         }
         let name = target.namespace.as_str();
-        let of = Target {
-            resource: self.namespaces.clone(),
-            namespace: String::new(),
-            name: name.to_owned(),
-            part: None,
-        };
-        let found = match engine.get(&of, true).await {
-            // This server may be a little behind the one that made it.
-            Err(error) if error.code() == 404 => engine.get(&of, false).await?,
-            found => found?,
-        };
-        if object::text(&found.value()?, "status.phase") != "Terminating" {
+        if object::text(&self.namespaces.get(engine, name).await?.value()?, "status.phase") != "Terminating" {
             return Ok(());
         }
         let why = format!("unable to create new content in namespace {name} because it is being terminated");
@@ -65,6 +51,40 @@ impl Admission for NamespaceLifecycle {
             message: format!("namespace {name} is being terminated"),
             field: "metadata.namespace".to_owned(),
         };
-        Err(Error::forbidden(&target.resource, &target.name, why).with_causes(&[cause]))
+        Err(forbidden(target, why).with_causes(&[cause]))
+    }
+}
+
+/// Nothing is written in a namespace that is absent.
+pub(super) struct NamespaceExists(pub(super) Getter);
+
+#[async_trait]
+impl Admission for NamespaceExists {
+    async fn validate(&self, engine: &Engine, attributes: Attributes<'_>) -> Result<()> {
+        if attributes.target.resource.namespaced {
+            self.0.get(engine, &attributes.target.namespace).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Creates the namespace of a new object if it is absent.
+pub(super) struct NamespaceAutoProvision(pub(super) Getter);
+
+#[async_trait]
+impl Admission for NamespaceAutoProvision {
+    async fn admit(&self, engine: &Engine, attempt: Attempt<'_>) -> Result<()> {
+        let (target, Getter(namespaces)) = (attempt.target, &self.0);
+        let creates =
+            attempt.operation == Operation::Create && target.part.is_none() && !attempt.writer.dry_run;
+        if !creates || !target.resource.namespaced || self.0.find(engine, &target.namespace).await?.is_some()
+        {
+            return Ok(());
+        }
+        let namespace = json!({ "metadata": { "name": target.namespace } });
+        match engine.create(&Writer::server(), namespaces, "", namespace).await {
+            Err(error) if error.reason() != "AlreadyExists" => Err(forbidden(target, error)),
+            _ => Ok(()),
+        }
     }
 }

@@ -1,11 +1,14 @@
-//! How important a pod is: the number of its priority class.
+//! The plugin `Priority`: a pod gets the priority and the preemption policy of its PriorityClass.
+//!
+//! Upstream: `plugin/pkg/admission/priority`.
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use serde_json::Value;
 
-use super::{Admission, Attempt, Operation};
+use super::attributes::forbidden;
+use super::{Admission, Attempt, Attributes};
 use crate::engine::{Engine, Target};
 use crate::error::{Error, Result};
 use crate::object;
@@ -46,16 +49,22 @@ impl Priority {
 #[async_trait]
 impl Admission for Priority {
     async fn admit(&self, engine: &Engine, attempt: Attempt<'_>) -> Result<()> {
-        let target = attempt.target;
-        let is_pod = target.resource.builtin() == "Pod" && target.part.is_none();
-        let (true, Operation::Create, Some(pod)) = (is_pod, attempt.operation, attempt.object) else {
+        let (target, old) = (attempt.target, attempt.old);
+        let Some(pod) = attempt.written("Pod") else { return Ok(()) };
+        if let Some(old) = old {
+            // A replacement made from the original manifest lacks what was set here.
+            for field in ["priority", "preemptionPolicy"] {
+                if let (None, Some(value)) = (pod["spec"].get(field), old["spec"].get(field)) {
+                    pod["spec"][field] = value.clone();
+                }
+            }
             return Ok(());
-        };
+        }
         let name = object::text(pod, "spec.priorityClassName").to_owned();
         let class = self.class(engine, &name).await?;
         if class.is_none() && !name.is_empty() {
             let why = format!("no PriorityClass with name {name} was found");
-            return Err(Error::forbidden(&target.resource, &target.name, why));
+            return Err(forbidden(target, why));
         }
         let (value, policy) = match &class {
             Some(class) => (class["value"].as_i64().unwrap_or(0), class.get("preemptionPolicy").cloned()),
@@ -68,16 +77,34 @@ impl Admission for Priority {
                  computed {value} from the given PriorityClass name",
                 own.unwrap_or(0)
             );
-            return Err(Error::forbidden(&target.resource, &target.name, why));
+            return Err(forbidden(target, why));
         }
         if let Some(class) = &class {
             pod["spec"]["priorityClassName"] = class["metadata"]["name"].clone();
         }
         pod["spec"]["priority"] = value.into();
-        let policy = policy.unwrap_or_else(|| "PreemptLowerPriority".into());
-        if pod["spec"]["preemptionPolicy"].is_null() {
-            pod["spec"]["preemptionPolicy"] = policy;
+        let policy = policy.as_ref().and_then(Value::as_str).unwrap_or("PreemptLowerPriority");
+        if let Some(own) = pod["spec"]["preemptionPolicy"].as_str().filter(|own| *own != policy) {
+            let why = format!(
+                "the string value of PreemptionPolicy ({own}) must not be provided in pod spec; priority admission \
+                 controller computed {policy} from the given PriorityClass name"
+            );
+            return Err(forbidden(target, why));
         }
+        pod["spec"]["preemptionPolicy"] = policy.into();
         Ok(())
+    }
+
+    async fn validate(&self, engine: &Engine, attributes: Attributes<'_>) -> Result<()> {
+        if !attributes.written("PriorityClass").is_some_and(|class| object::flag(class, "globalDefault")) {
+            return Ok(());
+        }
+        let Some(default) = self.class(engine, "").await? else { return Ok(()) };
+        let name = object::text(&default, "metadata.name");
+        if name == attributes.target.name {
+            return Ok(());
+        }
+        let why = format!("PriorityClass {name} is already marked as default. Only one default can exist");
+        Err(forbidden(attributes.target, why))
     }
 }

@@ -1,22 +1,30 @@
-//! Every pod has a service account, and its token where it can read it.
+//! The plugin `ServiceAccount`: every pod has a service account, its token and its image pull secrets.
+//!
+//! Upstream: `plugin/pkg/admission/serviceaccount`.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use serde_json::{Value, json};
 
-use super::{Admission, Attempt, Operation};
+use super::attributes::{CONTAINER_LISTS, forbidden, items, items_mut, push};
+use super::{Admission, Attempt, Attributes};
 use crate::engine::{Engine, Target};
 use crate::error::{Error, Result};
 use crate::object;
-use crate::resource::{Registry, Resource};
+use crate::resource::{Part, Registry, Resource};
 
 /// Where programs look for the token.
 const PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+/// What the name of the token's volume begins with.
+const VOLUME_PREFIX: &str = "kube-api-access-";
 /// How long a token counts; it is replaced well before.
 const TOKEN_SECONDS: i64 = 3607;
-/// Marks a pod that a node runs by itself, and only shows.
+/// Marks the mirror pod of a static pod.
 pub(super) const MIRROR: &str = "kubernetes.io/config.mirror";
+/// On a service account: its pods may use only the secrets that it lists.
+const ENFORCE_MOUNTABLE_SECRETS: &str = "kubernetes.io/enforce-mountable-secrets";
 
 /// Gives pods their service accounts.
 pub struct ServiceAccount {
@@ -32,83 +40,182 @@ impl ServiceAccount {
         let accounts = registry.get("", "v1", "serviceaccounts").cloned();
         Ok(ServiceAccount { accounts: accounts.ok_or_else(Error::unknown_resource)? })
     }
+
+    async fn account(&self, engine: &Engine, pod: &Target, name: &str, stale: bool) -> Result<Value> {
+        match engine.get(&Target::new(&self.accounts, &pod.namespace, name), stale).await {
+            Err(error) if error.code() == 404 => {
+                let namespace = &pod.namespace;
+                let why = format!(
+                    "error looking up service account {namespace}/{name}: serviceaccount {name:?} not found"
+                );
+                Err(forbidden(pod, why))
+            }
+            found => found?.value(),
+        }
+    }
+}
+
+fn is_mirror(pod: &Value) -> bool {
+    !pod["metadata"]["annotations"][MIRROR].is_null()
 }
 
 #[async_trait]
 impl Admission for ServiceAccount {
     async fn admit(&self, engine: &Engine, attempt: Attempt<'_>) -> Result<()> {
         let target = attempt.target;
-        let is_pod = target.resource.builtin() == "Pod" && target.part.is_none();
-        let (true, Operation::Create, Some(pod)) = (is_pod, attempt.operation, attempt.object) else {
-            return Ok(());
-        };
-        if object::at(pod, "metadata.annotations").is_some_and(|notes| notes.get(MIRROR).is_some()) {
-            return match object::text(pod, "spec.serviceAccountName") {
-                "" => Ok(()),
-                _ => {
-                    let why = "a mirror pod may not reference service accounts";
-                    Err(Error::forbidden(&target.resource, &target.name, why))
-                }
-            };
+        let Some(pod) = attempt.created("Pod") else { return Ok(()) };
+        if is_mirror(pod) {
+            return check_mirror(target, &pod["spec"]);
         }
         let name = match object::text(pod, "spec.serviceAccountName") {
             "" => "default".to_owned(),
             name => name.to_owned(),
         };
-        pod["spec"]["serviceAccountName"] = name.clone().into();
-        pod["spec"]["serviceAccount"] = name.clone().into();
-        let of = Target {
-            resource: self.accounts.clone(),
-            namespace: target.namespace.clone(),
-            name: name.clone(),
-            part: None,
-        };
-        let account = match engine.get(&of, false).await {
-            Ok(account) => account.value()?,
-            Err(error) if error.code() == 404 => {
-                let why = format!(
-                    "error looking up service account {}/{name}: serviceaccount {name:?} not found",
-                    target.namespace
-                );
-                return Err(Error::forbidden(&target.resource, &target.name, why));
-            }
-            Err(error) => return Err(error),
-        };
-        let wanted = |value: &Value, path| object::at(value, path).and_then(Value::as_bool);
-        let mounts = wanted(pod, "spec.automountServiceAccountToken")
-            .or_else(|| wanted(&account, "automountServiceAccountToken"));
-        if mounts.unwrap_or(true) {
-            mount(pod);
+        let account = self.account(engine, target, &name, false).await?;
+        let spec = &mut pod["spec"];
+        spec["serviceAccountName"] = name.clone().into();
+        spec["serviceAccount"] = name.into();
+        let automounts = |owner: &Value| owner["automountServiceAccountToken"].as_bool();
+        if automounts(spec).or(automounts(&account)).unwrap_or(true) {
+            mount(spec);
         }
-        let has_secrets = object::at(pod, "spec.imagePullSecrets").and_then(Value::as_array);
         if let Some(secrets) = account.get("imagePullSecrets")
-            && has_secrets.is_none_or(Vec::is_empty)
+            && spec.get("imagePullSecrets").is_none_or(|own| items(own).next().is_none())
         {
-            pod["spec"]["imagePullSecrets"] = secrets.clone();
+            spec["imagePullSecrets"] = secrets.clone();
         }
         Ok(())
     }
+
+    async fn validate(&self, engine: &Engine, attributes: Attributes<'_>) -> Result<()> {
+        let (target, is_ephemeral) =
+            (attributes.target, attributes.part() == Some(Part::EphemeralContainers));
+        let Some(pod) = (if is_ephemeral { attributes.object } else { attributes.created("Pod") }) else {
+            return Ok(());
+        };
+        if is_mirror(pod) && !is_ephemeral {
+            return check_mirror(target, &pod["spec"]);
+        }
+        let name = object::text(pod, "spec.serviceAccountName");
+        if name.is_empty() {
+            let why = format!("no service account specified for pod {}/{}", target.namespace, target.name);
+            return Err(forbidden(target, why));
+        }
+        // For a new pod, `admit` has just brought this server up to date.
+        let account = self.account(engine, target, name, !is_ephemeral).await?;
+        let enforces = account["metadata"]["annotations"][ENFORCE_MOUNTABLE_SECRETS].as_str();
+        if !matches!(enforces, Some("1" | "t" | "T" | "true" | "TRUE" | "True")) {
+            return Ok(());
+        }
+        let spec = match is_ephemeral {
+            true => &json!({ "ephemeralContainers": pod["spec"]["ephemeralContainers"] }),
+            false => &pod["spec"],
+        };
+        unlisted_secret(spec, &account).map_or(Ok(()), |why| Err(forbidden(target, why)))
+    }
 }
 
-/// Puts the token, the cluster's authorities and the namespace into every container that has
-/// nothing at that path.
-fn mount(pod: &mut Value) {
-    let name = format!("kube-api-access-{:05x}", rand::random::<u32>() & 0xf_ffff);
+/// A secret that a pod names.
+struct SecretUse<'a> {
+    name: &'a str,
+    /// What names it, as messages say.
+    user: String,
+}
+
+/// The secrets in the secret volumes and the environment of a pod.
+fn secret_uses(spec: &Value) -> Vec<SecretUse<'_>> {
+    let mut uses = Vec::new();
+    for volume in items(&spec["volumes"]).filter(|volume| volume["secret"].is_object()) {
+        uses.push(SecretUse {
+            name: object::text(volume, "secret.secretName"),
+            user: "volume with".to_owned(),
+        });
+    }
+    for (list, noun) in
+        CONTAINER_LISTS.into_iter().zip(["init container", "container", "ephemeral container"])
+    {
+        for container in items(&spec[list]) {
+            let name = object::text(container, "name");
+            for variable in items(&container["env"]) {
+                let Some(reference) = object::at(variable, "valueFrom.secretKeyRef") else { continue };
+                let user =
+                    format!("{noun} {name} with envVar {} referencing", object::text(variable, "name"));
+                uses.push(SecretUse { name: object::text(reference, "name"), user });
+            }
+            for reference in items(&container["envFrom"]).filter_map(|source| source.get("secretRef")) {
+                let user = format!("{noun} {name} with envFrom referencing");
+                uses.push(SecretUse { name: object::text(reference, "name"), user });
+            }
+        }
+    }
+    uses
+}
+
+/// The first use of a secret that the service account does not list.
+fn unlisted_secret(spec: &Value, account: &Value) -> Option<String> {
+    fn names(list: &Value) -> impl Iterator<Item = &str> {
+        items(list).map(|reference| object::text(reference, "name"))
+    }
+    let because = format!(
+        "is not allowed because service account {} does not reference that",
+        object::text(account, "metadata.name")
+    );
+    let mountable: HashSet<&str> = names(&account["secrets"]).collect();
+    if let Some(SecretUse { name, user }) =
+        secret_uses(spec).into_iter().find(|used| !mountable.contains(used.name))
+    {
+        return Some(format!("{user} secret.secretName=\"{name}\" {because} secret"));
+    }
+    let listed: HashSet<&str> = names(&account["imagePullSecrets"]).collect();
+    let (index, name) =
+        names(&spec["imagePullSecrets"]).enumerate().find(|(_, name)| !listed.contains(name))?;
+    Some(format!("imagePullSecrets[{index}].name=\"{name}\" {because} imagePullSecret"))
+}
+
+/// A node could read whatever its mirror pods refer to.
+fn check_mirror(target: &Target, spec: &Value) -> Result<()> {
+    let sources = || items(&spec["volumes"]).filter_map(Value::as_object).flat_map(|volume| volume.values());
+    let projects =
+        |kind: &str| sources().flat_map(|source| items(&source["sources"])).any(|one| one[kind].is_object());
+    let has_credentials = |source: &Value| {
+        ["secretRef", "nodePublishSecretRef", "secretName"].iter().any(|field| !source[*field].is_null())
+    };
+    let why = if !object::text(spec, "serviceAccountName").is_empty() {
+        "a mirror pod may not reference service accounts"
+    } else if !secret_uses(spec).is_empty()
+        || items(&spec["imagePullSecrets"]).next().is_some()
+        || sources().any(has_credentials)
+        || projects("secret")
+    {
+        "a mirror pod may not reference secrets"
+    } else if projects("serviceAccountToken") {
+        "a mirror pod may not use ServiceAccountToken volume projections"
+    } else {
+        return Ok(());
+    };
+    Err(forbidden(target, why))
+}
+
+/// Mounts the token, the cluster's CA and the namespace in every container that has nothing at that path.
+fn mount(spec: &mut Value) {
+    let existing = items(spec.get("volumes").unwrap_or(&Value::Null))
+        .map(|volume| object::text(volume, "name"))
+        .find(|name| name.starts_with(VOLUME_PREFIX))
+        .map(str::to_owned);
+    let name = existing
+        .clone()
+        .unwrap_or_else(|| format!("{VOLUME_PREFIX}{:05x}", rand::random::<u32>() & 0xf_ffff));
     let mut used = false;
     for list in ["initContainers", "containers"] {
-        for container in pod["spec"].get_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
+        for container in items_mut(spec, list) {
             let mounts = &mut container["volumeMounts"];
-            if mounts.is_null() {
-                *mounts = json!([]);
-            }
-            let Some(mounts) = mounts.as_array_mut() else { continue };
-            if mounts.iter().all(|mount| mount["mountPath"] != PATH) {
-                mounts.push(json!({ "name": name, "readOnly": true, "mountPath": PATH }));
+            if items(mounts).all(|mount| mount["mountPath"] != PATH) {
+                push(mounts, json!({ "name": name, "readOnly": true, "mountPath": PATH }));
                 used = true;
             }
         }
     }
-    if !used {
+    if !used || existing.is_some() {
         return;
     }
     let volume = json!({"name": name, "projected": {"defaultMode": 420, "sources": [
@@ -118,9 +225,5 @@ fn mount(pod: &mut Value) {
             {"path": "namespace", "fieldRef": {"apiVersion": "v1", "fieldPath": "metadata.namespace"}}
         ]}},
     ]}});
-    let volumes = &mut pod["spec"]["volumes"];
-    match volumes.as_array_mut() {
-        Some(volumes) => volumes.push(volume),
-        None => *volumes = json!([volume]),
-    }
+    push(&mut spec["volumes"], volume);
 }

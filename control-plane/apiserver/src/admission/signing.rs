@@ -1,12 +1,16 @@
-//! Requests for certificates: the server writes down who asks; who may approve and who may sign
-//! goes by the signer; nobody becomes a master this way.
+//! CertificateSigningRequests: what their strategy does with the requester and the conditions, and the plugins
+//! `CertificateApproval`, `CertificateSigning` and `CertificateSubjectRestriction`.
+//!
+//! Upstream: `pkg/registry/certificates/certificates` and `plugin/pkg/admission/certificates`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use serde_json::{Value, json};
 
-use super::{Admission, Attempt, Operation};
+use super::config::{AdmissionConfig, Plugin};
+use super::{Admission, Attempt, Attributes, Operation};
 use crate::auth::{Authorizer, Question};
 use crate::engine::{Engine, Target, Writer};
 use crate::error::{Cause, Error, Result};
@@ -20,13 +24,19 @@ const DECISIONS: [&str; 2] = ["Approved", "Denied"];
 /// Looks after requests for certificates.
 pub struct SigningRequests {
     authorizer: Arc<Authorizer>,
+    enabled: BTreeSet<Plugin>,
 }
 
 impl SigningRequests {
     /// Asks this authorizer.
     #[must_use]
     pub fn new(authorizer: Arc<Authorizer>) -> SigningRequests {
-        SigningRequests { authorizer }
+        SigningRequests { authorizer, enabled: AdmissionConfig::default().enabled }
+    }
+
+    /// Without those of the three plugins that are disabled.
+    pub(super) fn with(self, config: &AdmissionConfig) -> SigningRequests {
+        SigningRequests { enabled: config.enabled.clone(), ..self }
     }
 
     /// Whether somebody may do this with what is for a signer.
@@ -62,22 +72,40 @@ impl Admission for SigningRequests {
         {
             return Ok(());
         }
-        let signer = object::text(new, "spec.signerName").to_owned();
         match (attempt.old, target.part.as_ref().map(|part| part.part)) {
             (None, _) => {
                 sign_for(new, writer);
-                check_groups(target, new, &signer)
+                Ok(())
             }
             (Some(old), Some(Part::Approval)) if new["status"] != old["status"] => {
-                self.check_signer(writer, target, "approve", &signer).await?;
                 date(new);
                 check_decisions(target, new, old)
             }
             (Some(old), Some(Part::Status)) if new["status"] != old["status"] => {
-                self.check_signer(writer, target, "sign", &signer).await?;
                 keep_decisions(new, old);
                 date(new);
                 check_certificate(target, new, old)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn validate(&self, _engine: &Engine, attributes: Attributes<'_>) -> Result<()> {
+        let Attributes { writer, target, object, old, .. } = attributes;
+        let ("CertificateSigningRequest", Some(new)) = (target.resource.builtin(), object) else {
+            return Ok(());
+        };
+        let signer = object::text(old.unwrap_or(new), "spec.signerName");
+        let is_on = |plugin| self.enabled.contains(&plugin);
+        match (old, attributes.part()) {
+            (None, _) if is_on(Plugin::CertificateSubjectRestriction) => check_groups(target, new, signer),
+            (Some(_), Some(Part::Approval)) if is_on(Plugin::CertificateApproval) => {
+                self.check_signer(writer, target, "approve", signer).await
+            }
+            (Some(old), Some(Part::Status))
+                if is_on(Plugin::CertificateSigning) && new["status"] != old["status"] =>
+            {
+                self.check_signer(writer, target, "sign", signer).await
             }
             _ => Ok(()),
         }

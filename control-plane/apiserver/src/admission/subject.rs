@@ -62,7 +62,9 @@ impl<'a> Subject<'a> {
             Action::Write(Operation::Delete) => ("DELETE", resource.kind.as_str()),
             Action::Connect(connector) => ("CONNECT", connector.kind()),
         };
-        let kind = json!({ "group": resource.group, "version": resource.version, "kind": kind });
+        let own = (resource.group.as_str(), resource.version.as_str(), kind);
+        let (group, version, kind) = body_kind(self.target).unwrap_or(own);
+        let kind = json!({ "group": group, "version": version, "kind": kind });
         let plural =
             json!({ "group": resource.group, "version": resource.version, "resource": resource.plural });
         let part = self.subresource();
@@ -73,6 +75,11 @@ impl<'a> Subject<'a> {
             "userInfo": self.writer.user.info(), "dryRun": self.writer.dry_run,
         })
     }
+}
+
+/// The group, version and kind of a subresource whose body is not its object: `scale`, `eviction`, ...
+fn body_kind(target: &Target) -> Option<(&str, &str, &str)> {
+    target.part.as_ref()?.part.kind()
 }
 
 /// What is written, while its object may still change.
@@ -99,9 +106,10 @@ impl Written<'_> {
         if matches!(self.action, Action::Connect(_)) {
             return Ok(Ok(changed));
         }
-        let resource = &self.target.resource;
-        resource.complete(&mut changed);
-        let changed = normal(changed, &*resource.schema()?)?;
+        if body_kind(self.target).is_none() {
+            self.target.resource.complete(&mut changed);
+        }
+        let changed = normal(changed, &*self.target.schema()?)?;
         // Where an object is kept follows from these.
         let own = |object: &Json| ["name", "namespace", "uid"].map(|field| object["metadata"][field].clone());
         Ok(if own(&changed) == own(object) { Ok(changed) } else { Err("may not change which object it is") })

@@ -1,16 +1,24 @@
-//! How long pods stay on a node that is not heard of: five minutes, where they say nothing.
+//! The plugins `DefaultTolerationSeconds` and `ExtendedResourceToleration`, which add tolerations to pods.
+//!
+//! Upstream: `plugin/pkg/admission/defaulttolerationseconds` and `extendedresourcetoleration`.
+
+use std::collections::BTreeSet;
 
 use async_trait::async_trait;
 use serde_json::{Value, json};
 
-use super::{Admission, Attempt, Operation};
+use super::attributes::{items, push};
+use super::{Admission, Attempt};
 use crate::engine::Engine;
 use crate::error::Result;
+use crate::object;
+use crate::quota::is_extended_resource;
 
 const SECONDS: i64 = 300;
-const TAINTS: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
+pub(super) const NOT_READY: &str = "node.kubernetes.io/not-ready";
+const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 
-/// Gives pods this patience.
+/// Lets pods that do not say otherwise stay five minutes on a node that is not ready or unreachable.
 pub struct DefaultTolerationSeconds;
 
 /// Whether a toleration says something about pods that must go because of a taint.
@@ -24,19 +32,44 @@ fn is_about(toleration: &Value, taint: &str) -> bool {
 #[async_trait]
 impl Admission for DefaultTolerationSeconds {
     async fn admit(&self, _engine: &Engine, attempt: Attempt<'_>) -> Result<()> {
-        let is_pod = attempt.target.resource.builtin() == "Pod" && attempt.target.part.is_none();
-        let (true, Operation::Create, Some(pod)) = (is_pod, attempt.operation, attempt.object) else {
-            return Ok(());
-        };
-        let mut tolerations = pod["spec"]["tolerations"].as_array().cloned().unwrap_or_default();
-        for taint in TAINTS {
-            if !tolerations.iter().any(|toleration| is_about(toleration, taint)) {
-                tolerations.push(json!({
-                    "key": taint, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": SECONDS,
-                }));
+        let Some(pod) = attempt.written("Pod") else { return Ok(()) };
+        let tolerations = &mut pod["spec"]["tolerations"];
+        for taint in [NOT_READY, UNREACHABLE] {
+            if !items(tolerations).any(|toleration| is_about(toleration, taint)) {
+                let toleration = json!({ "key": taint, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": SECONDS });
+                push(tolerations, toleration);
             }
         }
-        pod["spec"]["tolerations"] = tolerations.into();
+        Ok(())
+    }
+}
+
+/// Lets a pod that requests an extended resource tolerate the taint of the same name.
+pub(super) struct ExtendedResourceToleration;
+
+#[async_trait]
+impl Admission for ExtendedResourceToleration {
+    async fn admit(&self, _engine: &Engine, attempt: Attempt<'_>) -> Result<()> {
+        let Some(pod) = attempt.written("Pod") else { return Ok(()) };
+        let spec = &pod["spec"];
+        let containers = items(&spec["containers"]).chain(items(&spec["initContainers"]));
+        let requests = containers.filter_map(|container| container["resources"]["requests"].as_object());
+        let mut names: BTreeSet<String> = requests
+            .flat_map(|requests| requests.keys())
+            .filter(|name| is_extended_resource(name))
+            .cloned()
+            .collect();
+        for toleration in items(&spec["tolerations"]) {
+            if toleration["operator"] == "Exists" && toleration["effect"] == "NoSchedule" {
+                names.remove(object::text(toleration, "key"));
+            }
+        }
+        for name in names {
+            push(
+                &mut pod["spec"]["tolerations"],
+                json!({ "key": name, "operator": "Exists", "effect": "NoSchedule" }),
+            );
+        }
         Ok(())
     }
 }

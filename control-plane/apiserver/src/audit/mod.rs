@@ -158,7 +158,14 @@ impl Trail {
     pub(crate) fn answered(&mut self, code: u16) {
         self.event["responseStatus"] = json!({ "metadata": {}, "code": code });
         let decision = if self.allowed { "allow" } else { "forbid" };
-        self.event["annotations"] = json!({ "authorization.k8s.io/decision": decision });
+        self.event["annotations"]["authorization.k8s.io/decision"] = decision.into();
+    }
+
+    /// Takes the annotations of admission plugins.
+    pub(crate) fn annotate(&mut self, annotations: impl IntoIterator<Item = (String, String)>) {
+        for (key, value) in annotations {
+            self.event["annotations"][key] = value.into();
+        }
     }
 
     fn write(&self, stage: Stage) {

@@ -7,7 +7,7 @@ use skiff_schema::apply;
 
 use super::part::{self, Target};
 use super::{Engine, Writer, form, metadata, normal, place};
-use crate::admission::{Attempt, ConnectAttempt, Operation};
+use crate::admission::{Attempt, Attributes, ConnectAttempt, Operation};
 use crate::error::{Error, Result};
 use crate::object;
 use crate::resource::Resource;
@@ -67,10 +67,16 @@ impl Engine {
         let target = Target { resource: resource.clone(), namespace: namespace.to_owned(), name, part: None };
         self.admit(writer, &target, Operation::Create, Some(&mut new), None).await?;
         if resource.builtin() == "Pod" {
-            // Admission has added to it. Left out of its normal form, its first update would count as a new generation.
+            // Admission has added to it, maybe resources that give it another QoS class. Left out of its normal form,
+            // its first update would count as a new generation.
+            (resource.strategy.created)(&mut new);
             new = normal(new, schema)?;
         }
         let taken = self.provide(writer, &target, &mut new, None).await?;
+        if let Err(error) = self.validate_create(writer, &target, &new).await {
+            self.give_back(&taken).await;
+            return Err(error);
+        }
         let made = self.insert(writer, &target, new).await;
         // After a time-out the object may be there, and have what was taken for it.
         if made.as_ref().is_err_and(|error| error.code() < 500) {
@@ -79,14 +85,20 @@ impl Engine {
         made
     }
 
-    /// Checks a complete object and writes it.
-    async fn insert(&self, writer: &Writer, target: &Target, new: Value) -> Result<Value> {
+    /// Validation, and then the validating phase of admission.
+    async fn validate_create(&self, writer: &Writer, target: &Target, new: &Value) -> Result<()> {
         let resource = &target.resource;
-        let mut causes = metadata::check(&new, None, resource);
-        causes.extend(resource.check(&new, None));
+        let mut causes = metadata::check(new, None, resource);
+        causes.extend(resource.check(new, None));
         if !causes.is_empty() {
             return Err(Error::invalid(resource, &target.name, &causes));
         }
+        self.admit_validating(writer, target, Operation::Create, Some(new), None).await
+    }
+
+    /// Writes an object that is complete and admitted.
+    async fn insert(&self, writer: &Writer, target: &Target, new: Value) -> Result<Value> {
+        let resource = &target.resource;
         let kept = form::stored(resource, new);
         let key = target.key();
         let revision = if writer.dry_run {
@@ -107,28 +119,42 @@ impl Engine {
 
     /// Runs the admission chain for a CONNECT request.
     pub(crate) async fn admit_connect(&self, attempt: ConnectAttempt<'_>) -> Result<()> {
-        for admission in &self.admission.plugins {
-            admission
-                .admit_connect(self, ConnectAttempt { options: &mut *attempt.options, ..attempt })
-                .await?;
-        }
-        Ok(())
+        self.admission.admit_connect(self, attempt).await
     }
 
-    /// Asks everything that a write has to pass.
+    /// Both phases of admission for a body that is acted on and not stored: a Binding, an Eviction, a TokenRequest.
+    pub(crate) async fn admit_request(
+        &self,
+        writer: &Writer,
+        target: &Target,
+        body: &mut Value,
+    ) -> Result<()> {
+        self.admit(writer, target, Operation::Create, Some(&mut *body), None).await?;
+        self.admit_validating(writer, target, Operation::Create, Some(body), None).await
+    }
+
+    /// The mutating phase of admission.
     pub(super) async fn admit(
         &self,
         writer: &Writer,
         target: &Target,
         operation: Operation,
-        mut object: Option<&mut Value>,
+        object: Option<&mut Value>,
         old: Option<&Value>,
     ) -> Result<()> {
-        for admission in &self.admission.plugins {
-            let attempt = Attempt { writer, target, operation, object: object.as_deref_mut(), old };
-            admission.admit(self, attempt).await?;
-        }
-        Ok(())
+        self.admission.admit(self, Attempt { writer, target, operation, object, old }).await
+    }
+
+    /// The validating phase of admission.
+    pub(super) async fn admit_validating(
+        &self,
+        writer: &Writer,
+        target: &Target,
+        operation: Operation,
+        object: Option<&Value>,
+        old: Option<&Value>,
+    ) -> Result<()> {
+        self.admission.validate(self, Attributes { writer, target, operation, object, old }).await
     }
 }
 

@@ -125,7 +125,11 @@ impl Engine {
         let resource = &target.resource;
         let live = form::read(resource, pair)?;
         metadata::check_expected(resource, &live, &options.uid, &options.version)?;
-        self.admit(writer, target, Operation::Delete, None, Some(&live)).await?;
+        // An eviction has been admitted as such.
+        if target.part.is_none() {
+            self.admit(writer, target, Operation::Delete, None, Some(&live)).await?;
+            self.admit_validating(writer, target, Operation::Delete, None, Some(&live)).await?;
+        }
         let grace = grace(&live, target, options);
         let finalizers = finalizers(&live, target, options);
         let (place, key, at) = (place(resource)?, target.key(), pair.mod_revision);

@@ -101,7 +101,9 @@ impl Target {
                 whole
             }
             Some(Part::Resize) => resized(&new, live),
-            Some(Part::Binding) => take(&["/spec/nodeName", "/status/conditions", "/metadata/annotations"]),
+            Some(Part::Binding) => {
+                take(&["/spec/nodeName", "/status/conditions", "/metadata/annotations", "/metadata/labels"])
+            }
             Some(Part::Eviction | Part::Token) => live.clone(),
         }
     }

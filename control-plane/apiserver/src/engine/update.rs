@@ -11,6 +11,19 @@ use crate::object;
 use crate::resource::Part;
 use crate::storage::Outcome;
 
+/// The kinds that an update creates if they are absent. Upstream: `AllowCreateOnUpdate`.
+const CREATED_ON_UPDATE: [&str; 9] = [
+    "ClusterRole",
+    "ClusterRoleBinding",
+    "Endpoints",
+    "Event",
+    "Lease",
+    "LimitRange",
+    "Role",
+    "RoleBinding",
+    "Service",
+];
+
 /// What came of one try.
 enum Tried {
     /// The object as the client gets it.
@@ -39,7 +52,7 @@ impl Engine {
         Err(Error::modified(&target.resource, &target.name))
     }
 
-    /// An application makes an object that is not there.
+    /// An apply creates an object that is absent, and so does an update of some kinds.
     async fn update_nothing(
         &self,
         writer: &Writer,
@@ -47,19 +60,31 @@ impl Engine {
         change: &Change,
     ) -> Result<(Value, bool)> {
         let resource = &target.resource;
-        let Change::Apply { configuration, force } = change else {
-            return Err(Error::not_found(resource, &target.name));
+        // Whoever names the object that they have read learns that it is gone.
+        let is_unconditional = |new: &Value| {
+            ["metadata.uid", "metadata.resourceVersion"].iter().all(|path| object::text(new, path).is_empty())
         };
-        if target.part.is_some() {
-            return Err(Error::not_found(resource, &target.name));
-        }
-        if !object::text(configuration, "metadata.uid").is_empty() {
-            let why = "uid mismatch: the provided object specified uid, and no existing object was found";
-            return Err(Error::conflict(resource, &target.name, why));
-        }
+        let (new, applied) = match change {
+            _ if target.part.is_some() => return Err(Error::not_found(resource, &target.name)),
+            Change::Apply { configuration, force } => {
+                if !object::text(configuration, "metadata.uid").is_empty() {
+                    let why =
+                        "uid mismatch: the provided object specified uid, and no existing object was found";
+                    return Err(Error::conflict(resource, &target.name, why));
+                }
+                (change::applied(writer, target, None, configuration, *force, &*target.schema()?)?, true)
+            }
+            Change::Replace(new)
+                if CREATED_ON_UPDATE.contains(&resource.builtin()) && is_unconditional(new) =>
+            {
+                (new.clone(), false)
+            }
+            _ => return Err(Error::not_found(resource, &target.name)),
+        };
+        // The name on the URL is the one that was authorized.
+        check_name(target, &new)?;
         self.admission.authorize_create(writer, target).await?;
-        let new = change::applied(writer, target, None, configuration, *force, &*target.schema()?)?;
-        let made = self.create_named(writer, resource, &target.namespace, new, true).await?;
+        let made = self.create_named(writer, resource, &target.namespace, new, applied).await?;
         Ok((made, true))
     }
 
@@ -80,8 +105,15 @@ impl Engine {
         let applied = matches!(change, Change::Apply { .. });
         let managed = object::at(&changed, "metadata.managedFields").cloned();
         let mut new = target.put_back(changed, &live);
+        let subresource = target.part.as_ref().map(|part| part.part);
+        if subresource == Some(Part::Scale) {
+            let mut scale = target.view(&new);
+            self.admit(writer, target, Operation::Update, Some(&mut scale), Some(&target.view(&live)))
+                .await?;
+            new = target.put_back(scale, &live);
+        }
         metadata::carry_on(&mut new, &live, resource)?;
-        match target.part.as_ref().map(|part| part.part) {
+        match subresource {
             None => {
                 resource.complete(&mut new);
                 (resource.strategy.updated)(&mut new, &live);
@@ -103,9 +135,25 @@ impl Engine {
         } else {
             part::track(writer, resource, target.part.as_ref(), Some(&live), &mut new, whole)?;
         }
-        self.admit(writer, target, Operation::Update, Some(&mut new), Some(&live)).await?;
+        // A scale was admitted above, a binding before it came here.
+        if !matches!(subresource, Some(Part::Scale | Part::Binding)) {
+            self.admit(writer, target, Operation::Update, Some(&mut new), Some(&live)).await?;
+        }
+        if subresource.is_none() {
+            // The generation counts what is stored: admission may have made a change, or undone one.
+            metadata::carry_on(&mut new, &live, resource)?;
+        }
         let taken = self.provide(writer, target, &mut new, Some(&live)).await?;
-        let tried = self.check_and_write(writer, target, new, &live, pair).await;
+        if let Err(error) = self.validate_update(writer, target, &new, &live).await {
+            self.give_back(&taken).await;
+            return Err(error);
+        }
+        let is_unchanged =
+            is_same(&new, &live) && !self.storage.is_stale(place(&target.resource)?, &target.key()).await?;
+        let tried = match is_unchanged {
+            true => Ok(Tried::Done(target.view(&live))),
+            false => self.write(writer, target, new, pair).await,
+        };
         match &tried {
             // After a time-out the change may be there, and need what was taken for it.
             Ok(Tried::Again(_)) => self.give_back(&taken).await,
@@ -116,31 +164,35 @@ impl Engine {
         tried
     }
 
-    async fn check_and_write(
+    /// Validation, and then the validating phase of admission.
+    async fn validate_update(
         &self,
         writer: &Writer,
         target: &Target,
-        new: Value,
+        new: &Value,
         live: &Value,
-        pair: &KeyValue,
-    ) -> Result<Tried> {
+    ) -> Result<()> {
         let resource = &target.resource;
-        let mut causes = metadata::check(&new, Some(live), resource);
+        let mut causes = metadata::check(new, Some(live), resource);
         // The schema of what users define holds for all of it, whichever part is written; and what cannot be
         // converted cannot be kept.
         if target.part.is_none() || resource.custom.is_some() || resource.strategy.conversion.is_some() {
-            causes.extend(resource.check(&new, Some(live)));
+            causes.extend(resource.check(new, Some(live)));
         }
         if let Some(part) = &target.part {
-            causes.extend(resource.check_below(part.part, &new, live));
+            causes.extend(resource.check_below(part.part, new, live));
         }
         if !causes.is_empty() {
             return Err(Error::invalid(resource, &target.name, &causes));
         }
-        if is_same(&new, live) && !self.storage.is_stale(place(&target.resource)?, &target.key()).await? {
-            return Ok(Tried::Done(target.view(live)));
+        match target.part.as_ref().map(|part| part.part) {
+            Some(Part::Binding) => Ok(()),
+            Some(Part::Scale) => {
+                let (scale, old) = (target.view(new), target.view(live));
+                self.admit_validating(writer, target, Operation::Update, Some(&scale), Some(&old)).await
+            }
+            _ => self.admit_validating(writer, target, Operation::Update, Some(new), Some(live)).await,
         }
-        self.write(writer, target, new, pair).await
     }
 
     /// Writes what was decided on; an object that only waited for its last finalizer goes.

@@ -110,7 +110,10 @@ impl ApiServer {
         let wanted = Answer::wanted(&parts.headers).unwrap_or(Answer::PLAIN);
         let mut seen = Seen { asks: Asks::path(&parts.method), trail: None, flow: None };
         let began = Instant::now();
-        let answer = self.answer(parts, body, &mut seen).await;
+        let (answer, annotations) = crate::admission::annotated(self.answer(parts, body, &mut seen)).await;
+        if let Some(trail) = &mut seen.trail {
+            trail.annotate(annotations);
+        }
         let mut answer = answer.unwrap_or_else(|error| refuse(&error, wanted));
         if let Some(flow) = &seen.flow {
             flow.tell(answer.headers_mut());

@@ -13,6 +13,10 @@ use crate::server::ApiServer;
 impl ApiServer {
     /// Answers a body.
     pub(super) async fn special(&self, target: &Target, writer: &Writer, mut object: Value) -> Result<Value> {
+        // `bind` admits a binding, since the scheduler calls it too; reviews are not admitted.
+        if target.part.as_ref().is_some_and(|part| part.part != Part::Binding) {
+            self.engine.admit_request(writer, target, &mut object).await?;
+        }
         match target.part.as_ref().map(|part| part.part) {
             Some(Part::Token) => {
                 NodeRestriction::admit_token_request(self, &writer.user, target, &object).await?;
@@ -51,8 +55,12 @@ impl ApiServer {
 
     /// Gives a pod to a node.
     pub(crate) async fn bind(&self, target: &Target, writer: &Writer, binding: &Value) -> Result<Value> {
-        let node = object::text(binding, "target.name").to_owned();
-        let uid = object::text(binding, "metadata.uid").to_owned();
+        let mut binding = object::ordered(binding.clone(), "v1", "Binding");
+        object::set(&mut binding, "name", Some(target.name.as_str().into()))?;
+        object::set(&mut binding, "namespace", Some(target.namespace.as_str().into()))?;
+        self.engine.admit_request(writer, target, &mut binding).await?;
+        let node = object::text(&binding, "target.name").to_owned();
+        let uid = object::text(&binding, "metadata.uid").to_owned();
         if node.is_empty() {
             let cause = Cause::required("target.name", "");
             return Err(Error::invalid_kind("", "Binding", &target.name, &[cause]));
@@ -72,6 +80,11 @@ impl ApiServer {
                 return refuse(format!("pod {name} is already assigned to node {now:?}"));
             }
             pod["spec"]["nodeName"] = node.clone().into();
+            for field in ["labels", "annotations"] {
+                for (key, value) in binding["metadata"][field].as_object().into_iter().flatten() {
+                    pod["metadata"][field][key] = value.clone();
+                }
+            }
             let time = object::timestamp(object::now());
             let scheduled = json!({ "type": "PodScheduled", "status": "True", "lastProbeTime": null, "lastTransitionTime": time });
             let conditions = &mut pod["status"]["conditions"];
@@ -111,7 +124,7 @@ impl ApiServer {
                 options.version = object::text(&marked, "metadata.resourceVersion").to_owned();
             }
         }
-        self.engine.delete(writer, &whole, &options).await?;
+        self.engine.delete(writer, target, &options).await?;
         Ok(json!({ "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201 }))
     }
 

@@ -23,7 +23,8 @@ async fn start() -> (Server, Value) {
         .post(&format!("{CORE}/serviceaccounts"), json!({ "metadata": { "name": "default" } }))
         .await
         .good();
-    as_node(&server, "POST", "/api/v1/nodes", json!({ "metadata": { "name": "n1" } })).await.good();
+    let node = json!({ "metadata": { "name": "n1" }, "status": { "allocatable": { "cpu": "4" } } });
+    as_node(&server, "POST", "/api/v1/nodes", node).await.good();
     let resources = json!({ "requests": { "cpu": "100m" }, "limits": { "cpu": "200m" } });
     let spec = json!({
         "initContainers": [{ "name": "side", "image": "i", "restartPolicy": "Always", "resources": resources }],

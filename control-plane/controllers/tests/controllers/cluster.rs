@@ -105,6 +105,8 @@ impl Cluster {
             },
         });
         self.create("", "nodes", node).await;
+        // As the node controller would, which may not run yet.
+        self.edit(("", "nodes", name), |node| node["spec"]["taints"] = Value::Null).await;
     }
 
     pub(crate) fn target(&self, (group, plural, name): Place<'_>) -> Target {

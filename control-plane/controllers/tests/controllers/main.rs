@@ -17,4 +17,5 @@ mod replicas;
 mod scheduling;
 mod services;
 mod stateful;
+mod storage_protection;
 mod tokens;

@@ -70,3 +70,49 @@ async fn a_namespace_says_what_its_pods_may_do() {
     let target = cluster.target(("", "pods", "tame")).below("ephemeralcontainers");
     assert_eq!(cluster.client.edit(&target, later).await.unwrap_err().code(), 403, "also not later");
 }
+
+#[tokio::test]
+async fn what_an_update_frees_is_given_back_and_devices_are_counted() {
+    const DEVICES: &str = "gpu.deviceclass.resource.k8s.io/devices";
+    let cluster = Cluster::start().await;
+    let named = |spec: Value| json!({ "metadata": { "name": "a" }, "spec": spec });
+    let request = json!({ "name": "r", "exactly": { "deviceClassName": "gpu", "count": 2 } });
+    cluster
+        .create("resource.k8s.io", "resourceclaims", named(json!({ "devices": { "requests": [request] } })))
+        .await;
+    cluster.create("", "services", named(json!({ "type": "LoadBalancer", "ports": [{ "port": 80 }] }))).await;
+    let mut spec = template("x", "i")["spec"].clone();
+    spec["containers"][0]["resources"] = json!({ "requests": { "memory": "2Gi" } });
+    cluster.create("", "pods", named(spec)).await;
+    let hard = json!({ DEVICES: "4", "services.loadbalancers": "1", "requests.memory": "4Gi" });
+    cluster.create("", "resourcequotas", named(json!({ "hard": hard }))).await;
+    let used = async |devices: &str, balancers: &str, memory: &str| {
+        let used =
+            json!({ DEVICES: devices, "services.loadbalancers": balancers, "requests.memory": memory });
+        cluster.until(("", "resourcequotas", "a"), |quota| quota["status"]["used"] == used).await;
+    };
+    used("2", "1", "2Gi").await;
+    cluster.edit(("", "services", "a"), |service| service["spec"]["type"] = "NodePort".into()).await;
+    used("2", "0", "2Gi").await;
+    let shrink = |pod: &mut Value| {
+        pod["spec"]["containers"][0]["resources"]["requests"]["memory"] = "1Gi".into();
+        Ok(())
+    };
+    cluster.client.edit(&cluster.target(("", "pods", "a")).below("resize"), shrink).await.unwrap();
+    used("2", "0", "1Gi").await;
+    cluster.delete(("resource.k8s.io", "resourceclaims", "a"), Propagation::Background).await;
+    used("0", "0", "1Gi").await;
+}
+
+#[tokio::test]
+async fn a_new_node_loses_its_taint_when_it_is_ready() {
+    let cluster = Cluster::start().await;
+    let status = json!({ "conditions": [{ "type": "Ready", "status": "True" }] });
+    let node = cluster.create("", "nodes", json!({ "metadata": { "name": "new" }, "status": status })).await;
+    assert_eq!(
+        node["spec"]["taints"],
+        json!([{ "key": "node.kubernetes.io/not-ready", "effect": "NoSchedule" }])
+    );
+    let target = cluster.target(("", "nodes", "new"));
+    cluster.until_at(&target, |node| node.is_some_and(|node| node["spec"]["taints"][0].is_null())).await;
+}

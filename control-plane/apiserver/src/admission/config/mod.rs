@@ -2,24 +2,39 @@
 //!
 //! Upstream: `k8s.io/apiserver/pkg/server/options/admission.go`.
 
+mod file;
 mod plugin;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+pub(super) use file::{ConfigKind, Invalid};
 pub(super) use plugin::Plugin;
+
+use super::event_rate_limit::EventRateLimitConfig;
+use super::node_selector::PodNodeSelectorConfig;
+use super::quota::ResourceQuotaConfig;
+use super::security::PodSecurityConfig;
+use super::toleration_restriction::PodTolerationRestrictionConfig;
 
 /// The admission plugins of a server; by default those of K3s.
 #[derive(Clone, Debug)]
 pub struct AdmissionConfig {
     pub(super) enabled: BTreeSet<Plugin>,
+    pub(super) pod_security: PodSecurityConfig,
+    pub(super) event_limits: EventRateLimitConfig,
+    pub(super) quota: ResourceQuotaConfig,
+    pub(super) node_selectors: PodNodeSelectorConfig,
+    pub(super) tolerations: PodTolerationRestrictionConfig,
 }
 
 /// Why the admission flags cannot be honoured.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AdmissionConfigError {
-    /// A flag names a plugin that this server does not have.
+    /// A flag names a plugin that Kubernetes does not have.
     #[error("{flag} plugin {name:?} is unknown")]
     UnknownPlugin {
         /// The flag.
@@ -27,17 +42,43 @@ pub enum AdmissionConfigError {
         /// The name.
         name: String,
     },
+    /// A plugin is to be enabled that this server does not have.
+    #[error("enable-admission-plugins plugin {0} is not supported")]
+    UnsupportedPlugin(String),
     /// Both flags name a plugin.
     #[error("{0} is in both enable-admission-plugins and disable-admission-plugins")]
     Overlap(String),
-    /// A file asks for what this server does not do.
-    #[error("admission-control-config-file {}: not supported", .0.display())]
-    Unsupported(PathBuf),
+    /// `EventRateLimit` is enabled without limits.
+    #[error("the admission plugin EventRateLimit needs its limits in admission-control-config-file")]
+    NoEventLimits,
+    /// The file, or one that it names, cannot be read.
+    #[error("admission-control-config-file: cannot read {}: {error}", path.display())]
+    Read {
+        /// The file.
+        path: PathBuf,
+        /// Why not.
+        error: std::io::Error,
+    },
+    /// The file, or one that it names, is invalid or asks for what this server does not do.
+    #[error("admission-control-config-file {}: {problem}", path.display())]
+    Invalid {
+        /// The file.
+        path: PathBuf,
+        /// Where in it, and what.
+        problem: String,
+    },
 }
 
 impl Default for AdmissionConfig {
     fn default() -> Self {
-        AdmissionConfig { enabled: Plugin::defaults().collect() }
+        AdmissionConfig {
+            enabled: Plugin::defaults().collect(),
+            pod_security: PodSecurityConfig::default(),
+            event_limits: EventRateLimitConfig::default(),
+            quota: ResourceQuotaConfig::default(),
+            node_selectors: PodNodeSelectorConfig::default(),
+            tolerations: PodTolerationRestrictionConfig::default(),
+        }
     }
 }
 
@@ -57,11 +98,42 @@ impl AdmissionConfig {
         if let Some(both) = enable.intersection(&disable).next() {
             return Err(AdmissionConfigError::Overlap(format!("{both:?}")));
         }
-        let enabled = Plugin::defaults().chain(enable).filter(|plugin| !disable.contains(plugin)).collect();
-        match config_file {
-            Some(path) => Err(AdmissionConfigError::Unsupported(path.to_owned())),
-            None => Ok(AdmissionConfig { enabled }),
+        if let Some(unsupported) = enable.get(&Plugin::ImagePolicyWebhook) {
+            return Err(AdmissionConfigError::UnsupportedPlugin(format!("{unsupported:?}")));
         }
+        let enabled = Plugin::defaults().chain(enable).filter(|plugin| !disable.contains(plugin)).collect();
+        let mut config = AdmissionConfig { enabled, ..AdmissionConfig::default() };
+        if let Some(path) = config_file {
+            config.configure(path)?;
+        }
+        if config.enabled.contains(&Plugin::EventRateLimit) && config.event_limits.is_empty() {
+            return Err(AdmissionConfigError::NoEventLimits);
+        }
+        Ok(config)
+    }
+
+    fn configure(&mut self, path: &Path) -> Result<(), AdmissionConfigError> {
+        for (plugin, section) in file::sections(path)? {
+            if !self.enabled.contains(&plugin) {
+                tracing::warn!(
+                    ?plugin,
+                    "admission-control-config-file configures a plugin that is not enabled; name it in \
+                     enable-admission-plugins"
+                );
+                continue;
+            }
+            match plugin {
+                Plugin::PodSecurity => self.pod_security = section.decode()?,
+                Plugin::EventRateLimit => self.event_limits = section.decode()?,
+                Plugin::ResourceQuota => self.quota = section.decode()?,
+                Plugin::PodNodeSelector => self.node_selectors = section.decode()?,
+                Plugin::PodTolerationRestriction => self.tolerations = section.decode()?,
+                other => {
+                    return Err(section.invalid(format!("a configuration of {other:?} is not supported")));
+                }
+            }
+        }
+        Ok(())
     }
 }
 

@@ -74,7 +74,7 @@ impl Policies {
             let Some(made) = self.made(written, object, policy, parameter, (at == 0, expression))? else {
                 return Ok(());
             };
-            let schema = written.target.resource.schema().map_err(|error| error.to_string())?;
+            let schema = written.target.schema().map_err(|error| error.to_string())?;
             let changed = match mutation {
                 Mutation::Merge(_) if !made["metadata"]["managedFields"].is_null() => {
                     Err("managedFields may not be set".to_owned())

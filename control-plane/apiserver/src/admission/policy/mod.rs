@@ -9,22 +9,22 @@ mod read;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 use skiff_expressions::{Budget, Value};
 use tokio::sync::watch;
 
 use self::read::{Binding, Policy};
+use super::annotations::annotate;
+use super::dynamic::{Dispatcher, GROUP};
 use super::judge::Judge;
 use super::readings::Readings;
-use super::subject::{Action, Subject, Written, namespace_of};
-use super::{Admission, Attempt, ConnectAttempt, Operation};
+use super::subject::{Subject, Written, namespace_of};
 use crate::auth::{Authorizer, Question};
 use crate::cache::Cache;
 use crate::engine::{Engine, Target, Writer};
 use crate::error::{Error, Result};
 use crate::resource::{Registry, Resource};
-
-const GROUP: &str = "admissionregistration.k8s.io";
+use crate::storage::Stored;
 
 /// Asks the policies of users.
 pub struct Policies {
@@ -216,67 +216,90 @@ fn judge_by(policy: &Policy, subject: &Subject<'_>, parameter: &Json, judge: &Ju
 }
 
 #[async_trait]
-impl Admission for Policies {
-    async fn admit(&self, engine: &Engine, attempt: Attempt<'_>) -> Result<()> {
-        let Attempt { writer, target, operation, object, old } = attempt;
-        if target.resource.group == GROUP {
-            // Nobody may lock himself out.
-            return match object.filter(|_| operation != Operation::Delete) {
-                Some(object) => self.check(engine, writer, target, object).await,
-                None => Ok(()),
-            };
-        }
-        let action = Action::Write(operation);
-        self.dispatch(engine, Written { writer, target, action, old, namespace: None }, object).await
+impl Dispatcher for Policies {
+    fn mutates(&self) -> bool {
+        self.mutates
     }
 
-    async fn admit_connect(&self, engine: &Engine, attempt: ConnectAttempt<'_>) -> Result<()> {
-        let ConnectAttempt { writer, target, connector, options } = attempt;
-        let action = Action::Connect(connector);
-        self.dispatch(engine, Written { writer, target, action, old: None, namespace: None }, Some(options))
-            .await
+    async fn check_configuration(
+        &self,
+        engine: &Engine,
+        writer: &Writer,
+        target: &Target,
+        object: &Json,
+    ) -> Result<()> {
+        self.check(engine, writer, target, object).await
+    }
+
+    async fn mutate(
+        &self,
+        engine: &Engine,
+        mut written: Written<'_>,
+        object: Option<&mut Json>,
+    ) -> Result<()> {
+        let Some(object) = object else { return Ok(()) };
+        for bound in self.bound(engine, &mut written).await? {
+            if bound.matches(&written.subject(Some(object))) {
+                self.change(engine, &written, object, &bound.policy, &bound.binding, bound.stored.name())
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn review(&self, engine: &Engine, mut written: Written<'_>, object: Option<&Json>) -> Result<()> {
+        let all = self.bound(engine, &mut written).await?;
+        if all.is_empty() {
+            return Ok(());
+        }
+        let subject = written.subject(object);
+        for bound in &all {
+            if bound.matches(&subject) {
+                for objection in self.ask(engine, &subject, &bound.policy, &bound.binding).await? {
+                    bound.binding.act(&subject, bound.stored.name(), objection)?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A policy with one of its bindings.
+struct Bound {
+    policy: Arc<Policy>,
+    binding: Arc<Binding>,
+    /// The binding's object.
+    stored: Arc<Stored>,
+}
+
+impl Bound {
+    fn matches(&self, subject: &Subject<'_>) -> bool {
+        self.policy.subjects.include(subject) && self.binding.subjects.include(subject)
     }
 }
 
 impl Policies {
-    /// Evaluates the bound policies that match a request.
-    async fn dispatch(
-        &self,
-        engine: &Engine,
-        mut written: Written<'_>,
-        mut object: Option<&mut Json>,
-    ) -> Result<()> {
+    /// The bound policies, by the names of their bindings. If there are any, it also fetches what their expressions
+    /// may read: the request's namespace and the roles.
+    async fn bound(&self, engine: &Engine, written: &mut Written<'_>) -> Result<Vec<Bound>> {
         let bindings = engine.caches.of(&self.bindings)?;
         bindings.reaches(1).await?;
         let mut bindings = bindings.all();
         if bindings.is_empty() {
-            return Ok(());
+            return Ok(Vec::new());
         }
         bindings.sort_by(|one, other| one.name().cmp(other.name()));
         let policies = engine.caches.of(&self.policies)?;
         policies.reaches(1).await?;
         self.authorizer.refresh().await?;
         written.namespace = namespace_of(engine, &self.namespaces, written.target).await?;
+        let mut bound = Vec::new();
         for stored in bindings {
             let binding = self.read_bindings.of(&stored, Binding::read)?;
             let Some(policy) = policies.known(&self.policies.key("", &binding.policy)) else { continue };
-            let policy = self.read.of(&policy, Policy::read)?;
-            let subject = written.subject(object.as_deref());
-            if !policy.subjects.include(&subject) || !binding.subjects.include(&subject) {
-                continue;
-            }
-            if self.mutates {
-                drop(subject);
-                if let Some(object) = &mut object {
-                    self.change(engine, &written, object, &policy, &binding, stored.name()).await?;
-                }
-                continue;
-            }
-            for objection in self.ask(engine, &subject, &policy, &binding).await? {
-                binding.act(&subject, stored.name(), objection)?;
-            }
+            bound.push(Bound { policy: self.read.of(&policy, Policy::read)?, binding, stored });
         }
-        Ok(())
+        Ok(bound)
     }
 }
 
@@ -289,6 +312,10 @@ impl Binding {
             subject.writer.warn(format!(
                 "Validation failed for ValidatingAdmissionPolicy '{policy}' with binding '{name}': {message}"
             ));
+        }
+        if self.audits {
+            let failure = json!([{ "message": message, "policy": self.policy, "binding": name }]);
+            annotate("validation.policy.admission.k8s.io/validation_failure", failure.to_string());
         }
         if !self.denies {
             return Ok(());

@@ -167,6 +167,7 @@ pub(super) struct Binding {
     pub(super) parameters: Parameters,
     pub(super) denies: bool,
     pub(super) warns: bool,
+    pub(super) audits: bool,
 }
 
 /// Which objects a policy is given.
@@ -213,6 +214,7 @@ impl Binding {
             },
             denies: acts("Deny"),
             warns: acts("Warn"),
+            audits: acts("Audit"),
         }
     }
 }

@@ -14,18 +14,17 @@ use skiff_expressions::Budget;
 use skiff_schema::patch;
 
 use self::read::Webhook;
+use super::annotations::annotate;
+use super::dynamic::{Dispatcher, GROUP};
 use super::judge::Judge;
 use super::readings::Readings;
-use super::subject::{Action, Subject, Written, namespace_of};
-use super::{Admission, Attempt, ConnectAttempt};
+use super::subject::{Subject, Written, namespace_of};
 use crate::auth::Authorizer;
-use crate::engine::{Engine, uid};
+use crate::engine::{Engine, Target, Writer, uid};
 use crate::error::{Error, Result};
 use crate::object;
 use crate::resource::{Registry, Resource};
 use crate::webhook::Caller;
-
-const GROUP: &str = "admissionregistration.k8s.io";
 
 /// Asks other programs.
 pub struct Webhooks {
@@ -92,6 +91,9 @@ impl Webhooks {
         let response = match asked.await {
             Ok(response) => response,
             Err(why) if webhook.ignores_failures => {
+                // The reason may quote the answer, and that the request.
+                let is_secret = subject.target.resource.builtin() == "Secret";
+                let why = if is_secret { "hidden, since the object is a Secret" } else { why.as_str() };
                 tracing::warn!(webhook = webhook.name, %why, "a webhook cannot be asked; the write goes on without it");
                 return Ok(None);
             }
@@ -101,6 +103,9 @@ impl Webhooks {
         };
         for warning in response["warnings"].as_array().into_iter().flatten().filter_map(Json::as_str) {
             subject.writer.warn(warning);
+        }
+        for (key, value) in response["auditAnnotations"].as_object().into_iter().flatten() {
+            annotate(format!("{}/{key}", webhook.name), value.as_str().unwrap_or_default());
         }
         if response["allowed"] != true {
             return Err(webhook.refusal(&response["status"]));
@@ -116,26 +121,53 @@ impl Webhooks {
         }
     }
 
-    /// All webhooks, by the names of their configurations.
-    async fn all(&self, engine: &Engine) -> Result<Vec<Arc<Vec<Webhook>>>> {
+    /// All webhooks, by the names of their configurations. If there are any, it also fetches what their selectors and
+    /// conditions may read: the request's namespace and the roles.
+    async fn all(&self, engine: &Engine, written: &mut Written<'_>) -> Result<Vec<Arc<Vec<Webhook>>>> {
         let cache = engine.caches.of(&self.configurations)?;
         cache.reaches(1).await?;
         let mut configurations = cache.all();
+        if !configurations.is_empty() {
+            self.authorizer.refresh().await?;
+            written.namespace = namespace_of(engine, &self.namespaces, written.target).await?;
+        }
         configurations.sort_by(|one, other| one.name().cmp(other.name()));
         let all = |configuration: &Json| {
             configuration["webhooks"].as_array().into_iter().flatten().map(Webhook::read).collect()
         };
         configurations.iter().map(|configuration| self.read.of(configuration, all)).collect()
     }
+}
 
-    /// Has each change the object after the other.
-    async fn change(
+#[async_trait]
+impl Dispatcher for Webhooks {
+    fn mutates(&self) -> bool {
+        self.mutates
+    }
+
+    async fn check_configuration(
+        &self,
+        _: &Engine,
+        _: &Writer,
+        target: &Target,
+        object: &Json,
+    ) -> Result<()> {
+        if target.resource.kind != self.configurations.kind {
+            return Ok(());
+        }
+        match Webhook::problems(object).as_slice() {
+            [] => Ok(()),
+            problems => Err(Error::invalid(&target.resource, &target.name, problems)),
+        }
+    }
+
+    async fn mutate(
         &self,
         engine: &Engine,
-        webhooks: &[Arc<Vec<Webhook>>],
-        written: &Written<'_>,
+        mut written: Written<'_>,
         mut object: Option<&mut Json>,
     ) -> Result<()> {
+        let webhooks = self.all(engine, &mut written).await?;
         for webhook in webhooks.iter().flat_map(|webhooks| webhooks.iter()) {
             let subject = written.subject(object.as_deref());
             if !self.concerns(webhook, &subject)? {
@@ -152,53 +184,13 @@ impl Webhooks {
         }
         Ok(())
     }
-}
 
-#[async_trait]
-impl Admission for Webhooks {
-    async fn admit(&self, engine: &Engine, attempt: Attempt<'_>) -> Result<()> {
-        let Attempt { writer, target, operation, object, old } = attempt;
-        // Nobody may lock himself out.
-        if target.resource.group == GROUP {
-            let problems = match object.as_deref() {
-                Some(object) if target.resource.kind == self.configurations.kind => Webhook::problems(object),
-                _ => Vec::new(),
-            };
-            return match problems.as_slice() {
-                [] => Ok(()),
-                problems => Err(Error::invalid(&target.resource, &target.name, problems)),
-            };
-        }
-        let action = Action::Write(operation);
-        self.dispatch(engine, Written { writer, target, action, old, namespace: None }, object).await
-    }
-
-    async fn admit_connect(&self, engine: &Engine, attempt: ConnectAttempt<'_>) -> Result<()> {
-        let ConnectAttempt { writer, target, connector, options } = attempt;
-        let action = Action::Connect(connector);
-        self.dispatch(engine, Written { writer, target, action, old: None, namespace: None }, Some(options))
-            .await
-    }
-}
-
-impl Webhooks {
-    /// Calls the webhooks that match a request.
-    async fn dispatch(
-        &self,
-        engine: &Engine,
-        mut written: Written<'_>,
-        object: Option<&mut Json>,
-    ) -> Result<()> {
-        let webhooks = self.all(engine).await?;
+    async fn review(&self, engine: &Engine, mut written: Written<'_>, object: Option<&Json>) -> Result<()> {
+        let webhooks = self.all(engine, &mut written).await?;
         if webhooks.is_empty() {
             return Ok(());
         }
-        self.authorizer.refresh().await?;
-        written.namespace = namespace_of(engine, &self.namespaces, written.target).await?;
-        if self.mutates {
-            return self.change(engine, &webhooks, &written, object).await;
-        }
-        let subject = written.subject(object.as_deref());
+        let subject = written.subject(object);
         let mut asked = Vec::new();
         for webhook in webhooks.iter().flat_map(|webhooks| webhooks.iter()) {
             if self.concerns(webhook, &subject)? {

@@ -62,6 +62,8 @@ pub(super) fn specification(spec: &Value, place: &str) -> Vec<Cause> {
             causes.extend(self::container(container, &format!("{place}[{index}]"), &volumes));
         }
     }
+    causes.extend(negative(&spec["overhead"], &format!("{place}.overhead")));
+    causes.extend(beyond_limits(&spec["resources"], place));
     let policy = object::text(spec, "restartPolicy");
     if !policy.is_empty() && !POLICIES.contains(&policy) {
         causes.push(Cause::unsupported(format!("{place}.restartPolicy"), policy, &POLICIES));
@@ -109,9 +111,20 @@ fn nanos(amount: &Value) -> Option<i128> {
     amount.as_str()?.parse::<Quantity>().ok().map(|amount| amount.nanos())
 }
 
-/// Nobody asks for more than he may use.
+/// A negative amount would offset the others in a quota.
+fn negative(amounts: &Value, place: &str) -> Vec<Cause> {
+    let amounts = amounts.as_object().into_iter().flatten();
+    let negative = amounts.filter(|(_, amount)| nanos(amount).is_some_and(|nanos| nanos < 0));
+    let why = "must be greater than or equal to 0";
+    negative.map(|(name, amount)| Cause::invalid(format!("{place}[{name}]"), amount, why)).collect()
+}
+
+/// No request or limit is negative, and no request exceeds its limit.
 fn beyond_limits(resources: &Value, place: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
+    for side in ["limits", "requests"] {
+        causes.extend(negative(&resources[side], &format!("{place}.resources.{side}")));
+    }
     for (name, asked) in resources["requests"].as_object().into_iter().flatten() {
         let limit = &resources["limits"][name.as_str()];
         if nanos(asked).zip(nanos(limit)).is_some_and(|(asked, limit)| asked > limit) {

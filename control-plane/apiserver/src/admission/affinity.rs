@@ -1,0 +1,34 @@
+//! The plugin `LimitPodHardAntiAffinityTopology`: no pod keeps others out of more than its own node.
+//!
+//! Upstream: `plugin/pkg/admission/antiaffinity`.
+
+use async_trait::async_trait;
+
+use super::attributes::{forbidden, items};
+use super::{Admission, Attributes};
+use crate::engine::Engine;
+use crate::error::Result;
+use crate::object;
+
+const HOSTNAME: &str = "kubernetes.io/hostname";
+
+pub(super) struct LimitPodHardAntiAffinityTopology;
+
+#[async_trait]
+impl Admission for LimitPodHardAntiAffinityTopology {
+    async fn validate(&self, _engine: &Engine, attributes: Attributes<'_>) -> Result<()> {
+        let Some(pod) = attributes.written("Pod") else { return Ok(()) };
+        let terms =
+            &pod["spec"]["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"];
+        let Some(key) =
+            items(terms).map(|term| object::text(term, "topologyKey")).find(|key| *key != HOSTNAME)
+        else {
+            return Ok(());
+        };
+        let why = format!(
+            "affinity.PodAntiAffinity.RequiredDuringScheduling has TopologyKey {key} but only key {HOSTNAME} is \
+             allowed"
+        );
+        Err(forbidden(attributes.target, why))
+    }
+}

@@ -1,0 +1,29 @@
+//! What plugins add to the audit event of the request that they see.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/audit/context.go`, which also keeps them in the request's context.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+/// The most annotations of one request; later ones are dropped.
+const MAX_ANNOTATIONS: usize = 64;
+
+tokio::task_local! {
+    static ANNOTATIONS: RefCell<BTreeMap<String, String>>;
+}
+
+/// Runs a request, and returns the audit annotations that it gave rise to.
+pub(crate) async fn annotated<T>(request: impl Future<Output = T>) -> (T, BTreeMap<String, String>) {
+    ANNOTATIONS.scope(RefCell::default(), async { (request.await, ANNOTATIONS.with(RefCell::take)) }).await
+}
+
+/// Annotates the current request.
+pub(super) fn annotate(key: impl Into<String>, value: impl Into<String>) {
+    // The writes of controllers in this process are no requests, and have no audit event.
+    let _ = ANNOTATIONS.try_with(|annotations| {
+        let mut annotations = annotations.borrow_mut();
+        if annotations.len() < MAX_ANNOTATIONS {
+            annotations.insert(key.into(), value.into());
+        }
+    });
+}

@@ -1,0 +1,69 @@
+//! What admission policies and webhooks have in common: which phase calls them, and with what.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/admission/plugin/policy/generic` and `webhook/generic`.
+
+use async_trait::async_trait;
+use serde_json::Value;
+
+use super::subject::{Action, Written};
+use super::{Admission, Attempt, Attributes, ConnectAttempt};
+use crate::engine::{Engine, Target, Writer};
+use crate::error::Result;
+
+/// The group of their own configuration, to which they never apply: nobody can lock themselves out.
+pub(super) const GROUP: &str = "admissionregistration.k8s.io";
+
+/// A plugin that users configure through the API; either mutating or validating.
+#[async_trait]
+pub(super) trait Dispatcher: Send + Sync {
+    fn mutates(&self) -> bool;
+
+    /// Validates an object of [`GROUP`].
+    async fn check_configuration(
+        &self,
+        engine: &Engine,
+        writer: &Writer,
+        target: &Target,
+        object: &Value,
+    ) -> Result<()>;
+
+    /// Has whatever matches the request change its object.
+    async fn mutate(&self, engine: &Engine, written: Written<'_>, object: Option<&mut Value>) -> Result<()>;
+
+    /// Has whatever matches the request allow or deny it.
+    async fn review(&self, engine: &Engine, written: Written<'_>, object: Option<&Value>) -> Result<()>;
+}
+
+#[async_trait]
+impl<T: Dispatcher> Admission for T {
+    async fn admit(&self, engine: &Engine, attempt: Attempt<'_>) -> Result<()> {
+        let Attempt { writer, target, operation, object, old } = attempt;
+        if !self.mutates() || target.resource.group == GROUP {
+            return Ok(());
+        }
+        let action = Action::Write(operation);
+        self.mutate(engine, Written { writer, target, action, old, namespace: None }, object).await
+    }
+
+    async fn validate(&self, engine: &Engine, attributes: Attributes<'_>) -> Result<()> {
+        let Attributes { writer, target, operation, object, old } = attributes;
+        match (target.resource.group == GROUP, object) {
+            (true, Some(object)) => self.check_configuration(engine, writer, target, object).await,
+            (false, _) if !self.mutates() => {
+                let action = Action::Write(operation);
+                self.review(engine, Written { writer, target, action, old, namespace: None }, object).await
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn admit_connect(&self, engine: &Engine, attempt: ConnectAttempt<'_>) -> Result<()> {
+        let ConnectAttempt { writer, target, connector, options } = attempt;
+        let written =
+            Written { writer, target, action: Action::Connect(connector), old: None, namespace: None };
+        match self.mutates() {
+            true => self.mutate(engine, written, Some(options)).await,
+            false => self.review(engine, written, Some(options)).await,
+        }
+    }
+}

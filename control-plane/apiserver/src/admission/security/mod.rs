@@ -1,0 +1,138 @@
+//! The plugin `PodSecurity`: holds pods to the Pod Security Standards that their namespace asks for, and warns about
+//! the templates of pod controllers.
+//!
+//! Upstream: `k8s.io/pod-security-admission/admission`.
+
+mod baseline;
+mod checks;
+mod namespace;
+mod pod;
+mod policy;
+mod restricted;
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use serde_json::Value;
+
+use self::pod::Pod;
+use self::policy::PREFIX;
+pub(super) use self::policy::PodSecurityConfig;
+use super::annotations::annotate;
+use super::attributes::{CONTAINER_LISTS, Getter, aggregate, forbidden, items};
+use super::{Admission, Attributes};
+use crate::engine::Engine;
+use crate::error::{Error, Result};
+use crate::resource::{Part, Registry, Resource};
+
+/// Holds pods to the standard of their namespace.
+pub struct PodSecurity {
+    namespaces: Getter,
+    pods: Arc<Resource>,
+    config: PodSecurityConfig,
+}
+
+impl PodSecurity {
+    /// Looks at the namespaces of this registry. One without labels is `privileged`.
+    ///
+    /// # Errors
+    /// It has none.
+    pub fn new(registry: &Registry) -> Result<PodSecurity> {
+        Ok(PodSecurity {
+            namespaces: Getter::new(registry, "", "namespaces")?,
+            pods: registry.get("", "v1", "pods").cloned().ok_or_else(Error::unknown_resource)?,
+            config: PodSecurityConfig::default(),
+        })
+    }
+
+    /// With other defaults, and exemptions.
+    pub(super) fn with(self, config: PodSecurityConfig) -> PodSecurity {
+        PodSecurity { config, ..self }
+    }
+
+    /// Evaluates a pod, or a template, which is never refused.
+    async fn validate_pod(&self, engine: &Engine, attributes: Attributes<'_>, object: &Value) -> Result<()> {
+        let Attributes { writer, target, .. } = attributes;
+        let (exemptions, enforces) = (&self.config.exemptions, target.resource.builtin() == "Pod");
+        let note = |key: &str, value: &str| annotate(format!("{PREFIX}/{key}"), value);
+        for (reason, exempt, name) in [
+            ("namespace", &exemptions.namespaces, &target.namespace),
+            ("user", &exemptions.usernames, &writer.user.name),
+        ] {
+            if exempt.contains(name) {
+                note("exempt", reason);
+                return Ok(());
+            }
+        }
+        let namespace = self.namespaces.get(engine, &target.namespace).await?;
+        let (policy, causes) = self.config.policy(|key| namespace.label(key));
+        if let Some(why) = aggregate(causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)))
+        {
+            note("error", &format!("Failed to parse policy: {why}"));
+        }
+        let is_privileged = policy.modes().iter().all(|(_, standard)| standard.is_privileged());
+        let pod = if is_privileged { Pod::default() } else { Pod::read(object)? };
+        if pod
+            .spec
+            .runtime_class_name
+            .as_ref()
+            .is_some_and(|class| exemptions.runtime_classes.contains(class))
+        {
+            note("exempt", "runtimeClass");
+            return Ok(());
+        }
+        if let Some(verdict) = checks::verdict(&pod, policy.audit) {
+            note("audit-violations", &format!("would violate {verdict}"));
+        }
+        if enforces {
+            note("enforce-policy", &policy.enforce.to_string());
+            if let Some(verdict) = checks::verdict(&pod, policy.enforce) {
+                return Err(forbidden(target, format!("violates {verdict}")));
+            }
+        }
+        if let Some(verdict) = checks::verdict(&pod, policy.warn) {
+            writer.warn(format!("would violate {verdict}"));
+        }
+        Ok(())
+    }
+}
+
+/// Whether an update has a pod run something else, or less confined. Other updates pass, so that a pod from before
+/// the policy can still be relabelled and deleted.
+fn is_significant(pod: &Value, old: &Value) -> bool {
+    fn images(pod: &Value) -> impl Iterator<Item = &Value> {
+        CONTAINER_LISTS
+            .into_iter()
+            .flat_map(move |list| items(&pod["spec"][list]))
+            .map(|container| &container["image"])
+    }
+    let mut annotations = pod["metadata"]["annotations"].as_object().into_iter().flatten();
+    !images(pod).eq(images(old))
+        || annotations.any(|(key, value)| {
+            key.starts_with(baseline::APP_ARMOR_ANNOTATION) && old["metadata"]["annotations"][key] != *value
+        })
+}
+
+#[async_trait]
+impl Admission for PodSecurity {
+    async fn validate(&self, engine: &Engine, attributes: Attributes<'_>) -> Result<()> {
+        let Some(object) = attributes.object else { return Ok(()) };
+        let pod = match (attributes.target.resource.builtin(), attributes.part()) {
+            ("Namespace", None) => return self.validate_namespace(engine, attributes, object).await,
+            ("Pod", None | Some(Part::EphemeralContainers)) => {
+                Some(object).filter(|pod| attributes.old.is_none_or(|old| is_significant(pod, old)))
+            }
+            ("PodTemplate", None) => object.get("template"),
+            ("CronJob", None) => object.pointer("/spec/jobTemplate/spec/template"),
+            (
+                "Deployment" | "ReplicaSet" | "StatefulSet" | "DaemonSet" | "Job" | "ReplicationController",
+                None,
+            ) => object.pointer("/spec/template"),
+            _ => None,
+        };
+        match pod.filter(|pod| pod.is_object()) {
+            Some(pod) => self.validate_pod(engine, attributes, pod).await,
+            None => Ok(()),
+        }
+    }
+}
