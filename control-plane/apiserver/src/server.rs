@@ -174,6 +174,7 @@ impl ApiServer {
     pub fn run(&self) -> BoxFuture<'_, ()> {
         async {
             futures::join!(
+                supervise("serviceaccount-token", || self.run_tokens_controller()),
                 supervise("namespaces", || self.tend_namespaces()),
                 supervise("customresourcedefinitions", || self.tend_definitions()),
                 supervise("apiservices", || self.tend_apis()),

@@ -2,9 +2,11 @@
 //! (`audit.k8s.io/v1`), which tools for it read.
 //!
 //! A line is written before the answer goes on its way. Where it cannot be written, that is told in
-//! the server's own log, and the request goes on: so it is upstream.
+//! the server's own log, and the request goes on: so it is upstream. Unlike there, no level writes
+//! a token or a Secret's value.
 
 mod policy;
+mod redact;
 
 use std::io::Write;
 use std::net::SocketAddr;
@@ -21,6 +23,7 @@ use skiff_schema::{Schemas, protobuf};
 use self::policy::{Level, Policy, Stage, Wanted};
 use crate::auth::{Question, User};
 use crate::engine::uid;
+use crate::error::Error;
 
 /// What protobuf begins with.
 const PROTOBUF: &[u8] = b"k8s\0";
@@ -42,6 +45,38 @@ impl Audit {
 
     /// Begins to follow a request. `real` is who stands behind `question.user`, where that is another one.
     pub(crate) fn begin(
+        self: &Arc<Self>,
+        parts: &Parts,
+        real: &User,
+        question: &Question<'_>,
+        version: &str,
+    ) -> Option<Trail> {
+        self.trail(parts, real, question, version).inspect(|trail| trail.write(Stage::RequestReceived))
+    }
+
+    /// Follows a request that could not be authenticated; `question` has a user without name and groups. As
+    /// upstream's `WithFailedAuthenticationAudit`, it gives one event, at the stage `ResponseStarted`.
+    pub(crate) fn failed_authentication(
+        self: &Arc<Self>,
+        parts: &Parts,
+        question: &Question<'_>,
+        version: &str,
+        error: &Error,
+    ) -> Option<Trail> {
+        let mut trail = self.trail(parts, question.user, question, version)?;
+        trail.authenticated = false;
+        trail.event["user"] = json!({});
+        trail.event["responseStatus"] = json!({
+            "metadata": {},
+            "status": "Failure",
+            "message": error.to_string(),
+            "reason": error.reason(),
+            "code": error.code(),
+        });
+        Some(trail)
+    }
+
+    fn trail(
         self: &Arc<Self>,
         parts: &Parts,
         real: &User,
@@ -86,9 +121,7 @@ impl Audit {
             event["objectRef"] = named.map(|(field, value)| (field.to_owned(), Value::from(value))).collect();
         }
         event["requestReceivedTimestamp"] = now().into();
-        let trail = Trail { audit: self.clone(), wanted, event, allowed: false };
-        trail.write(Stage::RequestReceived);
-        Some(trail)
+        Some(Trail { audit: self.clone(), wanted, event, authenticated: true, allowed: false })
     }
 }
 
@@ -101,6 +134,7 @@ pub(crate) struct Trail {
     audit: Arc<Audit>,
     wanted: Wanted,
     event: Value,
+    authenticated: bool,
     /// Who asks may: what is refused after that has other reasons.
     allowed: bool,
 }
@@ -145,6 +179,7 @@ impl Trail {
             items.into_iter().flatten().for_each(forget_managers);
             forget_managers(&mut object);
         }
+        redact::body(&self.event["objectRef"], &mut object);
         self.event[field] = object;
     }
 
@@ -156,6 +191,9 @@ impl Trail {
 
     /// Takes how it was answered.
     pub(crate) fn answered(&mut self, code: u16) {
+        if !self.authenticated {
+            return;
+        }
         self.event["responseStatus"] = json!({ "metadata": {}, "code": code });
         let decision = if self.allowed { "allow" } else { "forbid" };
         self.event["annotations"]["authorization.k8s.io/decision"] = decision.into();
@@ -185,8 +223,11 @@ impl Trail {
 impl Drop for Trail {
     /// Where the answer ends, however that comes.
     fn drop(&mut self) {
-        let is_panic = std::thread::panicking();
-        self.write(if is_panic { Stage::Panic } else { Stage::ResponseComplete });
+        self.write(match (std::thread::panicking(), self.authenticated) {
+            (true, _) => Stage::Panic,
+            (false, true) => Stage::ResponseComplete,
+            (false, false) => Stage::ResponseStarted,
+        });
     }
 }
 

@@ -21,6 +21,7 @@ mod rule;
 mod service_accounts;
 mod token;
 mod token_file;
+mod token_secrets;
 mod token_webhook;
 mod tokens;
 mod user;

@@ -22,6 +22,7 @@ mod request_info;
 mod reviews;
 mod special;
 mod tokens;
+mod unauthenticated;
 mod watch;
 
 use std::sync::Arc;
@@ -166,8 +167,8 @@ impl ApiServer {
 
     async fn answer(&self, mut parts: Parts, body: Body, seen: &mut Seen) -> Result<Response> {
         let path = parts.uri.path().to_owned();
-        let user =
-            self.authenticator.identify(&self.engine, &path, &parts.headers, &parts.extensions).await?;
+        let user = self.authenticator.identify(&self.engine, &path, &parts.headers, &parts.extensions).await;
+        let user = user.inspect_err(|error| seen.trail = self.audit_failed_login(&parts, error))?;
         let real = self.audit.as_ref().map(|_| user.clone());
         let real = real.as_ref();
         let info = RequestInfo::new(&parts.method, &parts.uri)?;

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use skiff_apiserver::audit::Audit;
 use skiff_apiserver::auth::{Certified, ServiceKeys};
 use skiff_apiserver::storage::Keys;
-use skiff_apiserver::{ApiServer, Client, FrontProxy, Options, Ranges, SEATS};
+use skiff_apiserver::{ApiServer, Client, Config, FrontProxy, Options, Ranges, SEATS};
 use skiff_store::Store;
 use skiff_store::clock::SystemClock;
 use skiff_store::engine::mem::MemEngine;
@@ -73,14 +73,22 @@ impl Server {
         Server::with(None, seats).await
     }
 
+    pub(crate) async fn with_config(config: Config) -> Server {
+        Server::build(None, SEATS, config).await
+    }
+
     async fn with(audit: Option<Audit>, seats: usize) -> Server {
+        Server::build(audit, seats, Config::default()).await
+    }
+
+    async fn build(audit: Option<Audit>, seats: usize, config: Config) -> Server {
         let clock = Arc::new(SystemClock::default());
         let engine = Arc::new(MemEngine::new());
         let store: Arc<dyn Store> = LocalStore::open(engine, LocalConfig::default(), clock).unwrap();
         let key = rcgen::KeyPair::generate().unwrap();
         let proxy = rcgen::generate_simple_self_signed(vec!["proxy".to_owned()]).unwrap();
         let (stop, stopping) = watch::channel(false);
-        let server = ApiServer::new(Options {
+        let options = Options {
             store: store.clone(),
             keys: ServiceKeys { signing: key.serialize_pem(), checking: vec![key.public_key_pem()] },
             encryption: Keys::default(),
@@ -100,8 +108,8 @@ impl Server {
             seats,
             version: "0".to_owned(),
             stop: stopping,
-        });
-        let server = server.unwrap();
+        };
+        let server = ApiServer::with_config(options, config).unwrap();
         server.prepare().await;
         let show = from_fn(async |mut request: Request, next: Next| {
             if let Some(shown) = request.headers().get(SHOWN) {

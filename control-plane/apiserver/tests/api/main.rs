@@ -3,6 +3,7 @@
 mod access;
 mod aggregated;
 mod audits;
+mod authentication;
 mod client;
 mod custom;
 mod default_policy;

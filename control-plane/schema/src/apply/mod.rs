@@ -241,8 +241,13 @@ pub fn merged(live: &Value, configuration: &Value, schema: &Schema) -> Result<Va
 /// What upstream says of a configuration that does not fit the schema.
 fn untyped(configuration: &Value, schema: &Schema, problems: &[String]) -> String {
     let name = |part: &str| configuration["metadata"][part].as_str().unwrap_or_default().to_owned();
-    let problems = match problems {
-        [problem] => problem.clone(),
+    // The message may end up in a log or an Event, so unlike upstream's it has none of a Secret's values.
+    let is_secret = schema.gvk.group.is_empty() && schema.gvk.kind == "Secret";
+    let shown =
+        |problem| str::split_once(problem, ", got ").filter(|_| is_secret).map_or(problem, |(head, _)| head);
+    let problems: Vec<&str> = problems.iter().map(String::as_str).map(shown).collect();
+    let problems = match problems.as_slice() {
+        [problem] => (*problem).to_owned(),
         problems => format!("errors:\n  {}", problems.join("\n  ")),
     };
     let (namespace, name) = (name("namespace"), name("name"));

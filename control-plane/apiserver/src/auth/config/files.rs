@@ -49,7 +49,15 @@ pub(in crate::auth) fn decode<T: DeserializeOwned>(path: &Path, text: &str) -> R
         return Err(ConfigError::malformed(path, "expected a YAML mapping"));
     }
     drop_nulls(&mut value);
-    serde_json::from_value(value).map_err(|error| ConfigError::malformed(path, error))
+    serde_path_to_error::deserialize(value).map_err(|error| {
+        let why = error.inner().to_string();
+        // serde quotes a value of the wrong type, which may be a token.
+        let why = match why.rsplit_once(", expected ").filter(|_| why.starts_with("invalid ")) {
+            Some((_, expected)) => format!("expected {expected}"),
+            None => why.clone(),
+        };
+        ConfigError::malformed(path, format!("{}: {why}", error.path()))
+    })
 }
 
 fn drop_nulls(value: &mut Value) {
