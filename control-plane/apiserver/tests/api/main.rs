@@ -1,6 +1,7 @@
 //! The API over real HTTP, on a store in memory: what clients rely on.
 
 mod access;
+mod admission;
 mod aggregated;
 mod audits;
 mod authentication;
