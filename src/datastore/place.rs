@@ -79,7 +79,7 @@ impl Place {
         if text.is_empty() {
             return Err("it names no place".to_owned());
         }
-        if !text.contains("://") {
+        if !Endpoint::is_one(text) {
             return Ok(None);
         }
         match Endpoint::parse(text, tls).map_err(|problem| problem.to_string())? {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use skiff_sql::db::PoolOptions;
-use skiff_sql::endpoint::{Endpoint as Datastore, TlsFiles};
+use skiff_sql::endpoint::{Endpoint as Datastore, Environment, TlsFiles};
 
 use super::compaction::Plan;
 use super::upstream;
@@ -66,8 +66,14 @@ impl Config {
             "" | "0" => None,
             _ => Some(address(settings, "metrics-bind-address", metrics_tls)?),
         };
-        let datastore = Datastore::parse(settings.text("endpoint"), database_tls(settings))
-            .map_err(|problem| format!("--endpoint: {problem}"))?;
+        let (mut warnings, environment) = (settings.warnings.clone(), Environment::of_process());
+        let datastore = Datastore::parse_in(
+            settings.text("endpoint"),
+            database_tls(settings),
+            &environment,
+            &mut warnings,
+        )
+        .map_err(|problem| format!("--endpoint: {problem}"))?;
         if let Datastore::Etcd(etcd) = &datastore {
             upstream::check(etcd).map_err(|problem| format!("--endpoint: {problem}"))?;
         }

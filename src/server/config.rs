@@ -15,7 +15,7 @@ use skiff_control_plane::snapshots::{Settings as Snapshots, TimeZone};
 use skiff_control_plane::supervisor::Role;
 use skiff_controllers::{Component, PodNetworks};
 use skiff_sql::db::PoolOptions;
-use skiff_sql::endpoint::{Endpoint as Datastore, TlsFiles};
+use skiff_sql::endpoint::{Endpoint as Datastore, Environment, TlsFiles};
 use skiff_token::{Bootstrap, Credentials, Password, Token};
 
 use super::apiserver_args::ApiServerArgs;
@@ -184,7 +184,8 @@ impl Config {
             );
         }
         let agent_token = secret(settings, "agent-token")?.map(|token| password_of(&token));
-        let datastore = datastore(settings, &layout)?;
+        let mut warnings = settings.warnings.clone();
+        let datastore = datastore(settings, &layout, &mut warnings)?;
         let (snapshots, snapshot_zone) = snapshots::snapshots(settings, &layout)?;
         if matches!(datastore, Some(Datastore::Etcd(_))) && snapshots.archive.is_some() {
             return Err(
@@ -194,7 +195,6 @@ impl Config {
             );
         }
         let port = port(settings, "https-listen-port")?;
-        let mut warnings = settings.warnings.clone();
         let apiserver = ApiServerArgs::read(settings, &mut warnings).map_err(|error| error.to_string())?;
         let terminated_pod_gc_threshold =
             controller_args(settings, &mut warnings).map_err(|error| error.to_string())?;
@@ -405,7 +405,11 @@ fn cluster_settings(settings: &Settings) -> ClusterSettings {
     }
 }
 
-fn datastore(settings: &Settings, layout: &Layout) -> Result<Option<Datastore>, String> {
+fn datastore(
+    settings: &Settings,
+    layout: &Layout,
+    warnings: &mut Vec<String>,
+) -> Result<Option<Datastore>, String> {
     let path = |flag: &str| Some(settings.text(flag)).filter(|text| !text.is_empty()).map(PathBuf::from);
     let tls = TlsFiles {
         ca_file: path("datastore-cafile"),
@@ -419,7 +423,8 @@ fn datastore(settings: &Settings, layout: &Layout) -> Result<Option<Datastore>, 
         text => text.to_owned(),
     };
     let named = |problem: String| format!("--datastore-endpoint: {problem}");
-    let datastore = Datastore::parse(&text, tls).map_err(|problem| named(problem.to_string()))?;
+    let datastore = Datastore::parse_in(&text, tls, &Environment::of_process(), warnings)
+        .map_err(|problem| named(problem.to_string()))?;
     if let Datastore::Etcd(etcd) = &datastore {
         let encrypted = |address: &String| address.starts_with("https") || address.starts_with("unixs");
         if etcd.tls.ca_file.is_none() && etcd.addresses.iter().any(encrypted) {

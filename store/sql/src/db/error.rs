@@ -109,6 +109,12 @@ impl DbError {
         matches!(self.kind, DbErrorKind::ConnectionLost | DbErrorKind::Unreachable | DbErrorKind::ReadOnly)
     }
 
+    /// The same error, with `advice` behind its text.
+    pub(super) fn with_advice(mut self, advice: &str) -> Self {
+        self.message = format!("{} ({advice})", self.message);
+        self
+    }
+
     /// The same error with another kind.
     pub(super) fn with_kind(mut self, kind: DbErrorKind) -> Self {
         self.kind = kind;

@@ -4,12 +4,14 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use sqlx::postgres::{PgConnectOptions, PgConnection, PgSslMode};
 use sqlx::{ConnectOptions, Row as _};
 
 use super::postgres::failed;
+use super::relay::PostgresDialer;
 use super::{DbError, DbErrorKind};
-use crate::endpoint::{Endpoint, PostgresEndpoint, PostgresHost, PostgresTarget, PostgresTls};
+use crate::endpoint::{Endpoint, PostgresEndpoint, PostgresTarget, PostgresTls};
 
 /// What a server is, asked without a prepared statement, which a pooler might
 /// not keep.
@@ -18,7 +20,8 @@ const ROLE: &str = "SELECT CASE WHEN pg_is_in_recovery() THEN 'standby' WHEN \
 
 /// The hosts of an endpoint.
 pub(super) struct Hosts {
-    hosts: Vec<Host>,
+    hosts: Vec<PostgresDialer>,
+    mode: PostgresTls,
     target: PostgresTarget,
     limit: Duration,
     /// The endpoint, for errors.
@@ -28,28 +31,16 @@ pub(super) struct Hosts {
     last: AtomicUsize,
 }
 
-struct Host {
-    name: String,
-    /// Ways to connect; the next where one is denied.
-    ways: Vec<PgConnectOptions>,
-}
-
 impl Hosts {
-    pub(super) fn new(endpoint: &PostgresEndpoint) -> Self {
-        let host = |host: &PostgresHost| Host {
-            name: format!("{}:{}", host.host, host.port),
-            ways: modes(endpoint.ssl_mode)
-                .iter()
-                .map(|mode| connect_options(endpoint, host).ssl_mode(*mode))
-                .collect(),
-        };
-        Self {
-            hosts: endpoint.hosts.iter().map(host).collect(),
+    pub(super) fn new(endpoint: &PostgresEndpoint) -> Result<Self, DbError> {
+        Ok(Self {
+            hosts: PostgresDialer::all(endpoint).map_err(|error| failed(&error))?,
+            mode: endpoint.ssl_mode,
             target: endpoint.target,
             limit: endpoint.connect_timeout,
             shown: format!("the database {}", Endpoint::Postgres(endpoint.clone())),
             last: AtomicUsize::new(0),
-        }
+        })
     }
 
     /// Connects to the first host that will do.
@@ -71,9 +62,11 @@ impl Hosts {
         Err(self.fault_of_all(faults))
     }
 
-    /// The options of each host, that which was connected to last first.
-    pub(super) fn options(&self) -> impl Iterator<Item = &PgConnectOptions> {
-        self.in_order().flat_map(|(_, host)| &host.ways)
+    /// Each way to each host, that which was connected to last first.
+    pub(super) fn ways(&self) -> Vec<(&PostgresDialer, PgSslMode)> {
+        self.in_order()
+            .flat_map(|(_, host)| host.ways(self.mode).iter().map(move |way| (host, *way)))
+            .collect()
     }
 
     /// An error of one host, as one of the whole.
@@ -81,7 +74,7 @@ impl Hosts {
         error.while_opening(&self.shown)
     }
 
-    fn in_order(&self) -> impl Iterator<Item = (usize, &Host)> {
+    fn in_order(&self) -> impl Iterator<Item = (usize, &PostgresDialer)> {
         let count = self.hosts.len();
         let first = self.last.load(Ordering::Relaxed);
         (0..count).filter_map(move |n| {
@@ -90,10 +83,10 @@ impl Hosts {
         })
     }
 
-    async fn open_one(&self, host: &Host) -> Result<PgConnection, DbError> {
+    async fn open_one(&self, host: &PostgresDialer) -> Result<PgConnection, DbError> {
         let mut denied = None;
-        for options in &host.ways {
-            let opening = tokio::time::timeout(self.limit, self.open_as(options)).await;
+        for way in host.ways(self.mode) {
+            let opening = tokio::time::timeout(self.limit, self.open_as(host, *way)).await;
             let opened = opening.unwrap_or_else(|_| {
                 let text = format!("no answer within {:?}", self.limit);
                 Err(DbError::new(DbErrorKind::Unreachable, text))
@@ -106,8 +99,8 @@ impl Hosts {
         Err(denied.unwrap_or_else(|| DbError::new(DbErrorKind::Other, "there is no way to connect")))
     }
 
-    async fn open_as(&self, options: &PgConnectOptions) -> Result<PgConnection, DbError> {
-        let mut connection = options.connect().await.map_err(|error| failed(&error))?;
+    async fn open_as(&self, host: &PostgresDialer, way: PgSslMode) -> Result<PgConnection, DbError> {
+        let (mut connection, _) = host.connect(way, &connect).await.map_err(|error| failed(&error))?;
         let row = sqlx::raw_sql(ROLE).fetch_one(&mut connection).await.map_err(|error| failed(&error))?;
         let role: String = row.try_get_unchecked(0).map_err(|error| failed(&error))?;
         let refused = match role.as_str() {
@@ -121,7 +114,7 @@ impl Hosts {
     }
 
     /// One error for what each host said.
-    fn fault_of_all(&self, mut faults: Vec<(&Host, DbError)>) -> DbError {
+    fn fault_of_all(&self, mut faults: Vec<(&PostgresDialer, DbError)>) -> DbError {
         // The primary may be the one that could be asked whether the database is there.
         if let Some(at) = faults.iter().position(|(_, error)| error.kind() == DbErrorKind::Missing) {
             return faults.swap_remove(at).1;
@@ -137,50 +130,13 @@ impl Hosts {
             .iter()
             .map(|(host, error)| {
                 let text = error.to_string();
-                format!("{}: {}", host.name, text.strip_prefix(&opening).unwrap_or(&text))
+                format!("{}: {}", host.name(), text.strip_prefix(&opening).unwrap_or(&text))
             })
             .collect();
         DbError::new(kind, format!("{opening}none of its hosts will do: {}", each.join("; ")))
     }
 }
 
-/// The driver knows no `allow`: without encryption, and with it where that is
-/// denied.
-fn modes(mode: PostgresTls) -> &'static [PgSslMode] {
-    match mode {
-        PostgresTls::Disable => &[PgSslMode::Disable],
-        PostgresTls::Allow => &[PgSslMode::Disable, PgSslMode::Require],
-        PostgresTls::Prefer => &[PgSslMode::Prefer],
-        PostgresTls::Require => &[PgSslMode::Require],
-        PostgresTls::VerifyCa => &[PgSslMode::VerifyCa],
-        PostgresTls::VerifyFull => &[PgSslMode::VerifyFull],
-    }
-}
-
-fn connect_options(endpoint: &PostgresEndpoint, host: &PostgresHost) -> PgConnectOptions {
-    let mut options = PgConnectOptions::new_without_pgpass()
-        .host(&host.host)
-        .port(host.port)
-        .username(&endpoint.user)
-        .database(&endpoint.database)
-        .application_name(&endpoint.application_name)
-        // Poolers refuse start-up parameters that they do not know.
-        .extra_float_digits(None)
-        .disable_statement_logging();
-    if host.host.starts_with('/') {
-        options = options.socket(&host.host);
-    }
-    if !endpoint.settings.is_empty() {
-        options = options.options(endpoint.settings.iter().map(|(name, value)| (name, value)));
-    }
-    if let Some(password) = &endpoint.password {
-        options = options.password(password.reveal());
-    }
-    if let Some(file) = &endpoint.tls.ca_file {
-        options = options.ssl_root_cert(file);
-    }
-    if let (Some(cert), Some(key)) = (&endpoint.tls.cert_file, &endpoint.tls.key_file) {
-        options = options.ssl_client_cert(cert).ssl_client_key(key);
-    }
-    options
+fn connect(options: PgConnectOptions) -> BoxFuture<'static, Result<PgConnection, sqlx::Error>> {
+    Box::pin(async move { options.connect().await })
 }

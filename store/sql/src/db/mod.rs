@@ -20,7 +20,9 @@ mod options;
 mod placeholders;
 mod pool;
 mod postgres;
+mod prefixed;
 mod probe;
+mod relay;
 mod session;
 mod sqlite;
 mod value;
@@ -37,6 +39,7 @@ use crate::endpoint::Endpoint;
 pub use dialect::{Dialect, DialectKind};
 pub use error::{DbError, DbErrorKind};
 pub use options::PoolOptions;
+pub(crate) use prefixed::with_table_prefix;
 pub use value::{Row, Value};
 
 /// One connection, in or out of a transaction.
@@ -108,6 +111,9 @@ pub fn connect<'a>(
     endpoint: &'a Endpoint,
     options: &'a PoolOptions,
 ) -> BoxFuture<'a, Result<Arc<dyn Database>, DbError>> {
+    if let Some((plain, prefix)) = prefixed::split(endpoint) {
+        return async move { connect(&plain, options).await.map(|db| prefixed::wrap(db, prefix)) }.boxed();
+    }
     match endpoint {
         Endpoint::Sqlite(endpoint) => sqlite::connect(endpoint, options).boxed(),
         Endpoint::Postgres(endpoint) => postgres::connect(endpoint, options).boxed(),

@@ -1,21 +1,20 @@
 //! The driver for MySQL and MariaDB.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use sqlx::error::DatabaseError;
-use sqlx::mysql::{
-    MySqlArguments, MySqlConnectOptions, MySqlConnection, MySqlDatabaseError, MySqlRow, MySqlSslMode,
-};
+use sqlx::mysql::{MySqlArguments, MySqlConnectOptions, MySqlConnection, MySqlDatabaseError, MySqlRow};
 use sqlx::{Arguments, AssertSqlSafe, ConnectOptions, Connection, Row as _, TypeInfo, ValueRef};
 
 use super::dialect::{Mariadb, Mysql};
 use super::pool::{Driver, Pool};
+use super::relay::MysqlDialer;
 use super::{Database, DbError, DbErrorKind, Dialect, PoolOptions, Row, Value};
-use crate::endpoint::{MysqlAddress, MysqlEndpoint, MysqlTls};
+use crate::endpoint::{MysqlAddress, MysqlEndpoint, MysqlOptions, MysqlTls};
 
 /// TLS is required here.
 const INSECURE: &str = "3159";
@@ -65,12 +64,15 @@ const IDLE: &str = "SET @skiff_wait_timeout = @@SESSION.wait_timeout";
 
 struct MysqlDriver {
     options: MySqlConnectOptions,
+    dialer: MysqlDialer,
+    tls_mode: MysqlTls,
     connect_timeout: Duration,
     setup: String,
     mariadb: bool,
     /// Whether it is one of several nodes that take writes, whose order comes from
     /// certification.
     certifies: AtomicBool,
+    binlog_warning: Once,
     shown: String,
 }
 
@@ -81,10 +83,13 @@ pub(super) async fn connect(
 ) -> Result<Arc<dyn Database>, DbError> {
     let mut driver = MysqlDriver {
         options: connect_options(endpoint),
+        dialer: MysqlDialer::new(endpoint),
+        tls_mode: endpoint.tls_mode,
         connect_timeout: endpoint.connect_timeout,
         setup: setup(endpoint),
         mariadb: false,
         certifies: AtomicBool::new(false),
+        binlog_warning: Once::new(),
         shown: format!("the database {}", crate::endpoint::Endpoint::Mysql(endpoint.clone())),
     };
     let mut opened = driver.open().await;
@@ -93,11 +98,10 @@ pub(super) async fn connect(
         && endpoint.tls_mode == MysqlTls::Allowed
         && (error.kind() == DbErrorKind::Denied || error.code() == Some(INSECURE))
     {
-        let encrypted = driver.options.clone().ssl_mode(MySqlSslMode::Required);
-        let again = driver.open_with(&encrypted).await;
+        let again = driver.open_with(&driver.options, MysqlTls::Required).await;
         // That the database is missing is said to who may come in.
         if again.as_ref().map_or_else(|error| error.code() == Some(NO_DATABASE), |_| true) {
-            (driver.options, opened) = (encrypted, again);
+            (driver.tls_mode, opened) = (MysqlTls::Required, again);
         }
     }
     let mut first = match opened {
@@ -131,24 +135,12 @@ fn connect_options(endpoint: &MysqlEndpoint) -> MySqlConnectOptions {
     if let Some(password) = &endpoint.password {
         options = options.password(password.reveal());
     }
-    options = options.ssl_mode(match endpoint.tls_mode {
-        MysqlTls::Disabled | MysqlTls::Allowed => MySqlSslMode::Disabled,
-        MysqlTls::Preferred => MySqlSslMode::Preferred,
-        MysqlTls::Required => MySqlSslMode::Required,
-        MysqlTls::Verified => MySqlSslMode::VerifyIdentity,
-    });
-    if let Some(file) = &endpoint.tls.ca_file {
-        options = options.ssl_ca(file);
-    }
-    if let (Some(cert), Some(key)) = (&endpoint.tls.cert_file, &endpoint.tls.key_file) {
-        options = options.ssl_client_cert(cert).ssl_client_key(key);
-    }
     options
 }
 
 fn setup(endpoint: &MysqlEndpoint) -> String {
     let mut setup = SETUP.to_owned();
-    for (name, value) in &endpoint.variables {
+    for (name, value) in MysqlOptions::split(endpoint).1 {
         setup.push_str(&format!(", {name} = {value}"));
     }
     // Last, for what is above relies on it.
@@ -157,7 +149,7 @@ fn setup(endpoint: &MysqlEndpoint) -> String {
 }
 
 async fn create(driver: &MysqlDriver, endpoint: &MysqlEndpoint) -> Result<(), DbError> {
-    let mut connection = driver.open_with(&driver.options.clone().database("")).await?;
+    let mut connection = driver.open_with(&driver.options.clone().database(""), driver.tls_mode).await?;
     let name = endpoint.database.replace('`', "``");
     let statement =
         format!("CREATE DATABASE IF NOT EXISTS `{name}` CHARACTER SET utf8mb4 COLLATE utf8mb4_bin");
@@ -172,11 +164,17 @@ impl MysqlDriver {
         if self.certifies.load(Ordering::Relaxed) { &CERTIFIED } else { &ALONE }
     }
 
-    async fn open_with(&self, options: &MySqlConnectOptions) -> Result<MySqlConnection, DbError> {
+    async fn open_with(
+        &self,
+        options: &MySqlConnectOptions,
+        tls: MysqlTls,
+    ) -> Result<MySqlConnection, DbError> {
         let opening = async {
-            let mut connection = options.connect().await.map_err(|error| failed(&error))?;
+            let mut connection = self.dialer.connect(options, tls).await.map_err(|error| failed(&error))?;
             self.simple(&mut connection, &self.setup).await?;
-            self.join_cluster(&mut connection).await?;
+            let variables = self.query(&mut connection, VARIABLES, &[]).await?;
+            self.join_cluster(&mut connection, &variables).await?;
+            self.log_rows(&mut connection, &variables).await?;
             Ok(connection)
         };
         let limit = self.connect_timeout;
@@ -187,20 +185,43 @@ impl MysqlDriver {
     }
 }
 
-/// What a server is a node of, where it is.
-const CLUSTER: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('wsrep_on', \
+/// What a server is a node of, where it is, and how it writes its binary log.
+const VARIABLES: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('wsrep_on', \
      'group_replication_group_name', 'group_replication_single_primary_mode', \
-     'group_replication_auto_increment_increment', 'auto_increment_increment')";
+     'group_replication_auto_increment_increment', 'auto_increment_increment', 'log_bin', 'binlog_format')";
+
+/// A statement cannot be written to the binary log.
+const NOT_LOGGABLE: &str = "1665";
+const STATEMENT_FORMAT: &str = "the database has binlog_format=STATEMENT, which cannot log the store's READ COMMITTED \
+     transactions: set binlog_format to ROW or MIXED, or let this account set it for its sessions (BINLOG ADMIN on \
+     MariaDB, SESSION_VARIABLES_ADMIN on MySQL)";
+
+fn variable<'a>(rows: &'a [Row], name: &str) -> Option<&'a str> {
+    rows.iter().find(|row| row.text(0).is_ok_and(|found| found == name)).and_then(|row| row.text(1).ok())
+}
 
 impl MysqlDriver {
+    /// Has a session log rows where the server logs statements. Without the right to, it can still read, and write
+    /// to a database that the binary log leaves out.
+    async fn log_rows(&self, connection: &mut MySqlConnection, variables: &[Row]) -> Result<(), DbError> {
+        if variable(variables, "log_bin") != Some("ON")
+            || variable(variables, "binlog_format") != Some("STATEMENT")
+        {
+            return Ok(());
+        }
+        match self.simple(connection, "SET SESSION binlog_format = 'ROW'").await {
+            Err(error) if error.kind() == DbErrorKind::Denied => {
+                self.binlog_warning.call_once(|| tracing::warn!("{STATEMENT_FORMAT}"));
+                Ok(())
+            }
+            other => other.map(drop),
+        }
+    }
+
     /// Sets up a session on a node of a cluster: a read waits there for what the
     /// other nodes have committed.
-    async fn join_cluster(&self, connection: &mut MySqlConnection) -> Result<(), DbError> {
-        let rows = self.query(connection, CLUSTER, &[]).await?;
-        let value = |name: &str| {
-            let row = rows.iter().find(|row| row.text(0).is_ok_and(|found| found == name));
-            row.and_then(|row| row.text(1).ok())
-        };
+    async fn join_cluster(&self, connection: &mut MySqlConnection, variables: &[Row]) -> Result<(), DbError> {
+        let value = |name: &str| variable(variables, name);
         let galera = value("wsrep_on") == Some("ON");
         let group = value("group_replication_group_name").is_some_and(|name| !name.is_empty());
         let several = group && value("group_replication_single_primary_mode") == Some("OFF");
@@ -233,7 +254,7 @@ impl Driver for MysqlDriver {
     }
 
     fn open(&self) -> BoxFuture<'_, Result<MySqlConnection, DbError>> {
-        Box::pin(self.open_with(&self.options))
+        Box::pin(self.open_with(&self.options, self.tls_mode))
     }
 
     fn query<'a>(
@@ -347,7 +368,8 @@ fn cell(row: &MySqlRow, at: usize) -> Result<Value, sqlx::Error> {
 }
 
 fn failed(error: &sqlx::Error) -> DbError {
-    DbError::from_driver(error, class)
+    let error = DbError::from_driver(error, class);
+    if error.code() == Some(NOT_LOGGABLE) { error.with_advice(STATEMENT_FORMAT) } else { error }
 }
 
 fn class(error: &dyn DatabaseError) -> (DbErrorKind, Option<String>) {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use sqlx::error::DatabaseError;
 use sqlx::postgres::{
-    PgArguments, PgConnectOptions, PgConnection, PgListener, PgPoolOptions, PgRow, types::Oid,
+    PgArguments, PgConnectOptions, PgConnection, PgListener, PgPoolOptions, PgRow, PgSslMode, types::Oid,
 };
 use sqlx::{Arguments, AssertSqlSafe, Connection, Row as _, TypeInfo, ValueRef};
 
@@ -17,6 +17,7 @@ use super::dialect::Postgres;
 use super::hosts::Hosts;
 use super::placeholders::Placeholders;
 use super::pool::{Driver, Pool};
+use super::relay::{PostgresDialer, Relay};
 use super::{Database, DbError, DbErrorKind, Dialect, Listener, PoolOptions, Row, Value, probe};
 use crate::endpoint::PostgresEndpoint;
 
@@ -42,7 +43,7 @@ pub(super) async fn connect(
     options: &PoolOptions,
 ) -> Result<Arc<dyn Database>, DbError> {
     let driver = PostgresDriver {
-        hosts: Hosts::new(endpoint),
+        hosts: Hosts::new(endpoint)?,
         connect_timeout: endpoint.connect_timeout,
         placeholders: Placeholders::default(),
         own_session: AtomicBool::new(endpoint.prepared_statements.unwrap_or(true)),
@@ -67,7 +68,7 @@ pub(super) async fn connect(
 async fn create(driver: &PostgresDriver, endpoint: &PostgresEndpoint) -> Result<(), DbError> {
     let mut maintenance = endpoint.clone();
     maintenance.database = "postgres".to_owned();
-    let mut connection = Hosts::new(&maintenance).open().await?;
+    let mut connection = Hosts::new(&maintenance)?.open().await?;
     let name = endpoint.database.replace('"', "\"\"");
     match driver.simple(&mut connection, &format!("CREATE DATABASE \"{name}\"")).await {
         // Another server made it in the meantime.
@@ -171,8 +172,8 @@ impl Driver for PostgresDriver {
             // Proves that a host can be had, and says why not; the driver's
             // listener takes its connection from a pool of its own.
             let mut last = None;
-            for options in self.hosts.options() {
-                match listen_on(options.clone(), channel, self.connect_timeout).await {
+            for (host, way) in self.hosts.ways() {
+                match listen_on(host, way, channel, self.connect_timeout).await {
                     Ok(listener) => return Ok(Some(Box::new(listener) as Box<dyn Listener>)),
                     Err(error) => last = Some(self.hosts.while_opening(error)),
                 }
@@ -183,12 +184,16 @@ impl Driver for PostgresDriver {
 }
 
 async fn listen_on(
-    options: PgConnectOptions,
+    host: &PostgresDialer,
+    way: PgSslMode,
     channel: &str,
     limit: Duration,
 ) -> Result<PostgresListener, DbError> {
-    let pool = PgPoolOptions::new().max_connections(1).acquire_timeout(limit).connect_lazy_with(options);
-    let mut listener = PgListener::connect_with(&pool).await.map_err(|error| match error {
+    let open = move |options: PgConnectOptions| -> BoxFuture<'static, Result<PgListener, sqlx::Error>> {
+        let pool = PgPoolOptions::new().max_connections(1).acquire_timeout(limit).connect_lazy_with(options);
+        Box::pin(async move { PgListener::connect_with(&pool).await })
+    };
+    let (mut listener, relay) = host.connect(way, &open).await.map_err(|error| match error {
         sqlx::Error::PoolTimedOut => {
             DbError::new(DbErrorKind::Unreachable, format!("no connection within {limit:?}"))
         }
@@ -196,12 +201,13 @@ async fn listen_on(
     })?;
     listener.eager_reconnect(false);
     listener.listen(channel).await.map_err(|error| failed(&error))?;
-    Ok(PostgresListener { listener, lost: false })
+    Ok(PostgresListener { listener, lost: false, _relay: relay })
 }
 
 struct PostgresListener {
     listener: PgListener,
     lost: bool,
+    _relay: Option<Relay>,
 }
 
 #[async_trait]

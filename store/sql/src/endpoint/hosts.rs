@@ -4,16 +4,27 @@ use super::{EndpointError, query};
 
 const DEFAULT_PORT: u16 = 5432;
 
+/// The port of a host that names none, until [`set_ports`].
+const NO_PORT: u16 = 0;
+
 /// The most hosts tried.
 const MAX_HOSTS: usize = 16;
 
 /// One server: a host name or address, or the folder of a socket.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PostgresHost {
-    /// A name, an address without brackets, or a folder beginning with `/`.
+    /// A name, an address without brackets, a folder beginning with `/`, or an abstract socket beginning
+    /// with `@`.
     pub host: String,
     /// Its port, which also names the socket's file.
     pub port: u16,
+}
+
+impl PostgresHost {
+    /// Whether it is a Unix socket.
+    pub(crate) fn is_socket(&self) -> bool {
+        self.host.starts_with(['/', '@'])
+    }
 }
 
 /// Which servers are connected to: `target_session_attrs`. A standby never is,
@@ -46,7 +57,7 @@ impl PostgresTarget {
 /// The hosts in the URL itself: `host:port,host:port`.
 pub(super) fn in_url(text: &str) -> Result<Vec<PostgresHost>, EndpointError> {
     bounded(text.split(',').map(|one| {
-        let (host, port) = query::host_and_port(one, DEFAULT_PORT)?;
+        let (host, port) = query::host_and_port(one, NO_PORT)?;
         Ok(named(&query::decode(&host, "the host")?, port))
     }))
 }
@@ -55,10 +66,10 @@ pub(super) fn in_url(text: &str) -> Result<Vec<PostgresHost>, EndpointError> {
 pub(super) fn in_parameter(text: &str) -> Result<Vec<PostgresHost>, EndpointError> {
     bounded(text.split(',').map(|one| {
         let bare_address = one.matches(':').count() > 1 && !one.starts_with('[');
-        if one.starts_with('/') || bare_address {
-            return Ok(named(one, DEFAULT_PORT));
+        if one.starts_with(['/', '@']) || bare_address {
+            return Ok(named(one, NO_PORT));
         }
-        let (host, port) = query::host_and_port(one, DEFAULT_PORT)?;
+        let (host, port) = query::host_and_port(one, NO_PORT)?;
         Ok(named(&host, port))
     }))
 }
@@ -77,23 +88,25 @@ fn bounded(
     Ok(hosts)
 }
 
-/// The parameter `port`: one for all hosts, or one for each.
-pub(super) fn set_ports(hosts: &mut [PostgresHost], text: &str) -> Result<(), EndpointError> {
+/// The parameter `port`: one for all hosts, or one for each. Unless `replace`, a host keeps a port of its own.
+pub(super) fn set_ports(hosts: &mut [PostgresHost], text: &str, replace: bool) -> Result<(), EndpointError> {
+    if !replace && hosts.iter().all(|host| host.port != NO_PORT) {
+        return Ok(());
+    }
     let ports = text
         .split(',')
         .map(|one| if one.is_empty() { Ok(DEFAULT_PORT) } else { query::port(one) })
         .collect::<Result<Vec<u16>, _>>()?;
-    match ports.as_slice() {
-        [port] => hosts.iter_mut().for_each(|host| host.port = *port),
-        ports if ports.len() == hosts.len() => {
-            hosts.iter_mut().zip(ports).for_each(|(host, port)| host.port = *port);
-        }
-        _ => {
-            return Err(EndpointError::new(format!(
-                "the Postgres endpoint has {} ports for {} hosts; give one port, or one for each host",
-                ports.len(),
-                hosts.len()
-            )));
+    if ports.len() != 1 && ports.len() != hosts.len() {
+        return Err(EndpointError::new(format!(
+            "the Postgres endpoint has {} ports for {} hosts; give one port, or one for each host",
+            ports.len(),
+            hosts.len()
+        )));
+    }
+    for (host, port) in hosts.iter_mut().zip(ports.iter().cycle()) {
+        if replace || host.port == NO_PORT {
+            host.port = *port;
         }
     }
     Ok(())

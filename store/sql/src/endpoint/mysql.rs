@@ -57,7 +57,8 @@ pub struct MysqlEndpoint {
     pub connect_timeout: Duration,
     /// Whether the password may be sent as it is (for PAM and LDAP).
     pub cleartext_password: bool,
-    /// System variables for each session, as written.
+    /// System variables for each session, as written; and the driver's `allowNativePasswords` and
+    /// `allowFallbackToPlaintext`, which are not sent to the server.
     pub variables: Vec<(String, String)>,
 }
 
@@ -74,8 +75,13 @@ impl fmt::Display for MysqlEndpoint {
 }
 
 /// Parses what follows `mysql://`.
-pub(super) fn parse(rest: &str, tls: TlsFiles) -> Result<MysqlEndpoint, EndpointError> {
-    let default = format!("root@unix({DEFAULT_SOCKET})/");
+pub(super) fn parse(
+    rest: &str,
+    tls: TlsFiles,
+    warnings: &mut Vec<String>,
+) -> Result<MysqlEndpoint, EndpointError> {
+    let default =
+        if tls.is_empty() { format!("root@unix({DEFAULT_SOCKET})/") } else { "root@tcp/".to_owned() };
     let rest = if rest.is_empty() { &default } else { rest };
     // From the right, as the driver does: a password may hold a / and an @.
     // The parameters' values may hold a / too, so they are cut off first,
@@ -111,10 +117,18 @@ pub(super) fn parse(rest: &str, tls: TlsFiles) -> Result<MysqlEndpoint, Endpoint
         if name == "tls" {
             mode = Some(tls_of(&value)?);
         } else {
-            endpoint.apply(name, value)?;
+            endpoint.apply(name, value, warnings)?;
         }
     }
     endpoint.tls_mode = endpoint.effective_mode(mode);
+    if endpoint.tls_mode != MysqlTls::Verified
+        && (endpoint.tls.ca_file.is_some() || mode == Some(MysqlTls::Verified))
+    {
+        warnings.push(
+            "the MySQL parameter tls, or --skip-verify, turns verification off: the database is not verified"
+                .to_owned(),
+        );
+    }
     Ok(endpoint)
 }
 
@@ -161,8 +175,42 @@ fn tls_of(value: &str) -> Result<MysqlTls, EndpointError> {
     }
 }
 
+/// The driver's parameters that travel in [`MysqlEndpoint::variables`].
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct MysqlOptions {
+    /// `allowNativePasswords`.
+    pub(crate) native_passwords: bool,
+    /// `allowFallbackToPlaintext`.
+    pub(crate) fallback_to_plaintext: bool,
+}
+
+impl MysqlOptions {
+    /// Splits an endpoint's variables into these, and those for the server.
+    pub(crate) fn split(endpoint: &MysqlEndpoint) -> (Self, Vec<(String, String)>) {
+        let mut options = Self { native_passwords: true, fallback_to_plaintext: false };
+        let mut variables = Vec::new();
+        for (name, value) in &endpoint.variables {
+            match name.as_str() {
+                "allowNativePasswords" => options.native_passwords = value == "true",
+                "allowFallbackToPlaintext" => options.fallback_to_plaintext = value == "true",
+                _ => variables.push((name.clone(), value.clone())),
+            }
+        }
+        (options, variables)
+    }
+}
+
 impl MysqlEndpoint {
-    fn apply(&mut self, name: String, value: String) -> Result<(), EndpointError> {
+    fn apply(
+        &mut self,
+        name: String,
+        value: String,
+        warnings: &mut Vec<String>,
+    ) -> Result<(), EndpointError> {
+        let mut no_effect =
+            |why: &str| warnings.push(format!("the MySQL parameter {name} has no effect: {why}"));
+        let refused =
+            |problem: &str| Err(EndpointError::new(format!("the MySQL parameter {name} {problem}")));
         match name.as_str() {
             "timeout" => {
                 let timeout = query::duration(&name, &value)?;
@@ -171,34 +219,44 @@ impl MysqlEndpoint {
                 }
             }
             "allowCleartextPasswords" => self.cleartext_password = query::boolean(&name, &value)?,
-            // Matters of the Go driver that have no counterpart or hold anyway.
+            "allowNativePasswords" | "allowFallbackToPlaintext" => {
+                let allowed = query::boolean(&name, &value)?;
+                self.variables.push((name, allowed.to_string()));
+            }
+            "allowOldPasswords" | "allowAllFiles" => {
+                if query::boolean(&name, &value)? {
+                    no_effect("what it allows is never done");
+                }
+            }
+            "serverPubKey" => return refused("is not supported: protect the password with tls=true"),
+            "readTimeout" | "writeTimeout" => no_effect("each statement has a time limit of its own"),
+            "charset" | "collation" => no_effect("text is always sent as utf8mb4"),
             "parseTime"
             | "loc"
-            | "charset"
-            | "collation"
+            | "timeTruncate"
             | "interpolateParams"
             | "multiStatements"
-            | "allowNativePasswords"
-            | "allowOldPasswords"
-            | "allowAllFiles"
-            | "allowFallbackToPlaintext"
             | "checkConnLiveness"
             | "clientFoundRows"
             | "columnsWithAlias"
             | "maxAllowedPacket"
             | "rejectReadOnly"
-            | "serverPubKey"
             | "connectionAttributes"
-            | "readTimeout"
-            | "writeTimeout"
-            | "timeTruncate"
-            | "compress" => {}
-            _ if is_variable(&name) && is_value(&value) => self.variables.push((name, value)),
-            _ => {
-                return Err(EndpointError::new(
-                    "a MySQL parameter is neither known nor a system variable with a plain value",
-                ));
+            | "compress" => no_effect("it tunes Go's driver"),
+            "autocommit" | "transaction_isolation" | "tx_isolation" => {
+                no_effect("the store sets up its transactions")
             }
+            // What is no name may be a piece of a password: it is not repeated.
+            _ if !is_variable(&name.replace('-', "_")) => {
+                return Err(EndpointError::new("a MySQL parameter has a name that cannot be one"));
+            }
+            _ if query::is_about_security(&name) => {
+                return refused(
+                    "is not supported, and is not sent to the server as a variable; TLS is set by tls",
+                );
+            }
+            _ if is_variable(&name) && is_value(&value) => self.variables.push((name, value)),
+            _ => return refused("is neither known nor a system variable with a plain value"),
         }
         Ok(())
     }
@@ -236,7 +294,9 @@ fn is_value(value: &str) -> bool {
                 .all(|b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'-' | b'.' | b',' | b':' | b'+'))
     };
     match value.strip_prefix('\'') {
-        Some(rest) => rest.strip_suffix('\'').is_some_and(|text| text.is_empty() || plain(text)),
+        Some(rest) => rest
+            .strip_suffix('\'')
+            .is_some_and(|text| plain(&text.replace([' ', '/', '='], "_")) || text.is_empty()),
         None => plain(value),
     }
 }

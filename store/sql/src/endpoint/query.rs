@@ -14,7 +14,7 @@ pub(super) fn pairs(query: &str) -> Result<Vec<(String, String)>, EndpointError>
         .map(|pair| {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let value = value.replace('+', " ");
-            Ok((decode(name, "a parameter's name")?, decode(&value, name)?))
+            Ok((decode(name, "a parameter's name")?, decode(&value, "a parameter's value")?))
         })
         .collect()
 }
@@ -50,26 +50,44 @@ pub(super) fn duration(name: &str, value: &str) -> Result<Duration, EndpointErro
     let wrong = || {
         EndpointError::new(format!("the datastore's parameter {name} must be a time such as 30s or 500ms"))
     };
-    let mut rest = value;
+    let is_number = |c: char| c.is_ascii_digit() || c == '.';
+    let mut rest = if value == "0" { "" } else { value };
     let mut total = Duration::ZERO;
     while !rest.is_empty() {
-        let digits = rest.find(|c: char| !c.is_ascii_digit()).ok_or_else(wrong)?;
-        let (number, tail) = rest.split_at(digits);
-        let unit_end = tail.find(|c: char| c.is_ascii_digit()).unwrap_or(tail.len());
-        let (unit, tail) = tail.split_at(unit_end);
-        let number: u32 = number.parse().map_err(|_| wrong())?;
-        let one = match unit {
-            "ms" => Duration::from_millis(1),
-            "s" => Duration::from_secs(1),
-            "m" => Duration::from_secs(60),
-            "h" => Duration::from_secs(3600),
+        let (number, tail) = rest.split_at(rest.find(|c| !is_number(c)).ok_or_else(wrong)?);
+        let (unit, tail) = tail.split_at(tail.find(is_number).unwrap_or(tail.len()));
+        let number: f64 = number.parse().map_err(|_| wrong())?;
+        let seconds = match unit {
+            "ns" => number / 1e9,
+            "us" | "\u{b5}s" => number / 1e6,
+            "ms" => number / 1e3,
+            "s" => number,
+            "m" => number * 60.0,
+            "h" => number * 3600.0,
             _ => return Err(wrong()),
         };
-        let part = one.checked_mul(number).ok_or_else(wrong)?;
-        total = total.checked_add(part).ok_or_else(wrong)?;
+        total = Duration::try_from_secs_f64(seconds)
+            .ok()
+            .and_then(|part| total.checked_add(part))
+            .ok_or_else(wrong)?;
         rest = tail;
     }
     Ok(total)
+}
+
+/// Whether an unknown parameter looks like a secret, or like another driver's word for TLS or authentication. The
+/// server would log its value or ignore it; MySQL would take `password` for the account's new one.
+pub(super) fn is_about_security(name: &str) -> bool {
+    const BEGINNINGS: [&str; 9] =
+        ["ssl", "tls", "gss", "krb", "oauth", "scram", "require", "channel", "usessl"];
+    const PARTS: [&str; 9] =
+        ["password", "passwd", "passphrase", "pwd", "secret", "token", "cert", "publickey", "pubkey"];
+    let name = name.trim_start_matches('@').to_ascii_lowercase();
+    let is_session_setting = matches!(name.as_str(), "password_encryption" | "ssl_renegotiation_limit");
+    !is_session_setting
+        && (name == "pass"
+            || BEGINNINGS.iter().any(|beginning| name.starts_with(beginning))
+            || PARTS.iter().any(|part| name.contains(part)))
 }
 
 /// A port number.

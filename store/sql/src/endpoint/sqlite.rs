@@ -1,4 +1,4 @@
-//! `sqlite://path?parameters`.
+//! `sqlite://path?parameters`, with the parameters of mattn/go-sqlite3, of SQLite's URIs and of kine.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -44,7 +44,7 @@ impl fmt::Display for SqliteEndpoint {
 }
 
 /// Parses what follows `sqlite://`.
-pub(super) fn parse(rest: &str) -> Result<SqliteEndpoint, EndpointError> {
+pub(super) fn parse(rest: &str, warnings: &mut Vec<String>) -> Result<SqliteEndpoint, EndpointError> {
     let rest = rest.strip_prefix("file:").unwrap_or(rest);
     let (path, parameters) = rest.split_once('?').unwrap_or((rest, ""));
     if path == ":memory:" {
@@ -61,35 +61,63 @@ pub(super) fn parse(rest: &str) -> Result<SqliteEndpoint, EndpointError> {
         synchronous: Synchronous::Full,
     };
     for (name, value) in query::pairs(parameters)? {
-        endpoint.apply(&name, &value)?;
+        endpoint.apply(&name, &value, warnings)?;
     }
     Ok(endpoint)
 }
 
 impl SqliteEndpoint {
-    fn apply(&mut self, name: &str, value: &str) -> Result<(), EndpointError> {
-        match name {
-            "_busy_timeout" | "_timeout" => {
-                let millis: u32 = value.parse().map_err(|_| {
-                    EndpointError::new(format!("SQLite's parameter {name} must be milliseconds"))
-                })?;
-                self.busy_timeout = Duration::from_millis(millis.into());
+    fn apply(&mut self, name: &str, value: &str, warnings: &mut Vec<String>) -> Result<(), EndpointError> {
+        let refused = |problem: &str| Err(EndpointError::new(format!("SQLite's parameter {name} {problem}")));
+        let lower = value.to_ascii_lowercase();
+        match (name, lower.as_str()) {
+            ("_busy_timeout" | "_timeout", _) => match value.parse::<u32>() {
+                Ok(millis) => self.busy_timeout = Duration::from_millis(millis.into()),
+                Err(_) => return refused("must be milliseconds"),
+            },
+            ("_synchronous" | "_sync", _) => self.synchronous = synchronous(value)?,
+            // What these ask for holds in any case.
+            ("_journal" | "_journal_mode", "wal")
+            | ("mode", "rwc" | "rw")
+            | ("_txlock", "immediate")
+            | ("cache", "private")
+            | ("_locking_mode" | "_locking", "normal")
+            | ("_auto_vacuum" | "_vacuum", "2" | "incremental")
+            | ("vfs", "unix")
+            | ("_kine_disable_startup_vacuum", _)
+            | (
+                "_query_only" | "immutable" | "nolock" | "_writable_schema" | "_secure_delete",
+                "0" | "no" | "false" | "off",
+            ) => {}
+            ("_journal" | "_journal_mode", _) => {
+                return refused("must be WAL: readers and the writer work side by side");
             }
-            "_synchronous" | "_sync" => self.synchronous = synchronous(value)?,
-            "_journal" | "_journal_mode" if value.eq_ignore_ascii_case("wal") => {}
-            "_journal" | "_journal_mode" => {
-                return Err(EndpointError::new(format!(
-                    "SQLite's parameter {name} must be WAL: readers and the writer work side by side"
-                )));
+            // These tune the driver, or concern SQL that the store does not use.
+            (
+                "_txlock"
+                | "cache"
+                | "_cache_size"
+                | "_stmt_cache_size"
+                | "_mutex"
+                | "_loc"
+                | "psow"
+                | "_auto_vacuum"
+                | "_vacuum"
+                | "_foreign_keys"
+                | "_fk"
+                | "_defer_foreign_keys"
+                | "_defer_fk"
+                | "_recursive_triggers"
+                | "_rt"
+                | "_case_sensitive_like"
+                | "_cslike"
+                | "_ignore_check_constraints",
+                _,
+            ) => warnings.push(format!("SQLite's parameter {name} has no effect")),
+            ("_kine_disable_compact_wal_checkpoint" | "_kine_disable_wal_autocheckpoint", _) => {
+                return refused("is not supported: checkpoints of the WAL cannot be left to another program");
             }
-            "mode" if matches!(value, "rwc" | "rw") => {}
-            // What these ask for holds in any case, or has no meaning here.
-            "_txlock" | "cache" | "_foreign_keys" | "_fk" | "_cache_size" | "_auto_vacuum" => {}
-            _ => {
-                return Err(EndpointError::new(format!(
-                    "SQLite's parameter {name} is unknown or not supported"
-                )));
-            }
+            _ => return refused("is unknown or not supported"),
         }
         Ok(())
     }

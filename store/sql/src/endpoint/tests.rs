@@ -7,8 +7,10 @@ use proptest::prelude::*;
 
 use super::*;
 
+mod parameters;
+
 fn parse(text: &str) -> Result<Endpoint, EndpointError> {
-    Endpoint::parse(text, TlsFiles::default())
+    Endpoint::parse_in(text, TlsFiles::default(), &Environment::default(), &mut Vec::new())
 }
 
 fn postgres(text: &str) -> PostgresEndpoint {

@@ -23,7 +23,7 @@ pub struct TlsFiles {
 /// acknowledgement is waited in between (sqlx leaves Nagle's algorithm on).
 pub(super) fn is_this_machine(host: &str) -> bool {
     let address = host.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>();
-    host == "localhost" || host.starts_with('/') || address.is_ok_and(|address| address.is_loopback())
+    host == "localhost" || host.starts_with(['/', '@']) || address.is_ok_and(|address| address.is_loopback())
 }
 
 impl TlsFiles {

@@ -3,6 +3,9 @@
 //! The new store is written beside the old one: into another schema on Postgres, another
 //! database on MySQL and MariaDB, another file for SQLite. In the end both are renamed in one
 //! step, after which the old tables are still there, under another name.
+//!
+//! For an account that may create no schema or database, the new tables and then the old ones
+//! lie in the store's own, with a prefix to their names.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -13,11 +16,15 @@ use skiff_store::{Error, Result};
 
 use crate::core::schema::TABLES;
 use crate::core::store_error;
-use crate::db::{self, Database, DbError, DbErrorKind, DialectKind, PoolOptions, Session};
+use crate::db::{self, Database, DbError, DbErrorKind, DialectKind, PoolOptions, Session, Value};
 use crate::endpoint::{Endpoint, MysqlEndpoint, PostgresEndpoint, SqliteEndpoint};
 
 /// What the new store's place is called, or how its name ends.
 const BESIDE: &str = "skiff_restoring";
+/// What the names of the new tables begin with, where they lie among the old ones.
+const PREFIX: &str = "skiff_restoring_";
+/// MySQL: a database's name is too long.
+const BAD_NAME: [&str; 2] = ["1059", "1102"];
 /// How long SQLite's own files may stay after the last connection was closed.
 const CLOSING: Duration = Duration::from_secs(10);
 /// Time for a statement that moves tables.
@@ -27,6 +34,8 @@ const LIMIT: Duration = Duration::from_secs(3600);
 pub struct Replacement {
     target: Endpoint,
     beside: Endpoint,
+    /// Whether the new tables lie among the old ones.
+    prefixed: bool,
 }
 
 impl Replacement {
@@ -44,9 +53,9 @@ impl Replacement {
         }
         let target = &target;
         let beside = match target {
-            Endpoint::Sqlite(sqlite) => Endpoint::Sqlite(begin_sqlite(sqlite).await?),
-            Endpoint::Postgres(postgres) => Endpoint::Postgres(begin_postgres(target, postgres).await?),
-            Endpoint::Mysql(mysql) => Endpoint::Mysql(begin_mysql(target, mysql).await?),
+            Endpoint::Sqlite(sqlite) => Some(Endpoint::Sqlite(begin_sqlite(sqlite).await?)),
+            Endpoint::Postgres(postgres) => begin_postgres(target, postgres).await?.map(Endpoint::Postgres),
+            Endpoint::Mysql(mysql) => begin_mysql(target, mysql).await?.map(Endpoint::Mysql),
             Endpoint::Etcd(_) => {
                 return Err(Error::Other(
                     "an etcd elsewhere is restored with its own tools: etcdutl snapshot restore, on each of its \
@@ -55,7 +64,9 @@ impl Replacement {
                 ));
             }
         };
-        Ok(Self { target: target.clone(), beside })
+        let prefixed = beside.is_none();
+        let beside = beside.unwrap_or_else(|| db::with_table_prefix(target, PREFIX));
+        Ok(Self { target: target.clone(), beside, prefixed })
     }
 
     /// What is to be filled.
@@ -79,23 +90,20 @@ impl Replacement {
                     .map_err(|e| Error::Storage(format!("{}: {e}", target.path.display())))?;
                 Ok(format!("the file {}", old.display()))
             }
-            (Endpoint::Postgres(_), _) => {
-                let old = format!("skiff_{}", ending.replace('-', "_"));
+            (Endpoint::Postgres(_) | Endpoint::Mysql(_), _) => {
                 let db = open(&self.target).await?;
                 unused(db.as_ref()).await?;
-                let moved = move_schemas(db.as_ref(), &old).await;
+                let ending = ending.replace('-', "_");
+                let moved = match (&self.target, &self.beside) {
+                    (Endpoint::Mysql(target), Endpoint::Mysql(beside)) => {
+                        let beside = Some(beside.database.as_str()).filter(|_| !self.prefixed);
+                        rename_tables(db.as_ref(), &target.database, beside, &ending).await
+                    }
+                    _ if self.prefixed => rename_relations(db.as_ref(), &ending).await,
+                    _ => move_schemas(db.as_ref(), &format!("skiff_{ending}")).await,
+                };
                 db.close().await;
-                moved.map_err(|error| store_error(&error))?;
-                Ok(format!("the schema {old} of the same database"))
-            }
-            (Endpoint::Mysql(target), Endpoint::Mysql(beside)) => {
-                let old = format!("{}_{}", target.database, ending.replace('-', "_"));
-                let db = open(&self.target).await?;
-                unused(db.as_ref()).await?;
-                let moved = rename_tables(db.as_ref(), &target.database, &beside.database, &old).await;
-                db.close().await;
-                moved.map_err(|error| store_error(&error))?;
-                Ok(format!("the database {old}"))
+                moved.map_err(|error| store_error(&error))
             }
             _ => Err(Error::Other("the two places are of different kinds".to_owned())),
         }
@@ -139,28 +147,39 @@ async fn unused(db: &dyn Database) -> Result<()> {
     }
 }
 
-async fn run(db: &dyn Database, statements: &[String]) -> Result<()> {
+/// Whether the account cannot have the schema or database that a statement names.
+fn is_out_of_reach(error: &DbError) -> bool {
+    error.kind() == DbErrorKind::Denied || error.code().is_some_and(|code| BAD_NAME.contains(&code))
+}
+
+/// Makes an empty schema or database by `statements`; false if the account cannot. Either way the prefixed tables
+/// of a restore that was interrupted are dropped.
+async fn make_place(target: &Endpoint, statements: [String; 2]) -> Result<bool> {
+    let db = open(target).await?;
+    unused(db.as_ref()).await?;
     let work = async {
         let mut session = db.session().await?;
         session.set_limit(LIMIT);
-        for sql in statements {
-            session.execute(sql, &[]).await?;
+        let tables = TABLES.map(|table| format!("{PREFIX}{table}")).join(", ");
+        session.execute(&format!("DROP TABLE IF EXISTS {tables}"), &[]).await?;
+        for sql in &statements {
+            match session.execute(sql, &[]).await {
+                Err(error) if is_out_of_reach(&error) => return Ok(false),
+                other => other?,
+            };
         }
-        Ok(())
+        Ok(true)
     };
-    work.await.map_err(|error: DbError| store_error(&error))
+    let made = work.await.map_err(|error: DbError| store_error(&error));
+    db.close().await;
+    made
 }
 
-async fn begin_postgres(target: &Endpoint, postgres: &PostgresEndpoint) -> Result<PostgresEndpoint> {
-    let db = open(target).await?;
-    unused(db.as_ref()).await?;
-    let made = run(
-        db.as_ref(),
-        &[format!("DROP SCHEMA IF EXISTS {BESIDE} CASCADE"), format!("CREATE SCHEMA {BESIDE}")],
-    )
-    .await;
-    db.close().await;
-    made?;
+async fn begin_postgres(target: &Endpoint, postgres: &PostgresEndpoint) -> Result<Option<PostgresEndpoint>> {
+    let statements = [format!("DROP SCHEMA IF EXISTS {BESIDE} CASCADE"), format!("CREATE SCHEMA {BESIDE}")];
+    if !make_place(target, statements).await? {
+        return Ok(None);
+    }
     let mut beside = postgres.clone();
     beside.settings.retain(|(name, _)| name != "search_path");
     beside.settings.push(("search_path".to_owned(), BESIDE.to_owned()));
@@ -172,7 +191,7 @@ async fn begin_postgres(target: &Endpoint, postgres: &PostgresEndpoint) -> Resul
     let schema = schema.await.map_err(|error| store_error(&error));
     db.close().await;
     match schema?.as_str() {
-        BESIDE => Ok(beside),
+        BESIDE => Ok(Some(beside)),
         _ => Err(Error::Other(
             "what is between here and PostgreSQL (PgBouncer?) does not pass search_path on: name the server itself"
                 .to_owned(),
@@ -186,7 +205,7 @@ async fn current_schema(session: &mut dyn Session) -> Result<String, DbError> {
 }
 
 /// Both moves in one transaction.
-async fn move_schemas(db: &dyn Database, old: &str) -> Result<(), DbError> {
+async fn move_schemas(db: &dyn Database, old: &str) -> Result<String, DbError> {
     let mut session = db.session().await?;
     session.set_limit(LIMIT);
     session.begin().await?;
@@ -202,40 +221,85 @@ async fn move_schemas(db: &dyn Database, old: &str) -> Result<(), DbError> {
         session.execute(&format!("ALTER TABLE {BESIDE}.{table} SET SCHEMA {here}"), &[]).await?;
     }
     session.execute(&format!("DROP SCHEMA {BESIDE}"), &[]).await?;
-    session.commit().await
+    session.commit().await?;
+    Ok(format!("the schema {old} of the same database"))
 }
 
-async fn begin_mysql(target: &Endpoint, mysql: &MysqlEndpoint) -> Result<MysqlEndpoint> {
+/// What the names of the old tables begin with, where they stay among the new ones; and that, for the user.
+fn old_prefix(ending: &str) -> (String, String) {
+    (format!("skiff_{ending}_"), format!("the tables skiff_{ending}_* of the same database"))
+}
+
+/// Renames the old tables and then the new ones, with their indexes and sequences, in one transaction.
+async fn rename_relations(db: &dyn Database, ending: &str) -> Result<String, DbError> {
+    const RELATIONS: &str = "SELECT CAST(c.relname AS TEXT) FROM pg_class c, to_regclass(?) AS t(id) WHERE c.oid = t.id \
+         OR c.oid IN (SELECT indexrelid FROM pg_index WHERE indrelid = t.id) OR (c.relkind = 'S' AND c.oid IN \
+         (SELECT objid FROM pg_depend WHERE refobjid = t.id AND classid = 'pg_class'::regclass))";
+    let (old, place) = old_prefix(ending);
+    let mut session = db.session().await?;
+    session.set_limit(LIMIT);
+    session.begin().await?;
+    let here = quoted(&current_schema(session.as_mut()).await?, '"');
+    for (from, to) in [("", old.as_str()), (PREFIX, "")] {
+        for table in TABLES {
+            let relations = session.query(RELATIONS, &[Value::Text(format!("{here}.{from}{table}"))]).await?;
+            if relations.is_empty() && from == PREFIX {
+                return Err(DbError::new(
+                    DbErrorKind::Missing,
+                    format!("the table {from}{table} is missing"),
+                ));
+            }
+            for name in names(relations)? {
+                let new = quoted(&format!("{to}{}", name.strip_prefix(from).unwrap_or(&name)), '"');
+                session
+                    .execute(&format!("ALTER TABLE {here}.{} RENAME TO {new}", quoted(&name, '"')), &[])
+                    .await?;
+            }
+        }
+    }
+    session.commit().await?;
+    Ok(place)
+}
+
+async fn begin_mysql(target: &Endpoint, mysql: &MysqlEndpoint) -> Result<Option<MysqlEndpoint>> {
     let beside = MysqlEndpoint { database: format!("{}_{BESIDE}", mysql.database), ..mysql.clone() };
     let name = quoted(&beside.database, '`');
-    let db = open(target).await?;
-    unused(db.as_ref()).await?;
-    let made =
-        run(db.as_ref(), &[format!("DROP DATABASE IF EXISTS {name}"), format!("CREATE DATABASE {name}")])
-            .await;
-    db.close().await;
-    made.map(|()| beside)
+    let statements = [format!("DROP DATABASE IF EXISTS {name}"), format!("CREATE DATABASE {name}")];
+    Ok(make_place(target, statements).await?.then_some(beside))
 }
 
-/// One statement renames all tables, or none.
-async fn rename_tables(db: &dyn Database, here: &str, beside: &str, old: &str) -> Result<(), DbError> {
+/// One statement renames all tables, or none. The new ones are in the database `beside`, or else prefixed.
+async fn rename_tables(
+    db: &dyn Database,
+    here: &str,
+    beside: Option<&str>,
+    ending: &str,
+) -> Result<String, DbError> {
     let mut session = db.session().await?;
     session.set_limit(LIMIT);
     let there =
         "SELECT CAST(table_name AS CHAR) FROM information_schema.tables WHERE table_schema = DATABASE()";
     let there = names(session.query(there, &[]).await?)?;
-    let [here, beside, old] = [here, beside, old].map(|name| quoted(name, '`'));
-    session.execute(&format!("CREATE DATABASE {old}"), &[]).await?;
+    let aside = format!("{here}_{ending}");
+    let (old, place) = match session.execute(&format!("CREATE DATABASE {}", quoted(&aside, '`')), &[]).await {
+        Ok(_) => (format!("{}.", quoted(&aside, '`')), format!("the database {aside}")),
+        Err(error) if is_out_of_reach(&error) => old_prefix(ending),
+        Err(error) => return Err(error),
+    };
+    let beside = beside.map(|name| quoted(name, '`'));
+    let new = beside.as_ref().map_or_else(|| PREFIX.to_owned(), |name| format!("{name}."));
     let away = TABLES.iter().filter(|table| there.iter().any(|name| name == *table));
-    let away = away.map(|table| format!("{here}.{table} TO {old}.{table}"));
+    let away = away.map(|table| format!("{table} TO {old}{table}"));
     let moves: Vec<String> =
-        away.chain(TABLES.iter().map(|table| format!("{beside}.{table} TO {here}.{table}"))).collect();
+        away.chain(TABLES.iter().map(|table| format!("{new}{table} TO {table}"))).collect();
     session.execute(&format!("RENAME TABLE {}", moves.join(", ")), &[]).await?;
     // It is empty, and the next one deletes it too: the new store is in place.
-    if let Err(error) = session.execute(&format!("DROP DATABASE {beside}"), &[]).await {
+    if let Some(beside) = beside
+        && let Err(error) = session.execute(&format!("DROP DATABASE {beside}"), &[]).await
+    {
         tracing::warn!(%error, database = beside, "cannot delete an empty database");
     }
-    Ok(())
+    Ok(place)
 }
 
 fn names(rows: Vec<crate::db::Row>) -> Result<Vec<String>, DbError> {

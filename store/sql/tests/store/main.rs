@@ -4,6 +4,9 @@
 #[path = "../support/mod.rs"]
 mod support;
 
+#[path = "../../../../common/tls/tests/verify/openssl.rs"]
+mod openssl;
+
 mod base;
 mod beside;
 mod conformance;
@@ -14,6 +17,8 @@ mod group;
 mod hosts;
 mod kine;
 mod mended;
+mod own_account;
+mod parameters;
 mod reading;
 mod servers;
 mod space;
