@@ -39,6 +39,7 @@ impl Data {
             return Data::etcd(etcd).map(Data::Etcd);
         }
         let db = kine::connect(datastore, pool).await?;
+        super::k3s::refuse_database(db.as_ref(), datastore).await?;
         let store = SqlStore::open(db, SqlConfig::default(), Arc::new(SystemClock::default())).await;
         store.map(Data::Sql).map_err(|error| error.to_string())
     }

@@ -203,6 +203,8 @@ async fn open(config: &Config, identity: &Identity, pki: &Arc<Pki>) -> Result<Da
     if let Some(datastore) = &config.datastore {
         return Ok(Data::elsewhere(datastore, &config.pool).await?);
     }
+    super::k3s::check_state_db(&config.layout, config.server.is_none() && !config.layout.has_member())
+        .await?;
     if config.role == Role::ControlPlane {
         return Ok(Data::Borrowed(borrowed::join(config, &identity.node, &identity.supervisor, pki).await?));
     }
@@ -433,12 +435,15 @@ async fn serve_cluster(
         });
         api::write_kubeconfig(config, pki)?;
     }
+    let join = match config.datastore {
+        Some(_) => "the same --datastore-endpoint".to_owned(),
+        None => format!("--server https://{}", identity.supervisor),
+    };
     tracing::info!(
         url = %config.listen,
         address = identity.supervisor,
         token = %config.layout.token().display(),
-        "ready: other servers join with --server https://{} and this token",
-        identity.supervisor
+        "ready: other servers join with {join} and this token"
     );
     process::notify("READY=1");
     if let Some(node) = node::run(config, identity, supervisor, stop.clone()) {

@@ -12,6 +12,7 @@ pub(crate) mod drill;
 mod egress;
 mod etcdctl;
 mod joining;
+mod k3s;
 mod lifecycle;
 mod member;
 mod node;

@@ -11,6 +11,7 @@ mod drills;
 mod faults;
 mod hosts;
 mod joining;
+mod k3s;
 mod nodes;
 mod own_node;
 mod races;
@@ -264,6 +265,7 @@ fn servers_of_one_database_share_everything() {
     let endpoint = format!("--datastore-endpoint=sqlite://{}", scratch.path().join("state.db").display());
     hosts[0].start(&[&endpoint]);
     hosts[0].ready();
+    assert!(hosts[0].log().contains("ready: other servers join with the same --datastore-endpoint"));
     hosts[1].start(&[&endpoint, "--token=another-token"]);
     let (code, log) = hosts[1].ended();
     assert!(code == Some(1) && log.contains("another token") && log.contains("nothing was changed"), "{log}");

@@ -6,6 +6,7 @@
 
 pub mod authorities;
 pub mod bundle;
+mod k3s;
 mod recover;
 mod rotate;
 pub mod seal;
@@ -16,6 +17,7 @@ use sha2::{Digest, Sha256};
 use skiff_store::{ApiError, Error};
 
 pub use bundle::Bundle;
+pub use k3s::{K3S_DATASTORE, is_k3s};
 pub use recover::{Recovered, is_ours, recover};
 pub(crate) use rotate::change;
 pub use rotate::rotate;
@@ -102,6 +104,9 @@ pub async fn establish(records: &Records, pki: &Pki, given: &Given) -> Result<Es
     loop {
         let found = records.list(PREFIX).await?;
         if !found.is_empty() {
+            if found.iter().all(|(_, record)| is_k3s(&record.value)) {
+                return Err(refused(K3S_DATASTORE));
+            }
             return take(records, pki, given, found).await;
         }
         // Another server may be faster; then its bundle counts.

@@ -243,3 +243,16 @@ fn a_bundle_of_another_version_is_named() {
         assert!(matches!(Bundle::read(text), Err(OpenError::Damaged(_))));
     }
 }
+
+#[tokio::test]
+async fn the_bootstrap_data_of_k3s_is_named_whatever_the_token() {
+    let (dir, records) = (tempfile::tempdir().unwrap(), in_memory());
+    let record = Change::Create(key_of("k3s"), Bytes::from_static(b"0123456789abcdef:AAAA"));
+    assert!(records.change(&[record]).await.unwrap());
+    for token in ["k3s", "other"] {
+        assert_eq!(
+            refusal(establish(&records, &pki(dir.path(), "a"), &given(&[token])).await),
+            K3S_DATASTORE
+        );
+    }
+}

@@ -91,7 +91,7 @@ async fn postgres() {
         ("sslmode=require", Ok("TLSv1.3")),
         ("sslmode=require ssl_max_protocol_version=TLSv1.2 sslsni=0", Ok("TLSv1.2")),
         ("sslmode=disable keepalives_idle=5 keepalives_count=2 tcp_user_timeout=9000", Ok("plain")),
-        (&socket, Ok("plain")),
+        (socket.as_str(), Ok("plain")),
         ("sslrootcert=$/other.pem", Err("UnknownIssuer")),
         ("sslrootcert=$/missing.pem", Err("missing.pem")),
         ("sslrootcert=$/ca.pem host=127.0.0.1", Err("not valid for name")),

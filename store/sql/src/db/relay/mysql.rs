@@ -70,7 +70,7 @@ impl MysqlDialer {
             let mut local = relay.accept().await?;
             let remote = self.log_in(&mut local, way).await?;
             splice(local, remote);
-            Ok(())
+            Ok::<_, Error>(())
         };
         let options = options.clone().socket(&relay.name).ssl_mode(MySqlSslMode::Disabled);
         try_join(serve, options.connect()).await.map(|((), connection)| connection)

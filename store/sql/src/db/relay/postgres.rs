@@ -132,7 +132,7 @@ impl PostgresDialer {
             let (mut remote, certificate) = self.dial(way).await?;
             self.log_in(&mut local, &mut remote, certificate, password).await?;
             splice(local, remote);
-            Ok(())
+            Ok::<_, Error>(())
         };
         let ((), connection) =
             try_join(serve, open(options.socket(&relay.name).ssl_mode(PgSslMode::Disable))).await?;

@@ -1,0 +1,12 @@
+//! K3s's own bootstrap data, which stands under the same keys as ours (its `pkg/cluster/encrypt.go`).
+
+/// Why a datastore of K3s is refused, and the way to move.
+pub const K3S_DATASTORE: &str = "this is a datastore of K3s, which skiff server does not take over in place; its data \
+     is unchanged. To move, stop K3s, run `skiff datastore migrate --from ENDPOINT --to snapshot:k3s.db`, then \
+     `skiff etcd-snapshot restore ./k3s.db`";
+
+/// Whether a value below `/bootstrap/` has K3s's form: a salt in hexadecimal, a colon, and base64.
+#[must_use]
+pub fn is_k3s(value: &[u8]) -> bool {
+    value.iter().position(|b| !b.is_ascii_hexdigit()).is_some_and(|end| end > 0 && value[end] == b':')
+}

@@ -1,0 +1,67 @@
+//! Recognises a database of K3s before anything is written to it.
+
+use skiff_control_plane::bootstrap::{K3S_DATASTORE, is_k3s};
+use skiff_control_plane::layout::Layout;
+use skiff_sql::db::{self, Database, DbError, DbErrorKind, PoolOptions, Row};
+use skiff_sql::endpoint::{Endpoint, TlsFiles};
+
+/// The live values below `/bootstrap/` in kine's table. K3s keeps one.
+const BOOTSTRAP: &str = "SELECT value FROM kine k WHERE name LIKE '/bootstrap/%' AND deleted = 0 AND id = \
+     (SELECT MAX(id) FROM kine WHERE name = k.name) LIMIT 16";
+
+/// Refuses a database that K3s has written, so that it stays as K3s left it.
+///
+/// # Errors
+/// A sentence with the way to move; or the database failed.
+pub(super) async fn refuse_database(db: &dyn Database, endpoint: &Endpoint) -> Result<(), String> {
+    match belongs_to_k3s(db).await {
+        Ok(true) => Err(format!("{endpoint}: {K3S_DATASTORE}")),
+        Ok(false) => Ok(()),
+        Err(error) => Err(format!("{endpoint}: {error}")),
+    }
+}
+
+/// For a server without `--datastore-endpoint`: `server/db/state.db`, K3s's default datastore, is not read.
+/// A new cluster is not founded beside K3s's; any other such file is warned of.
+///
+/// # Errors
+/// A sentence with the way to move.
+pub(super) async fn check_state_db(layout: &Layout, founds_cluster: bool) -> Result<(), String> {
+    let path = layout.sqlite();
+    if !path.exists() {
+        return Ok(());
+    }
+    if founds_cluster && let Ok(Endpoint::Sqlite(mut sqlite)) = Endpoint::parse("", TlsFiles::default()) {
+        sqlite.path.clone_from(&path);
+        let endpoint = Endpoint::Sqlite(sqlite);
+        let remedy =
+            |problem: String| format!("{problem}. To start an empty cluster instead, move that file away");
+        let options = PoolOptions { create: false, ..PoolOptions::default() };
+        let db =
+            db::connect(&endpoint, &options).await.map_err(|error| remedy(format!("{endpoint}: {error}")))?;
+        let checked = refuse_database(db.as_ref(), &endpoint).await;
+        db.close().await;
+        checked.map_err(remedy)?;
+    }
+    tracing::warn!(
+        "{} is not used: without --datastore-endpoint the data is in the embedded store",
+        path.display()
+    );
+    Ok(())
+}
+
+/// The rows of a query; none where its table is missing.
+async fn rows(db: &dyn Database, sql: &str) -> Result<Vec<Row>, DbError> {
+    match db.session().await?.query(sql, &[]).await {
+        Err(error) if error.kind() == DbErrorKind::Missing => Ok(Vec::new()),
+        other => other,
+    }
+}
+
+async fn belongs_to_k3s(db: &dyn Database) -> Result<bool, DbError> {
+    // Of a store of ours kine's table is only a part; the bootstrap looks at the whole.
+    if !rows(db, "SELECT id FROM skiff_head").await?.is_empty() {
+        return Ok(false);
+    }
+    Ok(rows(db, BOOTSTRAP).await?.iter().any(|row| row.bytes(0).is_ok_and(|value| is_k3s(&value))))
+}

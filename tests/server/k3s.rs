@@ -1,0 +1,44 @@
+//! Data that K3s wrote is recognised, and left as it is.
+
+use skiff_sql::db::{self, PoolOptions};
+use skiff_sql::endpoint::{Endpoint, TlsFiles};
+
+use super::*;
+
+/// Runs statements, and counts the tables.
+fn tables_after(endpoint: &str, statements: &[&str]) -> i64 {
+    let work = async {
+        let endpoint = Endpoint::parse(endpoint, TlsFiles::default()).unwrap();
+        let db = db::connect(&endpoint, &PoolOptions::default()).await.unwrap();
+        let mut session = db.session().await.unwrap();
+        for sql in statements {
+            session.execute(sql, &[]).await.unwrap();
+        }
+        session.query("SELECT COUNT(*) FROM sqlite_master", &[]).await.unwrap()[0].int(0).unwrap()
+    };
+    tokio::runtime::Runtime::new().unwrap().block_on(work)
+}
+
+#[test]
+fn a_database_of_k3s_is_named_and_not_changed() {
+    let scratch = Scratch::new("server");
+    let lab = Lab::new(scratch.path());
+    let mut host = lab.host(1);
+    let endpoint = format!("sqlite://{}", host.server_dir().join("db/state.db").display());
+    let before = tables_after(
+        &endpoint,
+        &[
+            "CREATE TABLE kine (id INTEGER PRIMARY KEY, name TEXT, created INTEGER, deleted INTEGER, \
+             create_revision INTEGER, prev_revision INTEGER, lease INTEGER, value BLOB, old_value BLOB)",
+            "INSERT INTO kine VALUES (1, '/bootstrap/0123', 1, 0, 0, 0, 0, CAST('0123456789abcdef:AAAA' AS BLOB), NULL)",
+        ],
+    );
+    for arguments in [&[][..], &["--datastore-endpoint=sqlite"]] {
+        host.start(arguments);
+        let (code, log) = host.ended();
+        assert!(code == Some(1) && log.contains("state.db: this is a datastore of K3s"), "{log}");
+        assert!(log.contains("skiff datastore migrate"), "{log}");
+        assert_eq!(tables_after(&endpoint, &[]), before);
+        assert!(!host.server_dir().join("db/etcd").exists());
+    }
+}
