@@ -17,7 +17,7 @@ pub const ENVELOPE_DEPTH: usize = 127;
 /// Values (objects, arrays and scalars) in an object, after aliases, patches and defaults.
 pub const VALUES: usize = 250_000;
 /// Bytes of a file with several documents.
-pub const FILE_BYTES: usize = 32 << 20;
+pub const FILE_BYTES: usize = 64 << 20;
 /// Causes, conflicts or unknown fields that one error names.
 pub const CAUSES: usize = 100;
 /// Bytes of a value, a key or a path that an error quotes.

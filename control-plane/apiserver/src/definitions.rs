@@ -140,7 +140,9 @@ impl ApiServer {
             let one = ListQuery { limit: 1, ..all.clone() };
             let options =
                 DeleteOptions { propagation: Some(Propagation::Background), ..DeleteOptions::default() };
-            if !self.engine.list(&resource, &one).await?.objects.is_empty() {
+            let mut unreadable = Vec::new();
+            let found = self.engine.list_noting(&resource, &one, &mut unreadable).await?;
+            if !found.objects.is_empty() || !unreadable.is_empty() {
                 self.engine.delete_collection(&Writer::server(), &resource, &all, &options).await?;
                 if !self.engine.list(&resource, &one).await?.objects.is_empty() {
                     return Ok(false);

@@ -2,9 +2,13 @@
 //! texts clients go by.
 
 use serde_json::{Map, Value, json};
+use skiff_apimachinery::limits::{self, quoted, truncated};
 use skiff_store::{ApiError, Code};
 
 use crate::resource::Resource;
+
+/// The reason of an error about a stored object that cannot be read.
+const STORAGE_READ_ERROR: &str = "StorageReadError";
 
 /// The result of a request.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -47,20 +51,24 @@ impl Cause {
     pub fn invalid(field: impl Into<String>, value: &Value, why: impl std::fmt::Display) -> Cause {
         Cause {
             reason: "FieldValueInvalid",
-            message: format!("Invalid value: {value}: {why}"),
+            message: format!("Invalid value: {}: {}", quoted(value), truncated(why, limits::CAUSE_BYTES)),
             field: field.into(),
         }
     }
 
     /// A value that may be there once is there again.
     pub fn duplicate(field: impl Into<String>, value: &str) -> Cause {
-        let message = format!("Duplicate value: {value:?}");
+        let message = format!("Duplicate value: {:?}", quoted(value));
         Cause { reason: "FieldValueDuplicate", message, field: field.into() }
     }
 
     /// A field names something that is not there.
     pub fn not_found(field: impl Into<String>, value: &str) -> Cause {
-        Cause { reason: "FieldValueNotFound", message: format!("Not found: {value:?}"), field: field.into() }
+        Cause {
+            reason: "FieldValueNotFound",
+            message: format!("Not found: {:?}", quoted(value)),
+            field: field.into(),
+        }
     }
 
     /// A field must not be set as it is.
@@ -71,7 +79,8 @@ impl Cause {
     /// A field has none of the values that are known.
     pub fn unsupported(field: impl Into<String>, value: &str, known: &[&str]) -> Cause {
         let known: Vec<String> = known.iter().map(|known| format!("{known:?}")).collect();
-        let message = format!("Unsupported value: {value:?}: supported values: {}", known.join(", "));
+        let message =
+            format!("Unsupported value: {:?}: supported values: {}", quoted(value), known.join(", "));
         Cause { reason: "FieldValueNotSupported", message, field: field.into() }
     }
 }
@@ -82,7 +91,7 @@ impl Error {
         Error(Box::new(Failure {
             code,
             reason,
-            message: message.into(),
+            message: truncated(message.into(), limits::MESSAGE_BYTES),
             details: Map::new(),
             metadata: Map::new(),
         }))
@@ -91,19 +100,20 @@ impl Error {
     fn about(mut self, group: &str, kind: &str, name: &str) -> Error {
         for (field, value) in [("name", name), ("group", group), ("kind", kind)] {
             if !value.is_empty() {
-                self.0.details.insert(field.to_owned(), value.into());
+                self.0.details.insert(field.to_owned(), quoted(value).into());
             }
         }
         self
     }
 
-    /// Names single causes.
+    /// Names single causes, as many as [`limits::CAUSES`].
     #[must_use]
     pub fn with_causes(mut self, causes: &[Cause]) -> Error {
-        let causes = causes.iter().map(|cause| {
-            let mut value = json!({ "reason": cause.reason, "message": cause.message });
+        let causes = causes.iter().take(limits::CAUSES).map(|cause| {
+            let message = truncated(&cause.message, limits::CAUSE_BYTES);
+            let mut value = json!({ "reason": cause.reason, "message": message });
             if !cause.field.is_empty() {
-                value["field"] = cause.field.clone().into();
+                value["field"] = quoted(&cause.field).into();
             }
             value
         });
@@ -224,14 +234,19 @@ impl Error {
 
     /// The same for a kind that is not the resource's own.
     pub fn invalid_kind(group: &str, kind: &str, name: &str, causes: &[Cause]) -> Error {
-        let told: Vec<String> =
-            causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect();
+        let line = |cause: &Cause| {
+            format!("{}: {}", quoted(&cause.field), truncated(&cause.message, limits::CAUSE_BYTES))
+        };
+        let mut told: Vec<String> = causes.iter().take(limits::CAUSES).map(line).collect();
+        if causes.len() > told.len() {
+            told.push(format!("and {} more", causes.len() - told.len()));
+        }
         let told = match told.as_slice() {
             [one] => one.clone(),
             many => format!("[{}]", many.join(", ")),
         };
         let what = if group.is_empty() { kind.to_owned() } else { format!("{kind}.{group}") };
-        let message = format!("{what} {name:?} is invalid: {told}");
+        let message = format!("{what} {:?} is invalid: {told}", quoted(name));
         Error::new(422, "Invalid", message).about(group, kind, name).with_causes(causes)
     }
 
@@ -243,10 +258,23 @@ impl Error {
     /// Something is wrong with the server.
     pub fn internal(problem: impl std::fmt::Display) -> Error {
         let message = format!("Internal error occurred: {problem}");
-        let cause = Cause { reason: "", message: problem.to_string(), field: String::new() };
+        let cause =
+            Cause { reason: "", message: truncated(problem, limits::CAUSE_BYTES), field: String::new() };
         let mut error = Error::new(500, "InternalError", message);
         error.0.details.insert("causes".to_owned(), json!([{ "message": cause.message }]));
         error
+    }
+
+    /// A stored object cannot be read.
+    pub(crate) fn unreadable(key: &[u8], problem: impl std::fmt::Display) -> Error {
+        let key = String::from_utf8_lossy(key);
+        Error::internal(format!("cannot read {key} in the datastore: {problem}"))
+            .with_reason(500, STORAGE_READ_ERROR)
+    }
+
+    /// Whether it is [`Error::unreadable`].
+    pub(crate) fn is_unreadable(&self) -> bool {
+        self.0.reason == STORAGE_READ_ERROR
     }
 
     /// What another program has refused with.

@@ -43,6 +43,7 @@ mod fairness;
 pub mod http;
 mod namespaces;
 pub mod object;
+mod offload;
 pub mod ownership;
 pub mod quota;
 pub mod recovery;

@@ -222,8 +222,9 @@ impl ApiServer {
     async fn clear(&self, resource: &Arc<Resource>, namespace: &str) -> Result<Listed> {
         let query = ListQuery::newest(Selector::new(resource, namespace, "", "")?);
         let one = ListQuery { limit: 1, ..query.clone() };
-        let found = self.engine.list(resource, &one).await?;
-        if found.objects.is_empty() {
+        let mut unreadable = Vec::new();
+        let found = self.engine.list_noting(resource, &one, &mut unreadable).await?;
+        if found.objects.is_empty() && unreadable.is_empty() {
             return Ok(found);
         }
         let options =

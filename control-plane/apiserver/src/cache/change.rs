@@ -5,7 +5,7 @@ use std::sync::Arc;
 use skiff_store::pb::mvccpb::Event;
 use skiff_store::pb::mvccpb::event::EventType;
 
-use crate::error::{Error, Result};
+use crate::error::Error;
 use crate::resource::Resource;
 use crate::storage::Stored;
 
@@ -21,22 +21,26 @@ pub struct Change {
 }
 
 impl Change {
-    /// From the store's event. The object before is in `before`, or else in the event.
-    ///
-    /// # Errors
-    /// 500: an object cannot be read.
-    pub(super) fn read(resource: &Resource, event: &Event, before: Option<Arc<Stored>>) -> Result<Change> {
-        let pair = event.kv.as_ref().ok_or_else(|| Error::internal("an event has no key"))?;
-        let before = match (before, &event.prev_kv) {
-            (Some(before), _) => Some(before),
-            (None, Some(pair)) => Some(Arc::new(Stored::read(resource, pair)?)),
-            (None, None) => None,
+    /// From the store's event. The object before is in `before`, or else in the event. An object that cannot be
+    /// read counts as absent; the error is about the new one.
+    pub(super) fn read(
+        resource: &Resource,
+        event: &Event,
+        before: Option<Arc<Stored>>,
+    ) -> (Change, Option<Error>) {
+        let read = |pair| Stored::read(resource, pair).map(Arc::new);
+        let before = before.or_else(|| read(event.prev_kv.as_ref()?).ok());
+        let (after, error) = match event.kv.as_ref().filter(|_| event.r#type() == EventType::Put).map(read) {
+            Some(Ok(after)) => (Some(after), None),
+            Some(Err(error)) => (None, Some(error)),
+            None => (None, None),
         };
-        let after = match event.r#type() {
-            EventType::Put => Some(Arc::new(Stored::read(resource, pair)?)),
-            EventType::Delete => None,
-        };
-        Ok(Change { revision: pair.mod_revision, before, after })
+        (Change { revision: event.kv.as_ref().map_or(0, |pair| pair.mod_revision), before, after }, error)
+    }
+
+    /// Whether there is an object on neither side.
+    pub(super) fn is_empty(&self) -> bool {
+        self.before.is_none() && self.after.is_none()
     }
 
     /// Bytes it keeps in memory, about.

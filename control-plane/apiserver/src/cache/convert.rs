@@ -6,14 +6,15 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use skiff_apimachinery::limits::{self, Meter};
 use skiff_store::pb::mvccpb::KeyValue;
 
 use super::{Cache, Caches};
 use crate::engine::uid;
 use crate::error::{Error, Result};
-use crate::object;
 use crate::resource::{Conversion, Resource};
 use crate::webhook::Endpoint;
+use crate::{object, offload};
 
 /// How long a program may take for one request.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -21,15 +22,20 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const AT_ONCE: usize = 1 << 20;
 
 impl Caches {
-    /// Brings what was stored into the version of a resource.
+    /// Brings what was stored into the version of a resource. Every request does so before it parses what it has
+    /// read, so here it leaves its worker if that is much.
     ///
     /// # Errors
-    /// 500: who converts does not.
+    /// 500: who converts does not. 429: too many large requests.
     pub(crate) async fn to_served<'a>(
         &self,
         resource: &Resource,
         pairs: impl IntoIterator<Item = &'a mut KeyValue>,
     ) -> Result<()> {
+        let pairs: Vec<&mut KeyValue> = pairs.into_iter().collect();
+        let weight =
+            pairs.iter().map(|pair| offload::stored_weight(&pair.value)).fold(0, usize::saturating_add);
+        offload::reserve(weight).await?;
         if resource.custom.is_none() {
             return Ok(());
         }
@@ -43,7 +49,7 @@ impl Caches {
             }
             // What cannot be read is told by whoever reads it.
             let Ok(object) = serde_json::from_slice::<Value>(&pair.value) else { continue };
-            if object::text(&object, "apiVersion") != version {
+            if !object::text(&object, "metadata.name").is_empty() && object["apiVersion"] != version {
                 others.push(pair);
                 objects.push(object);
             }
@@ -55,18 +61,25 @@ impl Caches {
         Ok(())
     }
 
-    /// An object in the version that is kept.
+    /// An object in the version that is kept. Every write passes here last, after admission and conversion.
     ///
     /// # Errors
-    /// As [`Caches::to_served`].
+    /// As [`Caches::to_served`]. 400: it is beyond the limits, and might not read back.
     pub(crate) async fn to_kept(&self, resource: &Resource, object: &Value) -> Result<Value> {
-        match &resource.storage {
+        let kept = match &resource.storage {
             Some(storage) if resource.custom.is_some() && object["apiVersion"] != storage.api_version => {
                 let converted = self.convert(resource, vec![object.clone()], &storage.api_version).await?;
-                converted.into_iter().next().ok_or_else(|| Error::internal("an object was lost"))
+                converted.into_iter().next().ok_or_else(|| Error::internal("an object was lost"))?
             }
-            _ => Ok(object.clone()),
-        }
+            _ => object.clone(),
+        };
+        // Whatever an earlier release stored can be deleted, and lose its finalizers.
+        let checked = match object::text(&kept, "metadata.deletionTimestamp") {
+            "" => limits::check(&kept),
+            _ => Meter::envelope().value(&kept, 0),
+        };
+        checked.map_err(|error| Error::bad_request(format!("the object cannot be stored: {error}")))?;
+        Ok(kept)
     }
 
     async fn convert(

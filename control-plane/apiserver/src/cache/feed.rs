@@ -1,7 +1,8 @@
 //! Keeps a cache as the store is: a list, then one watch from there on.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use skiff_store::pb::mvccpb::{Event, KeyValue};
@@ -15,6 +16,8 @@ use crate::storage::{Place, Stored, end_of, folder};
 const PAUSE: Duration = Duration::from_millis(500);
 /// Objects that are read at once.
 const PAGE: usize = 1000;
+/// Bytes of an object after which other tasks get their turn.
+const LARGE: usize = 64 << 10;
 
 /// Runs for as long as the cache is used.
 pub(super) async fn run(cache: Arc<Cache>) {
@@ -35,21 +38,23 @@ fn prefix(cache: &Cache) -> &str {
 }
 
 async fn fill(cache: &Cache) -> Result<i64> {
-    let (mut objects, mut is_partial) = (BTreeMap::new(), false);
+    let (mut objects, mut unreadable) = (BTreeMap::new(), BTreeSet::new());
     let mut place = Place { start: String::new(), revision: 0 };
     let root = folder(prefix(cache));
     loop {
         let mut page = cache.storage.page(prefix(cache), "", &place, PAGE).await?;
         cache.convert(&mut page.pairs).await?;
         for pair in &page.pairs {
-            // One that cannot be read must not hide the others from everybody: whoever lists
-            // from the store is told of it.
             match Stored::read(&cache.resource, pair) {
                 Ok(object) => drop(objects.insert(key_of(&root, &pair.key), Arc::new(object))),
                 Err(error) => {
-                    tracing::error!(%error, "an object is left out");
-                    is_partial = true;
+                    report(cache, &error);
+                    unreadable.insert(key_of(&root, &pair.key));
                 }
+            }
+            // A page of large objects takes seconds to parse.
+            if pair.value.len() > LARGE {
+                tokio::task::yield_now().await;
             }
         }
         match page.next {
@@ -57,12 +62,19 @@ async fn fill(cache: &Cache) -> Result<i64> {
             None => {
                 let mut state = cache.state.lock();
                 state.fill(objects, page.revision);
-                state.is_partial = is_partial;
+                state.unreadable = unreadable;
                 drop(state);
                 cache.revision.send_replace(page.revision);
                 return Ok(page.revision);
             }
         }
+    }
+}
+
+fn report(cache: &Cache, error: &Error) {
+    tracing::error!(%error, "an object is left out of lists and watches until it is deleted or can be read");
+    if let Some(caches) = cache.caches.upgrade() {
+        caches.met_unreadable.store(true, Ordering::Release);
     }
 }
 
@@ -123,15 +135,17 @@ fn read(cache: &Cache, events: &[Event]) -> Vec<(String, Change)> {
         let key = key_of(&root, event.kv.as_ref().map_or(&[], |pair| &pair.key));
         let before = newest.get(&key).cloned();
         let before = before.unwrap_or_else(|| cache.state.lock().objects.get(&key).cloned());
-        match Change::read(&cache.resource, event, before) {
-            Ok(change) => {
-                newest.insert(key.clone(), change.after.clone());
-                changes.push((key, change));
+        let (change, error) = Change::read(&cache.resource, event, before);
+        match error {
+            Some(error) => {
+                report(cache, &error);
+                cache.state.lock().unreadable.insert(key.clone());
             }
-            Err(error) => {
-                tracing::error!(%error, "a change is left out");
-                cache.state.lock().is_partial = true;
-            }
+            None => drop(cache.state.lock().unreadable.remove(&key)),
+        }
+        if !change.is_empty() {
+            newest.insert(key.clone(), change.after.clone());
+            changes.push((key, change));
         }
     }
     changes

@@ -100,9 +100,10 @@ impl Follower {
             if event.prev_kv.is_none() && !is_new {
                 return Err(Error::expired(format!("too old resource version: {seen}")));
             }
-            Change::read(&self.cache.resource, event, None).map(Arc::new)
+            Ok(Arc::new(Change::read(&self.cache.resource, event, None).0))
         });
-        let changes = changes.collect::<Result<Vec<_>>>()?;
+        let mut changes = changes.collect::<Result<Vec<_>>>()?;
+        changes.retain(|change| !change.is_empty());
         (self.seen, self.unread) = (revision, None);
         Ok(Followed { changes, revision })
     }

@@ -29,6 +29,7 @@ pub use follower::{Followed, Follower};
 use state::State;
 
 use crate::error::{Error, Result};
+use crate::recovery::supervise;
 use crate::resource::Resource;
 use crate::storage::{Storage, Stored};
 use crate::webhook::Caller;
@@ -85,7 +86,13 @@ impl Cache {
         let lag = LAG_PER_OBJECT.saturating_mul(count).clamp(LAG.0, LAG.1);
         tokio::time::timeout(lag, reached).await.ok()?;
         let state = self.state.lock();
-        (!state.is_partial).then(|| (state.within(namespace), state.revision))
+        state.unreadable.is_empty().then(|| (state.within(namespace), state.revision))
+    }
+
+    /// The keys of the objects that cannot be read, in a namespace or in all.
+    pub(crate) fn unreadable(&self, namespace: &str) -> Vec<String> {
+        let is_within = |key: &&String| namespace.is_empty() || key.split('/').next() == Some(namespace);
+        self.state.lock().unreadable.iter().filter(is_within).cloned().collect()
     }
 
     /// One object.
@@ -157,13 +164,20 @@ struct Running {
     /// Asks who converts objects.
     caller: Arc<Caller>,
     caches: Mutex<HashMap<String, (Arc<Cache>, AbortHandle)>>,
+    /// Some cache has met an object that cannot be read.
+    met_unreadable: AtomicBool,
 }
 
 impl Caches {
     /// None yet.
     #[must_use]
     pub(crate) fn new(storage: Storage, caller: Arc<Caller>) -> Caches {
-        Caches(Arc::new(Running { storage, caller, caches: Mutex::default() }))
+        Caches(Arc::new(Running {
+            storage,
+            caller,
+            caches: Mutex::default(),
+            met_unreadable: AtomicBool::new(false),
+        }))
     }
 
     /// That of a resource; it begins to fill if nobody has asked for it before. Resources that
@@ -186,7 +200,10 @@ impl Caches {
                 asked: Notify::new(),
                 ended: AtomicBool::new(false),
             });
-            let task = tokio::spawn(feed::run(cache.clone()));
+            let task = {
+                let cache = cache.clone();
+                tokio::spawn(supervise("watch cache", move || feed::run(cache.clone())))
+            };
             (cache, task.abort_handle())
         });
         Ok(cache.clone())
@@ -202,6 +219,22 @@ impl Caches {
     pub(crate) fn filled(&self, resource: &Resource) -> Option<Arc<Cache>> {
         let running = self.0.caches.lock();
         running.get(&name(resource)).map(|(cache, _)| cache.clone()).filter(|cache| cache.revision() > 0)
+    }
+
+    /// Whether [`Caches::find_unreadable`] can find anything; it takes no lock.
+    pub(crate) fn has_unreadable(&self) -> bool {
+        self.0.met_unreadable.load(Ordering::Acquire)
+    }
+
+    /// The resource and the key of an object that cannot be read, and is wanted.
+    pub(crate) fn find_unreadable(
+        &self,
+        wanted: impl Fn(&Resource, &str) -> bool,
+    ) -> Option<(String, String)> {
+        self.0.caches.lock().values().find_map(|(cache, _)| {
+            let key = cache.state.lock().unreadable.iter().find(|key| wanted(&cache.resource, key))?.clone();
+            Some((cache.resource.qualified(), key))
+        })
     }
 
     /// How many objects there are, by resource, as far as that is known now.

@@ -22,8 +22,8 @@ pub(super) struct State {
     changes: VecDeque<Arc<Change>>,
     pub(super) oldest: i64,
     bytes: usize,
-    /// Some object could not be read, and is not among them.
-    pub(super) is_partial: bool,
+    /// The keys of those that cannot be read, and are not among the objects.
+    pub(super) unreadable: BTreeSet<String>,
 }
 
 impl State {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use serde_json::Value;
+use skiff_apimachinery::limits;
 use skiff_schema::decode::Document;
 use skiff_schema::patch::{self, PatchError};
 use skiff_schema::{Schema, apply};
@@ -93,7 +94,9 @@ impl Change {
     /// A patch as messages show it.
     fn text(&self) -> Value {
         match self {
-            Change::Json(patch) | Change::Merge(patch) | Change::Strategic(patch) => patch.to_string().into(),
+            Change::Json(patch) | Change::Merge(patch) | Change::Strategic(patch) => {
+                limits::quoted(patch).into()
+            }
             _ => Value::Null,
         }
     }

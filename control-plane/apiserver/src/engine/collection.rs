@@ -9,7 +9,7 @@ use crate::resource::Resource;
 
 impl Engine {
     /// Deletes what a list shows, one by one; answers that list. What others delete meanwhile
-    /// is no error.
+    /// is no error. Objects that cannot be read go only where no selector narrows the collection.
     ///
     /// # Errors
     /// As a list; as a deletion. Some may be gone by then.
@@ -20,15 +20,15 @@ impl Engine {
         query: &ListQuery,
         options: &DeleteOptions,
     ) -> Result<Listed> {
-        let listed = self.list(resource, query).await?;
-        for object in &listed.objects {
-            let target = Target {
-                resource: resource.clone(),
-                namespace: object.namespace().to_owned(),
-                name: object.name().to_owned(),
-                part: None,
-            };
-            match self.delete(writer, &target, options).await {
+        let mut unreadable = Vec::new();
+        let listed = self.list_noting(resource, query, &mut unreadable).await?;
+        let unreadable = unreadable.iter().filter(|_| query.selector.is_everything());
+        let unreadable = unreadable.map(|key| key.split_once('/').unwrap_or(("", key)));
+        let names = listed.objects.iter().map(|object| (object.namespace(), object.name()));
+        let targets: Vec<Target> =
+            names.chain(unreadable).map(|(namespace, name)| Target::new(resource, namespace, name)).collect();
+        for target in &targets {
+            match self.delete_any(writer, target, options).await {
                 Err(error) if error.code() != 404 => return Err(error),
                 _ => {}
             }

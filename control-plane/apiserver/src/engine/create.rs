@@ -154,7 +154,8 @@ impl Engine {
         object: Option<&Value>,
         old: Option<&Value>,
     ) -> Result<()> {
-        self.admission.validate(self, Attributes { writer, target, operation, object, old }).await
+        self.admission.validate(self, Attributes { writer, target, operation, object, old }).await?;
+        self.check_policies_readable(writer, target, operation)
     }
 }
 

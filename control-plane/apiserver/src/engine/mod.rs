@@ -7,6 +7,7 @@
 //! * `part`: what of an object a subresource shows and writes.
 //! * `metadata`: what the server alone sets.
 //! * `form`: between the version that a client uses and the one that is kept.
+//! * `unreadable`: stored objects that cannot be read.
 //! * `leases`: how events end by themselves.
 //! * `services`: addresses and ports of services.
 //!
@@ -23,12 +24,14 @@ mod metadata;
 mod part;
 mod read;
 mod services;
+mod unreadable;
 mod update;
 
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use serde_json::Value;
+use skiff_apimachinery::limits;
 use skiff_schema::decode::Document;
 use skiff_schema::{FieldValidation, Schema, Schemas};
 
@@ -109,7 +112,7 @@ impl Writer {
         const MAX_WARNINGS: usize = 50;
         let mut warnings = self.warnings.lock();
         if warnings.len() < MAX_WARNINGS {
-            warnings.push(warning.into());
+            warnings.push(limits::truncated(warning.into(), limits::CAUSE_BYTES));
         }
     }
 }

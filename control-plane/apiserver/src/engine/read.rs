@@ -2,11 +2,14 @@
 
 use std::sync::Arc;
 
+use skiff_store::pb::mvccpb::KeyValue;
+
 use super::{Engine, Target, place};
 use crate::error::{Cause, Error, Result};
+use crate::offload;
 use crate::resource::Resource;
 use crate::selector::Selector;
-use crate::storage::{Place, Stored};
+use crate::storage::{Place, Stored, folder};
 
 /// Objects that are looked at at once where a selector leaves most of them out.
 const SCANNED: usize = 500;
@@ -119,15 +122,38 @@ impl Engine {
         Stored::read(resource, &pair)
     }
 
-    /// Lists objects.
+    /// The memory that changing an object takes, about.
+    pub(crate) async fn weight(&self, target: &Target) -> Result<usize> {
+        let pair = self.storage.get(place(&target.resource)?, &target.key(), true).await?;
+        Ok(pair.map_or(0, |pair| offload::weight(&pair.value)))
+    }
+
+    /// Lists objects, without those that cannot be read.
     ///
     /// # Errors
     /// 410: the revision is not kept any more. 504: it has not been yet. The store's.
     pub async fn list(&self, resource: &Arc<Resource>, query: &ListQuery) -> Result<Listed> {
+        self.list_noting(resource, query, &mut Vec::new()).await
+    }
+
+    /// The same; adds the keys of those that cannot be read to `unreadable`, whatever their labels and fields.
+    pub(crate) async fn list_noting(
+        &self,
+        resource: &Arc<Resource>,
+        query: &ListQuery,
+        unreadable: &mut Vec<String>,
+    ) -> Result<Listed> {
         if let Some((mut objects, revision)) = self.remembered(resource, query).await? {
+            if self.caches.has_unreadable() {
+                unreadable.extend(self.caches.of(resource)?.unreadable(namespace(resource, &query.selector)));
+            }
             objects.retain(|object| query.selector.matches(object));
             return Ok(Listed { objects, revision, next: String::new(), remaining: None });
         }
+        let root = folder(place(resource)?);
+        let key_of = |pair: &KeyValue| {
+            String::from_utf8_lossy(pair.key.strip_prefix(root.as_bytes()).unwrap_or(&pair.key)).into_owned()
+        };
         let revision = if let Version::Exact(revision) = query.version { revision } else { 0 };
         let mut place_now = match query.after.as_str() {
             "" => Place { start: String::new(), revision },
@@ -152,15 +178,17 @@ impl Engine {
             }
             let count = page.pairs.len();
             for (index, pair) in page.pairs.iter().enumerate() {
-                let object = Arc::new(Stored::read(resource, pair)?);
+                let Ok(object) = Stored::read(resource, pair) else {
+                    unreadable.push(key_of(pair));
+                    continue;
+                };
                 if !query.selector.matches(&object) {
                     continue;
                 }
-                objects.push(object);
+                objects.push(Arc::new(object));
                 let is_last = index + 1 == count && page.next.is_none();
                 if objects.len() == query.limit && !is_last {
-                    let start =
-                        format!("{}\0", resource.key(objects[query.limit - 1].namespace(), name(&objects)));
+                    let start = format!("{}\0", key_of(pair));
                     let next = Place { start, revision: page.revision }.token();
                     let left = page.left - i64::try_from(index + 1).unwrap_or(0);
                     let remaining = plain.then_some(left).filter(|left| *left > 0);
@@ -207,10 +235,6 @@ impl Engine {
         };
         Ok(cache.since(revision, namespace).await)
     }
-}
-
-fn name(objects: &[Arc<Stored>]) -> &str {
-    objects.last().map_or("", |object| object.name())
 }
 
 /// The part of a resource's folder that a selector can match in.

@@ -4,33 +4,90 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
-use http_body_util::{BodyExt, LengthLimitError, Limited};
+use http_body_util::BodyExt;
 use serde_json::Value;
+use skiff_apimachinery::limits;
 use skiff_schema::decode::{Document, Syntax};
 use skiff_schema::{FieldValidation, Gvk, Schema, Schemas, protobuf};
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::negotiate::{JSON, PROTOBUF, SERVED, YAML};
 use crate::engine::{Writer, check_kind};
 use crate::error::{Error, Result};
+use crate::offload;
 
-/// The longest body.
-const MAX_BODY: usize = 3 << 20;
+/// Bytes of a body that take no share of [`BUFFERED`].
+const UNMETERED: usize = 128 << 10;
+
+/// Bytes of the large bodies that the process holds, most of them while they wait for their turn.
+static BUFFERED: Semaphore = Semaphore::const_new(192 << 20);
 
 /// How long a client may take to send one: it holds a place that others need.
 const PATIENCE: Duration = Duration::from_secs(60);
 
+/// A body, and its share of [`BUFFERED`], which goes when it does.
+#[derive(Default)]
+struct Buffer {
+    bytes: Vec<u8>,
+    share: Option<SemaphorePermit<'static>>,
+}
+
+impl AsRef<[u8]> for Buffer {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+impl Buffer {
+    /// Does not wait for room: bodies that are half read would wait for each other.
+    fn push(&mut self, piece: &[u8]) -> Option<()> {
+        if self.bytes.len() + piece.len() > UNMETERED {
+            let more = BUFFERED.try_acquire_many(u32::try_from(piece.len()).ok()?).ok()?;
+            match &mut self.share {
+                Some(share) => share.merge(more),
+                None => self.share = Some(more),
+            }
+        }
+        self.bytes.extend_from_slice(piece);
+        Some(())
+    }
+}
+
 /// Reads a body to its end.
 ///
 /// # Errors
-/// 413: it is too long. 400: it broke off. 504: it does not come.
-pub(crate) async fn read(body: Body) -> Result<Bytes> {
-    let read = tokio::time::timeout(PATIENCE, Limited::new(body, MAX_BODY).collect());
-    let read = read.await.map_err(|_| Error::new(504, "Timeout", "the body did not come in time"))?;
-    match read {
-        Ok(body) => Ok(body.to_bytes()),
-        Err(error) if error.is::<LengthLimitError>() => Err(Error::too_large(MAX_BODY)),
-        Err(error) => Err(Error::bad_request(format!("the body cannot be read: {error}"))),
-    }
+/// 413: it is too long. 400: it broke off. 504: it does not come. 429: there are too many large ones.
+pub(crate) async fn read(mut body: Body) -> Result<Bytes> {
+    let read = async {
+        let (mut buffer, mut length) = (Some(Buffer::default()), 0);
+        while let Some(frame) = body.frame().await {
+            let frame =
+                frame.map_err(|error| Error::bad_request(format!("the body cannot be read: {error}")))?;
+            let Some(piece) = frame.data_ref() else { continue };
+            length += piece.len();
+            if length > limits::BYTES {
+                return Err(Error::too_large(limits::BYTES));
+            }
+            // Without room the rest is read and dropped, so that the client gets to see the answer.
+            buffer = buffer.and_then(|mut buffer| buffer.push(piece).map(|()| buffer));
+        }
+        let full = || Error::too_many_requests("too many large requests, please try again later");
+        buffer.map(Bytes::from_owner).ok_or_else(full)
+    };
+    let read = tokio::time::timeout(PATIENCE, read).await;
+    read.map_err(|_| Error::new(504, "Timeout", "the body did not come in time"))?
+}
+
+/// The memory that working on a body takes, about.
+pub(super) fn weight(content: &str, body: &[u8]) -> usize {
+    // An alias begins a token; a wildcard in RBAC or a schedule stands in quotes.
+    let is_alias =
+        |pair: &[u8]| pair[1] == b'*' && !b"\"'".contains(&pair[0]) && !pair[0].is_ascii_alphanumeric();
+    let has_aliases = content.ends_with("yaml") && body.contains(&b'&') && body.windows(2).any(is_alias);
+    // The name of an operation may be written with escapes.
+    let is_copy = |word: &[u8]| word == b"copy" || word == b"\\u00";
+    let copies = content == super::objects::JSON_PATCH && body.windows(4).any(is_copy);
+    offload::weight(body).max(if has_aliases || copies { offload::EXPANDS } else { 0 })
 }
 
 /// An answer that was made here, to its end.

@@ -9,9 +9,9 @@ use skiff_schema::protobuf;
 use super::negotiate::{Answer, Form, Media, SERVED};
 use crate::engine::{Listed, Target, served};
 use crate::error::{Error, Result};
-use crate::object;
 use crate::resource::Resource;
 use crate::storage::Stored;
+use crate::{object, offload};
 
 /// Which part of an object the rows of a table bear.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -86,6 +86,16 @@ impl Encoder {
         })
     }
 
+    /// The memory that encoding a list takes, about.
+    pub(super) fn weight(&self, listed: &Listed) -> usize {
+        let per_byte = |object| if self.text(object).is_some() { 1 } else { offload::PER_BYTE };
+        listed
+            .objects
+            .iter()
+            .map(|object| object.json().len() * per_byte(object))
+            .fold(0, usize::saturating_add)
+    }
+
     /// A list.
     pub(super) fn list(&self, listed: &Listed) -> Result<Vec<u8>> {
         let mut meta = json!({ "resourceVersion": listed.revision.to_string() });
@@ -103,7 +113,15 @@ impl Encoder {
         }
         if self.answer.media == Media::Protobuf {
             let items = listed.objects.iter().map(|object| self.value(object)).collect::<Result<Vec<_>>>()?;
-            return binary(&json!({ "kind": kind, "apiVersion": version, "metadata": meta, "items": items }));
+            let mut list = json!({ "kind": kind, "apiVersion": version, "metadata": meta });
+            list["items"] = items.into();
+            return binary(&list).or_else(|_| {
+                list["items"]
+                    .as_array_mut()
+                    .into_iter()
+                    .for_each(|items| items.retain(|item| !is_unfit(item)));
+                binary(&list)
+            });
         }
         let (kind, version) = match self.answer.form {
             Form::Metadata(version) => ("PartialObjectMetadataList".to_owned(), version.to_owned()),
@@ -145,13 +163,15 @@ impl Encoder {
         Ok(text)
     }
 
-    /// A frame of a watch. `first` says that a table must describe its columns.
+    /// A frame of a watch; empty where the object does not fit its schema. `first` says that a table must describe its columns.
     pub(super) fn event(&self, kind: &str, stored: &Stored, first: bool) -> Result<Vec<u8>> {
         let (before, after) = (format!("{{\"type\":\"{kind}\",\"object\":"), b"}\n");
         if let Some(text) = self.text(stored) {
             return Ok([before.as_bytes(), text, after].concat());
         }
-        self.event_of(kind, &self.value(stored)?, first)
+        let object = self.value(stored)?;
+        self.event_of(kind, &object, first)
+            .or_else(|error| if is_unfit(&object) { Ok(Vec::new()) } else { Err(error) })
     }
 
     /// The same of an object that is not kept: a bookmark, an error.
@@ -203,6 +223,19 @@ fn schema_of(object: &Value) -> Result<(&'static skiff_schema::Schema, skiff_sch
     let gvk = skiff_schema::Gvk::of(object::text(object, "apiVersion"), object::text(object, "kind"));
     let schema = skiff_schema::Schemas::builtin().get(&gvk.group, &gvk.version, &gvk.kind);
     schema.map(|schema| (&**schema, gvk)).ok_or_else(|| Error::not_acceptable(SERVED))
+}
+
+/// Whether a stored object has no binary form because it does not fit its schema. It must not take a list or a
+/// watch with it.
+fn is_unfit(object: &Value) -> bool {
+    let Ok((schema, _)) = schema_of(object) else { return false };
+    let Err(error @ protobuf::ProtobufError::Unfit(..)) = protobuf::encode(object, schema) else {
+        return false;
+    };
+    let (namespace, name) =
+        (object::text(object, "metadata.namespace"), object::text(object, "metadata.name"));
+    tracing::error!(namespace, name, %error, "an object is left out for clients that use protobuf");
+    true
 }
 
 /// An object in protobuf, by its own kind.

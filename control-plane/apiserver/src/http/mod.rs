@@ -39,6 +39,8 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use http_body_util::{BodyExt, Limited};
 use serde_json::Value;
+use skiff_apimachinery::json;
+use skiff_apimachinery::limits::Meter;
 
 pub(crate) use self::body::read;
 use self::connect::{Route, Session};
@@ -54,8 +56,9 @@ use crate::audit::Trail;
 use crate::auth::{Certified, Question, User, impersonated};
 use crate::error::{Error, Result};
 use crate::fairness::{Flow, Seat};
-use crate::object;
+use crate::recovery::recover;
 use crate::server::ApiServer;
+use crate::{object, offload};
 
 /// How long this server waits for an answer to a question of its own, and how long that may be.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -96,7 +99,7 @@ impl ApiServer {
             let told =
                 told.map_err(|_| Error::new(504, "Timeout", format!("{path} did not answer in time")))?;
             let told = told.map_err(Error::internal)?.to_bytes();
-            let told: Value = serde_json::from_slice(&told).unwrap_or_default();
+            let told = json::parse(&told, &Meter::envelope()).unwrap_or_default();
             match parts.status.as_u16() {
                 200..300 if told.is_object() => Ok(told),
                 200..300 => Err(Error::internal(format!("{path} answers with no JSON object"))),
@@ -111,7 +114,8 @@ impl ApiServer {
         let wanted = Answer::wanted(&parts.headers).unwrap_or(Answer::PLAIN);
         let mut seen = Seen { asks: Asks::path(&parts.method), trail: None, flow: None };
         let began = Instant::now();
-        let (answer, annotations) = crate::admission::annotated(self.answer(parts, body, &mut seen)).await;
+        let (answer, annotations) =
+            crate::admission::annotated(recover(self.answer(parts, body, &mut seen))).await;
         if let Some(trail) = &mut seen.trail {
             trail.annotate(annotations);
         }
@@ -201,6 +205,7 @@ impl ApiServer {
         // Nothing further on has a use for it.
         parts.extensions.clear();
         let _counted = (call.verb != Verb::Watch).then(|| Counted::in_flight(call.verb.writes()));
+        offload::authorized(call.verb.writes());
         let body = noted(body, &mut seen.trail).await?;
         let writer = objects::writer(user, &parts, &parameters)?;
         self.serve(call, Asked { parts, parameters, body, writer }).await
@@ -259,13 +264,18 @@ impl ApiServer {
 }
 
 async fn handle(State(server): State<Arc<ApiServer>>, request: Request) -> Response {
-    server.respond(request).await
+    let answer = offload::run(async move { server.respond(request).await });
+    answer.await.unwrap_or_else(|error| refuse(&error, Answer::PLAIN))
 }
 
 /// Writes down what is sent, where that is wanted.
 async fn noted(body: Body, trail: &mut Option<Trail>) -> Result<Body> {
     let Some(trail) = trail.as_mut().filter(|trail| trail.wants_request()) else { return Ok(body) };
     let sent = read(body).await?;
+    if offload::is_heavy(offload::weight(&sent)) {
+        // The event keeps a parsed copy. A request reserves once, and what else it needs is not known yet.
+        offload::reserve(offload::weight(&sent).max(offload::EXPANDS)).await?;
+    }
     trail.request(&sent);
     Ok(sent.into())
 }

@@ -14,11 +14,11 @@ use super::{ApiServer, body, respond, watch};
 use crate::auth::User;
 use crate::engine::{Change, DeleteOptions, Deleted, ListQuery, Target, Writer, check_namespace};
 use crate::error::{Cause, Error, Result};
-use crate::object;
 use crate::selector::Selector;
+use crate::{object, offload};
 
 /// Media types of patches.
-const JSON_PATCH: &str = "application/json-patch+json";
+pub(super) const JSON_PATCH: &str = "application/json-patch+json";
 const MERGE_PATCH: &str = "application/merge-patch+json";
 const STRATEGIC_PATCH: &str = "application/strategic-merge-patch+json";
 const APPLY: &str = "application/apply-patch+yaml";
@@ -92,7 +92,18 @@ impl ApiServer {
 
     async fn list(&self, encoder: &Encoder, parameters: &Parameters, writer: &Writer) -> Result<Response> {
         let query = query(&encoder.target, parameters)?;
-        let listed = self.engine.list(&encoder.target.resource, &query).await?;
+        let (resource, mut unreadable) = (&encoder.target.resource, Vec::new());
+        let listed = self.engine.list_noting(resource, &query, &mut unreadable).await?;
+        // Who may list one name learns no others.
+        let is_asked_for =
+            |key: &&String| query.selector.name().is_none_or(|name| key.rsplit('/').next() == Some(name));
+        for key in unreadable.iter().filter(is_asked_for) {
+            writer.warn(format!(
+                "{} {key} cannot be read from the datastore and is left out",
+                resource.qualified()
+            ));
+        }
+        offload::reserve(encoder.weight(&listed)).await?;
         Ok(respond(200, encoder.answer, encoder.list(&listed)?, writer))
     }
 
@@ -100,6 +111,7 @@ impl ApiServer {
         let (target, writer) = (&encoder.target, &asked.writer);
         let content = negotiate::content_type(&asked.parts.headers).to_owned();
         let text = body::read(asked.body).await?;
+        offload::reserve(body::weight(&content, &text)).await?;
         let object = body::decode(writer, &content, &text, &*target.schema()?)?;
         check_namespace(&target.namespace, &object)?;
         if target.part.is_some() || target.resource.storage.is_none() {
@@ -117,6 +129,11 @@ impl ApiServer {
         let (target, writer) = (&encoder.target, &asked.writer);
         let content = negotiate::content_type(&asked.parts.headers).to_owned();
         let text = body::read(asked.body).await?;
+        let weight = body::weight(&content, &text);
+        if offload::is_heavy(weight) {
+            // A request reserves once, so the object that is changed counts now.
+            offload::reserve(weight.saturating_add(self.engine.weight(target).await?)).await?;
+        }
         let change = match verb {
             Verb::Update => Change::Replace(body::decode(writer, &content, &text, &*target.schema()?)?),
             _ => patch(target, writer, &asked.parameters, &content, &text)?,
@@ -128,6 +145,7 @@ impl ApiServer {
     async fn delete(&self, encoder: &Encoder, verb: Verb, mut asked: Asked) -> Result<Response> {
         let content = negotiate::content_type(&asked.parts.headers).to_owned();
         let text = body::read(std::mem::take(&mut asked.body)).await?;
+        offload::reserve(body::weight(&content, &text)).await?;
         let options = options(&mut asked, &content, &text)?;
         let (target, writer) = (&encoder.target, &asked.writer);
         if verb == Verb::DeleteCollection {
@@ -135,7 +153,7 @@ impl ApiServer {
             let gone = self.engine.delete_collection(writer, &target.resource, &query, &options).await?;
             return Ok(respond(200, encoder.answer, encoder.list(&gone)?, writer));
         }
-        let Deleted { answer, gone, .. } = self.engine.delete(writer, target, &options).await?;
+        let Deleted { answer, gone, .. } = self.engine.delete_any(writer, target, &options).await?;
         let waits = !gone && options.propagation == Some(crate::engine::Propagation::Foreground);
         Ok(respond(if waits { 202 } else { 200 }, encoder.answer, encoder.object(&answer)?, writer))
     }

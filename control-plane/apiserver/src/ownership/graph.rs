@@ -81,7 +81,7 @@ impl Head {
         if let Ok(head) = serde_json::from_slice(bytes) {
             return Some(head);
         }
-        let value: Value = protobuf::decode(bytes, Schemas::builtin(), None).ok()?;
+        let value: Value = protobuf::decode_stored(bytes, Schemas::builtin()).ok()?;
         serde_json::from_value(value).ok()
     }
 

@@ -1,5 +1,7 @@
 //! Field selectors: `status.phase!=Running,spec.nodeName=a`.
 
+use skiff_apimachinery::selector::fields;
+
 use crate::error::{Error, Result};
 use crate::resource::Resource;
 
@@ -23,19 +25,8 @@ impl FieldSelector {
     /// # Errors
     /// 400: it is none, or names a field that the resource does not offer.
     pub fn parse(text: &str, resource: &Resource) -> Result<FieldSelector> {
-        let invalid =
-            |part: &str| Error::bad_request(format!("invalid selector: '{text}'; can't understand '{part}'"));
         let mut terms = Vec::new();
-        for part in split(text).filter(|part| !part.is_empty()) {
-            let place = part.find(['=', '!']).ok_or_else(|| invalid(part))?;
-            let (field, rest) = part.split_at(place);
-            let (equal, value) = match rest.strip_prefix("!=") {
-                Some(value) => (false, value),
-                None => {
-                    (true, rest.strip_prefix("==").or(rest.strip_prefix('=')).ok_or_else(|| invalid(part))?)
-                }
-            };
-            let value = unescape(value).ok_or_else(|| invalid(part))?;
+        for fields::Term { field, value, equal } in fields::parse(text)? {
             let field = place_of(field, resource).ok_or_else(|| {
                 Error::bad_request(format!(
                     "Unable to find {:?} that match label selector \"\", field selector {text:?}: field label not \
@@ -57,16 +48,8 @@ impl FieldSelector {
 
     /// The values that a selector requires `field` to equal, whatever the resource; `None` if it is malformed.
     pub(crate) fn required_values(text: &str, field: &str) -> Option<Vec<String>> {
-        let mut values = Vec::new();
-        for term in split(text).filter(|term| !term.is_empty()) {
-            let (key, value) = term.split_once('=')?;
-            let value =
-                unescape(if key.ends_with('!') { value } else { value.strip_prefix('=').unwrap_or(value) })?;
-            if key == field {
-                values.push(value);
-            }
-        }
-        Some(values)
+        let terms = fields::parse(text).ok()?.into_iter();
+        Some(terms.filter(|term| term.equal && term.field == field).map(|term| term.value).collect())
     }
 
     pub(super) fn is_everything(&self) -> bool {
@@ -85,30 +68,6 @@ fn place_of(field: &str, resource: &Resource) -> Option<usize> {
         "metadata.namespace" if resource.namespaced => Some(NAME + 1),
         _ => resource.fields.iter().position(|known| known.name == field).map(|place| place + 2),
     }
-}
-
-/// The terms, between commas that are not escaped.
-fn split(text: &str) -> impl Iterator<Item = &str> {
-    let mut escaped = false;
-    text.split(move |c| {
-        let ends = c == ',' && !escaped;
-        escaped = c == '\\' && !escaped;
-        ends
-    })
-}
-
-/// Takes the backslashes away that stand before commas, equals signs and backslashes.
-fn unescape(text: &str) -> Option<String> {
-    let mut plain = String::with_capacity(text.len());
-    let mut rest = text.chars();
-    while let Some(next) = rest.next() {
-        match next {
-            '\\' => plain.push(rest.next().filter(|c| matches!(c, '\\' | ',' | '='))?),
-            '=' => return None,
-            other => plain.push(other),
-        }
-    }
-    Some(plain)
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use std::str::FromStr;
 
 use serde_json::Value;
+use skiff_apimachinery::selector::labels::{self, Operator, Requirement};
 
 use crate::error::{Error, Result};
 use crate::object;
@@ -11,39 +12,10 @@ use crate::object;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LabelSelector(Vec<Requirement>);
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Requirement {
-    key: String,
-    test: Test,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-enum Test {
-    In(Vec<String>),
-    /// A label that is not there passes too.
-    NotIn(Vec<String>),
-    Exists,
-    Missing,
-    Above(i64),
-    Below(i64),
-}
-
 impl LabelSelector {
     /// Whether labels are as they must be.
     pub fn matches<'a>(&self, label: impl Fn(&str) -> Option<&'a str>) -> bool {
-        let number = |text: Option<&str>| text.and_then(|text| text.parse::<i64>().ok());
-        self.0.iter().all(|requirement| {
-            let value = label(&requirement.key);
-            let is_among = |values: &[String]| value.is_some_and(|value| values.iter().any(|v| v == value));
-            match &requirement.test {
-                Test::In(values) => is_among(values),
-                Test::NotIn(values) => !is_among(values),
-                Test::Exists => value.is_some(),
-                Test::Missing => value.is_none(),
-                Test::Above(limit) => number(value).is_some_and(|value| value > *limit),
-                Test::Below(limit) => number(value).is_some_and(|value| value < *limit),
-            }
-        })
+        self.0.iter().all(|requirement| requirement.matches(label(&requirement.key)))
     }
 
     pub(super) fn is_everything(&self) -> bool {
@@ -59,25 +31,25 @@ impl LabelSelector {
         for (key, value) in
             object::at(selector, "matchLabels").and_then(Value::as_object).into_iter().flatten()
         {
-            let values = vec![value.as_str().unwrap_or_default().to_owned()];
-            requirements.push(Requirement { key: key.clone(), test: Test::In(values) });
+            let values = [value.as_str().unwrap_or_default().to_owned()].into();
+            requirements.push(Requirement { key: key.clone(), operator: Operator::In(values) });
         }
         let expressions = object::at(selector, "matchExpressions").and_then(Value::as_array);
         for expression in expressions.into_iter().flatten() {
             let values = expression["values"].as_array().into_iter().flatten();
             let values = values.filter_map(Value::as_str).map(str::to_owned).collect();
-            let test = match object::text(expression, "operator") {
-                "In" => Test::In(values),
-                "NotIn" => Test::NotIn(values),
-                "Exists" => Test::Exists,
-                "DoesNotExist" => Test::Missing,
+            let operator = match object::text(expression, "operator") {
+                "In" => Operator::In(values),
+                "NotIn" => Operator::NotIn(values),
+                "Exists" => Operator::Exists,
+                "DoesNotExist" => Operator::DoesNotExist,
                 other => {
                     return Err(Error::bad_request(format!(
                         "{other:?} is not a valid label selector operator"
                     )));
                 }
             };
-            requirements.push(Requirement { key: object::text(expression, "key").to_owned(), test });
+            requirements.push(Requirement { key: object::text(expression, "key").to_owned(), operator });
         }
         Ok(LabelSelector(requirements))
     }
@@ -109,72 +81,8 @@ impl FromStr for LabelSelector {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<LabelSelector> {
-        let mut rest = text.trim();
-        let mut requirements = Vec::new();
-        while !rest.is_empty() {
-            let (requirement, after) = requirement(rest).ok_or_else(|| {
-                Error::bad_request(format!("unable to parse requirement: unexpected {rest:?} in {text:?}"))
-            })?;
-            requirements.push(requirement);
-            rest = after.trim_start();
-            match rest.strip_prefix(',') {
-                Some(more) if !more.trim().is_empty() => rest = more.trim_start(),
-                _ if rest.is_empty() => {}
-                _ => {
-                    let message =
-                        format!("unable to parse requirement: found {rest:?}, expected: ',' or the end");
-                    return Err(Error::bad_request(message));
-                }
-            }
-        }
-        Ok(LabelSelector(requirements))
+        Ok(LabelSelector(labels::parse(text)?))
     }
-}
-
-/// One requirement, and what follows it.
-fn requirement(text: &str) -> Option<(Requirement, &str)> {
-    let negated = text.strip_prefix('!');
-    let (key, rest) = word(negated.unwrap_or(text).trim_start());
-    if key.is_empty() {
-        return None;
-    }
-    let found = |test, rest| Some((Requirement { key: key.to_owned(), test }, rest));
-    if negated.is_some() {
-        return found(Test::Missing, rest);
-    }
-    let rest = rest.trim_start();
-    let one = |rest: &str| word(rest.trim_start()).0.to_owned();
-    for (sign, equal) in [("==", true), ("!=", false), ("=", true)] {
-        if let Some(value) = rest.strip_prefix(sign) {
-            let after = word(value.trim_start()).1;
-            let values = vec![one(value)];
-            return found(if equal { Test::In(values) } else { Test::NotIn(values) }, after);
-        }
-    }
-    for (sign, test) in [(">", Test::Above as fn(i64) -> Test), ("<", Test::Below)] {
-        if let Some(value) = rest.strip_prefix(sign) {
-            return found(test(one(value).parse().ok()?), word(value.trim_start()).1);
-        }
-    }
-    let (operator, list) = word(rest);
-    let test = match operator {
-        "" => return found(Test::Exists, rest),
-        "in" => Test::In as fn(Vec<String>) -> Test,
-        "notin" => Test::NotIn,
-        _ => return None,
-    };
-    let (values, after) = list.trim_start().strip_prefix('(')?.split_once(')')?;
-    let values: Vec<String> = values.split(',').map(|value| value.trim().to_owned()).collect();
-    if values.iter().any(|value| !value.is_empty() && !word(value).1.is_empty()) {
-        return None;
-    }
-    found(test(values), after)
-}
-
-/// The characters of keys and values at the beginning, and the rest.
-fn word(text: &str) -> (&str, &str) {
-    let is_part = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '/');
-    text.split_at(text.find(|c| !is_part(c)).unwrap_or(text.len()))
 }
 
 #[cfg(test)]

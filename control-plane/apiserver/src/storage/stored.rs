@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use serde_json::Value;
+use skiff_apimachinery::limits::{ENVELOPE_DEPTH, Meter};
 use skiff_schema::{Schemas, protobuf};
 use skiff_store::pb::mvccpb::KeyValue;
 
@@ -22,6 +23,7 @@ pub struct Stored {
     json: Bytes,
     /// Name, namespace, and what else the resource lets clients select by.
     fields: Box<[Box<str>]>,
+    /// Sorted.
     labels: Box<[(Box<str>, Box<str>)]>,
     controller: Option<Box<Controller>>,
     deleting: bool,
@@ -53,10 +55,13 @@ impl Stored {
     /// # Errors
     /// 500: it cannot be read. The text names the key.
     pub fn read(resource: &Resource, pair: &KeyValue) -> Result<Stored> {
-        let value = parse(&pair.value).map_err(|problem| {
-            let key = String::from_utf8_lossy(&pair.key);
-            Error::internal(format!("cannot read {key} in the datastore: {problem}"))
-        })?;
+        let mut value = parse(&pair.value).map_err(|problem| Error::unreadable(&pair.key, problem))?;
+        if object::text(&value, "metadata.name").is_empty() {
+            return Err(Error::unreadable(&pair.key, "it is no object with a name"));
+        }
+        if resource.custom.is_none() {
+            drop_deep_managers(&mut value);
+        }
         Stored::new(resource, value, pair.mod_revision)
     }
 
@@ -83,10 +88,12 @@ impl Stored {
         let labels = labels.into_iter().flatten();
         let labels =
             labels.map(|(key, value)| (key.as_str().into(), value.as_str().unwrap_or_default().into()));
+        let mut labels: Box<[(Box<str>, Box<str>)]> = labels.collect();
+        labels.sort_unstable();
         Ok(Stored {
             revision,
             fields,
-            labels: labels.collect(),
+            labels,
             controller: Controller::of(&value).map(Box::new),
             deleting: object::at(&value, "metadata.deletionTimestamp").is_some_and(|time| !time.is_null()),
             json: value.to_string().into(),
@@ -114,7 +121,8 @@ impl Stored {
     /// The value of a label.
     #[must_use]
     pub fn label(&self, key: &str) -> Option<&str> {
-        self.labels.iter().find(|(name, _)| **name == *key).map(|(_, value)| &**value)
+        let found = self.labels.binary_search_by(|(name, _)| (**name).cmp(key));
+        found.ok().map(|at| &*self.labels[at].1)
     }
 
     /// The object that looks after it, where one does.
@@ -160,12 +168,23 @@ impl Stored {
     }
 }
 
+/// Drops entries of `managedFields` that an earlier release accepted and that a node cannot read within a list.
+fn drop_deep_managers(object: &mut Value) {
+    /// A list, its items, the object, its metadata, and the entries.
+    const AROUND: usize = 5;
+    let managers = object.get_mut("metadata").and_then(|metadata| metadata.get_mut("managedFields"));
+    if let Some(Value::Array(managers)) = managers {
+        managers
+            .retain(|entry| Meter::new(ENVELOPE_DEPTH, usize::MAX, usize::MAX).value(entry, AROUND).is_ok());
+    }
+}
+
 fn parse(bytes: &[u8]) -> Result<Value, String> {
     if bytes.starts_with(sealing::MARK) {
         return Err("it is encrypted with a key that this server does not have".to_owned());
     }
     match bytes.starts_with(PROTOBUF) {
-        true => protobuf::decode(bytes, Schemas::builtin(), None).map_err(|e| e.to_string()),
+        true => protobuf::decode_stored(bytes, Schemas::builtin()).map_err(|e| e.to_string()),
         false => serde_json::from_slice(bytes).map_err(|e| e.to_string()),
     }
 }

@@ -18,6 +18,8 @@ use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::Value as Json;
+use skiff_apimachinery::json;
+use skiff_apimachinery::limits::{self, Meter};
 use skiff_token::AnyCertificate;
 
 pub(crate) use endpoint::Endpoint;
@@ -34,7 +36,7 @@ use crate::resource::{Registry, Resource};
 /// Clients that are kept: one for each place and its authorities.
 const CLIENTS: usize = 64;
 /// How long an answer may be, in bytes.
-const ANSWER: usize = 3 << 20;
+const ANSWER: usize = limits::BYTES;
 /// Endpoints of a service that are tried.
 const TRIED: usize = 8;
 /// How long a connection may take to come about.
@@ -276,7 +278,7 @@ async fn answer(
     };
     let body = tokio::time::timeout(patience, read).await;
     let body = body.map_err(|_| "context deadline exceeded".to_owned())??;
-    serde_json::from_slice(&body).map_err(|error| error.to_string())
+    json::parse(&body, &Meter::envelope()).map_err(|error| error.to_string())
 }
 
 /// An error with what led to it.

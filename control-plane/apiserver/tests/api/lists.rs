@@ -109,7 +109,12 @@ async fn a_list_from_memory_is_of_the_newest_state() {
     let key = "/registry/configmaps/default/broken";
     let broken = PutRequest { key: key.into(), value: "this is no object".into(), ..Default::default() };
     server.store.put(broken).await.unwrap();
-    assert_eq!(server.get(MAPS).await.bad().0, 500, "nobody believes that all is there");
+    let list = server.get(MAPS).await;
+    assert!(
+        list.headers["warning"].to_str().unwrap().contains("default/broken"),
+        "nobody believes that all is there"
+    );
+    assert_eq!(names(&list.good()).len(), 50);
 }
 
 #[tokio::test]

@@ -11,6 +11,7 @@ mod default_policy;
 mod fairness;
 mod identities;
 mod kubelet;
+mod limits;
 mod lists;
 mod namespaces;
 mod node;

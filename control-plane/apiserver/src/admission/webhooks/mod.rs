@@ -10,6 +10,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures::future::join_all;
 use serde_json::{Value as Json, json};
+use skiff_apimachinery::json;
+use skiff_apimachinery::limits::Meter;
 use skiff_expressions::Budget;
 use skiff_schema::patch;
 
@@ -116,7 +118,7 @@ impl Webhooks {
             _ if !self.mutates => Err(wrong("may not change the object".to_owned())),
             encoded => {
                 let bytes = STANDARD.decode(encoded).map_err(|error| wrong(error.to_string()))?;
-                serde_json::from_slice(&bytes).map(Some).map_err(|error| wrong(error.to_string()))
+                json::parse(&bytes, &Meter::object()).map(Some).map_err(|error| wrong(error.to_string()))
             }
         }
     }

@@ -1,0 +1,94 @@
+//! Stored objects that cannot be read: corrupt, nested too deeply, or encrypted with a key that is not here.
+//!
+//! Lists and watches leave them out. They can be deleted. Where one is a policy, what it might forbid is refused.
+//!
+//! Upstream: `AllowUnsafeMalformedObjectDeletion` and `registry/generic/registry/corrupt_obj_deleter.go`.
+
+use serde_json::json;
+
+use super::{DeleteOptions, Deleted, Engine, Target, Writer, metadata, place};
+use crate::admission::Operation;
+use crate::auth::User;
+use crate::error::{Error, Result};
+use crate::object;
+use crate::resource::Part;
+use crate::storage::{Outcome, Stored};
+
+const ADMISSION_GROUP: &str = "admissionregistration.k8s.io";
+
+impl Engine {
+    /// Deletes an object as [`Engine::delete`] does, and also one that cannot be read.
+    ///
+    /// # Errors
+    /// As [`Engine::delete`].
+    pub(crate) async fn delete_any(
+        &self,
+        writer: &Writer,
+        target: &Target,
+        options: &DeleteOptions,
+    ) -> Result<Deleted> {
+        let error = match self.delete(writer, target, options).await {
+            Err(error) if error.is_unreadable() => error,
+            done => return done,
+        };
+        let (resource, key) = (&target.resource, target.key());
+        let pair = self.storage.get(place(resource)?, &key, false).await?;
+        let pair = pair.ok_or_else(|| Error::not_found(resource, &target.name))?;
+        // The error may be about an object that admission needs; and a UID cannot be compared.
+        if Stored::read(resource, &pair).is_ok() || !options.uid.is_empty() {
+            return Err(error);
+        }
+        // Admission sees all that is known of it.
+        let mut known = json!({ "name": target.name, "resourceVersion": pair.mod_revision.to_string() });
+        if resource.namespaced {
+            known["namespace"] = target.namespace.as_str().into();
+        }
+        let known = object::ordered(json!({ "metadata": known }), &resource.api_version(), &resource.kind);
+        metadata::check_expected(resource, &known, "", &options.version)?;
+        self.admit(writer, target, Operation::Delete, None, Some(&known)).await?;
+        self.admit_validating(writer, target, Operation::Delete, None, Some(&known)).await?;
+        let mut revision = pair.mod_revision;
+        if !writer.dry_run {
+            match self.storage.delete(place(resource)?, &key, revision).await? {
+                Outcome::Done(deleted) => revision = deleted,
+                Outcome::Changed(_) => return Err(Error::modified(resource, &target.name)),
+            }
+            tracing::warn!(resource = resource.qualified(), key, "an unreadable object was deleted");
+        }
+        writer.warn(format!("deleted without regard to its finalizers: {error}"));
+        Ok(Deleted { answer: metadata::success(resource, &known), gone: true, revision })
+    }
+
+    /// Refuses a write that an unreadable policy might forbid. Admission has filled the caches of those it obeys.
+    ///
+    /// # Errors
+    /// 500, which names the policy.
+    pub(super) fn check_policies_readable(
+        &self,
+        writer: &Writer,
+        target: &Target,
+        operation: Operation,
+    ) -> Result<()> {
+        // The policy must be removable, the server able to start, and nodes and leaders to stay alive.
+        let resource = &target.resource;
+        if !self.caches.has_unreadable()
+            || resource.group == ADMISSION_GROUP
+            || resource.builtin() == "Lease"
+            || writer.user.name == User::server().name
+        {
+            return Ok(());
+        }
+        let is_status = target.part.as_ref().is_some_and(|part| part.part == Part::Status);
+        let may_use_more = resource.namespaced && operation != Operation::Delete && !is_status;
+        let folder = format!("{}/", target.namespace);
+        let policy = self.caches.find_unreadable(|policy, key| match policy.builtin() {
+            "ResourceQuota" | "LimitRange" => may_use_more && key.starts_with(&folder),
+            _ => policy.group == ADMISSION_GROUP,
+        });
+        policy.map_or(Ok(()), |(policy, key)| {
+            Err(Error::internal(format!(
+                "{policy} {key:?} cannot be read and may apply to this request; delete it"
+            )))
+        })
+    }
+}
