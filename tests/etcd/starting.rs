@@ -43,7 +43,7 @@ async fn http_and_https_share_a_port() {
     roots.add(CertificateDer::from_pem_file(scratch.path().join("ca.pem")).unwrap()).unwrap();
     let tls = rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
     let tls = tls.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots);
-    let put = || Asked::post("/v3/kv/put", r#"{"key":"YQ=="}"#);
+    let put = || Asked::post("kv/put", r#"{"key":"YQ=="}"#);
     for asked in [put(), put().over(&Arc::new(tls.with_no_client_auth()))] {
         assert_eq!(ask(&at, &asked).await.unwrap().status, 200);
     }

@@ -139,7 +139,7 @@ impl<'a> Loader<'a> {
         let seconds = self.begun.elapsed().as_secs_f64();
         tracing::info!(rows = self.count, revision = self.revision, seconds, "the replica is filled");
         let loaded = Loaded { index, revision: self.revision, writer };
-        filler.finish().map(|()| loaded)
+        super::blocking(move || filler.finish()).await.map(|()| loaded)
     }
 
     async fn query(&mut self, sql: &str, arguments: &[Value]) -> Result<Vec<Row>> {
