@@ -34,7 +34,7 @@ fn kubectl(host: &Host) -> Command {
 }
 
 /// Runs a command to its end; answers whether it succeeded, and all that it said.
-fn run(host: &Host, line: &str, input: &str) -> (bool, String) {
+pub(super) fn run(host: &Host, line: &str, input: &str) -> (bool, String) {
     let mut command = kubectl(host);
     command.args(line.split(' ')).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().expect("kubectl starts");
@@ -46,7 +46,7 @@ fn run(host: &Host, line: &str, input: &str) -> (bool, String) {
 
 /// What a command says that must succeed.
 #[track_caller]
-fn good(host: &Host, line: &str, input: &str) -> String {
+pub(super) fn good(host: &Host, line: &str, input: &str) -> String {
     let (succeeded, said) = run(host, line, input);
     assert!(succeeded, "kubectl {line}: {said}");
     said

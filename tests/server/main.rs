@@ -9,6 +9,7 @@ mod disk_errors;
 mod doors;
 mod drills;
 mod faults;
+mod hardening;
 mod hosts;
 mod joining;
 mod k3s;

@@ -49,6 +49,12 @@ enum Scope {
 }
 
 impl EventRateLimitConfig {
+    /// For a plugin that is enabled without a configuration, as K3s's hardening guide has it.
+    pub(super) fn fallback() -> EventRateLimitConfig {
+        let (qps, burst) = const { (NonZeroU32::new(100).unwrap(), NonZeroU32::new(1000).unwrap()) };
+        EventRateLimitConfig { limits: vec![Limit { scope: Scope::Namespace, qps, burst, cache_size: 0 }] }
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.limits.is_empty()
     }

@@ -48,9 +48,6 @@ pub enum AdmissionConfigError {
     /// Both flags name a plugin.
     #[error("{0} is in both enable-admission-plugins and disable-admission-plugins")]
     Overlap(String),
-    /// `EventRateLimit` is enabled without limits.
-    #[error("the admission plugin EventRateLimit needs its limits in admission-control-config-file")]
-    NoEventLimits,
     /// The file, or one that it names, cannot be read.
     #[error("admission-control-config-file: cannot read {}: {error}", path.display())]
     Read {
@@ -107,7 +104,7 @@ impl AdmissionConfig {
             config.configure(path)?;
         }
         if config.enabled.contains(&Plugin::EventRateLimit) && config.event_limits.is_empty() {
-            return Err(AdmissionConfigError::NoEventLimits);
+            config.event_limits = EventRateLimitConfig::fallback();
         }
         Ok(config)
     }

@@ -47,6 +47,12 @@ fn a_file_reads_the_same_however_it_was_saved() {
 }
 
 #[test]
+fn event_rate_limit_without_a_configuration_limits_each_namespace() {
+    let config = load(HARDENED.replace("  path: events.yaml\n", ""), EVENTS).unwrap();
+    assert!(config.contains("scope: Namespace, qps: 100, burst: 1000"), "{config}");
+}
+
+#[test]
 fn a_mistake_in_a_file_is_refused_by_name() {
     for (right, wrong, message) in [
         ("enforce:", "enforced:", "PodSecurity: defaults.enforced: unknown field `enforced`"),
@@ -64,7 +70,6 @@ fn a_mistake_in_a_file_is_refused_by_name() {
         ("enforce-version: \"latest\"", "enforce: privileged", "\"enforce\" already set"),
         ("- name: EventRateLimit", "---\n- name: EventRateLimit", "must hold one YAML document, not 2"),
         ("events.yaml", "absent.yaml", "absent.yaml: No such file"),
-        ("  path: events.yaml", "", "EventRateLimit needs its limits"),
         ("5000", "0", "events.yaml: limits[0].qps: invalid value: integer `0`"),
         ("Server", "Node", "limits[0].type: unknown variant `Node`"),
     ] {
