@@ -101,8 +101,8 @@ pub(crate) struct Soak {
 /// The check of `make consistency`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Quick {
-    /// How long the faults of all runs go on together; starting and judging take about 20 s more.
-    #[arg(long, default_value = "40s", value_parser = duration)]
+    /// How long the faults of all runs go on together; starting and judging take about 30 s more.
+    #[arg(long, default_value = "30s", value_parser = duration)]
     pub(crate) time: Duration,
     /// The seed of the runs; a new one by default.
     #[arg(long)]

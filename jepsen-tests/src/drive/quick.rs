@@ -58,11 +58,14 @@ pub(crate) fn quick(options: &Quick) -> Result<bool, Fault> {
         return Err(format!("{} has the results of another run: name another --out", out.display()).into());
     }
     std::fs::create_dir_all(&out)?;
+    // The shared folder of port locks may belong to another user, and each run has its own networks.
+    let scratch = tempfile::tempdir()?;
     let mut rows = Vec::new();
     for part in &PARTS {
         println!("==> {}", part.about);
         let folder = out.join(part.folder);
         let mut command = Command::new(std::env::current_exe()?);
+        command.env("TMPDIR", scratch.path());
         command.arg("run").args(part.arguments).arg(format!("--seed={seed}")).arg("--out").arg(&folder);
         command.arg(format!("--time={}s", options.time.as_secs().saturating_mul(part.share).div_ceil(100)));
         if let Some(binary) = &options.binary {

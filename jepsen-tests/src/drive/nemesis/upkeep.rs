@@ -45,6 +45,9 @@ pub(super) struct CompactBurst;
 impl Strike for CompactBurst {
     async fn begin(&mut self, scene: &mut Scene) -> Result<String, Fault> {
         let last = scene.shared.newest() - scene.rng.below(BEHIND) as i64;
+        if last <= scene.compacted {
+            return Ok("nothing yet".to_owned());
+        }
         Ok(format!("{} times, up to {last}", compact_in_a_burst(scene, last).await))
     }
 }
