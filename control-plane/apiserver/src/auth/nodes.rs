@@ -173,6 +173,7 @@ impl Nodes {
             "serviceaccounts" => any_pod(&|pod| pod.spec.service_account_name == name),
             "persistentvolumeclaims" => any_pod(&|pod| pod.claims().any(|claim| claim == name)),
             "resourceclaims" => any_pod(&|pod| pod.resource_claims().any(|claim| claim == name)),
+            "persistentvolumes" | "volumeattachments" | "resourceslices" if !namespace.is_empty() => false,
             "persistentvolumes" => {
                 let volume = self.volumes.known(name).and_then(|volume| read(&volume));
                 volume.is_some_and(|volume| self.is_claimed(node, &volume))

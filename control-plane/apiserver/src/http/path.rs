@@ -127,7 +127,9 @@ pub(super) fn parse(registry: &Registry, method: &Method, info: &RequestInfo) ->
     let verb = verb.ok_or_else(Error::method_not_allowed)?;
     let needs_namespace = resource.namespaced && verb.writes() && namespace.is_empty();
     if needs_namespace {
-        return Err(Error::method_not_allowed());
+        // Without a namespace there is a path only for lists.
+        let is_listed = resource.verbs.contains(&Verb::List.name());
+        return Err(if is_listed { Error::method_not_allowed() } else { Error::unknown_resource() });
     }
     if let Some(problem) = Names::Path.problem(name) {
         return Err(Error::bad_request(format!("Name parameter invalid: {name:?}: {problem}")));

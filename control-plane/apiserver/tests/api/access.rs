@@ -258,8 +258,8 @@ async fn a_node_sees_what_its_pods_use_and_writes_about_itself() {
         "{}",
         refused.body
     );
-    let label =
-        json!({ "metadata": { "name": "n1", "labels": { "node-restriction.kubernetes.io/a": "b" } } });
+    let mut label = registered.clone();
+    label["metadata"]["labels"] = json!({ "node-restriction.kubernetes.io/a": "b" });
     let refused = ask("PUT", &format!("{all}/n1"), label).await;
     assert!(refused.bad().2.ends_with("labels: node-restriction.kubernetes.io/a"), "{}", refused.body);
     let lease = |name: &str| json!({ "metadata": { "name": name } });

@@ -110,7 +110,6 @@ fn of(kind: &str) -> &'static [Default] {
         "FlowSchema" => &[("spec.matchingPrecedence", "1000")],
         "PriorityLevelConfiguration" => PRIORITY_LEVEL,
         "CustomResourceDefinition" => &[("spec!conversion.strategy", "\"None\"")],
-        "ClusterRoleBinding" | "RoleBinding" => &[("roleRef.apiGroup", "\"rbac.authorization.k8s.io\"")],
         _ => more::of(kind),
     }
 }
@@ -158,7 +157,7 @@ pub fn apply(kind: &str, object: &mut Value) {
             }
         }
         "Service" => complete_service(object),
-        "ClusterRoleBinding" | "RoleBinding" => complete_subjects(object),
+        "ClusterRoleBinding" | "RoleBinding" => complete_binding(object),
         "Namespace" => {
             let name = object["metadata"]["name"].clone();
             if name.is_string() {
@@ -278,12 +277,16 @@ fn complete_service(service: &mut Value) {
     }
 }
 
-fn complete_subjects(binding: &mut Value) {
-    for subject in binding.get_mut("subjects").and_then(Value::as_array_mut).into_iter().flatten() {
-        if subject["kind"] != "ServiceAccount" {
-            put(subject, "apiGroup", "rbac.authorization.k8s.io".into());
+fn complete_binding(binding: &mut Value) {
+    // A decoded roleRef has an empty apiGroup where the client gave none.
+    let default_group = |reference: &mut Value| {
+        if reference.is_object() && reference["apiGroup"].as_str().is_none_or(str::is_empty) {
+            reference["apiGroup"] = "rbac.authorization.k8s.io".into();
         }
-    }
+    };
+    binding.get_mut("roleRef").into_iter().for_each(default_group);
+    let subjects = binding.get_mut("subjects").and_then(Value::as_array_mut).into_iter().flatten();
+    subjects.filter(|subject| subject["kind"] != "ServiceAccount").for_each(default_group);
 }
 
 /// Leaves out numbers that say nothing where they are 0, though they are always written.

@@ -1,6 +1,6 @@
 //! Validation of roles and bindings. Upstream: pkg/apis/rbac/validation.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::Names;
 use crate::auth::Rule;
@@ -24,6 +24,8 @@ pub(super) fn validate(new: &Value, old: Option<&Value>) -> Vec<Cause> {
         aggregation_rule(rule, &mut causes);
     }
     match changed("roleRef") {
+        // Earlier releases stored an empty apiGroup, which an update defaults.
+        Some(role) if old.is_some_and(|old| *role == with_group(&old["roleRef"])) => {}
         Some(role) if old.is_some() => causes.push(Cause::invalid("roleRef", role, "cannot change roleRef")),
         Some(role) => role_ref(role, namespaced, &mut causes),
         None => {}
@@ -32,6 +34,10 @@ pub(super) fn validate(new: &Value, old: Option<&Value>) -> Vec<Cause> {
         subject(one, namespaced, &format!("subjects[{index}]"), &mut causes);
     }
     causes
+}
+
+fn with_group(role: &Value) -> Value {
+    json!({ "apiGroup": GROUP, "kind": role["kind"], "name": role["name"] })
 }
 
 fn policy_rule(value: &Value, namespaced: bool, field: &str, causes: &mut Vec<Cause>) {
@@ -108,10 +114,27 @@ fn subject(subject: &Value, namespaced: bool, field: &str, causes: &mut Vec<Caus
             ""
         }
         _ => {
-            return causes.push(Cause::unsupported(field("kind"), kind, &["ServiceAccount", "User", "Group"]));
+            return causes.push(Cause::unsupported(
+                field("kind"),
+                kind,
+                &["ServiceAccount", "User", "Group"],
+            ));
         }
     };
     if group != expected_group {
         causes.push(Cause::unsupported(field("apiGroup"), group, &[expected_group]));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_binding_that_was_stored_without_an_api_group_can_be_updated() {
+        let binding = |group: &str, name: &str| json!({ "roleRef": { "apiGroup": group, "kind": "ClusterRole", "name": name } });
+        let stored = binding("", "view");
+        assert_eq!(validate(&binding(GROUP, "view"), Some(&stored)), []);
+        assert_eq!(validate(&binding(GROUP, "edit"), Some(&stored)).len(), 1);
     }
 }
