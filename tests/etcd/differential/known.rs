@@ -53,13 +53,12 @@ pub(crate) fn settle(sent: &Op, compacted: i64, expected: &mut Answer, found: &m
             *found = expected.clone();
         }
         // etcd 3.5 keeps these for the role root; since 3.7 Status is for any user, AuthStatus for anyone.
-        (Op::Status, Answer::Error(2, raw), Answer::Status(_)) if is_not_root(raw, "auth: ") => {
+        (Op::Status, Answer::Error(_, raw), Answer::Status(_)) if is_not_root(raw) => {
             *found = expected.clone();
         }
         (Op::Call(Call::AuthStatus(_)), Answer::Error(_, raw), Answer::Plain(status))
             if status.contains("enabled: true")
-                && (is_not_root(raw, "etcdserver: ")
-                    || refusal(raw, "etcdserver: ") == Some("user name is empty")) =>
+                && (is_not_root(raw) || refusal(raw, "etcdserver: ") == Some("user name is empty")) =>
         {
             *found = expected.clone();
         }
@@ -98,8 +97,8 @@ fn refusal<'a>(text: &'a str, prefix: &str) -> Option<&'a str> {
 }
 
 /// Whether an error refuses a user for not having the role root.
-fn is_not_root(text: &str, prefix: &str) -> bool {
-    matches!(refusal(text, prefix), Some("permission denied" | "user not found" | "user name not found"))
+fn is_not_root(text: &str) -> bool {
+    matches!(refusal(text, "etcdserver: "), Some("permission denied" | "user name not found"))
 }
 
 fn ties_in_txn(request: &TxnRequest, answer: &mut TxnResponse) {
