@@ -17,7 +17,8 @@ pub fn refuse_etcd_data_dir(data_dir: &Path) -> Result<()> {
     Err(Error::Other(format!(
         "{} is a data directory of etcd, whose files Skiff does not open. To move its data, run `etcdctl snapshot \
          save FILE` against that etcd, then `skiff etcd util snapshot restore FILE --data-dir NEW_DIR`; if it is \
-         stopped, give {} as FILE, with --skip-hash-check",
+         stopped, give {} as FILE, with --skip-hash-check. For `skiff server`, restore the saved FILE with \
+         --cluster-reset --cluster-reset-restore-path FILE",
         data_dir.display(),
         database.display(),
     )))
