@@ -129,6 +129,14 @@ impl Engine {
         target: &Target,
         body: &mut Value,
     ) -> Result<()> {
+        // Clients may leave out what the URL says; webhooks and policies rely on it.
+        let schema = target.schema()?;
+        *body = object::ordered(body.take(), &schema.gvk.api_version(), &schema.gvk.kind);
+        for (field, value) in [("name", &target.name), ("namespace", &target.namespace)] {
+            if object::text(&body["metadata"], field).is_empty() {
+                object::set(body, field, Some(value.as_str().into()))?;
+            }
+        }
         self.admit(writer, target, Operation::Create, Some(&mut *body), None).await?;
         self.admit_validating(writer, target, Operation::Create, Some(body), None).await
     }

@@ -55,9 +55,7 @@ impl ApiServer {
 
     /// Gives a pod to a node.
     pub(crate) async fn bind(&self, target: &Target, writer: &Writer, binding: &Value) -> Result<Value> {
-        let mut binding = object::ordered(binding.clone(), "v1", "Binding");
-        object::set(&mut binding, "name", Some(target.name.as_str().into()))?;
-        object::set(&mut binding, "namespace", Some(target.namespace.as_str().into()))?;
+        let mut binding = binding.clone();
         self.engine.admit_request(writer, target, &mut binding).await?;
         let node = object::text(&binding, "target.name").to_owned();
         let uid = object::text(&binding, "metadata.uid").to_owned();
