@@ -120,7 +120,10 @@ fn the_control_plane_is_hardened_by_its_config_file() {
         "limits": [{ "type": "Namespace", "qps": 1, "burst": 1 }],
     } });
     admission(&host, &[limits]);
-    host.start(&["--kube-apiserver-arg=tls-min-version=VersionTLS13"]);
+    fs::create_dir(host.dir.join("config.yaml.d")).expect("a folder");
+    let more = json!({ "kube-apiserver-arg+": ["tls-min-version=VersionTLS13"] });
+    write(&host, "config.yaml.d/tls.yaml", &more);
+    host.start(&[]);
     host.ready();
     assert!(!shakes_hands(&host, AES));
     let event = json!({
