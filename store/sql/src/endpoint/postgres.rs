@@ -168,7 +168,7 @@ impl PostgresEndpoint {
         match (name, value) {
             ("target_session_attrs", _) => self.target = PostgresTarget::parse(value)?,
             ("connect_timeout", _) => {
-                let seconds: i16 = value.parse().map_err(|_| parameter.refused("must be seconds"))?;
+                let seconds: i32 = value.parse().map_err(|_| parameter.refused("must be seconds"))?;
                 if seconds > 0 {
                     self.connect_timeout = Duration::from_secs(seconds.unsigned_abs().into());
                 }
