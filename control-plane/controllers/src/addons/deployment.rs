@@ -19,7 +19,7 @@ use crate::lister::Lister;
 use crate::work::{Tools, Work, exactly, uid};
 
 /// The longest file.
-const MAX_BYTES: u64 = 32 << 20;
+const MAX_BYTES: u64 = 64 << 20;
 
 /// A file that is to be brought to the cluster.
 pub(super) struct Deployment<'a> {
