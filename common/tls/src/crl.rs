@@ -28,7 +28,7 @@ impl Crls {
             lists.push(bytes.into());
         }
         if lists.iter().any(|list| CertificateRevocationList::from_der(list).is_err()) {
-            return Err(FileError::new(path, Cause::Missing("valid CRL")));
+            return Err(FileError::new(path, Cause::NotCrl));
         }
         self.0.extend(lists);
         Ok(())

@@ -31,6 +31,8 @@ pub(crate) enum Cause {
     /// Without the parser's own text, which may quote a line of a key.
     #[error("is not valid PEM")]
     Pem,
+    #[error("not a list of revoked certificates (CRL)")]
+    NotCrl,
     #[error("holds no {0}")]
     Missing(&'static str),
     #[error("the private key is encrypted, which is not supported: decrypt it with `openssl pkey`")]
