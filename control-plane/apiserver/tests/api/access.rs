@@ -284,6 +284,10 @@ async fn a_node_sees_what_its_pods_use_and_writes_about_itself() {
     let mut prying = shown.clone();
     prying["spec"]["imagePullSecrets"] = json!([{ "name": "other" }]);
     let refused = ask("POST", &format!("{core}/pods"), prying).await;
+    assert!(refused.bad().2.ends_with("a mirror pod may not reference secrets"), "{}", refused.body);
+    let mut prying = shown.clone();
+    prying["spec"]["volumes"] = json!([{ "name": "v", "configMap": { "name": "other" } }]);
+    let refused = ask("POST", &format!("{core}/pods"), prying).await;
     assert!(refused.bad().2.contains("can not create pods that reference"), "{}", refused.body);
     ask("POST", &format!("{core}/pods"), shown).await.good();
     assert_eq!(ask("DELETE", &format!("{core}/pods/foreign"), Value::Null).await.bad().0, 403);
