@@ -274,7 +274,7 @@ async fn a_node_sees_what_its_pods_use_and_writes_about_itself() {
     ask("POST", &tokens, json!({ "spec": { "boundObjectRef": bound } })).await.good();
 
     assert_eq!(ask("POST", &format!("{core}/pods"), pod("new", "n1")).await.bad().0, 403);
-    // A pod that it only shows must not open ConfigMaps to it.
+    // A pod that it only shows must not open secrets to it.
     let mut shown = pod("shown", "n1");
     shown["metadata"]["annotations"] = json!({ "kubernetes.io/config.mirror": "x" });
     shown["spec"]["volumes"] = json!([]);
@@ -282,7 +282,7 @@ async fn a_node_sees_what_its_pods_use_and_writes_about_itself() {
     shown["metadata"]["ownerReferences"] =
         json!([{ "apiVersion": "v1", "kind": "Node", "name": "n1", "uid": uid, "controller": true }]);
     let mut prying = shown.clone();
-    prying["spec"]["volumes"] = json!([{ "name": "v", "configMap": { "name": "other" } }]);
+    prying["spec"]["imagePullSecrets"] = json!([{ "name": "other" }]);
     let refused = ask("POST", &format!("{core}/pods"), prying).await;
     assert!(refused.bad().2.ends_with("a mirror pod may not reference secrets"), "{}", refused.body);
     let mut prying = shown.clone();
