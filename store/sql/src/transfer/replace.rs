@@ -227,7 +227,7 @@ async fn move_schemas(db: &dyn Database, old: &str) -> Result<String, DbError> {
 
 /// What the names of the old tables begin with, where they stay among the new ones; and that, for the user.
 fn old_prefix(ending: &str) -> (String, String) {
-    (format!("skiff_{ending}_"), format!("the tables skiff_{ending}_* of the same database"))
+    (format!("skiff_{ending}_"), format!("the same database, as skiff_{ending}_*"))
 }
 
 /// Renames the old tables and then the new ones, with their indexes and sequences, in one transaction.

@@ -65,6 +65,11 @@ async fn stage(base: &Base, value: &str) -> Replacement {
 }
 
 async fn restores(base: Base) {
+    swap(&base, "before").await;
+    let place = stage(&base, "by the administrator").await.finish("etcd-old-0").await.unwrap();
+    assert!(place.starts_with("the schema") || place.starts_with("the database"), "{place}");
+    assert_eq!(swap(&base, "after").await.as_deref(), Some("by the administrator"));
+
     let own = account(&base).await;
     swap(&own, "old").await;
     drop(stage(&own, "interrupted").await);
