@@ -103,7 +103,7 @@ const OWN: &[Flag] = &[
     on(Components, "kube-apiserver-arg", Strings, "", "A flag of the API server, as flag=value; may be given several times. Those of admission, authentication, encryption at rest, TLS and the audit log are honoured. Any other is refused where ignoring it would weaken safety, and else named in a warning."),
     on(Components, "kube-controller-manager-arg", Strings, "", "A flag of the controller manager, as flag=value; may be given several times. terminated-pod-gc-threshold is honoured; any other is refused or named in a warning."),
     on(Components, "kube-controller-arg", Strings, "", "The older name of --kube-controller-manager-arg."),
-    on(Components, "kube-scheduler-arg", Strings, "", "A flag of the scheduler, as flag=value; may be given several times. None is honoured: config is refused, any other is named in a warning."),
+    on(Components, "kube-scheduler-arg", Strings, "", "A flag of the scheduler, as flag=value; may be given several times. None is honoured; each is named in a warning."),
     on(Components, "disable-agent", Bool, "false", "Be no node: run neither containerd nor the kubelet, and register no Node."),
 
     no("rootless", Bool, "false", "running pods needs root; the control plane alone runs without it, and without this flag"),

@@ -9,11 +9,32 @@ const OWN_CA: &str =
 const OWN_KEYS: &str = "service account tokens are issued and verified with the cluster's own keys";
 const AUTHORIZERS: &str = "requests are authorized by the Node authorizer and RBAC";
 
-/// Whether a list such as `A=true,B=false` has a `false`.
+/// Feature gates that give users or pods more reach. Turning any other off is warned of.
+const GATES_OF_REACH: &[&str] = &[
+    "AllBeta",
+    "ConstrainedImpersonation",
+    "ImageVolume",
+    "MutatingAdmissionPolicy",
+    "NodeLogQuery",
+    "ProcMountType",
+    "ServiceAccountTokenNodeBinding",
+    "UserNamespacesSupport",
+];
+
+/// The names that a list such as `A=true,B=false` turns off.
+fn turned_off(list: &str) -> impl Iterator<Item = String> {
+    value::list(list).into_iter().filter_map(|item| {
+        let (name, on) = item.split_once('=')?;
+        (value::bool(on.trim()) == Ok(false)).then(|| name.trim().to_owned())
+    })
+}
+
 fn has_false(list: &str) -> bool {
-    let is_off =
-        |item: &String| item.split_once('=').is_some_and(|(_, on)| value::bool(on.trim()) == Ok(false));
-    value::list(list).iter().any(is_off)
+    turned_off(list).next().is_some()
+}
+
+fn closes_a_gate_of_reach(list: &str) -> bool {
+    turned_off(list).any(|gate| GATES_OF_REACH.contains(&gate.trim_start_matches("kube:")))
 }
 
 /// Whether `--controllers` leaves one out, other than those of a cloud provider, which Skiff does not have.
@@ -27,7 +48,7 @@ fn disables_a_controller(list: &str) -> bool {
 
 /// What all of them have.
 pub(super) const COMMON: &[(&str, Rule)] = &[
-    ("feature-gates", Switches(has_false)),
+    ("feature-gates", Switches(closes_a_gate_of_reach)),
     ("profiling contention-profiling", Stricter("false")),
     (
         "allow-metric-labels* disabled-metrics emulated-version help log-* logging-format min-compatibility-version \
@@ -130,21 +151,16 @@ pub(crate) static CONTROLLER_MANAGER: Component = Component {
         ("cluster-signing-* root-ca-file", Refused(OWN_CA)),
         ("service-account-private-key-file", Refused(OWN_KEYS)),
         ("legacy-service-account-token-clean-up-period", Refused("unused token Secrets are not deleted")),
-        (
-            "use-service-account-credentials",
-            Only("false", "the controllers run inside the server, not under RBAC"),
-        ),
+        // K3s sets it, and its hardening guide has; the controllers here hold no credentials.
+        ("use-service-account-credentials", Harmless),
         ("enable-garbage-collector", Only("true", "the garbage collector always runs")),
         ("controllers", Switches(disables_a_controller)),
         IN_PROCESS,
     ],
 };
 
-pub(crate) static SCHEDULER: Component = Component {
-    flags: &["kube-scheduler-arg"],
-    honoured: &[],
-    rules: &[("config", Refused("pods are placed by the default profile, without extenders")), IN_PROCESS],
-};
+pub(crate) static SCHEDULER: Component =
+    Component { flags: &["kube-scheduler-arg"], honoured: &[], rules: &[("config", Harmless), IN_PROCESS] };
 
 pub(super) static KUBELET: Component = Component {
     flags: &["kubelet-arg"],

@@ -36,14 +36,16 @@ fn what_would_weaken_safety_is_refused_unless_it_is_so_anyway() {
         (&APISERVER, "profiling=False", "silent"),
         (&APISERVER, "profiling=true", "warned"),
         (&APISERVER, "feature-gates=A=true", "warned"),
-        (&APISERVER, "feature-gates+=A=true,B=false", "refused"),
+        (&APISERVER, "feature-gates=WatchList=false", "warned"),
+        (&APISERVER, "feature-gates+=A=true,ProcMountType=false", "refused"),
+        (&CONTROLLER_MANAGER, "use-service-account-credentials=true", "warned"),
         (&APISERVER, "encrytion-provider-config=hunter2", "refused"),
         (&APISERVER, "insecure-bind-address=hunter2", "warned"),
         (&CONTROLLER_MANAGER, "bind-address=0.0.0.0", "warned"),
         (&CONTROLLER_MANAGER, "cluster-signing-kubelet-client-key-file=hunter2", "refused"),
         (&CONTROLLER_MANAGER, "controllers=*,tokencleaner,-service,-route", "warned"),
         (&CONTROLLER_MANAGER, "controllers=*,-csrapproving", "refused"),
-        (&SCHEDULER, "config=hunter2", "refused"),
+        (&SCHEDULER, "config=hunter2", "warned"),
         (&SCHEDULER, "profiling=false", "silent"),
     ] {
         assert_eq!(verdict(component, text), expected, "{text}");
