@@ -16,6 +16,8 @@ pub const DEPTH: usize = 120;
 pub const ENVELOPE_DEPTH: usize = 127;
 /// Values (objects, arrays and scalars) in an object, after aliases, patches and defaults.
 pub const VALUES: usize = 250_000;
+/// Values in a file with several documents.
+pub const FILE_VALUES: usize = 6 * VALUES;
 /// Bytes of a file with several documents.
 pub const FILE_BYTES: usize = 64 << 20;
 /// Causes, conflicts or unknown fields that one error names.
@@ -94,7 +96,7 @@ impl Meter {
 
     /// For what holds several objects (a file, a webhook's response), and for objects that are stored already.
     pub const fn envelope() -> Self {
-        Self::new(ENVELOPE_DEPTH, 6 * VALUES, FILE_BYTES)
+        Self::new(ENVELOPE_DEPTH, FILE_VALUES, FILE_BYTES)
     }
 
     /// Values counted so far.

@@ -6,10 +6,11 @@
 use crate::document::Node;
 use crate::limits::{self, LimitError, Meter};
 use serde_json::Number;
+use std::cell::Cell;
 use std::collections::HashMap;
 use std::str::Chars;
 use yaml_rust2::parser::{Event, Parser, Tag};
-use yaml_rust2::scanner::{Marker, ScanError, TScalarStyle};
+use yaml_rust2::scanner::{Marker, ScanError, Scanner, TScalarStyle};
 
 /// Why a text is not YAML.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -24,12 +25,12 @@ pub type Read = (Node, Option<String>);
 
 /// Reads the first document of a text.
 pub fn parse(text: &str) -> Result<Read, YamlError> {
-    Ok(Reader::new(text, limits::BYTES)?.document()?.unwrap_or((Node::Null, None)))
+    Ok(Reader::new(text, limits::BYTES, limits::VALUES)?.document()?.unwrap_or((Node::Null, None)))
 }
 
 /// Reads all documents of a text.
 pub fn parse_all(text: &str) -> Result<Vec<Read>, YamlError> {
-    let mut reader = Reader::new(text, limits::FILE_BYTES)?;
+    let mut reader = Reader::new(text, limits::FILE_BYTES, limits::FILE_VALUES)?;
     std::iter::from_fn(|| reader.document().transpose()).collect()
 }
 
@@ -44,9 +45,13 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    fn new(text: &'a str, max_bytes: usize) -> Result<Reader<'a>, YamlError> {
+    fn new(text: &'a str, max_bytes: usize, max_values: usize) -> Result<Reader<'a>, YamlError> {
         if text.len() > max_bytes {
             return Err(YamlError { line: 1, problem: LimitError::Bytes(max_bytes).to_string() });
+        }
+        // A key, a colon, the value and a comma.
+        if has_more_tokens(text, 4 * max_values) {
+            return Err(YamlError { line: 1, problem: LimitError::Values(max_values).to_string() });
         }
         Ok(Reader {
             parser: Parser::new_from_str(text.strip_prefix('\u{feff}').unwrap_or(text)),
@@ -187,6 +192,23 @@ impl<'a> Reader<'a> {
         }
         Ok(Node::Object(fields))
     }
+}
+
+/// The parser scans a whole flow collection, at about 100 bytes a token, before it yields its first value: too late
+/// for a meter. This stops at the limit.
+fn has_more_tokens(text: &str, max: usize) -> bool {
+    // Of two tokens in a row one at least is punctuation, or has a line break before it.
+    if 2 * text.bytes().filter(|byte| byte.is_ascii_punctuation() || byte.is_ascii_control()).count() < max {
+        return false;
+    }
+    let ended = Cell::new(false);
+    let end = std::iter::from_fn(|| {
+        ended.set(true);
+        None
+    });
+    let mut scanner = Scanner::new(text.strip_prefix('\u{feff}').unwrap_or(text).chars().chain(end));
+    // The parser reports syntax errors.
+    (0..max).all(|_| scanner.fetch_next_token().is_ok() && !ended.get())
 }
 
 /// The objects that `<<` merges.

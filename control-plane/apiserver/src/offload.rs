@@ -149,6 +149,18 @@ pub(crate) fn weight(text: &[u8]) -> usize {
     text.iter().map(weight).fold(0, usize::saturating_add)
 }
 
+/// The [`weight`] of a body, which is weighed on its worker: other tasks get their turn in between.
+pub(crate) async fn body_weight(body: &[u8]) -> usize {
+    let mut sum = 0_usize;
+    for (index, piece) in body.chunks(32 << 10).enumerate() {
+        if index > 0 {
+            tokio::task::yield_now().await;
+        }
+        sum = sum.saturating_add(weight(piece));
+    }
+    sum
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::mpsc;

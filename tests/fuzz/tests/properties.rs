@@ -107,6 +107,16 @@ fn json_and_yaml_end_at_the_same_limits() {
 }
 
 #[test]
+fn a_flow_collection_is_not_scanned_far_beyond_the_limit() {
+    let text = format!("[{}0]", "0,".repeat(1_500_000));
+    let peak =
+        allocation_counter::measure(|| assert!(skiff_apimachinery::yaml::parse(&text).is_err())).bytes_max;
+    assert!(peak < 200 << 20, "{} MiB", peak >> 20);
+    // Punctuation in a string is no token.
+    assert!(skiff_apimachinery::yaml::parse(&format!("{text:?}")).is_ok());
+}
+
+#[test]
 fn aliases_count_as_what_they_stand_for() {
     let accepts = |text: String| YAML.check(text.as_bytes());
     let long = |aliases| format!("a: &a {}\nb: [{}1]", "x".repeat(100_000), "*a,".repeat(aliases));

@@ -18,6 +18,8 @@ use bytes::Bytes;
 use chrono::{DateTime, SecondsFormat, Utc};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
+use skiff_apimachinery::json;
+use skiff_apimachinery::limits::Meter;
 use skiff_schema::{Schemas, protobuf};
 
 use self::policy::{Level, Policy, Stage, Wanted};
@@ -160,19 +162,23 @@ impl Trail {
 
     /// Takes what was sent.
     pub(crate) fn request(&mut self, body: &Bytes) {
-        self.object("requestObject", body);
+        let object = match body.starts_with(PROTOBUF) {
+            true => protobuf::decode(body, Schemas::builtin(), None).ok(),
+            false => json::parse(body, &Meter::object()).ok(),
+        };
+        self.object("requestObject", object);
     }
 
     /// Takes what is answered.
     pub(crate) fn response(&mut self, body: &Bytes) {
-        self.object("responseObject", body);
-    }
-
-    fn object(&mut self, field: &str, body: &Bytes) {
         let object = match body.starts_with(PROTOBUF) {
-            true => protobuf::decode(body, Schemas::builtin(), None).ok(),
+            true => protobuf::decode_stored(body, Schemas::builtin()).ok(),
             false => serde_json::from_slice::<Value>(body).ok(),
         };
+        self.object("responseObject", object);
+    }
+
+    fn object(&mut self, field: &str, object: Option<Value>) {
         let Some(mut object) = object else { return };
         if self.wanted.omit_managed_fields {
             let items = object.get_mut("items").and_then(Value::as_array_mut);

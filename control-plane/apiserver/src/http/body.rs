@@ -79,7 +79,7 @@ pub(crate) async fn read(mut body: Body) -> Result<Bytes> {
 }
 
 /// The memory that working on a body takes, about.
-pub(super) fn weight(content: &str, body: &[u8]) -> usize {
+pub(super) async fn weight(content: &str, body: &[u8]) -> usize {
     // An alias begins a token; a wildcard in RBAC or a schedule stands in quotes.
     let is_alias =
         |pair: &[u8]| pair[1] == b'*' && !b"\"'".contains(&pair[0]) && !pair[0].is_ascii_alphanumeric();
@@ -87,7 +87,7 @@ pub(super) fn weight(content: &str, body: &[u8]) -> usize {
     // The name of an operation may be written with escapes.
     let is_copy = |word: &[u8]| word == b"copy" || word == b"\\u00";
     let copies = content == super::objects::JSON_PATCH && body.windows(4).any(is_copy);
-    offload::weight(body).max(if has_aliases || copies { offload::EXPANDS } else { 0 })
+    offload::body_weight(body).await.max(if has_aliases || copies { offload::EXPANDS } else { 0 })
 }
 
 /// An answer that was made here, to its end.

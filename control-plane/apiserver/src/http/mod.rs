@@ -272,9 +272,10 @@ async fn handle(State(server): State<Arc<ApiServer>>, request: Request) -> Respo
 async fn noted(body: Body, trail: &mut Option<Trail>) -> Result<Body> {
     let Some(trail) = trail.as_mut().filter(|trail| trail.wants_request()) else { return Ok(body) };
     let sent = read(body).await?;
-    if offload::is_heavy(offload::weight(&sent)) {
+    let weight = offload::body_weight(&sent).await;
+    if offload::is_heavy(weight) {
         // The event keeps a parsed copy. A request reserves once, and what else it needs is not known yet.
-        offload::reserve(offload::weight(&sent).max(offload::EXPANDS)).await?;
+        offload::reserve(weight.max(offload::EXPANDS)).await?;
     }
     trail.request(&sent);
     Ok(sent.into())

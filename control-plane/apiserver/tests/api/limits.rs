@@ -18,6 +18,7 @@ use crate::client::{Server, text};
 
 const ADMIN: &str = "x-test-certificate: admin";
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
+const PODS: &str = "/api/v1/namespaces/default/pods";
 const TEMPLATES: &str = "/api/v1/namespaces/default/podtemplates";
 
 async fn store(server: &Server, key: &str, value: impl Into<Bytes>) {
@@ -74,12 +75,16 @@ async fn the_deepest_object_reads_back_and_no_patch_makes_a_deeper_one() {
 #[tokio::test]
 async fn an_error_is_short_however_much_is_wrong() {
     let server = Server::start().await;
-    let template = |containers: Vec<Value>| json!({ "metadata": { "name": "t" }, "template": { "spec": { "containers": containers } } });
-    let refused = server.post(TEMPLATES, template(vec![json!({ "name": "X".repeat(2000) }); 1000])).await;
+    server
+        .post("/api/v1/namespaces/default/serviceaccounts", json!({ "metadata": { "name": "default" } }))
+        .await;
+    let pod =
+        |containers: Vec<Value>| json!({ "metadata": { "name": "t" }, "spec": { "containers": containers } });
+    let refused = server.post(PODS, pod(vec![json!({ "name": "X".repeat(2000) }); 1000])).await;
     assert_eq!(refused.bad().0, 422);
     assert_eq!(refused.body["details"]["causes"].as_array().unwrap().len(), limits::CAUSES);
     assert!(refused.bad().2.len() <= limits::MESSAGE_BYTES);
-    let refused = server.post(TEMPLATES, template(vec![json!({}); 200_000])).await;
+    let refused = server.post(PODS, pod(vec![json!({}); 200_000])).await;
     assert!(refused.bad().2.ends_with("exceeded the limit of 250000 values"), "{refused:?}");
 }
 

@@ -10,7 +10,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Map, Value};
 use skiff_apimachinery::json;
-use skiff_apimachinery::limits::{self, LimitError, Meter};
+use skiff_apimachinery::limits::{self, Meter};
 
 /// What was read of a field until now.
 type Slot = Option<Value>;
@@ -27,7 +27,7 @@ pub(super) struct Messages<'a> {
 impl Messages<'_> {
     fn deeper(self) -> Result<Self, ProtobufError> {
         if self.depth == limits::DEPTH {
-            return Err(LimitError::Depth(limits::DEPTH).into());
+            return Err(malformed("messages nest too deeply"));
         }
         Ok(Self { depth: self.depth + 1, ..self })
     }
