@@ -10,6 +10,7 @@
 mod body;
 mod connect;
 mod discovery;
+mod drain;
 mod encode;
 mod health;
 mod metrics;
@@ -111,6 +112,7 @@ impl ApiServer {
 
     async fn respond(&self, request: Request) -> Response {
         let (parts, body) = request.into_parts();
+        let body = drain::on_drop(&parts.headers, body);
         let wanted = Answer::wanted(&parts.headers).unwrap_or(Answer::PLAIN);
         let mut seen = Seen { asks: Asks::path(&parts.method), trail: None, flow: None };
         let began = Instant::now();
