@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::{self, Either};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -149,16 +150,24 @@ pub(crate) fn weight(text: &[u8]) -> usize {
     text.iter().map(weight).fold(0, usize::saturating_add)
 }
 
-/// The [`weight`] of a body, which is weighed on its worker: other tasks get their turn in between.
-pub(crate) async fn body_weight(body: &[u8]) -> usize {
-    let mut sum = 0_usize;
-    for (index, piece) in body.chunks(32 << 10).enumerate() {
-        if index > 0 {
-            tokio::task::yield_now().await;
-        }
-        sum = sum.saturating_add(weight(piece));
+/// Estimates the memory for a text. A long one is not even scanned on a worker.
+///
+/// # Errors
+/// 500: the runtime is shutting down.
+pub(crate) async fn weigh(
+    text: &Bytes,
+    estimate: impl FnOnce(&[u8]) -> usize + Send + 'static,
+) -> Result<usize> {
+    static SCANS: Semaphore = Semaphore::const_new(2);
+    if !is_heavy(text.len().saturating_mul(PER_BYTE)) {
+        return Ok(estimate(text));
     }
-    sum
+    let (turn, text) = (SCANS.acquire().await.map_err(Error::internal)?, text.clone());
+    let scan = tokio::task::spawn_blocking(move || {
+        let _turn = turn;
+        estimate(&text)
+    });
+    scan.await.map_err(Error::internal)
 }
 
 #[cfg(test)]

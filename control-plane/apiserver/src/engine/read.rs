@@ -125,7 +125,7 @@ impl Engine {
     /// The memory that changing an object takes, about.
     pub(crate) async fn weight(&self, target: &Target) -> Result<usize> {
         let pair = self.storage.get(place(&target.resource)?, &target.key(), true).await?;
-        Ok(offload::body_weight(&pair.unwrap_or_default().value).await)
+        offload::weigh(&pair.unwrap_or_default().value, offload::weight).await
     }
 
     /// Lists objects, without those that cannot be read.

@@ -79,15 +79,20 @@ pub(crate) async fn read(mut body: Body) -> Result<Bytes> {
 }
 
 /// The memory that working on a body takes, about.
-pub(super) async fn weight(content: &str, body: &[u8]) -> usize {
+pub(super) async fn weight(content: &str, body: &Bytes) -> Result<usize> {
+    let (is_yaml, is_json_patch) = (content.ends_with("yaml"), content == super::objects::JSON_PATCH);
+    offload::weigh(body, move |body| estimate(body, is_yaml, is_json_patch)).await
+}
+
+fn estimate(body: &[u8], is_yaml: bool, is_json_patch: bool) -> usize {
     // An alias begins a token; a wildcard in RBAC or a schedule stands in quotes.
     let is_alias =
         |pair: &[u8]| pair[1] == b'*' && !b"\"'".contains(&pair[0]) && !pair[0].is_ascii_alphanumeric();
-    let has_aliases = content.ends_with("yaml") && body.contains(&b'&') && body.windows(2).any(is_alias);
+    let has_aliases = is_yaml && body.contains(&b'&') && body.windows(2).any(is_alias);
     // The name of an operation may be written with escapes.
     let is_copy = |word: &[u8]| word == b"copy" || word == b"\\u00";
-    let copies = content == super::objects::JSON_PATCH && body.windows(4).any(is_copy);
-    offload::body_weight(body).await.max(if has_aliases || copies { offload::EXPANDS } else { 0 })
+    let copies = is_json_patch && body.windows(4).any(is_copy);
+    offload::weight(body).max(if has_aliases || copies { offload::EXPANDS } else { 0 })
 }
 
 /// An answer that was made here, to its end.

@@ -274,7 +274,7 @@ async fn handle(State(server): State<Arc<ApiServer>>, request: Request) -> Respo
 async fn noted(body: Body, trail: &mut Option<Trail>) -> Result<Body> {
     let Some(trail) = trail.as_mut().filter(|trail| trail.wants_request()) else { return Ok(body) };
     let sent = read(body).await?;
-    let weight = offload::body_weight(&sent).await;
+    let weight = offload::weigh(&sent, offload::weight).await?;
     if offload::is_heavy(weight) {
         // The event keeps a parsed copy. A request reserves once, and what else it needs is not known yet.
         offload::reserve(weight.max(offload::EXPANDS)).await?;

@@ -111,7 +111,7 @@ impl ApiServer {
         let (target, writer) = (&encoder.target, &asked.writer);
         let content = negotiate::content_type(&asked.parts.headers).to_owned();
         let text = body::read(asked.body).await?;
-        offload::reserve(body::weight(&content, &text).await).await?;
+        offload::reserve(body::weight(&content, &text).await?).await?;
         let object = body::decode(writer, &content, &text, &*target.schema()?)?;
         check_namespace(&target.namespace, &object)?;
         if target.part.is_some() || target.resource.storage.is_none() {
@@ -129,7 +129,7 @@ impl ApiServer {
         let (target, writer) = (&encoder.target, &asked.writer);
         let content = negotiate::content_type(&asked.parts.headers).to_owned();
         let text = body::read(asked.body).await?;
-        let weight = body::weight(&content, &text).await;
+        let weight = body::weight(&content, &text).await?;
         if offload::is_heavy(weight) {
             // A request reserves once, so the object that is changed counts now.
             offload::reserve(weight.saturating_add(self.engine.weight(target).await?)).await?;
@@ -145,7 +145,7 @@ impl ApiServer {
     async fn delete(&self, encoder: &Encoder, verb: Verb, mut asked: Asked) -> Result<Response> {
         let content = negotiate::content_type(&asked.parts.headers).to_owned();
         let text = body::read(std::mem::take(&mut asked.body)).await?;
-        offload::reserve(body::weight(&content, &text).await).await?;
+        offload::reserve(body::weight(&content, &text).await?).await?;
         let options = options(&mut asked, &content, &text)?;
         let (target, writer) = (&encoder.target, &asked.writer);
         if verb == Verb::DeleteCollection {
