@@ -1,5 +1,6 @@
 //! The node as a [`Cluster`].
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -7,9 +8,10 @@ use skiff_store::api::Cluster;
 use skiff_store::error::{ApiError, Error, NodeError, Result};
 use skiff_store::pb::etcdserverpb as pb;
 use skiff_store::pb::skiff::v1::{Command, command::Op};
+use tokio::time::Instant;
 
 use super::core::Core;
-use super::{Node, membership, version, wire};
+use super::{Node, health, membership, version, wire};
 use crate::pb::skiff::raft::v1::{
     MemberChange, MemberChangeReply, member_change, reply::Answer, request::Ask,
 };
@@ -60,6 +62,17 @@ impl Cluster for Node {
         }
         if target == core.member_id {
             return Ok(());
+        }
+        // A transfer stops writes until it is over, so none is begun toward a member that is down.
+        let deadline = Instant::now() + core.config.request_timeout();
+        while !health::is_connected(core, target) {
+            if !core.is_leader() {
+                return Err(NodeError::NotLeader.into());
+            }
+            if Instant::now() >= deadline {
+                return Err(NodeError::Timeout.into());
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
         }
         transfer(core, target, core.config.request_timeout()).await
     }
@@ -151,11 +164,24 @@ async fn ask_leader(core: &Core, leader: u64, request: MemberChange) -> Result<M
 }
 
 /// Hands leadership to `target` and waits until it leads.
-pub(crate) async fn transfer(core: &Core, target: u64, timeout: Duration) -> Result<()> {
-    let mut leader = core.watch_leader();
+pub(crate) async fn transfer(core: &Arc<Core>, target: u64, timeout: Duration) -> Result<()> {
+    let (mut leader, term) = (core.watch_leader(), core.term());
     core.raft().trigger().transfer_leader(target).await.map_err(|_| NodeError::Stopped)?;
+    core.spawn(redirect(core.clone(), target, term));
     match tokio::time::timeout(timeout, leader.wait_for(|id| *id == target)).await {
         Ok(_) => Ok(()),
         Err(_) => Err(core.timeout_error().into()),
+    }
+}
+
+/// etcd abandons a transfer after an election timeout. openraft cannot, and would refuse writes and votes for longer:
+/// so one that has not ended by then goes to another voter.
+async fn redirect(core: Arc<Core>, target: u64, term: u64) {
+    tokio::time::sleep(core.config.election_timeout).await;
+    let is_other = |id: &u64| ![target, core.member_id].contains(id) && health::is_connected(&core, *id);
+    let other =
+        core.membership().voter_ids().filter(is_other).max_by_key(|id| membership::matched(&core, *id));
+    if let Some(other) = other.filter(|_| core.term() == term) {
+        let _ = core.raft().trigger().transfer_leader(other).await;
     }
 }

@@ -59,6 +59,8 @@ pub(crate) struct Core {
     pub(crate) counted: AtomicBool,
     pub(crate) contact: Contact,
     pub(crate) health: Health,
+    /// This member started without entries and has not caught up with a leader since.
+    pub(crate) may_lack_log: AtomicBool,
     /// This member's attributes are in the state.
     pub(crate) published: watch::Sender<bool>,
     /// Serializes membership changes proposed here.

@@ -8,6 +8,7 @@
 //! etcd's ticks, the timer stands still while the process is paused or a vote is being synced.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::ServerState;
@@ -156,11 +157,11 @@ pub(super) async fn refusal(
     Ok(None)
 }
 
-/// Whether this member has no entries although the candidate knows it as started: its data directory was wiped, and
-/// its vote could elect a leader that lacks acknowledged writes. An initial member that starts late has its vote.
+/// Whether this member started without entries although the candidate knows it as started: its data directory was wiped, and
+/// its vote could elect a leader that lacks acknowledged writes. One that starts for the first time publishes its
+/// name only after it has caught up, and so has its vote.
 async fn has_lost_its_log(core: &Core, request: &VoteRequest<TypeConfig>) -> bool {
-    let own = core.raft().metrics().borrow_watched().last_log_index;
-    if own.unwrap_or(0) > 0 || request.last_log_id.is_none_or(|last| last.index == 0) {
+    if !core.may_lack_log.load(Ordering::Acquire) || request.last_log_id.is_none_or(|last| last.index == 0) {
         return false;
     }
     let ask = Ask::ClusterInfo(ClusterInfo { linearizable: false });
@@ -171,7 +172,7 @@ async fn has_lost_its_log(core: &Core, request: &VoteRequest<TypeConfig>) -> boo
     let started = info.members.iter().any(|member| member.id == core.member_id && !member.name.is_empty());
     if started {
         tracing::error!(
-            "this member has run before, but its log is empty; it does not vote until a leader has sent it the log"
+            "this member has run before, but its log was lost; it does not vote until it has caught up with a leader"
         );
     }
     started

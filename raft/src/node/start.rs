@@ -167,6 +167,7 @@ impl Node {
             peers,
             contact: Contact::new(parts.clock.clone(), config.rpc_timeout()),
             health: Default::default(),
+            may_lack_log: AtomicBool::new(replayed == 0 && applied.is_none_or(|at| at.index == 0)),
             clock: parts.clock,
             proposer,
             reads,

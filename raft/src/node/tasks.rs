@@ -211,6 +211,14 @@ pub(crate) async fn ask_if_removed(core: Arc<Core>) {
 
 /// Publishes this member's name and client URLs, and waits for the cluster version.
 pub(crate) async fn publish(core: Arc<Core>) {
+    // A name beside an empty log has to mean that the log was lost.
+    while core.may_lack_log.load(Ordering::Acquire) {
+        let _ = core.watch_leader().wait_for(|leader| *leader != 0).await;
+        match core.reads.barrier(&core).await {
+            Ok(_) => core.may_lack_log.store(false, Ordering::Release),
+            Err(_) => tokio::time::sleep(PUBLISH_PAUSE).await,
+        }
+    }
     publish_attributes(&core).await;
     while core.shared.mvcc.cluster_version().is_empty() {
         tokio::time::sleep(OBSERVE_TICK).await;

@@ -45,3 +45,18 @@ fn a_leader_that_cannot_be_reached_is_not_taken_for_gone() {
         assert!((TIMER..LATEST).contains(&unreachable), "seed {seed}: {unreachable} ms");
     }
 }
+
+#[test]
+fn a_transfer_to_a_member_that_just_fell_silent_goes_to_the_other_one() {
+    let schedule = Schedule { machines: 3, first: 3, events: Vec::new() };
+    let mut world = World::new(0, &schedule, None, Trace::default());
+    let leads = |world: &World, at: usize| world.machines[at].node().is_some_and(|node| node.leads());
+    until(&mut world, "peace", |world| world.now >= 3_000 && world.agrees()).unwrap();
+    let (old, at) = ((0..3).find(|at| leads(&world, *at)).unwrap(), world.now);
+    let (silent, other) = ((old + 1) % 3, (old + 2) % 3);
+    for fault in [Fault::Pause(silent, Pause::Process), Fault::Transfer(silent)] {
+        world.strike(&Event { at, span: 10_000, fault });
+    }
+    until(&mut world, "another leader", |world| leads(world, other)).unwrap();
+    assert!(world.now - at < 1000 + FAST, "{} ms", world.now - at);
+}
