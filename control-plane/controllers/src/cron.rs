@@ -43,7 +43,9 @@ impl Schedule {
             "" => Tz::UTC,
             name => name.parse().map_err(|_| format!("unknown time zone {name}"))?,
         };
-        let parser = CronParser::builder().seconds(Seconds::Disallowed).year(Year::Disallowed).build();
+        let parser = CronParser::builder().seconds(Seconds::Disallowed).year(Year::Disallowed);
+        // robfig/cron, which upstream uses, takes `0/15`.
+        let parser = parser.sloppy_ranges(true).build();
         let text = if text.eq_ignore_ascii_case("@midnight") { "@daily" } else { text };
         let cron = parser.parse(text).map_err(|problem| problem.to_string())?;
         Ok(Schedule { cron, zone })
@@ -255,6 +257,11 @@ mod tests {
 
     fn schedule(text: &str, zone: &str) -> Result<Schedule, String> {
         Schedule::read(&json!({ "spec": { "schedule": text, "timeZone": zone } }))
+    }
+
+    #[test]
+    fn a_step_may_follow_a_single_number() {
+        assert_eq!(schedule("5/15 * * * *", "").unwrap().after(6 * 60), Some(20 * 60));
     }
 
     #[test]

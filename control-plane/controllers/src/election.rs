@@ -21,8 +21,8 @@ use crate::lister::Lister;
 const DURATION: Duration = Duration::from_secs(15);
 /// Its holder stops when it could not renew it for so long: before others begin.
 const DEADLINE: Duration = Duration::from_secs(10);
-/// Pause between two renewals.
-const RENEW: Duration = Duration::from_secs(5);
+/// Pause between two renewals: upstream's, which leaves most of the deadline for a failover of the store.
+const RENEW: Duration = Duration::from_secs(2);
 /// Pause after a fault.
 const PAUSE: Duration = Duration::from_secs(1);
 const NAMESPACE: &str = "kube-system";
