@@ -3,7 +3,7 @@ use crate::cli::Request;
 use crate::cli::server::SERVER;
 
 fn settings(argument: &str) -> Settings {
-    match Settings::parse_layers(&SERVER, [argument.to_owned()].into_iter(), []) {
+    match Settings::parse_layers(&SERVER, [argument.to_owned()], []) {
         Ok(Request::Run(settings)) => settings,
         _ => panic!("{argument}"),
     }

@@ -106,10 +106,12 @@ impl Supervisor {
     }
 }
 
-/// Frees a name, unless it was taken after this revision: a server may learn of a deletion late.
-async fn forget_before(records: &Records, node: &str, revision: i64) -> Result<(), Error> {
+/// Frees a name, unless it was taken after this revision: a server may learn of a deletion late. A server's own name
+/// stays taken, or an agent could have a certificate made for it.
+pub(super) async fn forget_before(records: &Records, node: &str, revision: i64) -> Result<(), Error> {
     let key = format!("{PREFIX}{node}");
     if let Some(record) = records.get(&key).await?.filter(|record| record.revision < revision)
+        && !serde_json::from_slice::<Stored>(&record.value).is_ok_and(|stored| stored.server)
         && records.change(&[Change::DeleteAt(key, record.revision)]).await?
     {
         tracing::info!(node, "the name of a deleted Node is free again");

@@ -89,6 +89,11 @@ async fn a_server_takes_the_name_of_its_node_from_its_former_self_but_not_from_a
     assert!(joins("a1", "of an agent").await);
     supervisor.reserve_node_name("a1", "new".to_owned()).await.unwrap();
     assert!(joins("a1", "of an agent").await && !joins("a1", "new").await);
+
+    for node in ["s1", "a1"] {
+        node_password::forget_before(&supervisor.records, node, i64::MAX).await.unwrap();
+    }
+    assert!(joins("a1", "another").await && !joins("s1", "another").await, "after their Nodes are deleted");
 }
 
 #[tokio::test]

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use skiff_store::pb::mvccpb::{Event, KeyValue};
 use skiff_store::watch::{WatchItem, WatchSpec};
+use tokio::sync::watch;
 
 use super::{Cache, Change};
 use crate::error::{Error, Result};
@@ -22,8 +23,9 @@ const LARGE: usize = 64 << 10;
 /// Runs for as long as the cache is used.
 pub(super) async fn run(cache: Arc<Cache>) {
     loop {
+        let keys = cache.storage.watch_keys();
         let ended = match fill(&cache).await {
-            Ok(revision) => follow(&cache, revision).await,
+            Ok(revision) => follow(&cache, revision, keys).await,
             Err(error) => Err(error),
         };
         if let Err(error) = ended {
@@ -95,12 +97,19 @@ pub(super) fn spec(cache: &Cache, after: i64, prev_kv: bool) -> WatchSpec {
     }
 }
 
-/// Ends where the store has forgotten what comes next: then it is listed anew.
-async fn follow(cache: &Cache, revision: i64) -> Result<()> {
+/// Ends where the store has forgotten what comes next, or where new keys may open what is unreadable: then it is
+/// listed again.
+async fn follow(cache: &Cache, revision: i64, mut keys: watch::Receiver<()>) -> Result<()> {
     let mut watcher = cache.storage.watch(spec(cache, revision, false));
     loop {
         let item = tokio::select! {
             item = watcher.next() => item,
+            Ok(()) = keys.changed() => {
+                if cache.state.lock().unreadable.is_empty() {
+                    continue;
+                }
+                return Ok(());
+            }
             () = cache.asked.notified() => {
                 if let Some(revision) = watcher.progress() {
                     advance(cache, Vec::new(), revision);

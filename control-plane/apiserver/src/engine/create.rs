@@ -119,7 +119,8 @@ impl Engine {
 
     /// Runs the admission chain for a CONNECT request.
     pub(crate) async fn admit_connect(&self, attempt: ConnectAttempt<'_>) -> Result<()> {
-        self.admission.admit_connect(self, attempt).await
+        self.admission.admit_connect(self, attempt).await?;
+        self.check_connect_policies_readable()
     }
 
     /// Both phases of admission for a body that is acted on and not stored: a Binding, an Eviction, a TokenRequest.

@@ -11,7 +11,7 @@ use crate::admission::Operation;
 use crate::auth::User;
 use crate::error::{Error, Result};
 use crate::object;
-use crate::resource::Part;
+use crate::resource::{Part, Resource};
 use crate::storage::{Outcome, Stored};
 
 const ADMISSION_GROUP: &str = "admissionregistration.k8s.io";
@@ -81,11 +81,22 @@ impl Engine {
         let is_status = target.part.as_ref().is_some_and(|part| part.part == Part::Status);
         let may_use_more = resource.namespaced && operation != Operation::Delete && !is_status;
         let folder = format!("{}/", target.namespace);
-        let policy = self.caches.find_unreadable(|policy, key| match policy.builtin() {
+        self.refuse_unreadable(|policy, key| match policy.builtin() {
             "ResourceQuota" | "LimitRange" => may_use_more && key.starts_with(&folder),
             _ => policy.group == ADMISSION_GROUP,
-        });
-        policy.map_or(Ok(()), |(policy, key)| {
+        })
+    }
+
+    /// The same for a CONNECT request, which webhooks and admission policies may forbid.
+    pub(super) fn check_connect_policies_readable(&self) -> Result<()> {
+        if !self.caches.has_unreadable() {
+            return Ok(());
+        }
+        self.refuse_unreadable(|policy, _| policy.group == ADMISSION_GROUP)
+    }
+
+    fn refuse_unreadable(&self, applies: impl Fn(&Resource, &str) -> bool) -> Result<()> {
+        self.caches.find_unreadable(applies).map_or(Ok(()), |(policy, key)| {
             Err(Error::internal(format!(
                 "{policy} {key:?} cannot be read and may apply to this request; delete it"
             )))

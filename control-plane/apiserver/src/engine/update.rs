@@ -1,5 +1,7 @@
 //! Changes of objects that are there.
 
+use std::collections::HashSet;
+
 use serde_json::Value;
 use skiff_store::pb::mvccpb::KeyValue;
 
@@ -177,7 +179,17 @@ impl Engine {
         // The schema of what users define holds for all of it, whichever part is written; and what cannot be
         // converted cannot be kept.
         if target.part.is_none() || resource.custom.is_some() || resource.strategy.conversion.is_some() {
-            causes.extend(resource.check(new, Some(live)));
+            let mut found = resource.check(new, Some(live));
+            // What an earlier release accepted stays writable in its other fields, and so can lose its finalizers.
+            if !found.is_empty() && resource.custom.is_none() {
+                let stored: HashSet<_> = resource
+                    .check(live, Some(live))
+                    .into_iter()
+                    .map(|old| (old.field, old.message))
+                    .collect();
+                found.retain(|cause| !stored.contains(&(cause.field.clone(), cause.message.clone())));
+            }
+            causes.extend(found);
         }
         if let Some(part) = &target.part {
             causes.extend(resource.check_below(part.part, new, live));

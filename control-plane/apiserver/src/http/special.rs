@@ -153,7 +153,14 @@ impl ApiServer {
             self.registry.get("policy", "v1", "poddisruptionbudgets").ok_or_else(Error::unknown_resource)?;
         let query = ListQuery::newest(Selector::new(budgets, &target.namespace, "", "")?);
         let mut names = Vec::new();
-        for budget in self.engine.list(budgets, &query).await?.objects {
+        let mut unreadable = Vec::new();
+        let listed = self.engine.list_noting(budgets, &query, &mut unreadable).await?;
+        if let Some(key) = unreadable.first() {
+            let why =
+                format!("PodDisruptionBudget {key:?} cannot be read and may protect this pod; delete it");
+            return Err(Error::internal(why));
+        }
+        for budget in listed.objects {
             let value = budget.value()?;
             let selector = LabelSelector::from_object(value["spec"].get("selector").unwrap_or(&Value::Null))?;
             if selector.matches(|key| pod.label(key)) {

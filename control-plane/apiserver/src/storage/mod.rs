@@ -49,13 +49,14 @@ pub enum Outcome {
 pub struct Storage {
     store: Arc<dyn Store>,
     encryption: Arc<RwLock<sealing::Encryption>>,
+    key_changes: tokio::sync::watch::Sender<()>,
 }
 
 impl Storage {
     /// Those of this store.
     #[must_use]
     pub fn new(store: Arc<dyn Store>) -> Storage {
-        Storage { store, encryption: Arc::default() }
+        Storage { store, encryption: Arc::default(), key_changes: Default::default() }
     }
 
     /// As [`Store::storage_fault`].

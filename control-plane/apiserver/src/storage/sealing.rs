@@ -109,11 +109,18 @@ impl Storage {
     /// Uses these keys from now on.
     pub(crate) fn use_keys(&self, keys: Keys) {
         self.encryption.write().keys = keys.into();
+        self.key_changes.send_replace(());
     }
 
     /// Uses this configuration from now on.
     pub(crate) fn use_encryption_config(&self, config: EncryptionConfig) {
         self.encryption.write().config = config.into();
+        self.key_changes.send_replace(());
+    }
+
+    /// Signals whenever the keys are replaced.
+    pub(crate) fn watch_keys(&self) -> tokio::sync::watch::Receiver<()> {
+        self.key_changes.subscribe()
     }
 
     fn encryption(&self) -> Encryption {

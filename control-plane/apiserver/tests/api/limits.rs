@@ -9,9 +9,10 @@ use http_body_util::BodyExt;
 use serde_json::{Value, json};
 use skiff_apimachinery::limits;
 use skiff_apiserver::auth::Certified;
+use skiff_apiserver::storage::Keys;
 use skiff_schema::{Schemas, protobuf};
 use skiff_store::StoreExt;
-use skiff_store::pb::etcdserverpb::PutRequest;
+use skiff_store::pb::etcdserverpb::{PutRequest, RangeRequest};
 use tower_service::Service;
 
 use crate::client::{Server, text};
@@ -192,4 +193,58 @@ async fn an_unreadable_policy_refuses_what_it_might_forbid() {
         until_warned(&server, &cached, false).await;
         server.post(MAPS, map.clone()).await.good();
     }
+}
+
+#[tokio::test]
+async fn an_unreadable_policy_refuses_exec_and_an_unreadable_budget_evictions() {
+    let server = Server::start().await;
+    let spec = json!({ "nodeName": "n", "containers": [{ "name": "c", "image": "i" }] });
+    server.post(PODS, json!({ "metadata": { "name": "p" }, "spec": spec })).await.good();
+    let running = json!({ "metadata": { "name": "p" }, "spec": spec, "status": { "phase": "Running" } });
+    server.put(&format!("{PODS}/p/status"), &running).await.good();
+    store(&server, "poddisruptionbudgets/default/b", "no JSON").await;
+    until_warned(&server, "/apis/policy/v1/poddisruptionbudgets?resourceVersion=0", true).await;
+    let evicted = server.post(&format!("{PODS}/p/eviction"), json!({ "metadata": { "name": "p" } })).await;
+    assert!(evicted.bad().2.contains("may protect this pod"), "{}", evicted.body);
+
+    store(&server, "validatingwebhookconfigurations/w", "no JSON").await;
+    let webhooks = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations?resourceVersion=0";
+    until_warned(&server, webhooks, true).await;
+    let connected = server.post(&format!("{PODS}/p/exec?command=ls&stdout=true"), json!({})).await;
+    assert!(connected.bad().2.contains("w\" cannot be read"), "{}", connected.body);
+}
+
+#[tokio::test]
+async fn an_object_is_back_in_the_watch_cache_when_its_key_is() {
+    let server = Server::start().await;
+    let keys = || Keys::new(vec![("k".to_owned(), [7; 32])], true).unwrap();
+    let secrets = "/api/v1/namespaces/default/secrets";
+    let cached = format!("{secrets}?resourceVersion=0");
+    server.api.encrypt_with(keys());
+    server.post(secrets, json!({ "metadata": { "name": "s" } })).await.good();
+    let read = RangeRequest { key: "/registry/secrets/default/s".into(), ..Default::default() };
+    let encrypted = server.store.range(read).await.unwrap().kvs.remove(0).value;
+    server.api.encrypt_with(Keys::default());
+    store(&server, "secrets/default/s", encrypted).await;
+    until_warned(&server, &cached, true).await;
+    server.api.encrypt_with(keys());
+    until_warned(&server, &cached, false).await;
+    assert_eq!(names(&server.get(&cached).await.body), ["s"]);
+}
+
+#[tokio::test]
+async fn a_stored_object_that_is_invalid_now_can_be_changed_in_other_fields() {
+    let server = Server::start().await;
+    let container = json!({ "name": "c", "image": "i", "resources": { "requests": { "cpu": "-1" } } });
+    let mut template = json!({
+        "kind": "PodTemplate", "apiVersion": "v1", "template": { "spec": { "containers": [container] } },
+        "metadata": { "name": "t", "namespace": "default", "finalizers": ["example.com/f"] },
+    });
+    assert_eq!(server.post(TEMPLATES, template.clone()).await.code, 422);
+    store(&server, "podtemplates/default/t", template.to_string()).await;
+    let path = format!("{TEMPLATES}/t");
+    template["metadata"]["finalizers"] = json!([]);
+    server.put(&path, &template).await.good();
+    template["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"] = "-2".into();
+    assert_eq!(server.put(&path, &template).await.code, 422);
 }

@@ -148,7 +148,9 @@ fn mode_of(parameter: &Parameter) -> Result<PostgresTls, EndpointError> {
         "verify-ca" => PostgresTls::VerifyCa,
         "verify-full" => PostgresTls::VerifyFull,
         _ => {
-            return Err(parameter.refused("must be disable, allow, prefer, require, verify-ca or verify-full"));
+            return Err(
+                parameter.refused("must be disable, allow, prefer, require, verify-ca or verify-full")
+            );
         }
     })
 }
