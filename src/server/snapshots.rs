@@ -20,7 +20,7 @@ const MIN_RECONCILE: Duration = Duration::from_secs(1);
 /// Changes are not archived more often.
 const MIN_ARCHIVE: Duration = Duration::from_secs(1);
 
-/// How this server is to look after snapshots, and the time zone of their schedule.
+/// This server's snapshot settings, and the time zone of their schedule.
 ///
 /// # Errors
 /// A sentence for the user, naming the flag.

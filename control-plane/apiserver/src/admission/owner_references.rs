@@ -38,7 +38,7 @@ impl OwnerReferencesPermissionEnforcement {
         let (group, resource, namespace) = match &owner {
             Some(owner) if owner.namespaced => (&*owner.group, &*owner.plural, &*attributes.target.namespace),
             Some(owner) => (&*owner.group, &*owner.plural, ""),
-            // Who may finalize everything need not wait until a kind is served.
+            // A user who is authorized to finalize everything need not wait until a kind is served.
             None => ("*", "*", ""),
         };
         let name = if owner.is_some() { object::text(reference, "name") } else { "*" };

@@ -180,7 +180,7 @@ impl ApiServer {
         let info = RequestInfo::new(&parts.method, &parts.uri)?;
         let user = impersonated(&info.question(&user), &parts.headers, &self.authorizer).await.inspect_err(
             |_| {
-                // Who may not be somebody else is worth a line, too.
+                // A forbidden impersonation is audited too.
                 let audit = self.audit.as_ref().zip(real);
                 seen.trail = audit
                     .and_then(|(audit, real)| audit.begin(&parts, real, &info.question(real), &info.version));
@@ -201,7 +201,7 @@ impl ApiServer {
         if let Ok(Some(call)) = &call {
             seen.asks = Asks::of(call, &parts.method, &parameters);
         }
-        // Authorization comes first: only who may ask learns what is not served.
+        // Authorization comes first: a forbidden user does not learn what is served.
         let _seat = self.admit(&parts, real, &info.question(&user), &info.version, &parameters, seen).await?;
         let Some(call) = call? else { return self.answer_path(&parts, &info.path, &parameters).await };
         // Nothing further on has a use for it.

@@ -94,7 +94,7 @@ impl ApiServer {
         let query = query(&encoder.target, parameters)?;
         let (resource, mut unreadable) = (&encoder.target.resource, Vec::new());
         let listed = self.engine.list_noting(resource, &query, &mut unreadable).await?;
-        // Who may list one name learns no others.
+        // A list that is authorized for one name reveals no others.
         let is_asked_for =
             |key: &&String| query.selector.name().is_none_or(|name| key.rsplit('/').next() == Some(name));
         for key in unreadable.iter().filter(is_asked_for) {

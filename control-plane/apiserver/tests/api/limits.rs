@@ -235,16 +235,17 @@ async fn an_object_is_back_in_the_watch_cache_when_its_key_is() {
 #[tokio::test]
 async fn a_stored_object_that_is_invalid_now_can_be_changed_in_other_fields() {
     let server = Server::start().await;
-    let container = json!({ "name": "c", "image": "i", "resources": { "requests": { "cpu": "-1" } } });
-    let mut template = json!({
-        "kind": "PodTemplate", "apiVersion": "v1", "template": { "spec": { "containers": [container] } },
-        "metadata": { "name": "t", "namespace": "default", "finalizers": ["example.com/f"] },
-    });
-    assert_eq!(server.post(TEMPLATES, template.clone()).await.code, 422);
-    store(&server, "podtemplates/default/t", template.to_string()).await;
-    let path = format!("{TEMPLATES}/t");
-    template["metadata"]["finalizers"] = json!([]);
-    server.put(&path, &template).await.good();
-    template["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"] = "-2".into();
-    assert_eq!(server.put(&path, &template).await.code, 422);
+    let pod = |cpu: &str| {
+        let container = json!({ "name": "c", "image": "i", "resources": { "requests": { "cpu": cpu } } });
+        json!({ "metadata": { "name": "p", "finalizers": ["example.com/f"] }, "spec": { "containers": [container] } })
+    };
+    assert_eq!(server.post(PODS, pod("-1")).await.code, 422);
+    let stored = server.post(PODS, pod("777m")).await.good().to_string().replace("777m", "-1");
+    store(&server, "pods/default/p", stored).await;
+    let path = format!("{PODS}/p");
+    let mut pod = server.get(&path).await.good();
+    pod["metadata"]["finalizers"] = json!([]);
+    let mut pod = server.put(&path, &pod).await.good();
+    pod["spec"]["containers"][0]["image"] = "".into();
+    assert_eq!(server.put(&path, &pod).await.code, 422);
 }
