@@ -73,7 +73,8 @@ fuzz: ## Fuzzes the decoders; ARGS="yaml 60" picks a target and its seconds.
 bench-node: quick runtime ## Measures the node; ARGS="--kubelet PATH" sets upstream's beside it.
 	$(WITH_ROCKSDB) cargo run $(CARGO_FLAGS) -p skiff-testbed --bin bench-node -- --skiff $(CARGO_TARGET_DIR)/quick/skiff $(ARGS)
 
-verify: deps ## Checks format, lints and docs; changes nothing.
+verify: deps-test ## Checks format, lints and docs; changes nothing.
+	scripts/ruff.sh
 	cargo fmt --all --check
 	$(WITH_ROCKSDB) cargo clippy $(CARGO_FLAGS) --workspace --all-targets -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(WITH_ROCKSDB) cargo doc $(CARGO_FLAGS) --workspace --no-deps
