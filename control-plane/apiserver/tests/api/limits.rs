@@ -38,6 +38,12 @@ async fn until_warned(server: &Server, path: &str, warned: bool) {
     tokio::time::timeout(Duration::from_secs(60), wait).await.unwrap();
 }
 
+/// Pods need it, and no controller runs here.
+async fn create_default_account(server: &Server) {
+    let account = json!({ "metadata": { "name": "default" } });
+    server.post("/api/v1/namespaces/default/serviceaccounts", account).await.good();
+}
+
 fn names(list: &Value) -> Vec<&str> {
     list["items"].as_array().unwrap().iter().map(|item| text(item, "/metadata/name")).collect()
 }
@@ -76,9 +82,7 @@ async fn the_deepest_object_reads_back_and_no_patch_makes_a_deeper_one() {
 #[tokio::test]
 async fn an_error_is_short_however_much_is_wrong() {
     let server = Server::start().await;
-    server
-        .post("/api/v1/namespaces/default/serviceaccounts", json!({ "metadata": { "name": "default" } }))
-        .await;
+    create_default_account(&server).await;
     let pod =
         |containers: Vec<Value>| json!({ "metadata": { "name": "t" }, "spec": { "containers": containers } });
     let refused = server.post(PODS, pod(vec![json!({ "name": "X".repeat(2000) }); 1000])).await;
@@ -198,6 +202,7 @@ async fn an_unreadable_policy_refuses_what_it_might_forbid() {
 #[tokio::test]
 async fn an_unreadable_policy_refuses_exec_and_an_unreadable_budget_evictions() {
     let server = Server::start().await;
+    create_default_account(&server).await;
     let spec = json!({ "nodeName": "n", "containers": [{ "name": "c", "image": "i" }] });
     server.post(PODS, json!({ "metadata": { "name": "p" }, "spec": spec })).await.good();
     let running = json!({ "metadata": { "name": "p" }, "spec": spec, "status": { "phase": "Running" } });
@@ -235,6 +240,7 @@ async fn an_object_is_back_in_the_watch_cache_when_its_key_is() {
 #[tokio::test]
 async fn a_stored_object_that_is_invalid_now_can_be_changed_in_other_fields() {
     let server = Server::start().await;
+    create_default_account(&server).await;
     let pod = |cpu: &str| {
         let container = json!({ "name": "c", "image": "i", "resources": { "requests": { "cpu": cpu } } });
         json!({ "metadata": { "name": "p", "finalizers": ["example.com/f"] }, "spec": { "containers": [container] } })
