@@ -232,7 +232,7 @@ async fn a_fatal_error_of_raft_keeps_its_reason() {
     }
     let segment = cluster.members[leader].config.data_dir.join("member/wal/0000000000000001.wal");
     assert!(cluster.disk(leader).flip_bit(&segment, 450_000, 0));
-    cluster.boot(away).await;
+    // The member stays away: an attempt that was read before the damage must not reach it.
     until("the leader to end", || node.ended().borrow().is_some()).await;
     let told = [
         format!("{:?}", *node.ended().borrow()),
