@@ -2,21 +2,8 @@
 
 use std::sync::LazyLock;
 
-use prometheus::core::Collector;
 use prometheus::{Histogram, HistogramOpts, IntCounter, IntGauge, exponential_buckets};
-
-/// Registers a metric. One that is refused still counts, unseen: better than
-/// not to start.
-///
-/// # Panics
-/// Where its name, labels or buckets cannot be: they are constants.
-pub fn register<M: Collector + Clone + 'static>(made: prometheus::Result<M>) -> M {
-    let metric = made.expect("names and buckets are constants");
-    if let Err(error) = prometheus::register(Box::new(metric.clone())) {
-        tracing::warn!(%error, "a metric is not exported");
-    }
-    metric
-}
+pub use skiff_metrics::register;
 
 /// Makes a gauge.
 pub(crate) fn gauge(name: &str, help: &str) -> IntGauge {

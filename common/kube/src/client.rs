@@ -20,6 +20,13 @@ pub struct Request {
     pub body: Vec<u8>,
 }
 
+impl Request {
+    /// A GET of an escaped path with its query.
+    pub fn get(path: String) -> Request {
+        Request { method: Method::GET, path, content_type: crate::typed::JSON, body: Vec::new() }
+    }
+}
+
 /// The body of a watch, in pieces of any size.
 pub type ByteStream = BoxStream<'static, Result<Bytes, Error>>;
 

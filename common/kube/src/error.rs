@@ -1,6 +1,7 @@
 //! Why a request failed. Upstream: `k8s.io/apimachinery/pkg/api/errors`.
 
 use crate::meta::Status;
+use crate::recovery::Panicked;
 
 /// The most that is kept of an answer that is no `Status`.
 const MAX_TEXT: usize = 512;
@@ -27,9 +28,31 @@ pub enum Error {
     /// An informer has not listed its objects yet.
     #[error("timed out waiting for the cache to sync")]
     NotSynced,
+    /// The work that made the request has panicked.
+    #[error(transparent)]
+    Panicked(#[from] Panicked),
 }
 
 impl Error {
+    fn status(code: u16, reason: &str, message: String) -> Error {
+        Error::Status { code, reason: reason.to_owned(), message }
+    }
+
+    /// An object cannot be used as it is.
+    pub fn bad_request(message: impl Into<String>) -> Error {
+        Error::status(400, "BadRequest", message.into())
+    }
+
+    /// An object or a resource does not exist.
+    pub fn not_found(message: impl Into<String>) -> Error {
+        Error::status(404, "NotFound", message.into())
+    }
+
+    /// An object is no longer as it was read.
+    pub fn conflict(message: impl Into<String>) -> Error {
+        Error::status(409, "Conflict", message.into())
+    }
+
     /// The error that the body of a failed request stands for.
     pub fn from_response(code: u16, body: &[u8]) -> Error {
         let status: Status = serde_json::from_slice(body).unwrap_or_default();
@@ -67,6 +90,11 @@ impl Error {
     /// Authorization or admission refused it.
     pub fn is_forbidden(&self) -> bool {
         self.code() == Some(403)
+    }
+
+    /// Nothing can be created in the namespace, since it is being deleted.
+    pub fn is_namespace_terminating(&self) -> bool {
+        matches!(self, Error::Status { code: 403, message, .. } if message.contains("because it is being terminated"))
     }
 
     /// The same request may succeed later: the server is away, overloaded or at fault.

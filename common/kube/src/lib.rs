@@ -1,19 +1,32 @@
-//! What every client of the Kubernetes API needs: typed objects, a client, informers, a work queue and
-//! an event recorder. It knows no server.
+//! What every client of the Kubernetes API needs: typed objects, a client, informers and listers, a workqueue,
+//! the controller loop, leader election and an event recorder. It imports no server.
+//!
+//! A [`Client`] is an [`HttpsClient`], as the kubelet has, with [`informer`]s of its own; or a [`Loopback`] in the
+//! API server's process, as controllers and the scheduler have, whose [`Lister`]s read the server's watch cache.
 //!
 //! Upstream: `k8s.io/client-go` and `k8s.io/component-helpers`.
 
 mod backoff;
+pub mod cache;
 mod client;
+pub mod conditions;
+pub mod controller;
 pub mod downward;
+pub mod dynamic;
 mod error;
 pub mod events;
 mod https;
 pub mod informer;
+pub mod labels;
+pub mod leaderelection;
+mod loopback;
 mod object;
 pub mod object_cache;
+pub mod ownership;
 pub mod pod;
 pub mod quantity;
+pub mod recovery;
+pub mod scheduling;
 mod task;
 #[cfg(test)]
 mod testing;
@@ -29,19 +42,26 @@ pub use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 pub use k8s_openapi::{ByteString, api, jiff};
 
 pub use backoff::Backoff;
+pub use cache::{Cached, Lister, WatchEvent};
 pub use client::{ByteStream, Client, Method, Request};
 pub use error::Error;
 pub use https::{HttpsClient, TlsSource};
-pub use object::{Object, ObjectKey};
+pub use loopback::{Loopback, LoopbackServer, Written};
+pub use object::{HasStatus, Object, ObjectKey};
 pub use task::Task;
-pub use typed::{Api, List, Patch, Selector};
+pub use typed::{Api, List, Patch, Selector, escape};
 
 /// Quantities by the name of their resource.
 pub type ResourceList = BTreeMap<String, Quantity>;
 
 /// The current time, in the whole seconds that the API keeps.
 pub fn now() -> meta::Time {
-    time(jiff::Timestamp::now().as_second())
+    time(now_seconds())
+}
+
+/// The current Unix time in seconds.
+pub fn now_seconds() -> i64 {
+    jiff::Timestamp::now().as_second()
 }
 
 /// A Unix time in seconds; the epoch for one that no calendar has.

@@ -2,7 +2,10 @@
 
 use std::fmt;
 
-use k8s_openapi::api::{authentication, authorization, coordination, node};
+use k8s_openapi::api::{
+    apps, authentication, authorization, autoscaling, batch, certificates, coordination, discovery, node,
+    policy, rbac, storage,
+};
 use k8s_openapi::{Metadata, Resource};
 
 use crate::core::{self, ObjectReference};
@@ -43,6 +46,16 @@ pub trait Object: Resource + Metadata<Ty = ObjectMeta> + Clone + Send + Sync + '
         self.meta().annotations.as_ref()?.get(key).map(String::as_str)
     }
 
+    /// One of its labels.
+    fn label(&self, key: &str) -> Option<&str> {
+        self.meta().labels.as_ref()?.get(key).map(String::as_str)
+    }
+
+    /// Whether it has a deletionTimestamp.
+    fn is_deleting(&self) -> bool {
+        self.meta().deletion_timestamp.is_some()
+    }
+
     /// Its namespace and name.
     fn key(&self) -> ObjectKey {
         ObjectKey::new(self.namespace(), self.name())
@@ -59,6 +72,23 @@ pub trait Object: Resource + Metadata<Ty = ObjectMeta> + Clone + Send + Sync + '
             ..ObjectReference::default()
         }
     }
+
+    /// The same, with its resourceVersion.
+    fn versioned_reference(&self) -> ObjectReference {
+        ObjectReference { resource_version: self.meta().resource_version.clone(), ..self.reference() }
+    }
+}
+
+/// A kind with a status subresource.
+pub trait HasStatus: Object {
+    /// Its status.
+    type Status: Clone + PartialEq + Send + Sync;
+
+    /// Its status, where it has one.
+    fn status(&self) -> Option<&Self::Status>;
+
+    /// Replaces its status.
+    fn set_status(&mut self, status: Self::Status);
 }
 
 /// Which object of a kind.
@@ -103,16 +133,58 @@ macro_rules! objects {
     )*};
 }
 
+macro_rules! objects_with_status {
+    ($($kind:ty => $status:ty),* $(,)?) => {$(
+        objects![$kind];
+
+        impl HasStatus for $kind {
+            type Status = $status;
+
+            fn status(&self) -> Option<&$status> {
+                self.status.as_ref()
+            }
+
+            fn set_status(&mut self, status: $status) {
+                self.status = Some(status);
+            }
+        }
+    )*};
+}
+
+objects_with_status![
+    apps::v1::DaemonSet => apps::v1::DaemonSetStatus,
+    apps::v1::Deployment => apps::v1::DeploymentStatus,
+    apps::v1::ReplicaSet => apps::v1::ReplicaSetStatus,
+    apps::v1::StatefulSet => apps::v1::StatefulSetStatus,
+    autoscaling::v2::HorizontalPodAutoscaler => autoscaling::v2::HorizontalPodAutoscalerStatus,
+    batch::v1::CronJob => batch::v1::CronJobStatus,
+    batch::v1::Job => batch::v1::JobStatus,
+    certificates::v1::CertificateSigningRequest => certificates::v1::CertificateSigningRequestStatus,
+    core::Node => core::NodeStatus,
+    core::Pod => core::PodStatus,
+    core::ReplicationController => core::ReplicationControllerStatus,
+    core::ResourceQuota => core::ResourceQuotaStatus,
+    policy::v1::PodDisruptionBudget => policy::v1::PodDisruptionBudgetStatus,
+];
+
 objects![
+    apps::v1::ControllerRevision,
     authentication::v1::TokenRequest,
     authentication::v1::TokenReview,
     authorization::v1::SubjectAccessReview,
+    autoscaling::v1::Scale,
     coordination::v1::Lease,
+    core::Binding,
     core::ConfigMap,
+    core::Endpoints,
     core::Event,
-    core::Node,
-    core::Pod,
+    core::Namespace,
+    core::PersistentVolume,
+    core::PersistentVolumeClaim,
     core::Secret,
     core::Service,
+    discovery::v1::EndpointSlice,
     node::v1::RuntimeClass,
+    rbac::v1::ClusterRole,
+    storage::v1::VolumeAttributesClass,
 ];

@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 use crate::meta::{DeleteOptions, ListMeta};
 use crate::{ByteStream, Client, Error, Method, Object, Request};
 
-const JSON: &str = "application/json";
+pub(crate) const JSON: &str = "application/json";
 /// What is escaped in a path segment or a query value.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
 
@@ -85,6 +85,14 @@ impl Patch {
         patch["metadata"]["resourceVersion"] = json!(old.meta().resource_version);
         Some(Patch::Merge(patch))
     }
+
+    pub(crate) fn request(&self, path: String) -> Request {
+        let (content_type, body) = match self {
+            Patch::Merge(body) => ("application/merge-patch+json", body),
+            Patch::Strategic(body) => ("application/strategic-merge-patch+json", body),
+        };
+        Request { method: Method::PATCH, path, content_type, body: body.to_string().into_bytes() }
+    }
 }
 
 /// The merge patch from one value to another.
@@ -104,7 +112,17 @@ fn difference(old: &Value, new: Value) -> Option<Value> {
     }
 }
 
-fn escape(text: &str) -> String {
+/// The path of a resource's objects, in a namespace or in all.
+pub(crate) fn collection_path(api_version: &str, namespace: &str, plural: &str) -> String {
+    let root = if api_version.contains('/') { "apis" } else { "api" };
+    match namespace {
+        "" => format!("/{root}/{api_version}/{plural}"),
+        namespace => format!("/{root}/{api_version}/namespaces/{}/{plural}", escape(namespace)),
+    }
+}
+
+/// Escapes a path segment or a query value.
+pub fn escape(text: &str) -> String {
     utf8_percent_encode(text, ESCAPED).to_string()
 }
 
@@ -116,11 +134,8 @@ impl<K: Object> Api<K> {
 
     /// The kind in a namespace.
     pub fn namespaced(client: &Arc<dyn Client>, namespace: &str) -> Api<K> {
-        let mut path = format!("/{}/{}", if K::GROUP.is_empty() { "api" } else { "apis" }, K::API_VERSION);
-        if !namespace.is_empty() {
-            path = format!("{path}/namespaces/{}", escape(namespace));
-        }
-        Api { client: client.clone(), path: format!("{path}/{}", K::URL_PATH_SEGMENT), kind: PhantomData }
+        let path = collection_path(K::API_VERSION, namespace, K::URL_PATH_SEGMENT);
+        Api { client: client.clone(), path, kind: PhantomData }
     }
 
     fn path_of(&self, name: &str) -> String {
@@ -159,8 +174,7 @@ impl<K: Object> Api<K> {
             items: Option<Vec<&'a RawValue>>,
         }
         let path = format!("{}?{}", self.path, selector.query());
-        let request = Request { method: Method::GET, path, content_type: JSON, body: Vec::new() };
-        let body = self.client.send(request).await?;
+        let body = self.client.send(Request::get(path)).await?;
         let Raw { metadata, items } = serde_json::from_slice(&body)?;
         let items = items.iter().flatten().map(|item| K::decode(item.get().as_bytes()));
         Ok(List {
@@ -202,11 +216,7 @@ impl<K: Object> Api<K> {
     }
 
     async fn patch_at(&self, path: String, patch: &Patch) -> Result<K, Error> {
-        let (content_type, body) = match patch {
-            Patch::Merge(body) => ("application/merge-patch+json", body),
-            Patch::Strategic(body) => ("application/strategic-merge-patch+json", body),
-        };
-        self.send(Method::PATCH, path, content_type, body.to_string().into_bytes()).await
+        Ok(K::decode(&self.client.send(patch.request(path)).await?)?)
     }
 
     /// Deletes an object.

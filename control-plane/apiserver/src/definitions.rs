@@ -12,11 +12,11 @@ use serde_json::{Value, json};
 use crate::engine::{Change, DeleteOptions, ListQuery, Propagation, Target, Writer};
 use crate::error::Result;
 use crate::object;
-use crate::recovery::{recover, recover_sync};
 use crate::resource::{CLEANUP, Resource, custom_resources};
 use crate::selector::Selector;
 use crate::server::ApiServer;
 use crate::storage::Stored;
+use skiff_kube::recovery::{Panicked, recover, recover_sync};
 
 const GROUP: &str = "apiextensions.k8s.io";
 /// Pause after a fault, and while objects take their time to go.
@@ -71,10 +71,11 @@ impl ApiServer {
                 known => {
                     let before = known.map(|(_, resources)| resources).unwrap_or_default();
                     let value = definition.value().unwrap_or_default();
-                    let resources = recover_sync(|| Ok(custom_resources(&value))).unwrap_or_else(|error| {
-                        tracing::error!(%error, name = definition.name(), "a definition is not served");
-                        Vec::new()
-                    });
+                    let resources = recover_sync::<_, Panicked>(|| Ok(custom_resources(&value)))
+                        .unwrap_or_else(|error| {
+                            tracing::error!(%error, name = definition.name(), "a definition is not served");
+                            Vec::new()
+                        });
                     let resources: Vec<_> = resources.into_iter().map(Arc::new).collect();
                     // Its status alone is no other resource.
                     if is_same(&before, &resources) {

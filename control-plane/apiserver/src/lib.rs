@@ -16,7 +16,6 @@
 //! * [`quota`]: what objects use of a namespace's quota.
 //! * [`signing`]: what stands in requests for certificates.
 //! * [`ownership`]: which objects belong to which, over all resources.
-//! * [`recovery`]: a panic in background work ends only that attempt.
 //! * `definitions`: what users define is served.
 //! * `aggregation`: so is what other programs serve.
 //! * `fairness`: who is served first where too many ask.
@@ -46,7 +45,6 @@ pub mod object;
 mod offload;
 pub mod ownership;
 pub mod quota;
-pub mod recovery;
 pub mod resource;
 pub mod selector;
 pub mod server;

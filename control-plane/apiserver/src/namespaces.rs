@@ -21,10 +21,10 @@ use crate::cache::Followed;
 use crate::engine::{Change, DeleteOptions, ListQuery, Listed, Propagation, Target, Writer};
 use crate::error::{Error, Result};
 use crate::object;
-use crate::recovery::recover;
 use crate::resource::{Part, Resource};
 use crate::selector::Selector;
 use crate::server::ApiServer;
+use skiff_kube::recovery::recover;
 
 /// Pause after a fault.
 const PAUSE: Duration = Duration::from_secs(1);

@@ -20,10 +20,10 @@ use crate::egress::NodeDialer;
 use crate::engine::{Engine, Ranges, Services};
 use crate::fairness::Fairness;
 use crate::http::Documents;
-use crate::recovery::{recover, supervise};
 use crate::resource::Registry;
 use crate::storage::{EncryptionConfig, Keys, Storage};
 use crate::webhook::{Caller, FrontProxy};
+use skiff_kube::recovery::{recover, supervise};
 
 /// The Kubernetes release whose API this is.
 const MAJOR: &str = "1";

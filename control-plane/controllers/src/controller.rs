@@ -8,13 +8,12 @@ use async_trait::async_trait;
 use futures::stream::{self, BoxStream, FuturesUnordered, SelectAll, StreamExt};
 use skiff_apiserver::cache::{Change, Followed, Follower};
 use skiff_apiserver::error::{Error, Result};
-use skiff_apiserver::recovery::{recover, recover_sync};
 use skiff_apiserver::storage::Stored;
+use skiff_kube::recovery::{recover, recover_sync};
 use tokio::time::Instant;
 
 use crate::key::Key;
 use crate::lister::Lister;
-use crate::metrics;
 use crate::pacing::{Pacing, Writes};
 use crate::queue::Queue;
 use crate::work::{Tools, Work};
@@ -109,16 +108,15 @@ async fn work(controller: &dyn Controller, tools: &Tools) -> Result<()> {
         let wakes = paused.or(queue.wakes()).filter(|_| working.len() < WORKERS);
         tokio::select! {
             Some((kind, followed)) = changes.next() => {
-                let mut added = 0;
+
                 for change in followed?.changes {
                     for key in due(controller, kind, &change) {
                         if pacing.changed(&key, change.revision) {
                             queue.add(key);
                         }
-                        added += 1;
+
                     }
                 }
-                metrics::added(controller.name(), added, queue.waiting());
             }
             Some((key, outcome, writes)) = working.next(), if !working.is_empty() => {
                 let now = Instant::now();
@@ -140,7 +138,7 @@ async fn work(controller: &dyn Controller, tools: &Tools) -> Result<()> {
 
 /// [`Controller::due`]; a change at which it panics is skipped, since it would panic there again.
 fn due(controller: &dyn Controller, kind: &str, change: &Change) -> Vec<Key> {
-    recover_sync(|| Ok(controller.due(kind, change))).unwrap_or_else(|error| {
+    recover_sync(|| Ok(controller.due(kind, change))).unwrap_or_else(|error: Error| {
         tracing::error!(controller = controller.name(), kind, object = ?itself(change), %error, "a change is skipped");
         Vec::new()
     })
@@ -151,13 +149,11 @@ async fn attempt(
     tools: &Tools,
     key: Key,
 ) -> (Key, Result<Option<Duration>>, Writes) {
-    let began = Instant::now();
     let work = Work::new(tools, controller.name());
     let outcome = recover(controller.reconcile(&work, &key)).await;
     // Who looks again too early would do everything a second time.
     let settled = work.settle().await;
     let outcome = outcome.and_then(|again| settled.map(|()| again));
-    metrics::worked(controller.name(), began.elapsed(), outcome.is_err());
     (key, outcome, work.into_writes())
 }
 
@@ -169,6 +165,3 @@ fn tell(controller: &str, key: &str, error: &Error, pause: Duration) {
         _ => tracing::warn!(controller, key, %error, retry_ms, "cannot bring an object in order yet"),
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -8,8 +8,8 @@ use skiff_apiserver::Client;
 use skiff_apiserver::engine::Target;
 use skiff_apiserver::error::Result;
 use skiff_apiserver::object;
-use skiff_apiserver::recovery::recover;
 use skiff_apiserver::resource::Resource;
+use skiff_kube::recovery::recover;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 

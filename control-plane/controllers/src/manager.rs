@@ -1,52 +1,64 @@
-//! All controllers, or the scheduler, on the server that leads.
+//! Runs all controllers, or the scheduler, while this server holds the component's Lease.
+//!
+//! Upstream: `cmd/kube-controller-manager/app` and `cmd/kube-scheduler/app`.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use skiff_apiserver::error::Result;
-use skiff_apiserver::{ApiServer, Client};
+use skiff_apiserver::ApiServer;
+use skiff_kube::controller::{self, Controller};
+use skiff_kube::events::Recorder;
+use skiff_kube::leaderelection::LeaderElector;
+use skiff_kube::{Error, Lister, Loopback, LoopbackServer, Object};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::autoscaling::{Autoscalers, Figures};
-use crate::budgets::Budgets;
-use crate::certificates::{Certificates, Signer};
-use crate::controller::{self, Controller};
-use crate::cron::CronJobs;
-use crate::daemons::DaemonSets;
-use crate::deployments::Deployments;
-use crate::election::Candidate;
-use crate::endpoints::{Endpoints, Mirrors};
-use crate::events::Recorder;
-use crate::jobs::Jobs;
-use crate::leftovers::{Leftovers, TERMINATED_POD_GC_THRESHOLD};
-use crate::nodes::Nodes;
-use crate::quotas::Quotas;
-use crate::ranges::{NodeRanges, PodNetworks};
-use crate::replicas::Replicas;
-use crate::roles::Roles;
-use crate::stateful::StatefulSets;
-use crate::storage_protection::StorageProtection;
-use crate::tokens;
-use crate::work::Tools;
-use crate::{garbage, scheduler};
+use crate::certificates::Signer;
+use crate::nodeipam::PodNetworks;
+use crate::podautoscaler::Figures;
 
-/// Pause after a fault that should never be.
-const PAUSE: Duration = Duration::from_secs(5);
+/// Upstream's default for `--terminated-pod-gc-threshold`.
+const TERMINATED_POD_GC_THRESHOLD: usize = 12_500;
+/// The delay before all controllers restart after one has ended.
+const RESTART_DELAY: Duration = Duration::from_secs(5);
 
-/// What is to be done.
+/// Starts the controllers of one module.
+type Start = fn(&mut ControllerContext) -> Result<(), Error>;
+
+const CONTROLLERS: [Start; 18] = [
+    crate::bootstrap::start,
+    crate::certificates::start,
+    crate::clusterroleaggregation::start,
+    crate::cronjob::start,
+    crate::daemon::start,
+    crate::deployment::start,
+    crate::disruption::start,
+    crate::endpoint::start,
+    crate::garbagecollector::start,
+    crate::job::start,
+    crate::nodeipam::start,
+    crate::nodelifecycle::start,
+    crate::podautoscaler::start,
+    crate::podgc::start,
+    crate::replicaset::start,
+    crate::resourcequota::start,
+    crate::statefulset::start,
+    crate::storage_protection::start,
+];
+
+/// A component of the control plane with a leader election of its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Component {
-    /// Bring objects in order.
+    /// kube-controller-manager.
     Controllers,
-    /// Give pods to nodes.
+    /// kube-scheduler.
     Scheduler,
 }
 
 impl Component {
-    /// The name of the lease, and of who manages fields.
+    /// The name of its Lease and of its field manager.
     fn name(self) -> &'static str {
         match self {
             Component::Controllers => "kube-controller-manager",
@@ -55,130 +67,142 @@ impl Component {
     }
 }
 
-/// Does the work of a component.
+/// The settings of the controllers.
+#[derive(Clone)]
+pub(crate) struct Options {
+    pub(crate) signer: Option<Arc<dyn Signer>>,
+    /// `None` for the cluster's own metrics APIs.
+    pub(crate) metrics_client: Option<Arc<dyn Figures>>,
+    pub(crate) cluster_cidrs: Option<PodNetworks>,
+    pub(crate) terminated_pod_gc_threshold: usize,
+}
+
+/// What a controller is started with. Its tasks end when the lease is lost.
+pub(crate) struct ControllerContext {
+    pub(crate) client: Arc<dyn Loopback>,
+    pub(crate) options: Options,
+    recorder: Recorder,
+    tasks: JoinSet<()>,
+    pub(crate) legacy: crate::work::Tools,
+}
+
+impl ControllerContext {
+    pub(crate) fn lister<K: Object>(&self) -> Result<Lister<K>, Error> {
+        Lister::new(&self.client)
+    }
+
+    pub(crate) fn spawn(&mut self, controller: impl Controller + 'static) {
+        self.spawn_task(controller::run(Arc::new(controller), self.client.clone(), self.recorder.clone()));
+    }
+
+    /// For a controller with a loop of its own, which must never end.
+    pub(crate) fn spawn_task(&mut self, task: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.spawn(task);
+    }
+
+    pub(crate) fn spawn_legacy(&mut self, controller: impl crate::controller::Controller + 'static) {
+        self.spawn_task(crate::controller::run(Arc::new(controller), self.legacy.clone()));
+    }
+}
+
+/// Runs a component whenever this server is its leader.
 pub struct Manager {
     component: Component,
-    client: Client,
-    candidate: Candidate,
-    signer: Option<Arc<dyn Signer>>,
-    figures: Arc<dyn Figures>,
-    networks: Option<PodNetworks>,
-    terminated_pod_gc_threshold: usize,
+    client: Arc<dyn Loopback>,
+    elector: LeaderElector,
+    options: Options,
+    legacy: skiff_apiserver::Client,
 }
 
 impl Manager {
-    /// For a server; `identity` is different on each.
+    /// For a server; `identity` differs on each.
     ///
     /// # Errors
-    /// None in practice: all resources are built in.
-    pub fn new(server: Arc<ApiServer>, component: Component, identity: &str) -> Result<Manager> {
-        let client = Client::new(server, &format!("system:{}", component.name()), component.name());
-        let candidate = Candidate::new(&client, component.name(), identity)?;
-        let figures = Arc::new(client.clone());
-        Ok(Manager {
-            component,
-            client,
-            candidate,
+    /// The server does not serve Leases.
+    pub fn new(
+        server: Arc<ApiServer>,
+        component: Component,
+        identity: &str,
+    ) -> skiff_status::Result<Manager> {
+        let legacy = skiff_apiserver::Client::new(
+            server.clone(),
+            &format!("system:{}", component.name()),
+            component.name(),
+        );
+        let client = server.loopback(&format!("system:{}", component.name()), component.name());
+        let elector = LeaderElector::new(&client, component.name(), identity)?;
+        let options = Options {
             signer: None,
-            figures,
-            networks: None,
+            metrics_client: None,
+            cluster_cidrs: None,
             terminated_pod_gc_threshold: TERMINATED_POD_GC_THRESHOLD,
-        })
+        };
+        Ok(Manager { component, client, elector, options, legacy })
     }
 
-    /// Has requests for certificates signed, which else wait for somebody who does.
+    /// Signs approved CSRs; without a signer they wait for an external one.
     #[must_use]
-    pub fn with_signer(self, signer: Arc<dyn Signer>) -> Manager {
-        Manager { signer: Some(signer), ..self }
+    pub fn with_signer(mut self, signer: Arc<dyn Signer>) -> Manager {
+        self.options.signer = Some(signer);
+        self
     }
 
-    /// Has autoscalers go by these figures, and not by those that the cluster's own APIs answer.
+    /// Gives the HPA controller another source of metrics than the cluster's own APIs.
     #[must_use]
-    pub fn with_figures(self, figures: Arc<dyn Figures>) -> Manager {
-        Manager { figures, ..self }
+    pub fn with_figures(mut self, metrics_client: Arc<dyn Figures>) -> Manager {
+        self.options.metrics_client = Some(metrics_client);
+        self
     }
 
-    /// Gives every node ranges of these networks for its pods.
+    /// Allocates each node its `podCIDRs` from these cluster CIDRs.
     #[must_use]
-    pub fn with_networks(self, networks: PodNetworks) -> Manager {
-        Manager { networks: Some(networks), ..self }
+    pub fn with_networks(mut self, cluster_cidrs: PodNetworks) -> Manager {
+        self.options.cluster_cidrs = Some(cluster_cidrs);
+        self
     }
 
     /// Deletes the oldest terminated pods where there are more than so many; 0 keeps all.
     #[must_use]
-    pub fn with_terminated_pod_gc_threshold(self, terminated_pod_gc_threshold: usize) -> Manager {
-        Manager { terminated_pod_gc_threshold, ..self }
+    pub fn with_terminated_pod_gc_threshold(mut self, threshold: usize) -> Manager {
+        self.options.terminated_pod_gc_threshold = threshold;
+        self
     }
 
-    /// Works whenever this server leads, until it is to stop.
+    /// Takes part in the leader election until `stop`.
     pub fn run(&self, stop: watch::Receiver<bool>) -> BoxFuture<'_, ()> {
-        async move { self.candidate.run(stop, || self.work()).await }.boxed()
+        async move { self.elector.run(stop, || self.lead()).await }.boxed()
     }
 
-    /// Works for as long as it is polled, whoever leads.
-    async fn work(&self) {
+    async fn lead(&self) {
+        let component = self.component.name();
         loop {
-            match self.tasks() {
-                // None ends by itself.
+            match self.start() {
                 Ok(mut tasks) => match tasks.join_next().await {
                     Some(Err(error)) => {
-                        tracing::error!(%error, "a controller has failed; all are started anew")
+                        tracing::error!(component, %error, "a controller failed; restarting all")
                     }
-                    _ => tracing::error!("a controller has ended; all are started anew"),
+                    _ => tracing::error!(component, "a controller stopped; restarting all"),
                 },
-                Err(error) => tracing::error!(%error, "a component of the control plane cannot start"),
+                Err(error) => tracing::error!(component, %error, "failed to start; retrying"),
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RESTART_DELAY).await;
         }
     }
 
-    fn tasks(&self) -> Result<JoinSet<()>> {
-        let client = &self.client;
-        let (events, scribe) = Recorder::new(client.clone())?;
-        let tools = Tools { client: client.clone(), events };
-        let mut tasks = JoinSet::new();
-        tasks.spawn(scribe.run());
-        if self.component == Component::Scheduler {
-            tasks.spawn(scheduler::run(tools));
-            return Ok(tasks);
+    fn start(&self) -> Result<JoinSet<()>, Error> {
+        let (events, scribe) = crate::events::Recorder::new(self.legacy.clone())?;
+        let mut context = ControllerContext {
+            client: self.client.clone(),
+            options: self.options.clone(),
+            recorder: Recorder::start(self.client.clone(), self.component.name(), ""),
+            tasks: JoinSet::new(),
+            legacy: crate::work::Tools { client: self.legacy.clone(), events },
+        };
+        context.spawn_task(scribe.run());
+        match self.component {
+            Component::Controllers => CONTROLLERS.iter().try_for_each(|start| start(&mut context))?,
+            Component::Scheduler => context.spawn_task(crate::scheduler::run(context.legacy.clone())),
         }
-        tasks.spawn(garbage::run(client.clone()));
-        let certificates = Certificates::new(client, self.signer.clone())?;
-        tasks.spawn(controller::run(Arc::new(certificates), tools.clone()));
-        let scalers = Autoscalers::new(client, self.figures.clone())?;
-        tasks.spawn(controller::run(Arc::new(scalers), tools.clone()));
-        if let Some(networks) = &self.networks {
-            let ranges = NodeRanges::new(client, networks.clone())?;
-            tasks.spawn(controller::run(Arc::new(ranges), tools.clone()));
-        }
-        let leftovers = Leftovers::new(client, self.terminated_pod_gc_threshold)?;
-        tasks.spawn(controller::run(Arc::new(leftovers), tools.clone()));
-        for controller in controllers(client)? {
-            tasks.spawn(controller::run(controller, tools.clone()));
-        }
-        Ok(tasks)
+        Ok(context.tasks)
     }
-}
-
-fn controllers(client: &Client) -> Result<Vec<Arc<dyn Controller>>> {
-    Ok(vec![
-        Arc::new(Replicas::sets(client)?),
-        Arc::new(Replicas::controllers(client)?),
-        Arc::new(Deployments::new(client)?),
-        Arc::new(StatefulSets::new(client)?),
-        Arc::new(DaemonSets::new(client)?),
-        Arc::new(Jobs::new(client)?),
-        Arc::new(CronJobs::new(client)?),
-        Arc::new(Endpoints::new(client)?),
-        Arc::new(Mirrors::new(client)?),
-        Arc::new(Nodes::new(client)?),
-        Arc::new(Roles::new(client)?),
-        Arc::new(Budgets::new(client)?),
-        Arc::new(Quotas::new(client)?),
-        Arc::new(StorageProtection::claims(client)?),
-        Arc::new(StorageProtection::volumes(client)?),
-        Arc::new(StorageProtection::attributes_classes(client)?),
-        Arc::new(tokens::Cleaner::new(client)?),
-        Arc::new(tokens::Signer::new(client)?),
-    ])
 }

@@ -171,3 +171,12 @@ impl Controller for StorageProtection {
         Ok(None)
     }
 }
+
+pub(crate) fn start(
+    context: &mut crate::manager::ControllerContext,
+) -> std::result::Result<(), skiff_kube::Error> {
+    context.spawn_legacy(StorageProtection::claims(&context.legacy.client)?);
+    context.spawn_legacy(StorageProtection::volumes(&context.legacy.client)?);
+    context.spawn_legacy(StorageProtection::attributes_classes(&context.legacy.client)?);
+    Ok(())
+}

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde_json::{Map, Value, json};
 use skiff_apimachinery::selector::labels;
-use skiff_expressions::{Budget, Expression, Scope};
+use skiff_cel::{Budget, Expression, Scope};
 use skiff_schema::apply::{self, FieldSet, Writer};
 use skiff_schema::validate::Rules;
 use skiff_schema::{FieldValidation, Schema, Schemas, patch, protobuf};
@@ -70,7 +70,7 @@ fn cases(size: usize) -> Vec<(&'static str, Work)> {
     let expression = Expression::read("self.all(e, e.name.startsWith('E'))", &["self"]).unwrap();
     let selector = (0..size / 10).map(|n| format!("l{n} in (a,b)")).collect::<Vec<_>>().join(",");
     let evaluate = move || {
-        let scope = Scope::new().with("self", skiff_expressions::Value::read(&evaluated, None));
+        let scope = Scope::new().with("self", skiff_cel::Value::read(&evaluated, None));
         assert!(expression.holds(&scope, &Budget::new(Budget::OBJECT)).unwrap());
     };
     vec![

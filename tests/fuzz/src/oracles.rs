@@ -5,7 +5,7 @@ use std::sync::{Arc, LazyLock};
 use serde_json::{Value, json};
 use skiff_apimachinery::limits::{self, Meter};
 use skiff_apimachinery::selector::{fields, labels};
-use skiff_expressions::{Budget, Expression, Scope};
+use skiff_cel::{Budget, Expression, Scope};
 use skiff_schema::apply::{self, FieldSet, Writer};
 use skiff_schema::decode::{Document, Syntax};
 use skiff_schema::validate::Rules;
@@ -109,7 +109,7 @@ pub(crate) fn cel(input: &[u8]) -> bool {
     });
     let Ok(text) = std::str::from_utf8(input) else { return false };
     let Ok(expression) = Expression::read(text, &["self", "Object{}"]) else { return false };
-    let scope = Scope::new().with("self", skiff_expressions::Value::read(&OBJECT.0, Some(&OBJECT.1)));
+    let scope = Scope::new().with("self", skiff_cel::Value::read(&OBJECT.0, Some(&OBJECT.1)));
     let budget = Budget::new(CEL_BUDGET);
     let Ok(value) = expression.run(&scope, &budget) else { return false };
     // As a mutating policy's patch.

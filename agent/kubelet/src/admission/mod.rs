@@ -2,7 +2,6 @@
 //!
 //! Upstream: `pkg/kubelet/lifecycle`.
 
-mod affinity;
 pub(crate) mod resize;
 pub(crate) mod sysctl;
 
@@ -10,6 +9,8 @@ use std::sync::Arc;
 
 use skiff_kube::core::{ContainerPort, Node, Pod};
 use skiff_kube::pod::{Qos, containers, qos, requests, spec};
+use skiff_kube::scheduling::nodeaffinity::RequiredNodeAffinity;
+use skiff_kube::scheduling::taints;
 use skiff_kube::{Quantity, quantity};
 
 pub(crate) use resize::ResizePending;
@@ -124,7 +125,10 @@ impl<'a> Candidate<'a> {
         let conditions = self.pressure.conditions();
         let bears_memory_pressure = || {
             qos(self.pod) != Qos::BestEffort
-                || affinity::tolerates(self.pod, "node.kubernetes.io/memory-pressure", None, "NoSchedule")
+                || tolerates(
+                    self.pod,
+                    &taints::taint("node.kubernetes.io/memory-pressure", taints::NO_SCHEDULE),
+                )
         };
         if conditions.is_empty() || (conditions == ["MemoryPressure"] && bears_memory_pressure()) {
             return Ok(());
@@ -175,13 +179,11 @@ pub(crate) fn admit(candidate: &Candidate<'_>) -> Result<(), Rejection> {
         candidate.check_resources()?;
     }
     if let Some(node) = node {
-        if !affinity::matches(pod, node) {
+        if !RequiredNodeAffinity::of(spec(pod)).matches(node) {
             return Err(Rejection::Affinity);
         }
-        let mut taints = node.spec.iter().flat_map(|spec| spec.taints.iter().flatten());
-        if taints.any(|t| {
-            t.effect == "NoExecute" && !affinity::tolerates(pod, &t.key, t.value.as_deref(), &t.effect)
-        }) {
+        let mut all = node.spec.iter().flat_map(|spec| spec.taints.iter().flatten());
+        if all.any(|taint| taint.effect == taints::NO_EXECUTE && !tolerates(pod, taint)) {
             return Err(Rejection::Taint);
         }
     }
@@ -200,6 +202,10 @@ fn collide(a: &ContainerPort, b: &ContainerPort) -> bool {
     a.host_port == b.host_port
         && a.protocol.as_deref().unwrap_or("TCP") == b.protocol.as_deref().unwrap_or("TCP")
         && (any_address(a) || any_address(b) || a.host_ip == b.host_ip)
+}
+
+fn tolerates(pod: &Pod, taint: &skiff_kube::core::Taint) -> bool {
+    spec(pod).tolerations.iter().flatten().any(|toleration| taints::tolerates(toleration, taint))
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! What expressions about requests may use, and the conditions that policies and webhooks have.
 
 use serde_json::Value as Json;
-use skiff_expressions::{Ask, Authority, Budget, Expression, Scope, Value};
+use skiff_cel::{Ask, Authority, Budget, Expression, Scope, Value};
 
 use super::subject::Subject;
 use crate::auth::{Authorizer, Question, User};
@@ -43,7 +43,7 @@ fn read(json: Option<&Json>) -> Value<'_> {
     json.map_or(Value::Null, |json| Value::read(json, None))
 }
 
-impl skiff_expressions::Authorizer for Judge<'_> {
+impl skiff_cel::Authorizer for Judge<'_> {
     fn may(&self, ask: &Ask) -> bool {
         self.authorizer.known_to_allow(&Question {
             user: self.user,

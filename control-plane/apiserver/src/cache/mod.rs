@@ -29,10 +29,10 @@ pub use follower::{Followed, Follower};
 use state::State;
 
 use crate::error::{Error, Result};
-use crate::recovery::supervise;
 use crate::resource::Resource;
 use crate::storage::{Storage, Stored};
 use crate::webhook::Caller;
+use skiff_kube::recovery::supervise;
 
 /// How long a request waits for a cache that has only begun.
 const PATIENCE: Duration = Duration::from_secs(10);

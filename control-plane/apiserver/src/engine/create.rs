@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use serde_json::Value;
-use skiff_schema::apply;
 
 use super::part::{self, Target};
 use super::{Engine, Writer, form, metadata, normal, place};
@@ -165,25 +164,5 @@ impl Engine {
     ) -> Result<()> {
         self.admission.validate(self, Attributes { writer, target, operation, object, old }).await?;
         self.check_policies_readable(writer, target, operation)
-    }
-}
-
-impl From<apply::ApplyError> for Error {
-    fn from(error: apply::ApplyError) -> Error {
-        let message = error.to_string();
-        match error {
-            apply::ApplyError::Conflicts(conflicts) => {
-                let causes: Vec<_> = conflicts
-                    .into_iter()
-                    .map(|conflict| crate::error::Cause {
-                        reason: "FieldManagerConflict",
-                        message: format!("conflict with {}", conflict.manager),
-                        field: conflict.field,
-                    })
-                    .collect();
-                Error::new(409, "Conflict", message).with_causes(&causes)
-            }
-            _ => Error::bad_request(message),
-        }
     }
 }

@@ -36,7 +36,7 @@ use std::time::{Duration, Instant};
 use axum::http::{HeaderMap, HeaderValue};
 use parking_lot::{Mutex, RwLock};
 use serde_json::Value;
-use skiff_expressions::parse_span;
+use skiff_cel::parse_span;
 use tokio::sync::oneshot;
 
 use self::metrics::Meter;

@@ -13,6 +13,7 @@ mod discovery;
 mod drain;
 mod encode;
 mod health;
+mod loopback;
 mod metrics;
 mod negotiate;
 mod objects;
@@ -57,9 +58,9 @@ use crate::audit::Trail;
 use crate::auth::{Certified, Question, User, impersonated};
 use crate::error::{Error, Result};
 use crate::fairness::{Flow, Seat};
-use crate::recovery::recover;
 use crate::server::ApiServer;
 use crate::{object, offload};
+use skiff_kube::recovery::recover;
 
 /// How long this server waits for an answer to a question of its own, and how long that may be.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -90,12 +91,7 @@ impl ApiServer {
         path: &'a str,
     ) -> BoxFuture<'a, Result<Value>> {
         async move {
-            let request = Request::builder().method(method).uri(path).body(Body::empty());
-            let mut request = request.map_err(Error::internal)?;
-            request
-                .extensions_mut()
-                .insert(Certified { name: user.name.clone(), groups: user.groups.clone() });
-            let (parts, body) = self.respond(request).await.into_parts();
+            let (parts, body) = self.respond_as(user, method, path).await?.into_parts();
             let told = tokio::time::timeout(PATIENCE, Limited::new(body, MAX_ANSWER).collect()).await;
             let told =
                 told.map_err(|_| Error::new(504, "Timeout", format!("{path} did not answer in time")))?;
@@ -104,10 +100,18 @@ impl ApiServer {
             match parts.status.as_u16() {
                 200..300 if told.is_object() => Ok(told),
                 200..300 => Err(Error::internal(format!("{path} answers with no JSON object"))),
-                code => Err(Error::told(code, object::text(&told, "message"))),
+                code => Err(Error::from_code(code, object::text(&told, "message"))),
             }
         }
         .boxed()
+    }
+
+    /// Serves a request without a body as if a client certificate had named the user.
+    async fn respond_as(&self, user: &User, method: Method, path: &str) -> Result<Response> {
+        let request = Request::builder().method(method).uri(path).body(Body::empty());
+        let mut request = request.map_err(Error::internal)?;
+        request.extensions_mut().insert(Certified { name: user.name.clone(), groups: user.groups.clone() });
+        Ok(self.respond(request).await)
     }
 
     async fn respond(&self, request: Request) -> Response {

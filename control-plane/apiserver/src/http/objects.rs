@@ -179,7 +179,7 @@ pub(super) fn query(target: &Target, parameters: &Parameters) -> Result<ListQuer
     })
 }
 
-fn patch(
+pub(super) fn patch(
     target: &Target,
     writer: &Writer,
     parameters: &Parameters,

@@ -22,7 +22,7 @@ pub struct Custom {
     pub schema: Arc<Schema>,
     rules: Rules,
     /// The rules of `x-kubernetes-validations`.
-    expressions: Option<skiff_expressions::Rules>,
+    expressions: Option<skiff_cel::Rules>,
     /// What clients leave out is filled in, also in objects that are read.
     pub has_defaults: bool,
     /// What `kubectl get` prints besides the name.
@@ -203,7 +203,7 @@ impl Custom {
         Ok(Custom {
             schema: Arc::new(Schema::custom(gvk, schema).map_err(wrong)?),
             rules: Rules::new(schema).map_err(wrong)?,
-            expressions: skiff_expressions::Rules::read(schema)
+            expressions: skiff_cel::Rules::read(schema)
                 .map_err(|(path, why)| (format!("openAPIV3Schema.{path}"), why))?,
             has_defaults: schema.to_string().contains("\"default\":"),
             columns,

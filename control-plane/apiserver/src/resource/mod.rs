@@ -23,6 +23,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 use skiff_schema::Schema;
+use skiff_status::{AsGroupResource, GroupResource};
 
 pub use columns::{Cell, Column};
 pub use connect::Connector;
@@ -262,5 +263,11 @@ impl Resource {
             true => format!("{namespace}/{name}"),
             false => name.to_owned(),
         }
+    }
+}
+
+impl AsGroupResource for Resource {
+    fn group_resource(&self) -> GroupResource<'_> {
+        GroupResource { group: &self.group, resource: &self.plural, kind: &self.kind }
     }
 }

@@ -6,9 +6,7 @@ mod labels;
 pub use fields::FieldSelector;
 pub use labels::LabelSelector;
 
-use skiff_apimachinery::selector::SelectorError;
-
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::resource::Resource;
 use crate::storage::Stored;
 
@@ -52,11 +50,5 @@ impl Selector {
     #[must_use]
     pub fn name(&self) -> Option<&str> {
         self.fields.name()
-    }
-}
-
-impl From<SelectorError> for Error {
-    fn from(error: SelectorError) -> Error {
-        Error::bad_request(error.to_string())
     }
 }

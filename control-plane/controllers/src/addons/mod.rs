@@ -23,8 +23,8 @@ use futures::future::BoxFuture;
 use serde_json::json;
 use skiff_apiserver::engine::Target;
 use skiff_apiserver::error::Result;
-use skiff_apiserver::recovery::recover;
 use skiff_apiserver::{ApiServer, Client};
+use skiff_kube::recovery::recover;
 use tokio::sync::watch;
 use tokio::time::Instant;
 

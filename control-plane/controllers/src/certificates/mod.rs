@@ -196,6 +196,13 @@ fn add_condition(request: &mut Value, condition: &Value) -> Result<()> {
     Ok(())
 }
 
+pub(crate) fn start(
+    context: &mut crate::manager::ControllerContext,
+) -> std::result::Result<(), skiff_kube::Error> {
+    context.spawn_legacy(Certificates::new(&context.legacy.client, context.options.signer.clone())?);
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -25,9 +25,9 @@ use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{FuturesUnordered, StreamExt};
 use skiff_apiserver::cache::Change;
 use skiff_apiserver::error::Result;
-use skiff_apiserver::recovery::{recover, recover_sync};
 use skiff_apiserver::selector::LabelSelector;
 use skiff_apiserver::storage::Stored;
+use skiff_kube::recovery::{recover, recover_sync};
 use tokio::time::Instant;
 
 use self::around::Reasons;
@@ -373,7 +373,11 @@ impl Scheduler {
 
 /// Starts a write, which comes to `panicked` if it panics.
 fn push(writing: &Writing, write: impl Future<Output = Written> + Send + 'static, panicked: Written) {
-    writing.push(recover(write.map(Ok)).map(move |written| written.unwrap_or(panicked)).boxed());
+    writing.push(
+        recover::<_, skiff_apiserver::error::Error>(write.map(Ok))
+            .map(move |written| written.unwrap_or(panicked))
+            .boxed(),
+    );
 }
 
 /// Whether only the status of a pod has changed, or what others note about it.

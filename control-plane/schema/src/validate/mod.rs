@@ -2,7 +2,7 @@
 //!
 //! Here are types, bounds, patterns, enumerations, and `allOf`, `anyOf`, `oneOf`, `not`. Formats are not
 //! checked but for those of numbers. The rules of `x-kubernetes-validations` are run by the crate
-//! `skiff-expressions`.
+//! `skiff-cel`.
 
 mod check;
 mod elements;

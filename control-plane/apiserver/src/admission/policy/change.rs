@@ -1,7 +1,7 @@
 //! What policies make of objects.
 
 use serde_json::Value as Json;
-use skiff_expressions::{Budget, Expression, Value};
+use skiff_cel::{Budget, Expression, Value};
 use skiff_schema::{apply, patch};
 
 use super::Policies;

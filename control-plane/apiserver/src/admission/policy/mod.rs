@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use serde_json::{Value as Json, json};
-use skiff_expressions::{Budget, Value};
+use skiff_cel::{Budget, Value};
 use tokio::sync::watch;
 
 use self::read::{Binding, Policy};

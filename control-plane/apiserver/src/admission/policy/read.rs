@@ -1,7 +1,7 @@
 //! Policies and bindings, as users write them.
 
 use serde_json::Value as Json;
-use skiff_expressions::{Budget, Expression, Scope};
+use skiff_cel::{Budget, Expression, Scope};
 
 use super::Objection;
 use crate::admission::judge::{Conditions, NAMES, expression};

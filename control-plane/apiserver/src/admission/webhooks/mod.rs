@@ -12,7 +12,7 @@ use futures::future::join_all;
 use serde_json::{Value as Json, json};
 use skiff_apimachinery::json;
 use skiff_apimachinery::limits::Meter;
-use skiff_expressions::Budget;
+use skiff_cel::Budget;
 use skiff_schema::patch;
 
 use self::read::Webhook;

@@ -158,7 +158,7 @@ impl<'a> Flags<'a> {
 
     fn duration(self, flag: &'static str) -> Result<Option<Duration>> {
         let parse = |value: &str| {
-            let duration = skiff_expressions::parse_span(value).and_then(|span| span.to_std().ok());
+            let duration = skiff_cel::parse_span(value).and_then(|span| span.to_std().ok());
             duration.ok_or_else(|| invalid(flag, value, "expected a duration such as 90s or 1h30m"))
         };
         self.all(flag).last().map(parse).transpose()

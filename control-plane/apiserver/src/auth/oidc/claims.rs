@@ -1,7 +1,7 @@
 //! From a verified token's claims to a user: `claimMappings`, `claimValidationRules` and `userValidationRules`.
 
 use serde_json::{Value as Json, json};
-use skiff_expressions::{Budget, Expression, Scope, Value};
+use skiff_cel::{Budget, Expression, Scope, Value};
 
 use super::OidcError;
 use crate::auth::User;

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use reqwest::Url;
 use serde::Deserialize;
-use skiff_expressions::Expression;
+use skiff_cel::Expression;
 
 use super::claims::{CLAIMS, ClaimMapper, Mapping, USER, Validation};
 use crate::error::Cause;

@@ -188,7 +188,7 @@ async fn kubelet_error(response: Response) -> Error {
     match (code, text.trim_end()) {
         (400, text) => Error::bad_request(text),
         (500, text) => Error::internal(text),
-        (404 | 503 | 504, text) => Error::told(code, text),
+        (404 | 503 | 504, text) => Error::from_code(code, text),
         // A 401 or 403 is about this server's credentials, not the client's.
         (_, text) => bad_gateway(format!("the kubelet answered {code}: {text}")),
     }

@@ -1,0 +1,169 @@
+//! Keeps a controller's write rate within bounds, whatever a spec asks for, and keeps its own writes from cutting
+//! its back-off short.
+//!
+//! Upstream: the client's QPS limit and the rate-limited workqueue. Here a reconcile is never blocked halfway: its
+//! writes are charged when it ends, and the next one waits for the debt. So a large object holds no worker.
+
+use std::collections::{HashMap, HashSet};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::ObjectKey;
+
+/// Writes on behalf of one object: 50 a second after the first 1,000.
+const PER_OBJECT: Rate = Rate { interval: Duration::from_millis(20), burst: 1_000 };
+/// Writes of one controller: 500 a second after the first 5,000.
+const PER_CONTROLLER: Rate = Rate { interval: Duration::from_millis(2), burst: 5_000 };
+/// How often buckets that are full again are dropped.
+const PRUNE_PERIOD: Duration = Duration::from_secs(60);
+
+struct Rate {
+    interval: Duration,
+    burst: u32,
+}
+
+/// A token bucket that may go into debt, as the time when it is full again.
+#[derive(Clone, Copy)]
+struct Bucket(Instant);
+
+impl Bucket {
+    fn charge(&mut self, rate: &Rate, writes: u32, now: Instant) {
+        self.0 = self.0.max(now) + rate.interval * writes;
+    }
+
+    /// When its debt is paid; `None` without any.
+    fn blocked_until(self, rate: &Rate, now: Instant) -> Option<Instant> {
+        let debt = self.0.saturating_duration_since(now).checked_sub(rate.interval * rate.burst)?;
+        (!debt.is_zero()).then(|| now + debt)
+    }
+}
+
+/// The writes of one reconcile.
+#[derive(Debug, Default)]
+pub(super) struct Writes {
+    /// Refused ones included.
+    pub(super) attempts: u32,
+    /// The revisions of those that succeeded.
+    pub(super) revisions: HashSet<i64>,
+}
+
+/// Decides when a controller may reconcile, and which changes requeue a key.
+pub(super) struct Pacing {
+    controller: Bucket,
+    objects: HashMap<ObjectKey, Bucket>,
+    pruned: Instant,
+    /// The revisions of the changes that came for keys while they are reconciled.
+    running: HashMap<ObjectKey, HashSet<i64>>,
+    /// What the last reconcile wrote, of keys that are backing off.
+    failed: HashMap<ObjectKey, HashSet<i64>>,
+}
+
+impl Pacing {
+    pub(super) fn new(now: Instant) -> Pacing {
+        Pacing {
+            controller: Bucket(now),
+            objects: HashMap::new(),
+            pruned: now,
+            running: HashMap::new(),
+            failed: HashMap::new(),
+        }
+    }
+
+    /// Until when the controller must start no reconcile.
+    pub(super) fn paused_until(&self, now: Instant) -> Option<Instant> {
+        self.controller.blocked_until(&PER_CONTROLLER, now)
+    }
+
+    /// Starts the reconcile of a key.
+    ///
+    /// # Errors
+    /// The time until which it is throttled.
+    pub(super) fn start(&mut self, key: &ObjectKey, now: Instant) -> Result<(), Instant> {
+        if let Some(until) = self.objects.get(key).and_then(|bucket| bucket.blocked_until(&PER_OBJECT, now)) {
+            return Err(until);
+        }
+        self.running.insert(key.clone(), HashSet::new());
+        Ok(())
+    }
+
+    /// Notes a change that concerns a key; returns whether to queue it now.
+    pub(super) fn changed(&mut self, key: &ObjectKey, revision: i64) -> bool {
+        if self.failed.get(key).is_some_and(|own| own.contains(&revision)) {
+            return false;
+        }
+        self.running.get_mut(key).map(|seen| seen.insert(revision)).is_none()
+    }
+
+    /// Ends the reconcile of a key; returns whether a change during it queues the key again.
+    pub(super) fn finish(&mut self, key: &ObjectKey, writes: Writes, failed: bool, now: Instant) -> bool {
+        if now.duration_since(self.pruned) >= PRUNE_PERIOD {
+            self.objects.retain(|_, bucket| bucket.0 > now);
+            self.pruned = now;
+        }
+        if writes.attempts > 0 {
+            self.controller.charge(&PER_CONTROLLER, writes.attempts, now);
+            self.objects.entry(key.clone()).or_insert(Bucket(now)).charge(&PER_OBJECT, writes.attempts, now);
+        }
+        let seen = self.running.remove(key).unwrap_or_default();
+        if !failed {
+            self.failed.remove(key);
+            return !seen.is_empty();
+        }
+        let by_others = !seen.is_subset(&writes.revisions);
+        self.failed.insert(key.clone(), writes.revisions);
+        by_others
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn writes(attempts: u32, revisions: &[i64]) -> Writes {
+        Writes { attempts, revisions: revisions.iter().copied().collect() }
+    }
+
+    #[test]
+    fn an_insatiable_object_gets_its_rate_and_delays_no_other() {
+        let (huge, small) = (ObjectKey::new("a", "huge"), ObjectKey::new("a", "small"));
+        let began = Instant::now();
+        let (mut pacing, mut now, mut written) = (Pacing::new(began), began, 0);
+        while now < began + Duration::from_secs(600) {
+            match pacing.start(&huge, now) {
+                Ok(()) => {
+                    pacing.finish(&huge, writes(500, &[]), false, now);
+                    written += 500;
+                }
+                Err(until) => now = until,
+            }
+            assert_eq!((pacing.paused_until(now), pacing.start(&small, now)), (None, Ok(())));
+        }
+        assert_eq!(written, 1_000 + 600 * 50);
+    }
+
+    #[test]
+    fn many_objects_together_get_the_rate_of_the_controller() {
+        let now = Instant::now();
+        let mut pacing = Pacing::new(now);
+        for name in 0..12 {
+            pacing.finish(&ObjectKey::new("a", &name.to_string()), writes(500, &[]), false, now);
+        }
+        assert_eq!(pacing.paused_until(now), Some(now + Duration::from_secs(2)));
+    }
+
+    #[test]
+    fn only_the_changes_of_others_end_a_back_off() {
+        let (key, now) = (ObjectKey::new("a", "b"), Instant::now());
+        let mut pacing = Pacing::new(now);
+        let mut reconcile = |during: i64, own: &[i64], failed| {
+            pacing.start(&key, now).unwrap();
+            assert!(!pacing.changed(&key, during), "one worker at a time has a key");
+            let again = pacing.finish(&key, writes(1, own), failed, now);
+            (again, pacing.changed(&key, own[0]), pacing.changed(&key, 99))
+        };
+        assert_eq!(reconcile(1, &[2, 1], true), (false, false, true));
+        assert_eq!(reconcile(3, &[4], true), (true, false, true));
+        assert_eq!(reconcile(5, &[6, 5], false), (true, true, true));
+    }
+}

@@ -1,0 +1,162 @@
+//! [`Client`] as the [`Loopback`] that controllers and the scheduler are written against.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::stream::{self, BoxStream, StreamExt};
+use skiff_kube::cache::{ControllerRef, RawEvent, RawObject, WatchCache};
+use skiff_kube::dynamic::ApiResource;
+use skiff_kube::{ByteStream, Error, Loopback, LoopbackServer, ObjectKey, Request, Written};
+
+use super::Client;
+use crate::cache::{Cache, Change, Follower};
+use crate::resource::Resource;
+use crate::server::ApiServer;
+use crate::storage::Stored;
+
+impl LoopbackServer for ApiServer {
+    fn loopback(self: Arc<Self>, user: &str, field_manager: &str) -> Arc<dyn Loopback> {
+        Arc::new(Client::new(self, user, field_manager))
+    }
+}
+
+#[async_trait]
+impl skiff_kube::Client for Client {
+    async fn send(&self, request: Request) -> Result<Bytes, Error> {
+        Ok(self.write(request).await?.body)
+    }
+
+    async fn watch(&self, path: String) -> Result<ByteStream, Error> {
+        self.server.stream(&self.user, &path).await
+    }
+}
+
+#[async_trait]
+impl Loopback for Client {
+    async fn write(&self, request: Request) -> Result<Written, Error> {
+        Ok(self.server.serve_loopback(self.writer(), request).await?)
+    }
+
+    fn watch_cache(&self, resource: &ApiResource) -> Result<Arc<dyn WatchCache>, Error> {
+        let served =
+            self.server.registry().get(&resource.group, &resource.version, &resource.plural).cloned();
+        let resource = served.ok_or_else(crate::error::Error::unknown_resource)?;
+        Ok(Arc::new(SharedCache { cache: self.cache(&resource)?, resource }))
+    }
+
+    fn resource(&self, group: &str, plural: &str) -> Option<ApiResource> {
+        Client::resource(self, group, plural).ok().map(describe)
+    }
+
+    fn resource_for_group_kind(&self, group: &str, kind: &str) -> Option<ApiResource> {
+        self.resource_of_group(group, kind).map(describe)
+    }
+
+    fn resource_for_kind(&self, api_version: &str, kind: &str) -> Option<ApiResource> {
+        self.resource_of(api_version, kind).map(describe)
+    }
+
+    async fn wait_for_kind(&self, api_version: &str, kind: &str, timeout: Duration) -> Option<ApiResource> {
+        self.resource_within(api_version, kind, timeout).await.map(describe)
+    }
+}
+
+fn describe(resource: Arc<Resource>) -> ApiResource {
+    ApiResource {
+        group: resource.group.clone(),
+        version: resource.version.clone(),
+        kind: resource.kind.clone(),
+        plural: resource.plural.clone(),
+        namespaced: resource.namespaced,
+        subresources: resource.subresources.iter().map(|subresource| subresource.name).collect(),
+        selectable_fields: resource.fields.iter().map(|field| field.name.to_string()).collect(),
+    }
+}
+
+/// The watch cache of a resource, which HTTP watches read too.
+struct SharedCache {
+    resource: Arc<Resource>,
+    cache: Arc<Cache>,
+}
+
+fn raw(object: Arc<Stored>) -> Arc<dyn RawObject> {
+    object
+}
+
+#[async_trait]
+impl WatchCache for SharedCache {
+    fn get(&self, key: &ObjectKey) -> Option<Arc<dyn RawObject>> {
+        self.cache.known(&self.resource.key(&key.namespace, &key.name)).map(raw)
+    }
+
+    fn list(&self, namespace: &str) -> Vec<Arc<dyn RawObject>> {
+        self.cache.within(namespace).into_iter().map(raw).collect()
+    }
+
+    fn controlled_by(&self, uid: &str) -> Vec<Arc<dyn RawObject>> {
+        self.cache.controlled(uid).into_iter().map(raw).collect()
+    }
+
+    async fn snapshot(&self) -> Result<(Vec<Arc<dyn RawObject>>, i64), Error> {
+        let (objects, revision) = self.cache.objects("").await?;
+        Ok((objects.into_iter().map(raw).collect(), revision))
+    }
+
+    fn watch(&self, after: i64) -> BoxStream<'static, Result<Vec<RawEvent>, Error>> {
+        let event = |change: &Arc<Change>| RawEvent {
+            revision: change.revision,
+            old: change.before.clone().map(raw),
+            new: change.after.clone().map(raw),
+        };
+        let next = move |mut watcher: Follower| async move {
+            let batch = watcher.next().await.map_err(Error::from);
+            Some((batch.map(|batch| batch.changes.iter().map(event).collect()), watcher))
+        };
+        stream::unfold(self.cache.follow(after), next).boxed()
+    }
+
+    async fn wait_for(&self, revision: i64) -> Result<(), Error> {
+        Ok(self.cache.reaches(revision).await?)
+    }
+}
+
+impl RawObject for Stored {
+    fn name(&self) -> &str {
+        Stored::name(self)
+    }
+
+    fn namespace(&self) -> &str {
+        Stored::namespace(self)
+    }
+
+    fn revision(&self) -> i64 {
+        self.revision
+    }
+
+    fn label(&self, key: &str) -> Option<&str> {
+        Stored::label(self, key)
+    }
+
+    fn controller(&self) -> Option<ControllerRef<'_>> {
+        Stored::controller(self).map(|owner| ControllerRef {
+            kind: &owner.kind,
+            name: &owner.name,
+            uid: &owner.uid,
+        })
+    }
+
+    fn is_deleting(&self) -> bool {
+        Stored::is_deleting(self)
+    }
+
+    fn selectable_fields(&self) -> &[Box<str>] {
+        // Name and namespace come first.
+        &self.fields()[2..]
+    }
+
+    fn json(&self) -> &[u8] {
+        Stored::json(self)
+    }
+}

@@ -1,0 +1,74 @@
+//! Requests from this process: the same routing, admission and engine as over HTTP, without the filters before
+//! them. Upstream: the loopback client.
+
+use axum::http::{Method, Uri};
+use futures::{StreamExt, TryStreamExt};
+use serde_json::Value;
+use skiff_kube::{ByteStream, Request, Written};
+use skiff_schema::decode::Syntax;
+
+use super::encode::{Encoder, Included};
+use super::negotiate::Answer;
+use super::path::{self, Call, Parameters, Verb};
+use super::request_info::RequestInfo;
+use super::{ApiServer, body, objects};
+use crate::auth::User;
+use crate::engine::{Change, DeleteOptions, Writer};
+use crate::error::{Error, Result};
+use crate::object;
+
+fn written(object: &Value) -> Written {
+    let revision = object::text(object, "metadata.resourceVersion").parse().unwrap_or(0);
+    Written { body: object.to_string().into(), revision }
+}
+
+impl ApiServer {
+    /// Serves a request for one object. Any other GET, of a list or an aggregated API, takes the whole HTTP path.
+    pub(crate) async fn serve_loopback(&self, mut writer: Writer, request: Request) -> Result<Written> {
+        let Request { method, path, content_type, body } = request;
+        let uri: Uri = path.parse().map_err(|error| Error::bad_request(format!("invalid path: {error}")))?;
+        let call = path::parse(&self.registry(), &method, &RequestInfo::new(&method, &uri)?);
+        if method == Method::GET && !matches!(call, Ok(Some(Call { verb: Verb::Get, .. }))) {
+            return Ok(written(&self.ask(&writer.user, method, &path).await?));
+        }
+        let Call { target, verb } = call?.ok_or_else(Error::unknown_resource)?;
+        let change = match verb {
+            Verb::Get => {
+                let stored = self.engine.get(&target, false).await?;
+                let encoder = Encoder { answer: Answer::PLAIN, target, included: Included::read("")? };
+                return Ok(Written { body: encoder.stored(&stored)?.into(), revision: stored.revision });
+            }
+            Verb::Create => {
+                let object = body::parse(&body, Syntax::Json)?;
+                return Ok(written(&match target.part.is_some() || target.resource.storage.is_none() {
+                    true => self.special(&target, &writer, object).await?,
+                    false => self.engine.create(&writer, &target.resource, &target.namespace, object).await?,
+                }));
+            }
+            Verb::Delete => {
+                let options = DeleteOptions::from_object(&body::parse(&body, Syntax::Json)?)?;
+                let deleted = self.engine.delete(&writer, &target, &options).await?;
+                return Ok(Written { revision: deleted.revision, ..written(&deleted.answer) });
+            }
+            Verb::Update => Change::Replace(body::decode(&writer, content_type, &body, &*target.schema()?)?),
+            Verb::Patch => {
+                let parameters = Parameters::of(&uri)?;
+                if !parameters.get("fieldManager").is_empty() {
+                    parameters.get("fieldManager").clone_into(&mut writer.manager);
+                }
+                objects::patch(&target, &writer, &parameters, content_type, &body.into())?
+            }
+            Verb::List | Verb::Watch | Verb::DeleteCollection => return Err(Error::method_not_allowed()),
+        };
+        Ok(written(&self.engine.update(&writer, &target, &change).await?.0))
+    }
+
+    /// Starts a watch, on the whole HTTP path.
+    pub(crate) async fn stream(&self, user: &User, path: &str) -> Result<ByteStream, skiff_kube::Error> {
+        let (parts, body) = self.respond_as(user, Method::GET, path).await?.into_parts();
+        if !parts.status.is_success() {
+            return Err(skiff_kube::Error::from_response(parts.status.as_u16(), &body::whole(body).await?));
+        }
+        Ok(body.into_data_stream().map_err(|error| skiff_kube::Error::Transport(error.to_string())).boxed())
+    }
+}

@@ -1,0 +1,172 @@
+//! What workload controllers read of their pods. Upstream: `pkg/api/v1/pod` and `controller.ActivePodsWithRanks`.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::Deserialize;
+use skiff_kube::core::Pod;
+use skiff_kube::meta::Time;
+use skiff_kube::{Cached, Error, ObjectKey};
+
+const POD_DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
+
+/// The fields of a pod that decide how it counts. A reconcile reads all pods of its owner, and decoding their
+/// specs would take most of its time.
+#[derive(Debug, Clone)]
+pub(crate) struct PodSummary {
+    /// For its labels, its controller, or the whole pod.
+    pub(crate) cached: Cached<Pod>,
+    fields: Arc<Fields>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Fields {
+    metadata: Metadata,
+    spec: Spec,
+    status: Status,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct Metadata {
+    uid: String,
+    creation_timestamp: Option<Time>,
+    annotations: Option<BTreeMap<String, String>>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct Spec {
+    node_name: Option<String>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct Status {
+    phase: Option<String>,
+    conditions: Option<Vec<Condition>>,
+    container_statuses: Option<Vec<ContainerStatus>>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct Condition {
+    r#type: String,
+    status: String,
+    last_transition_time: Option<Time>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct ContainerStatus {
+    restart_count: i64,
+}
+
+fn seconds(time: Option<&Time>) -> i64 {
+    time.map_or(0, |time| time.0.as_second())
+}
+
+impl PodSummary {
+    pub(crate) fn new(cached: &Cached<Pod>) -> Result<PodSummary, Error> {
+        Ok(PodSummary { fields: Arc::new(cached.project()?), cached: cached.clone() })
+    }
+
+    pub(crate) fn all(pods: &[Cached<Pod>]) -> Result<Vec<PodSummary>, Error> {
+        pods.iter().map(PodSummary::new).collect()
+    }
+
+    pub(crate) fn key(&self) -> ObjectKey {
+        self.cached.key()
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        self.cached.name()
+    }
+
+    pub(crate) fn uid(&self) -> &str {
+        &self.fields.metadata.uid
+    }
+
+    /// Empty until it is scheduled.
+    pub(crate) fn node_name(&self) -> &str {
+        self.fields.spec.node_name.as_deref().unwrap_or_default()
+    }
+
+    pub(crate) fn phase(&self) -> &str {
+        self.fields.status.phase.as_deref().unwrap_or("Pending")
+    }
+
+    pub(crate) fn is_terminal(&self) -> bool {
+        matches!(self.phase(), "Succeeded" | "Failed")
+    }
+
+    pub(crate) fn is_deleting(&self) -> bool {
+        self.cached.is_deleting()
+    }
+
+    /// Neither terminal nor being deleted.
+    pub(crate) fn is_active(&self) -> bool {
+        !self.is_terminal() && !self.is_deleting()
+    }
+
+    /// The Unix time at which it became ready; `None` while it is not.
+    pub(crate) fn ready_since(&self) -> Option<i64> {
+        let mut conditions = self.fields.status.conditions.iter().flatten();
+        let ready = conditions.find(|condition| condition.r#type == "Ready" && condition.status == "True")?;
+        Some(seconds(ready.last_transition_time.as_ref()))
+    }
+
+    pub(crate) fn is_ready(&self) -> bool {
+        self.ready_since().is_some()
+    }
+
+    /// Whether it has been ready for `minReadySeconds`.
+    pub(crate) fn is_available(&self, min_ready_seconds: i64, now: i64) -> bool {
+        self.ready_since().is_some_and(|since| min_ready_seconds == 0 || since + min_ready_seconds <= now)
+    }
+
+    /// The Unix time of its creation.
+    pub(crate) fn created(&self) -> i64 {
+        seconds(self.fields.metadata.creation_timestamp.as_ref())
+    }
+
+    pub(crate) fn restarts(&self) -> i64 {
+        self.fields.status.container_statuses.iter().flatten().map(|container| container.restart_count).sum()
+    }
+
+    pub(crate) fn annotation(&self, key: &str) -> Option<&str> {
+        self.fields.metadata.annotations.as_ref()?.get(key).map(String::as_str)
+    }
+
+    /// Sorts first the pod to delete first. `colocated` counts its owner's active pods on its node.
+    pub(crate) fn deletion_rank(&self, colocated: usize, now: i64) -> impl Ord + use<> {
+        let phase = match self.phase() {
+            "Pending" => 0,
+            "Unknown" => 1,
+            _ => 2,
+        };
+        // Ages compare by their logarithm, so that of about equally old pods it is not always the newest.
+        let age = |since: i64| (now - since).max(0).checked_ilog2().map_or(0, |magnitude| magnitude + 1);
+        (
+            !self.node_name().is_empty(),
+            phase,
+            self.is_ready(),
+            self.annotation(POD_DELETION_COST).and_then(|cost| cost.parse::<i64>().ok()).unwrap_or(0),
+            Reverse(colocated),
+            self.ready_since().map_or(0, age),
+            Reverse(self.restarts()),
+            age(self.created()),
+            self.uid().to_owned(),
+        )
+    }
+}
+
+/// How long until the next of these pods becomes available.
+pub(crate) fn next_available(pods: &[PodSummary], min_ready_seconds: i64, now: i64) -> Option<Duration> {
+    let waits = pods.iter().filter_map(|pod| Some(pod.ready_since()? + min_ready_seconds - now));
+    let next = waits.filter(|wait| *wait > 0).min()?;
+    Some(Duration::from_secs(next.unsigned_abs()))
+}

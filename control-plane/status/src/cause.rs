@@ -1,0 +1,63 @@
+//! One fault of one field. Upstream: `field.Error` and `metav1.StatusCause`.
+
+use serde_json::Value;
+use skiff_apimachinery::limits::{self, quoted, truncated};
+
+/// One thing that is wrong with an object.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Cause {
+    /// `FieldValueRequired`, `FieldValueInvalid`, ...
+    pub reason: &'static str,
+    /// What is wrong, without the field.
+    pub message: String,
+    /// Where: `spec.containers[0].name`.
+    pub field: String,
+}
+
+impl Cause {
+    /// A field is missing or empty.
+    pub fn required(field: impl Into<String>, hint: &str) -> Cause {
+        let message = match hint {
+            "" => "Required value".to_owned(),
+            hint => format!("Required value: {hint}"),
+        };
+        Cause { reason: "FieldValueRequired", message, field: field.into() }
+    }
+
+    /// A field has a value that it must not have.
+    pub fn invalid(field: impl Into<String>, value: &Value, why: impl std::fmt::Display) -> Cause {
+        Cause {
+            reason: "FieldValueInvalid",
+            message: format!("Invalid value: {}: {}", quoted(value), truncated(why, limits::CAUSE_BYTES)),
+            field: field.into(),
+        }
+    }
+
+    /// A value that may be there once is there again.
+    pub fn duplicate(field: impl Into<String>, value: &str) -> Cause {
+        let message = format!("Duplicate value: {:?}", quoted(value));
+        Cause { reason: "FieldValueDuplicate", message, field: field.into() }
+    }
+
+    /// A field names something that is not there.
+    pub fn not_found(field: impl Into<String>, value: &str) -> Cause {
+        Cause {
+            reason: "FieldValueNotFound",
+            message: format!("Not found: {:?}", quoted(value)),
+            field: field.into(),
+        }
+    }
+
+    /// A field must not be set as it is.
+    pub fn forbidden(field: impl Into<String>, why: &str) -> Cause {
+        Cause { reason: "FieldValueForbidden", message: format!("Forbidden: {why}"), field: field.into() }
+    }
+
+    /// A field has none of the values that are known.
+    pub fn unsupported(field: impl Into<String>, value: &str, known: &[&str]) -> Cause {
+        let known: Vec<String> = known.iter().map(|known| format!("{known:?}")).collect();
+        let message =
+            format!("Unsupported value: {:?}: supported values: {}", quoted(value), known.join(", "));
+        Cause { reason: "FieldValueNotSupported", message, field: field.into() }
+    }
+}
