@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let own = PathBuf::from("proto");
-    let store = PathBuf::from("../store/proto");
+    let store = PathBuf::from("../store/api/proto");
     let files = ["log", "node", "dump"].map(|name| own.join(format!("skiff/raft/v1/{name}.proto")));
     let descriptors = protox::compile(files, [own, store])?;
     prost_build::Config::new()
@@ -17,13 +17,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .compile_fds(descriptors)?;
     peer_protocol()?;
     println!("cargo:rerun-if-changed=proto");
-    println!("cargo:rerun-if-changed=../store/proto");
+    println!("cargo:rerun-if-changed=../store/api/proto");
     Ok(())
 }
 
 /// The services between members; their messages refer to those above.
 fn peer_protocol() -> Result<(), Box<dyn std::error::Error>> {
-    let includes = [PathBuf::from("proto"), PathBuf::from("../store/proto")];
+    let includes = [PathBuf::from("proto"), PathBuf::from("../store/api/proto")];
     let descriptors = protox::compile(["proto/skiff/peer/v1/peer.proto"], includes)?;
     tonic_prost_build::configure()
         .bytes(".")

@@ -27,7 +27,6 @@
 mod api;
 mod auth;
 mod cluster;
-mod codec;
 mod concurrency;
 mod config;
 mod direct;
@@ -39,9 +38,7 @@ mod layer;
 mod lease;
 mod maintenance;
 mod metrics;
-pub mod pass_through;
 mod router;
-mod status;
 mod trace;
 mod validate;
 mod version;
@@ -54,14 +51,13 @@ pub mod services {
     include!(concat!(env!("OUT_DIR"), "/v3lockpb.rs"));
     include!(concat!(env!("OUT_DIR"), "/v3electionpb.rs"));
 
-    /// Descriptors of etcd's packages, for reflection.
-    pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+    pub use skiff_store_client::services::*;
 }
 
 pub use auth::{JwtKeys, JwtOptions, PeerIdentity, TokenKind};
 pub use config::ApiConfig;
 pub use direct::Direct;
 pub use router::{metrics_router, router, served};
-pub use status::to_status;
+pub use skiff_store_client::{pass_through, to_status};
 pub use trace::{Span, Spans, Tracing};
 pub use version::ETCD_VERSION;

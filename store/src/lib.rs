@@ -1,6 +1,6 @@
 //! The multi-version store of Skiff: etcd's data model and semantics.
 //!
-//! * [`api`]: the seam, [`Store`] and [`Cluster`], with its contract.
+//! * [`api`]: the traits [`Store`] and [`Cluster`], re-exported from `skiff-store-api` as [`pb`] and [`error`] are.
 //! * [`pb`]: etcd's public messages and our persisted formats.
 //! * [`mvcc`]: the state machine: evaluates commands, answers reads.
 //! * [`engine`]: ordered byte maps that hold the state: RocksDB, or memory for
@@ -14,13 +14,11 @@
 //! * [`native_snapshot`]: snapshots as the engine's own files, which is faster.
 //! * [`failpoint`]: where a debug build can be made to fail.
 //! * [`scratch`]: files and folders for a while.
-//! * [`sole`]: the membership of a store without members.
 //! * [`local`]: a store without consensus, for tests and as a model.
 //! * `conformance` (with the feature of that name): what every store must do.
 //!
 //! What is not here: consensus and time (the `raft` crate), gRPC (`kine-api`).
 
-pub mod api;
 mod aside;
 pub mod auth;
 pub mod bbolt;
@@ -28,7 +26,6 @@ pub mod clock;
 #[cfg(any(test, feature = "conformance"))]
 pub mod conformance;
 pub mod engine;
-pub mod error;
 pub mod etcd_snapshot;
 pub mod failpoint;
 pub mod index;
@@ -37,24 +34,16 @@ pub mod metrics;
 pub mod mvcc;
 pub mod native_snapshot;
 pub mod scratch;
-mod secretive;
-pub mod sole;
 pub mod watch;
 
 // By this name the tests of interleavings put other threads in its place.
 use std::thread;
 
-/// Generated messages: `etcdserverpb`, `mvccpb`, `authpb`, `skiff::v1`.
-#[allow(missing_docs, clippy::all, unreachable_pub)]
-pub mod pb {
-    include!(concat!(env!("OUT_DIR"), "/pb.rs"));
-}
+pub use skiff_store_api::{SingleMemberCluster, error, pb, store as api};
 
-impl From<pb::skiff::v1::command::Op> for pb::skiff::v1::Command {
-    /// A command of the members themselves: nobody's permission is asked.
-    fn from(op: pb::skiff::v1::command::Op) -> Self {
-        Self { op: Some(op), caller: None }
-    }
+#[doc(hidden)]
+pub mod sole {
+    pub use skiff_store_api::SingleMemberCluster as Sole;
 }
 
 pub use api::{

@@ -248,6 +248,7 @@ impl Store for LocalStore {
             Write::Alarm(request) => Op::Alarm(request),
             Write::Auth(change) => Op::Auth(change),
             Write::Authenticate(request) => Op::Authenticate(request),
+            _ => return Err(ApiError::NotCapable.into()),
         };
         self.propose(caller, op).await
     }
@@ -317,7 +318,7 @@ impl Store for LocalStore {
     }
 }
 
-impl crate::sole::Sole for LocalStore {
+impl crate::SingleMemberCluster for LocalStore {
     fn member(&self) -> &pb::Member {
         &self.shared.config.member
     }

@@ -5,18 +5,18 @@
 use skiff_apimachinery::selector::SelectorError;
 use skiff_kube::recovery::Panicked;
 use skiff_schema::apply::ApplyError;
-use skiff_store::{ApiError, Code};
+use skiff_store_api::{ApiError, Code};
 
 use crate::{Cause, Error};
 
-impl From<skiff_store::Error> for Error {
+impl From<skiff_store_api::Error> for Error {
     /// After a timeout the outcome of a write is unknown, and the status says so.
-    fn from(error: skiff_store::Error) -> Error {
+    fn from(error: skiff_store_api::Error) -> Error {
         match &error {
-            skiff_store::Error::Api(ApiError::Compacted) => {
+            skiff_store_api::Error::Api(ApiError::Compacted) => {
                 Error::expired("The resourceVersion for the provided list is too old.")
             }
-            skiff_store::Error::Api(ApiError::RequestTooLarge) => {
+            skiff_store_api::Error::Api(ApiError::RequestTooLarge) => {
                 Error::new(413, "RequestEntityTooLarge", error.to_string())
             }
             _ => match error.code() {

@@ -4,12 +4,12 @@ use axum::Router;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
+use http::Method;
 use http::header::CONTENT_TYPE;
-use http::{Method, StatusCode};
-use prometheus::{Encoder, TextEncoder};
+
 use serde_json::{Value, json};
 
-use super::{only_get, plain};
+use super::only_get;
 use crate::api::Api;
 use crate::{ETCD_VERSION, metrics};
 
@@ -39,17 +39,7 @@ async fn version(State(api): State<Api>, method: Method) -> Response {
 
 async fn collect(State(api): State<Api>) -> Response {
     metrics::set_member(&api.store.status(), &api.store.vitals());
-    gathered()
-}
-
-/// All metrics of this process.
-pub(crate) fn gathered() -> Response {
-    let mut text = Vec::new();
-    let encoder = TextEncoder::new();
-    if let Err(error) = encoder.encode(&prometheus::gather(), &mut text) {
-        return plain(StatusCode::INTERNAL_SERVER_ERROR, format!("encode metrics: {error}\n"));
-    }
-    ([(CONTENT_TYPE, encoder.format_type())], text).into_response()
+    skiff_store_client::text::metrics()
 }
 
 /// A number the process exports of itself, 0 if it does not.

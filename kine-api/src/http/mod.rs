@@ -5,12 +5,13 @@ mod health;
 mod info;
 mod probes;
 
-pub(crate) use info::{gathered, metrics_routes};
+pub(crate) use info::metrics_routes;
+pub(crate) use skiff_store_client::text::plain;
 
 use axum::Router;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use axum::routing::any;
-use http::header::{ALLOW, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
+use http::header::ALLOW;
 use http::{Method, StatusCode};
 
 use crate::api::Api;
@@ -34,12 +35,6 @@ fn only_get(method: &Method) -> Option<Response> {
     let mut response = plain(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n".to_owned());
     response.headers_mut().insert(ALLOW, http::HeaderValue::from_static("GET"));
     Some(response)
-}
-
-/// A text answer, as Go's http package makes it.
-pub(crate) fn plain(status: StatusCode, body: String) -> Response {
-    let headers = [(CONTENT_TYPE, "text/plain; charset=utf-8"), (X_CONTENT_TYPE_OPTIONS, "nosniff")];
-    (status, headers, body).into_response()
 }
 
 /// The values of a query parameter, empty ones left out.

@@ -12,7 +12,7 @@ mod exchange;
 mod frames;
 mod gate;
 mod message;
-pub(crate) mod method;
+pub(crate) use skiff_store_client::method;
 mod patience;
 
 pub(crate) use cut::Cutter;

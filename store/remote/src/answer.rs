@@ -1,15 +1,15 @@
 //! The seam's requests as etcd's calls, and their answers.
 
 use futures::{StreamExt, stream};
-use skiff_kine_api::services::auth_client::AuthClient;
-use skiff_kine_api::services::kv_client::KvClient;
-use skiff_kine_api::services::lease_client::LeaseClient;
-use skiff_kine_api::services::maintenance_client::MaintenanceClient;
 use skiff_store::pb::etcdserverpb as pb;
 use skiff_store::pb::etcdserverpb::alarm_request::AlarmAction;
 use skiff_store::pb::skiff::v1::auth_change::Change;
 use skiff_store::pb::skiff::v1::{AuthChange, UserAdd};
 use skiff_store::{ApiError, Error, Read, ReadReply, Result, Write, WriteReply};
+use skiff_store_client::services::auth_client::AuthClient;
+use skiff_store_client::services::kv_client::KvClient;
+use skiff_store_client::services::lease_client::LeaseClient;
+use skiff_store_client::services::maintenance_client::MaintenanceClient;
 use tonic::{Response, Status};
 
 use crate::client::{Answer, Ask, Client, MAX_MESSAGE, Service};

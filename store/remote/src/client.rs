@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use axum::Router;
 use parking_lot::Mutex;
-use skiff_kine_api::pass_through::is_unserved;
-use skiff_kine_api::services::auth_client::AuthClient;
 use skiff_store::pb::etcdserverpb as pb;
 use skiff_store::{ApiError, Error, NodeError, Result};
+use skiff_store_client::pass_through::is_unserved;
+use skiff_store_client::services::auth_client::AuthClient;
 use tokio::time::{Instant, timeout_at};
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
@@ -231,11 +231,11 @@ mod tests {
         assert!(!may_repeat(&lost, WRITE) && may_repeat(&lost, READ));
         let late = status(Code::DeadlineExceeded, "");
         assert!(!may_repeat(&late, WRITE) && may_repeat(&late, READ));
-        let leaderless = skiff_kine_api::to_status(NodeError::NoLeader);
+        let leaderless = skiff_store_client::to_status(NodeError::NoLeader);
         assert!(may_repeat(&leaderless, WRITE));
         // It was not asked for, so that this may be said of a write under way.
         assert!(!may_repeat(&leaderless, Ask { leader: false, ..WRITE }));
-        let refused = skiff_kine_api::to_status(ApiError::Compacted);
+        let refused = skiff_store_client::to_status(ApiError::Compacted);
         assert!(!may_repeat(&refused, READ));
     }
 }

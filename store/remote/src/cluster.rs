@@ -1,10 +1,10 @@
 //! The etcd's members.
 
 use async_trait::async_trait;
-use skiff_kine_api::services::cluster_client::ClusterClient;
-use skiff_kine_api::services::maintenance_client::MaintenanceClient;
 use skiff_store::pb::etcdserverpb as pb;
 use skiff_store::{Cluster, Error, Result};
+use skiff_store_client::services::cluster_client::ClusterClient;
+use skiff_store_client::services::maintenance_client::MaintenanceClient;
 
 use crate::answer::call;
 use crate::client::{Ask, MAX_MESSAGE};

@@ -1,7 +1,7 @@
 //! What a status of the etcd means.
 
-use skiff_kine_api::pass_through::is_unserved;
 use skiff_store::{ApiError, Error, NodeError};
+use skiff_store_client::pass_through::is_unserved;
 use tonic::{Code, Status};
 
 /// The store's error for a status: with etcd's own texts the very same one. What
@@ -40,7 +40,7 @@ mod tests {
     fn every_error_comes_back_as_itself() {
         let api = ApiError::ALL.iter().map(|error| Error::Api(*error));
         for error in api.chain(NodeError::ALL.iter().map(|error| Error::Node(*error))) {
-            let status = skiff_kine_api::to_status(error.clone());
+            let status = skiff_store_client::to_status(error.clone());
             assert_eq!(format!("{:?}", error_of(&status)), format!("{error:?}"));
         }
     }

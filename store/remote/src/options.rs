@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use skiff_kine_api::pass_through::TlsSource;
+use skiff_store_client::pass_through::TlsSource;
 
 /// A user of the etcd.
 #[derive(Clone)]

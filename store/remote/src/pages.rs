@@ -1,10 +1,10 @@
 //! Long ranges and snapshots, in pieces.
 
 use futures::{TryStreamExt, future, stream};
-use skiff_kine_api::services::kv_client::KvClient;
-use skiff_kine_api::services::maintenance_client::MaintenanceClient;
 use skiff_store::pb::etcdserverpb as pb;
 use skiff_store::{RangeStream, Result, SnapshotStream};
+use skiff_store_client::services::kv_client::KvClient;
+use skiff_store_client::services::maintenance_client::MaintenanceClient;
 use tonic::{Response, Status, Streaming};
 
 use crate::answer::call;

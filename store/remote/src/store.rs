@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use skiff_kine_api::pass_through::{self, Endpoint};
-use skiff_kine_api::services::maintenance_client::MaintenanceClient;
 use skiff_store::pb::etcdserverpb as pb;
 use skiff_store::watch::{Feed, WatchSpec, Watcher};
 use skiff_store::{
     Access, ApiError, Caller, Error, RangeStream, Read, ReadReply, Result, SnapshotSpec, SnapshotStream,
     Status, Store, Vitals, Write, WriteReply,
 };
+use skiff_store_client::pass_through::{self, Endpoint};
+use skiff_store_client::services::maintenance_client::MaintenanceClient;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;

@@ -5,13 +5,13 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use futures::stream;
-use skiff_kine_api::services::watch_client::WatchClient;
 use skiff_store::pb::etcdserverpb as pb;
 use skiff_store::pb::etcdserverpb::watch_create_request::FilterType;
 use skiff_store::pb::etcdserverpb::watch_request::RequestUnion;
 use skiff_store::pb::mvccpb::Event;
 use skiff_store::watch::{Feed, WatchItem, WatchSpec};
 use skiff_store::{ApiError, Error, NodeError};
+use skiff_store_client::services::watch_client::WatchClient;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tonic::{Status, Streaming};

@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use skiff_store::SingleMemberCluster;
 use skiff_store::api::{
     EncodedRange, RangeStream, Read, ReadReply, SnapshotSpec, SnapshotStream, Status, Store, Vitals, Write,
     WriteReply, pieces,
@@ -16,7 +17,6 @@ use skiff_store::clock::Clock;
 use skiff_store::mvcc::Mvcc;
 use skiff_store::pb::etcdserverpb as pb;
 use skiff_store::pb::skiff::v1::{Command, LeaseRevoke, command::Op};
-use skiff_store::sole::Sole;
 use skiff_store::watch::{WatchSpec, Watcher};
 use skiff_store::{ApiError, Error, NodeError, Result};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -294,7 +294,7 @@ impl Store for SqlStore {
     }
 }
 
-impl Sole for SqlStore {
+impl SingleMemberCluster for SqlStore {
     fn member(&self) -> &pb::Member {
         &self.core.member
     }

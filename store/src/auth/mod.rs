@@ -20,12 +20,12 @@ mod tests;
 mod tokens;
 
 pub use change::{Changed, Row};
-pub use permit::{Access, LeaseKeys, Permit};
+pub use permit::{LeaseKeys, Permit};
 pub use ranges::Ranges;
-pub use state::{AuthState, Credentials, User};
+pub use state::{AuthState, User};
 pub use tokens::{SimpleTokens, TokenChange};
 
-pub use crate::pb::skiff::v1::Caller;
+pub use skiff_store_api::auth::{Access, Caller, Credentials};
 
 /// The user that must exist while permissions count, and the role that permits
 /// everything.

@@ -1,26 +1,12 @@
 //! Whether a caller may do what it asks for.
 
-use super::{AuthState, Caller};
+use super::{Access, AuthState, Caller};
 use crate::api::Read;
 use crate::error::{ApiError, Result};
 use crate::pb::etcdserverpb as pb;
 use crate::pb::etcdserverpb::alarm_request::AlarmAction;
 use crate::pb::etcdserverpb::request_op::Request;
 use crate::pb::skiff::v1::command::Op;
-
-/// What a caller asks for. Ranges are a key and a range end, as in a Range
-/// request.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Access<'a> {
-    /// To read a range.
-    Read(&'a [u8], &'a [u8]),
-    /// To write a range.
-    Write(&'a [u8], &'a [u8]),
-    /// Anything that every user may do, but nobody without a name.
-    Identified,
-    /// What only a user with the role root may do.
-    Admin,
-}
 
 impl AuthState {
     /// Whether a caller may do something. With auth off everybody may do
@@ -161,6 +147,7 @@ impl<'a> Permit<'a> {
             Read::AuthStatus => Ok(()),
             // For those who check passwords, never for a client.
             Read::Credentials(_) => Err(ApiError::PermissionDenied),
+            _ => Err(ApiError::PermissionDenied),
         }
     }
 

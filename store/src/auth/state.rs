@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use skiff_store_api::auth::{Credentials, HiddenHash};
+
 use super::{FIRST_REVISION, ROOT, Ranges};
 use crate::error::{ApiError, Result};
 use crate::pb::authpb::permission::Type;
@@ -16,25 +18,6 @@ pub struct User {
     pub(super) root: bool,
     pub(super) read: Ranges,
     pub(super) write: Ranges,
-}
-
-/// What a password is checked against, and when it was looked up.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Credentials {
-    /// Hash of the password.
-    pub password_hash: HiddenHash,
-    /// Auth revision at which the hash was this one.
-    pub auth_revision: u64,
-}
-
-/// A hash that is not printed.
-#[derive(Clone, PartialEq, Eq)]
-pub struct HiddenHash(pub bytes::Bytes);
-
-impl std::fmt::Debug for HiddenHash {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("<hidden>")
-    }
 }
 
 /// All users and roles. A copy costs O(1).

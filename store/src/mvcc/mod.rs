@@ -427,6 +427,7 @@ impl Mvcc {
             Read::RoleGet(request) => ReadReply::RoleGet(read::role_get(&view, request)?),
             Read::RoleList => ReadReply::RoleList(read::role_list(&view)),
             Read::Credentials(user) => ReadReply::Credentials(view.state.auth.credentials(user)?),
+            _ => return Err(crate::ApiError::NotCapable.into()),
         })
     }
 

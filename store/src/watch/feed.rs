@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::batch::event_bytes;
+use super::watcher::FeedSource;
 use super::{WatchItem, Watcher};
 use crate::error::{Error, NodeError};
 
@@ -50,7 +51,7 @@ impl Feed {
             gone: Notify::new(),
             asked: Notify::new(),
         });
-        (Feed(Arc::clone(&pipe)), Watcher::fed(pipe))
+        (Feed(Arc::clone(&pipe)), Watcher::new(FeedSource(pipe)))
     }
 
     /// Puts the next item in, as soon as there is room. Nothing is taken after

@@ -15,6 +15,7 @@ use super::index::Index;
 use super::matcher::Matcher;
 use super::metrics::{self, WATCHERS};
 use super::ring::Ring;
+use super::watcher::HubSource;
 use super::{PublishedEvent, WatchItem, WatchSpec, Watcher};
 use crate::error::{Error, NodeError, Result};
 
@@ -265,7 +266,7 @@ impl Hub {
             shared.ready.push(Arc::clone(&cell));
         }
         drop(state);
-        Watcher::new(Arc::clone(shared), cell)
+        Watcher::new(HubSource { shared: Arc::clone(shared), cell })
     }
 
     /// The state was replaced by a newer one of the same history, as after a

@@ -27,51 +27,12 @@ mod ring;
 mod tests;
 mod watcher;
 
-use bytes::Bytes;
-
-use crate::error::Error;
 use crate::pb::mvccpb::Event;
 
 pub use feed::Feed;
 pub use history::{History, HistoryError, HistoryPage};
 pub use hub::{Hub, HubConfig};
-pub use watcher::Watcher;
-
-/// What to watch.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct WatchSpec {
-    /// First key.
-    pub key: Bytes,
-    /// End of the range, as in a Range request.
-    pub range_end: Bytes,
-    /// First revision to report; 0 or less for the next one.
-    pub start_revision: i64,
-    /// Fill in the pair as it was before each event.
-    pub prev_kv: bool,
-    /// Leave out puts.
-    pub no_put: bool,
-    /// Leave out deletions.
-    pub no_delete: bool,
-}
-
-/// What a watcher reports.
-#[derive(Debug, Clone)]
-pub enum WatchItem {
-    /// Events of whole revisions, in order.
-    Events {
-        /// Every event of the range up to this revision has now been reported.
-        revision: i64,
-        /// The events.
-        events: Vec<Event>,
-    },
-    /// The start revision, or history not read yet, has been compacted. Last.
-    Compacted {
-        /// The revision compacted at.
-        compact_revision: i64,
-    },
-    /// The store failed or is closing. Last.
-    Closed(Error),
-}
+pub use skiff_store_api::watch::{WatchItem, WatchSpec, Watcher};
 
 /// An event as the applier publishes it.
 #[derive(Debug, Clone, PartialEq)]

@@ -11,7 +11,7 @@ use proptest::prelude::*;
 
 use super::batch::{event_bytes, key_of, revision_of};
 use super::*;
-use crate::error::{NodeError, Result};
+use crate::error::{Error, NodeError, Result};
 use crate::mvcc::KeyRange;
 use crate::pb::mvccpb::event::EventType;
 use crate::pb::mvccpb::{Event, KeyValue};

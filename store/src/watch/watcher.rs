@@ -1,72 +1,57 @@
-//! A watch, seen from its consumer.
+//! The two sources of a [`Watcher`](super::Watcher): a hub, and a feed.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
-use super::WatchItem;
+use skiff_store_api::watch::{WatchItem, WatchSource};
+
 use super::cell::Cell;
 use super::feed::Pipe;
 use super::hub::Shared;
 
-/// A running watch. Dropping it ends it.
-pub struct Watcher(Source);
-
-/// Where the items come from.
-enum Source {
-    Hub { shared: Arc<Shared>, cell: Arc<Cell> },
-    Feed(Arc<Pipe>),
+pub(super) struct HubSource {
+    pub(super) shared: Arc<Shared>,
+    pub(super) cell: Arc<Cell>,
 }
 
-impl Watcher {
-    pub(super) fn new(shared: Arc<Shared>, cell: Arc<Cell>) -> Self {
-        Self(Source::Hub { shared, cell })
-    }
-
-    pub(super) fn fed(pipe: Arc<Pipe>) -> Self {
-        Self(Source::Feed(pipe))
-    }
-
-    /// The next item; `None` after the last.
-    pub async fn next(&mut self) -> Option<WatchItem> {
-        std::future::poll_fn(|cx| self.poll_next(cx)).await
-    }
-
-    /// Polls for the next item; `None` after the last.
-    pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<WatchItem>> {
-        match &self.0 {
-            Source::Hub { shared, cell } => {
-                let taken = cell.take(cx);
-                if taken.schedule {
-                    shared.ready.push(Arc::clone(cell));
-                }
-                taken.item
-            }
-            Source::Feed(pipe) => pipe.take(cx),
+impl WatchSource for HubSource {
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<WatchItem>> {
+        let taken = self.cell.take(cx);
+        if taken.schedule {
+            self.shared.ready.push(Arc::clone(&self.cell));
         }
+        taken.item
     }
 
-    /// The revision up to which every event has been taken out of this
-    /// watcher, if it is synced and nothing waits; `None` while events are
-    /// still to come. A progress notification must not name a higher one.
-    pub fn progress(&self) -> Option<i64> {
-        match &self.0 {
-            Source::Hub { shared, cell } => {
-                // Read before the queue is looked at: what was delivered by then is in
-                // the queue or has been taken out of it.
-                let delivered = shared.delivered.load(Ordering::Acquire);
-                cell.progress(delivered)
-            }
-            Source::Feed(pipe) => pipe.progress(),
-        }
+    fn progress(&self) -> Option<i64> {
+        // Read before the queue is looked at: what was delivered by then is in
+        // the queue or has been taken out of it.
+        let delivered = self.shared.delivered.load(Ordering::Acquire);
+        self.cell.progress(delivered)
     }
 }
 
-impl Drop for Watcher {
+impl Drop for HubSource {
     fn drop(&mut self) {
-        match &self.0 {
-            Source::Hub { shared, cell } => shared.forget(cell),
-            Source::Feed(pipe) => pipe.abandon(),
-        }
+        self.shared.forget(&self.cell);
+    }
+}
+
+pub(super) struct FeedSource(pub(super) Arc<Pipe>);
+
+impl WatchSource for FeedSource {
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<WatchItem>> {
+        self.0.take(cx)
+    }
+
+    fn progress(&self) -> Option<i64> {
+        self.0.progress()
+    }
+}
+
+impl Drop for FeedSource {
+    fn drop(&mut self) {
+        self.0.abandon();
     }
 }

@@ -8,7 +8,7 @@ use skiff_schema::{FieldValidation, Gvk, Schemas};
 const DECODE: &str = include_str!("../../../control-plane/schema/tests/kinds/cases/decode.yaml");
 const STRATEGIC: &str = include_str!("../../../control-plane/schema/tests/kinds/cases/strategic.yaml");
 const APPLY: &str = include_str!("../../../control-plane/schema/tests/kinds/cases/apply.yaml");
-const LANGUAGE: &str = include_str!("../../../control-plane/expressions/tests/language.rs");
+const LANGUAGE: &str = include_str!("../../../control-plane/cel/tests/language.rs");
 
 fn cases(file: &str) -> Vec<Value> {
     match yaml::parse(file).expect("the cases are YAML").0.into_value() {

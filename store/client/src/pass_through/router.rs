@@ -10,8 +10,8 @@ use tokio::sync::{Semaphore, watch};
 
 use super::pool::Pool;
 use super::{Endpoint, Options, forward, web};
-use crate::http as own;
-use crate::layer::is_grpc;
+use crate::method::is_grpc;
+use crate::text;
 
 /// What requests share.
 pub(super) struct Passing {
@@ -52,7 +52,7 @@ pub fn router(
         .route("/readyz", any(web::ready))
         .route("/livez", any(web::live));
     if options.serve_metrics {
-        router = router.route("/metrics", any(|| async { own::gathered() }));
+        router = router.route("/metrics", any(|| async { text::metrics() }));
     }
     Ok(router.fallback(pass).with_state(passing))
 }

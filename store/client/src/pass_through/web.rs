@@ -19,7 +19,7 @@ use super::connect::{self, Io, Protocol};
 use super::link::{Link, describe};
 use super::router::Passing;
 use super::{headers, metrics};
-use crate::http::plain;
+use crate::text::plain;
 
 type Sender = http1::SendRequest<Body>;
 

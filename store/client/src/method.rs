@@ -1,4 +1,4 @@
-//! The table of gRPC methods this server has.
+//! The table of gRPC methods of the etcd v3 API.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -8,7 +8,7 @@ use tonic::Status;
 
 /// The shape of a call, with the names of its metrics label.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub enum Kind {
     /// One message each way.
     Unary,
     /// Many messages back.
@@ -18,7 +18,8 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    pub(crate) fn label(self) -> &'static str {
+    /// The value of the metrics label `grpc_type`.
+    pub fn label(self) -> &'static str {
         match self {
             Kind::Unary => "unary",
             Kind::ServerStream => "server_stream",
@@ -29,21 +30,24 @@ impl Kind {
 
 /// A gRPC method.
 #[derive(Debug)]
-pub(crate) struct Method {
-    /// Place in [`METHODS`].
-    pub(crate) index: usize,
-    pub(crate) service: &'static str,
-    pub(crate) name: &'static str,
-    pub(crate) kind: Kind,
+pub struct Method {
+    /// Its index in [`METHODS`].
+    pub index: usize,
+    /// Its service, with the package.
+    pub service: &'static str,
+    /// Its name.
+    pub name: &'static str,
+    /// Its shape.
+    pub kind: Kind,
     /// Whether a learner serves it; a range decides for itself.
-    pub(crate) on_learner: bool,
+    pub on_learner: bool,
     /// Whether it may rightly wait for others without end, although unary.
-    pub(crate) waits: bool,
+    pub waits: bool,
 }
 
 impl Method {
     /// A request of etcd's own with one answer.
-    pub(crate) fn is_etcd_unary(&self) -> bool {
+    pub fn is_etcd_unary(&self) -> bool {
         self.kind == Kind::Unary && self.service.starts_with("etcdserverpb.")
     }
 }
@@ -59,7 +63,7 @@ macro_rules! methods {
 }
 
 /// All methods.
-pub(crate) static METHODS: LazyLock<Vec<Method>> = LazyLock::new(|| {
+pub static METHODS: LazyLock<Vec<Method>> = LazyLock::new(|| {
     let methods = methods! {
         "etcdserverpb.KV" {
             Unary "Range" learner,
@@ -153,12 +157,12 @@ static BY_PATH: LazyLock<HashMap<String, &'static Method>> =
     LazyLock::new(|| METHODS.iter().map(|m| (format!("/{}/{}", m.service, m.name), m)).collect());
 
 /// The method of a request path.
-pub(crate) fn find(path: &str) -> Option<&'static Method> {
+pub fn find(path: &str) -> Option<&'static Method> {
     BY_PATH.get(path).copied()
 }
 
 /// The status for a path without a method, in grpc-go's words.
-pub(crate) fn unknown(path: &str) -> Status {
+pub fn unknown(path: &str) -> Status {
     match path.strip_prefix('/').and_then(|path| path.rsplit_once('/')) {
         Some((service, method)) if METHODS.iter().any(|m| m.service == service) => {
             Status::unimplemented(format!("unknown method {method} for service {service}"))
@@ -169,7 +173,7 @@ pub(crate) fn unknown(path: &str) -> Status {
 }
 
 /// Whether a request is a gRPC call.
-pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
+pub fn is_grpc(headers: &HeaderMap) -> bool {
     headers.get(CONTENT_TYPE).is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
 }
 

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 /// Messages that hold a password, its hash, or a token: they are printed
-/// without it, by `src/secretive.rs`.
-const SECRETIVE: [&str; 9] = [
+/// without it, by `src/redact.rs`.
+const REDACTED: [&str; 9] = [
     ".authpb.User",
     ".etcdserverpb.AuthenticateRequest",
     ".etcdserverpb.AuthenticateResponse",
@@ -29,7 +29,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let descriptors = protox::compile(files, [include])?;
     prost_build::Config::new()
         .bytes(["."])
-        .skip_debug(SECRETIVE)
+        .skip_debug(REDACTED)
         .include_file("pb.rs")
         .compile_fds(descriptors)?;
     println!("cargo:rerun-if-changed=proto");

@@ -1,6 +1,6 @@
 //! The one place where errors become gRPC statuses.
 
-use skiff_store::{Code, Error};
+use skiff_store_api::{Code, Error};
 use tonic::Status;
 
 /// The gRPC status of an error, with etcd's code and text.
@@ -16,7 +16,7 @@ fn to_code(code: Code) -> tonic::Code {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use skiff_store::{ApiError, NodeError};
+    use skiff_store_api::{ApiError, NodeError};
 
     #[test]
     fn every_error_keeps_its_code_and_text() {

@@ -236,10 +236,10 @@ pub type RangeStream = Pieces<pb::RangeResponse>;
 /// The form of a snapshot's file.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum SnapshotFormat {
-    /// That of [`crate::etcd_snapshot`], which etcd's own tools read too. Every store gives it.
+    /// That of `skiff_store::etcd_snapshot`, which etcd's own tools read too. Every store gives it.
     #[default]
     Etcd,
-    /// That of [`crate::native_snapshot`]: always whole and without notes, and only of a store that has files.
+    /// That of `skiff_store::native_snapshot`: always whole and without notes, and only of a store that has files.
     Native,
 }
 
@@ -250,7 +250,7 @@ pub struct SnapshotSpec {
     /// snapshot of that revision. Everything if not given.
     pub since: Option<i64>,
     /// Written into the snapshot as it is, for whoever reads it with
-    /// [`crate::etcd_snapshot`]. etcd passes it over; one that keeps the data elsewhere
+    /// `skiff_store::etcd_snapshot`. etcd passes it over; one that keeps the data elsewhere
     /// leaves it out.
     pub notes: Bytes,
     /// Its form.

@@ -1,24 +1,23 @@
-//! The membership of a store that has one member for good: it answers as etcd
-//! would for one member.
+//! The membership of a store that always has one member: it responds as a one-member etcd would.
 
 use async_trait::async_trait;
 
-use crate::api::Cluster;
 use crate::error::{ApiError, NodeError, Result};
 use crate::pb::etcdserverpb as pb;
+use crate::store::Cluster;
 
 /// A store of one member: its [`Cluster`].
-pub trait Sole: Send + Sync + 'static {
+pub trait SingleMemberCluster: Send + Sync + 'static {
     /// The member.
     fn member(&self) -> &pb::Member;
 }
 
-fn check_member(sole: &impl Sole, id: u64) -> Result<()> {
-    if id == sole.member().id { Ok(()) } else { Err(ApiError::MemberNotFound.into()) }
+fn check_member(store: &impl SingleMemberCluster, id: u64) -> Result<()> {
+    if id == store.member().id { Ok(()) } else { Err(ApiError::MemberNotFound.into()) }
 }
 
 #[async_trait]
-impl<T: Sole> Cluster for T {
+impl<T: SingleMemberCluster> Cluster for T {
     async fn members(&self, _linearizable: bool) -> Result<Vec<pb::Member>> {
         Ok(vec![self.member().clone()])
     }

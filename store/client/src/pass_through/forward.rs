@@ -19,7 +19,7 @@ use super::relay::{Relay, h2_error};
 use super::replay::{Attempt, Replay};
 use super::router::Passing;
 use super::{headers, metrics};
-use crate::layer::method::{Kind, METHODS};
+use crate::method::{Kind, METHODS};
 
 /// etcd takes a call with this metadata for one of its own JSON gateway, and
 /// does not look at the certificate's name.

@@ -3,7 +3,7 @@
 //!
 //! * [`Endpoint`]: where, as read from `http://a:2379,b:2379` and the like.
 //! * [`Options`]: TLS and bounds.
-//! * [`router`]: the service, of the same shape as [`crate::router`].
+//! * [`router`]: the service, of the same shape as `skiff_kine_api::router`.
 //! * `link`: one HTTP/2 connection per endpoint, kept up by a task of its own.
 //! * `pool`: new calls go round over the endpoints that are up; these may change.
 //! * `probe`: whether an endpoint answers, and whether its member can serve.

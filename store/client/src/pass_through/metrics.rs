@@ -2,40 +2,45 @@
 
 use std::sync::LazyLock;
 
-use prometheus::{IntCounter, IntCounterVec, IntGaugeVec};
-
-use crate::metrics::{counter, counters, gauges};
+use prometheus::{IntCounter, IntCounterVec, IntGaugeVec, Opts};
+use skiff_metrics::register;
 
 pub(super) static HEALTHY: LazyLock<IntGaugeVec> = LazyLock::new(|| {
-    gauges(
-        "skiff_pass_through_endpoint_healthy",
-        "Whether a connection to the endpoint is up. 1 is up, 0 is not.",
+    register(IntGaugeVec::new(
+        Opts::new(
+            "skiff_pass_through_endpoint_healthy",
+            "Whether a connection to the endpoint is up. 1 is up, 0 is not.",
+        ),
         &["endpoint"],
-    )
+    ))
 });
 
 pub(super) static REQUESTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
-    counters(
-        "skiff_pass_through_requests_total",
-        "The number of requests sent to the endpoint, tries that failed included.",
+    register(IntCounterVec::new(
+        Opts::new(
+            "skiff_pass_through_requests_total",
+            "The number of requests sent to the endpoint, tries that failed included.",
+        ),
         &["endpoint"],
-    )
+    ))
 });
 
 pub(super) static FAILURES: LazyLock<IntCounterVec> = LazyLock::new(|| {
-    counters(
-        "skiff_pass_through_failures_total",
-        "The number of requests and connections that failed at the endpoint: \
+    register(IntCounterVec::new(
+        Opts::new(
+            "skiff_pass_through_failures_total",
+            "The number of requests and connections that failed at the endpoint: \
          connect, refused (sent on to another one), lost, silent (a connection given up).",
+        ),
         &["endpoint", "kind"],
-    )
+    ))
 });
 
 pub(super) static UNSERVED: LazyLock<IntCounter> = LazyLock::new(|| {
-    counter(
+    register(IntCounter::new(
         "skiff_pass_through_unserved_total",
         "The number of requests answered by an error as no endpoint could be reached or a limit was hit.",
-    )
+    ))
 });
 
 /// Makes the series of an endpoint, so that they are there before anything fails.

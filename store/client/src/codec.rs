@@ -17,7 +17,7 @@ const PART: usize = 32 << 10;
 
 /// The codec of all services.
 #[derive(Debug)]
-pub(crate) struct Codec<T, U>(PhantomData<(T, U)>);
+pub struct Codec<T, U>(PhantomData<(T, U)>);
 
 impl<T, U> Default for Codec<T, U> {
     fn default() -> Self {
@@ -46,7 +46,7 @@ where
 
 /// Encodes messages, in one piece however large they are.
 #[derive(Debug)]
-pub(crate) struct Encoder<T>(PhantomData<T>);
+pub struct Encoder<T>(PhantomData<T>);
 
 impl<T: Message> codec::Encoder for Encoder<T> {
     type Item = T;

@@ -5,7 +5,7 @@ use http::{Request, Response, Uri};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use prost::Message;
-use skiff_store::pb::etcdserverpb::StatusResponse;
+use skiff_store_api::pb::etcdserverpb::StatusResponse;
 
 use super::endpoint::Endpoint;
 use super::link::{Sender, describe};
@@ -23,7 +23,7 @@ const MAX_STATUS: usize = 64 << 10;
 /// certificate was accepted.
 pub(super) async fn answers(sender: &mut Sender, endpoint: &Endpoint) -> Result<(), String> {
     let response = ask(sender, endpoint, HEALTH).await?;
-    if crate::layer::is_grpc(response.headers()) {
+    if crate::method::is_grpc(response.headers()) {
         return Ok(());
     }
     Err(format!("no gRPC server: it answers with HTTP status {}", response.status()))

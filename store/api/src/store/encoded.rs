@@ -27,7 +27,7 @@ impl EncodedRange {
     }
 
     /// Puts the first piece, which was made before the answer began, in front of the others.
-    pub(crate) fn new(
+    pub fn new(
         size: u64,
         revision: i64,
         first: Bytes,
