@@ -8,18 +8,12 @@
 //!
 //! Not here: their part of `/openapi/v2`; clients of today read version 3.
 
-mod clear;
-mod forward;
-mod tend;
-
 use std::sync::Arc;
 
 use serde_json::{Value, json};
 
+use crate::client_config::Endpoint;
 use crate::object;
-use crate::webhook::Endpoint;
-
-const GROUP: &str = "apiregistration.k8s.io";
 
 /// A group and version that another program serves.
 #[derive(Debug, Clone, PartialEq)]
@@ -28,9 +22,9 @@ pub(crate) struct Remote {
     pub(crate) version: String,
     /// Places of the group, and of the version in it: more is further ahead.
     priority: (i64, i64),
-    endpoint: Endpoint,
+    pub(crate) endpoint: Endpoint,
     /// What it serves, as it has said itself; nothing before it was asked.
-    resources: Vec<Value>,
+    pub(crate) resources: Vec<Value>,
     /// Where it describes that, below this server's address too.
     pub(crate) document: Option<String>,
     /// It answers.
@@ -39,7 +33,7 @@ pub(crate) struct Remote {
 
 impl Remote {
     /// What an `APIService` says; nothing where this server serves it itself.
-    fn read(service: &Value) -> Option<Remote> {
+    pub(crate) fn read(service: &Value) -> Option<Remote> {
         let spec = &service["spec"];
         let text = |field| object::text(spec, field).to_owned();
         let priority = |field| spec[field].as_i64().unwrap_or_default();
@@ -55,7 +49,7 @@ impl Remote {
     }
 
     /// Whether both are to be found in the same way.
-    fn is_at_the_place_of(&self, other: &Remote) -> bool {
+    pub(crate) fn is_at_the_place_of(&self, other: &Remote) -> bool {
         (&self.endpoint, self.priority) == (&other.endpoint, other.priority)
     }
 
@@ -113,7 +107,7 @@ impl Remote {
 pub(crate) struct Remotes(Vec<Arc<Remote>>);
 
 impl Remotes {
-    fn new(mut all: Vec<Remote>) -> Remotes {
+    pub(crate) fn new(mut all: Vec<Remote>) -> Remotes {
         all.sort_by(|a, b| {
             let ahead = b.priority.0.cmp(&a.priority.0).then_with(|| a.group.cmp(&b.group));
             ahead.then_with(|| b.priority.1.cmp(&a.priority.1)).then_with(|| a.version.cmp(&b.version))

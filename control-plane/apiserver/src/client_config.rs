@@ -12,18 +12,18 @@ use crate::object;
 /// Where a program is, and how it is known.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Endpoint {
-    pub(super) place: Place,
+    pub(crate) place: Place,
     /// The authorities of its certificate; empty for those of the system.
-    pub(super) authorities: Arc<[u8]>,
+    pub(crate) authorities: Arc<[u8]>,
     /// Any certificate does.
-    pub(super) is_unchecked: bool,
+    pub(crate) is_unchecked: bool,
     /// It is shown the certificate of the proxy that this server is.
-    pub(super) knows_proxy: bool,
+    pub(crate) knows_proxy: bool,
 }
 
 /// Where it is.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(super) enum Place {
+pub(crate) enum Place {
     Url(String),
     Service { namespace: String, name: String, port: u16, path: String },
 }

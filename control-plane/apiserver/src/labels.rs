@@ -18,7 +18,7 @@ impl LabelSelector {
         self.0.iter().all(|requirement| requirement.matches(label(&requirement.key)))
     }
 
-    pub(super) fn is_everything(&self) -> bool {
+    pub(crate) fn is_everything(&self) -> bool {
         self.0.is_empty()
     }
 

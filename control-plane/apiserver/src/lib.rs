@@ -1,51 +1,54 @@
-//! The Kubernetes API over any store: what an unmodified kubectl or client-go speaks to.
+//! The Kubernetes API server over any store, for an unmodified kubectl or client-go. Upstream: kube-apiserver.
 //!
-//! * [`server`]: the server, its options and its life.
-//! * [`resource`]: resources as data. A new one is a line of a table.
-//! * [`engine`]: what is done with objects, the same way for all resources.
-//! * [`storage`]: objects in the store, as etcd's tools know them.
-//! * [`cache`]: the newest state and the latest changes of each resource.
-//! * [`selector`]: labels and fields.
-//! * [`auth`]: who asks, and whether he may.
-//! * [`admission`]: what every write has to pass.
-//! * [`audit`]: who did what, line by line.
-//! * [`http`]: requests and answers.
-//! * [`egress`]: how kubelets and pods are reached.
-//! * [`bootstrap`]: what a cluster has from its beginning.
-//! * [`client`]: the same API for programs in this process.
-//! * [`quota`]: what objects use of a namespace's quota.
-//! * [`signing`]: what stands in requests for certificates.
-//! * [`ownership`]: which objects belong to which, over all resources.
-//! * `definitions`: what users define is served.
-//! * `aggregation`: so is what other programs serve.
-//! * `fairness`: who is served first where too many ask.
-//! * `webhook`: other programs that are asked.
-//! * `namespaces`: each is furnished, and emptied before it goes.
+//! The modules form layers, listed bottom up. A module imports only those listed before it.
 //!
-//! An object is a JSON value everywhere; what kinds look like is `skiff-schema`'s to know.
+//! 1. Types and data: [`error`], [`object`] (metadata accessors), [`egress`] (dialing nodes), `offload` (large
+//!    requests), `scheme`, `labels` (label selectors), `rbac` (PolicyRule), `client_config` (of webhooks),
+//!    `bootstrap_policy` (default roles and FlowSchemas), `openapi_cache`, [`signing`] (CSRs), `aggregation`
+//!    (APIServices).
+//! 2. Resources: [`resource`] (the resource table, strategies, CRDs, printer columns), [`request`] (user, request
+//!    context, target), [`quota`].
+//! 3. Storage: [`storage`] (keys, pagination, encryption at rest), [`selector`], [`cache`] (the watch cache),
+//!    [`lister`] (object access for the next layer), `webhook` (the webhook client).
+//! 4. Policy: [`auth`] (authentication, RBAC, Node authorizer), [`audit`], `fairness` (API Priority and
+//!    Fairness), [`admission`].
+//! 5. [`engine`]: the generic registry. A write passes mutating admission, validation, then validating admission.
+//!    [`ownership`]: the ownerReference graph.
+//! 6. [`server`]: options and shared state.
+//! 7. On that state: [`http`] (filters and handlers), [`bootstrap`], `controllers` (namespace, CRD, APIService,
+//!    flowcontrol, tokens), [`client`] (the loopback client).
 //!
-//! Not here: the wire protocols of exec and port-forward (`skiff-streaming`). Controllers and the scheduler are
-//! in `skiff-controllers`; only namespaces are looked after here.
+//! Objects are JSON values throughout; their schemas are in `skiff-schema`.
+//!
+//! The wire protocols of exec and port-forward are in `skiff-streaming`, the other controllers in
+//! `skiff-controllers`.
 
 pub mod admission;
 mod aggregation;
 pub mod audit;
 pub mod auth;
 pub mod bootstrap;
+mod bootstrap_policy;
 pub mod cache;
 pub mod client;
-mod definitions;
+mod client_config;
+mod controllers;
 pub mod egress;
 pub mod engine;
 pub mod error;
 mod fairness;
 pub mod http;
-mod namespaces;
+mod labels;
+pub mod lister;
 pub mod object;
 mod offload;
+mod openapi_cache;
 pub mod ownership;
 pub mod quota;
+mod rbac;
+pub mod request;
 pub mod resource;
+mod scheme;
 pub mod selector;
 pub mod server;
 pub mod signing;

@@ -112,3 +112,12 @@ pub(crate) fn without(mut object: Value, section: &str, fields: &[&str]) -> Valu
     }
     object
 }
+
+/// A random (version 4) UUID.
+pub(crate) fn uid() -> String {
+    let mut bytes: [u8; 16] = rand::random();
+    bytes[6] = bytes[6] & 0x0f | 0x40;
+    bytes[8] = bytes[8] & 0x3f | 0x80;
+    let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    format!("{}-{}-{}-{}-{}", &hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..])
+}

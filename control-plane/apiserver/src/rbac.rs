@@ -5,10 +5,8 @@ use std::fmt;
 
 use serde_json::Value;
 
-use super::Question;
-
 /// Everything of a kind.
-const ANY: &str = "*";
+pub(crate) const ANY: &str = "*";
 
 /// What may be done with what.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -53,23 +51,6 @@ impl Rule {
             names: texts("resourceNames"),
             paths: texts("nonResourceURLs"),
         }
-    }
-
-    /// Whether it allows what is asked.
-    #[must_use]
-    pub fn allows(&self, question: &Question<'_>) -> bool {
-        if !has(&self.verbs, question.verb) {
-            return false;
-        }
-        if !question.is_resource_request() {
-            return self.paths.iter().any(|path| matches_path(path, question.path));
-        }
-        has(&self.groups, question.group)
-            && self
-                .resources
-                .iter()
-                .any(|allowed| matches_resource(allowed, question.resource, question.subresource))
-            && (self.names.is_empty() || self.names.iter().any(|name| name == question.name))
     }
 
     /// Whether others together allow all that this one does.
@@ -191,12 +172,8 @@ impl fmt::Display for Rule {
     }
 }
 
-fn has(allowed: &[String], wanted: &str) -> bool {
-    allowed.iter().any(|allowed| allowed == ANY || allowed == wanted)
-}
-
 /// `*` is for all, `*/scale` for that subresource of all.
-fn matches_resource(allowed: &str, resource: &str, subresource: &str) -> bool {
+pub(crate) fn matches_resource(allowed: &str, resource: &str, subresource: &str) -> bool {
     if subresource.is_empty() {
         return allowed == ANY || allowed == resource;
     }
@@ -212,7 +189,7 @@ fn covers_resource(allowed: &str, entry: &str) -> bool {
     }
 }
 
-fn matches_path(allowed: &str, path: &str) -> bool {
+pub(crate) fn matches_path(allowed: &str, path: &str) -> bool {
     allowed == path || allowed.ends_with(ANY) && path.starts_with(allowed.trim_end_matches(ANY))
 }
 
@@ -221,6 +198,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::auth::Question;
 
     fn words(text: &str) -> Vec<&str> {
         text.split_whitespace().collect()

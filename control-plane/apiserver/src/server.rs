@@ -3,10 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use serde_json::{Value, json};
 use skiff_store::Store;
 use tokio::sync::watch;
@@ -19,17 +16,15 @@ use crate::cache::Caches;
 use crate::egress::NodeDialer;
 use crate::engine::{Engine, Ranges, Services};
 use crate::fairness::Fairness;
-use crate::http::Documents;
+use crate::openapi_cache::Documents;
+use crate::request::Target;
 use crate::resource::Registry;
 use crate::storage::{EncryptionConfig, Keys, Storage};
 use crate::webhook::{Caller, FrontProxy};
-use skiff_kube::recovery::{recover, supervise};
 
 /// The Kubernetes release whose API this is.
 const MAJOR: &str = "1";
 const MINOR: &str = "36";
-/// Pause between two attempts to make what a cluster has from its beginning.
-const PAUSE: Duration = Duration::from_secs(1);
 
 /// What a server is made of.
 pub struct Options {
@@ -53,7 +48,7 @@ pub struct Options {
     pub reached: Option<SocketAddr>,
     /// Addresses and ports of services; none where they get none.
     pub ranges: Option<Ranges>,
-    /// Requests that are worked on at a time; [`crate::SEATS`] where nothing speaks for another number.
+    /// Requests that are worked on at a time; [`SEATS`](crate::fairness::SEATS) where nothing speaks for another number.
     pub seats: usize,
     /// The version of this program.
     pub version: String,
@@ -97,7 +92,7 @@ pub struct ApiServer {
     pub(crate) ranges: Option<Ranges>,
     pub(crate) stop: watch::Receiver<bool>,
     pub(crate) authorities: watch::Sender<String>,
-    prepared: AtomicBool,
+    pub(crate) prepared: AtomicBool,
 }
 
 impl ApiServer {
@@ -156,36 +151,6 @@ impl ApiServer {
         }))
     }
 
-    /// Makes what a cluster has from its beginning. Ends when it is there.
-    pub fn prepare(&self) -> BoxFuture<'_, ()> {
-        async {
-            while let Err(error) = recover(self.bootstrap()).await {
-                tracing::warn!(%error, "cannot make yet what a cluster has from its beginning; it is tried again");
-                tokio::time::sleep(PAUSE).await;
-            }
-            self.prepared.store(true, Ordering::Release);
-            tracing::info!("the Kubernetes API is ready");
-        }
-        .boxed()
-    }
-
-    /// Does what a server does by itself, for as long as it is polled: looks after namespaces,
-    /// custom resources, the APIs of others and priority levels, and forgets old history.
-    pub fn run(&self) -> BoxFuture<'_, ()> {
-        async {
-            futures::join!(
-                supervise("serviceaccount-token", || self.run_tokens_controller()),
-                supervise("namespaces", || self.tend_namespaces()),
-                supervise("customresourcedefinitions", || self.tend_definitions()),
-                supervise("apiservices", || self.tend_apis()),
-                supervise("flowcontrol", || self.tend_fairness()),
-                supervise("authentication", || self.authenticator.run()),
-                supervise("compaction", || self.engine.storage.compact())
-            );
-        }
-        .boxed()
-    }
-
     /// Uses other keys for service accounts from now on, tells pods of other authorities, and shows another
     /// certificate to programs behind this server.
     ///
@@ -226,6 +191,17 @@ impl ApiServer {
     /// The resources that are served now.
     pub(crate) fn registry(&self) -> Arc<Registry> {
         self.served.borrow().clone()
+    }
+
+    /// An object of a built-in resource in version `v1`.
+    pub(crate) fn target(
+        &self,
+        group: &str,
+        plural: &str,
+        namespace: &str,
+        name: &str,
+    ) -> crate::error::Result<Target> {
+        Target::builtin(&self.registry, group, plural, namespace, name)
     }
 
     pub(crate) fn is_prepared(&self) -> bool {

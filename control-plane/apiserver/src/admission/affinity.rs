@@ -5,9 +5,9 @@
 use async_trait::async_trait;
 
 use super::attributes::{forbidden, items};
-use super::{Admission, Attributes};
-use crate::engine::Engine;
+use super::{AdmissionPlugin, Attributes};
 use crate::error::Result;
+use crate::lister::Listers;
 use crate::object;
 
 const HOSTNAME: &str = "kubernetes.io/hostname";
@@ -15,8 +15,8 @@ const HOSTNAME: &str = "kubernetes.io/hostname";
 pub(super) struct LimitPodHardAntiAffinityTopology;
 
 #[async_trait]
-impl Admission for LimitPodHardAntiAffinityTopology {
-    async fn validate(&self, _engine: &Engine, attributes: Attributes<'_>) -> Result<()> {
+impl AdmissionPlugin for LimitPodHardAntiAffinityTopology {
+    async fn validate(&self, _listers: &dyn Listers, attributes: Attributes<'_>) -> Result<()> {
         let Some(pod) = attributes.written("Pod") else { return Ok(()) };
         let terms =
             &pod["spec"]["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"];

@@ -10,8 +10,9 @@ use serde_json::Value;
 
 use super::{Attempt, Operation};
 use crate::auth::Question;
-use crate::engine::{Engine, Target, Writer};
 use crate::error::{Error, Result};
+use crate::lister::Listers;
+use crate::request::{Target, Writer};
 use crate::resource::{Part, Registry, Resource};
 use crate::storage::Stored;
 
@@ -144,17 +145,17 @@ impl Getter {
     }
 
     /// 404 if it does not exist.
-    pub(super) async fn get(&self, engine: &Engine, name: &str) -> Result<Stored> {
+    pub(super) async fn get(&self, listers: &dyn Listers, name: &str) -> Result<Stored> {
         let target = Target::new(&self.0, "", name);
-        match engine.get(&target, true).await {
+        match listers.get(&target, true).await {
             // This server may lag behind the one that created it.
-            Err(error) if error.code() == 404 => engine.get(&target, false).await,
+            Err(error) if error.code() == 404 => listers.get(&target, false).await,
             found => found,
         }
     }
 
-    pub(super) async fn find(&self, engine: &Engine, name: &str) -> Result<Option<Stored>> {
-        match self.get(engine, name).await {
+    pub(super) async fn find(&self, listers: &dyn Listers, name: &str) -> Result<Option<Stored>> {
+        match self.get(listers, name).await {
             Err(error) if error.code() == 404 => Ok(None),
             found => found.map(Some),
         }

@@ -23,24 +23,25 @@ use super::toleration_restriction::PodTolerationRestriction;
 use super::tolerations::ExtendedResourceToleration;
 use super::topology::PodTopologyLabels;
 use super::{
-    Admission, Attempt, Attributes, Classes, ConnectAttempt, DefaultTolerationSeconds, Escalation,
+    AdmissionPlugin, Attempt, Attributes, Classes, ConnectAttempt, DefaultTolerationSeconds, Escalation,
     LimitRanger, NamespaceLifecycle, NodeRestriction, Operation, PodSecurity, Policies, Priority,
     ResourceQuota, ServiceAccount, SigningRequests, Webhooks,
 };
 use crate::auth::Authorizer;
-use crate::engine::{Engine, Target, Writer};
 use crate::error::Result;
+use crate::lister::Listers;
+use crate::request::{Target, Writer};
 use crate::resource::Registry;
 use crate::webhook::Caller;
 
 /// What every write has to pass.
 pub(crate) struct Chain {
     /// The plugins before the policies and webhooks of users.
-    builtin: Vec<Box<dyn Admission>>,
+    builtin: Vec<Box<dyn AdmissionPlugin>>,
     /// Those, and the plugins after them.
-    dynamic: Vec<Box<dyn Admission>>,
+    dynamic: Vec<Box<dyn AdmissionPlugin>>,
     /// What upstream does in the storage of a resource, between the two phases. No flag disables it.
-    strategies: Vec<Box<dyn Admission>>,
+    strategies: Vec<Box<dyn AdmissionPlugin>>,
     authorizer: Arc<Authorizer>,
 }
 
@@ -61,7 +62,7 @@ pub(crate) fn chain(
     let nodes = || Getter::new(&registry, "", "nodes");
     let (mut builtin, mut dynamic) = (Vec::new(), Vec::new());
     for &name in &config.enabled {
-        let plugin: Box<dyn Admission> = match name {
+        let plugin: Box<dyn AdmissionPlugin> = match name {
             Plugin::NamespaceAutoProvision => Box::new(NamespaceAutoProvision(namespaces()?)),
             Plugin::NamespaceLifecycle => Box::new(NamespaceLifecycle::new(&registry)?),
             Plugin::NamespaceExists => Box::new(NamespaceExists(namespaces()?)),
@@ -122,7 +123,7 @@ pub(crate) fn chain(
         };
         if name < Plugin::MutatingAdmissionPolicy { &mut builtin } else { &mut dynamic }.push(plugin);
     }
-    let strategies: Vec<Box<dyn Admission>> = vec![
+    let strategies: Vec<Box<dyn AdmissionPlugin>> = vec![
         Box::new(SigningRequests::new(authorizer.clone()).with(config)),
         Box::new(Escalation::new(authorizer.clone())),
     ];
@@ -131,36 +132,40 @@ pub(crate) fn chain(
 
 impl Chain {
     /// The mutating phase. Answers with the first refusal.
-    pub(crate) async fn admit(&self, engine: &Engine, mut attempt: Attempt<'_>) -> Result<()> {
-        admit_all(&self.builtin, engine, &mut attempt).await?;
+    pub(crate) async fn admit(&self, listers: &dyn Listers, mut attempt: Attempt<'_>) -> Result<()> {
+        admit_all(&self.builtin, listers, &mut attempt).await?;
         // Built-in plugins change only pods and new objects.
         let may_reinvoke =
             attempt.operation == Operation::Create || attempt.attributes().written("Pod").is_some();
         let before = attempt.object.as_deref().filter(|_| may_reinvoke).cloned();
-        admit_all(&self.dynamic, engine, &mut attempt).await?;
+        admit_all(&self.dynamic, listers, &mut attempt).await?;
         // A sidecar that a webhook has injected needs its token and its default resources too.
         if before.is_some_and(|before| Some(&before) != attempt.object.as_deref()) {
-            admit_all(&self.builtin, engine, &mut attempt).await?;
+            admit_all(&self.builtin, listers, &mut attempt).await?;
         }
-        admit_all(&self.strategies, engine, &mut attempt).await
+        admit_all(&self.strategies, listers, &mut attempt).await
     }
 
     /// The validating phase. Quota is last, so that what is refused has not been charged.
-    pub(crate) async fn validate(&self, engine: &Engine, attributes: Attributes<'_>) -> Result<()> {
+    pub(crate) async fn validate(&self, listers: &dyn Listers, attributes: Attributes<'_>) -> Result<()> {
         for plugins in [&self.strategies, &self.builtin, &self.dynamic] {
             for plugin in plugins {
-                plugin.validate(engine, attributes).await?;
+                plugin.validate(listers, attributes).await?;
             }
         }
         Ok(())
     }
 
     /// Both phases of a CONNECT request.
-    pub(crate) async fn admit_connect(&self, engine: &Engine, attempt: ConnectAttempt<'_>) -> Result<()> {
+    pub(crate) async fn admit_connect(
+        &self,
+        listers: &dyn Listers,
+        attempt: ConnectAttempt<'_>,
+    ) -> Result<()> {
         for plugins in [&self.builtin, &self.dynamic] {
             for plugin in plugins {
                 plugin
-                    .admit_connect(engine, ConnectAttempt { options: &mut *attempt.options, ..attempt })
+                    .admit_connect(listers, ConnectAttempt { options: &mut *attempt.options, ..attempt })
                     .await?;
             }
         }
@@ -186,9 +191,13 @@ impl Chain {
     }
 }
 
-async fn admit_all(plugins: &[Box<dyn Admission>], engine: &Engine, attempt: &mut Attempt<'_>) -> Result<()> {
+async fn admit_all(
+    plugins: &[Box<dyn AdmissionPlugin>],
+    listers: &dyn Listers,
+    attempt: &mut Attempt<'_>,
+) -> Result<()> {
     for plugin in plugins {
-        plugin.admit(engine, attempt.reborrow()).await?;
+        plugin.admit(listers, attempt.reborrow()).await?;
     }
     Ok(())
 }

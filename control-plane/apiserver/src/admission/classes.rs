@@ -10,11 +10,12 @@ use async_trait::async_trait;
 use serde_json::{Value, json};
 
 use super::config::Plugin;
-use super::{Admission, Attempt, Operation};
-use crate::engine::{Engine, Target};
+use super::{AdmissionPlugin, Attempt, Operation};
 use crate::error::{Error, Result};
+use crate::lister::Listers;
 use crate::object;
 use crate::quota::STORAGE_CLASS_ANNOTATION;
+use crate::request::Target;
 use crate::resource::{Registry, Resource};
 
 /// Marks the class of storage for everybody.
@@ -55,8 +56,13 @@ impl Classes {
     }
 
     /// The name of the class for everybody; of several the newest.
-    async fn for_all(&self, engine: &Engine, classes: &Arc<Resource>, mark: &str) -> Result<Option<String>> {
-        let (all, _) = engine.caches.of(classes)?.objects("").await?;
+    async fn for_all(
+        &self,
+        listers: &dyn Listers,
+        classes: &Arc<Resource>,
+        mark: &str,
+    ) -> Result<Option<String>> {
+        let (all, _) = listers.caches().of(classes)?.objects("").await?;
         let marked = all.iter().filter_map(|class| class.value().ok());
         let marked = marked.filter(|class| class["metadata"]["annotations"][mark] == "true");
         let named = marked.map(|class| {
@@ -67,13 +73,13 @@ impl Classes {
     }
 
     /// Adds to a pod what the class of what runs it says.
-    async fn run(&self, engine: &Engine, target: &Target, pod: &mut Value) -> Result<()> {
+    async fn run(&self, listers: &dyn Listers, target: &Target, pod: &mut Value) -> Result<()> {
         let refuse = |why: String| Err(Error::forbidden(&target.resource, &target.name, why));
         let is_empty = |amounts: &Value| amounts.as_object().is_none_or(serde_json::Map::is_empty);
         let name = object::text(pod, "spec.runtimeClassName").to_owned();
         let class = match name.as_str() {
             "" => Value::Null,
-            name => match engine.get(&Target::new(&self.runtimes, "", name), false).await {
+            name => match listers.get(&Target::new(&self.runtimes, "", name), false).await {
                 Err(error) if error.code() == 404 => {
                     return refuse(format!("pod rejected: RuntimeClass {name:?} not found"));
                 }
@@ -123,27 +129,27 @@ fn place(spec: &mut Value, scheduling: &Value) -> Result<(), String> {
 }
 
 #[async_trait]
-impl Admission for Classes {
-    async fn admit(&self, engine: &Engine, attempt: Attempt<'_>) -> Result<()> {
+impl AdmissionPlugin for Classes {
+    async fn admit(&self, listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
         let target = attempt.target;
         let is_new = attempt.operation == Operation::Create && target.part.is_none();
         let (true, Some(object)) = (is_new, attempt.object) else { return Ok(()) };
         let is = |plugin| self.plugin.is_none_or(|own| own == plugin);
         let (field, class) = match target.resource.builtin() {
-            "Pod" if is(Plugin::RuntimeClass) => return self.run(engine, target, object).await,
+            "Pod" if is(Plugin::RuntimeClass) => return self.run(listers, target, object).await,
             "PersistentVolumeClaim"
                 if is(Plugin::DefaultStorageClass)
                     && object["spec"]["storageClassName"].is_null()
                     && object["metadata"]["annotations"][STORAGE_CLASS_ANNOTATION].is_null() =>
             {
-                ("storageClassName", self.for_all(engine, &self.storage, STORAGE).await?)
+                ("storageClassName", self.for_all(listers, &self.storage, STORAGE).await?)
             }
             "Ingress"
                 if is(Plugin::DefaultIngressClass)
                     && object["spec"]["ingressClassName"].is_null()
                     && object["metadata"]["annotations"][OLD_INGRESS].is_null() =>
             {
-                ("ingressClassName", self.for_all(engine, &self.ingresses, INGRESS).await?)
+                ("ingressClassName", self.for_all(listers, &self.ingresses, INGRESS).await?)
             }
             _ => return Ok(()),
         };

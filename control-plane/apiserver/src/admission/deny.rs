@@ -5,21 +5,21 @@
 use async_trait::async_trait;
 
 use super::attributes::forbidden;
-use super::{Admission, Attempt, ConnectAttempt};
-use crate::engine::Engine;
+use super::{AdmissionPlugin, Attempt, ConnectAttempt};
 use crate::error::Result;
+use crate::lister::Listers;
 
 const MESSAGE: &str = "admission control is denying all modifications";
 
 pub(super) struct AlwaysDeny;
 
 #[async_trait]
-impl Admission for AlwaysDeny {
-    async fn admit(&self, _engine: &Engine, attempt: Attempt<'_>) -> Result<()> {
+impl AdmissionPlugin for AlwaysDeny {
+    async fn admit(&self, _listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
         Err(forbidden(attempt.target, MESSAGE))
     }
 
-    async fn admit_connect(&self, _engine: &Engine, attempt: ConnectAttempt<'_>) -> Result<()> {
+    async fn admit_connect(&self, _listers: &dyn Listers, attempt: ConnectAttempt<'_>) -> Result<()> {
         Err(forbidden(attempt.target, MESSAGE))
     }
 }

@@ -6,9 +6,10 @@ use async_trait::async_trait;
 use serde_json::Value;
 
 use super::subject::{Action, Written};
-use super::{Admission, Attempt, Attributes, ConnectAttempt};
-use crate::engine::{Engine, Target, Writer};
+use super::{AdmissionPlugin, Attempt, Attributes, ConnectAttempt};
 use crate::error::Result;
+use crate::lister::Listers;
+use crate::request::{Target, Writer};
 
 /// The group of their own configuration, to which they never apply: nobody can lock themselves out.
 pub(super) const GROUP: &str = "admissionregistration.k8s.io";
@@ -21,49 +22,55 @@ pub(super) trait Dispatcher: Send + Sync {
     /// Validates an object of [`GROUP`].
     async fn check_configuration(
         &self,
-        engine: &Engine,
+        listers: &dyn Listers,
         writer: &Writer,
         target: &Target,
         object: &Value,
     ) -> Result<()>;
 
     /// Has whatever matches the request change its object.
-    async fn mutate(&self, engine: &Engine, written: Written<'_>, object: Option<&mut Value>) -> Result<()>;
+    async fn mutate(
+        &self,
+        listers: &dyn Listers,
+        written: Written<'_>,
+        object: Option<&mut Value>,
+    ) -> Result<()>;
 
     /// Has whatever matches the request allow or deny it.
-    async fn review(&self, engine: &Engine, written: Written<'_>, object: Option<&Value>) -> Result<()>;
+    async fn review(&self, listers: &dyn Listers, written: Written<'_>, object: Option<&Value>)
+    -> Result<()>;
 }
 
 #[async_trait]
-impl<T: Dispatcher> Admission for T {
-    async fn admit(&self, engine: &Engine, attempt: Attempt<'_>) -> Result<()> {
+impl<T: Dispatcher> AdmissionPlugin for T {
+    async fn admit(&self, listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
         let Attempt { writer, target, operation, object, old } = attempt;
         if !self.mutates() || target.resource.group == GROUP {
             return Ok(());
         }
         let action = Action::Write(operation);
-        self.mutate(engine, Written { writer, target, action, old, namespace: None }, object).await
+        self.mutate(listers, Written { writer, target, action, old, namespace: None }, object).await
     }
 
-    async fn validate(&self, engine: &Engine, attributes: Attributes<'_>) -> Result<()> {
+    async fn validate(&self, listers: &dyn Listers, attributes: Attributes<'_>) -> Result<()> {
         let Attributes { writer, target, operation, object, old } = attributes;
         match (target.resource.group == GROUP, object) {
-            (true, Some(object)) => self.check_configuration(engine, writer, target, object).await,
+            (true, Some(object)) => self.check_configuration(listers, writer, target, object).await,
             (false, _) if !self.mutates() => {
                 let action = Action::Write(operation);
-                self.review(engine, Written { writer, target, action, old, namespace: None }, object).await
+                self.review(listers, Written { writer, target, action, old, namespace: None }, object).await
             }
             _ => Ok(()),
         }
     }
 
-    async fn admit_connect(&self, engine: &Engine, attempt: ConnectAttempt<'_>) -> Result<()> {
+    async fn admit_connect(&self, listers: &dyn Listers, attempt: ConnectAttempt<'_>) -> Result<()> {
         let ConnectAttempt { writer, target, connector, options } = attempt;
         let written =
             Written { writer, target, action: Action::Connect(connector), old: None, namespace: None };
         match self.mutates() {
-            true => self.mutate(engine, written, Some(options)).await,
-            false => self.review(engine, written, Some(options)).await,
+            true => self.mutate(listers, written, Some(options)).await,
+            false => self.review(listers, written, Some(options)).await,
         }
     }
 }

@@ -7,11 +7,13 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use serde_json::Value;
 
-use super::{Admission, Attempt, Operation};
-use crate::auth::{Authorizer, Binding, BudgetExceeded, Coverage, Question, RoleKind, Rule, User, quoted};
-use crate::engine::{Engine, Target};
+use super::{AdmissionPlugin, Attempt, Operation};
+use crate::auth::{Authorizer, Binding, Question, RoleKind, User};
 use crate::error::{Error, Result};
+use crate::lister::Listers;
 use crate::object;
+use crate::rbac::{BudgetExceeded, Coverage, Rule, quoted};
+use crate::request::Target;
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 /// The comparisons that one check may take; binding `admin` takes about 100,000.
@@ -115,8 +117,8 @@ impl Escalation {
 }
 
 #[async_trait]
-impl Admission for Escalation {
-    async fn admit(&self, _engine: &Engine, attempt: Attempt<'_>) -> Result<()> {
+impl AdmissionPlugin for Escalation {
+    async fn admit(&self, _listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
         let (target, user) = (attempt.target, &attempt.writer.user);
         let Some(new) = attempt.object.as_deref() else { return Ok(()) };
         if target.resource.group != GROUP || attempt.operation == Operation::Delete || user.is_master() {

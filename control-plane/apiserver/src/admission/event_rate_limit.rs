@@ -14,9 +14,9 @@ use sha2::{Digest, Sha256};
 
 use super::attributes::aggregate;
 use super::config::{ConfigKind, Invalid};
-use super::{Admission, Attributes};
-use crate::engine::Engine;
+use super::{AdmissionPlugin, Attributes};
 use crate::error::{Error, Result};
+use crate::lister::Listers;
 use crate::object;
 
 /// Buckets of a limit that names no `cacheSize`.
@@ -128,8 +128,8 @@ impl Enforcer {
 }
 
 #[async_trait]
-impl Admission for EventRateLimit {
-    async fn validate(&self, _engine: &Engine, attributes: Attributes<'_>) -> Result<()> {
+impl AdmissionPlugin for EventRateLimit {
+    async fn validate(&self, _listers: &dyn Listers, attributes: Attributes<'_>) -> Result<()> {
         let Some(event) = attributes.written("Event").filter(|_| !attributes.writer.dry_run) else {
             return Ok(());
         };

@@ -7,15 +7,15 @@ use std::collections::HashSet;
 use async_trait::async_trait;
 
 use super::attributes::{forbidden, items};
-use super::{Admission, Attributes};
-use crate::engine::Engine;
+use super::{AdmissionPlugin, Attributes};
 use crate::error::Result;
+use crate::lister::Listers;
 
 pub(super) struct DenyServiceExternalIps;
 
 #[async_trait]
-impl Admission for DenyServiceExternalIps {
-    async fn validate(&self, _engine: &Engine, attributes: Attributes<'_>) -> Result<()> {
+impl AdmissionPlugin for DenyServiceExternalIps {
+    async fn validate(&self, _listers: &dyn Listers, attributes: Attributes<'_>) -> Result<()> {
         let Some(service) = attributes.written("Service") else { return Ok(()) };
         let old: HashSet<_> =
             attributes.old.iter().flat_map(|old| items(&old["spec"]["externalIPs"])).collect();

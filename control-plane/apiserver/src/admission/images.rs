@@ -8,9 +8,9 @@ use async_trait::async_trait;
 use serde_json::Value;
 
 use super::attributes::{CONTAINER_LISTS, aggregate, forbidden, items};
-use super::{Admission, Attempt, Attributes};
-use crate::engine::Engine;
+use super::{AdmissionPlugin, Attempt, Attributes};
 use crate::error::{Cause, Result};
+use crate::lister::Listers;
 use crate::object;
 use crate::resource::Part;
 
@@ -67,8 +67,8 @@ fn images(pod: &Value) -> HashSet<&str> {
 }
 
 #[async_trait]
-impl Admission for AlwaysPullImages {
-    async fn admit(&self, _engine: &Engine, attempt: Attempt<'_>) -> Result<()> {
+impl AdmissionPlugin for AlwaysPullImages {
+    async fn admit(&self, _listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
         let policies = lax_policies(attempt.attributes());
         let Some(pod) = attempt.object else { return Ok(()) };
         for policy in policies {
@@ -78,7 +78,7 @@ impl Admission for AlwaysPullImages {
         Ok(())
     }
 
-    async fn validate(&self, _engine: &Engine, attributes: Attributes<'_>) -> Result<()> {
+    async fn validate(&self, _listers: &dyn Listers, attributes: Attributes<'_>) -> Result<()> {
         let problems = lax_policies(attributes).into_iter().map(|policy| {
             let field = format!("spec.{}[{}].{}", policy.list, policy.index, policy.path().join("."));
             let cause = Cause::unsupported(field, &policy.value, &[ALWAYS]);

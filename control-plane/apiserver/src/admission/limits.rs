@@ -13,9 +13,9 @@ use skiff_kube::core::LimitRangeItem;
 use skiff_kube::quantity::nanos;
 
 use super::attributes::{aggregate, forbidden, items, items_mut};
-use super::{Admission, Attempt, Attributes, Operation};
-use crate::engine::Engine;
+use super::{AdmissionPlugin, Attempt, Attributes, Operation};
 use crate::error::{Error, Result};
+use crate::lister::Listers;
 use crate::resource::{Part, Registry, Resource};
 use crate::{object, quota};
 
@@ -38,7 +38,11 @@ impl LimitRanger {
     }
 
     /// The limits of each range that applies to a write.
-    async fn ranges(&self, engine: &Engine, attributes: Attributes<'_>) -> Result<Vec<Vec<LimitRangeItem>>> {
+    async fn ranges(
+        &self,
+        listers: &dyn Listers,
+        attributes: Attributes<'_>,
+    ) -> Result<Vec<Vec<LimitRangeItem>>> {
         let applies = match (attributes.target.resource.builtin(), attributes.operation, attributes.part()) {
             ("Pod" | CLAIM, Operation::Create, None) => true,
             // A range that came later must not keep a finalizer from being removed.
@@ -50,7 +54,7 @@ impl LimitRanger {
         if !applies {
             return Ok(Vec::new());
         }
-        let cache = engine.caches.of(&self.ranges)?;
+        let cache = listers.caches().of(&self.ranges)?;
         cache.reaches(1).await?;
         let mut ranges = Vec::new();
         for range in cache.within(&attributes.target.namespace) {
@@ -155,23 +159,23 @@ fn subjects(kind: &str, object: &Value, limit_type: &str) -> Vec<(ResourceList, 
 }
 
 #[async_trait]
-impl Admission for LimitRanger {
-    async fn admit(&self, engine: &Engine, attempt: Attempt<'_>) -> Result<()> {
+impl AdmissionPlugin for LimitRanger {
+    async fn admit(&self, listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
         if attempt.target.resource.builtin() != "Pod" {
             return Ok(());
         }
-        let ranges = self.ranges(engine, attempt.attributes()).await?;
+        let ranges = self.ranges(listers, attempt.attributes()).await?;
         if let Some(pod) = attempt.object {
             ranges.iter().for_each(|limits| set_defaults(pod, limits));
         }
         Ok(())
     }
 
-    async fn validate(&self, engine: &Engine, attributes: Attributes<'_>) -> Result<()> {
+    async fn validate(&self, listers: &dyn Listers, attributes: Attributes<'_>) -> Result<()> {
         let (kind, Some(object)) = (attributes.target.resource.builtin(), attributes.object) else {
             return Ok(());
         };
-        for range in self.ranges(engine, attributes).await? {
+        for range in self.ranges(listers, attributes).await? {
             let problems = range.iter().flat_map(|limit| {
                 let subjects = subjects(kind, object, &limit.type_).into_iter();
                 subjects.flat_map(move |(requests, limits)| violations(limit, &requests, &limits))

@@ -8,6 +8,7 @@ mod annotations;
 mod attributes;
 mod chain;
 mod classes;
+pub(crate) mod compat;
 mod config;
 mod deny;
 mod dynamic;
@@ -44,6 +45,8 @@ pub(crate) use annotations::annotated;
 pub use attributes::Attributes;
 pub(crate) use chain::{Chain, chain};
 pub use classes::Classes;
+#[doc(hidden)]
+pub use compat::Admission;
 pub use config::{AdmissionConfig, AdmissionConfigError};
 pub use escalation::Escalation;
 pub use limits::LimitRanger;
@@ -59,8 +62,9 @@ pub use storage::protection_finalizer;
 pub use tolerations::DefaultTolerationSeconds;
 pub use webhooks::Webhooks;
 
-use crate::engine::{Engine, Target, Writer};
 use crate::error::Result;
+use crate::lister::Listers;
+use crate::request::{Target, Writer};
 use crate::resource::Connector;
 
 /// What is done with an object.
@@ -102,13 +106,13 @@ pub struct ConnectAttempt<'a> {
 
 /// An admission plugin.
 #[async_trait]
-pub trait Admission: Send + Sync {
+pub(crate) trait AdmissionPlugin: Send + Sync {
     /// The mutating phase: lets a write pass, maybe with changes. The object has not been validated yet, and the
     /// plugin may be called twice.
     ///
     /// # Errors
     /// It must not be.
-    async fn admit(&self, _engine: &Engine, _attempt: Attempt<'_>) -> Result<()> {
+    async fn admit(&self, _listers: &dyn Listers, _attempt: Attempt<'_>) -> Result<()> {
         Ok(())
     }
 
@@ -116,7 +120,7 @@ pub trait Admission: Send + Sync {
     ///
     /// # Errors
     /// It is denied.
-    async fn validate(&self, _engine: &Engine, _attributes: Attributes<'_>) -> Result<()> {
+    async fn validate(&self, _listers: &dyn Listers, _attributes: Attributes<'_>) -> Result<()> {
         Ok(())
     }
 
@@ -124,7 +128,7 @@ pub trait Admission: Send + Sync {
     ///
     /// # Errors
     /// It is denied.
-    async fn admit_connect(&self, _engine: &Engine, _attempt: ConnectAttempt<'_>) -> Result<()> {
+    async fn admit_connect(&self, _listers: &dyn Listers, _attempt: ConnectAttempt<'_>) -> Result<()> {
         Ok(())
     }
 }

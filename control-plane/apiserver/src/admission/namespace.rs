@@ -6,9 +6,9 @@ use async_trait::async_trait;
 use serde_json::json;
 
 use super::attributes::{Getter, forbidden};
-use super::{Admission, Attempt, Attributes, Operation};
-use crate::engine::{Engine, Writer};
+use super::{AdmissionPlugin, Attempt, Attributes, Operation};
 use crate::error::{Cause, Result};
+use crate::lister::Listers;
 use crate::object;
 use crate::resource::Registry;
 
@@ -31,8 +31,8 @@ impl NamespaceLifecycle {
 }
 
 #[async_trait]
-impl Admission for NamespaceLifecycle {
-    async fn admit(&self, engine: &Engine, attempt: Attempt<'_>) -> Result<()> {
+impl AdmissionPlugin for NamespaceLifecycle {
+    async fn admit(&self, listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
         let target = attempt.target;
         let is_namespace = target.resource.builtin() == "Namespace";
         if attempt.operation == Operation::Delete && is_namespace && KEPT.contains(&target.name.as_str()) {
@@ -42,7 +42,8 @@ impl Admission for NamespaceLifecycle {
             return Ok(());
         }
         let name = target.namespace.as_str();
-        if object::text(&self.namespaces.get(engine, name).await?.value()?, "status.phase") != "Terminating" {
+        if object::text(&self.namespaces.get(listers, name).await?.value()?, "status.phase") != "Terminating"
+        {
             return Ok(());
         }
         let why = format!("unable to create new content in namespace {name} because it is being terminated");
@@ -59,10 +60,10 @@ impl Admission for NamespaceLifecycle {
 pub(super) struct NamespaceExists(pub(super) Getter);
 
 #[async_trait]
-impl Admission for NamespaceExists {
-    async fn validate(&self, engine: &Engine, attributes: Attributes<'_>) -> Result<()> {
+impl AdmissionPlugin for NamespaceExists {
+    async fn validate(&self, listers: &dyn Listers, attributes: Attributes<'_>) -> Result<()> {
         if attributes.target.resource.namespaced {
-            self.0.get(engine, &attributes.target.namespace).await?;
+            self.0.get(listers, &attributes.target.namespace).await?;
         }
         Ok(())
     }
@@ -72,17 +73,17 @@ impl Admission for NamespaceExists {
 pub(super) struct NamespaceAutoProvision(pub(super) Getter);
 
 #[async_trait]
-impl Admission for NamespaceAutoProvision {
-    async fn admit(&self, engine: &Engine, attempt: Attempt<'_>) -> Result<()> {
+impl AdmissionPlugin for NamespaceAutoProvision {
+    async fn admit(&self, listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
         let (target, Getter(namespaces)) = (attempt.target, &self.0);
         let creates =
             attempt.operation == Operation::Create && target.part.is_none() && !attempt.writer.dry_run;
-        if !creates || !target.resource.namespaced || self.0.find(engine, &target.namespace).await?.is_some()
+        if !creates || !target.resource.namespaced || self.0.find(listers, &target.namespace).await?.is_some()
         {
             return Ok(());
         }
         let namespace = json!({ "metadata": { "name": target.namespace } });
-        match engine.create(&Writer::server(), namespaces, "", namespace).await {
+        match listers.client().create(namespaces, "", namespace).await {
             Err(error) if error.reason() != "AlreadyExists" => Err(forbidden(target, error)),
             _ => Ok(()),
         }

@@ -10,9 +10,10 @@ use serde_json::Value;
 
 use super::attributes::{Getter, forbidden};
 use super::config::ConfigKind;
-use super::{Admission, Attempt, Attributes};
-use crate::engine::{Engine, Target};
+use super::{AdmissionPlugin, Attempt, Attributes};
 use crate::error::{Error, Result};
+use crate::lister::Listers;
+use crate::request::Target;
 
 const ANNOTATION: &str = "scheduler.alpha.kubernetes.io/node-selector";
 /// In the configuration, the selector of namespaces without the annotation.
@@ -61,8 +62,8 @@ pub(super) struct PodNodeSelector {
 
 impl PodNodeSelector {
     /// The selector of the pod's namespace, unless the pod's own contradicts it.
-    async fn of_namespace(&self, engine: &Engine, target: &Target, pod: &Value) -> Result<Labels> {
-        let namespace = self.namespaces.get(engine, &target.namespace).await?.value()?;
+    async fn of_namespace(&self, listers: &dyn Listers, target: &Target, pod: &Value) -> Result<Labels> {
+        let namespace = self.namespaces.get(listers, &target.namespace).await?.value()?;
         let labels = match namespace["metadata"]["annotations"][ANNOTATION].as_str() {
             Some(text) => Labels::try_from(text.to_owned()).map_err(Error::internal)?,
             None => self.config.selectors.get(CLUSTER_DEFAULT).cloned().unwrap_or_default(),
@@ -79,19 +80,19 @@ impl PodNodeSelector {
 }
 
 #[async_trait]
-impl Admission for PodNodeSelector {
-    async fn admit(&self, engine: &Engine, attempt: Attempt<'_>) -> Result<()> {
+impl AdmissionPlugin for PodNodeSelector {
+    async fn admit(&self, listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
         let target = attempt.target;
         let Some(pod) = attempt.created("Pod") else { return Ok(()) };
-        for (key, value) in self.of_namespace(engine, target, pod).await?.0 {
+        for (key, value) in self.of_namespace(listers, target, pod).await?.0 {
             pod["spec"]["nodeSelector"][key] = value.into();
         }
         Ok(())
     }
 
-    async fn validate(&self, engine: &Engine, attributes: Attributes<'_>) -> Result<()> {
+    async fn validate(&self, listers: &dyn Listers, attributes: Attributes<'_>) -> Result<()> {
         let (target, Some(pod)) = (attributes.target, attributes.created("Pod")) else { return Ok(()) };
-        self.of_namespace(engine, target, pod).await?;
+        self.of_namespace(listers, target, pod).await?;
         let Some(Labels(allowed)) = self.config.selectors.get(&target.namespace) else { return Ok(()) };
         let mut own = pod["spec"]["nodeSelector"].as_object().into_iter().flatten();
         if allowed.is_empty()

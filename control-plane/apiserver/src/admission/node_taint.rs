@@ -8,15 +8,15 @@ use serde_json::json;
 
 use super::attributes::{items, push};
 use super::tolerations::NOT_READY;
-use super::{Admission, Attempt};
-use crate::engine::Engine;
+use super::{AdmissionPlugin, Attempt};
 use crate::error::Result;
+use crate::lister::Listers;
 
 pub(super) struct TaintNodesByCondition;
 
 #[async_trait]
-impl Admission for TaintNodesByCondition {
-    async fn admit(&self, _engine: &Engine, attempt: Attempt<'_>) -> Result<()> {
+impl AdmissionPlugin for TaintNodesByCondition {
+    async fn admit(&self, _listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
         let Some(node) = attempt.created("Node") else { return Ok(()) };
         let taints = &mut node["spec"]["taints"];
         if !items(taints).any(|taint| taint["key"] == NOT_READY && taint["effect"] == "NoSchedule") {

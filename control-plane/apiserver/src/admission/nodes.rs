@@ -9,11 +9,12 @@ use async_trait::async_trait;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{Admission, Attempt, Operation};
+use super::{AdmissionPlugin, Attempt, Operation};
 use crate::auth::references::{MIRROR_ANNOTATION, Pod};
-use crate::engine::{Engine, Target};
 use crate::error::{Error, Result};
+use crate::lister::Listers;
 use crate::object;
+use crate::request::Target;
 use crate::resource::Registry;
 use crate::signing::{KUBELET_CLIENT, KUBELET_SERVING, Requested};
 
@@ -52,8 +53,8 @@ struct Write<'a> {
 }
 
 #[async_trait]
-impl Admission for NodeRestriction {
-    async fn admit(&self, engine: &Engine, attempt: Attempt<'_>) -> Result<()> {
+impl AdmissionPlugin for NodeRestriction {
+    async fn admit(&self, listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
         let (target, user) = (attempt.target, &attempt.writer.user);
         let forbidden = |why: String| Error::forbidden(&target.resource, &target.name, why);
         if user.name == "system:node:" && user.is_in("system:nodes") {
@@ -76,7 +77,7 @@ impl Admission for NodeRestriction {
         let verdict = match (target.resource.builtin(), subresource, write.operation) {
             ("Pod", "", Operation::Create) => match write.mirror_pod_owner() {
                 Ok(owner) => {
-                    let uid = node_uid(engine, node).await?;
+                    let uid = node_uid(listers, node).await?;
                     require(owner == uid, || format!("node {node} UID mismatch: expected {owner} got {uid}"))
                 }
                 Err(why) => Err(why),
@@ -112,9 +113,9 @@ impl Admission for NodeRestriction {
     }
 }
 
-async fn node_uid(engine: &Engine, name: &str) -> Result<String> {
+async fn node_uid(listers: &dyn Listers, name: &str) -> Result<String> {
     let nodes = Registry::builtin().get("", "v1", "nodes").cloned().ok_or_else(Error::unknown_resource)?;
-    let node = engine.get(&Target::new(&nodes, "", name), false).await?.value()?;
+    let node = listers.get(&Target::new(&nodes, "", name), false).await?.value()?;
     Ok(object::text(&node, "metadata.uid").to_owned())
 }
 

@@ -10,10 +10,10 @@ use serde_json::Value;
 use tokio::sync::watch;
 
 use super::attributes::{forbidden, items};
-use super::{Admission, Attributes};
+use super::{AdmissionPlugin, Attributes};
 use crate::auth::{Authorizer, Question};
-use crate::engine::Engine;
 use crate::error::Result;
+use crate::lister::Listers;
 use crate::object;
 use crate::resource::{Part, Registry};
 
@@ -64,8 +64,8 @@ impl OwnerReferencesPermissionEnforcement {
 }
 
 #[async_trait]
-impl Admission for OwnerReferencesPermissionEnforcement {
-    async fn validate(&self, _engine: &Engine, attributes: Attributes<'_>) -> Result<()> {
+impl AdmissionPlugin for OwnerReferencesPermissionEnforcement {
+    async fn validate(&self, _listers: &dyn Listers, attributes: Attributes<'_>) -> Result<()> {
         let (mut new, old) = (references(attributes.object), references(attributes.old));
         if attributes.object.is_none() || new == old {
             return Ok(());

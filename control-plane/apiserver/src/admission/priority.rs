@@ -8,10 +8,11 @@ use async_trait::async_trait;
 use serde_json::Value;
 
 use super::attributes::forbidden;
-use super::{Admission, Attempt, Attributes};
-use crate::engine::{Engine, Target};
+use super::{AdmissionPlugin, Attempt, Attributes};
 use crate::error::{Error, Result};
+use crate::lister::Listers;
 use crate::object;
+use crate::request::Target;
 use crate::resource::{Registry, Resource};
 
 /// Gives pods their priority.
@@ -30,14 +31,14 @@ impl Priority {
     }
 
     /// The class of a name; where that is empty, the one for everybody.
-    async fn class(&self, engine: &Engine, name: &str) -> Result<Option<Value>> {
+    async fn class(&self, listers: &dyn Listers, name: &str) -> Result<Option<Value>> {
         if !name.is_empty() {
-            return match engine.get(&Target::new(&self.classes, "", name), false).await {
+            return match listers.get(&Target::new(&self.classes, "", name), false).await {
                 Err(error) if error.code() == 404 => Ok(None),
                 found => found?.value().map(Some),
             };
         }
-        let (classes, _) = engine.caches.of(&self.classes)?.objects("").await?;
+        let (classes, _) = listers.caches().of(&self.classes)?.objects("").await?;
         let classes = classes.iter().filter_map(|class| class.value().ok());
         // Of several the least important.
         Ok(classes
@@ -47,8 +48,8 @@ impl Priority {
 }
 
 #[async_trait]
-impl Admission for Priority {
-    async fn admit(&self, engine: &Engine, attempt: Attempt<'_>) -> Result<()> {
+impl AdmissionPlugin for Priority {
+    async fn admit(&self, listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
         let (target, old) = (attempt.target, attempt.old);
         let Some(pod) = attempt.written("Pod") else { return Ok(()) };
         if let Some(old) = old {
@@ -61,7 +62,7 @@ impl Admission for Priority {
             return Ok(());
         }
         let name = object::text(pod, "spec.priorityClassName").to_owned();
-        let class = self.class(engine, &name).await?;
+        let class = self.class(listers, &name).await?;
         if class.is_none() && !name.is_empty() {
             let why = format!("no PriorityClass with name {name} was found");
             return Err(forbidden(target, why));
@@ -95,11 +96,11 @@ impl Admission for Priority {
         Ok(())
     }
 
-    async fn validate(&self, engine: &Engine, attributes: Attributes<'_>) -> Result<()> {
+    async fn validate(&self, listers: &dyn Listers, attributes: Attributes<'_>) -> Result<()> {
         if !attributes.written("PriorityClass").is_some_and(|class| object::flag(class, "globalDefault")) {
             return Ok(());
         }
-        let Some(default) = self.class(engine, "").await? else { return Ok(()) };
+        let Some(default) = self.class(listers, "").await? else { return Ok(()) };
         let name = object::text(&default, "metadata.name");
         if name == attributes.target.name {
             return Ok(());

@@ -8,9 +8,9 @@ use serde_json::Value;
 use skiff_kube::quantity;
 
 use super::attributes::{Getter, forbidden, items};
-use super::{Admission, Attributes};
-use crate::engine::Engine;
+use super::{AdmissionPlugin, Attributes};
 use crate::error::{Cause, Result};
+use crate::lister::Listers;
 use crate::resource::Part;
 use crate::{object, quota};
 
@@ -22,9 +22,14 @@ fn resized(attributes: Attributes<'_>) -> Option<(&Value, &Value)> {
         .then_some((pod, old))
 }
 
-async fn node_of(nodes: &Getter, engine: &Engine, attributes: Attributes<'_>, pod: &Value) -> Result<Value> {
+async fn node_of(
+    nodes: &Getter,
+    listers: &dyn Listers,
+    attributes: Attributes<'_>,
+    pod: &Value,
+) -> Result<Value> {
     let name = object::text(pod, "spec.nodeName");
-    let node = nodes.find(engine, name).await?;
+    let node = nodes.find(listers, name).await?;
     node.ok_or_else(|| forbidden(attributes.target, format!("node {name:?} not found")))?.value()
 }
 
@@ -43,14 +48,14 @@ fn required_features(spec: &Value, old: &Value) -> Vec<&'static str> {
 }
 
 #[async_trait]
-impl Admission for NodeDeclaredFeatureValidator {
-    async fn validate(&self, engine: &Engine, attributes: Attributes<'_>) -> Result<()> {
+impl AdmissionPlugin for NodeDeclaredFeatureValidator {
+    async fn validate(&self, listers: &dyn Listers, attributes: Attributes<'_>) -> Result<()> {
         let Some((pod, old)) = resized(attributes) else { return Ok(()) };
         let mut missing = required_features(&pod["spec"], &old["spec"]);
         if missing.is_empty() {
             return Ok(());
         }
-        let node = node_of(&self.0, engine, attributes, pod).await?;
+        let node = node_of(&self.0, listers, attributes, pod).await?;
         missing.retain(|feature| {
             !items(&node["status"]["declaredFeatures"]).any(|declared| declared == feature)
         });
@@ -66,10 +71,10 @@ impl Admission for NodeDeclaredFeatureValidator {
 pub(super) struct PodResizeValidator(pub(super) Getter);
 
 #[async_trait]
-impl Admission for PodResizeValidator {
-    async fn validate(&self, engine: &Engine, attributes: Attributes<'_>) -> Result<()> {
+impl AdmissionPlugin for PodResizeValidator {
+    async fn validate(&self, listers: &dyn Listers, attributes: Attributes<'_>) -> Result<()> {
         let Some((pod, _)) = resized(attributes) else { return Ok(()) };
-        let node = node_of(&self.0, engine, attributes, pod).await?;
+        let node = node_of(&self.0, listers, attributes, pod).await?;
         let refuse = |reason, why: String| {
             let cause = Cause { reason, message: String::new(), field: String::new() };
             Err(forbidden(attributes.target, why).with_causes(&[cause]))

@@ -9,10 +9,11 @@ use async_trait::async_trait;
 use serde_json::{Value, json};
 
 use super::attributes::{CONTAINER_LISTS, forbidden, items, items_mut, push};
-use super::{Admission, Attempt, Attributes};
-use crate::engine::{Engine, Target};
+use super::{AdmissionPlugin, Attempt, Attributes};
 use crate::error::{Error, Result};
+use crate::lister::Listers;
 use crate::object;
+use crate::request::Target;
 use crate::resource::{Part, Registry, Resource};
 
 /// Where programs look for the token.
@@ -41,8 +42,8 @@ impl ServiceAccount {
         Ok(ServiceAccount { accounts: accounts.ok_or_else(Error::unknown_resource)? })
     }
 
-    async fn account(&self, engine: &Engine, pod: &Target, name: &str, stale: bool) -> Result<Value> {
-        match engine.get(&Target::new(&self.accounts, &pod.namespace, name), stale).await {
+    async fn account(&self, listers: &dyn Listers, pod: &Target, name: &str, stale: bool) -> Result<Value> {
+        match listers.get(&Target::new(&self.accounts, &pod.namespace, name), stale).await {
             Err(error) if error.code() == 404 => {
                 let namespace = &pod.namespace;
                 let why = format!(
@@ -60,8 +61,8 @@ fn is_mirror(pod: &Value) -> bool {
 }
 
 #[async_trait]
-impl Admission for ServiceAccount {
-    async fn admit(&self, engine: &Engine, attempt: Attempt<'_>) -> Result<()> {
+impl AdmissionPlugin for ServiceAccount {
+    async fn admit(&self, listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
         let target = attempt.target;
         let Some(pod) = attempt.created("Pod") else { return Ok(()) };
         if is_mirror(pod) {
@@ -71,7 +72,7 @@ impl Admission for ServiceAccount {
             "" => "default".to_owned(),
             name => name.to_owned(),
         };
-        let account = self.account(engine, target, &name, false).await?;
+        let account = self.account(listers, target, &name, false).await?;
         let spec = &mut pod["spec"];
         spec["serviceAccountName"] = name.clone().into();
         spec["serviceAccount"] = name.into();
@@ -87,7 +88,7 @@ impl Admission for ServiceAccount {
         Ok(())
     }
 
-    async fn validate(&self, engine: &Engine, attributes: Attributes<'_>) -> Result<()> {
+    async fn validate(&self, listers: &dyn Listers, attributes: Attributes<'_>) -> Result<()> {
         let (target, is_ephemeral) =
             (attributes.target, attributes.part() == Some(Part::EphemeralContainers));
         let Some(pod) = (if is_ephemeral { attributes.object } else { attributes.created("Pod") }) else {
@@ -102,7 +103,7 @@ impl Admission for ServiceAccount {
             return Err(forbidden(target, why));
         }
         // For a new pod, `admit` has just brought this server up to date.
-        let account = self.account(engine, target, name, !is_ephemeral).await?;
+        let account = self.account(listers, target, name, !is_ephemeral).await?;
         let enforces = account["metadata"]["annotations"][ENFORCE_MOUNTABLE_SECRETS].as_str();
         if !matches!(enforces, Some("1" | "t" | "T" | "true" | "TRUE" | "True")) {
             return Ok(());

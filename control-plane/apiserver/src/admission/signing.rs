@@ -10,11 +10,12 @@ use async_trait::async_trait;
 use serde_json::{Value, json};
 
 use super::config::{AdmissionConfig, Plugin};
-use super::{Admission, Attempt, Attributes, Operation};
+use super::{AdmissionPlugin, Attempt, Attributes, Operation};
 use crate::auth::{Authorizer, Question};
-use crate::engine::{Engine, Target, Writer};
 use crate::error::{Cause, Error, Result};
+use crate::lister::Listers;
 use crate::object;
+use crate::request::{Target, Writer};
 use crate::resource::Part;
 use crate::signing::{self, Requested};
 
@@ -64,8 +65,8 @@ impl SigningRequests {
 }
 
 #[async_trait]
-impl Admission for SigningRequests {
-    async fn admit(&self, _engine: &Engine, attempt: Attempt<'_>) -> Result<()> {
+impl AdmissionPlugin for SigningRequests {
+    async fn admit(&self, _listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
         let (target, writer) = (attempt.target, attempt.writer);
         let Some(new) = attempt.object else { return Ok(()) };
         if target.resource.builtin() != "CertificateSigningRequest" || attempt.operation == Operation::Delete
@@ -90,7 +91,7 @@ impl Admission for SigningRequests {
         }
     }
 
-    async fn validate(&self, _engine: &Engine, attributes: Attributes<'_>) -> Result<()> {
+    async fn validate(&self, _listers: &dyn Listers, attributes: Attributes<'_>) -> Result<()> {
         let Attributes { writer, target, object, old, .. } = attributes;
         let ("CertificateSigningRequest", Some(new)) = (target.resource.builtin(), object) else {
             return Ok(());

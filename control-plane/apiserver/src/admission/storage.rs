@@ -6,9 +6,9 @@ use async_trait::async_trait;
 use serde_json::Value;
 
 use super::attributes::{Getter, forbidden, items, push};
-use super::{Admission, Attempt, Attributes};
-use crate::engine::Engine;
+use super::{AdmissionPlugin, Attempt, Attributes};
 use crate::error::Result;
+use crate::lister::Listers;
 use crate::{object, quota};
 
 /// The finalizer that keeps an object of this kind while it is in use; a controller removes it.
@@ -25,8 +25,8 @@ pub fn protection_finalizer(kind: &str) -> Option<&'static str> {
 pub(super) struct StorageObjectInUseProtection;
 
 #[async_trait]
-impl Admission for StorageObjectInUseProtection {
-    async fn admit(&self, _engine: &Engine, attempt: Attempt<'_>) -> Result<()> {
+impl AdmissionPlugin for StorageObjectInUseProtection {
+    async fn admit(&self, _listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
         let kind = attempt.target.resource.builtin();
         let (Some(finalizer), Some(object)) = (protection_finalizer(kind), attempt.created(kind)) else {
             return Ok(());
@@ -43,8 +43,8 @@ impl Admission for StorageObjectInUseProtection {
 pub(super) struct PersistentVolumeClaimResize(pub(super) Getter);
 
 #[async_trait]
-impl Admission for PersistentVolumeClaimResize {
-    async fn validate(&self, engine: &Engine, attributes: Attributes<'_>) -> Result<()> {
+impl AdmissionPlugin for PersistentVolumeClaimResize {
+    async fn validate(&self, listers: &dyn Listers, attributes: Attributes<'_>) -> Result<()> {
         let Some((claim, old)) = attributes.written("PersistentVolumeClaim").zip(attributes.old) else {
             return Ok(());
         };
@@ -58,7 +58,7 @@ impl Admission for PersistentVolumeClaimResize {
         let name = quota::storage_class(claim);
         if !name.is_empty()
             && name == quota::storage_class(old)
-            && let Some(class) = self.0.find(engine, name).await?
+            && let Some(class) = self.0.find(listers, name).await?
             && object::flag(&class.value()?, "allowVolumeExpansion")
         {
             return Ok(());

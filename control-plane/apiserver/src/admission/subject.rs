@@ -5,11 +5,13 @@ use std::sync::Arc;
 use serde_json::{Value as Json, json};
 
 use crate::admission::Operation;
-use crate::engine::{Engine, Target, Writer, normal};
 use crate::error::Result;
+use crate::labels::LabelSelector;
+use crate::lister::Listers;
 use crate::object;
+use crate::request::{Target, Writer};
 use crate::resource::{Connector, Resource};
-use crate::selector::LabelSelector;
+use crate::scheme::normal;
 
 /// What a request does.
 #[derive(Clone, Copy)]
@@ -118,14 +120,14 @@ impl Written<'_> {
 
 /// The namespace that something is in; none where it is in none.
 pub(super) async fn namespace_of(
-    engine: &Engine,
+    listers: &dyn Listers,
     namespaces: &Arc<Resource>,
     target: &Target,
 ) -> Result<Option<Json>> {
     if target.namespace.is_empty() {
         return Ok(None);
     }
-    let found = engine.caches.of(namespaces)?.get(&namespaces.key("", &target.namespace)).await?;
+    let found = listers.caches().of(namespaces)?.get(&namespaces.key("", &target.namespace)).await?;
     found.map(|namespace| namespace.value()).transpose()
 }
 

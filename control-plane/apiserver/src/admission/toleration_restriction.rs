@@ -8,9 +8,10 @@ use serde_json::{Value, json};
 
 use super::attributes::{Getter, forbidden, push};
 use super::config::ConfigKind;
-use super::{Admission, Attempt, Attributes, Operation};
-use crate::engine::{Engine, Target};
+use super::{AdmissionPlugin, Attempt, Attributes, Operation};
 use crate::error::{Error, Result};
+use crate::lister::Listers;
+use crate::request::Target;
 use crate::resource::strategy::service_class;
 
 const DEFAULTS: &str = "scheduler.alpha.kubernetes.io/defaultTolerations";
@@ -79,11 +80,11 @@ impl PodTolerationRestriction {
     /// The tolerations in an annotation of the namespace, if it has that.
     async fn annotated(
         &self,
-        engine: &Engine,
+        listers: &dyn Listers,
         target: &Target,
         key: &str,
     ) -> Result<Option<Vec<Toleration>>> {
-        let namespace = self.namespaces.get(engine, &target.namespace).await?.value()?;
+        let namespace = self.namespaces.get(listers, &target.namespace).await?.value()?;
         match namespace["metadata"]["annotations"][key].as_str() {
             None => Ok(None),
             Some("") => Ok(Some(Vec::new())),
@@ -95,14 +96,14 @@ impl PodTolerationRestriction {
 }
 
 #[async_trait]
-impl Admission for PodTolerationRestriction {
-    async fn admit(&self, engine: &Engine, attempt: Attempt<'_>) -> Result<()> {
+impl AdmissionPlugin for PodTolerationRestriction {
+    async fn admit(&self, listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
         let (target, operation) = (attempt.target, attempt.operation);
         let Some(pod) = attempt.written("Pod") else { return Ok(()) };
         let mut extra = Vec::new();
         if operation == Operation::Create {
             extra = self
-                .annotated(engine, target, DEFAULTS)
+                .annotated(listers, target, DEFAULTS)
                 .await?
                 .unwrap_or_else(|| self.config.default.clone());
         }
@@ -129,9 +130,9 @@ impl Admission for PodTolerationRestriction {
         Ok(())
     }
 
-    async fn validate(&self, engine: &Engine, attributes: Attributes<'_>) -> Result<()> {
+    async fn validate(&self, listers: &dyn Listers, attributes: Attributes<'_>) -> Result<()> {
         let Some(pod) = attributes.written("Pod") else { return Ok(()) };
-        let annotated = self.annotated(engine, attributes.target, WHITELIST).await?;
+        let annotated = self.annotated(listers, attributes.target, WHITELIST).await?;
         let (scope, whitelist) = match &annotated {
             Some(whitelist) => ("namespace", whitelist),
             None => ("cluster", &self.config.whitelist),

@@ -8,9 +8,9 @@ use async_trait::async_trait;
 use serde_json::{Value, json};
 
 use super::attributes::{items, push};
-use super::{Admission, Attempt};
-use crate::engine::Engine;
+use super::{AdmissionPlugin, Attempt};
 use crate::error::Result;
+use crate::lister::Listers;
 use crate::object;
 use crate::quota::is_extended_resource;
 
@@ -30,8 +30,8 @@ fn is_about(toleration: &Value, taint: &str) -> bool {
 }
 
 #[async_trait]
-impl Admission for DefaultTolerationSeconds {
-    async fn admit(&self, _engine: &Engine, attempt: Attempt<'_>) -> Result<()> {
+impl AdmissionPlugin for DefaultTolerationSeconds {
+    async fn admit(&self, _listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
         let Some(pod) = attempt.written("Pod") else { return Ok(()) };
         let tolerations = &mut pod["spec"]["tolerations"];
         for taint in [NOT_READY, UNREACHABLE] {
@@ -48,8 +48,8 @@ impl Admission for DefaultTolerationSeconds {
 pub(super) struct ExtendedResourceToleration;
 
 #[async_trait]
-impl Admission for ExtendedResourceToleration {
-    async fn admit(&self, _engine: &Engine, attempt: Attempt<'_>) -> Result<()> {
+impl AdmissionPlugin for ExtendedResourceToleration {
+    async fn admit(&self, _listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
         let Some(pod) = attempt.written("Pod") else { return Ok(()) };
         let spec = &pod["spec"];
         let containers = items(&spec["containers"]).chain(items(&spec["initContainers"]));

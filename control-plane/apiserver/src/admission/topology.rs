@@ -5,9 +5,9 @@
 use async_trait::async_trait;
 
 use super::attributes::{Getter, part};
-use super::{Admission, Attempt, Operation};
-use crate::engine::Engine;
+use super::{AdmissionPlugin, Attempt, Operation};
 use crate::error::Result;
+use crate::lister::Listers;
 use crate::object;
 use crate::resource::Part;
 
@@ -16,8 +16,8 @@ const LABELS: [&str; 2] = ["topology.kubernetes.io/zone", "topology.kubernetes.i
 pub(super) struct PodTopologyLabels(pub(super) Getter);
 
 #[async_trait]
-impl Admission for PodTopologyLabels {
-    async fn admit(&self, engine: &Engine, attempt: Attempt<'_>) -> Result<()> {
+impl AdmissionPlugin for PodTopologyLabels {
+    async fn admit(&self, listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
         let ("Pod", Operation::Create, Some(object)) =
             (attempt.target.resource.builtin(), attempt.operation, attempt.object)
         else {
@@ -31,7 +31,7 @@ impl Admission for PodTopologyLabels {
         if name.is_empty() {
             return Ok(());
         }
-        let Some(node) = self.0.find(engine, name).await? else { return Ok(()) };
+        let Some(node) = self.0.find(listers, name).await? else { return Ok(()) };
         for label in LABELS {
             if let Some(value) = node.label(label) {
                 object["metadata"]["labels"][label] = value.into();

@@ -24,8 +24,8 @@ use skiff_schema::{Schemas, protobuf};
 
 use self::policy::{Level, Policy, Stage, Wanted};
 use crate::auth::{Question, User};
-use crate::engine::uid;
 use crate::error::Error;
+use crate::object;
 
 /// What protobuf begins with.
 const PROTOBUF: &[u8] = b"k8s\0";
@@ -92,7 +92,7 @@ impl Audit {
         let text =
             |name: &str| parts.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let given = text("audit-id");
-        let id = if given.is_empty() || given.len() > 64 { uid() } else { given.to_owned() };
+        let id = if given.is_empty() || given.len() > 64 { object::uid() } else { given.to_owned() };
         let mut event = json!({
             "kind": "Event",
             "apiVersion": "audit.k8s.io/v1",

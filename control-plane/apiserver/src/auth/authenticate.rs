@@ -17,9 +17,10 @@ use super::oidc::Issuers;
 use super::service_accounts::Validator;
 use super::token::{Authenticated, TokenError, intersection};
 use super::{AuthenticationConfig, Tokens, User};
-use crate::engine::{Engine, Target};
 use crate::error::{Error, Result};
+use crate::lister::Listers;
 use crate::object;
+use crate::request::Target;
 use crate::resource::Registry;
 
 /// A longer bearer token is not looked at.
@@ -131,7 +132,7 @@ impl Authenticator {
     /// 401: he shows nothing, or something that does not count. The store's.
     pub async fn identify(
         &self,
-        engine: &Engine,
+        listers: &dyn Listers,
         path: &str,
         headers: &HeaderMap,
         extensions: &Extensions,
@@ -140,14 +141,14 @@ impl Authenticator {
             let token = header.to_str().ok().and_then(|text| text.split_once(' '));
             let token =
                 token.filter(|(kind, _)| kind.eq_ignore_ascii_case("bearer")).map(|(_, token)| token.trim());
-            let user = self.by_token(engine, token.ok_or_else(Error::unauthorized)?, &[]).await?;
+            let user = self.by_token(listers, token.ok_or_else(Error::unauthorized)?, &[]).await?;
             return user.ok_or_else(Error::unauthorized);
         }
         let mut offered = websocket::tokens(headers, &SEC_WEBSOCKET_PROTOCOL);
         let encoded = offered.find_map(|protocol| protocol.strip_prefix(websocket::BEARER_PREFIX));
         if let Some(encoded) = encoded.filter(|_| websocket::is_websocket(headers)) {
             let token = URL_SAFE_NO_PAD.decode(encoded).ok().and_then(|token| String::from_utf8(token).ok());
-            let user = self.by_token(engine, &token.ok_or_else(Error::unauthorized)?, &[]).await?;
+            let user = self.by_token(listers, &token.ok_or_else(Error::unauthorized)?, &[]).await?;
             return user.ok_or_else(Error::unauthorized);
         }
         match extensions.get::<Certified>() {
@@ -162,15 +163,25 @@ impl Authenticator {
     ///
     /// # Errors
     /// The store's.
-    pub async fn by_token(&self, engine: &Engine, token: &str, audiences: &[String]) -> Result<Option<User>> {
-        Ok(match self.review(engine, token, audiences).await? {
+    pub async fn by_token(
+        &self,
+        listers: &dyn Listers,
+        token: &str,
+        audiences: &[String],
+    ) -> Result<Option<User>> {
+        Ok(match self.review(listers, token, audiences).await? {
             Review::Accepted(authenticated) => Some(authenticated.user),
             Review::Rejected(_) => None,
         })
     }
 
     /// Reviews a token for these audiences; none given stands for this server's.
-    pub(crate) async fn review(&self, engine: &Engine, token: &str, audiences: &[String]) -> Result<Review> {
+    pub(crate) async fn review(
+        &self,
+        listers: &dyn Listers,
+        token: &str,
+        audiences: &[String],
+    ) -> Result<Review> {
         let audiences = if audiences.is_empty() { self.tokens.api_audiences() } else { audiences };
         let mut reasons = Vec::new();
         if !token.is_empty() && token.len() <= MAX_TOKEN_BYTES {
@@ -179,7 +190,7 @@ impl Authenticator {
             for source in
                 [Source::File, Source::ServiceAccount, Source::Bootstrap, Source::Oidc, Source::Webhook]
             {
-                match self.ask(source, engine, token, jwt.as_ref(), audiences).await {
+                match self.ask(source, listers, token, jwt.as_ref(), audiences).await {
                     Ok(Some(authenticated)) => return Ok(Review::Accepted(authenticated)),
                     Ok(None) => {}
                     Err(TokenError::Storage(error)) => return Err(error),
@@ -205,7 +216,7 @@ impl Authenticator {
     async fn ask(
         &self,
         source: Source,
-        engine: &Engine,
+        listers: &dyn Listers,
         token: &str,
         jwt: Option<&Jwt<'_>>,
         wanted: &[String],
@@ -214,7 +225,7 @@ impl Authenticator {
         let user = match (source, jwt) {
             (Source::ServiceAccount, Some(jwt)) => {
                 let Some(verified) = self.tokens.verify(jwt, wanted)? else { return Ok(None) };
-                self.validator.validate(engine, token, &verified).await?;
+                self.validator.validate(listers, token, &verified).await?;
                 return Ok(Some(Authenticated { user: verified.user, audiences: verified.audiences }));
             }
             (Source::Webhook, _) => {
@@ -223,7 +234,7 @@ impl Authenticator {
             }
             (Source::File, _) => self.config.token_file.as_ref().and_then(|file| file.user(token)),
             (Source::Bootstrap, _) => match bootstrap::halves(token) {
-                Some((id, secret)) => self.by_bootstrap_token(engine, id, secret).await?,
+                Some((id, secret)) => self.by_bootstrap_token(listers, id, secret).await?,
                 None => None,
             },
             (Source::Oidc, Some(jwt)) => {
@@ -238,10 +249,15 @@ impl Authenticator {
         Ok(authenticated.filter(|authenticated| !authenticated.audiences.is_empty()))
     }
 
-    async fn by_bootstrap_token(&self, engine: &Engine, id: &str, secret: &str) -> Result<Option<User>> {
+    async fn by_bootstrap_token(
+        &self,
+        listers: &dyn Listers,
+        id: &str,
+        secret: &str,
+    ) -> Result<Option<User>> {
         let secrets = self.registry.get("", "v1", "secrets").ok_or_else(Error::unknown_resource)?;
         let target = Target::new(secrets, bootstrap::NAMESPACE, &bootstrap::secret_of(id));
-        match engine.get(&target, true).await {
+        match listers.get(&target, true).await {
             Ok(found) if found.is_deleting() => Ok(None),
             Ok(found) => {
                 let token = BootstrapToken::read(&found.value()?);

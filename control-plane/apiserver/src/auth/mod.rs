@@ -17,14 +17,12 @@ mod keys;
 mod nodes;
 mod oidc;
 mod outbound;
-mod rule;
+mod rbac;
 mod service_accounts;
 mod token;
 mod token_file;
-mod token_secrets;
 mod token_webhook;
 mod tokens;
-mod user;
 
 pub(crate) use authenticate::Review;
 pub use authenticate::{Authenticator, Certified};
@@ -34,8 +32,8 @@ pub(crate) use impersonation::impersonated;
 pub(crate) use index::{Binding, RoleKind};
 pub use keys::ServiceKeys;
 pub(crate) use nodes::references;
-pub use rule::Rule;
-pub(crate) use rule::{BudgetExceeded, Coverage, quoted};
 pub use tokens::{Bound, TokenRequest, Tokens};
 pub(crate) use tokens::{MAX_SECONDS, MIN_SECONDS};
-pub use user::User;
+
+pub use crate::rbac::Rule;
+pub use crate::request::User;

@@ -8,7 +8,7 @@ use std::sync::{Arc, LazyLock};
 
 use self::references::{PersistentVolume, Pod, read};
 use super::{Question, Rule};
-use crate::bootstrap;
+use crate::bootstrap_policy;
 use crate::cache::{Cache, Caches};
 use crate::error::{Error, Result};
 use crate::object;
@@ -17,7 +17,7 @@ use crate::selector::FieldSelector;
 use crate::storage::Stored;
 
 /// For the resources that have no rule of their own below.
-static RULES: LazyLock<Vec<Rule>> = LazyLock::new(|| bootstrap::default_rules("system:node"));
+static RULES: LazyLock<Vec<Rule>> = LazyLock::new(|| bootstrap_policy::rbac::default_rules("system:node"));
 
 /// Allowed, or why not; the reason may be empty.
 type Verdict = Result<(), String>;

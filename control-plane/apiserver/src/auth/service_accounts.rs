@@ -8,14 +8,16 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use chrono::{Days, Utc};
 use serde::Deserialize;
+use serde_json::Value;
 use sha2::{Digest, Sha256};
 
 use super::Bound;
 use super::token::TokenError;
 use super::tokens::{Binding, LEEWAY_SECONDS, Verified};
-use crate::engine::{Change, Engine, Target, Writer};
 use crate::error::{Error, Result};
+use crate::lister::Listers;
 use crate::object;
+use crate::request::Target;
 use crate::resource::Registry;
 use crate::storage::Stored;
 
@@ -65,7 +67,7 @@ pub(super) struct Validator {
 impl Validator {
     pub(super) async fn validate(
         &self,
-        engine: &Engine,
+        listers: &dyn Listers,
         token: &str,
         verified: &Verified,
     ) -> Result<(), TokenError> {
@@ -75,14 +77,14 @@ impl Validator {
             Binding::Legacy { .. } if !self.lookup => return Ok(()),
             Binding::Legacy { secret } => {
                 let is_live = |found: &Referent| found.metadata.deletion_timestamp.is_none();
-                require(engine, &accounts, |found| is_live(found) && found.is(account)).await?;
+                require(listers, &accounts, |found| is_live(found) && found.is(account)).await?;
                 let holds_token = |found: &Referent| {
                     let stored = found.data.token.as_ref().and_then(|stored| STANDARD.decode(stored).ok());
                     stored.is_some_and(|stored| Sha256::digest(stored) == Sha256::digest(token))
                 };
                 let target = self.target("secrets", namespace, secret)?;
-                let secret = require(engine, &target, |found| is_live(found) && holds_token(found)).await?;
-                record_use(engine, &target, &secret).await;
+                let secret = require(listers, &target, |found| is_live(found) && holds_token(found)).await?;
+                record_use(listers, &target, &secret).await;
                 return match secret.label(INVALID_SINCE) {
                     None | Some("") => Ok(()),
                     Some(_) => Err(TokenError::MarkedInvalid(format!("{namespace}/{}", target.name))),
@@ -93,9 +95,9 @@ impl Validator {
             Binding::Secret(secret) => Some((self.target("secrets", namespace, &secret.name)?, secret)),
             Binding::Node(node) => Some((self.target("nodes", "", &node.name)?, node)),
         };
-        require(engine, &accounts, |found| found.is(account)).await?;
+        require(listers, &accounts, |found| found.is(account)).await?;
         if let Some((target, bound)) = bound {
-            require(engine, &target, |found| found.is(bound)).await?;
+            require(listers, &target, |found| found.is(bound)).await?;
         }
         Ok(())
     }
@@ -109,12 +111,12 @@ impl Validator {
 /// An object, if it is as the token needs it. This server's copy may lag behind the server that issued the token, so
 /// only a consistent read rejects.
 async fn require(
-    engine: &Engine,
+    listers: &dyn Listers,
     target: &Target,
     fits: impl Fn(&Referent) -> bool,
 ) -> Result<Stored, TokenError> {
     for stale in [true, false] {
-        match engine.get(target, stale).await {
+        match listers.get(target, stale).await {
             Ok(found) if serde_json::from_slice(found.json()).is_ok_and(|found| fits(&found)) => {
                 return Ok(found);
             }
@@ -126,21 +128,19 @@ async fn require(
 }
 
 /// Labels a legacy token's Secret with the day of its use.
-async fn record_use(engine: &Engine, target: &Target, secret: &Stored) {
+async fn record_use(listers: &dyn Listers, target: &Target, secret: &Stored) {
     let today = Utc::now().date_naive();
     // Another server's clock may be past midnight.
     let days = [today, today + Days::new(1)].map(|day| day.to_string());
     if days.iter().any(|day| secret.label(LAST_USED) == Some(day.as_str())) {
         return;
     }
-    let change = Change::edit(move |secret| {
+    let label = Box::new(move |secret: &mut Value| {
         secret["metadata"]["labels"][LAST_USED] = days[0].clone().into();
         Ok(())
     });
-    let writer = Writer::server();
-    let written =
-        tokio::time::timeout(LABEL_TIMEOUT, Box::pin(engine.update(&writer, target, &change))).await;
-    if !matches!(written, Ok(Ok(_))) {
+    let written = tokio::time::timeout(LABEL_TIMEOUT, listers.client().update(target, label)).await;
+    if !matches!(written, Ok(Ok(()))) {
         tracing::debug!(
             namespace = target.namespace,
             secret = target.name,

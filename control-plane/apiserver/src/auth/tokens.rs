@@ -9,10 +9,9 @@ use serde_json::{Value, json};
 use super::jwt::Jwt;
 use super::keys::Keys;
 use super::token::{TokenError, intersection};
-use super::user::CREDENTIAL_ID;
 use super::{AuthenticationConfig, ServiceKeys, User};
-use crate::engine::uid;
 use crate::object;
+use crate::request::user::CREDENTIAL_ID;
 
 /// The longest that may be asked for.
 pub(crate) const MAX_SECONDS: i64 = 1 << 32;
@@ -247,7 +246,7 @@ impl Tokens {
             exp: if is_extended { now + EXTENDED_SECONDS } else { end },
             iat: now,
             iss: self.issuer().to_owned(),
-            jti: uid(),
+            jti: object::uid(),
             nbf: now,
             sub: username(&request.namespace, &request.account.name),
             kubernetes: Private {

@@ -1,8 +1,6 @@
 //! What a cluster has from its beginning: namespaces, roles, priorities of pods and of requests, and
 //! the service that leads to the API.
 
-pub(crate) mod flows;
-mod policy;
 mod rbac;
 
 use std::net::{IpAddr, SocketAddr};
@@ -10,22 +8,16 @@ use std::net::{IpAddr, SocketAddr};
 use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::{Value, json};
 
-use crate::auth::Rule;
-use crate::engine::{Change, Target, Writer};
-use crate::error::{Error, Result};
+use crate::bootstrap_policy::flowcontrol as flows;
+use crate::engine::Change;
+use crate::error::Result;
 use crate::object;
+use crate::request::{Target, Writer};
 use crate::server::ApiServer;
 
 const NAMESPACES: [&str; 4] = ["default", "kube-system", "kube-public", "kube-node-lease"];
 /// Objects that are made at a time.
 const AT_ONCE: usize = 32;
-
-/// The rules of a default role.
-pub(crate) fn default_rules(name: &str) -> Vec<Rule> {
-    let mut roles = policy::all().into_iter().filter(|(resource, ..)| *resource == "clusterroles");
-    let role = roles.find(|(_, _, role)| role["metadata"]["name"] == name);
-    role.map(|(_, _, role)| Rule::all(&role)).unwrap_or_default()
-}
 
 impl ApiServer {
     /// Sees to it that everything is there. May be repeated, and done by several servers.
@@ -55,16 +47,6 @@ impl ApiServer {
         }
     }
 
-    pub(crate) fn target(&self, group: &str, plural: &str, namespace: &str, name: &str) -> Result<Target> {
-        let resource = self.registry.get(group, "v1", plural).ok_or_else(Error::unknown_resource)?;
-        Ok(Target {
-            resource: resource.clone(),
-            namespace: namespace.to_owned(),
-            name: name.to_owned(),
-            part: None,
-        })
-    }
-
     /// Makes an object if it is not there; answers whether it did.
     pub(crate) async fn ensure(
         &self,
@@ -83,6 +65,20 @@ impl ApiServer {
             Err(error) if error.code() == 409 => Ok(false),
             made => made.map(|_| true),
         }
+    }
+
+    /// Makes a config map, or sees to it that it has this data.
+    pub(crate) async fn keep_map(&self, namespace: &str, map: Value) -> Result<()> {
+        let (name, data) = (object::text(&map, "metadata.name").to_owned(), map["data"].clone());
+        if self.ensure("", "configmaps", namespace, map).await? {
+            return Ok(());
+        }
+        let change = Change::edit(move |map| {
+            map["data"] = data.clone();
+            Ok(())
+        });
+        let target = self.target("", "configmaps", namespace, &name)?;
+        self.engine.update(&Writer::server(), &target, &change).await.map(drop)
     }
 
     /// Tells clients of the network that services have their addresses from.

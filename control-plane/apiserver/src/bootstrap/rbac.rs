@@ -8,11 +8,12 @@ use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::Value;
 
 use super::AT_ONCE;
-use super::policy::{self, AUTOUPDATE, GROUP};
-use crate::auth::Rule;
-use crate::engine::{Change, DeleteOptions, ListQuery, Target, Writer};
+use crate::bootstrap_policy::rbac::{self as policy, AUTOUPDATE, GROUP};
+use crate::engine::{Change, DeleteOptions, ListQuery};
 use crate::error::Result;
 use crate::object;
+use crate::rbac::Rule;
+use crate::request::{Target, Writer};
 use crate::selector::Selector;
 use crate::server::ApiServer;
 use crate::storage::Stored;

@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 
-use super::policy::list;
+use super::rbac::list;
 
 /// The group of both kinds.
 pub(crate) const GROUP: &str = "flowcontrol.apiserver.k8s.io";
@@ -187,8 +187,8 @@ fn subject(text: &str) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::normal;
     use crate::resource::Registry;
+    use crate::scheme::normal;
 
     #[test]
     fn what_is_built_in_is_whole_and_valid() {

@@ -2,20 +2,29 @@
 
 use serde_json::{Value, json};
 
+use crate::rbac::Rule;
+
 /// The text they are kept in.
 const TEXT: &str = include_str!("roles.txt");
-pub(super) const GROUP: &str = "rbac.authorization.k8s.io";
+pub(crate) const GROUP: &str = "rbac.authorization.k8s.io";
 /// `"false"` keeps a default role or binding from being reconciled.
-pub(super) const AUTOUPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
+pub(crate) const AUTOUPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
 /// Roles that are the sum of others.
 const SUMS: [(&str, &[&str]); 3] =
     [("admin", &["admin", "edit", "view"]), ("edit", &["edit", "view"]), ("view", &["view"])];
 
 /// An object that a cluster has from its beginning: its resource, its namespace, itself.
-pub(super) type Default = (&'static str, &'static str, Value);
+pub(crate) type Default = (&'static str, &'static str, Value);
+
+/// The rules of a default role.
+pub(crate) fn default_rules(name: &str) -> Vec<Rule> {
+    let mut roles = all().into_iter().filter(|(resource, ..)| *resource == "clusterroles");
+    let role = roles.find(|(_, _, role)| role["metadata"]["name"] == name);
+    role.map(|(_, _, role)| Rule::all(&role)).unwrap_or_default()
+}
 
 /// All default roles and bindings, roles first.
-pub(super) fn all() -> Vec<Default> {
+pub(crate) fn all() -> Vec<Default> {
     let (mut roles, mut bindings) = (Vec::<Default>::new(), Vec::<Default>::new());
     let mut namespace = "";
     for line in TEXT.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
@@ -61,7 +70,7 @@ fn object(kind: &str, name: &str) -> Value {
 }
 
 /// Words between commas.
-pub(super) fn list(text: &str) -> Vec<&str> {
+pub(crate) fn list(text: &str) -> Vec<&str> {
     text.split(',').map(|word| if word == "core" { "" } else { word }).collect()
 }
 
@@ -119,7 +128,6 @@ fn sum(name: &str, of: &[&str], roles: &[Default]) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::auth::Rule;
 
     #[test]
     fn every_rule_says_what_may_be_done_with_what() {

@@ -5,21 +5,34 @@
 
 use std::time::Duration;
 
+use async_trait::async_trait;
 use serde_json::{Value, json};
 use skiff_apimachinery::limits::{self, Meter};
 use skiff_store::pb::mvccpb::KeyValue;
 
 use super::{Cache, Caches};
-use crate::engine::uid;
+use crate::client_config::Endpoint;
 use crate::error::{Error, Result};
 use crate::resource::{Conversion, Resource};
-use crate::webhook::Endpoint;
 use crate::{object, offload};
 
 /// How long a program may take for one request.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Bytes of objects that it gets at once, about.
 const AT_ONCE: usize = 1 << 20;
+
+/// Calls conversion webhooks. The webhook client resolves Services through the caches, so it sits above them.
+#[async_trait]
+pub(crate) trait ConversionClient: Send + Sync {
+    /// Posts a `ConversionReview` and returns its `response`.
+    async fn send_review(
+        &self,
+        caches: &Caches,
+        endpoint: &Endpoint,
+        review: &Value,
+        timeout: Duration,
+    ) -> Result<Value, String>;
+}
 
 impl Caches {
     /// Brings what was stored into the version of a resource. Every request does so before it parses what it has
@@ -123,9 +136,9 @@ impl Caches {
         let review = json!({
             "apiVersion": "apiextensions.k8s.io/v1",
             "kind": "ConversionReview",
-            "request": { "uid": uid(), "desiredAPIVersion": version, "objects": objects },
+            "request": { "uid": object::uid(), "desiredAPIVersion": version, "objects": objects },
         });
-        let mut response = self.0.caller.review(self, endpoint, &review, PATIENCE).await?;
+        let mut response = self.0.conversion.send_review(self, endpoint, &review, PATIENCE).await?;
         if response["result"]["status"] != "Success" {
             return Err(match object::text(&response, "result.message") {
                 "" => "it gives no reason".to_owned(),

@@ -25,13 +25,13 @@ use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 
 pub use change::Change;
+pub(crate) use convert::ConversionClient;
 pub use follower::{Followed, Follower};
 use state::State;
 
 use crate::error::{Error, Result};
 use crate::resource::Resource;
 use crate::storage::{Storage, Stored};
-use crate::webhook::Caller;
 use skiff_kube::recovery::supervise;
 
 /// How long a request waits for a cache that has only begun.
@@ -162,7 +162,7 @@ pub struct Caches(Arc<Running>);
 struct Running {
     storage: Storage,
     /// Asks who converts objects.
-    caller: Arc<Caller>,
+    conversion: Arc<dyn ConversionClient>,
     caches: Mutex<HashMap<String, (Arc<Cache>, AbortHandle)>>,
     /// Some cache has met an object that cannot be read.
     met_unreadable: AtomicBool,
@@ -171,10 +171,10 @@ struct Running {
 impl Caches {
     /// None yet.
     #[must_use]
-    pub(crate) fn new(storage: Storage, caller: Arc<Caller>) -> Caches {
+    pub(crate) fn new(storage: Storage, conversion: Arc<dyn ConversionClient>) -> Caches {
         Caches(Arc::new(Running {
             storage,
-            caller,
+            conversion,
             caches: Mutex::default(),
             met_unreadable: AtomicBool::new(false),
         }))

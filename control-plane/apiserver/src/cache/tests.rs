@@ -11,6 +11,7 @@ use super::*;
 use crate::resource::Registry;
 use crate::storage::Outcome;
 use crate::testing;
+use crate::webhook::Caller;
 
 struct Subject {
     store: Arc<dyn Store>,

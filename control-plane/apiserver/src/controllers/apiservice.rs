@@ -12,15 +12,17 @@ use serde_json::{Value, json};
 use skiff_store::metrics::register;
 use tokio::time::Instant;
 
-use super::{GROUP, Remote, Remotes};
-use crate::engine::{Change, DeleteOptions, Target, Writer};
+use crate::aggregation::{Remote, Remotes};
+use crate::engine::{Change, DeleteOptions};
 use crate::error::Result;
 use crate::object;
+use crate::request::{Target, Writer};
 use crate::resource::Resource;
 use crate::server::ApiServer;
 use crate::storage::Stored;
 use crate::webhook::Unreachable;
 
+const GROUP: &str = "apiregistration.k8s.io";
 /// Pause after a fault.
 const PAUSE: Duration = Duration::from_secs(1);
 /// Time until a program is asked again: one that answers, and one that does not.

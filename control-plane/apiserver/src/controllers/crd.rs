@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::engine::{Change, DeleteOptions, ListQuery, Propagation, Target, Writer};
+use crate::engine::{Change, DeleteOptions, ListQuery, Propagation};
 use crate::error::Result;
 use crate::object;
+use crate::request::{Target, Writer};
 use crate::resource::{CLEANUP, Resource, custom_resources};
 use crate::selector::Selector;
 use crate::server::ApiServer;

@@ -10,11 +10,12 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::bootstrap::flows::{self, AUTOUPDATE, GROUP, LEVELS, SCHEMAS};
+use crate::bootstrap_policy::flowcontrol::{self as flows, AUTOUPDATE, GROUP, LEVELS, SCHEMAS};
 use crate::cache::{Cache, Follower};
-use crate::engine::{Change, DeleteOptions, Writer};
+use crate::engine::{Change, DeleteOptions};
 use crate::error::{Error, Result};
 use crate::object;
+use crate::request::Writer;
 use crate::server::ApiServer;
 
 /// Pause after a fault.

@@ -12,11 +12,12 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::MissedTickBehavior;
 
-use super::Bound;
+use crate::auth::Bound;
 use crate::cache::Cache;
-use crate::engine::{Change, DeleteOptions, Target, Writer};
+use crate::engine::{Change, DeleteOptions};
 use crate::error::{Error, Result};
 use crate::object;
+use crate::request::{Target, Writer};
 use crate::server::ApiServer;
 use crate::storage::Stored;
 

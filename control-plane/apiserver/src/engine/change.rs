@@ -8,8 +8,7 @@ use skiff_schema::decode::Document;
 use skiff_schema::patch::{self, PatchError};
 use skiff_schema::{Schema, apply};
 
-use super::part::{self, Target};
-use super::{Writer, metadata};
+use super::{Target, Writer, metadata, part};
 use crate::error::{Cause, Error, Result};
 use crate::object;
 use crate::resource::Part;

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::part::{self, Target};
-use super::{Engine, Writer, form, metadata, normal, place};
+use super::{Engine, Target, Writer, form, metadata, part, place};
 use crate::admission::{Attempt, Attributes, ConnectAttempt, Operation};
 use crate::error::{Error, Result};
 use crate::object;
 use crate::resource::Resource;
+use crate::scheme::normal;
 use crate::storage::Outcome;
 
 /// How many names are made up before a taken one is reported.

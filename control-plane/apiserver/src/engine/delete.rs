@@ -3,9 +3,8 @@
 use serde_json::{Value, json};
 use skiff_store::pb::mvccpb::KeyValue;
 
-use super::part::{self, Target};
 use super::update::has_content;
-use super::{Engine, MAX_TRIES, Writer, form, is_same, metadata, place};
+use super::{Engine, MAX_TRIES, Target, Writer, form, is_same, metadata, part, place};
 use crate::admission::Operation;
 use crate::error::{Error, Result};
 use crate::object;

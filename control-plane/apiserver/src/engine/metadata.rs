@@ -30,20 +30,12 @@ pub(super) fn begin(object: &mut Value, resource: &Resource, namespace: &str) ->
     } else {
         metadata.shift_remove("namespace");
     }
-    metadata.insert("uid".to_owned(), uid().into());
+    metadata.insert("uid".to_owned(), object::uid().into());
     metadata.insert("creationTimestamp".to_owned(), object::timestamp(object::now()).into());
     if counted {
         metadata.insert("generation".to_owned(), 1.into());
     }
     Ok(())
-}
-
-pub(crate) fn uid() -> String {
-    let mut bytes: [u8; 16] = rand::random();
-    bytes[6] = bytes[6] & 0x0f | 0x40;
-    bytes[8] = bytes[8] & 0x3f | 0x80;
-    let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    format!("{}-{}-{}-{}-{}", &hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..])
 }
 
 /// Makes a name where the client gave only its beginning; answers whether it did.

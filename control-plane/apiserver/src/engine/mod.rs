@@ -11,8 +11,8 @@
 //! * `leases`: how events end by themselves.
 //! * `services`: addresses and ports of services.
 //!
-//! Not here: who asks and whether he may ([`crate::auth`]), and how an answer is written
-//! ([`crate::http`]).
+//! Not here: who asks and whether he may (`auth`), and how an answer is written
+//! (`http`).
 
 mod change;
 mod collection;
@@ -20,6 +20,7 @@ mod create;
 mod delete;
 mod form;
 mod leases;
+mod listers;
 mod metadata;
 mod part;
 mod read;
@@ -27,19 +28,11 @@ mod services;
 mod unreadable;
 mod update;
 
-use std::sync::Arc;
-
-use parking_lot::Mutex;
 use serde_json::Value;
-use skiff_apimachinery::limits;
-use skiff_schema::decode::Document;
-use skiff_schema::{FieldValidation, Schema, Schemas};
 
 pub use change::Change;
 pub use delete::{DeleteOptions, Deleted, FOREGROUND, ORPHAN, Propagation};
 pub use form::{served, stored};
-pub(crate) use metadata::uid;
-pub use part::Target;
 pub(crate) use part::check_kind;
 pub(crate) use read::parse_version;
 pub use read::{ListQuery, Listed, Version};
@@ -48,9 +41,9 @@ pub use services::{Network, Ranges};
 pub(crate) use update::check_namespace;
 
 use crate::admission::Chain;
-use crate::auth::User;
 use crate::cache::Caches;
 use crate::error::{Error, Result};
+pub use crate::request::{Target, Writer};
 use crate::resource::Resource;
 use crate::storage::Storage;
 use leases::Leases;
@@ -65,56 +58,6 @@ pub struct Engine {
     admission: Chain,
     leases: Leases,
     services: Option<Services>,
-}
-
-/// Who writes, and how he wants it.
-#[derive(Debug)]
-pub struct Writer {
-    /// Who asks.
-    pub user: User,
-    /// Under which name his fields are managed.
-    pub manager: String,
-    /// Everything is checked, and nothing written.
-    pub dry_run: bool,
-    /// What is done about unknown fields.
-    pub validation: FieldValidation,
-    /// What the client is to be told beside the answer.
-    pub warnings: Mutex<Vec<String>>,
-}
-
-impl Writer {
-    /// The server itself.
-    #[must_use]
-    pub fn server() -> Writer {
-        Writer {
-            user: User::server(),
-            manager: "skiff".to_owned(),
-            dry_run: false,
-            validation: FieldValidation::Strict,
-            warnings: Mutex::default(),
-        }
-    }
-
-    /// The same, who only wants to see what would come of it.
-    #[must_use]
-    pub fn dry(&self) -> Writer {
-        Writer {
-            user: self.user.clone(),
-            manager: self.manager.clone(),
-            dry_run: true,
-            validation: self.validation,
-            warnings: Mutex::default(),
-        }
-    }
-
-    /// Adds a warning; so many are enough.
-    pub fn warn(&self, warning: impl Into<String>) {
-        const MAX_WARNINGS: usize = 50;
-        let mut warnings = self.warnings.lock();
-        if warnings.len() < MAX_WARNINGS {
-            warnings.push(limits::truncated(warning.into(), limits::CAUSE_BYTES));
-        }
-    }
 }
 
 impl Engine {
@@ -135,22 +78,6 @@ impl Engine {
             _ => Ok(0),
         }
     }
-}
-
-/// The schema of a kind.
-///
-/// # Errors
-/// 500: there is none.
-pub(crate) fn schema(group: &str, version: &str, kind: &str) -> Result<&'static Arc<Schema>> {
-    let schema = Schemas::builtin().get(group, version, kind);
-    schema.ok_or_else(|| Error::internal(format!("no schema is known for {kind} in {group}/{version}")))
-}
-
-/// An object as its schema writes it: what is always there is there, in the usual order, and
-/// amounts and times have their usual form. Two that mean the same are equal then.
-pub(crate) fn normal(object: Value, schema: &Schema) -> Result<Value> {
-    let decoded = Document::of(object).decode(schema, FieldValidation::Ignore);
-    decoded.map(|(object, _)| object).map_err(|error| Error::bad_request(error.to_string()))
 }
 
 /// Where the objects of a resource are kept.

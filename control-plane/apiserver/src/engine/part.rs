@@ -1,66 +1,16 @@
 //! What of an object a request shows and writes: all of it, or a subresource.
 
-use std::sync::Arc;
-
 use serde_json::{Value, json};
 use skiff_schema::apply::{self, FieldSet};
 use skiff_schema::{Gvk, Schema};
 
-use super::{Writer, form, schema};
+use super::{Target, Writer, form};
 use crate::error::{Error, Result};
 use crate::object;
 use crate::resource::{Part, Resource, Subresource};
 use crate::selector::LabelSelector;
 
-/// An object, or something below it.
-#[derive(Debug, Clone)]
-pub struct Target {
-    /// Of which resource it is.
-    pub resource: Arc<Resource>,
-    /// Its namespace; empty for none.
-    pub namespace: String,
-    /// Its name; empty where a collection is meant.
-    pub name: String,
-    /// What there is below it.
-    pub part: Option<Subresource>,
-}
-
 impl Target {
-    /// An object; its namespace is empty where it has none.
-    #[must_use]
-    pub fn new(resource: &Arc<Resource>, namespace: &str, name: &str) -> Target {
-        Target {
-            resource: resource.clone(),
-            namespace: namespace.to_owned(),
-            name: name.to_owned(),
-            part: None,
-        }
-    }
-
-    /// What there is below the object by this name; the object itself where the resource has no
-    /// such part.
-    #[must_use]
-    pub fn below(self, part: &str) -> Target {
-        Target { part: self.resource.subresource(part).cloned(), ..self }
-    }
-
-    /// What the body of a request is.
-    ///
-    /// # Errors
-    /// 500: it has no schema.
-    pub fn schema(&self) -> Result<Arc<Schema>> {
-        match self.part.as_ref().and_then(|part| part.part.kind()) {
-            Some((group, version, kind)) => schema(group, version, kind).cloned(),
-            None => self.resource.schema(),
-        }
-    }
-
-    /// The key below the resource's place.
-    #[must_use]
-    pub fn key(&self) -> String {
-        self.resource.key(&self.namespace, &self.name)
-    }
-
     /// What clients see of an object here.
     #[must_use]
     pub fn view(&self, object: &Value) -> Value {

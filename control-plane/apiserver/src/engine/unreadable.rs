@@ -8,9 +8,9 @@ use serde_json::json;
 
 use super::{DeleteOptions, Deleted, Engine, Target, Writer, metadata, place};
 use crate::admission::Operation;
-use crate::auth::User;
 use crate::error::{Error, Result};
 use crate::object;
+use crate::request::User;
 use crate::resource::{Part, Resource};
 use crate::storage::{Outcome, Stored};
 

@@ -5,12 +5,12 @@ use std::collections::HashSet;
 use serde_json::Value;
 use skiff_store::pb::mvccpb::KeyValue;
 
-use super::part::{self, Target};
-use super::{Change, Engine, MAX_TRIES, Writer, change, form, is_same, metadata, normal, place};
+use super::{Change, Engine, MAX_TRIES, Target, Writer, change, form, is_same, metadata, part, place};
 use crate::admission::Operation;
 use crate::error::{Error, Result};
 use crate::object;
 use crate::resource::Part;
+use crate::scheme::normal;
 use crate::storage::Outcome;
 
 /// The kinds that an update creates if they are absent. Upstream: `AllowCreateOnUpdate`.

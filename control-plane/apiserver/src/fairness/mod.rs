@@ -11,7 +11,7 @@
 //!   they lead anywhere.
 //! * `metrics`, `dump`: what can be seen of it.
 //!
-//! A watch has a seat only while it begins. Programs in this process ([`crate::client`]) need none.
+//! A watch has a seat only while it begins. Programs in this process (the loopback client) need none.
 //!
 //! Not here: requests that take more than one seat, as upstream's long lists do; flows are equal in the
 //! seats that they have, not in how long they have them; seats are lent and given back with every
@@ -27,7 +27,6 @@ mod seats;
 mod settings;
 #[cfg(test)]
 mod tests;
-mod upkeep;
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
@@ -44,7 +43,7 @@ use self::schema::Schema;
 use self::seats::{Place, Seats};
 use self::settings::Settings;
 use crate::auth::Question;
-use crate::bootstrap::flows;
+use crate::bootstrap_policy::flowcontrol as flows;
 use crate::error::{Error, Result};
 
 /// Requests that a server works on at a time, where nothing speaks for another number. Those of
@@ -109,7 +108,7 @@ impl Fairness {
     }
 
     /// Divides the seats as these objects say.
-    fn configure(&self, levels: &[Value], schemas: &[Value]) {
+    pub(crate) fn configure(&self, levels: &[Value], schemas: &[Value]) {
         let Settings { levels, schemas } = Settings::of(levels, schemas, self.total);
         metrics::tell_limits(&levels);
         let limits: Vec<_> = levels.iter().map(|(name, _, limits)| (name.clone(), *limits)).collect();

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use crate::auth::{Question, Rule, User};
+use crate::auth::{Question, User};
 use crate::object;
+use crate::rbac::Rule;
 
 /// Everything of a kind.
 const ANY: &str = "*";

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::level::Limits;
 use super::schema::Schema;
-use crate::bootstrap::flows;
+use crate::bootstrap_policy::flowcontrol as flows;
 use crate::object;
 
 /// What counts for all requests.

@@ -15,7 +15,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::io::copy_bidirectional;
 use tokio::sync::watch;
 
-use super::Remote;
+use crate::aggregation::Remote;
 use crate::auth::User;
 use crate::error::{Error, Result};
 use crate::server::ApiServer;
@@ -67,7 +67,7 @@ impl ApiServer {
         }
         let target = parts.uri.path_and_query().map_or("/", PathAndQuery::as_str);
         let url = format!("{}{target}", remote.endpoint.url().trim_end_matches('/'));
-        let request = client.send(parts.method, &url, parts.headers, crate::http::read(body).await?);
+        let request = client.send(parts.method, &url, parts.headers, super::body::read(body).await?);
         let answer = tokio::time::timeout(PATIENCE, request).await;
         let answer = answer
             .map_err(|_| Error::new(504, "Timeout", "the API behind this server did not answer in time"))?;

@@ -12,9 +12,10 @@ use skiff_schema::{FieldValidation, Gvk, Schema, Schemas, protobuf};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::negotiate::{JSON, PROTOBUF, SERVED, YAML};
-use crate::engine::{Writer, check_kind};
+use crate::engine::check_kind;
 use crate::error::{Error, Result};
 use crate::offload;
+use crate::request::Writer;
 
 /// Bytes of a body that take no share of [`BUFFERED`].
 const UNMETERED: usize = 128 << 10;

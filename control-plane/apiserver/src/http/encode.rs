@@ -7,8 +7,9 @@ use serde_json::{Value, json};
 use skiff_schema::protobuf;
 
 use super::negotiate::{Answer, Form, Media, SERVED};
-use crate::engine::{Listed, Target, served};
+use crate::engine::{Listed, served};
 use crate::error::{Error, Result};
+use crate::request::Target;
 use crate::resource::Resource;
 use crate::storage::Stored;
 use crate::{object, offload};

@@ -13,9 +13,10 @@ use super::path::{self, Call, Parameters, Verb};
 use super::request_info::RequestInfo;
 use super::{ApiServer, body, objects};
 use crate::auth::User;
-use crate::engine::{Change, DeleteOptions, Writer};
+use crate::engine::{Change, DeleteOptions};
 use crate::error::{Error, Result};
 use crate::object;
+use crate::request::Writer;
 
 fn written(object: &Value) -> Written {
     let revision = object::text(object, "metadata.resourceVersion").parse().unwrap_or(0);

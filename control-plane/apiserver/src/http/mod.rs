@@ -7,6 +7,7 @@
 //! * `remote`: what another program answers.
 //! * `discovery`, `openapi`, `health`, `metrics`: what the server says of itself.
 
+mod apiservice_proxy;
 mod body;
 mod connect;
 mod discovery;
@@ -44,13 +45,12 @@ use serde_json::Value;
 use skiff_apimachinery::json;
 use skiff_apimachinery::limits::Meter;
 
-pub(crate) use self::body::read;
+use self::body::read;
 use self::connect::{Route, Session};
 use self::discovery::Served;
 use self::metrics::{Asks, Counted};
 use self::negotiate::{Answer, Media};
 use self::objects::Asked;
-pub(crate) use self::openapi::Documents;
 use self::path::{Parameters, Verb};
 use self::request_info::RequestInfo;
 use crate::aggregation::Remote;
@@ -343,14 +343,14 @@ fn refuse(error: &Error, wanted: Answer) -> Response {
 }
 
 /// An answer about objects, with the warnings that came up.
-fn respond(code: u16, answer: Answer, text: Vec<u8>, writer: &crate::engine::Writer) -> Response {
+fn respond(code: u16, answer: Answer, text: Vec<u8>, writer: &crate::request::Writer) -> Response {
     let code = StatusCode::from_u16(code).unwrap_or(StatusCode::OK);
     let mut response = plain(code, answer.content_type(false), text);
     add_warnings(&mut response, writer);
     response
 }
 
-fn add_warnings(response: &mut Response, writer: &crate::engine::Writer) {
+fn add_warnings(response: &mut Response, writer: &crate::request::Writer) {
     for warning in writer.warnings.lock().iter() {
         let quoted: String = warning.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
         let quoted = quoted.replace('\\', "\\\\").replace('"', "\\\"");

@@ -12,8 +12,9 @@ use super::negotiate::{self, Answer};
 use super::path::{Call, Parameters, Verb};
 use super::{ApiServer, body, respond, watch};
 use crate::auth::User;
-use crate::engine::{Change, DeleteOptions, Deleted, ListQuery, Target, Writer, check_namespace};
+use crate::engine::{Change, DeleteOptions, Deleted, ListQuery, check_namespace};
 use crate::error::{Cause, Error, Result};
+use crate::request::{Target, Writer};
 use crate::selector::Selector;
 use crate::{object, offload};
 
@@ -220,7 +221,7 @@ fn options(asked: &mut Asked, content: &str, text: &[u8]) -> Result<DeleteOption
         // Clients name the group whose object they delete: that is not looked at.
         let options = match content {
             negotiate::PROTOBUF => {
-                body::binary(text, &crate::engine::schema("", "v1", "DeleteOptions")?.gvk)?
+                body::binary(text, &crate::scheme::schema("", "v1", "DeleteOptions")?.gvk)?
             }
             negotiate::YAML => body::parse(text, Syntax::Yaml)?,
             _ => body::parse(text, Syntax::Json)?,

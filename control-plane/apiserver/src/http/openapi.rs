@@ -1,69 +1,22 @@
 //! The documents that describe the API. Each is made when it is first asked for, and kept.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
-use bytes::Bytes;
-use parking_lot::Mutex;
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
 use skiff_schema::openapi;
 
 use super::{plain, with_tag};
 use crate::error::{Error, Result};
+use crate::openapi_cache::Document;
 use crate::resource::Registry;
 use crate::server::ApiServer;
 
 /// The binary form of the OpenAPI v2 document, and what clients call it.
 const BINARY: &str = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf";
 const BINARY_BEFORE: &str = "application/com.github.proto-openapi.spec.v2@v1.0+protobuf";
-
-/// Documents that were made, by their paths.
-#[derive(Default)]
-pub(crate) struct Documents(Mutex<Kept>);
-
-#[derive(Default)]
-struct Kept {
-    documents: BTreeMap<String, Arc<Document>>,
-    /// How often they were forgotten.
-    cleared: u64,
-}
-
-struct Document {
-    text: Bytes,
-    hash: String,
-}
-
-impl Documents {
-    /// Forgets all: something else is served now.
-    pub(crate) fn clear(&self) {
-        let mut kept = self.0.lock();
-        kept.documents.clear();
-        kept.cleared += 1;
-    }
-
-    fn get(&self, path: &str, make: impl FnOnce() -> Vec<u8>) -> Arc<Document> {
-        let cleared = {
-            let kept = self.0.lock();
-            if let Some(document) = kept.documents.get(path) {
-                return document.clone();
-            }
-            kept.cleared
-        };
-        let text = make();
-        let hash = Sha256::digest(&text).iter().map(|byte| format!("{byte:02X}")).collect();
-        let document = Arc::new(Document { text: text.into(), hash });
-        let mut kept = self.0.lock();
-        // Something else may be served since it was begun.
-        if kept.cleared == cleared {
-            kept.documents.insert(path.to_owned(), document.clone());
-        }
-        document
-    }
-}
 
 impl ApiServer {
     /// `/openapi/v2`, `/openapi/v3`, and what that leads to.
@@ -162,7 +115,7 @@ fn described(registry: &Registry, group: &str, version: &str) -> Vec<openapi::Re
         for (name, verbs, (group, version, kind)) in std::iter::once(whole).chain(parts) {
             let schema = match &resource.custom {
                 Some(custom) if kind == resource.kind => custom.schema.clone(),
-                _ => match crate::engine::schema(group, version, kind) {
+                _ => match crate::scheme::schema(group, version, kind) {
                     Ok(schema) => schema.clone(),
                     Err(_) => continue,
                 },
@@ -172,21 +125,4 @@ fn described(registry: &Registry, group: &str, version: &str) -> Vec<openapi::Re
         }
     }
     all
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn what_was_outdated_when_it_was_done_is_not_kept() {
-        let documents = Documents::default();
-        let making = || {
-            documents.clear();
-            b"old".to_vec()
-        };
-        assert_eq!(documents.get("a", making).text, "old");
-        assert_eq!(documents.get("a", || b"new".to_vec()).text, "new");
-        assert_eq!(documents.get("a", || b"newer".to_vec()).text, "new");
-    }
 }

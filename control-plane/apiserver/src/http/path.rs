@@ -6,8 +6,8 @@ use axum::extract::Query;
 use axum::http::{Method, Uri};
 
 use super::request_info::RequestInfo;
-use crate::engine::Target;
 use crate::error::{Error, Result};
+use crate::request::Target;
 use crate::resource::{Names, Registry};
 
 /// What is to be done.

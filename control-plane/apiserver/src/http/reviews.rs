@@ -6,10 +6,11 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::auth::{Question, User};
-use crate::engine::Target;
 use crate::error::{Cause, Error, Result};
+use crate::labels::LabelSelector;
 use crate::object;
-use crate::selector::{FieldSelector, LabelSelector};
+use crate::request::Target;
+use crate::selector::FieldSelector;
 use crate::server::ApiServer;
 
 #[derive(Default, Deserialize)]

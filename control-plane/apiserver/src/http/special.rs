@@ -3,11 +3,13 @@
 use serde_json::{Value, json};
 
 use crate::admission::NodeRestriction;
-use crate::engine::{Change, DeleteOptions, ListQuery, Target, Writer};
+use crate::engine::{Change, DeleteOptions, ListQuery};
 use crate::error::{Cause, Error, Result};
+use crate::labels::LabelSelector;
 use crate::object;
+use crate::request::{Target, Writer};
 use crate::resource::{Part, Subresource};
-use crate::selector::{LabelSelector, Selector};
+use crate::selector::Selector;
 use crate::server::ApiServer;
 
 impl ApiServer {
@@ -19,7 +21,15 @@ impl ApiServer {
         }
         match target.part.as_ref().map(|part| part.part) {
             Some(Part::Token) => {
-                NodeRestriction::admit_token_request(self, &writer.user, target, &object).await?;
+                NodeRestriction::admit_token_request(
+                    &self.engine,
+                    &self.registry,
+                    &self.authorizer,
+                    &writer.user,
+                    target,
+                    &object,
+                )
+                .await?;
                 return self.token(target, writer, object).await;
             }
             Some(Part::Binding | Part::Eviction)

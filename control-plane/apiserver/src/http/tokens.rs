@@ -5,9 +5,9 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::auth::{Bound, MAX_SECONDS, MIN_SECONDS, Review, TokenRequest};
-use crate::engine::{Target, Writer};
 use crate::error::{Cause, Error, Result};
 use crate::object;
+use crate::request::{Target, Writer};
 use crate::server::ApiServer;
 
 const GROUP: &str = "authentication.k8s.io";

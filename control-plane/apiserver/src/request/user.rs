@@ -7,12 +7,12 @@ use serde_json::{Value, json};
 /// Whoever is in it may everything.
 const MASTERS: &str = "system:masters";
 /// Everybody who is known is in it.
-pub(super) const AUTHENTICATED: &str = "system:authenticated";
+pub(crate) const AUTHENTICATED: &str = "system:authenticated";
 
 const UNAUTHENTICATED: &str = "system:unauthenticated";
 const ANONYMOUS: &str = "system:anonymous";
 /// The extra that tells one credential of a user from another.
-pub(super) const CREDENTIAL_ID: &str = "authentication.kubernetes.io/credential-id";
+pub(crate) const CREDENTIAL_ID: &str = "authentication.kubernetes.io/credential-id";
 
 /// Who asks.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -46,7 +46,7 @@ impl User {
     }
 
     /// Adds `system:authenticated`, unless the authenticator has said otherwise.
-    pub(super) fn authenticated(mut self) -> User {
+    pub(crate) fn authenticated(mut self) -> User {
         if self.name != ANONYMOUS && !self.is_in(AUTHENTICATED) && !self.is_in(UNAUTHENTICATED) {
             self.groups.push(AUTHENTICATED.to_owned());
         }

@@ -8,9 +8,9 @@ use skiff_schema::{Gvk, Schema, Schemas};
 
 use super::columns::{self, Path, human, shown};
 use super::{ALL_VERBS, Names, Part, Resource, SelectableField, Storage, Strategy, Subresource};
+use crate::client_config::Endpoint;
 use crate::error::Cause;
 use crate::object;
-use crate::webhook::Endpoint;
 
 /// Most fields that selectors of one version may name.
 const MOST_SELECTABLE: usize = 8;

@@ -164,7 +164,7 @@ impl Resource {
     pub fn schema(&self) -> Result<Arc<Schema>> {
         match &self.custom {
             Some(custom) => Ok(custom.schema.clone()),
-            None => crate::engine::schema(&self.group, &self.version, &self.kind).cloned(),
+            None => crate::scheme::schema(&self.group, &self.version, &self.kind).cloned(),
         }
     }
 
@@ -207,7 +207,7 @@ impl Resource {
     fn settled(&self, old: &Value) -> Value {
         let mut settled = old.clone();
         self.complete(&mut settled);
-        let normal = self.schema().and_then(|schema| crate::engine::normal(settled.clone(), &schema));
+        let normal = self.schema().and_then(|schema| crate::scheme::normal(settled.clone(), &schema));
         normal.unwrap_or(settled)
     }
 

@@ -1,12 +1,11 @@
 //! What a list or a watch is narrowed to: labels and fields.
 
 mod fields;
-mod labels;
 
 pub use fields::FieldSelector;
-pub use labels::LabelSelector;
 
 use crate::error::Result;
+pub use crate::labels::LabelSelector;
 use crate::resource::Resource;
 use crate::storage::Stored;
 

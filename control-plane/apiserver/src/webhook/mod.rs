@@ -1,6 +1,5 @@
 //! Other programs that the server asks over HTTPS.
 
-mod endpoint;
 mod proxy;
 mod transport;
 
@@ -9,6 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method};
 use bytes::Bytes;
 use futures::StreamExt;
@@ -22,12 +22,11 @@ use skiff_apimachinery::json;
 use skiff_apimachinery::limits::{self, Meter};
 use skiff_token::AnyCertificate;
 
-pub(crate) use endpoint::Endpoint;
-use endpoint::Place;
 pub use proxy::FrontProxy;
 use transport::Transport;
 
-use crate::cache::Caches;
+use crate::cache::{Caches, ConversionClient};
+use crate::client_config::{Endpoint, Place};
 use crate::egress::NodeDialer;
 use crate::error::{Error, Result};
 use crate::object;
@@ -231,6 +230,19 @@ impl Caller {
         let of_service =
             of_service.filter(|slice| slice.label("kubernetes.io/service-name") == Some(service));
         Ok(of_service.filter_map(|slice| Some(ready(&slice.value().ok()?, port))).flatten().collect())
+    }
+}
+
+#[async_trait]
+impl ConversionClient for Caller {
+    async fn send_review(
+        &self,
+        caches: &Caches,
+        endpoint: &Endpoint,
+        review: &Json,
+        timeout: Duration,
+    ) -> Result<Json, String> {
+        self.review(caches, endpoint, review, timeout).await
     }
 }
 

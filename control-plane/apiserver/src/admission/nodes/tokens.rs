@@ -6,11 +6,12 @@ use serde_json::Value;
 
 use super::NodeRestriction;
 use crate::auth::references::{PersistentVolume, Pod, read};
-use crate::auth::{Question, User};
-use crate::engine::Target;
+use crate::auth::{Authorizer, Question, User};
 use crate::error::{Error, Result};
+use crate::lister::Listers;
 use crate::object;
-use crate::server::ApiServer;
+use crate::request::Target;
+use crate::resource::Registry;
 use crate::storage::Stored;
 
 #[derive(Default, Deserialize)]
@@ -32,7 +33,9 @@ struct BoundObjectReference {
 impl NodeRestriction {
     /// Admits a TokenRequest for the service account `target`.
     pub(crate) async fn admit_token_request(
-        server: &ApiServer,
+        listers: &dyn Listers,
+        registry: &Registry,
+        authorizer: &Authorizer,
         user: &User,
         target: &Target,
         request: &Value,
@@ -49,8 +52,9 @@ impl NodeRestriction {
         if bound.uid.is_empty() {
             return forbidden("node requested token with a pod binding without a uid");
         }
-        let pod =
-            server.engine.get(&server.target("", "pods", &target.namespace, &bound.name)?, false).await?;
+        let pod = listers
+            .get(&Target::builtin(registry, "", "pods", &target.namespace, &bound.name)?, false)
+            .await?;
         let pod: Pod = read(&pod).ok_or_else(|| Error::internal("cannot read the bound pod"))?;
         if bound.uid != pod.metadata.uid {
             return forbidden(&format!(
@@ -74,8 +78,8 @@ impl NodeRestriction {
             ..Question::of(user, "request-serviceaccounts-token-audience")
         };
         if pod.token_audiences().any(|projected| projected == audience)
-            || csi_driver_needs(server, &target.namespace, &pod, audience).await?
-            || server.authorizer.allows(&question).await?
+            || csi_driver_needs(listers, registry, &target.namespace, &pod, audience).await?
+            || authorizer.allows(&question).await?
         {
             return Ok(());
         }
@@ -88,20 +92,30 @@ impl NodeRestriction {
 }
 
 /// Whether the CSIDriver of one of a pod's volumes has the audience among its `tokenRequests`.
-async fn csi_driver_needs(server: &ApiServer, namespace: &str, pod: &Pod, audience: &str) -> Result<bool> {
+async fn csi_driver_needs(
+    listers: &dyn Listers,
+    registry: &Registry,
+    namespace: &str,
+    pod: &Pod,
+    audience: &str,
+) -> Result<bool> {
     let mut drivers: Vec<String> = pod.csi_drivers().map(str::to_owned).collect();
     for claim in pod.claims().collect::<Vec<_>>() {
-        let Some(claim) = find(server, "", "persistentvolumeclaims", namespace, &claim).await? else {
+        let Some(claim) = find(listers, registry, "", "persistentvolumeclaims", namespace, &claim).await?
+        else {
             continue;
         };
         let claim = claim.value()?;
         let volume =
-            find(server, "", "persistentvolumes", "", object::text(&claim, "spec.volumeName")).await?;
+            find(listers, registry, "", "persistentvolumes", "", object::text(&claim, "spec.volumeName"))
+                .await?;
         let volume = volume.and_then(|volume| read::<PersistentVolume>(&volume));
         drivers.extend(volume.as_ref().and_then(PersistentVolume::csi_driver).map(str::to_owned));
     }
     for driver in drivers {
-        let Some(driver) = find(server, "storage.k8s.io", "csidrivers", "", &driver).await? else { continue };
+        let Some(driver) = find(listers, registry, "storage.k8s.io", "csidrivers", "", &driver).await? else {
+            continue;
+        };
         let driver = driver.value()?;
         let mut requests = driver["spec"]["tokenRequests"].as_array().into_iter().flatten();
         if requests.any(|request| object::text(request, "audience") == audience) {
@@ -112,13 +126,14 @@ async fn csi_driver_needs(server: &ApiServer, namespace: &str, pod: &Pod, audien
 }
 
 async fn find(
-    server: &ApiServer,
+    listers: &dyn Listers,
+    registry: &Registry,
     group: &str,
     plural: &str,
     namespace: &str,
     name: &str,
 ) -> Result<Option<Stored>> {
-    match server.engine.get(&server.target(group, plural, namespace, name)?, true).await {
+    match listers.get(&Target::builtin(registry, group, plural, namespace, name)?, true).await {
         Err(error) if error.code() == 404 => Ok(None),
         found => found.map(Some),
     }

@@ -8,14 +8,14 @@ use super::Policies;
 use super::read::{Binding, Mutation, Policy};
 use crate::admission::judge::Judge;
 use crate::admission::subject::Written;
-use crate::engine::Engine;
 use crate::error::{Error, Result};
+use crate::lister::Listers;
 
 impl Policies {
     /// Has a policy change an object, as one binding makes it count.
     pub(super) async fn change(
         &self,
-        engine: &Engine,
+        listers: &dyn Listers,
         written: &Written<'_>,
         object: &mut Json,
         policy: &Policy,
@@ -33,7 +33,7 @@ impl Policies {
         let parameters = match unreadable {
             Some(why) => Err(why),
             None => {
-                let found = self.parameters(engine, policy, binding, &written.target.namespace).await;
+                let found = self.parameters(listers, policy, binding, &written.target.namespace).await;
                 found.map_err(|error| error.to_string())
             }
         };

@@ -21,8 +21,9 @@ use super::readings::Readings;
 use super::subject::{Subject, Written, namespace_of};
 use crate::auth::{Authorizer, Question};
 use crate::cache::Cache;
-use crate::engine::{Engine, Target, Writer};
 use crate::error::{Error, Result};
+use crate::lister::Listers;
+use crate::request::{Target, Writer};
 use crate::resource::{Registry, Resource};
 use crate::storage::Stored;
 
@@ -112,7 +113,13 @@ impl Policies {
     }
 
     /// Judges a policy or a binding itself.
-    async fn check(&self, engine: &Engine, writer: &Writer, target: &Target, object: &Json) -> Result<()> {
+    async fn check(
+        &self,
+        listers: &dyn Listers,
+        writer: &Writer,
+        target: &Target,
+        object: &Json,
+    ) -> Result<()> {
         match target.resource.builtin() {
             kind if kind == self.policies.kind => {
                 let policy = Policy::read(object);
@@ -126,7 +133,7 @@ impl Policies {
             }
             kind if kind == self.bindings.kind => {
                 let binding = Binding::read(object);
-                let policies = engine.caches.of(&self.policies)?;
+                let policies = listers.caches().of(&self.policies)?;
                 let policy = policies.get(&self.policies.key("", &binding.policy)).await?;
                 let policy = policy.map(|policy| self.read.of(&policy, Policy::read)).transpose()?;
                 match policy.as_ref().and_then(|policy| policy.parameters.as_ref()) {
@@ -141,14 +148,14 @@ impl Policies {
     /// What a binding passes to its policy; one element of nothing where it takes nothing.
     async fn parameters(
         &self,
-        engine: &Engine,
+        listers: &dyn Listers,
         policy: &Policy,
         binding: &Binding,
         namespace: &str,
     ) -> Result<Vec<Json>> {
         let Some(kind) = &policy.parameters else { return Ok(vec![Json::Null]) };
         let resource = self.resource_of(kind)?;
-        let cache: Arc<Cache> = engine.caches.of(&resource)?;
+        let cache: Arc<Cache> = listers.caches().of(&resource)?;
         cache.reaches(1).await?;
         let namespace = match (resource.namespaced, binding.parameters.namespace.as_str()) {
             (false, _) => "",
@@ -162,7 +169,7 @@ impl Policies {
     /// The objections of a policy as one binding makes it count.
     async fn ask(
         &self,
-        engine: &Engine,
+        listers: &dyn Listers,
         subject: &Subject<'_>,
         policy: &Policy,
         binding: &Binding,
@@ -170,7 +177,7 @@ impl Policies {
         if let Some(problem) = policy.problems.first() {
             return Ok(policy.failure(&format!("{}: {}", problem.field, problem.message)));
         }
-        let parameters = match self.parameters(engine, policy, binding, &subject.target.namespace).await {
+        let parameters = match self.parameters(listers, policy, binding, &subject.target.namespace).await {
             Ok(parameters) if parameters.is_empty() && binding.parameters.denies_without => {
                 return Ok(
                     policy.failure("no params found for policy binding with `Deny` parameterNotFoundAction")
@@ -223,39 +230,44 @@ impl Dispatcher for Policies {
 
     async fn check_configuration(
         &self,
-        engine: &Engine,
+        listers: &dyn Listers,
         writer: &Writer,
         target: &Target,
         object: &Json,
     ) -> Result<()> {
-        self.check(engine, writer, target, object).await
+        self.check(listers, writer, target, object).await
     }
 
     async fn mutate(
         &self,
-        engine: &Engine,
+        listers: &dyn Listers,
         mut written: Written<'_>,
         object: Option<&mut Json>,
     ) -> Result<()> {
         let Some(object) = object else { return Ok(()) };
-        for bound in self.bound(engine, &mut written).await? {
+        for bound in self.bound(listers, &mut written).await? {
             if bound.matches(&written.subject(Some(object))) {
-                self.change(engine, &written, object, &bound.policy, &bound.binding, bound.stored.name())
+                self.change(listers, &written, object, &bound.policy, &bound.binding, bound.stored.name())
                     .await?;
             }
         }
         Ok(())
     }
 
-    async fn review(&self, engine: &Engine, mut written: Written<'_>, object: Option<&Json>) -> Result<()> {
-        let all = self.bound(engine, &mut written).await?;
+    async fn review(
+        &self,
+        listers: &dyn Listers,
+        mut written: Written<'_>,
+        object: Option<&Json>,
+    ) -> Result<()> {
+        let all = self.bound(listers, &mut written).await?;
         if all.is_empty() {
             return Ok(());
         }
         let subject = written.subject(object);
         for bound in &all {
             if bound.matches(&subject) {
-                for objection in self.ask(engine, &subject, &bound.policy, &bound.binding).await? {
+                for objection in self.ask(listers, &subject, &bound.policy, &bound.binding).await? {
                     bound.binding.act(&subject, bound.stored.name(), objection)?;
                 }
             }
@@ -281,18 +293,18 @@ impl Bound {
 impl Policies {
     /// The bound policies, by the names of their bindings. If there are any, it also fetches what their expressions
     /// may read: the request's namespace and the roles.
-    async fn bound(&self, engine: &Engine, written: &mut Written<'_>) -> Result<Vec<Bound>> {
-        let bindings = engine.caches.of(&self.bindings)?;
+    async fn bound(&self, listers: &dyn Listers, written: &mut Written<'_>) -> Result<Vec<Bound>> {
+        let bindings = listers.caches().of(&self.bindings)?;
         bindings.reaches(1).await?;
         let mut bindings = bindings.all();
         if bindings.is_empty() {
             return Ok(Vec::new());
         }
         bindings.sort_by(|one, other| one.name().cmp(other.name()));
-        let policies = engine.caches.of(&self.policies)?;
+        let policies = listers.caches().of(&self.policies)?;
         policies.reaches(1).await?;
         self.authorizer.refresh().await?;
-        written.namespace = namespace_of(engine, &self.namespaces, written.target).await?;
+        written.namespace = namespace_of(listers, &self.namespaces, written.target).await?;
         let mut bound = Vec::new();
         for stored in bindings {
             let binding = self.read_bindings.of(&stored, Binding::read)?;

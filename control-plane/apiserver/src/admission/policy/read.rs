@@ -7,8 +7,8 @@ use super::Objection;
 use crate::admission::judge::{Conditions, NAMES, expression};
 use crate::admission::subject::Subjects;
 use crate::error::Cause;
+use crate::labels::LabelSelector;
 use crate::object;
-use crate::selector::LabelSelector;
 use crate::storage::Stored;
 
 /// Names that the expressions of a policy may use.

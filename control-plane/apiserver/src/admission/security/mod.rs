@@ -20,9 +20,9 @@ use self::policy::PREFIX;
 pub(super) use self::policy::PodSecurityConfig;
 use super::annotations::annotate;
 use super::attributes::{CONTAINER_LISTS, Getter, aggregate, forbidden, items};
-use super::{Admission, Attributes};
-use crate::engine::Engine;
+use super::{AdmissionPlugin, Attributes};
 use crate::error::{Error, Result};
+use crate::lister::Listers;
 use crate::resource::{Part, Registry, Resource};
 
 /// Holds pods to the standard of their namespace.
@@ -51,7 +51,12 @@ impl PodSecurity {
     }
 
     /// Evaluates a pod, or a template, which is never refused.
-    async fn validate_pod(&self, engine: &Engine, attributes: Attributes<'_>, object: &Value) -> Result<()> {
+    async fn validate_pod(
+        &self,
+        listers: &dyn Listers,
+        attributes: Attributes<'_>,
+        object: &Value,
+    ) -> Result<()> {
         let Attributes { writer, target, .. } = attributes;
         let (exemptions, enforces) = (&self.config.exemptions, target.resource.builtin() == "Pod");
         let note = |key: &str, value: &str| annotate(format!("{PREFIX}/{key}"), value);
@@ -64,7 +69,7 @@ impl PodSecurity {
                 return Ok(());
             }
         }
-        let namespace = self.namespaces.get(engine, &target.namespace).await?;
+        let namespace = self.namespaces.get(listers, &target.namespace).await?;
         let (policy, causes) = self.config.policy(|key| namespace.label(key));
         if let Some(why) = aggregate(causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)))
         {
@@ -114,11 +119,11 @@ fn is_significant(pod: &Value, old: &Value) -> bool {
 }
 
 #[async_trait]
-impl Admission for PodSecurity {
-    async fn validate(&self, engine: &Engine, attributes: Attributes<'_>) -> Result<()> {
+impl AdmissionPlugin for PodSecurity {
+    async fn validate(&self, listers: &dyn Listers, attributes: Attributes<'_>) -> Result<()> {
         let Some(object) = attributes.object else { return Ok(()) };
         let pod = match (attributes.target.resource.builtin(), attributes.part()) {
-            ("Namespace", None) => return self.validate_namespace(engine, attributes, object).await,
+            ("Namespace", None) => return self.validate_namespace(listers, attributes, object).await,
             ("Pod", None | Some(Part::EphemeralContainers)) => {
                 Some(object).filter(|pod| attributes.old.is_none_or(|old| is_significant(pod, old)))
             }
@@ -131,7 +136,7 @@ impl Admission for PodSecurity {
             _ => None,
         };
         match pod.filter(|pod| pod.is_object()) {
-            Some(pod) => self.validate_pod(engine, attributes, pod).await,
+            Some(pod) => self.validate_pod(listers, attributes, pod).await,
             None => Ok(()),
         }
     }

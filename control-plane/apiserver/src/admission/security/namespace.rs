@@ -13,8 +13,8 @@ use super::pod::Pod;
 use super::policy::{PREFIX, Policy, Standard};
 use super::{PodSecurity, checks};
 use crate::admission::Attributes;
-use crate::engine::Engine;
 use crate::error::{Error, Result};
+use crate::lister::Listers;
 use crate::storage::Stored;
 
 /// The existing pods that are checked at most, and for how long.
@@ -24,7 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 impl PodSecurity {
     pub(super) async fn validate_namespace(
         &self,
-        engine: &Engine,
+        listers: &dyn Listers,
         attributes: Attributes<'_>,
         namespace: &Value,
     ) -> Result<()> {
@@ -44,7 +44,7 @@ impl PodSecurity {
                 .into_iter()
                 .for_each(|warning| writer.warn(warning));
         } else if old.is_some() {
-            let cache = engine.caches.of(&self.pods)?;
+            let cache = listers.caches().of(&self.pods)?;
             cache.reaches(1).await?;
             let (name, pods) = (target.name.clone(), cache.within(&target.name));
             let exempt = self.config.exemptions.runtime_classes.clone();

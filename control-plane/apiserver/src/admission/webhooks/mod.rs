@@ -22,9 +22,10 @@ use super::judge::Judge;
 use super::readings::Readings;
 use super::subject::{Subject, Written, namespace_of};
 use crate::auth::Authorizer;
-use crate::engine::{Engine, Target, Writer, uid};
 use crate::error::{Error, Result};
+use crate::lister::Listers;
 use crate::object;
+use crate::request::{Target, Writer};
 use crate::resource::{Registry, Resource};
 use crate::webhook::Caller;
 
@@ -78,18 +79,23 @@ impl Webhooks {
     }
 
     /// Asks a webhook; answers its patch, if it has one.
-    async fn ask(&self, engine: &Engine, webhook: &Webhook, subject: &Subject<'_>) -> Result<Option<Json>> {
+    async fn ask(
+        &self,
+        listers: &dyn Listers,
+        webhook: &Webhook,
+        subject: &Subject<'_>,
+    ) -> Result<Option<Json>> {
         if subject.writer.dry_run && !webhook.may_run_dry {
             let name = &webhook.name;
             return Err(Error::bad_request(format!("admission webhook {name:?} does not support dry run")));
         }
         let mut request = subject.request.clone();
-        request["uid"] = uid().into();
+        request["uid"] = object::uid().into();
         request["object"] = subject.object.cloned().unwrap_or_default();
         request["oldObject"] = subject.old.cloned().unwrap_or_default();
         let review =
             json!({ "apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "request": request });
-        let asked = self.caller.review(&engine.caches, &webhook.endpoint, &review, webhook.timeout);
+        let asked = self.caller.review(listers.caches(), &webhook.endpoint, &review, webhook.timeout);
         let response = match asked.await {
             Ok(response) => response,
             Err(why) if webhook.ignores_failures => {
@@ -125,13 +131,13 @@ impl Webhooks {
 
     /// All webhooks, by the names of their configurations. If there are any, it also fetches what their selectors and
     /// conditions may read: the request's namespace and the roles.
-    async fn all(&self, engine: &Engine, written: &mut Written<'_>) -> Result<Vec<Arc<Vec<Webhook>>>> {
-        let cache = engine.caches.of(&self.configurations)?;
+    async fn all(&self, listers: &dyn Listers, written: &mut Written<'_>) -> Result<Vec<Arc<Vec<Webhook>>>> {
+        let cache = listers.caches().of(&self.configurations)?;
         cache.reaches(1).await?;
         let mut configurations = cache.all();
         if !configurations.is_empty() {
             self.authorizer.refresh().await?;
-            written.namespace = namespace_of(engine, &self.namespaces, written.target).await?;
+            written.namespace = namespace_of(listers, &self.namespaces, written.target).await?;
         }
         configurations.sort_by(|one, other| one.name().cmp(other.name()));
         let all = |configuration: &Json| {
@@ -149,7 +155,7 @@ impl Dispatcher for Webhooks {
 
     async fn check_configuration(
         &self,
-        _: &Engine,
+        _: &dyn Listers,
         _: &Writer,
         target: &Target,
         object: &Json,
@@ -165,17 +171,17 @@ impl Dispatcher for Webhooks {
 
     async fn mutate(
         &self,
-        engine: &Engine,
+        listers: &dyn Listers,
         mut written: Written<'_>,
         mut object: Option<&mut Json>,
     ) -> Result<()> {
-        let webhooks = self.all(engine, &mut written).await?;
+        let webhooks = self.all(listers, &mut written).await?;
         for webhook in webhooks.iter().flat_map(|webhooks| webhooks.iter()) {
             let subject = written.subject(object.as_deref());
             if !self.concerns(webhook, &subject)? {
                 continue;
             }
-            let patch = self.ask(engine, webhook, &subject).await?;
+            let patch = self.ask(listers, webhook, &subject).await?;
             drop(subject);
             if let (Some(patch), Some(object)) = (patch, object.as_deref_mut()) {
                 let wrong =
@@ -187,8 +193,13 @@ impl Dispatcher for Webhooks {
         Ok(())
     }
 
-    async fn review(&self, engine: &Engine, mut written: Written<'_>, object: Option<&Json>) -> Result<()> {
-        let webhooks = self.all(engine, &mut written).await?;
+    async fn review(
+        &self,
+        listers: &dyn Listers,
+        mut written: Written<'_>,
+        object: Option<&Json>,
+    ) -> Result<()> {
+        let webhooks = self.all(listers, &mut written).await?;
         if webhooks.is_empty() {
             return Ok(());
         }
@@ -196,7 +207,7 @@ impl Dispatcher for Webhooks {
         let mut asked = Vec::new();
         for webhook in webhooks.iter().flat_map(|webhooks| webhooks.iter()) {
             if self.concerns(webhook, &subject)? {
-                asked.push(self.ask(engine, webhook, &subject));
+                asked.push(self.ask(listers, webhook, &subject));
             }
         }
         // All at once: they cannot change anything.

@@ -6,9 +6,9 @@ use serde_json::Value as Json;
 
 use crate::admission::judge::{Conditions, NAMES};
 use crate::admission::subject::Subjects;
+use crate::client_config::Endpoint;
 use crate::error::{Cause, Error};
 use crate::object;
-use crate::webhook::Endpoint;
 
 /// Another program that is asked.
 #[derive(Debug)]

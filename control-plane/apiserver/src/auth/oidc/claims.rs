@@ -5,7 +5,7 @@ use skiff_cel::{Budget, Expression, Scope, Value};
 
 use super::OidcError;
 use crate::auth::User;
-use crate::auth::user::CREDENTIAL_ID;
+use crate::request::user::CREDENTIAL_ID;
 
 /// The CEL variables.
 pub(super) const CLAIMS: &str = "claims";

@@ -3,7 +3,7 @@
 use axum::http::Method;
 use serde_json::Value;
 
-use super::Remote;
+use crate::aggregation::Remote;
 use crate::auth::User;
 use crate::error::Result;
 use crate::server::ApiServer;

@@ -6,7 +6,8 @@
 //!
 //! * `remains`: what a namespace still waits for.
 
-mod remains;
+mod aggregated;
+mod remaining;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,11 +17,12 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use self::remains::Remains;
+use self::remaining::Remains;
 use crate::cache::Followed;
-use crate::engine::{Change, DeleteOptions, ListQuery, Listed, Propagation, Target, Writer};
+use crate::engine::{Change, DeleteOptions, ListQuery, Listed, Propagation};
 use crate::error::{Error, Result};
 use crate::object;
+use crate::request::{Target, Writer};
 use crate::resource::{Part, Resource};
 use crate::selector::Selector;
 use crate::server::ApiServer;
@@ -149,20 +151,6 @@ impl ApiServer {
             "data": { "ca.crt": authorities },
         });
         self.keep_map(namespace, map).await
-    }
-
-    /// Makes a config map, or sees to it that it has this data.
-    pub(crate) async fn keep_map(&self, namespace: &str, map: Value) -> Result<()> {
-        let (name, data) = (object::text(&map, "metadata.name").to_owned(), map["data"].clone());
-        if self.ensure("", "configmaps", namespace, map).await? {
-            return Ok(());
-        }
-        let change = Change::edit(move |map| {
-            map["data"] = data.clone();
-            Ok(())
-        });
-        let target = self.target("", "configmaps", namespace, &name)?;
-        self.engine.update(&Writer::server(), &target, &change).await.map(drop)
     }
 
     /// Deletes what is in a namespace; lets it go when nothing is left.

@@ -8,8 +8,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 
 use super::transport::Backend;
-use crate::engine::Target;
 use crate::error::{Error, Result};
+use crate::request::Target;
 use crate::server::ApiServer;
 use crate::webhook::ReadyEndpoint;
 

@@ -32,8 +32,8 @@ use super::{Seen, add_warnings, objects};
 use crate::admission::ConnectAttempt;
 use crate::audit::Trail;
 use crate::auth::{Question, User};
-use crate::engine::Writer;
 use crate::error::{Error, Result};
+use crate::request::Writer;
 use crate::resource::Connector;
 use crate::server::ApiServer;
 

@@ -3,9 +3,9 @@
 use axum::http::Method;
 use percent_encoding::percent_decode_str;
 
-use crate::engine::Target;
 use crate::error::{Error, Result};
 use crate::http::path::Verb;
+use crate::request::Target;
 use crate::resource::{Connector, Registry};
 
 /// A request for such a subresource.

@@ -17,10 +17,10 @@ use super::options::{LogOptions, PortForwardOptions, RemoteCommandOptions};
 use super::session::Socket;
 use super::transport::{Backend, forwarded, remove_hop_by_hop};
 use super::{Route, Session};
-use crate::engine::Target;
 use crate::error::{Error, Result};
 use crate::http::path::Parameters;
 use crate::http::plain;
+use crate::request::Target;
 use crate::server::ApiServer;
 
 /// How much of a kubelet's error text is passed on, and how long it may take.

@@ -2,8 +2,7 @@
 
 use serde_json::Value;
 
-use super::text;
-use super::{Cell, Column, NAME, OLD, made, number};
+use super::{Cell, Column, NAME, OLD, made, number, text};
 use crate::object;
 
 /// Metrics that are printed; of others only how many there are.

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::Names;
-use crate::bootstrap::flows;
+use crate::bootstrap_policy::flowcontrol as flows;
 use crate::error::Cause;
 use crate::object;
 

@@ -3,10 +3,10 @@
 use serde_json::{Value, json};
 
 use super::Names;
-use crate::auth::Rule;
 use crate::error::Cause;
+use crate::labels::LabelSelector;
 use crate::object;
-use crate::selector::LabelSelector;
+use crate::rbac::Rule;
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 

@@ -4,8 +4,8 @@ use serde_json::Value;
 
 use super::{fixed, jobs, pods};
 use crate::error::Cause;
+use crate::labels::LabelSelector;
 use crate::object;
-use crate::selector::LabelSelector;
 
 const TEMPLATE: &str = "spec.template.spec";
 /// How pods that end may be started again.

@@ -5,9 +5,9 @@ use serde_json::{Map, Value, json};
 
 use super::super::Conversion;
 use super::{complete, processor, source};
-use crate::engine::{normal, schema};
 use crate::error::{Cause, Result};
 use crate::object;
+use crate::scheme::{normal, schema};
 
 const METRICS: &str = "autoscaling.alpha.kubernetes.io/metrics";
 const BEHAVIOR: &str = "autoscaling.alpha.kubernetes.io/behavior";

@@ -1,0 +1,71 @@
+//! Caches the OpenAPI documents, each built on first use, until the served resources change.
+//!
+//! Upstream: `k8s.io/kube-openapi/pkg/cached`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use sha2::{Digest, Sha256};
+
+/// Documents that were made, by their paths.
+#[derive(Default)]
+pub(crate) struct Documents(Mutex<Kept>);
+
+#[derive(Default)]
+struct Kept {
+    documents: BTreeMap<String, Arc<Document>>,
+    /// How often they were forgotten.
+    cleared: u64,
+}
+
+pub(crate) struct Document {
+    pub(crate) text: Bytes,
+    pub(crate) hash: String,
+}
+
+impl Documents {
+    /// Forgets all: something else is served now.
+    pub(crate) fn clear(&self) {
+        let mut kept = self.0.lock();
+        kept.documents.clear();
+        kept.cleared += 1;
+    }
+
+    pub(crate) fn get(&self, path: &str, make: impl FnOnce() -> Vec<u8>) -> Arc<Document> {
+        let cleared = {
+            let kept = self.0.lock();
+            if let Some(document) = kept.documents.get(path) {
+                return document.clone();
+            }
+            kept.cleared
+        };
+        let text = make();
+        let hash = Sha256::digest(&text).iter().map(|byte| format!("{byte:02X}")).collect();
+        let document = Arc::new(Document { text: text.into(), hash });
+        let mut kept = self.0.lock();
+        // Something else may be served since it was begun.
+        if kept.cleared == cleared {
+            kept.documents.insert(path.to_owned(), document.clone());
+        }
+        document
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_was_outdated_when_it_was_done_is_not_kept() {
+        let documents = Documents::default();
+        let making = || {
+            documents.clear();
+            b"old".to_vec()
+        };
+        assert_eq!(documents.get("a", making).text, "old");
+        assert_eq!(documents.get("a", || b"new".to_vec()).text, "new");
+        assert_eq!(documents.get("a", || b"newer".to_vec()).text, "new");
+    }
+}
