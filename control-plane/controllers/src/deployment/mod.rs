@@ -5,8 +5,8 @@
 //! * `rollout`: how many pods each gets.
 //! * `status`: what users are told.
 
-mod family;
-mod rollout;
+mod replica_sets;
+mod rolling;
 mod status;
 
 use std::time::Duration;
@@ -18,8 +18,8 @@ use skiff_apiserver::cache::Change;
 use skiff_apiserver::error::{Error, Result};
 use skiff_apiserver::object;
 
-use self::family::{Family, HASH, Member, REVISION, is_same};
-use self::rollout::{Limits, Size};
+use self::replica_sets::{Family, HASH, Member, REVISION, is_same};
+use self::rolling::{Limits, Size};
 use self::status::{Step, is_complete};
 use crate::controller::{Controller, sides};
 use crate::hash;
@@ -57,7 +57,7 @@ impl Deployments {
         let limits = *limits;
         let change = move |set: &mut Value| {
             set["spec"]["replicas"] = size.into();
-            family::note_size(set, &limits);
+            replica_sets::note_size(set, &limits);
             Ok(())
         };
         work.edit(&self.sets, &set.key, uid(&set.object), change).await?;
@@ -85,7 +85,7 @@ impl Deployments {
                     (owner.object.clone(), owner.object["spec"].get("minReadySeconds").cloned());
                 let mut noted = set.object.clone();
                 let note = move |set: &mut Value| {
-                    family::note(set, &deployment, revision);
+                    replica_sets::note(set, &deployment, revision);
                     if let Some(ready) = &ready {
                         set["spec"]["minReadySeconds"] = ready.clone();
                     }
@@ -103,7 +103,7 @@ impl Deployments {
             None => {
                 let total = family.sum("spec.replicas");
                 let made =
-                    self.create(work, owner, limits, revision, rollout::of_new(limits, total, 0)).await?;
+                    self.create(work, owner, limits, revision, rolling::of_new(limits, total, 0)).await?;
                 (Step::Created(made.key.name.clone()), made)
             }
         };
@@ -151,8 +151,8 @@ impl Deployments {
         if let Some(ready) = spec.get("minReadySeconds") {
             set["spec"]["minReadySeconds"] = ready.clone();
         }
-        family::note(&mut set, owner.object, revision);
-        family::note_size(&mut set, limits);
+        replica_sets::note(&mut set, owner.object, revision);
+        replica_sets::note_size(&mut set, limits);
         match work.create(&self.sets, &owner.key.namespace, set).await {
             Ok(made) => {
                 if size > 0 {
@@ -195,7 +195,7 @@ impl Deployments {
         let Some(new) = &family.new else { return Ok(()) };
         let old: Vec<Size> = family.old.iter().map(Member::size).collect();
         let all: Vec<&Member> = family.all().collect();
-        for (index, size) in rollout::step(limits, &new.size(), &old) {
+        for (index, size) in rolling::step(limits, &new.size(), &old) {
             self.scale(work, owner, limits, all[index], size).await?;
         }
         Ok(())
@@ -250,7 +250,7 @@ impl Deployments {
         let sizes: Vec<Size> = sets.iter().map(|set| set.size()).collect();
         let mut wanted: Vec<i64> = sizes.iter().map(|size| size.wanted).collect();
         if limits.rolling {
-            rollout::share(limits, &sizes).into_iter().for_each(|(index, size)| wanted[index] = size);
+            rolling::share(limits, &sizes).into_iter().for_each(|(index, size)| wanted[index] = size);
         }
         for (set, size) in sets.into_iter().zip(wanted) {
             self.scale(work, owner, limits, set, size).await?;

@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 use skiff_apiserver::object;
 
-use super::family::Family;
-use super::rollout::Limits;
+use super::replica_sets::Family;
+use super::rolling::Limits;
 use crate::conditions;
 use crate::replicas::counted;
 

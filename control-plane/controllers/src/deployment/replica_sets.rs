@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use skiff_apiserver::object;
 
-use super::rollout::{Limits, Size};
+use super::rolling::{Limits, Size};
 use crate::key::Key;
 
 /// Tells the pods of different templates apart.
