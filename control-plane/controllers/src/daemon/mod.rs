@@ -1,379 +1,176 @@
-//! Daemon sets: a pod on every node that fits.
+//! Runs one pod of each DaemonSet on every eligible node.
+//!
+//! Upstream: `pkg/controller/daemon`.
 
-use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
+mod backoff;
+mod placement;
+mod state;
+
+use std::collections::HashMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use serde::Deserialize;
-use serde_json::{Value, json};
-use skiff_apiserver::Client;
-use skiff_apiserver::cache::Change;
-use skiff_apiserver::error::Result;
-use skiff_apiserver::object;
-use skiff_apiserver::storage::Stored;
+use skiff_kube::api::apps::v1::{ControllerRevision, DaemonSet, DaemonSetSpec};
+use skiff_kube::controller::{Controller, ReconcileContext, ReconcileResult, Watch};
+use skiff_kube::core::{Node, Pod};
+use skiff_kube::labels::Selector;
+use skiff_kube::{Cached, Error, IntOrString, Lister, Object, ObjectKey, WatchEvent, now_seconds};
 
-use crate::amount;
-use crate::backoff::Backoff;
-use crate::controller::Controller;
-use crate::history::{self, LABEL};
-use crate::key::Key;
-use crate::lister::Lister;
-use crate::owner::{self, Owner};
-use crate::placement::{Effect, NodeAffinity, Taint, Toleration, first_untolerated};
-use crate::pod::{self, Name, Pod};
-use crate::replicas::{counted, create, delete, min_ready};
-use crate::work::Work;
+use self::backoff::Backoff;
+use self::placement::{
+    NodeConstraints, Placement, add_daemon_tolerations, set_target_node, should_ignore_node_update,
+    target_node,
+};
+use self::state::{DaemonSetState, Plan};
+use crate::history::{CONTROLLER_REVISION_HASH, History, revision_hash};
+use crate::manager::ControllerContext;
+use crate::util::controller_ref::{ControllerRefManager, owner_keys};
+use crate::util::count;
+use crate::util::int_or_percent::{Round, scaled};
+use crate::util::pod::{PodSummary, next_available};
+use crate::util::pod_control::{PodControl, pod_from_template};
 
-/// What pods of daemons bear wherever they are: they must run where others must not.
-const BORNE: [(&str, &str); 6] = [
-    ("node.kubernetes.io/not-ready", "NoExecute"),
-    ("node.kubernetes.io/unreachable", "NoExecute"),
-    ("node.kubernetes.io/disk-pressure", "NoSchedule"),
-    ("node.kubernetes.io/memory-pressure", "NoSchedule"),
-    ("node.kubernetes.io/pid-pressure", "NoSchedule"),
-    ("node.kubernetes.io/unschedulable", "NoSchedule"),
-];
-const NO_NETWORK: &str = "node.kubernetes.io/network-unavailable";
-/// Pods that are made or deleted in one go.
-const BURST: usize = 250;
+/// Pods that one reconcile creates or deletes.
+const BURST_REPLICAS: usize = 250;
 
-/// Looks after all daemon sets.
-pub(crate) struct DaemonSets {
-    sets: Lister,
-    pods: Lister,
-    nodes: Lister,
-    revisions: Lister,
-    /// Pods that failed, by their set and node.
-    failures: Mutex<Backoff<(String, String)>>,
-}
-
-/// What a set's template says about nodes.
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct Wishes {
-    node_name: Option<String>,
-    node_selector: Option<BTreeMap<String, String>>,
-    affinity: Option<Affinity>,
-    tolerations: Option<Vec<Toleration>>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct Affinity {
-    node_affinity: Option<NodeAffinity>,
-}
-
-/// Whether a set's pods may come to a node, and whether those that are there may stay.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Place {
-    comes: bool,
-    stays: bool,
-}
-
-/// The template, with what all pods of daemons bear.
-fn template(set: &Value) -> Value {
-    let mut template = set["spec"]["template"].clone();
-    let spec = &mut template["spec"];
-    let network = (object::flag(spec, "hostNetwork")).then_some((NO_NETWORK, "NoSchedule"));
-    let borne = BORNE.into_iter().chain(network);
-    let borne = borne.map(|(key, effect)| json!({ "key": key, "operator": "Exists", "effect": effect }));
-    match spec["tolerations"].as_array_mut() {
-        Some(tolerations) => tolerations.extend(borne),
-        None => spec["tolerations"] = borne.collect(),
-    }
-    template
-}
-
-impl Wishes {
-    fn place(&self, node: &Stored) -> Place {
-        let nowhere = Place { comes: false, stays: false };
-        let name = node.name();
-        if self.node_name.as_deref().is_some_and(|wanted| !wanted.is_empty() && wanted != name) {
-            return nowhere;
-        }
-        let affinity = self.affinity.as_ref().and_then(|affinity| affinity.node_affinity.as_ref());
-        let none = NodeAffinity::default();
-        let label = |key: &str| node.label(key).map(str::to_owned);
-        if !affinity.unwrap_or(&none).allows(self.node_selector.as_ref(), name, &label) {
-            return nowhere;
-        }
-        let taints = node.value().ok().map(|node| node["spec"]["taints"].clone());
-        let taints: Vec<Taint> =
-            taints.and_then(|taints| serde_json::from_value(taints).ok()).unwrap_or_default();
-        let tolerations = self.tolerations.as_deref().unwrap_or_default();
-        let bears = |effects: &[Effect]| first_untolerated(&taints, tolerations, effects).is_none();
-        let stays = bears(&[Effect::NoExecute]);
-        Place { comes: stays && bears(&[Effect::NoSchedule]), stays }
-    }
-}
-
-/// Gives a pod to one node, by a wish that the scheduler follows.
-fn on_node(template: &Value, node: &str) -> Value {
-    let mut template = template.clone();
-    let only = json!([{ "key": "metadata.name", "operator": "In", "values": [node] }]);
-    let affinity =
-        &mut template["spec"]["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"];
-    match affinity["nodeSelectorTerms"].as_array_mut() {
-        Some(terms) => terms.iter_mut().for_each(|term| term["matchFields"] = only.clone()),
-        None => *affinity = json!({ "nodeSelectorTerms": [{ "matchFields": only }] }),
-    }
-    template
-}
-
-/// The node that a pod is on, or is meant for.
-fn node_of(pod: &Pod) -> String {
-    if !pod.node().is_empty() {
-        return pod.node().to_owned();
-    }
-    let wish = pod.stored.value().ok().and_then(|pod| {
-        let path = "/spec/affinity/nodeAffinity/requiredDuringSchedulingIgnoredDuringExecution/nodeSelectorTerms/0/matchFields/0/values/0";
-        pod.pointer(path)?.as_str().map(str::to_owned)
+pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
+    context.spawn(DaemonSetController {
+        sets: context.lister()?,
+        pods: context.lister()?,
+        nodes: context.lister()?,
+        revisions: context.lister()?,
+        failed_pods_backoff: Mutex::default(),
     });
-    wish.unwrap_or_default()
+    Ok(())
 }
 
-/// What is there, and what should be.
-struct Picture {
-    nodes: Vec<(Arc<Stored>, Place)>,
-    pods: HashMap<String, Vec<Pod>>,
-    min_ready: i64,
-    now: i64,
-    hash: String,
-}
-
-impl Picture {
-    fn on(&self, node: &str) -> &[Pod] {
-        self.pods.get(node).map_or(&[], Vec::as_slice)
-    }
-
-    fn all(&self) -> Vec<Pod> {
-        self.pods.values().flatten().cloned().collect()
-    }
-
-    fn is_available(&self, pod: &Pod) -> bool {
-        pod.is_active() && pod.is_available(self.min_ready, self.now)
-    }
-
-    fn is_new(&self, pod: &Pod) -> bool {
-        pod.stored.label(LABEL) == Some(&self.hash)
-    }
-
-    /// Nodes that want a pod, and pods that must go: those that have failed, that are on nodes
-    /// where they must not be, or are one too many.
-    fn repairs(&self, surge: bool) -> (Vec<String>, Vec<&Pod>) {
-        let (mut missing, mut victims) = (Vec::new(), Vec::new());
-        for (node, place) in &self.nodes {
-            let here = self.on(node.name());
-            let mut active: Vec<&Pod> = here.iter().filter(|pod| pod.is_active()).collect();
-            victims.extend(here.iter().filter(|pod| pod.is_over() && !pod.is_deleting()));
-            if !place.stays {
-                victims.extend(active);
-            } else if active.is_empty() {
-                if place.comes && here.is_empty() {
-                    missing.push(node.name().to_owned());
-                }
-            } else {
-                // The oldest stays; with a surge there is one of each template for a while.
-                active.sort_by_key(|pod| (pod.created(), pod.uid().to_owned()));
-                let (new, old): (Vec<_>, Vec<_>) =
-                    active.into_iter().partition(|pod| surge && self.is_new(pod));
-                victims.extend(new.into_iter().skip(1).chain(old.into_iter().skip(1)));
-            }
-        }
-        let known = |node: &String| self.nodes.iter().any(|(other, _)| other.name() == node);
-        let lost = self.pods.iter().filter(|(node, _)| !known(node)).flat_map(|(_, pods)| pods);
-        victims.extend(lost.filter(|pod| pod.is_active()));
-        (missing, victims)
-    }
-
-    /// The next pods of an old template that may go, and nodes where a new one comes before.
-    fn roll(&self, unavailable: i64, surge: i64) -> (Vec<String>, Vec<&Pod>) {
-        let (mut missing, mut victims) = (Vec::new(), Vec::new());
-        let (mut extra, mut down) = (0, 0);
-        let mut candidates = Vec::new();
-        for (node, _) in self.nodes.iter().filter(|(_, place)| place.comes) {
-            let active = self.on(node.name()).iter().filter(|pod| pod.is_active());
-            let (new, old): (Vec<&Pod>, Vec<&Pod>) = active.partition(|pod| self.is_new(pod));
-            let serves = new.iter().chain(&old).any(|pod| self.is_available(pod));
-            down += i64::from(!serves);
-            match (new.first(), old.first()) {
-                (Some(new), Some(old)) if self.is_available(new) || !self.is_available(old) => {
-                    victims.push(*old)
-                }
-                (Some(_), Some(_)) => extra += 1,
-                // Nobody misses one that does not serve.
-                (None, Some(old)) if !self.is_available(old) => victims.push(*old),
-                (None, Some(old)) => candidates.push((node.name().to_owned(), *old)),
-                _ => {}
-            }
-        }
-        if surge > 0 {
-            let room = usize::try_from(surge - extra).unwrap_or(0);
-            missing.extend(candidates.into_iter().take(room).map(|(node, _)| node));
-        } else {
-            let room = usize::try_from(unavailable - down).unwrap_or(0);
-            victims.extend(candidates.into_iter().take(room).map(|(_, pod)| pod));
-        }
-        (missing, victims)
-    }
-
-    fn status(&self, set: &Value) -> Value {
-        let mut status = json!({ "observedGeneration": set["metadata"]["generation"] });
-        let (mut scheduled, mut misplaced, mut wanted) = (0, 0, 0);
-        let (mut ready, mut updated, mut available) = (0, 0, 0);
-        for (node, place) in &self.nodes {
-            let here: Vec<&Pod> = self.on(node.name()).iter().filter(|pod| pod.is_active()).collect();
-            if !place.comes {
-                misplaced += i64::from(!here.is_empty());
-                continue;
-            }
-            wanted += 1;
-            scheduled += i64::from(!here.is_empty());
-            ready += i64::from(here.iter().any(|pod| pod.is_ready()));
-            available += i64::from(here.iter().any(|pod| self.is_available(pod)));
-            updated += i64::from(here.iter().any(|pod| self.is_new(pod)));
-        }
-        status["updatedNumberScheduled"] = updated.into();
-        status["numberAvailable"] = available.into();
-        status["numberUnavailable"] = (wanted - available).into();
-        let mut status = counted(status);
-        status["currentNumberScheduled"] = scheduled.into();
-        status["numberMisscheduled"] = misplaced.into();
-        status["desiredNumberScheduled"] = wanted.into();
-        status["numberReady"] = ready.into();
-        status
-    }
-}
-
-impl DaemonSets {
-    pub(crate) fn new(client: &Client) -> Result<DaemonSets> {
-        Ok(DaemonSets {
-            sets: Lister::new(client, "apps", "daemonsets")?,
-            pods: Lister::new(client, "", "pods")?,
-            nodes: Lister::new(client, "", "nodes")?,
-            revisions: Lister::new(client, "apps", "controllerrevisions")?,
-            failures: Mutex::default(),
-        })
-    }
-
-    async fn picture(&self, work: &Work, set: &Owner<'_>, template: &Value, hash: &str) -> Result<Picture> {
-        let wishes: Wishes = serde_json::from_value(template["spec"].clone()).unwrap_or_default();
-        let (nodes, _) = self.nodes.cache.objects("").await?;
-        let mut pods: HashMap<String, Vec<Pod>> = HashMap::new();
-        for pod in Pod::all(&set.claim(work, &self.pods).await?)? {
-            pods.entry(node_of(&pod)).or_default().push(pod);
-        }
-        let nodes = nodes.into_iter().map(|node| {
-            let place = wishes.place(&node);
-            (node, place)
-        });
-        Ok(Picture {
-            nodes: nodes.collect(),
-            pods,
-            min_ready: min_ready(set.object),
-            now: object::now(),
-            hash: hash.to_owned(),
-        })
-    }
-
-    async fn change(
-        &self,
-        work: &Work,
-        set: &Owner<'_>,
-        template: &Value,
-        hash: &str,
-        (mut missing, mut victims): (Vec<String>, Vec<&Pod>),
-    ) -> Result<()> {
-        victims.truncate(BURST);
-        missing.truncate(BURST);
-        for pod in victims.iter().filter(|pod| pod.phase() == "Failed") {
-            let message =
-                format!("Found failed daemon pod {} on node {}, will try to kill it", pod.key(), pod.node());
-            work.warn(set.object, "FailedDaemonPod", message);
-        }
-        delete(work, &self.pods, set.object, &victims).await?;
-        let mut template = template.clone();
-        template["metadata"]["labels"][LABEL] = hash.into();
-        create(work, &self.pods, set.object, missing.len(), |index| {
-            let template = on_node(&template, &missing[index]);
-            pod::from_template(&template, set, Name::Begins(format!("{}-", set.key.name)))
-        })
-        .await
-    }
+struct DaemonSetController {
+    sets: Lister<DaemonSet>,
+    pods: Lister<Pod>,
+    nodes: Lister<Node>,
+    revisions: Lister<ControllerRevision>,
+    /// By the DaemonSet's UID and the node's name.
+    failed_pods_backoff: Mutex<Backoff<(String, String)>>,
 }
 
 #[async_trait]
-impl Controller for DaemonSets {
+impl Controller for DaemonSetController {
     fn name(&self) -> &'static str {
         "daemonset-controller"
     }
 
-    fn follows(&self) -> Vec<&Lister> {
-        vec![&self.sets, &self.pods, &self.nodes]
+    fn watches(&self) -> Vec<Watch<'_>> {
+        vec![
+            self.sets.watch(WatchEvent::keys),
+            self.pods.watch(|event| owner_keys(&self.sets, event)),
+            self.nodes.watch(|event| match (&event.old, &event.new) {
+                (Some(old), Some(new)) if should_ignore_node_update(old, new) => Vec::new(),
+                _ => self.sets.all().iter().map(Cached::key).collect(),
+            }),
+        ]
     }
 
-    fn due(&self, kind: &str, change: &Change) -> Vec<Key> {
-        if kind != self.nodes.kind() {
-            return owner::due(&self.sets, kind, change);
-        }
-        // Nodes tell every few seconds that they are there: that changes nothing here.
-        let facts = |node: &Arc<Stored>| {
-            let node = node.value().unwrap_or_default();
-            (node["spec"].clone(), node["metadata"]["labels"].clone())
-        };
-        match (&change.before, &change.after) {
-            (Some(before), Some(after)) if facts(before) == facts(after) => Vec::new(),
-            _ => self.sets.known().iter().map(|set| Key::of(set)).collect(),
-        }
-    }
+    async fn reconcile(&self, context: &ReconcileContext, key: &ObjectKey) -> ReconcileResult {
+        let Some(cached) = self.sets.get(key).filter(|set| !set.is_deleting()) else { return Ok(None) };
+        let set = cached.decode()?;
+        let Some(spec) = &set.spec else { return Ok(None) };
+        let manager = ControllerRefManager::new(context, &self.sets, &set, Selector::new(&spec.selector)?)?;
+        let history =
+            History::sync(context, &self.revisions, &manager, &cached, &set, &spec.template).await?;
+        let hash = revision_hash(&history.update);
 
-    async fn reconcile(&self, work: &Work, key: &Key) -> Result<Option<Duration>> {
-        let Some(stored) = self.sets.get(key) else { return Ok(None) };
-        let set = stored.value()?;
-        let owner = Owner::new(&self.sets, key, &set)?;
-        if owner.is_deleting() {
-            return Ok(None);
-        }
-        let (revision, old) = history::current(work, &self.revisions, &owner).await?;
-        let (template, hash) = (template(&set), revision.hash());
-        let picture = self.picture(work, &owner, &template, hash).await?;
-        let strategy = &set["spec"]["updateStrategy"];
-        let wanted = picture.nodes.iter().filter(|(_, place)| place.comes).count() as i64;
-        let part = |name: &str| amount::resolve(&strategy["rollingUpdate"][name], wanted, true).unwrap_or(0);
-        let surge = part("maxSurge");
-        let mut changes = picture.repairs(surge > 0);
-        if changes.0.is_empty() && changes.1.is_empty() && strategy["type"] != "OnDelete" {
-            let unavailable = if surge == 0 { part("maxUnavailable").max(1) } else { 0 };
-            changes = picture.roll(unavailable, surge);
-        }
-        let mut next = pod::next_available(&picture.all(), picture.min_ready, picture.now);
-        // One that fails on a node again and again is replaced less and less often.
-        changes.1.retain(|pod| {
-            let failed = (owner.uid().to_owned(), pod.node().to_owned());
-            let wait = match pod.phase() {
-                "Failed" => self.failures.lock().retry(failed, picture.now).err(),
-                _ => None,
-            };
-            next = next.into_iter().chain(wait.map(|wait| Duration::from_secs(wait.unsigned_abs()))).min();
-            wait.is_none()
-        });
-        let changed = self.change(work, &owner, &template, hash, changes).await;
-        work.report(&self.sets, key, &set, picture.status(&set)).await?;
-        changed?;
-        let pods = picture.all();
-        let is_used = |revision: &history::Revision| {
-            pods.iter().any(|pod| pod.stored.label(LABEL) == Some(revision.hash()))
+        let mut pod = pod_from_template(&spec.template, &set);
+        let labels = pod.metadata.labels.get_or_insert_default();
+        labels.insert(CONTROLLER_REVISION_HASH.to_owned(), hash.to_owned());
+        let pod_spec = pod.spec.get_or_insert_default();
+        add_daemon_tolerations(pod_spec);
+        let nodes = self.placements(&NodeConstraints::of(pod_spec)).await?;
+        let pods = PodSummary::all(&manager.claim(&self.pods).await?)?;
+        let min_ready_seconds = spec.min_ready_seconds.unwrap_or(0).into();
+        let state =
+            DaemonSetState { nodes, pods: by_node(&pods), min_ready_seconds, now: now_seconds(), hash };
+
+        let mut plan = plan(spec, &state);
+        let backoff = self.delay_failed_pods(&set, &mut plan, state.now);
+        let synced = self.sync_nodes(context, &set, &pod, plan).await;
+        context.update_status(&self.sets, &set, state.status(set.metadata.generation)).await?;
+        synced?;
+        let is_live = |revision: &ControllerRevision| {
+            pods.iter().any(|pod| pod.cached.label(CONTROLLER_REVISION_HASH) == Some(revision_hash(revision)))
         };
-        history::forget(work, &self.revisions, &owner, &old, is_used).await?;
-        Ok(next)
+        history.truncate(context, &self.revisions, spec.revision_history_limit, is_live).await?;
+        Ok(next_available(&pods, min_ready_seconds, state.now).into_iter().chain(backoff).min())
     }
 }
 
-pub(crate) fn start(
-    context: &mut crate::manager::ControllerContext,
-) -> std::result::Result<(), skiff_kube::Error> {
-    context.spawn_legacy(DaemonSets::new(&context.legacy.client)?);
-    Ok(())
+impl DaemonSetController {
+    async fn placements(
+        &self,
+        constraints: &NodeConstraints<'_>,
+    ) -> Result<Vec<(Cached<Node>, Placement)>, Error> {
+        let (nodes, _) = self.nodes.snapshot().await?;
+        Ok(nodes.iter().map(|node| (node.clone(), constraints.placement(node))).collect())
+    }
+
+    /// A pod that keeps failing on a node is replaced less and less often. Takes the failed pods that are in
+    /// back-off out of the plan, and returns the shortest of their delays.
+    fn delay_failed_pods(&self, set: &DaemonSet, plan: &mut Plan<'_>, now: i64) -> Option<Duration> {
+        let (mut backoff, mut delays) = (self.failed_pods_backoff.lock(), Vec::new());
+        plan.delete.retain(|pod| {
+            let key = || (set.uid().to_owned(), pod.node_name().to_owned());
+            let delay = if pod.phase() == "Failed" { backoff.retry(key(), now).err() } else { None };
+            delays.extend(delay);
+            delay.is_none()
+        });
+        delays.into_iter().min().map(|seconds| Duration::from_secs(seconds.unsigned_abs()))
+    }
+
+    /// Carries out a plan; `pod` is a new pod that is not tied to a node yet.
+    async fn sync_nodes(
+        &self,
+        context: &ReconcileContext,
+        set: &DaemonSet,
+        pod: &Pod,
+        mut plan: Plan<'_>,
+    ) -> Result<(), Error> {
+        plan.delete.truncate(BURST_REPLICAS);
+        plan.create.truncate(BURST_REPLICAS);
+        for failed in plan.delete.iter().filter(|pod| pod.phase() == "Failed") {
+            let (key, node) = (failed.key(), failed.node_name());
+            let message = format!("Found failed daemon pod {key} on node {node}, will try to kill it");
+            context.warning(set, "FailedDaemonPod", message);
+        }
+        let control = PodControl::new(context, &self.pods, set);
+        control.delete(&plan.delete).await?;
+        let pod_for_node = |index: usize| {
+            let mut pod = pod.clone();
+            set_target_node(pod.spec.get_or_insert_default(), plan.create[index]);
+            pod
+        };
+        control.create(plan.create.len(), &pod_for_node).await
+    }
+}
+
+fn by_node(pods: &[PodSummary]) -> HashMap<String, Vec<&PodSummary>> {
+    let mut by_node: HashMap<_, Vec<_>> = HashMap::new();
+    pods.iter().for_each(|pod| by_node.entry(target_node(pod)).or_default().push(pod));
+    by_node
+}
+
+/// A rolling update advances only while every node has the pods that it should have.
+fn plan<'a>(spec: &DaemonSetSpec, state: &'a DaemonSetState<'_>) -> Plan<'a> {
+    let strategy = spec.update_strategy.clone().unwrap_or_default();
+    let (update, desired) =
+        (strategy.rolling_update.unwrap_or_default(), count(state.desired_nodes().count()));
+    let resolve = |value: Option<IntOrString>| {
+        value.and_then(|value| scaled(&value, desired.into(), Round::Up)).unwrap_or(0)
+    };
+    let max_surge = resolve(update.max_surge);
+    let plan = state.manage(max_surge > 0);
+    if !plan.is_empty() || strategy.type_.as_deref() == Some("OnDelete") {
+        return plan;
+    }
+    let max_unavailable = if max_surge == 0 { resolve(update.max_unavailable).max(1) } else { 0 };
+    state.rolling_update(max_unavailable, max_surge)
 }

@@ -1,146 +1,150 @@
-//! The replica sets of a deployment: the new one, which has its template, and the old ones.
+//! A Deployment's ReplicaSets, and the annotations that it keeps on them.
+//!
+//! Upstream: `pkg/controller/deployment/util`.
 
-use serde_json::{Value, json};
-use skiff_apiserver::object;
+use skiff_kube::api::apps::v1::{Deployment, ReplicaSet, ReplicaSetStatus};
+use skiff_kube::meta::ObjectMeta;
+use skiff_kube::{Cached, Error, Object};
 
-use super::rolling::{Limits, Size};
-use crate::key::Key;
+use super::rolling::{Size, Strategy};
+use super::template::StoredTemplate;
 
-/// Tells the pods of different templates apart.
-pub(super) const HASH: &str = "pod-template-hash";
-/// Counts the templates that a deployment has had.
+/// Numbers the templates that a Deployment has had.
 pub(super) const REVISION: &str = "deployment.kubernetes.io/revision";
-/// The numbers that a replica set had before, where a template came back.
-const HISTORY: &str = "deployment.kubernetes.io/revision-history";
-/// The size of the deployment when the set got its own.
-const DESIRED: &str = "deployment.kubernetes.io/desired-replicas";
-const MOST: &str = "deployment.kubernetes.io/max-replicas";
-/// What replica sets do not take over from the annotations of their deployment.
-const OWN: [&str; 5] = ["kubectl.kubernetes.io/last-applied-configuration", REVISION, HISTORY, DESIRED, MOST];
+/// The earlier revisions of a ReplicaSet that was rolled back to.
+const REVISION_HISTORY: &str = "deployment.kubernetes.io/revision-history";
+/// The Deployment's replicas when the ReplicaSet was last scaled.
+const DESIRED_REPLICAS: &str = "deployment.kubernetes.io/desired-replicas";
+/// The same, plus maxSurge.
+const MAX_REPLICAS: &str = "deployment.kubernetes.io/max-replicas";
+/// The annotations that are not copied from a Deployment to its ReplicaSet.
+const ANNOTATIONS_TO_SKIP: [&str; 5] = [
+    "kubectl.kubernetes.io/last-applied-configuration",
+    REVISION,
+    REVISION_HISTORY,
+    DESIRED_REPLICAS,
+    MAX_REPLICAS,
+];
 
-/// A replica set.
-#[derive(Debug, Clone)]
-pub(super) struct Member {
-    pub(super) key: Key,
-    pub(super) object: Value,
+fn int_annotation(set: &ReplicaSet, key: &str) -> Option<i64> {
+    set.annotation(key)?.parse().ok()
 }
 
-fn annotation(object: &Value, name: &str) -> Option<i64> {
-    object["metadata"]["annotations"].get(name)?.as_str()?.parse().ok()
+/// `spec.replicas`.
+pub(super) fn replicas(set: &ReplicaSet) -> i64 {
+    set.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(0).into()
 }
 
-impl Member {
-    pub(super) fn new(object: Value) -> Member {
-        let text = |path| object::text(&object, path);
-        Member { key: Key::new(text("metadata.namespace"), text("metadata.name")), object }
-    }
+/// `status.replicas`.
+pub(super) fn actual_replicas(set: &ReplicaSet) -> i64 {
+    status_count(set, |status| Some(status.replicas))
+}
 
-    pub(super) fn count(&self, path: &str) -> i64 {
-        object::at(&self.object, path).and_then(Value::as_i64).unwrap_or(0)
-    }
+/// `status.readyReplicas`.
+pub(super) fn ready_replicas(set: &ReplicaSet) -> i64 {
+    status_count(set, |status| status.ready_replicas)
+}
 
-    pub(super) fn size(&self) -> Size {
-        Size {
-            wanted: self.count("spec.replicas"),
-            available: self.count("status.availableReplicas"),
-            most: annotation(&self.object, MOST),
+/// `status.availableReplicas`.
+pub(super) fn available_replicas(set: &ReplicaSet) -> i64 {
+    status_count(set, |status| status.available_replicas)
+}
+
+fn status_count(set: &ReplicaSet, field: fn(&ReplicaSetStatus) -> Option<i32>) -> i64 {
+    set.status.as_ref().and_then(field).unwrap_or(0).into()
+}
+
+pub(super) fn size(set: &ReplicaSet) -> Size {
+    Size {
+        replicas: replicas(set),
+        available: available_replicas(set),
+        max_replicas: int_annotation(set, MAX_REPLICAS),
+    }
+}
+
+pub(super) fn revision(set: &ReplicaSet) -> i64 {
+    int_annotation(set, REVISION).unwrap_or(0)
+}
+
+/// Whether it is active and the Deployment's replicas have changed since it was last scaled.
+pub(super) fn is_scaling_event(set: &ReplicaSet, strategy: &Strategy) -> bool {
+    replicas(set) > 0
+        && int_annotation(set, DESIRED_REPLICAS).is_some_and(|desired| desired != strategy.replicas)
+}
+
+/// Whether it is scaled to zero, its controller has observed that, and it is not being deleted yet.
+pub(super) fn is_cleanable(set: &ReplicaSet) -> bool {
+    let observed = set.status.as_ref().and_then(|status| status.observed_generation);
+    replicas(set) == 0
+        && actual_replicas(set) == 0
+        && observed.unwrap_or(0) >= set.metadata.generation.unwrap_or(0)
+        && !set.is_deleting()
+}
+
+/// All ReplicaSets of a Deployment.
+#[derive(Debug, Default)]
+pub(super) struct ReplicaSets {
+    /// The oldest one with the Deployment's template.
+    pub(super) new: Option<ReplicaSet>,
+    /// The others, the oldest first.
+    pub(super) old: Vec<ReplicaSet>,
+}
+
+impl ReplicaSets {
+    pub(super) fn new(template: &StoredTemplate, claimed: &[Cached<ReplicaSet>]) -> Result<Self, Error> {
+        let decoded = claimed.iter().map(|cached| Ok((cached.decode()?, cached)));
+        let mut decoded = decoded.collect::<Result<Vec<(ReplicaSet, _)>, Error>>()?;
+        decoded.sort_by_cached_key(|(set, _)| {
+            (set.metadata.creation_timestamp.as_ref().map(|time| time.0), set.name().to_owned())
+        });
+        let mut sets = ReplicaSets::default();
+        for (set, cached) in decoded {
+            if sets.new.is_none() && StoredTemplate::of(cached.json())?.equal_ignore_hash(template) {
+                sets.new = Some(set);
+            } else {
+                sets.old.push(set);
+            }
         }
+        Ok(sets)
     }
 
-    pub(super) fn revision(&self) -> i64 {
-        annotation(&self.object, REVISION).unwrap_or(0)
-    }
-
-    fn created(&self) -> (i64, String) {
-        (object::time(&self.object, "metadata.creationTimestamp").unwrap_or(0), self.key.name.clone())
-    }
-
-    /// It got its size when the deployment had another one.
-    pub(super) fn is_resized(&self, limits: &Limits) -> bool {
-        self.count("spec.replicas") > 0
-            && annotation(&self.object, DESIRED).is_some_and(|desired| desired != limits.wanted)
-    }
-
-    /// It is empty, and its controller knows.
-    pub(super) fn is_idle(&self) -> bool {
-        let counts = ["spec.replicas", "status.replicas"];
-        counts.iter().all(|path| self.count(path) == 0)
-            && self.count("status.observedGeneration") >= self.count("metadata.generation")
-            && object::at(&self.object, "metadata.deletionTimestamp").is_none()
-    }
-}
-
-/// All replica sets of a deployment.
-#[derive(Debug, Clone, Default)]
-pub(super) struct Family {
-    pub(super) new: Option<Member>,
-    /// The oldest first.
-    pub(super) old: Vec<Member>,
-}
-
-impl Family {
-    pub(super) fn of(deployment: &Value, mut sets: Vec<Member>) -> Family {
-        sets.sort_by_cached_key(Member::created);
-        let wanted = &deployment["spec"]["template"];
-        let new = sets.iter().position(|set| is_same(&set.object["spec"]["template"], wanted));
-        Family { new: new.map(|place| sets.remove(place)), old: sets }
-    }
-
-    pub(super) fn all(&self) -> impl Iterator<Item = &Member> {
+    /// The new one, then the old ones.
+    pub(super) fn all(&self) -> impl Iterator<Item = &ReplicaSet> {
         self.new.iter().chain(&self.old)
     }
 
-    /// The sum of a number in all sets.
-    pub(super) fn sum(&self, path: &str) -> i64 {
-        self.all().map(|set| set.count(path)).sum()
+    pub(super) fn sum(&self, count: fn(&ReplicaSet) -> i64) -> i64 {
+        self.all().map(count).sum()
     }
 
-    /// The number of the new template.
-    pub(super) fn revision(&self) -> i64 {
-        self.old.iter().map(Member::revision).max().unwrap_or(0).saturating_add(1)
-    }
-
-    /// The deployment got another size since the sets got theirs.
-    pub(super) fn is_resized(&self, limits: &Limits) -> bool {
-        self.all().any(|set| set.is_resized(limits))
+    /// The revision that the new ReplicaSet must have at least.
+    pub(super) fn next_revision(&self) -> i64 {
+        self.old.iter().map(revision).max().unwrap_or(0).saturating_add(1)
     }
 }
 
-/// Whether two templates make the same pods.
-pub(super) fn is_same(one: &Value, other: &Value) -> bool {
-    let plain = |template: &Value| {
-        let mut template = template.clone();
-        if let Some(labels) = template["metadata"]["labels"].as_object_mut() {
-            labels.shift_remove(HASH);
-        }
-        template
-    };
-    plain(one) == plain(other)
-}
-
-/// Notes in a set what it has to know of its deployment.
-pub(super) fn note(set: &mut Value, deployment: &Value, revision: i64) {
-    if set["metadata"]["annotations"].is_null() {
-        set["metadata"]["annotations"] = json!({});
-    }
-    let annotations = &mut set["metadata"]["annotations"];
-    for (name, value) in deployment["metadata"]["annotations"].as_object().into_iter().flatten() {
-        if !OWN.contains(&name.as_str()) {
-            annotations[name] = value.clone();
+/// Copies a Deployment's annotations to its new ReplicaSet, and raises that one's revision.
+pub(super) fn set_new_replica_set_annotations(set: &mut ObjectMeta, deployment: &Deployment, revision: i64) {
+    let annotations = set.annotations.get_or_insert_default();
+    for (key, value) in deployment.metadata.annotations.iter().flatten() {
+        if !ANNOTATIONS_TO_SKIP.contains(&key.as_str()) {
+            annotations.insert(key.clone(), value.clone());
         }
     }
-    let before = annotations.get(REVISION).and_then(Value::as_str).map(str::to_owned);
-    if before.as_ref().and_then(|before| before.parse().ok()).unwrap_or(0) < revision {
-        annotations[REVISION] = revision.to_string().into();
-        if let Some(before) = before {
-            let history = annotations.get(HISTORY).and_then(Value::as_str).filter(|text| !text.is_empty());
-            annotations[HISTORY] = history.map_or(before.clone(), |known| format!("{known},{before}")).into();
+    if annotations.get(REVISION).and_then(|old| old.parse().ok()).unwrap_or(0) < revision
+        && let Some(old) = annotations.insert(REVISION.to_owned(), revision.to_string())
+    {
+        let history = annotations.entry(REVISION_HISTORY.to_owned()).or_default();
+        if !history.is_empty() {
+            history.push(',');
         }
+        history.push_str(&old);
     }
 }
 
-/// Notes the size of the deployment in a set that gets its own.
-pub(super) fn note_size(set: &mut Value, limits: &Limits) {
-    set["metadata"]["annotations"][DESIRED] = limits.wanted.to_string().into();
-    set["metadata"]["annotations"][MOST] = limits.most().to_string().into();
+/// Records the Deployment's size in a ReplicaSet that is being scaled.
+pub(super) fn set_replicas_annotations(set: &mut ObjectMeta, strategy: &Strategy) {
+    let annotations = set.annotations.get_or_insert_default();
+    annotations.insert(DESIRED_REPLICAS.to_owned(), strategy.replicas.to_string());
+    annotations.insert(MAX_REPLICAS.to_owned(), strategy.max_replicas().to_string());
 }

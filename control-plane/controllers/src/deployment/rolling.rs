@@ -1,94 +1,98 @@
-//! How many pods each replica set of a deployment gets: decisions on numbers alone.
+//! How many replicas each ReplicaSet of a Deployment gets: the arithmetic of rolling updates and of proportional
+//! scaling. It is done in `i64`, in which sums and products of replica counts fit.
 //!
-//! Behaviour follows upstream's deployment controller, so that a rollout looks the same there
-//! and here.
+//! Upstream: `pkg/controller/deployment/rolling.go`, and `scale` in `sync.go`.
 
-use serde_json::Value;
+use skiff_kube::api::apps::v1::DeploymentSpec;
 
-use crate::amount;
+use crate::util::int_or_percent::{Round, scaled};
 
-/// What a deployment allows.
+/// A Deployment's replicas and strategy, with percentages resolved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Limits {
-    /// Pods that are wanted.
-    pub(super) wanted: i64,
-    /// Pods that may be there beyond that.
-    pub(super) surge: i64,
-    /// Pods that may be missing.
-    pub(super) unavailable: i64,
-    /// Old and new pods may run at the same time.
+pub(super) struct Strategy {
+    pub(super) replicas: i64,
+    pub(super) max_surge: i64,
+    pub(super) max_unavailable: i64,
+    /// RollingUpdate, not Recreate.
     pub(super) rolling: bool,
 }
 
-impl Limits {
-    pub(super) fn of(deployment: &Value) -> Limits {
-        let spec = &deployment["spec"];
-        let wanted = spec["replicas"].as_i64().unwrap_or(1);
-        let rolling = spec["strategy"]["type"] != "Recreate";
-        let part = |name: &str, up| amount::resolve(&spec["strategy"]["rollingUpdate"][name], wanted, up);
-        let (mut surge, mut unavailable) = (0, 0);
-        if rolling {
-            surge = part("maxSurge", true).unwrap_or(0);
-            unavailable = part("maxUnavailable", false).unwrap_or(0);
-            // Something must be allowed, or nothing could ever change.
-            if surge == 0 && unavailable == 0 {
-                unavailable = 1;
-            }
+impl Strategy {
+    pub(super) fn of(spec: &DeploymentSpec) -> Strategy {
+        let (replicas, strategy) = (i64::from(spec.replicas.unwrap_or(1)), spec.strategy.as_ref());
+        let rolling = strategy.and_then(|strategy| strategy.type_.as_deref()) != Some("Recreate");
+        let update = strategy.and_then(|strategy| strategy.rolling_update.as_ref()).filter(|_| rolling);
+        let max_surge =
+            update.and_then(|update| scaled(update.max_surge.as_ref()?, replicas, Round::Up)).unwrap_or(0);
+        let mut max_unavailable = update
+            .and_then(|update| scaled(update.max_unavailable.as_ref()?, replicas, Round::Down))
+            .unwrap_or(0);
+        // With both zero the rollout could never progress.
+        if rolling && max_surge == 0 && max_unavailable == 0 {
+            max_unavailable = 1;
         }
-        Limits { wanted, surge, unavailable: unavailable.min(wanted), rolling }
+        Strategy { replicas, max_surge, max_unavailable: max_unavailable.min(replicas), rolling }
     }
 
-    /// As many pods as there may be in all.
-    pub(super) fn most(&self) -> i64 {
-        (self.wanted + self.surge).min(i32::MAX.into())
+    /// The most replicas that all ReplicaSets together may have.
+    pub(super) fn max_replicas(&self) -> i64 {
+        (self.replicas + self.max_surge).min(i32::MAX.into())
+    }
+
+    /// The fewest replicas that must be available.
+    pub(super) fn min_available(&self) -> i64 {
+        self.replicas - self.max_unavailable
     }
 }
 
-/// A replica set in numbers.
+/// The counts of a ReplicaSet.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Size {
-    /// Pods it is to have.
-    pub(super) wanted: i64,
-    /// Pods that serve.
+    /// `spec.replicas`.
+    pub(super) replicas: i64,
+    /// `status.availableReplicas`.
     pub(super) available: i64,
-    /// The most pods the deployment allowed when this set got its size.
-    pub(super) most: Option<i64>,
+    /// Its `max-replicas` annotation: what the Deployment allowed when it was last scaled.
+    pub(super) max_replicas: Option<i64>,
 }
 
-/// A set and the pods it gets: 0 is the new one, the others are the old ones in their order.
-pub(super) type Step = Vec<(usize, i64)>;
+/// The indexes of the ReplicaSets to scale, each with its new `spec.replicas`.
+pub(super) type Scaling = Vec<(usize, i64)>;
 
-/// Pods that the new set gets, of `total` that all sets are to have now.
-pub(super) fn of_new(limits: &Limits, total: i64, now: i64) -> i64 {
-    if !limits.rolling {
-        return limits.wanted;
+/// The replicas for the new ReplicaSet, which has `current` of the `total` of all. Upstream: `NewRSNewReplicas`.
+pub(super) fn new_replicas(strategy: &Strategy, total: i64, current: i64) -> i64 {
+    if !strategy.rolling {
+        return strategy.replicas;
     }
-    let room = limits.most() - total;
-    if room <= 0 { now } else { now + room.min(limits.wanted - now) }
+    let room = strategy.max_replicas() - total;
+    if room <= 0 { current } else { current + room.min(strategy.replicas - current) }
 }
 
-/// The next step of a rolling update. `old` begins with the oldest set; nothing is left to do
-/// where the answer is empty.
-pub(super) fn step(limits: &Limits, new: &Size, old: &[Size]) -> Step {
-    let total = new.wanted + old.iter().map(|set| set.wanted).sum::<i64>();
-    let size = if new.wanted > limits.wanted { limits.wanted } else { of_new(limits, total, new.wanted) };
-    if size != new.wanted {
+/// The next step of a rolling update, if any. Index 0 is the new ReplicaSet; `old` follows, the oldest first.
+pub(super) fn step(strategy: &Strategy, new: &Size, old: &[Size]) -> Scaling {
+    let total = new.replicas + old.iter().map(|set| set.replicas).sum::<i64>();
+    let size = if new.replicas > strategy.replicas {
+        strategy.replicas
+    } else {
+        new_replicas(strategy, total, new.replicas)
+    };
+    if size != new.replicas {
         return vec![(0, size)];
     }
-    let least = limits.wanted - limits.unavailable;
-    let missing = new.wanted - new.available;
-    let mut removable = total - least - missing;
+    let min_available = strategy.min_available();
+    let missing = new.replicas - new.available;
+    let mut removable = total - min_available - missing;
     if removable <= 0 {
         return Vec::new();
     }
-    // First those that do not serve: nobody misses them.
-    let mut sizes: Vec<i64> = old.iter().map(|set| set.wanted).collect();
+    // Unavailable replicas go first, since that costs no availability.
+    let mut sizes: Vec<i64> = old.iter().map(|set| set.replicas).collect();
     for (size, set) in sizes.iter_mut().zip(old) {
-        let idle = (set.wanted - set.available).clamp(0, removable);
-        (*size, removable) = (*size - idle, removable - idle);
+        let unhealthy = (set.replicas - set.available).clamp(0, removable);
+        (*size, removable) = (*size - unhealthy, removable - unhealthy);
     }
     let available = new.available + old.iter().map(|set| set.available).sum::<i64>();
-    let mut spare = (available - least).max(0);
+    let mut spare = (available - min_available).max(0);
     for size in &mut sizes {
         let fewer = spare.min(*size);
         (*size, spare) = (*size - fewer, spare - fewer);
@@ -96,52 +100,54 @@ pub(super) fn step(limits: &Limits, new: &Size, old: &[Size]) -> Step {
     changed(old, &sizes, 1)
 }
 
-/// Sizes when the deployment itself got another size in the middle of a rollout: the change is
-/// shared, larger sets get more of it. All sets with pods are given, the newest first.
-pub(super) fn share(limits: &Limits, sets: &[Size]) -> Step {
-    let total: i64 = sets.iter().map(|set| set.wanted).sum();
-    let allowed = if limits.wanted > 0 { limits.most() } else { 0 };
+/// Spreads a change of the Deployment's replicas during a rollout over the active ReplicaSets, given the newest
+/// first, in proportion to their sizes.
+pub(super) fn scale_proportionally(strategy: &Strategy, sets: &[Size]) -> Scaling {
+    let total: i64 = sets.iter().map(|set| set.replicas).sum();
+    let allowed = if strategy.replicas > 0 { strategy.max_replicas() } else { 0 };
     let change = allowed - total;
     let mut order: Vec<usize> = (0..sets.len()).collect();
-    // More go to the newest of equal ones, and are taken from the oldest.
+    // Among equally large ones, the newest is scaled up first and the oldest is scaled down first.
     if change < 0 {
         order.reverse();
     }
-    order.sort_by_key(|&index| std::cmp::Reverse(sets[index].wanted));
-    let mut sizes: Vec<i64> = sets.iter().map(|set| set.wanted).collect();
+    order.sort_by_key(|&index| std::cmp::Reverse(sets[index].replicas));
+    let mut sizes: Vec<i64> = sets.iter().map(|set| set.replicas).collect();
     let mut left = change;
     for &index in &order {
-        let part = portion(limits, &sets[index], left);
+        let part = proportion(strategy, &sets[index], left);
         (sizes[index], left) = (sizes[index] + part, left - part);
     }
-    // What rounding has left goes to the largest.
+    // The rounding remainder goes to the largest.
     if let Some(&first) = order.first() {
         sizes[first] = (sizes[first] + left).max(0);
     }
     changed(sets, &sizes, 0)
 }
 
-/// The part of a change that a set gets.
-fn portion(limits: &Limits, set: &Size, left: i64) -> i64 {
-    if set.wanted == 0 || left == 0 {
+/// A ReplicaSet's share of the change, of which `left` is not assigned yet. Upstream: `GetReplicaSetProportion`.
+fn proportion(strategy: &Strategy, set: &Size, left: i64) -> i64 {
+    if set.replicas == 0 || left == 0 {
         return 0;
     }
-    let part = match limits.wanted {
-        0 => -set.wanted,
+    let part = match strategy.replicas {
+        0 => -set.replicas,
         _ => {
-            // An annotation, which anybody may write.
-            let before =
-                set.most.filter(|most| (1..=i32::MAX.into()).contains(most)).unwrap_or(limits.most());
-            let size = (set.wanted * limits.most() + before / 2) / before;
-            size - set.wanted
+            // Users can write any value to the annotation.
+            let before = set
+                .max_replicas
+                .filter(|max| (1..=i32::MAX.into()).contains(max))
+                .unwrap_or(strategy.max_replicas());
+            let size = (set.replicas * strategy.max_replicas() + before / 2) / before;
+            size - set.replicas
         }
     };
     if left > 0 { part.clamp(0, left) } else { part.clamp(left, 0) }
 }
 
-fn changed(sets: &[Size], sizes: &[i64], first: usize) -> Step {
+fn changed(sets: &[Size], sizes: &[i64], first: usize) -> Scaling {
     let pairs = sets.iter().zip(sizes).enumerate();
-    let changed = pairs.filter(|(_, (set, size))| set.wanted != **size);
+    let changed = pairs.filter(|(_, (set, size))| set.replicas != **size);
     changed.map(|(index, (_, size))| (index + first, *size)).collect()
 }
 
@@ -151,86 +157,90 @@ mod tests {
 
     use super::*;
 
-    fn limits(wanted: i64, surge: &str, unavailable: &str) -> Limits {
-        Limits::of(&json!({ "spec": { "replicas": wanted, "strategy": {
-            "type": "RollingUpdate", "rollingUpdate": { "maxSurge": surge, "maxUnavailable": unavailable } } } }))
+    fn strategy_of(replicas: i64, surge: &str, unavailable: &str) -> Strategy {
+        let update = json!({ "maxSurge": surge, "maxUnavailable": unavailable });
+        let spec =
+            json!({ "replicas": replicas, "strategy": { "type": "RollingUpdate", "rollingUpdate": update } });
+        Strategy::of(&serde_json::from_value(spec).unwrap())
     }
 
-    fn size(wanted: i64, available: i64) -> Size {
-        Size { wanted, available, most: None }
+    fn size(replicas: i64, available: i64) -> Size {
+        Size { replicas, available, max_replicas: None }
     }
 
-    /// Whatever pods become ready and when: a rollout ends, never has more pods than are allowed,
-    /// and never takes away one that serves while too few do.
+    /// In whatever order pods become available, a rollout completes within maxSurge and maxUnavailable.
     #[test]
-    fn every_rollout_ends_and_keeps_its_limits() {
+    fn every_rollout_completes_within_its_limits() {
         let mut random = 1u64;
         let mut draw = |below: i64| {
             random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             ((random >> 33) as i64) % below.max(1)
         };
         for _ in 0..2000 {
-            let limits = limits(draw(12), &format!("{}%", draw(120)), &format!("{}%", draw(110)));
-            let mut sets = vec![size(0, 0), size(draw(limits.wanted + 1), 0)];
-            sets.push(size(limits.wanted - sets[1].wanted, 0));
+            let strategy = strategy_of(draw(12), &format!("{}%", draw(120)), &format!("{}%", draw(110)));
+            let mut sets = vec![size(0, 0), size(draw(strategy.replicas + 1), 0)];
+            sets.push(size(strategy.replicas - sets[1].replicas, 0));
             for set in &mut sets {
-                set.available = draw(set.wanted + 1);
+                set.available = draw(set.replicas + 1);
             }
             let mut steps = 0;
             loop {
                 let before = sets.clone();
-                let step = step(&limits, &sets[0], &sets[1..]);
-                for (index, wanted) in &step {
-                    sets[*index].wanted = *wanted;
-                    sets[*index].available = sets[*index].available.min(*wanted);
+                let step = step(&strategy, &sets[0], &sets[1..]);
+                for (index, replicas) in &step {
+                    sets[*index].replicas = *replicas;
+                    sets[*index].available = sets[*index].available.min(*replicas);
                 }
-                let serving = |sets: &[Size]| sets.iter().map(|set| set.available).sum::<i64>();
-                let least = limits.wanted - limits.unavailable;
-                assert!(serving(&sets) >= serving(&before).min(least), "{limits:?} {before:?} {step:?}");
-                let total: i64 = sets.iter().map(|set| set.wanted).sum();
-                assert!(total <= limits.most(), "{limits:?} {before:?} {step:?}");
+                let available = |sets: &[Size]| sets.iter().map(|set| set.available).sum::<i64>();
+                let min_available = strategy.min_available();
+                assert!(
+                    available(&sets) >= available(&before).min(min_available),
+                    "{strategy:?} {before:?} {step:?}"
+                );
+                let total: i64 = sets.iter().map(|set| set.replicas).sum();
+                assert!(total <= strategy.max_replicas(), "{strategy:?} {before:?} {step:?}");
                 if step.is_empty() {
-                    match sets.iter().position(|set| set.available < set.wanted) {
+                    match sets.iter().position(|set| set.available < set.replicas) {
                         Some(starts) => sets[starts].available += 1,
                         None => break,
                     }
                 }
                 steps += 1;
-                assert!(steps < 500, "{limits:?} {sets:?} never ends");
+                assert!(steps < 500, "{strategy:?} {sets:?} never completes");
             }
-            assert_eq!(sets[0].wanted, limits.wanted);
-            assert!(sets[1..].iter().all(|set| set.wanted == 0), "{limits:?} {sets:?}");
+            assert_eq!(sets[0].replicas, strategy.replicas);
+            assert!(sets[1..].iter().all(|set| set.replicas == 0), "{strategy:?} {sets:?}");
         }
     }
 
     #[test]
-    fn another_size_is_shared_by_proportion() {
-        let with = |wanted, most| Size { wanted, available: wanted, most: Some(most) };
+    fn scaling_is_proportional() {
+        let with = |replicas, max| Size { replicas, available: replicas, max_replicas: Some(max) };
         // 10 with a surge of 3, of which 8 and 5; then 20, which allows 25.
-        let limits = limits(20, "25%", "0");
-        assert_eq!(share(&limits, &[with(8, 13), with(5, 13)]), [(0, 15), (1, 10)]);
-        let none = Limits { wanted: 0, ..limits };
-        assert_eq!(share(&none, &[with(8, 13), with(5, 13)]), [(0, 0), (1, 0)]);
+        let strategy = strategy_of(20, "25%", "0");
+        assert_eq!(scale_proportionally(&strategy, &[with(8, 13), with(5, 13)]), [(0, 15), (1, 10)]);
+        let none = Strategy { replicas: 0, ..strategy };
+        assert_eq!(scale_proportionally(&none, &[with(8, 13), with(5, 13)]), [(0, 0), (1, 0)]);
     }
 
     #[test]
     fn the_largest_numbers_do_not_overflow() {
-        let most = i64::from(i32::MAX);
-        let limits = limits(most, "100%", "0");
-        for annotated in [1, most, i64::MAX] {
-            let set = Size { wanted: most, available: 0, most: Some(annotated) };
-            let sizes = share(&limits, &[set, set]);
-            assert!(
-                !sizes.is_empty() && sizes.iter().all(|(_, size)| (0..=most).contains(size)),
-                "{sizes:?}"
-            );
+        let max = i64::from(i32::MAX);
+        let strategy = strategy_of(max, "100%", "0");
+        for annotated in [1, max, i64::MAX] {
+            let set = Size { replicas: max, available: 0, max_replicas: Some(annotated) };
+            let sizes = scale_proportionally(&strategy, &[set, set]);
+            assert!(!sizes.is_empty() && sizes.iter().all(|(_, size)| (0..=max).contains(size)), "{sizes:?}");
         }
     }
 
     #[test]
-    fn something_is_always_allowed() {
-        assert_eq!(limits(10, "25%", "25%"), Limits { wanted: 10, surge: 3, unavailable: 2, rolling: true });
-        assert_eq!(limits(1, "0", "25%").unavailable, 1);
-        assert_eq!(limits(0, "0", "0").unavailable, 0);
+    fn max_surge_and_max_unavailable_are_never_both_zero() {
+        assert_eq!(
+            strategy_of(10, "25%", "25%"),
+            Strategy { replicas: 10, max_surge: 3, max_unavailable: 2, rolling: true }
+        );
+        assert_eq!(strategy_of(1, "0", "25%").max_unavailable, 1);
+        assert_eq!(strategy_of(0, "0", "0").max_unavailable, 0);
     }
 }

@@ -1,0 +1,243 @@
+//! Creates, scales and deletes the ReplicaSets of a Deployment.
+//!
+//! Upstream: `sync.go`, `rolling.go` and `recreate.go` in `pkg/controller/deployment`.
+
+use serde::Serialize;
+use skiff_kube::api::apps::v1::{Deployment, DeploymentSpec, ReplicaSet};
+use skiff_kube::controller::{ReconcileContext, delete_options};
+use skiff_kube::meta::{LabelSelector, ObjectMeta};
+use skiff_kube::ownership::controller_ref;
+use skiff_kube::{Error, Object, ObjectKey};
+
+use super::replica_sets::{
+    REVISION, ReplicaSets, actual_replicas, available_replicas, is_cleanable, is_scaling_event, replicas,
+    revision, set_new_replica_set_annotations, set_replicas_annotations, size,
+};
+use super::rolling::{self, Size, Strategy};
+use super::status::NewReplicaSet;
+use super::template::{POD_TEMPLATE_HASH, StoredTemplate};
+use super::{DeploymentController, saturate};
+use crate::history::{history_limit, is_owned_by};
+
+/// A ReplicaSet to create, with the template exactly as the Deployment stores it.
+#[derive(Serialize)]
+struct Manifest {
+    metadata: ObjectMeta,
+    spec: ManifestSpec,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ManifestSpec {
+    replicas: i32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    min_ready_seconds: Option<i32>,
+    selector: LabelSelector,
+    template: StoredTemplate,
+}
+
+/// One Deployment, for one reconcile.
+pub(super) struct Rollout<'a> {
+    pub(super) controller: &'a DeploymentController,
+    pub(super) context: &'a ReconcileContext,
+    pub(super) deployment: &'a Deployment,
+    pub(super) spec: &'a DeploymentSpec,
+    pub(super) template: &'a StoredTemplate,
+    pub(super) strategy: Strategy,
+}
+
+impl Rollout<'_> {
+    /// Takes the next step of the RollingUpdate strategy.
+    pub(super) async fn rolling_update(&self, sets: &mut ReplicaSets) -> Result<NewReplicaSet, Error> {
+        let new = self.sync_new_replica_set(sets).await?;
+        let all: Vec<&ReplicaSet> = sets.all().collect();
+        let sizes: Vec<Size> = sets.all().map(size).collect();
+        for (index, replicas) in rolling::step(&self.strategy, &sizes[0], &sizes[1..]) {
+            self.scale_replica_set(all[index], replicas).await?;
+        }
+        Ok(new)
+    }
+
+    /// Takes the next step of the Recreate strategy; `None` while old pods are running.
+    pub(super) async fn recreate(&self, sets: &mut ReplicaSets) -> Result<Option<NewReplicaSet>, Error> {
+        let (pods, mut old_pods_running) = (&self.controller.pods, false);
+        for set in &sets.old {
+            if replicas(set) > 0 {
+                self.scale_replica_set(set, 0).await?;
+                old_pods_running = true;
+            }
+            old_pods_running |= actual_replicas(set) != 0
+                || !pods.controlled_by(set.uid()).iter().all(|pod| pods.is_terminal(pod));
+        }
+        if old_pods_running {
+            return Ok(None);
+        }
+        let new = self.sync_new_replica_set(sets).await?;
+        if let Some(set) = sets.new.as_ref().filter(|set| replicas(set) != self.strategy.replicas) {
+            self.scale_replica_set(set, self.strategy.replicas).await?;
+        }
+        Ok(Some(new))
+    }
+
+    /// Applies the Deployment's replicas without advancing the rollout: after a scaling event, or while paused.
+    pub(super) async fn scale(&self, sets: &ReplicaSets) -> Result<(), Error> {
+        let (strategy, is_active) = (&self.strategy, |set: &&ReplicaSet| replicas(set) > 0);
+        // The new one first, then from the newest old one to the oldest.
+        let active: Vec<&ReplicaSet> =
+            sets.new.iter().chain(sets.old.iter().rev()).filter(is_active).collect();
+        let active_or_latest = match active.as_slice() {
+            [] => sets.new.as_ref().or(sets.old.last()),
+            [one] => Some(*one),
+            _ => None,
+        };
+        if let Some(set) = active_or_latest {
+            return self.scale_replica_set(set, strategy.replicas).await;
+        }
+        let is_saturated = |set: &ReplicaSet| {
+            replicas(set) == strategy.replicas
+                && available_replicas(set) == strategy.replicas
+                && !is_scaling_event(set, strategy)
+        };
+        if sets.new.as_ref().is_some_and(is_saturated) {
+            for old in &sets.old {
+                if is_active(&old) {
+                    self.scale_replica_set(old, 0).await?;
+                }
+            }
+            return Ok(());
+        }
+        let mut sizes: Vec<Size> = active.iter().copied().map(size).collect();
+        if strategy.rolling {
+            for (index, replicas) in rolling::scale_proportionally(strategy, &sizes) {
+                sizes[index].replicas = replicas;
+            }
+        }
+        // Those that keep their size still need their annotations updated.
+        for (set, size) in active.into_iter().zip(sizes) {
+            self.scale_replica_set(set, size.replicas).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the oldest empty ReplicaSets above `revisionHistoryLimit`.
+    pub(super) async fn clean_up(&self, sets: &ReplicaSets) -> Result<(), Error> {
+        let mut cleanable: Vec<&ReplicaSet> = sets.old.iter().filter(|set| is_cleanable(set)).collect();
+        cleanable.sort_by_key(|set| revision(set));
+        cleanable.truncate(sets.old.len().saturating_sub(history_limit(self.spec.revision_history_limit)));
+        for set in cleanable {
+            self.context.delete(&self.controller.sets, &set.key(), &delete_options(set.uid())).await?;
+        }
+        Ok(())
+    }
+
+    async fn scale_replica_set(&self, set: &ReplicaSet, to: i64) -> Result<(), Error> {
+        let change = |set: &mut ReplicaSet| {
+            set.spec.get_or_insert_default().replicas = Some(saturate(to));
+            set_replicas_annotations(&mut set.metadata, &self.strategy);
+            Ok(())
+        };
+        self.context.modify(&self.controller.sets, set, change).await?;
+        self.record_scaling(set.name(), replicas(set), to);
+        Ok(())
+    }
+
+    fn record_scaling(&self, name: &str, from: i64, to: i64) {
+        if from != to {
+            let direction = if to > from { "up" } else { "down" };
+            let message = format!("Scaled {direction} replica set {name} from {from} to {to}");
+            self.context.normal(self.deployment, "ScalingReplicaSet", message);
+        }
+    }
+
+    /// Ensures that `sets.new` exists, and that it and the Deployment have the newest revision.
+    async fn sync_new_replica_set(&self, sets: &mut ReplicaSets) -> Result<NewReplicaSet, Error> {
+        let next_revision = sets.next_revision();
+        let (outcome, new) = match sets.new.take() {
+            Some(set) => {
+                (NewReplicaSet::Found(set.name().to_owned()), self.update(set, next_revision).await?)
+            }
+            None => {
+                let replicas = rolling::new_replicas(&self.strategy, sets.sum(replicas), 0);
+                let set = self.create(next_revision, replicas).await?;
+                (NewReplicaSet::Created(set.name().to_owned()), set)
+            }
+        };
+        let revision = revision(sets.new.insert(new)).to_string();
+        if self.deployment.annotation(REVISION) != Some(&revision) {
+            let change = |deployment: &mut Deployment| {
+                let annotations = deployment.metadata.annotations.get_or_insert_default();
+                annotations.insert(REVISION.to_owned(), revision.clone());
+                Ok(())
+            };
+            self.context.modify(&self.controller.deployments, self.deployment, change).await?;
+        }
+        Ok(outcome)
+    }
+
+    async fn update(&self, set: ReplicaSet, revision: i64) -> Result<ReplicaSet, Error> {
+        let change = |set: &mut ReplicaSet| {
+            set_new_replica_set_annotations(&mut set.metadata, self.deployment, revision);
+            if self.spec.min_ready_seconds.is_some() {
+                set.spec.get_or_insert_default().min_ready_seconds = self.spec.min_ready_seconds;
+            }
+            Ok(())
+        };
+        // Nearly every reconcile changes nothing, and `modify` encodes the object twice to find that out.
+        let mut changed = set.clone();
+        change(&mut changed)?;
+        if changed == set {
+            return Ok(set);
+        }
+        self.context.modify(&self.controller.sets, &set, change).await
+    }
+
+    async fn create(&self, revision: i64, replicas: i64) -> Result<ReplicaSet, Error> {
+        let (deployment, sets) = (self.deployment, &self.controller.sets);
+        let collision_count = deployment.status.as_ref().and_then(|status| status.collision_count);
+        let hash = self.template.hash(collision_count.unwrap_or(0))?;
+        let key = ObjectKey::new(deployment.namespace(), &format!("{}-{hash}", deployment.name()));
+        let (mut template, mut selector) = (self.template.clone(), self.spec.selector.clone());
+        template.labels_mut().insert(POD_TEMPLATE_HASH.to_owned(), hash.clone());
+        selector.match_labels.get_or_insert_default().insert(POD_TEMPLATE_HASH.to_owned(), hash);
+        let mut metadata = ObjectMeta {
+            name: Some(key.name.clone()),
+            labels: Some(template.labels_mut().clone()),
+            owner_references: Some(vec![controller_ref(deployment)]),
+            ..ObjectMeta::default()
+        };
+        set_new_replica_set_annotations(&mut metadata, deployment, revision);
+        set_replicas_annotations(&mut metadata, &self.strategy);
+        let min_ready_seconds = self.spec.min_ready_seconds;
+        let spec = ManifestSpec { replicas: saturate(replicas), min_ready_seconds, selector, template };
+        let request =
+            sets.resource().create(&key.namespace, serde_json::to_vec(&Manifest { metadata, spec })?);
+        match self.context.write(sets, request).await {
+            Ok(created) => {
+                self.record_scaling(&key.name, 0, replicas);
+                Ok(ReplicaSet::decode(&created)?)
+            }
+            Err(error) if error.is_already_exists() => self.resolve_collision(&key).await?.ok_or(error),
+            Err(error) => {
+                let message = format!("Failed to create new replica set {:?}: {error}", key.name);
+                self.context.warning(deployment, "ReplicaSetCreateError", message);
+                Err(error)
+            }
+        }
+    }
+
+    /// The new ReplicaSet's name is taken. Returns the ReplicaSet if only the cache was stale; on a hash
+    /// collision, raises `collisionCount`, so that the retry has another name.
+    async fn resolve_collision(&self, key: &ObjectKey) -> Result<Option<ReplicaSet>, Error> {
+        let json = self.context.client().send(self.controller.sets.resource().get(key, "")).await?;
+        let existing = ReplicaSet::decode(&json)?;
+        if is_owned_by(&existing, self.deployment)
+            && StoredTemplate::of(&json)?.equal_ignore_hash(self.template)
+        {
+            return Ok(Some(existing));
+        }
+        let mut status = self.deployment.status.clone().unwrap_or_default();
+        status.collision_count = Some(status.collision_count.unwrap_or(0).saturating_add(1));
+        self.context.update_status(&self.controller.deployments, self.deployment, status).await?;
+        Ok(None)
+    }
+}

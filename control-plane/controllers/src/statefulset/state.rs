@@ -1,0 +1,172 @@
+//! A StatefulSet's pods by ordinal: which to create and delete, and its status.
+//!
+//! Upstream: `pkg/controller/statefulset/stateful_set_control.go`.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use skiff_kube::api::apps::v1::{ControllerRevision, StatefulSet, StatefulSetSpec, StatefulSetStatus};
+use skiff_kube::{IntOrString, Object, now_seconds};
+
+use crate::history::{CONTROLLER_REVISION_HASH, History};
+use crate::util::int_or_percent::{Round, scaled};
+use crate::util::pod::PodSummary;
+use crate::util::pod_control::BURST_REPLICAS;
+use crate::util::{count, nonzero};
+
+/// What one reconcile sees of a StatefulSet.
+pub(super) struct StatefulSetState<'a> {
+    pub(super) pods: BTreeMap<u64, PodSummary>,
+    /// The ordinals that should have a pod; pods with others are condemned.
+    pub(super) ordinals: Range<u64>,
+    /// The revision of all pods before the rollout.
+    current: &'a ControllerRevision,
+    /// The revision of all pods after it.
+    update: &'a ControllerRevision,
+    /// Pods with lower ordinals keep the current revision.
+    partition: u64,
+    /// `None` with the OnDelete strategy.
+    max_unavailable: Option<i64>,
+    /// `podManagementPolicy: Parallel`.
+    parallel: bool,
+    pub(super) min_ready_seconds: i64,
+    pub(super) now: i64,
+}
+
+/// The ordinals of the pods to create and to delete next.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Plan {
+    pub(super) create: Vec<u64>,
+    pub(super) delete: Vec<u64>,
+}
+
+/// The number at the end of a pod's name.
+fn ordinal(set: &StatefulSet, pod: &PodSummary) -> Option<u64> {
+    pod.name().strip_prefix(set.name())?.strip_prefix('-')?.parse().ok()
+}
+
+fn has_revision(pod: &PodSummary, revision: &ControllerRevision) -> bool {
+    pod.cached.label(CONTROLLER_REVISION_HASH) == Some(revision.name())
+}
+
+/// How many pods a rolling update may take down at once: at least one.
+fn max_unavailable(value: Option<&IntOrString>, replicas: i32) -> i64 {
+    value.and_then(|value| scaled(value, replicas.into(), Round::Up)).unwrap_or(1).max(1)
+}
+
+impl<'a> StatefulSetState<'a> {
+    pub(super) fn new(
+        set: &StatefulSet,
+        spec: &StatefulSetSpec,
+        history: &'a History,
+        pods: Vec<PodSummary>,
+    ) -> Self {
+        let unsigned = |field: Option<i32>| field.and_then(|value| u64::try_from(value).ok());
+        let start = unsigned(spec.ordinals.as_ref().and_then(|ordinals| ordinals.start)).unwrap_or(0);
+        let strategy = spec.update_strategy.clone().unwrap_or_default();
+        let rolling = strategy.rolling_update.unwrap_or_default();
+        let current = set.status.as_ref().and_then(|status| status.current_revision.as_deref());
+        StatefulSetState {
+            pods: pods.into_iter().filter_map(|pod| Some((ordinal(set, &pod)?, pod))).collect(),
+            ordinals: start..start + unsigned(spec.replicas).unwrap_or(1),
+            current: history.old.iter().find(|old| Some(old.name()) == current).unwrap_or(&history.update),
+            update: &history.update,
+            partition: start + unsigned(rolling.partition).unwrap_or(0),
+            max_unavailable: (strategy.type_.as_deref() != Some("OnDelete"))
+                .then(|| max_unavailable(rolling.max_unavailable.as_ref(), spec.replicas.unwrap_or(1))),
+            parallel: spec.pod_management_policy.as_deref() == Some("Parallel"),
+            min_ready_seconds: spec.min_ready_seconds.unwrap_or(0).into(),
+            now: now_seconds(),
+        }
+    }
+
+    fn is_available(&self, pod: &PodSummary) -> bool {
+        pod.is_active() && pod.phase() == "Running" && pod.is_available(self.min_ready_seconds, self.now)
+    }
+
+    /// The revision of a new pod.
+    pub(super) fn revision_for(&self, ordinal: u64) -> &ControllerRevision {
+        if ordinal < self.partition { self.current } else { self.update }
+    }
+
+    /// Whether an old revision must be kept.
+    pub(super) fn is_live(&self, revision: &ControllerRevision) -> bool {
+        revision.name() == self.current.name() || self.pods.values().any(|pod| has_revision(pod, revision))
+    }
+
+    /// First every replica is created and available, from the lowest ordinal up; then condemned pods are deleted,
+    /// from the highest down; then outdated ones are replaced, from the highest down.
+    pub(super) fn plan(&self) -> Plan {
+        let mut plan = Plan::default();
+        for ordinal in self.ordinals.clone() {
+            let available = match self.pods.get(&ordinal) {
+                // The next reconcile creates the rest.
+                None if plan.create.len() >= BURST_REPLICAS => break,
+                None => {
+                    plan.create.push(ordinal);
+                    false
+                }
+                Some(pod) if pod.is_terminal() && !pod.is_deleting() => {
+                    plan.delete.push(ordinal);
+                    false
+                }
+                Some(pod) => self.is_available(pod),
+            };
+            if !available && !self.parallel {
+                return plan;
+            }
+        }
+        for (ordinal, pod) in self.pods.iter().rev().filter(|(ordinal, _)| !self.ordinals.contains(ordinal)) {
+            if !pod.is_deleting() {
+                plan.delete.push(*ordinal);
+            }
+            if !self.parallel {
+                return plan;
+            }
+        }
+        let Some(max_unavailable) = self.max_unavailable.filter(|_| plan == Plan::default()) else {
+            return plan;
+        };
+        let mut unavailable = 0;
+        for ordinal in (self.partition..self.ordinals.end).rev() {
+            let Some(pod) = self.pods.get(&ordinal) else { continue };
+            if !has_revision(pod, self.update) && !pod.is_deleting() {
+                plan.delete.push(ordinal);
+                unavailable += 1;
+            } else if !self.is_available(pod) {
+                unavailable += 1;
+            }
+            if unavailable >= max_unavailable {
+                break;
+            }
+        }
+        plan
+    }
+
+    pub(super) fn status(&self, set: &StatefulSet) -> StatefulSetStatus {
+        let number = |holds: &dyn Fn(&PodSummary) -> bool| {
+            count(self.pods.values().filter(|pod| !pod.is_terminal() && holds(pod)).count())
+        };
+        let at =
+            |revision: &ControllerRevision| number(&|pod| !pod.is_deleting() && has_revision(pod, revision));
+        let (replicas, updated) = (number(&|_| true), at(self.update));
+        let ready = number(&|pod| pod.phase() == "Running" && pod.is_ready());
+        let is_all = |pods: i32| u64::try_from(pods) == Ok(self.ordinals.end - self.ordinals.start);
+        let complete =
+            [replicas, updated, ready].into_iter().all(is_all) && self.partition <= self.ordinals.start;
+        let current = if complete { self.update } else { self.current };
+        StatefulSetStatus {
+            observed_generation: set.metadata.generation,
+            replicas,
+            ready_replicas: nonzero(ready),
+            current_replicas: nonzero(at(current)),
+            updated_replicas: nonzero(updated),
+            // Unlike the other counts, it is stored even where it is zero.
+            available_replicas: Some(number(&|pod| self.is_available(pod))),
+            current_revision: Some(current.name().to_owned()),
+            update_revision: Some(self.update.name().to_owned()),
+            collision_count: set.status.as_ref().and_then(|status| nonzero(status.collision_count?)),
+            conditions: None,
+        }
+    }
+}
