@@ -49,9 +49,9 @@ fn has_revision(pod: &PodSummary, revision: &ControllerRevision) -> bool {
     pod.cached.label(CONTROLLER_REVISION_HASH) == Some(revision.name())
 }
 
-/// How many pods a rolling update may take down at once: at least one.
+/// How many pods a rolling update may take down at once: a percentage is rounded down, but not to zero.
 fn max_unavailable(value: Option<&IntOrString>, replicas: i32) -> i64 {
-    value.and_then(|value| scaled(value, replicas.into(), Round::Up)).unwrap_or(1).max(1)
+    value.and_then(|value| scaled(value, replicas.into(), Round::Down)).unwrap_or(1).max(1)
 }
 
 impl<'a> StatefulSetState<'a> {
@@ -168,5 +168,19 @@ impl<'a> StatefulSetState<'a> {
             collision_count: set.status.as_ref().and_then(|status| nonzero(status.collision_count?)),
             conditions: None,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_max_unavailable_percentage_is_rounded_down_to_at_least_one() {
+        let of =
+            |text: &str, replicas| max_unavailable(Some(&IntOrString::String(text.to_owned())), replicas);
+        assert_eq!((of("50%", 3), of("25%", 10), of("50%", 4)), (1, 2, 2));
+        assert_eq!((of("10%", 3), of("100%", i32::MAX)), (1, i32::MAX.into()));
+        assert_eq!((max_unavailable(Some(&IntOrString::Int(3)), 5), max_unavailable(None, 5)), (3, 1));
     }
 }
