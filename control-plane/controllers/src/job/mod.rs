@@ -1,10 +1,10 @@
 //! Jobs: pods that run until enough of them have succeeded, or too many have failed.
 
+mod backoff;
 mod indexes;
-mod places;
-mod policy;
-mod success;
-mod tally;
+mod pod_failure_policy;
+mod success_policy;
+mod tracking;
 
 use std::time::Duration;
 
@@ -15,9 +15,9 @@ use skiff_apiserver::cache::Change;
 use skiff_apiserver::error::Result;
 use skiff_apiserver::object;
 
-use self::places::Places;
-use self::policy::Verdict;
-use self::tally::{End, INDEX, TRACKING, Tally, Worker};
+use self::backoff::Places;
+use self::pod_failure_policy::Verdict;
+use self::tracking::{End, INDEX, TRACKING, Tally, Worker};
 use crate::conditions;
 use crate::controller::Controller;
 use crate::key::Key;
@@ -250,7 +250,7 @@ fn outcome(job: &Value, workers: &[Worker], tally: &Tally, started: i64) -> Opti
     let late = is_late(spec);
     let ends = workers.iter().filter(|worker| worker.end(late) == Some(End::Failed));
     for worker in ends {
-        if let Verdict::Fatal(message) = policy::judge(job, &worker.object) {
+        if let Verdict::Fatal(message) = pod_failure_policy::judge(job, &worker.object) {
             return failed("PodFailurePolicy", &message);
         }
     }
@@ -293,7 +293,7 @@ fn outcome_of_places(job: &Value, tally: &Tally) -> Option<Outcome> {
     if lost > 0 && spec["completions"].as_i64().is_some_and(|completions| settled >= completions) {
         return Some(Outcome::new(false, "FailedIndexes", "Job has failed indexes"));
     }
-    let rule = success::met(job, tally.done.as_ref()?)?;
+    let rule = success_policy::met(job, tally.done.as_ref()?)?;
     Some(Outcome::new(true, "SuccessPolicy", format!("Matched rules at index {rule}")))
 }
 

@@ -10,13 +10,13 @@
 //! What was proposed and done lately is in memory: another server that takes over begins anew, as
 //! upstream does. Not here: scaling to no pods at all, which is off in 1.36.
 
-mod consult;
-mod figures;
-mod limits;
-mod metrics;
+mod behavior;
+mod metric_source;
+mod metrics_api;
+mod metrics_client;
 mod pods;
-mod proposal;
-mod samples;
+mod recommendation;
+mod replica_calculator;
 mod scale;
 
 use std::cmp::Ordering;
@@ -35,9 +35,9 @@ use skiff_apiserver::selector::LabelSelector;
 use skiff_apiserver::storage::Stored;
 use tokio::time::Instant;
 
-pub use self::figures::Figures;
-use self::limits::{Behavior, Memory};
-use self::proposal::Tolerance;
+use self::behavior::{Behavior, Memory};
+pub use self::metrics_client::Figures;
+use self::replica_calculator::Tolerance;
 use self::scale::Scale;
 use crate::conditions;
 use crate::controller::{Controller, itself};
@@ -89,7 +89,7 @@ fn behavior(scaler: &Value) -> Result<Option<Behavior>> {
 /// How far figures may be off.
 fn tolerance(behavior: Option<&Behavior>) -> Tolerance {
     let share = |amount: Option<&String>| {
-        let thousandths = samples::thousandths(&amount?.as_str().into())?;
+        let thousandths = metrics_api::thousandths(&amount?.as_str().into())?;
         Some(thousandths as f64 / 1000.0)
     };
     let down = behavior.and_then(|behavior| share(behavior.scale_down.tolerance.as_ref()));
@@ -169,7 +169,7 @@ impl Autoscalers {
         let proposed = advice.replicas.max(0);
         let decision = self.remember(key, |known| {
             let now = Instant::now();
-            limits::decide(&mut known.memory, behavior.as_ref(), bounds, current, proposed, now)
+            behavior::decide(&mut known.memory, behavior.as_ref(), bounds, current, proposed, now)
         });
         let ((steady, told), (limit, why)) = (decision.steady, decision.limit);
         say(scaler, "AbleToScale", true, steady, told);

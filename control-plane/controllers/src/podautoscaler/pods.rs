@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use skiff_apiserver::object;
 
-use super::samples::{Samples, thousandths};
+use super::metrics_api::{Samples, thousandths};
 use crate::conditions;
 
 /// Seconds in which the processor's use of a new pod may be that of its beginning.
@@ -153,7 +153,7 @@ fn of_containers(pod: &Value, resource: &str, container: &str) -> Result<i64, St
 mod tests {
     use serde_json::json;
 
-    use super::super::samples::Sample;
+    use super::super::metrics_api::Sample;
     use super::*;
 
     /// A pod that has begun at one time, and was ready or not since another.

@@ -7,7 +7,7 @@ use skiff_apiserver::error::Error;
 use skiff_apiserver::object;
 use skiff_apiserver::resource::Resource;
 
-use super::{MOST, metrics};
+use super::{MOST, metric_source};
 use crate::key::Key;
 
 /// The size of something that has pods.
@@ -28,8 +28,9 @@ impl Scale {
     pub(super) async fn read(client: &Client, key: &Key, scaler: &Value) -> Result<Scale, String> {
         let reference = &scaler["spec"]["scaleTargetRef"];
         let (kind, name) = (object::text(reference, "kind"), object::text(reference, "name"));
-        let group = metrics::group(reference);
-        let resource = client.resource_of_group(group, kind).ok_or_else(|| metrics::unknown(kind, group))?;
+        let group = metric_source::group(reference);
+        let resource =
+            client.resource_of_group(group, kind).ok_or_else(|| metric_source::unknown(kind, group))?;
         let target = Target::new(&resource, &key.namespace, name).below("scale");
         if target.part.is_none() {
             return Err(Error::unknown_resource().to_string());

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::pause;
-use super::policy::{self, Verdict};
-use super::tally::{Tally, Worker};
+use super::pod_failure_policy::{self, Verdict};
+use super::tracking::{Tally, Worker};
 
 /// How often the pods before this one have failed.
 const FAILURES: &str = "batch.kubernetes.io/job-index-failure-count";
@@ -39,7 +39,7 @@ fn before(worker: &Worker) -> i64 {
 /// Whether nothing more is tried at the place of a failed pod.
 pub(super) fn is_lost(job: &Value, worker: &Worker) -> bool {
     let Some(limit) = limit(job) else { return false };
-    match policy::judge(job, &worker.object) {
+    match pod_failure_policy::judge(job, &worker.object) {
         Verdict::FailsPlace => true,
         Verdict::Counts => number(worker, FAILURES) >= limit,
         Verdict::Ignored | Verdict::Fatal(_) => false,
@@ -81,7 +81,7 @@ impl<'a> Places<'a> {
         let (mut failures, mut ignored) = (0_i64, 0_i64);
         if let Some(last) = self.last.get(&place) {
             (failures, ignored) = (number(last, FAILURES), number(last, IGNORED));
-            match policy::judge(self.job, &last.object) {
+            match pod_failure_policy::judge(self.job, &last.object) {
                 Verdict::Ignored => ignored = ignored.saturating_add(1),
                 _ => failures = failures.saturating_add(1),
             }

@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use skiff_apiserver::object;
 
+use super::backoff;
 use super::indexes::Indexes;
-use super::places;
-use super::policy::{self, Verdict};
+use super::pod_failure_policy::{self, Verdict};
 use crate::pod::Pod;
 
 /// Keeps a pod until it is noted.
@@ -103,7 +103,7 @@ impl Tally {
 
     /// Takes over what has become of a job's pods.
     pub(super) fn update(&mut self, job: &Value, workers: &[Worker], late: bool) {
-        let ignored = |worker: &Worker| policy::judge(job, &worker.object) == Verdict::Ignored;
+        let ignored = |worker: &Worker| pod_failure_policy::judge(job, &worker.object) == Verdict::Ignored;
         let held: BTreeSet<&str> =
             workers.iter().filter(|worker| worker.tracked).map(|worker| worker.pod.uid()).collect();
         let is_held = |uid: &String| held.contains(uid.as_str());
@@ -128,7 +128,7 @@ impl Tally {
         self.succeeded = done.len() as i64;
         if let Some(lost) = &mut self.lost {
             let failed =
-                workers.iter().filter(|worker| worker.has_failed(late) && places::is_lost(job, worker));
+                workers.iter().filter(|worker| worker.has_failed(late) && backoff::is_lost(job, worker));
             *lost = lost.union(&failed.filter_map(index).collect()).difference(done);
         }
     }

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use skiff_apiserver::selector::LabelSelector;
 use skiff_apiserver::storage::Stored;
 
-use super::metrics::{Advice, Subject};
-use super::proposal::Tolerance;
+use super::metric_source::{Advice, Subject};
+use super::replica_calculator::Tolerance;
 use super::scale::Scale;
 use super::{Autoscalers, say};
 use crate::key::Key;

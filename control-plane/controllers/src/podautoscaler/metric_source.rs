@@ -5,10 +5,10 @@ use skiff_apiserver::Client;
 use skiff_apiserver::object;
 use skiff_schema::Quantity;
 
-use super::figures::{self, Figures};
+use super::metrics_api::{self, thousandths};
+use super::metrics_client::{self, Figures};
 use super::pods::{self, Groups};
-use super::proposal::{self, Goal, Tolerance};
-use super::samples::{self, thousandths};
+use super::replica_calculator::{self, Goal, Tolerance};
 
 /// What metrics are about.
 pub(super) struct Subject<'a> {
@@ -97,10 +97,10 @@ impl Subject<'_> {
             }
         };
         let failed = |why| format!("failed to get {resource} {measure}: {why}");
-        let list = figures::of_resources(self.figures, self.namespace, self.selector).await;
+        let list = metrics_client::of_resources(self.figures, self.namespace, self.selector).await;
         let list =
             list.map_err(|why| failed(format!("unable to get metrics for resource {resource}: {why}")))?;
-        let samples = samples::of_resource(&list, resource, container);
+        let samples = metrics_api::of_resource(&list, resource, container);
         let groups = Groups::of(self.pods, samples, resource, object::now()).map_err(failed)?;
         let goal = match average {
             Some(average) => Goal::Average(average),
@@ -109,7 +109,8 @@ impl Subject<'_> {
                 Goal::Share { percent: share.unwrap_or(0), requests }
             }
         };
-        let found = proposal::from_pods(self.wanted, &goal, self.tolerance, groups).map_err(failed)?;
+        let found =
+            replica_calculator::from_pods(self.wanted, &goal, self.tolerance, groups).map_err(failed)?;
         let mut current = json!({ "averageValue": amount(resource, found.average) });
         let name = match found.percent {
             None => format!("{resource} resource"),
@@ -125,11 +126,11 @@ impl Subject<'_> {
     async fn of_pods(&self, source: &Value) -> Found {
         let metric = &source["metric"];
         let name = object::text(metric, "name");
-        let list = figures::of_pods(self.figures, self.namespace, self.selector, metric).await;
+        let list = metrics_client::of_pods(self.figures, self.namespace, self.selector, metric).await;
         let list = list.map_err(|why| format!("unable to get metric {name}: {why}"))?;
-        let groups = Groups::of(self.pods, samples::of_pods(&list), "", object::now())?;
+        let groups = Groups::of(self.pods, metrics_api::of_pods(&list), "", object::now())?;
         let goal = Goal::Average(thousandths(&source["target"]["averageValue"]).unwrap_or(0));
-        let found = proposal::from_pods(self.wanted, &goal, self.tolerance, groups)?;
+        let found = replica_calculator::from_pods(self.wanted, &goal, self.tolerance, groups)?;
         let current = json!({ "averageValue": amount("", found.average) });
         Ok((found.replicas, format!("pods metric {name}"), current))
     }
@@ -142,8 +143,8 @@ impl Subject<'_> {
         let group = group(described);
         let resource = self.client.resource_of_group(group, kind);
         let resource = resource.ok_or_else(|| failed(unknown(kind, group)))?.qualified();
-        let list = figures::of_object(self.figures, self.namespace, &resource, of, metric).await;
-        let value = samples::sum(&list.map_err(failed)?);
+        let list = metrics_client::of_object(self.figures, self.namespace, &resource, of, metric).await;
+        let value = metrics_api::sum(&list.map_err(failed)?);
         let is_average = source["target"]["type"] == "AverageValue";
         match self.of_value(value, &source["target"], is_average)? {
             Some((replicas, current)) if is_average => Ok((replicas, shown(metric), current)),
@@ -157,8 +158,8 @@ impl Subject<'_> {
 
     async fn of_others(&self, source: &Value) -> Found {
         let metric = &source["metric"];
-        let list = figures::of_others(self.figures, self.namespace, metric).await;
-        let value = samples::sum(&list.map_err(|why| {
+        let list = metrics_client::of_others(self.figures, self.namespace, metric).await;
+        let value = metrics_api::sum(&list.map_err(|why| {
             let (name, selector) = (object::text(metric, "name"), selector(&metric["selector"]));
             format!("unable to get external metric {}/{name}/{selector}: {why}", self.namespace)
         })?);
@@ -177,10 +178,10 @@ impl Subject<'_> {
         let field = if is_average { "averageValue" } else { "value" };
         let Some(target) = thousandths(&target[field]) else { return Ok(None) };
         let (replicas, now) = match is_average {
-            true => proposal::from_parts(self.has, value, target, self.tolerance),
+            true => replica_calculator::from_parts(self.has, value, target, self.tolerance),
             false => {
                 let serving = pods::serving(self.pods)?;
-                (proposal::from_value(self.wanted, value, target, self.tolerance, serving), value)
+                (replica_calculator::from_value(self.wanted, value, target, self.tolerance, serving), value)
             }
         };
         Ok(Some((replicas, json!({ field: amount("", now) }))))
