@@ -1,137 +1,132 @@
-//! Pods that nobody ends: those of nodes that are gone, and the oldest of very many that are
-//! over.
+//! Deletes the pods of nodes that no longer exist, and the oldest terminated pods above the threshold.
+//!
+//! Upstream: `pkg/controller/podgc`.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use serde_json::Value;
-use skiff_apiserver::Client;
-use skiff_apiserver::cache::Change;
-use skiff_apiserver::engine::DeleteOptions;
-use skiff_apiserver::error::Result;
-use skiff_apiserver::storage::Stored;
+use skiff_kube::controller::{Controller, ReconcileContext, ReconcileResult, Watch, delete_options};
+use skiff_kube::core::{Node, Pod};
+use skiff_kube::meta::DeleteOptions;
+use skiff_kube::{Cached, Error, Lister, ObjectKey, WatchEvent, conditions};
 use tokio::time::Instant;
 
-use crate::conditions;
-use crate::controller::{Controller, sides};
-use crate::key::Key;
-use crate::lister::Lister;
-use crate::pod::Pod;
-use crate::work::{Work, exactly};
+use crate::manager::ControllerContext;
+use crate::util::pod::PodSummary;
 
-/// A node must be gone for so long: it may only be made anew.
-const PATIENCE: Duration = Duration::from_secs(40);
-/// The default of `--terminated-pod-gc-threshold`.
-pub(crate) const TERMINATED_POD_GC_THRESHOLD: usize = 12_500;
+/// How long a node must be missing before its pods are deleted: it may be about to be created again.
+const QUARANTINE_TIME: Duration = Duration::from_secs(40);
 
-/// Looks for such pods.
-pub(crate) struct Leftovers {
-    pods: Lister,
-    nodes: Lister,
-    gone: Mutex<HashMap<String, Instant>>,
-    /// Terminated pods that are kept; 0 for all.
-    threshold: usize,
+pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
+    context.spawn(PodGcController {
+        pods: context.lister()?,
+        nodes: context.lister()?,
+        missing_since: Mutex::default(),
+        terminated_pod_threshold: context.options.terminated_pod_gc_threshold,
+    });
+    Ok(())
 }
 
-impl Leftovers {
-    pub(crate) fn new(client: &Client, threshold: usize) -> Result<Leftovers> {
-        Ok(Leftovers {
-            pods: Lister::new(client, "", "pods")?,
-            nodes: Lister::new(client, "", "nodes")?,
-            gone: Mutex::default(),
-            threshold,
-        })
-    }
-
-    fn is_over(&self, pod: &Stored) -> bool {
-        matches!(self.pods.field(pod, "status.phase"), "Succeeded" | "Failed")
-    }
-
-    async fn end(&self, work: &Work, pod: &Pod) -> Result<()> {
-        let at_once = DeleteOptions { grace: Some(0), ..exactly(pod.uid()) };
-        work.delete(&self.pods, &pod.key(), at_once).await
-    }
-
-    /// Deletes the oldest pods that are over, where there are too many.
-    async fn thin_out(&self, work: &Work) -> Result<()> {
-        let mut over = self.pods.known();
-        over.retain(|pod| self.is_over(pod) && !pod.is_deleting());
-        if self.threshold == 0 || over.len() <= self.threshold {
-            return Ok(());
-        }
-        let mut over = Pod::all(&over)?;
-        over.sort_by_key(Pod::created);
-        for pod in &over[..over.len() - self.threshold] {
-            self.end(work, pod).await?;
-        }
-        Ok(())
-    }
+/// Its keys are the names of nodes; the empty name stands for the terminated pods.
+struct PodGcController {
+    pods: Lister<Pod>,
+    nodes: Lister<Node>,
+    missing_since: Mutex<HashMap<String, Instant>>,
+    /// Terminated pods that are kept; 0 keeps all.
+    terminated_pod_threshold: usize,
 }
 
 #[async_trait]
-impl Controller for Leftovers {
+impl Controller for PodGcController {
     fn name(&self) -> &'static str {
         "pod-garbage-collector"
     }
 
-    fn follows(&self) -> Vec<&Lister> {
-        vec![&self.pods, &self.nodes]
+    fn watches(&self) -> Vec<Watch<'_>> {
+        vec![self.pods.watch(|event| self.keys_for_pod(event)), self.nodes.watch(WatchEvent::keys)]
     }
 
-    /// The nodes that are gone; one without a name stands for pods that are over.
-    fn due(&self, kind: &str, change: &Change) -> Vec<Key> {
-        if kind == self.nodes.kind() {
-            return sides(change).take(1).map(|node| Key::new("", node.name())).collect();
+    async fn reconcile(&self, context: &ReconcileContext, key: &ObjectKey) -> ReconcileResult {
+        match key.name.is_empty() {
+            true => self.gc_terminated(context).await.map(|()| None),
+            false => self.gc_orphaned(context, key).await,
         }
-        let Some(pod) = &change.after else { return Vec::new() };
-        let node = self.pods.field(pod, "spec.nodeName");
-        let lost =
-            (!node.is_empty() && self.nodes.get(&Key::new("", node)).is_none()).then(|| Key::new("", node));
-        let ended = self.is_over(pod) && !change.before.as_ref().is_some_and(|before| self.is_over(before));
-        lost.into_iter().chain(ended.then(|| Key::new("", ""))).collect()
-    }
-
-    async fn reconcile(&self, work: &Work, key: &Key) -> Result<Option<Duration>> {
-        if key.name.is_empty() {
-            return self.thin_out(work).await.map(|()| None);
-        }
-        if self.nodes.get(key).is_some() {
-            self.gone.lock().remove(&key.name);
-            return Ok(None);
-        }
-        let gone = self.gone.lock().entry(key.name.clone()).or_insert_with(Instant::now).elapsed();
-        if gone < PATIENCE {
-            return Ok(Some(PATIENCE - gone));
-        }
-        match work.client.get(&self.nodes.target(key)).await {
-            Err(error) if error.code() == 404 => {}
-            found => return found.map(|_| None),
-        }
-        for stored in self.pods.known() {
-            if self.pods.field(&stored, "spec.nodeName") != key.name {
-                continue;
-            }
-            let (pod, object) = (Pod::read(&stored)?, stored.value()?);
-            if !pod.is_over() {
-                let mut status: Value = object["status"].clone();
-                status["phase"] = "Failed".into();
-                let message = "PodGC: node no longer exists";
-                conditions::set(&mut status, "DisruptionTarget", "True", "DeletionByPodGC", message);
-                work.report(&self.pods, &pod.key(), &object, status).await?;
-            }
-            self.end(work, &pod).await?;
-        }
-        self.gone.lock().remove(&key.name);
-        Ok(None)
     }
 }
 
-pub(crate) fn start(
-    context: &mut crate::manager::ControllerContext,
-) -> std::result::Result<(), skiff_kube::Error> {
-    context
-        .spawn_legacy(Leftovers::new(&context.legacy.client, context.options.terminated_pod_gc_threshold)?);
-    Ok(())
+impl PodGcController {
+    fn keys_for_pod(&self, event: &WatchEvent<Pod>) -> Vec<ObjectKey> {
+        let Some(pod) = &event.new else { return Vec::new() };
+        let node = ObjectKey::new("", self.pods.node_name(pod));
+        let is_orphaned = !node.name.is_empty() && self.nodes.get(&node).is_none();
+        let was_terminal = event.old.as_ref().is_some_and(|old| self.pods.is_terminal(old));
+        let terminated = (self.pods.is_terminal(pod) && !was_terminal).then(|| ObjectKey::new("", ""));
+        is_orphaned.then_some(node).into_iter().chain(terminated).collect()
+    }
+
+    async fn gc_terminated(&self, context: &ReconcileContext) -> Result<(), Error> {
+        let mut terminated = self.pods.all();
+        terminated.retain(|pod| self.pods.is_terminal(pod) && !pod.is_deleting());
+        if self.terminated_pod_threshold == 0 || terminated.len() <= self.terminated_pod_threshold {
+            return Ok(());
+        }
+        let summary = |pod| {
+            PodSummary::new(pod)
+                .inspect_err(|error| tracing::warn!(%error, "pod GC skips an undecodable pod"))
+                .ok()
+        };
+        let mut oldest: Vec<PodSummary> = terminated.iter().filter_map(summary).collect();
+        oldest.sort_by_key(PodSummary::created);
+        oldest.truncate(oldest.len().saturating_sub(self.terminated_pod_threshold));
+        for pod in &oldest {
+            self.force_delete(context, pod).await?;
+        }
+        Ok(())
+    }
+
+    async fn gc_orphaned(&self, context: &ReconcileContext, node: &ObjectKey) -> ReconcileResult {
+        if self.nodes.get(node).is_some() {
+            self.missing_since.lock().remove(&node.name);
+            return Ok(None);
+        }
+        let missing =
+            self.missing_since.lock().entry(node.name.clone()).or_insert_with(Instant::now).elapsed();
+        if missing < QUARANTINE_TIME {
+            return Ok(Some(QUARANTINE_TIME - missing));
+        }
+        match context.get_live(&self.nodes, node).await {
+            Err(error) if error.is_not_found() => {}
+            found => return found.map(|_| None),
+        }
+        // A failure for one pod does not hold up the others.
+        let mut result = Ok(());
+        for pod in self.pods.all() {
+            if self.pods.node_name(&pod) == node.name {
+                result = result.and(self.fail_and_delete(context, &pod).await);
+            }
+        }
+        result?;
+        self.missing_since.lock().remove(&node.name);
+        Ok(None)
+    }
+
+    async fn fail_and_delete(&self, context: &ReconcileContext, cached: &Cached<Pod>) -> Result<(), Error> {
+        let summary = PodSummary::new(cached)?;
+        if !summary.is_terminal() {
+            let pod = cached.decode()?;
+            let mut status = pod.status.clone().unwrap_or_default();
+            status.phase = Some("Failed".to_owned());
+            let message = "PodGC: node no longer exists";
+            conditions::set(&mut status.conditions, "DisruptionTarget", "True", "DeletionByPodGC", message);
+            context.update_status(&self.pods, &pod, status).await?;
+        }
+        self.force_delete(context, &summary).await
+    }
+
+    async fn force_delete(&self, context: &ReconcileContext, pod: &PodSummary) -> Result<(), Error> {
+        let options = DeleteOptions { grace_period_seconds: Some(0), ..delete_options(pod.uid()) };
+        context.delete(&self.pods, &pod.key(), &options).await
+    }
 }

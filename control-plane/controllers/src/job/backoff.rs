@@ -1,94 +1,106 @@
-//! Failures that count for their places alone: `spec.backoffLimitPerIndex`.
+//! The delay before a failed pod is replaced, for a whole Job or, with `spec.backoffLimitPerIndex`, for each index.
 //!
-//! How often a place has failed before stands at its pod. So the last failed one of a place is kept until
-//! the next is there.
+//! Upstream: `backoff_utils.go` and `indexed_job_utils.go` of `pkg/controller/job`.
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
+use skiff_kube::api::batch::v1::JobSpec;
 
-use super::pause;
-use super::pod_failure_policy::{self, Verdict};
-use super::tracking::{Tally, Worker};
+use super::JobState;
+use super::pod::JobPod;
+use super::pod_failure_policy::Action;
 
-/// How often the pods before this one have failed.
-const FAILURES: &str = "batch.kubernetes.io/job-index-failure-count";
-/// How often they have failed without counting.
-const IGNORED: &str = "batch.kubernetes.io/job-index-ignored-failure-count";
+/// The delay after the first failure, which doubles with each further one.
+const INITIAL_BACKOFF_SECONDS: i64 = 10;
+const MAX_BACKOFF_SECONDS: i64 = 600;
+/// The annotation that counts the earlier failures of a pod's index.
+const FAILURE_COUNT: &str = "batch.kubernetes.io/job-index-failure-count";
+/// The same for failures that the `podFailurePolicy` ignores.
+const IGNORED_FAILURE_COUNT: &str = "batch.kubernetes.io/job-index-ignored-failure-count";
 
-/// The last failed pod of each place that is to be tried again.
-pub(super) struct Places<'a> {
-    job: &'a Value,
-    last: BTreeMap<u64, &'a Worker>,
+fn delay_seconds(failures: i64) -> i64 {
+    (INITIAL_BACKOFF_SECONDS << (failures.clamp(1, 21) - 1)).min(MAX_BACKOFF_SECONDS)
 }
 
-/// How many failures a place may have; nothing where only all together count.
-fn limit(job: &Value) -> Option<i64> {
-    job["spec"]["backoffLimitPerIndex"].as_i64()
+/// The Unix time from which a Job may create pods; `None` if no pod has failed since the last success.
+pub(super) fn job_retry_time(spec: &JobSpec, pods: &[JobPod]) -> Option<i64> {
+    let last_success = pods.iter().filter(|pod| pod.has_succeeded()).map(JobPod::finish_time).max();
+    let failures = pods.iter().filter(|pod| pod.has_failed(spec)).map(JobPod::finish_time);
+    let failures: Vec<i64> = failures.filter(|time| Some(*time) > last_success).collect();
+    Some(failures.iter().max()? + delay_seconds(failures.len() as i64))
 }
 
-fn number(worker: &Worker, annotation: &str) -> i64 {
-    worker.pod.annotation(annotation).and_then(|count| count.parse().ok()).unwrap_or(0)
+fn annotated_count(pod: &JobPod, annotation: &str) -> i64 {
+    pod.annotation(annotation).and_then(|count| count.parse().ok()).unwrap_or(0)
 }
 
-/// All failures before a pod.
-fn before(worker: &Worker) -> i64 {
-    number(worker, FAILURES).saturating_add(number(worker, IGNORED))
+/// The failures of a pod's index before it, the ignored included.
+fn earlier_failures(pod: &JobPod) -> i64 {
+    annotated_count(pod, FAILURE_COUNT).saturating_add(annotated_count(pod, IGNORED_FAILURE_COUNT))
 }
 
-/// Whether nothing more is tried at the place of a failed pod.
-pub(super) fn is_lost(job: &Value, worker: &Worker) -> bool {
-    let Some(limit) = limit(job) else { return false };
-    match pod_failure_policy::judge(job, &worker.object) {
-        Verdict::FailsPlace => true,
-        Verdict::Counts => number(worker, FAILURES) >= limit,
-        Verdict::Ignored | Verdict::Fatal(_) => false,
+/// Whether the index of a failed pod gets no further retry.
+pub(super) fn is_index_failed(spec: &JobSpec, pod: &JobPod) -> bool {
+    let Some(limit) = spec.backoff_limit_per_index else { return false };
+    match pod.failure_action(spec) {
+        Action::FailIndex => true,
+        Action::Count => annotated_count(pod, FAILURE_COUNT) >= i64::from(limit),
+        Action::Ignore | Action::FailJob(_) => false,
     }
 }
 
-impl<'a> Places<'a> {
-    /// Nothing where failures do not count by place.
-    pub(super) fn of(job: &'a Value, workers: &'a [Worker], tally: &Tally, late: bool) -> Option<Self> {
-        limit(job)?;
-        let mut last: BTreeMap<u64, &Worker> = BTreeMap::new();
-        for worker in workers.iter().filter(|worker| worker.has_failed(late)) {
-            let Some(place) = worker.index.filter(|place| !tally.is_settled_at(*place)) else { continue };
-            let newest = last.entry(place).or_insert(worker);
-            if before(newest) < before(worker) {
-                *newest = worker;
+/// The last failed pod of each index that awaits a retry. The failure counts of an index exist only in its pods'
+/// annotations, so that pod keeps its finalizer until its replacement exists.
+pub(super) struct IndexBackoff<'a> {
+    spec: &'a JobSpec,
+    last_failed: BTreeMap<u64, &'a JobPod>,
+}
+
+impl<'a> IndexBackoff<'a> {
+    /// `None` without a `backoffLimitPerIndex`.
+    pub(super) fn of(state: &JobState<'a>) -> Option<Self> {
+        state.spec.backoff_limit_per_index?;
+        let mut last_failed: BTreeMap<u64, &JobPod> = BTreeMap::new();
+        for pod in state.pods.iter().filter(|pod| pod.has_failed(state.spec)) {
+            let Some(index) = pod.index.filter(|index| !state.counts.is_index_finished(*index)) else {
+                continue;
+            };
+            let last = last_failed.entry(index).or_insert(pod);
+            if earlier_failures(last) < earlier_failures(pod) {
+                *last = pod;
             }
         }
-        for worker in workers.iter().filter(|worker| worker.pod.is_active()) {
-            worker.index.map(|place| last.remove(&place));
+        for index in state.active.iter().filter_map(|pod| pod.index) {
+            last_failed.remove(&index);
         }
-        Some(Self { job, last })
+        Some(IndexBackoff { spec: state.spec, last_failed })
     }
 
-    /// Whether a pod still tells what the next one has to know.
-    pub(super) fn needs(&self, worker: &Worker) -> bool {
-        let last = worker.index.and_then(|index| self.last.get(&index));
-        last.is_some_and(|last| last.pod.uid() == worker.pod.uid())
+    /// Whether a pod holds the counts for a replacement that does not exist yet.
+    pub(super) fn needs(&self, pod: &JobPod) -> bool {
+        pod.index.and_then(|index| self.last_failed.get(&index)).is_some_and(|last| last.uid() == pod.uid())
     }
 
-    /// When the next pod of a place may begin.
-    pub(super) fn due(&self, place: u64) -> Option<i64> {
-        let last = self.last.get(&place)?;
-        Some(last.ended_at() + pause(before(last).saturating_add(1)))
+    /// The Unix time from which an index may be retried.
+    pub(super) fn retry_time(&self, index: u64) -> Option<i64> {
+        let last = self.last_failed.get(&index)?;
+        Some(last.finish_time() + delay_seconds(earlier_failures(last).saturating_add(1)))
     }
 
-    /// Tells the next pod of a place how often those before it have failed.
-    pub(super) fn mark(&self, place: u64, annotations: &mut Value) {
+    /// Adds the failure counts of an index to the annotations of its next pod.
+    pub(super) fn annotate(&self, index: u64, annotations: &mut BTreeMap<String, String>) {
         let (mut failures, mut ignored) = (0_i64, 0_i64);
-        if let Some(last) = self.last.get(&place) {
-            (failures, ignored) = (number(last, FAILURES), number(last, IGNORED));
-            match pod_failure_policy::judge(self.job, &last.object) {
-                Verdict::Ignored => ignored = ignored.saturating_add(1),
+        if let Some(last) = self.last_failed.get(&index) {
+            (failures, ignored) =
+                (annotated_count(last, FAILURE_COUNT), annotated_count(last, IGNORED_FAILURE_COUNT));
+            match last.failure_action(self.spec) {
+                Action::Ignore => ignored = ignored.saturating_add(1),
                 _ => failures = failures.saturating_add(1),
             }
         }
-        annotations[FAILURES] = failures.to_string().into();
+        annotations.insert(FAILURE_COUNT.to_owned(), failures.to_string());
         if ignored > 0 {
-            annotations[IGNORED] = ignored.to_string().into();
+            annotations.insert(IGNORED_FAILURE_COUNT.to_owned(), ignored.to_string());
         }
     }
 }

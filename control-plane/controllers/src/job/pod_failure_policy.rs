@@ -1,109 +1,83 @@
-//! What a job says about single failures: `spec.podFailurePolicy`.
+//! `spec.podFailurePolicy`. Upstream: `pkg/controller/job/pod_failure_policy.go`.
 
-use serde_json::Value;
-use skiff_apiserver::object;
+use skiff_kube::ObjectKey;
+use skiff_kube::api::batch::v1::{PodFailurePolicy, PodFailurePolicyRule};
 
-/// What is done about a failed pod.
+use super::pod::Status;
+
+/// How a failed pod is handled.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Verdict {
-    /// It counts.
-    Counts,
-    /// It does not count.
-    Ignored,
-    /// Its place has failed for good.
-    FailsPlace,
-    /// The whole job has failed; why.
-    Fatal(String),
+pub(super) enum Action {
+    /// It counts towards the backoff limit.
+    Count,
+    Ignore,
+    /// Its completion index is not retried.
+    FailIndex,
+    /// The Job fails with this message.
+    FailJob(String),
 }
 
-/// What the first rule that fits says about a failed pod.
-pub(super) fn judge(job: &Value, pod: &Value) -> Verdict {
-    let rules = job["spec"]["podFailurePolicy"]["rules"].as_array().into_iter().flatten();
-    for (index, rule) in rules.enumerate() {
-        let Some(why) = exit_code(rule, pod).or_else(|| condition(rule, pod)) else { continue };
-        return match object::text(rule, "action") {
-            "Ignore" => Verdict::Ignored,
-            "FailIndex" => Verdict::FailsPlace,
-            "FailJob" => {
-                let (namespace, name) = (&pod["metadata"]["namespace"], &pod["metadata"]["name"]);
-                let pod = format!(
-                    "{}/{}",
-                    namespace.as_str().unwrap_or_default(),
-                    name.as_str().unwrap_or_default()
-                );
-                Verdict::Fatal(format!(
-                    "{} matching FailJob rule at index {index}",
-                    why.replace("{pod}", &pod)
-                ))
-            }
-            _ => Verdict::Counts,
+/// The action of the first rule that matches a failed pod.
+pub(super) fn match_rules(policy: &PodFailurePolicy, pod: &ObjectKey, status: &Status) -> Action {
+    for (index, rule) in policy.rules.iter().enumerate() {
+        let matched = match_exit_codes(rule, pod, status).or_else(|| match_conditions(rule, pod, status));
+        let Some(cause) = matched else { continue };
+        return match rule.action.as_str() {
+            "Ignore" => Action::Ignore,
+            "FailIndex" => Action::FailIndex,
+            "FailJob" => Action::FailJob(format!("{cause} matching FailJob rule at index {index}")),
+            _ => Action::Count,
         };
     }
-    Verdict::Counts
+    Action::Count
 }
 
-fn exit_code(rule: &Value, pod: &Value) -> Option<String> {
-    let wanted = rule.get("onExitCodes").filter(|wanted| wanted.is_object())?;
-    let lists = ["initContainerStatuses", "containerStatuses"].into_iter();
-    let containers = lists.filter_map(|list| pod["status"][list].as_array()).flatten();
-    for container in containers {
-        let of = object::text(wanted, "containerName");
-        let Some(code) = container["state"]["terminated"]["exitCode"].as_i64().filter(|code| *code != 0)
-        else {
-            continue;
-        };
-        if !of.is_empty() && container["name"] != of {
-            continue;
-        }
-        let is_listed = wanted["values"].as_array().is_some_and(|codes| codes.contains(&code.into()));
-        if is_listed == (wanted["operator"] != "NotIn") {
-            let name = container["name"].as_str().unwrap_or_default();
-            return Some(format!("Container {name} for pod {{pod}} failed with exit code {code}"));
-        }
-    }
-    None
+fn match_exit_codes(rule: &PodFailurePolicyRule, pod: &ObjectKey, status: &Status) -> Option<String> {
+    let requirement = rule.on_exit_codes.as_ref()?;
+    let only = requirement.container_name.as_deref().unwrap_or_default();
+    let containers = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
+    containers.filter(|container| only.is_empty() || container.name == only).find_map(|container| {
+        let code = container.terminated()?.exit_code;
+        let matches = code != 0 && requirement.values.contains(&code) == (requirement.operator != "NotIn");
+        matches.then(|| format!("Container {} for pod {pod} failed with exit code {code}", container.name))
+    })
 }
 
-fn condition(rule: &Value, pod: &Value) -> Option<String> {
-    let wanted = rule["onPodConditions"].as_array()?;
-    let conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
-    for condition in conditions {
-        let status = |pattern: &Value| pattern["status"].as_str().unwrap_or("True").to_owned();
-        let fits =
-            |pattern: &Value| pattern["type"] == condition["type"] && condition["status"] == status(pattern);
-        if wanted.iter().any(fits) {
-            let kind = condition["type"].as_str().unwrap_or_default();
-            return Some(format!("Pod {{pod}} has condition {kind}"));
-        }
-    }
-    None
+fn match_conditions(rule: &PodFailurePolicyRule, pod: &ObjectKey, status: &Status) -> Option<String> {
+    let patterns = rule.on_pod_conditions.as_ref()?;
+    let condition = status.conditions.iter().flatten().find(|condition| {
+        patterns.iter().any(|pattern| {
+            pattern.type_ == condition.type_
+                && pattern.status.as_deref().unwrap_or("True") == condition.status
+        })
+    })?;
+    Some(format!("Pod {pod} has condition {}", condition.type_))
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{from_value, json};
 
     use super::*;
 
     #[test]
-    fn the_first_rule_that_fits_counts() {
-        let job = json!({ "spec": { "podFailurePolicy": { "rules": [
+    fn the_first_matching_rule_decides() {
+        let policy = json!({ "rules": [
             { "action": "Ignore", "onPodConditions": [{ "type": "DisruptionTarget", "status": "True" }] },
             { "action": "FailJob", "onExitCodes": { "containerName": "c", "operator": "In", "values": [42] } },
             { "action": "Count", "onExitCodes": { "operator": "NotIn", "values": [1] } },
-        ] } } });
-        let pod = |code: i64, condition: &str| {
-            json!({
-                "metadata": { "namespace": "a", "name": "p" },
-                "status": {
-                    "containerStatuses": [{ "name": "c", "state": { "terminated": { "exitCode": code } } }],
-                    "conditions": [{ "type": condition, "status": "True" }],
-                },
-            })
+        ] });
+        let policy = from_value(policy).unwrap();
+        let action = |code: i32, condition: &str| {
+            let status = json!({
+                "containerStatuses": [{ "name": "c", "state": { "terminated": { "exitCode": code } } }],
+                "conditions": [{ "type": condition, "status": "True" }],
+            });
+            match_rules(&policy, &ObjectKey::new("a", "p"), &from_value(status).unwrap())
         };
-        assert_eq!(judge(&job, &pod(42, "DisruptionTarget")), Verdict::Ignored);
-        let why = "Container c for pod a/p failed with exit code 42 matching FailJob rule at index 1";
-        assert_eq!(judge(&job, &pod(42, "Ready")), Verdict::Fatal(why.to_owned()));
-        assert_eq!(judge(&job, &pod(1, "Ready")), Verdict::Counts);
+        assert_eq!(action(42, "DisruptionTarget"), Action::Ignore);
+        let message = "Container c for pod a/p failed with exit code 42 matching FailJob rule at index 1";
+        assert_eq!(action(42, "Ready"), Action::FailJob(message.to_owned()));
+        assert_eq!(action(1, "Ready"), Action::Count);
     }
 }

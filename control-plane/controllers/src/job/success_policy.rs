@@ -1,17 +1,17 @@
-//! What a job says about when enough has succeeded: `spec.successPolicy`.
+//! `spec.successPolicy`. Upstream: `pkg/controller/job/success_policy.go`.
 
-use serde_json::Value;
+use skiff_kube::api::batch::v1::JobSpec;
 
 use super::indexes::Indexes;
 
-/// The number of the first rule that is met, where these places are done.
-pub(super) fn met(job: &Value, done: &Indexes) -> Option<usize> {
-    let rules = job["spec"]["successPolicy"]["rules"].as_array()?;
-    rules.iter().position(|rule| {
-        let among = rule["succeededIndexes"].as_str().map(|text| Indexes::parse(text, u64::MAX));
-        let count = among.as_ref().map_or(done.len(), |among| among.len() - among.difference(done).len());
-        match (rule["succeededCount"].as_u64(), &among) {
-            (Some(enough), _) => count >= enough,
+/// The position of the first rule that the completed indexes meet.
+pub(super) fn matching_rule(spec: &JobSpec, completed: &Indexes) -> Option<usize> {
+    spec.success_policy.as_ref()?.rules.iter().position(|rule| {
+        let listed = rule.succeeded_indexes.as_deref().map(|text| Indexes::parse(text, u64::MAX));
+        let count =
+            listed.as_ref().map_or(completed.len(), |all| all.len() - all.difference(completed).len());
+        match (rule.succeeded_count.and_then(|count| u64::try_from(count).ok()), &listed) {
+            (Some(required), _) => count >= required,
             (None, Some(all)) => !all.is_empty() && count == all.len(),
             (None, None) => false,
         }
@@ -20,15 +20,16 @@ pub(super) fn met(job: &Value, done: &Indexes) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, from_value, json};
 
     use super::*;
 
     #[test]
-    fn a_rule_names_places_a_number_or_both() {
-        let rules = |rules: Value| json!({ "spec": { "successPolicy": { "rules": rules } } });
-        let done = Indexes::from_iter([1, 2, 5]);
-        let first = |rule: Value| met(&rules(json!([rule])), &done).is_some();
+    fn a_rule_has_indexes_a_count_or_both() {
+        let rules =
+            |rules: Value| from_value::<JobSpec>(json!({ "successPolicy": { "rules": rules } })).unwrap();
+        let completed = Indexes::from_iter([1, 2, 5]);
+        let first = |rule: Value| matching_rule(&rules(json!([rule])), &completed).is_some();
         assert!(first(json!({ "succeededIndexes": "1-2" })));
         assert!(!first(json!({ "succeededIndexes": "1-3" })));
         assert!(first(json!({ "succeededIndexes": "1-3", "succeededCount": 2 })));
@@ -37,7 +38,7 @@ mod tests {
         assert!(!first(json!({})) && !first(json!({ "succeededIndexes": "" })));
         assert!(!first(json!({ "succeededIndexes": "0-1999999999" })));
         let two = rules(json!([{ "succeededCount": 9 }, { "succeededIndexes": "5" }]));
-        assert_eq!(met(&two, &done), Some(1));
-        assert_eq!(met(&json!({ "spec": {} }), &done), None);
+        assert_eq!(matching_rule(&two, &completed), Some(1));
+        assert_eq!(matching_rule(&JobSpec::default(), &completed), None);
     }
 }

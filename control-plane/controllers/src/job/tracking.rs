@@ -1,183 +1,169 @@
-//! What came of a job's pods, each counted once: a pod is noted in the status before it may go,
-//! and counted for good when it has gone.
+//! Counts each finished pod exactly once: its UID goes to `status.uncountedTerminatedPods`, then its finalizer is
+//! removed, and then the UID is exchanged for an increment of the counter.
+//!
+//! Upstream: `trackJobStatusAndRemoveFinalizers` of `pkg/controller/job`.
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
-use skiff_apiserver::object;
+use skiff_kube::api::batch::v1::{JobSpec, JobStatus, UncountedTerminatedPods};
+use skiff_kube::controller::ReconcileContext;
+use skiff_kube::core::Pod;
+use skiff_kube::{Error, Lister};
 
-use super::backoff;
+use super::backoff::is_index_failed;
 use super::indexes::Indexes;
-use super::pod_failure_policy::{self, Verdict};
-use crate::pod::Pod;
+use super::pod::JobPod;
+use super::pod_failure_policy::Action;
+use crate::util::nonzero;
 
-/// Keeps a pod until it is noted.
-pub(super) const TRACKING: &str = "batch.kubernetes.io/job-tracking";
-/// The place of a pod among those of its job.
-pub(super) const INDEX: &str = "batch.kubernetes.io/job-completion-index";
+/// Keeps a pod until its Job's status lists it.
+pub(super) const TRACKING_FINALIZER: &str = "batch.kubernetes.io/job-tracking";
 
-/// A pod of a job.
-#[derive(Debug, Clone)]
-pub(super) struct Worker {
-    pub(super) pod: Pod,
-    pub(super) object: Value,
-    /// The job has not let it go yet.
-    pub(super) tracked: bool,
-    pub(super) index: Option<u64>,
+/// Removes a pod's tracking finalizer; a pod that is gone is no error.
+pub(super) async fn remove_finalizer(
+    context: &ReconcileContext,
+    pods: &Lister<Pod>,
+    known: &Pod,
+) -> Result<(), Error> {
+    let removed = context.modify(pods, known, |pod| {
+        if let Some(finalizers) = &mut pod.metadata.finalizers {
+            finalizers.retain(|finalizer| finalizer != TRACKING_FINALIZER);
+        }
+        Ok(())
+    });
+    match removed.await {
+        Err(error) if !error.is_not_found() => Err(error),
+        _ => Ok(()),
+    }
 }
 
-/// How a pod has ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum End {
-    Succeeded,
-    Failed,
+/// The pods that have succeeded, or those that have failed.
+#[derive(Debug)]
+struct Counter {
+    counted: i64,
+    uncounted: BTreeSet<String>,
 }
 
-impl Worker {
-    pub(super) fn new(pod: Pod, object: Value) -> Worker {
-        let tracked = object::finalizers(&object).iter().any(|finalizer| finalizer == TRACKING);
-        let index = pod.annotation(INDEX).and_then(|index| index.parse().ok());
-        Worker { pod, object, tracked, index }
+impl Counter {
+    fn new(counted: Option<i32>, uncounted: Option<Vec<String>>) -> Counter {
+        Counter { counted: counted.unwrap_or(0).into(), uncounted: uncounted.into_iter().flatten().collect() }
     }
 
-    /// `late` says that one that is being deleted counts only when it has failed.
-    pub(super) fn end(&self, late: bool) -> Option<End> {
-        match self.pod.phase() {
-            "Succeeded" => Some(End::Succeeded),
-            "Failed" => Some(End::Failed),
-            _ if self.pod.is_deleting() && !late => Some(End::Failed),
-            _ => None,
+    /// Counts the listed pods whose finalizer is gone.
+    fn count_untracked(&mut self, tracked: &BTreeSet<&str>) {
+        let listed = self.uncounted.len();
+        self.uncounted.retain(|uid| tracked.contains(uid.as_str()));
+        self.counted += (listed - self.uncounted.len()) as i64;
+    }
+
+    fn total(&self) -> i64 {
+        self.counted + self.uncounted.len() as i64
+    }
+
+    fn to_status(&self) -> (Option<i32>, Option<Vec<String>>) {
+        let uncounted = (!self.uncounted.is_empty()).then(|| self.uncounted.iter().cloned().collect());
+        (nonzero(self.counted.try_into().unwrap_or(i32::MAX)), uncounted)
+    }
+}
+
+/// The finished pods of a Job.
+#[derive(Debug)]
+pub(super) struct PodCounts {
+    succeeded: Counter,
+    failed: Counter,
+    /// `None` unless the Job is Indexed.
+    pub(super) completed_indexes: Option<Indexes>,
+    /// `None` without a `backoffLimitPerIndex`.
+    failed_indexes: Option<Indexes>,
+}
+
+fn completions(spec: &JobSpec) -> u64 {
+    spec.completions.and_then(|completions| completions.try_into().ok()).unwrap_or(0)
+}
+
+impl PodCounts {
+    pub(super) fn from_status(spec: &JobSpec, status: &JobStatus) -> PodCounts {
+        let uncounted = status.uncounted_terminated_pods.clone().unwrap_or_default();
+        let is_indexed = spec.completion_mode.as_deref() == Some("Indexed");
+        let parse =
+            |text: &Option<String>| Indexes::parse(text.as_deref().unwrap_or_default(), completions(spec));
+        PodCounts {
+            succeeded: Counter::new(status.succeeded, uncounted.succeeded),
+            failed: Counter::new(status.failed, uncounted.failed),
+            completed_indexes: is_indexed.then(|| parse(&status.completed_indexes)),
+            failed_indexes: spec.backoff_limit_per_index.map(|_| parse(&status.failed_indexes)),
         }
     }
 
-    pub(super) fn has_failed(&self, late: bool) -> bool {
-        self.end(late) == Some(End::Failed)
-    }
-
-    /// When its last container ended, in seconds since 1970.
-    pub(super) fn ended_at(&self) -> i64 {
-        let containers = self.object["status"]["containerStatuses"].as_array().into_iter().flatten();
-        let times = containers.filter_map(|one| object::time(one, "state.terminated.finishedAt"));
-        let deleted = || object::time(&self.object, "metadata.deletionTimestamp");
-        times.max().or_else(deleted).unwrap_or_else(|| self.pod.created())
-    }
-}
-
-/// What came of all pods so far.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Tally {
-    pub(super) succeeded: i64,
-    pub(super) failed: i64,
-    /// Noted, and not counted for good.
-    succeeding: BTreeSet<String>,
-    failing: BTreeSet<String>,
-    /// The places that are done, where places count.
-    pub(super) done: Option<Indexes>,
-    /// The places that have failed for good, where failures count by place.
-    pub(super) lost: Option<Indexes>,
-}
-
-fn uids(list: &Value) -> BTreeSet<String> {
-    list.as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
-}
-
-fn completions(job: &Value) -> u64 {
-    job["spec"]["completions"].as_u64().unwrap_or(0)
-}
-
-impl Tally {
-    pub(super) fn read(job: &Value) -> Tally {
-        let status = &job["status"];
-        let count = |field: &str| status[field].as_i64().unwrap_or(0);
-        let indexed = job["spec"]["completionMode"] == "Indexed";
-        let indexes = |field| Indexes::parse(object::text(status, field), completions(job));
-        Tally {
-            succeeded: count("succeeded"),
-            failed: count("failed"),
-            succeeding: uids(&status["uncountedTerminatedPods"]["succeeded"]),
-            failing: uids(&status["uncountedTerminatedPods"]["failed"]),
-            done: indexed.then(|| indexes("completedIndexes")),
-            lost: job["spec"]["backoffLimitPerIndex"].is_i64().then(|| indexes("failedIndexes")),
-        }
-    }
-
-    /// Takes over what has become of a job's pods.
-    pub(super) fn update(&mut self, job: &Value, workers: &[Worker], late: bool) {
-        let ignored = |worker: &Worker| pod_failure_policy::judge(job, &worker.object) == Verdict::Ignored;
-        let held: BTreeSet<&str> =
-            workers.iter().filter(|worker| worker.tracked).map(|worker| worker.pod.uid()).collect();
-        let is_held = |uid: &String| held.contains(uid.as_str());
-        let (succeeded, failed) = (self.succeeding.len(), self.failing.len());
-        self.succeeding.retain(is_held);
-        self.failing.retain(is_held);
-        self.succeeded += (succeeded - self.succeeding.len()) as i64;
-        self.failed += (failed - self.failing.len()) as i64;
-        let index = |worker: &Worker| worker.index.filter(|index| *index < completions(job));
-        let mut completed = Vec::new();
-        for worker in workers.iter().filter(|worker| worker.tracked) {
-            let uid = worker.pod.uid().to_owned();
-            match worker.end(late) {
-                Some(End::Succeeded) if self.done.is_some() => completed.extend(index(worker)),
-                Some(End::Succeeded) => drop(self.succeeding.insert(uid)),
-                Some(End::Failed) if !ignored(worker) => drop(self.failing.insert(uid)),
-                _ => {}
+    /// Counts the pods that have lost their finalizer, and lists those that have finished.
+    pub(super) fn update(&mut self, spec: &JobSpec, pods: &[JobPod]) {
+        let tracked = || pods.iter().filter(|pod| pod.is_tracked());
+        let uids = tracked().map(|pod| pod.uid()).collect();
+        self.succeeded.count_untracked(&uids);
+        self.failed.count_untracked(&uids);
+        for pod in tracked() {
+            if pod.has_succeeded() && self.completed_indexes.is_none() {
+                self.succeeded.uncounted.insert(pod.uid().to_owned());
+            } else if pod.has_failed(spec) && pod.failure_action(spec) != Action::Ignore {
+                self.failed.uncounted.insert(pod.uid().to_owned());
             }
         }
-        let Some(done) = &mut self.done else { return };
-        *done = done.union(&completed.into_iter().collect());
-        self.succeeded = done.len() as i64;
-        if let Some(lost) = &mut self.lost {
-            let failed =
-                workers.iter().filter(|worker| worker.has_failed(late) && backoff::is_lost(job, worker));
-            *lost = lost.union(&failed.filter_map(index).collect()).difference(done);
+        let Some(completed) = &mut self.completed_indexes else { return };
+        let index = |pod: &JobPod| pod.index.filter(|index| *index < completions(spec));
+        *completed =
+            completed.union(&tracked().filter(|pod| pod.has_succeeded()).filter_map(index).collect());
+        self.succeeded.counted = completed.len() as i64;
+        if let Some(failed) = &mut self.failed_indexes {
+            let exhausted = pods.iter().filter(|pod| pod.has_failed(spec) && is_index_failed(spec, pod));
+            *failed = failed.union(&exhausted.filter_map(index).collect()).difference(completed);
         }
     }
 
-    /// The indexes that are neither settled nor `taken`; `None` for a Job without indexes.
-    pub(super) fn pending(&self, job: &Value, taken: &Indexes) -> Option<Indexes> {
-        let unavailable =
-            self.lost.iter().fold(self.done.as_ref()?.union(taken), |all, lost| all.union(lost));
-        Some(unavailable.complement(completions(job)))
+    /// The indexes that are neither finished nor `active`; `None` unless the Job is Indexed.
+    pub(super) fn pending_indexes(&self, spec: &JobSpec, active: &Indexes) -> Option<Indexes> {
+        let taken = self.completed_indexes.as_ref()?.union(active);
+        let taken = self.failed_indexes.iter().fold(taken, |taken, failed| taken.union(failed));
+        Some(taken.complement(completions(spec)))
     }
 
-    /// Whether a place is done, or has failed for good.
-    pub(super) fn is_settled_at(&self, place: u64) -> bool {
-        [&self.done, &self.lost].into_iter().flatten().any(|places| places.contains(place))
+    /// Whether an index has completed, or failed for good.
+    pub(super) fn is_index_finished(&self, index: u64) -> bool {
+        self.completed_indexes.iter().chain(&self.failed_indexes).any(|indexes| indexes.contains(index))
     }
 
-    /// Places that have failed for good.
-    pub(super) fn all_lost(&self) -> i64 {
-        self.lost.as_ref().map_or(0, |lost| lost.len() as i64)
+    pub(super) fn failed_index_count(&self) -> i64 {
+        self.failed_indexes.as_ref().map_or(0, |failed| failed.len() as i64)
     }
 
-    pub(super) fn all_succeeded(&self) -> i64 {
-        self.succeeded + self.succeeding.len() as i64
+    /// Succeeded pods, the uncounted included.
+    pub(super) fn succeeded(&self) -> i64 {
+        self.succeeded.total()
     }
 
-    pub(super) fn all_failed(&self) -> i64 {
-        self.failed + self.failing.len() as i64
+    /// Failed pods, the uncounted included.
+    pub(super) fn failed(&self) -> i64 {
+        self.failed.total()
     }
 
-    /// Everything is counted for good.
-    pub(super) fn is_settled(&self) -> bool {
-        self.succeeding.is_empty() && self.failing.is_empty()
+    pub(super) fn has_uncounted(&self) -> bool {
+        !self.succeeded.uncounted.is_empty() || !self.failed.uncounted.is_empty()
     }
 
-    pub(super) fn write(&self, status: &mut Value) {
-        status["succeeded"] = self.succeeded.into();
-        status["failed"] = self.failed.into();
-        let mut uncounted = json!({});
-        for (field, uids) in [("succeeded", &self.succeeding), ("failed", &self.failing)] {
-            if !uids.is_empty() {
-                uncounted[field] = json!(uids);
-            }
-        }
-        status["uncountedTerminatedPods"] = uncounted;
-        if let Some(done) = self.done.as_ref().filter(|done| !done.is_empty()) {
-            status["completedIndexes"] = done.to_string().into();
-        }
-        if let Some(lost) = &self.lost {
-            status["failedIndexes"] = lost.to_string().into();
+    /// A status with these counts and nothing else.
+    pub(super) fn to_status(&self) -> JobStatus {
+        let (succeeded, uncounted_succeeded) = self.succeeded.to_status();
+        let (failed, uncounted_failed) = self.failed.to_status();
+        let completed = self.completed_indexes.as_ref().filter(|completed| !completed.is_empty());
+        JobStatus {
+            succeeded,
+            failed,
+            uncounted_terminated_pods: Some(UncountedTerminatedPods {
+                succeeded: uncounted_succeeded,
+                failed: uncounted_failed,
+            }),
+            completed_indexes: completed.map(Indexes::to_string),
+            failed_indexes: self.failed_indexes.as_ref().map(Indexes::to_string),
+            ..JobStatus::default()
         }
     }
 }

@@ -1,75 +1,105 @@
-//! How fast a number of pods may change, and how far: after what was proposed and done lately.
+//! Stabilizes a recommendation and limits the rate of scaling, by `spec.behavior` and the recent history.
+//!
+//! Upstream: `normalizeDesiredReplicas` and `normalizeDesiredReplicasWithBehaviors` of `pkg/controller/podautoscaler`.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use serde::Deserialize;
+use skiff_kube::api::autoscaling::v2::{HPAScalingPolicy, HPAScalingRules, HorizontalPodAutoscalerBehavior};
 use tokio::time::Instant;
 
-/// For how long fewer pods must be proposed before there are fewer.
-const PATIENCE: Duration = Duration::from_secs(300);
-/// The longest time that anybody may look back.
-const LONGEST: Duration = Duration::from_secs(3600);
-/// What is remembered of it, at most: whoever changes his mind all the time gets less of it.
-const REMEMBERED: usize = 1024;
-/// Who has less than a half of this may grow to it at once.
-const SMALL: i32 = 4;
+/// Upstream's default for `--horizontal-pod-autoscaler-downscale-stabilization`.
+const DOWNSCALE_STABILIZATION: Duration = Duration::from_secs(300);
+/// The longest window or period that the API allows.
+const MAX_WINDOW: Duration = Duration::from_secs(3600);
+/// Entries of each history; an HPA that is reconciled very often loses its oldest early.
+const MAX_HISTORY: usize = 1024;
+/// Without a behavior, a target may grow to twice its replicas at once, or to this if that is more.
+const SCALE_UP_LIMIT_MINIMUM: i32 = 4;
 
-/// What users say about changes.
-#[derive(Debug, Clone, Deserialize)]
-#[serde(rename_all = "camelCase")]
+/// `spec.behavior` with its defaults, which an HPA that was stored before the API server set them lacks.
+#[derive(Debug, Clone)]
 pub(super) struct Behavior {
-    pub(super) scale_up: Rules,
-    pub(super) scale_down: Rules,
+    scale_up: Rules,
+    scale_down: Rules,
 }
 
-/// The same in one direction.
-#[derive(Debug, Clone, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct Rules {
-    stabilization_window_seconds: Option<u32>,
-    select_policy: Select,
+/// The rules for one direction.
+#[derive(Debug, Clone)]
+struct Rules {
+    stabilization_window: Duration,
+    select_policy: SelectPolicy,
     policies: Vec<Policy>,
-    /// An amount.
-    pub(super) tolerance: Option<String>,
 }
 
-/// Which of several policies counts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
-enum Select {
-    /// That which allows most.
+/// Which of several policies applies.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum SelectPolicy {
+    /// The one that allows the largest change.
     Max,
-    /// That which allows least.
+    /// The one that allows the smallest change.
     Min,
-    /// None: nothing changes in this direction.
+    /// No scaling in this direction.
     Disabled,
 }
 
-#[derive(Debug, Clone, Copy, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Debug, Clone, Copy)]
 struct Policy {
-    r#type: Unit,
+    unit: Unit,
     value: i32,
-    period_seconds: u32,
+    period: Duration,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Unit {
     Pods,
     Percent,
 }
 
-/// What was proposed and done lately.
-#[derive(Debug, Default)]
-pub(super) struct Memory {
-    proposed: VecDeque<(Instant, i32)>,
-    /// By how many pods there were more.
-    changed: VecDeque<(Instant, i32)>,
+fn seconds(seconds: i32) -> Duration {
+    Duration::from_secs(seconds.try_into().unwrap_or(0))
 }
 
-fn remember(list: &mut VecDeque<(Instant, i32)>, now: Instant, value: i32) {
-    list.retain(|(time, _)| now.duration_since(*time) <= LONGEST);
-    if list.len() >= REMEMBERED {
+impl Policy {
+    const DEFAULT_PODS: Policy = Policy { unit: Unit::Pods, value: 4, period: Duration::from_secs(15) };
+    const DEFAULT_PERCENT: Policy =
+        Policy { unit: Unit::Percent, value: 100, period: Duration::from_secs(15) };
+
+    fn new(policy: &HPAScalingPolicy) -> Policy {
+        let unit = if policy.type_ == "Percent" { Unit::Percent } else { Unit::Pods };
+        Policy { unit, value: policy.value, period: seconds(policy.period_seconds) }
+    }
+}
+
+impl Rules {
+    fn new(rules: Option<&HPAScalingRules>, default_window: Duration, default_policies: &[Policy]) -> Rules {
+        let rules = rules.cloned().unwrap_or_default();
+        Rules {
+            stabilization_window: rules.stabilization_window_seconds.map_or(default_window, seconds),
+            select_policy: match rules.select_policy.as_deref() {
+                Some("Min") => SelectPolicy::Min,
+                Some("Disabled") => SelectPolicy::Disabled,
+                _ => SelectPolicy::Max,
+            },
+            policies: match &rules.policies {
+                Some(policies) => policies.iter().map(Policy::new).collect(),
+                None => default_policies.to_vec(),
+            },
+        }
+    }
+}
+
+/// The recent recommendations and scale events of an HPA.
+#[derive(Debug, Default)]
+pub(super) struct History {
+    recommendations: VecDeque<(Instant, i32)>,
+    /// The change in replicas of each; negative for a scale-down.
+    scale_events: VecDeque<(Instant, i32)>,
+}
+
+fn record(list: &mut VecDeque<(Instant, i32)>, now: Instant, value: i32) {
+    list.retain(|(time, _)| now.duration_since(*time) <= MAX_WINDOW);
+    if list.len() >= MAX_HISTORY {
         list.pop_front();
     }
     list.push_back((now, value));
@@ -79,145 +109,149 @@ fn since(list: &VecDeque<(Instant, i32)>, window: Duration, now: Instant) -> imp
     list.iter().filter(move |(time, _)| now.duration_since(*time) < window).map(|(_, value)| *value)
 }
 
-impl Memory {
-    /// Begins with what there is, so that nothing is taken away before its time.
-    pub(super) fn begin(&mut self, current: i32, now: Instant) {
-        if self.proposed.is_empty() {
-            remember(&mut self.proposed, now, current);
+impl History {
+    /// Records the current replicas as the first recommendation, so that a scale-down waits for a whole window.
+    pub(super) fn record_initial(&mut self, current: i32, now: Instant) {
+        if self.recommendations.is_empty() {
+            record(&mut self.recommendations, now, current);
         }
     }
 
-    /// Notes that there are to be more pods, or fewer.
-    pub(super) fn changed(&mut self, by: i32, now: Instant) {
-        remember(&mut self.changed, now, by);
+    pub(super) fn record_scale_event(&mut self, change: i32, now: Instant) {
+        record(&mut self.scale_events, now, change);
     }
 
-    /// How many pods there were at the beginning of a period.
-    fn before(&self, current: i32, period_seconds: u32, now: Instant) -> i32 {
-        let period = Duration::from_secs(period_seconds.into());
-        since(&self.changed, period, now).fold(current, i32::saturating_sub)
+    /// The replicas at the start of a period that ends now.
+    fn period_start_replicas(&self, current: i32, period: Duration, now: Instant) -> i32 {
+        since(&self.scale_events, period, now).fold(current, i32::saturating_sub)
     }
 }
 
-/// A word for programs and a sentence for users.
-pub(super) type Told = (&'static str, &'static str);
+/// The reason and the message of a condition.
+pub(super) type Explanation = (&'static str, &'static str);
 
-/// What becomes of a proposal.
+/// A recommendation after stabilization and limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Decision {
     pub(super) replicas: i32,
-    /// Whether it waits for others like it.
-    pub(super) steady: Told,
-    /// Whether it goes too far, or too fast.
+    /// For the condition AbleToScale.
+    pub(super) stabilization: Explanation,
+    /// For the condition ScalingLimited.
     pub(super) is_limited: bool,
-    pub(super) limit: Told,
+    pub(super) limit: Explanation,
 }
 
-const READY: Told = ("ReadyForNewScale", "recommended size matches current size");
-const GROWS_LATER: Told = (
+const READY: Explanation = ("ReadyForNewScale", "recommended size matches current size");
+const SCALE_UP_STABILIZED: Explanation = (
     "ScaleUpStabilized",
     "recent recommendations were lower than current one, applying the lowest recent recommendation",
 );
-const SHRINKS_LATER: Told = (
+const SCALE_DOWN_STABILIZED: Explanation = (
     "ScaleDownStabilized",
     "recent recommendations were higher than current one, applying the highest recent recommendation",
 );
-const WITHIN: Told = ("DesiredWithinRange", "the desired count is within the acceptable range");
-const TOO_MANY: Told =
+const WITHIN_RANGE: Explanation = ("DesiredWithinRange", "the desired count is within the acceptable range");
+const TOO_MANY: Explanation =
     ("TooManyReplicas", "the desired replica count is more than the maximum replica count");
-const TOO_FEW: Told = ("TooFewReplicas", "the desired replica count is less than the minimum replica count");
-const TOO_FAST_UP: Told =
+const TOO_FEW: Explanation =
+    ("TooFewReplicas", "the desired replica count is less than the minimum replica count");
+const SCALE_UP_LIMIT: Explanation =
     ("ScaleUpLimit", "the desired replica count is increasing faster than the maximum scale rate");
-const TOO_FAST_DOWN: Told =
+const SCALE_DOWN_LIMIT: Explanation =
     ("ScaleDownLimit", "the desired replica count is decreasing faster than the maximum scale rate");
 
-/// Decides on a proposal, between `least` and `most` pods, and remembers it.
-pub(super) fn decide(
-    memory: &mut Memory,
+/// Stabilizes and limits a recommendation, and adds it to the history.
+pub(super) fn normalize(
+    history: &mut History,
     behavior: Option<&Behavior>,
-    (least, most): (i32, i32),
+    (min, max): (i32, i32),
     current: i32,
-    proposed: i32,
+    recommended: i32,
     now: Instant,
 ) -> Decision {
-    let wanted = steadied(memory, behavior, current, proposed, now);
-    let steady = match behavior {
-        _ if wanted == proposed => READY,
-        Some(_) if proposed >= current => GROWS_LATER,
-        _ => SHRINKS_LATER,
+    let stabilized = stabilize(history, behavior, current, recommended, now);
+    let stabilization = match behavior {
+        _ if stabilized == recommended => READY,
+        Some(_) if recommended >= current => SCALE_UP_STABILIZED,
+        _ => SCALE_DOWN_STABILIZED,
     };
     let (lowest, highest) = match behavior {
-        Some(behavior) => behavior.reach(memory, current, now),
-        None => (i32::MIN, current.saturating_mul(2).max(SMALL)),
+        Some(behavior) => behavior.rate_limits(history, current, now),
+        None => (i32::MIN, current.saturating_mul(2).max(SCALE_UP_LIMIT_MINIMUM)),
     };
-    // Who says how fast it may change is only told of that in the direction in which it does.
+    // With a behavior, only the limits in the direction of the change apply.
     let (may_shrink, may_grow) =
-        (behavior.is_none() || wanted < current, behavior.is_none() || wanted > current);
-    let (replicas, limit) = if may_shrink && wanted < least.max(lowest) {
-        (least.max(lowest), if lowest > least { TOO_FAST_DOWN } else { TOO_FEW })
-    } else if may_grow && wanted > most.min(highest) {
-        (most.min(highest), if highest < most { TOO_FAST_UP } else { TOO_MANY })
+        (behavior.is_none() || stabilized < current, behavior.is_none() || stabilized > current);
+    let (replicas, limit) = if may_shrink && stabilized < min.max(lowest) {
+        (min.max(lowest), if lowest > min { SCALE_DOWN_LIMIT } else { TOO_FEW })
+    } else if may_grow && stabilized > max.min(highest) {
+        (max.min(highest), if highest < max { SCALE_UP_LIMIT } else { TOO_MANY })
     } else {
-        (wanted, WITHIN)
+        (stabilized, WITHIN_RANGE)
     };
-    Decision { replicas, steady, is_limited: replicas != wanted, limit }
+    Decision { replicas, stabilization, is_limited: replicas != stabilized, limit }
 }
 
-/// A number that was proposed for long enough.
-fn steadied(
-    memory: &mut Memory,
+/// The recommendation, held back by the others within the stabilization windows.
+fn stabilize(
+    history: &mut History,
     behavior: Option<&Behavior>,
     current: i32,
-    proposed: i32,
+    recommended: i32,
     now: Instant,
 ) -> i32 {
-    let window = |rules: &Rules, usual: Duration| {
-        rules.stabilization_window_seconds.map_or(usual, |seconds| Duration::from_secs(seconds.into()))
-    };
-    let highest = |window| since(&memory.proposed, window, now).fold(proposed, i32::max);
-    let wanted = match behavior {
-        None => highest(PATIENCE),
+    let highest = |window| since(&history.recommendations, window, now).fold(recommended, i32::max);
+    let stabilized = match behavior {
+        None => highest(DOWNSCALE_STABILIZATION),
         Some(behavior) => {
-            let up = window(&behavior.scale_up, Duration::ZERO);
-            let lowest = since(&memory.proposed, up, now).fold(proposed, i32::min);
-            current.clamp(lowest, highest(window(&behavior.scale_down, PATIENCE)))
+            let up = behavior.scale_up.stabilization_window;
+            let lowest = since(&history.recommendations, up, now).fold(recommended, i32::min);
+            current.clamp(lowest, highest(behavior.scale_down.stabilization_window))
         }
     };
-    remember(&mut memory.proposed, now, proposed);
-    wanted
+    record(&mut history.recommendations, now, recommended);
+    stabilized
 }
 
 impl Behavior {
-    /// How few and how many pods there may be now.
-    fn reach(&self, memory: &Memory, current: i32, now: Instant) -> (i32, i32) {
-        let before = |policy: &Policy| memory.before(current, policy.period_seconds, now);
-        let fewest = self.scale_down.policies.iter().map(|policy| {
+    pub(super) fn new(behavior: &HorizontalPodAutoscalerBehavior) -> Behavior {
+        let (pods, percent) = (Policy::DEFAULT_PODS, Policy::DEFAULT_PERCENT);
+        Behavior {
+            scale_up: Rules::new(behavior.scale_up.as_ref(), Duration::ZERO, &[pods, percent]),
+            scale_down: Rules::new(behavior.scale_down.as_ref(), DOWNSCALE_STABILIZATION, &[percent]),
+        }
+    }
+
+    /// The lowest and the highest replica count that the policies allow now.
+    fn rate_limits(&self, history: &History, current: i32, now: Instant) -> (i32, i32) {
+        let before = |policy: &Policy| history.period_start_replicas(current, policy.period, now);
+        let floors = self.scale_down.policies.iter().map(|policy| {
             let before = before(policy);
-            match policy.r#type {
+            match policy.unit {
                 Unit::Pods => before.saturating_sub(policy.value),
                 Unit::Percent => (f64::from(before) * (1.0 - f64::from(policy.value) / 100.0)) as i32,
             }
         });
-        let most = self.scale_up.policies.iter().map(|policy| {
+        let ceilings = self.scale_up.policies.iter().map(|policy| {
             let before = before(policy);
-            match policy.r#type {
+            match policy.unit {
                 Unit::Pods => before.saturating_add(policy.value),
-                // Else it might never grow at all.
+                // Rounded up, or a small target would never grow.
                 Unit::Percent => (f64::from(before) * (1.0 + f64::from(policy.value) / 100.0)).ceil() as i32,
             }
         });
-        let fewest = match self.scale_down.select_policy {
-            Select::Max => fewest.min(),
-            Select::Min => fewest.max(),
-            Select::Disabled => None,
+        let lowest = match self.scale_down.select_policy {
+            SelectPolicy::Max => floors.min(),
+            SelectPolicy::Min => floors.max(),
+            SelectPolicy::Disabled => None,
         };
-        let most = match self.scale_up.select_policy {
-            Select::Max => most.max(),
-            Select::Min => most.min(),
-            Select::Disabled => None,
+        let highest = match self.scale_up.select_policy {
+            SelectPolicy::Max => ceilings.max(),
+            SelectPolicy::Min => ceilings.min(),
+            SelectPolicy::Disabled => None,
         };
-        // What was done before counts, but is not undone.
-        (fewest.unwrap_or(current).min(current), most.unwrap_or(current).max(current))
+        // Earlier scale events use up the allowance, but are never undone.
+        (lowest.unwrap_or(current).min(current), highest.unwrap_or(current).max(current))
     }
 }
 

@@ -1,249 +1,283 @@
-//! What each metric of an autoscaler proposes, in the words that users and their tools know.
+//! The replica count that one metric of an HPA proposes, with its status.
+//!
+//! Upstream: `computeReplicasForMetric` and the `computeStatusFor…Metric` of `pkg/controller/podautoscaler`.
 
-use serde_json::{Value, json};
-use skiff_apiserver::Client;
-use skiff_apiserver::object;
-use skiff_schema::Quantity;
+use skiff_kube::api::autoscaling::v2::{
+    ContainerResourceMetricSource, ContainerResourceMetricStatus, ExternalMetricSource, ExternalMetricStatus,
+    MetricIdentifier, MetricSpec, MetricStatus, MetricTarget, MetricValueStatus, ObjectMetricSource,
+    ObjectMetricStatus, PodsMetricSource, PodsMetricStatus, ResourceMetricSource, ResourceMetricStatus,
+};
+use skiff_kube::core::Pod;
+use skiff_kube::meta::LabelSelector;
+use skiff_kube::{Loopback, Quantity, now_seconds, quantity};
 
-use super::metrics_api::{self, thousandths};
-use super::metrics_client::{self, Figures};
-use super::pods::{self, Groups};
-use super::replica_calculator::{self, Goal, Tolerance};
+use super::error::MetricError;
+use super::metrics_api::{self, milli_value};
+use super::metrics_client::{self, MetricsClient};
+use super::pods::{self, PodGroups};
+use super::replica_calculator::{self, PodTarget, Tolerance};
+use super::scale::{ScaleTarget, resource_for};
 
-/// What metrics are about.
-pub(super) struct Subject<'a> {
-    pub(super) figures: &'a dyn Figures,
-    pub(super) client: &'a Client,
+/// What the metrics of one HPA are evaluated against.
+pub(super) struct MetricContext<'a> {
+    pub(super) metrics_client: &'a dyn MetricsClient,
+    pub(super) client: &'a dyn Loopback,
     pub(super) namespace: &'a str,
-    /// How its pods are found, and which these are.
-    pub(super) selector: &'a str,
-    pub(super) pods: &'a [Value],
-    /// How many there should be, and are.
-    pub(super) wanted: i32,
-    pub(super) has: i32,
+    pub(super) target: &'a ScaleTarget,
+    /// The pods that the target selects.
+    pub(super) pods: &'a [Pod],
     pub(super) tolerance: Tolerance,
 }
 
-/// What a metric says.
-pub(super) struct Advice {
+/// The replica count that a metric proposes.
+pub(super) struct Proposal {
     pub(super) replicas: i32,
-    /// What it is called.
-    pub(super) name: String,
-    /// What is known of it now.
-    pub(super) status: Value,
+    /// How events and conditions name the metric.
+    pub(super) metric_name: String,
+    pub(super) status: MetricStatus,
 }
 
-/// Why a metric says nothing.
+/// Why a metric proposes nothing.
 pub(super) struct Failure {
-    /// A word for programs.
+    /// The reason of its event and condition.
     pub(super) reason: &'static str,
-    pub(super) why: String,
-    /// The same for who does not know which metric it is about.
-    pub(super) whole: String,
+    /// What names the metric before the error, in a message about all metrics.
+    pub(super) prefix: String,
+    pub(super) error: MetricError,
 }
 
-/// What is proposed, its name, and what there is now.
-type Found = Result<(i32, String, Value), String>;
+/// The replica count, the metric's name and its current value.
+type Computed = Result<(i32, String, MetricValueStatus), MetricError>;
 
-impl Subject<'_> {
-    /// Asks one metric.
-    pub(super) async fn advice(&self, metric: &Value) -> Result<Advice, Failure> {
-        let kind = object::text(metric, "type");
-        let (field, reason) = match kind {
-            "Resource" => ("resource", "FailedGetResourceMetric"),
-            "ContainerResource" => ("containerResource", "FailedGetContainerResourceMetric"),
-            "Pods" => ("pods", "FailedGetPodsMetric"),
-            "Object" => ("object", "FailedGetObjectMetric"),
-            "External" => ("external", "FailedGetExternalMetric"),
-            _ => {
-                let why = format!("unknown metric source type {kind:?}");
-                return Err(Failure { reason: "InvalidMetricSourceType", whole: why.clone(), why });
-            }
-        };
-        let source = &metric[field];
-        let found = match kind {
-            "Pods" => self.of_pods(source).await,
-            "Object" => self.of_object(source).await,
-            "External" => self.of_others(source).await,
-            _ => self.of_resource(source).await,
-        };
-        match found {
-            Ok((replicas, name, current)) => {
-                let mut known = json!({ "current": current });
-                for part in ["name", "container", "metric", "describedObject"] {
-                    if let Some(value) = source.get(part) {
-                        known[part] = value.clone();
-                    }
-                }
-                Ok(Advice { replicas, name, status: json!({ "type": kind, field: known }) })
-            }
-            Err(why) => Err(Failure { reason, whole: whole(kind, source, &why), why }),
-        }
-    }
-
-    async fn of_resource(&self, source: &Value) -> Found {
-        let (resource, container) = (object::text(source, "name"), object::text(source, "container"));
-        let target = &source["target"];
-        let share = target["averageUtilization"].as_i64();
-        let (measure, average) = match (thousandths(&target["averageValue"]), share) {
-            (Some(average), _) => ("usage", Some(average)),
-            (None, Some(_)) => ("utilization", None),
-            _ => {
-                return Err(
-                    "invalid resource metric source: neither an average utilization target nor an average \
-                            value (usage) target was set"
-                        .to_owned(),
+impl MetricContext<'_> {
+    pub(super) async fn propose(&self, metric: &MetricSpec) -> Result<Proposal, Failure> {
+        let metric = metric.clone();
+        let mut status = MetricStatus { type_: metric.type_.clone(), ..MetricStatus::default() };
+        let failed = |reason, prefix| move |error| Failure { reason, prefix, error };
+        let (replicas, metric_name) = match metric.type_.as_str() {
+            "Resource" => {
+                let ResourceMetricSource { name, target } = metric.resource.unwrap_or_default();
+                let failed = failed(
+                    "FailedGetResourceMetric",
+                    format!("failed to get {name} resource metric value: "),
                 );
+                let (replicas, metric_name, current) =
+                    self.resource(&name, "", &target).await.map_err(failed)?;
+                status.resource = Some(ResourceMetricStatus { name, current });
+                (replicas, metric_name)
+            }
+            "ContainerResource" => {
+                let ContainerResourceMetricSource { name, container, target } =
+                    metric.container_resource.unwrap_or_default();
+                let prefix = format!("failed to get {container} container metric value: ");
+                let failed = failed("FailedGetContainerResourceMetric", prefix);
+                let (replicas, metric_name, current) =
+                    self.resource(&name, &container, &target).await.map_err(failed)?;
+                status.container_resource = Some(ContainerResourceMetricStatus { name, container, current });
+                (replicas, metric_name)
+            }
+            "Pods" => {
+                let source = metric.pods.unwrap_or_default();
+                let failed = failed("FailedGetPodsMetric", "failed to get pods metric value: ".to_owned());
+                let (replicas, metric_name, current) = self.pods(&source).await.map_err(failed)?;
+                status.pods = Some(PodsMetricStatus { metric: source.metric, current });
+                (replicas, metric_name)
+            }
+            "Object" => {
+                let source = metric.object.unwrap_or_default();
+                let failed = failed("FailedGetObjectMetric", object_prefix(&source));
+                let (replicas, metric_name, current) = self.object(&source).await.map_err(failed)?;
+                let ObjectMetricSource { metric, described_object, .. } = source;
+                status.object = Some(ObjectMetricStatus { metric, described_object, current });
+                (replicas, metric_name)
+            }
+            "External" => {
+                let source = metric.external.unwrap_or_default();
+                let failed = failed("FailedGetExternalMetric", external_prefix(&source));
+                let (replicas, metric_name, current) = self.external(&source).await.map_err(failed)?;
+                status.external = Some(ExternalMetricStatus { metric: source.metric, current });
+                (replicas, metric_name)
+            }
+            _ => {
+                return Err(failed("InvalidMetricSourceType", String::new())(MetricError::UnknownType(
+                    metric.type_,
+                )));
             }
         };
-        let failed = |why| format!("failed to get {resource} {measure}: {why}");
-        let list = metrics_client::of_resources(self.figures, self.namespace, self.selector).await;
+        Ok(Proposal { replicas, metric_name, status })
+    }
+
+    /// `container` is empty for a metric of whole pods.
+    async fn resource(&self, resource: &str, container: &str, target: &MetricTarget) -> Computed {
+        let average = target.average_value.as_ref().and_then(milli_value);
+        if average.is_none() && target.average_utilization.is_none() {
+            return Err(MetricError::NoResourceTarget);
+        }
+        let calculation = async {
+            let list =
+                metrics_client::resource_metrics(self.metrics_client, self.namespace, self.target.selector());
+            let list = list.await.map_err(|source| MetricError::Fetch {
+                metric: format!("metrics for resource {resource}"),
+                source,
+            })?;
+            let metrics = metrics_api::resource_usage(&list, resource, container);
+            let groups = PodGroups::new(self.pods, &metrics, resource, now_seconds())?;
+            let target = match average {
+                Some(average) => PodTarget::AverageValue(average),
+                None => PodTarget::Utilization {
+                    percent: target.average_utilization.unwrap_or(0).into(),
+                    requests: pods::requests(self.pods, resource, container)?,
+                },
+            };
+            replica_calculator::from_pod_metrics(self.target.spec_replicas(), &target, self.tolerance, groups)
+        };
+        let calculation = calculation.await.map_err(|source| MetricError::Resource {
+            resource: resource.to_owned(),
+            measure: if average.is_some() { "usage" } else { "utilization" },
+            source: Box::new(source),
+        })?;
+        let name = match (calculation.utilization, container) {
+            (None, _) => format!("{resource} resource"),
+            (Some(_), "") => format!("{resource} resource utilization (percentage of request)"),
+            (Some(_), _) => format!("{resource} container resource utilization (percentage of request)"),
+        };
+        let current = MetricValueStatus {
+            average_value: Some(to_quantity(resource, calculation.average)),
+            average_utilization: calculation.utilization,
+            value: None,
+        };
+        Ok((calculation.replicas, name, current))
+    }
+
+    async fn pods(&self, PodsMetricSource { metric, target }: &PodsMetricSource) -> Computed {
         let list =
-            list.map_err(|why| failed(format!("unable to get metrics for resource {resource}: {why}")))?;
-        let samples = metrics_api::of_resource(&list, resource, container);
-        let groups = Groups::of(self.pods, samples, resource, object::now()).map_err(failed)?;
-        let goal = match average {
-            Some(average) => Goal::Average(average),
-            None => {
-                let requests = pods::requests(self.pods, resource, container).map_err(failed)?;
-                Goal::Share { percent: share.unwrap_or(0), requests }
-            }
+            metrics_client::pods_metric(self.metrics_client, self.namespace, self.target.selector(), metric);
+        let failed = |source| MetricError::Fetch { metric: format!("metric {}", metric.name), source };
+        let metrics = metrics_api::pod_values(&list.await.map_err(failed)?);
+        let groups = PodGroups::new(self.pods, &metrics, "", now_seconds())?;
+        let target =
+            PodTarget::AverageValue(target.average_value.as_ref().and_then(milli_value).unwrap_or(0));
+        let calculation = replica_calculator::from_pod_metrics(
+            self.target.spec_replicas(),
+            &target,
+            self.tolerance,
+            groups,
+        )?;
+        Ok((calculation.replicas, format!("pods metric {}", metric.name), average_value(calculation.average)))
+    }
+
+    async fn object(&self, source: &ObjectMetricSource) -> Computed {
+        let ObjectMetricSource { metric, target, described_object: object } = source;
+        let failed = |source| MetricError::Fetch {
+            metric: format!("metric {} on {} {}/{}", metric.name, object.kind, self.namespace, object.name),
+            source,
         };
-        let found =
-            replica_calculator::from_pods(self.wanted, &goal, self.tolerance, groups).map_err(failed)?;
-        let mut current = json!({ "averageValue": amount(resource, found.average) });
-        let name = match found.percent {
-            None => format!("{resource} resource"),
-            Some(percent) => {
-                current["averageUtilization"] = percent.into();
-                let container = if container.is_empty() { "" } else { "container " };
-                format!("{resource} {container}resource utilization (percentage of request)")
-            }
+        let resource =
+            resource_for(self.client, object).map_err(|error| failed(error.into()))?.qualified_name();
+        let list = metrics_client::object_metric(
+            self.metrics_client,
+            self.namespace,
+            &resource,
+            &object.name,
+            metric,
+        );
+        let value = metrics_api::sum(&list.await.map_err(failed)?);
+        let is_average = target.type_ == "AverageValue";
+        let (replicas, current) = self.single_value("object", value, target, is_average)?;
+        let name = if is_average {
+            external_name(metric)
+        } else {
+            format!("{} metric {}", object.kind, metric.name)
         };
-        Ok((found.replicas, name, current))
+        Ok((replicas, name, current))
     }
 
-    async fn of_pods(&self, source: &Value) -> Found {
-        let metric = &source["metric"];
-        let name = object::text(metric, "name");
-        let list = metrics_client::of_pods(self.figures, self.namespace, self.selector, metric).await;
-        let list = list.map_err(|why| format!("unable to get metric {name}: {why}"))?;
-        let groups = Groups::of(self.pods, metrics_api::of_pods(&list), "", object::now())?;
-        let goal = Goal::Average(thousandths(&source["target"]["averageValue"]).unwrap_or(0));
-        let found = replica_calculator::from_pods(self.wanted, &goal, self.tolerance, groups)?;
-        let current = json!({ "averageValue": amount("", found.average) });
-        Ok((found.replicas, format!("pods metric {name}"), current))
-    }
-
-    async fn of_object(&self, source: &Value) -> Found {
-        let (metric, described) = (&source["metric"], &source["describedObject"]);
-        let (kind, of) = (object::text(described, "kind"), object::text(described, "name"));
-        let name = object::text(metric, "name");
-        let failed = |why| format!("unable to get metric {name} on {kind} {}/{of}: {why}", self.namespace);
-        let group = group(described);
-        let resource = self.client.resource_of_group(group, kind);
-        let resource = resource.ok_or_else(|| failed(unknown(kind, group)))?.qualified();
-        let list = metrics_client::of_object(self.figures, self.namespace, &resource, of, metric).await;
-        let value = metrics_api::sum(&list.map_err(failed)?);
-        let is_average = source["target"]["type"] == "AverageValue";
-        match self.of_value(value, &source["target"], is_average)? {
-            Some((replicas, current)) if is_average => Ok((replicas, shown(metric), current)),
-            Some((replicas, current)) => Ok((replicas, format!("{kind} metric {name}"), current)),
-            None => Err(
-                "invalid object metric source: neither a value target nor an average value target was set"
-                    .to_owned(),
-            ),
-        }
-    }
-
-    async fn of_others(&self, source: &Value) -> Found {
-        let metric = &source["metric"];
-        let list = metrics_client::of_others(self.figures, self.namespace, metric).await;
-        let value = metrics_api::sum(&list.map_err(|why| {
-            let (name, selector) = (object::text(metric, "name"), selector(&metric["selector"]));
-            format!("unable to get external metric {}/{name}/{selector}: {why}", self.namespace)
+    async fn external(&self, ExternalMetricSource { metric, target }: &ExternalMetricSource) -> Computed {
+        let list = metrics_client::external_metric(self.metrics_client, self.namespace, metric).await;
+        let value = metrics_api::sum(&list.map_err(|source| {
+            let selector = go_string(metric.selector.as_ref());
+            MetricError::Fetch {
+                metric: format!("external metric {}/{}/{selector}", self.namespace, metric.name),
+                source,
+            }
         })?);
-        let target = &source["target"];
-        match self.of_value(value, target, !target["averageValue"].is_null())? {
-            Some((replicas, current)) => Ok((replicas, shown(metric), current)),
-            None => Err(
-                "invalid external metric source: neither a value target nor an average value target was set"
-                    .to_owned(),
-            ),
-        }
+        let (replicas, current) =
+            self.single_value("external", value, target, target.average_value.is_some())?;
+        Ok((replicas, external_name(metric), current))
     }
 
-    /// From one value for all pods; `None` without a target.
-    fn of_value(&self, value: i64, target: &Value, is_average: bool) -> Result<Option<(i32, Value)>, String> {
-        let field = if is_average { "averageValue" } else { "value" };
-        let Some(target) = thousandths(&target[field]) else { return Ok(None) };
-        let (replicas, now) = match is_average {
-            true => replica_calculator::from_parts(self.has, value, target, self.tolerance),
-            false => {
-                let serving = pods::serving(self.pods)?;
-                (replica_calculator::from_value(self.wanted, value, target, self.tolerance, serving), value)
-            }
-        };
-        Ok(Some((replicas, json!({ field: amount("", now) }))))
-    }
-}
-
-/// The group that a reference names.
-pub(super) fn group(reference: &Value) -> &str {
-    object::text(reference, "apiVersion").split_once('/').map_or("", |(group, _)| group)
-}
-
-/// That nothing is known of a kind.
-pub(super) fn unknown(kind: &str, group: &str) -> String {
-    format!("no matches for kind {kind:?} in group {group:?}")
-}
-
-fn whole(kind: &str, source: &Value, why: &str) -> String {
-    let name = object::text(source, "metric.name");
-    let is_average = !source["target"]["averageValue"].is_null();
-    match kind {
-        "Pods" => format!("failed to get pods metric value: {why}"),
-        "Object" if is_average => {
-            format!("failed to get object metric value: failed to get {name} object metric: {why}")
+    /// For a metric with one value for all pods.
+    fn single_value(
+        &self,
+        source: &'static str,
+        value: i64,
+        target: &MetricTarget,
+        is_average: bool,
+    ) -> Result<(i32, MetricValueStatus), MetricError> {
+        let target = if is_average { &target.average_value } else { &target.value };
+        let target = target.as_ref().and_then(milli_value).ok_or(MetricError::NoValueTarget(source))?;
+        if is_average {
+            let (replicas, average) = replica_calculator::from_value_per_pod(
+                self.target.status_replicas(),
+                value,
+                target,
+                self.tolerance,
+            );
+            return Ok((replicas, average_value(average)));
         }
-        "Object" => format!("failed to get object metric value: {why}"),
-        "External" if is_average => {
-            format!("failed to get {name} external metric value: failed to get {name} external metric: {why}")
-        }
-        "External" => {
-            format!("failed to get {name} external metric value: failed to get external metric {name}: {why}")
-        }
-        "ContainerResource" => {
-            format!("failed to get {} container metric value: {why}", object::text(source, "container"))
-        }
-        _ => format!("failed to get {} resource metric value: {why}", object::text(source, "name")),
+        let ready = pods::ready_count(self.pods)?;
+        let replicas =
+            replica_calculator::from_value(self.target.spec_replicas(), value, target, self.tolerance, ready);
+        Ok((
+            replicas,
+            MetricValueStatus { value: Some(quantity::from_milli(value)), ..MetricValueStatus::default() },
+        ))
     }
 }
 
-/// Thousandths as objects hold them: memory in the units that people know.
-fn amount(resource: &str, thousandths: i64) -> String {
-    let amount = Quantity::from_nanos(i128::from(thousandths) * 1_000_000);
-    if resource == "memory" { amount.in_binary().to_string() } else { amount.to_string() }
-}
-
-fn shown(metric: &Value) -> String {
-    format!("external metric {}({})", object::text(metric, "name"), selector(&metric["selector"]))
-}
-
-/// A selector as Go prints it, which some programs look for.
-fn selector(selector: &Value) -> String {
-    if selector.is_null() {
-        return "nil".to_owned();
+fn object_prefix(source: &ObjectMetricSource) -> String {
+    match source.target.average_value {
+        Some(_) => {
+            format!("failed to get object metric value: failed to get {} object metric: ", source.metric.name)
+        }
+        None => "failed to get object metric value: ".to_owned(),
     }
-    let mut labels: Vec<_> = selector["matchLabels"].as_object().into_iter().flatten().collect();
-    labels.sort_by_key(|(name, _)| *name);
-    let labels =
-        labels.into_iter().map(|(name, value)| format!("{name}: {},", value.as_str().unwrap_or_default()));
-    let expressions = selector["matchExpressions"].as_array().into_iter().flatten().map(|one| {
-        let values: Vec<&str> =
-            one["values"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
-        let (key, operator) = (object::text(one, "key"), object::text(one, "operator"));
-        format!("LabelSelectorRequirement{{Key:{key},Operator:{operator},Values:[{}],}},", values.join(" "))
+}
+
+fn external_prefix(source: &ExternalMetricSource) -> String {
+    let name = &source.metric.name;
+    match source.target.average_value {
+        Some(_) => {
+            format!("failed to get {name} external metric value: failed to get {name} external metric: ")
+        }
+        None => format!("failed to get {name} external metric value: failed to get external metric {name}: "),
+    }
+}
+
+fn average_value(milli: i64) -> MetricValueStatus {
+    MetricValueStatus { average_value: Some(quantity::from_milli(milli)), ..MetricValueStatus::default() }
+}
+
+/// Only memory gets binary suffixes.
+fn to_quantity(resource: &str, milli: i64) -> Quantity {
+    match resource {
+        "memory" => quantity::from_nanos(resource, i128::from(milli) * 1_000_000),
+        _ => quantity::from_milli(milli),
+    }
+}
+
+fn external_name(metric: &MetricIdentifier) -> String {
+    format!("external metric {}({})", metric.name, go_string(metric.selector.as_ref()))
+}
+
+/// A selector as Go prints it, which some tools look for in messages.
+fn go_string(selector: Option<&LabelSelector>) -> String {
+    let Some(selector) = selector else { return "nil".to_owned() };
+    let labels = selector.match_labels.iter().flatten().map(|(key, value)| format!("{key}: {value},"));
+    let expressions = selector.match_expressions.iter().flatten().map(|expression| {
+        let (key, operator) = (&expression.key, &expression.operator);
+        let values = expression.values.as_deref().unwrap_or_default().join(" ");
+        format!("LabelSelectorRequirement{{Key:{key},Operator:{operator},Values:[{values}],}},")
     });
     format!(
         "&LabelSelector{{MatchLabels:map[string]string{{{}}},\
@@ -255,19 +289,21 @@ fn selector(selector: &Value) -> String {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{from_value, json};
+
     use super::*;
 
     #[test]
-    fn amounts_and_selectors_are_told_as_upstream_does() {
-        assert_eq!((amount("cpu", 250), amount("cpu", 2000)), ("250m".to_owned(), "2".to_owned()));
-        assert_eq!(amount("memory", 71_421_952_000), "69748Ki");
-        assert_eq!(selector(&Value::Null), "nil");
-        let all = json!({
+    fn quantities_and_selectors_are_formatted_as_upstream_does() {
+        assert_eq!([to_quantity("cpu", 250).0, to_quantity("cpu", 2000).0], ["250m", "2"]);
+        assert_eq!(to_quantity("memory", 71_421_952_000).0, "69748Ki");
+        assert_eq!(go_string(None), "nil");
+        let selector = json!({
             "matchLabels": { "b": "2", "a": "1" },
             "matchExpressions": [{ "key": "k", "operator": "In", "values": ["x", "y"] }],
         });
         assert_eq!(
-            selector(&all),
+            go_string(Some(&from_value(selector).unwrap())),
             "&LabelSelector{MatchLabels:map[string]string{a: 1,b: 2,},MatchExpressions:[]LabelSelectorRequirement{\
              LabelSelectorRequirement{Key:k,Operator:In,Values:[x y],},},}"
         );

@@ -1,83 +1,141 @@
-//! What the APIs of metrics answer, read into thousandths. What cannot be read was not measured.
+//! The responses of the metrics APIs, read into milli-units. An item that cannot be decoded counts as missing.
+//!
+//! Upstream: the types of `k8s.io/metrics`, and `pkg/controller/podautoscaler/metrics`.
 
 use std::collections::BTreeMap;
 
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
-use skiff_apiserver::object;
-use skiff_schema::Quantity;
+use skiff_kube::jiff::Timestamp;
+use skiff_kube::{Quantity, ResourceList, quantity};
 
-/// Seconds that something was measured for where nobody says it.
-const WINDOW: i64 = 60;
+/// The window of a custom metric that states none.
+const DEFAULT_WINDOW_SECONDS: i64 = 60;
 
-/// Something of a pod that was measured.
+/// The items of a response; `None` for each that cannot be decoded.
+#[derive(Debug)]
+pub(super) struct MetricList<T>(Vec<Option<T>>);
+
+impl<T: DeserializeOwned> MetricList<T> {
+    pub(super) fn decode(response: &Value) -> Self {
+        #[derive(Deserialize)]
+        struct List {
+            items: Vec<Value>,
+        }
+        let items = List::deserialize(response).map(|list| list.items).unwrap_or_default();
+        MetricList(items.into_iter().map(|item| T::deserialize(item).ok()).collect())
+    }
+
+    /// The number of items, the undecodable included.
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    fn items(&self) -> impl Iterator<Item = &T> {
+        self.0.iter().flatten()
+    }
+}
+
+/// `PodMetrics` of `metrics.k8s.io`.
+#[derive(Debug, Deserialize)]
+pub(super) struct PodMetrics {
+    metadata: Named,
+    timestamp: Option<String>,
+    window: Option<String>,
+    containers: Vec<ContainerMetrics>,
+}
+
+#[derive(Debug, Deserialize)]
+struct ContainerMetrics {
+    name: Option<String>,
+    usage: Option<ResourceList>,
+}
+
+/// `MetricValue` of `custom.metrics.k8s.io`, or `ExternalMetricValue` of `external.metrics.k8s.io`.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct MetricValue {
+    described_object: Option<Named>,
+    timestamp: Option<String>,
+    window_seconds: Option<i64>,
+    /// The name of `windowSeconds` in v1beta1.
+    window: Option<i64>,
+    value: Quantity,
+}
+
+#[derive(Debug, Deserialize)]
+struct Named {
+    #[serde(default)]
+    name: String,
+}
+
+/// One metric of one pod.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Sample {
-    /// In thousandths.
+pub(super) struct PodMetric {
+    /// In milli-units.
     pub(super) value: i64,
-    /// In seconds since 1970.
-    pub(super) time: i64,
-    /// For how many seconds, up to that time.
+    /// The Unix time at which the window ends.
+    pub(super) timestamp: i64,
+    /// In seconds.
     pub(super) window: i64,
 }
 
-/// By the names of pods.
-pub(super) type Samples = BTreeMap<String, Sample>;
+/// One metric, by pod name.
+pub(super) type PodMetricsInfo = BTreeMap<String, PodMetric>;
 
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list["items"].as_array().into_iter().flatten()
-}
-
-/// What pods use of a resource, all containers together or one that is named.
-pub(super) fn of_resource(list: &Value, resource: &str, container: &str) -> Samples {
-    let pods = items(list).filter_map(|pod| {
-        let containers = pod["containers"].as_array()?.iter();
-        let counted = containers.filter(|one| container.is_empty() || one["name"] == container);
-        let used = counted.map(|one| thousandths(&one["usage"][resource]));
-        let value = used.reduce(|sum, more| Some(sum?.saturating_add(more?)))??;
-        let sample = Sample {
-            value,
-            time: object::time(pod, "timestamp").unwrap_or(0),
-            window: seconds(object::text(pod, "window")),
+/// Each pod's usage of a resource: that of one container, or the sum of all if `container` is empty.
+pub(super) fn resource_usage(
+    list: &MetricList<PodMetrics>,
+    resource: &str,
+    container: &str,
+) -> PodMetricsInfo {
+    let pods = list.items().filter_map(|pod| {
+        let containers = pod.containers.iter();
+        let selected =
+            containers.filter(|one| container.is_empty() || one.name.as_deref() == Some(container));
+        let usages = selected.map(|one| milli_value(one.usage.as_ref()?.get(resource)?));
+        let metric = PodMetric {
+            value: usages.reduce(|sum, usage| Some(sum?.saturating_add(usage?)))??,
+            timestamp: unix_time(pod.timestamp.as_deref()),
+            window: pod.window.as_deref().map_or(0, duration_seconds),
         };
-        Some((object::text(pod, "metadata.name").to_owned(), sample))
+        Some((pod.metadata.name.clone(), metric))
     });
     pods.collect()
 }
 
-/// A metric of pods.
-pub(super) fn of_pods(list: &Value) -> Samples {
-    let pods = items(list).filter_map(|metric| {
-        let sample = Sample {
-            value: thousandths(&metric["value"])?,
-            time: object::time(metric, "timestamp").unwrap_or(0),
-            // The older version has a shorter name for it.
-            window: metric["windowSeconds"].as_i64().or(metric["window"].as_i64()).unwrap_or(WINDOW),
+/// Each pod's value of a custom metric.
+pub(super) fn pod_values(list: &MetricList<MetricValue>) -> PodMetricsInfo {
+    let pods = list.items().filter_map(|item| {
+        let metric = PodMetric {
+            value: milli_value(&item.value)?,
+            timestamp: unix_time(item.timestamp.as_deref()),
+            window: item.window_seconds.or(item.window).unwrap_or(DEFAULT_WINDOW_SECONDS),
         };
-        Some((object::text(metric, "describedObject.name").to_owned(), sample))
+        Some((item.described_object.as_ref()?.name.clone(), metric))
     });
     pods.collect()
 }
 
-/// A metric of something else: all its values together.
-pub(super) fn sum(list: &Value) -> i64 {
-    items(list).filter_map(|metric| thousandths(&metric["value"])).fold(0, i64::saturating_add)
+/// The sum of the values of an object or external metric.
+pub(super) fn sum(list: &MetricList<MetricValue>) -> i64 {
+    list.items().filter_map(|item| milli_value(&item.value)).fold(0, i64::saturating_add)
 }
 
-/// An amount in thousandths, a part of one counted as a whole.
-pub(super) fn thousandths(amount: &Value) -> Option<i64> {
-    let text = match amount {
-        Value::String(text) => text.clone(),
-        Value::Number(number) => number.to_string(),
-        _ => return None,
-    };
-    let nanos = text.parse::<Quantity>().ok()?.nanos();
-    let rounded = nanos.saturating_add(999_999).div_euclid(1_000_000);
-    Some(rounded.clamp(i64::MIN.into(), i64::MAX.into()) as i64)
+/// A quantity in milli-units, rounded up; `None` if it is invalid.
+pub(super) fn milli_value(value: &Quantity) -> Option<i64> {
+    quantity::is_valid(value).then(|| quantity::milli_value(value))
 }
 
-/// A span of time as Go writes it, `1m2.5s`, in seconds; a part of one counted as a whole.
-fn seconds(span: &str) -> i64 {
-    let (mut total, mut rest) = (0.0, span);
+/// The epoch for a timestamp that is missing or invalid.
+fn unix_time(timestamp: Option<&str>) -> i64 {
+    timestamp.and_then(|text| text.parse().ok()).map_or(0, Timestamp::as_second)
+}
+
+/// A Go duration such as `1m2.5s`, in seconds, rounded up.
+fn duration_seconds(duration: &str) -> i64 {
+    let (mut total, mut rest) = (0.0, duration);
     while let Some(end) = rest.find(char::is_alphabetic) {
         let (number, after) = rest.split_at(end);
         let (unit, next) = after.split_at(after.find(|c: char| !c.is_alphabetic()).unwrap_or(after.len()));
@@ -96,12 +154,12 @@ fn seconds(span: &str) -> i64 {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{from_value, json};
 
     use super::*;
 
     #[test]
-    fn what_containers_use_counts_together_or_alone() {
+    fn usage_is_summed_over_all_containers_or_read_from_one() {
         let container =
             |name: &str, cpu: &str| json!({ "name": name, "usage": { "cpu": cpu, "memory": "2Ki" } });
         let pod = |name: &str, containers: Value| {
@@ -113,39 +171,42 @@ mod tests {
             pod("b", json!([container("c", "1"), { "name": "e", "usage": {} }])),
             pod("c", json!([])),
         ] });
-        let values = |samples: Samples| samples.into_iter().map(|(name, sample)| (name, sample.value));
+        let list = MetricList::decode(&list);
+        let values = |metrics: PodMetricsInfo| metrics.into_iter().map(|(name, metric)| (name, metric.value));
         let values =
-            |resource, container| values(of_resource(&list, resource, container)).collect::<Vec<_>>();
-        assert_eq!(values("cpu", ""), [("a".to_owned(), 101)], "of what is known in part nothing is known");
+            |resource, container| values(resource_usage(&list, resource, container)).collect::<Vec<_>>();
+        assert_eq!(values("cpu", ""), [("a".to_owned(), 101)], "a pod with partial metrics has none");
         assert_eq!(values("cpu", "c"), [("a".to_owned(), 100), ("b".to_owned(), 1000)]);
         assert_eq!(values("memory", "d"), [("a".to_owned(), 2_048_000)]);
-        let sample = of_resource(&list, "cpu", "d")["a"];
-        assert_eq!(sample, Sample { value: 1, time: 100, window: 18 });
+        let metric = resource_usage(&list, "cpu", "d")["a"];
+        assert_eq!(metric, PodMetric { value: 1, timestamp: 100, window: 18 });
     }
 
     #[test]
-    fn both_versions_of_metrics_are_read() {
+    fn both_versions_of_custom_metrics_are_read() {
         let metric =
             |name: &str, field: &str| json!({ "describedObject": { "name": name }, "value": "5", field: 30 });
-        let list =
-            json!({ "items": [metric("a", "windowSeconds"), metric("b", "window"), metric("c", "x")] });
-        let windows: Vec<i64> = of_pods(&list).values().map(|sample| sample.window).collect();
+        let list = MetricList::decode(
+            &json!({ "items": [metric("a", "windowSeconds"), metric("b", "window"), metric("c", "x")] }),
+        );
+        let windows: Vec<i64> = pod_values(&list).values().map(|metric| metric.window).collect();
         assert_eq!((windows, sum(&list)), (vec![30, 30, 60], 15_000));
-        let endless = json!({ "items": [{ "value": "9E" }, { "value": "9E" }, { "value": "x" }, 7] });
-        assert_eq!(sum(&endless), i64::MAX);
+        let huge = json!({ "items": [{ "value": "9E" }, { "value": "9E" }, { "value": "x" }, 7] });
+        assert_eq!(sum(&MetricList::decode(&huge)), i64::MAX);
     }
 
     #[test]
-    fn numbers_are_rounded_up() {
+    fn quantities_and_durations_are_rounded_up() {
+        let milli = |value: Value| milli_value(&from_value(value).unwrap());
         let cases = [("1", 1000), ("1m", 1), ("1n", 1), ("-1500u", -1), ("1Ki", 1_024_000)];
         for (text, expected) in cases {
-            assert_eq!(thousandths(&text.into()), Some(expected), "{text}");
+            assert_eq!(milli(text.into()), Some(expected), "{text}");
         }
-        assert_eq!((thousandths(&json!(3)), thousandths(&json!("x"))), (Some(3000), None));
-        let spans =
+        assert_eq!((milli(json!(3)), milli(json!("x"))), (Some(3000), None));
+        let durations =
             [("30s", 30), ("1m0s", 60), ("1h1m1.5s", 3662), ("500ms", 1), ("", 0), ("s", 0), ("5µs", 0)];
-        for (text, expected) in spans {
-            assert_eq!(seconds(text), expected, "{text}");
+        for (text, expected) in durations {
+            assert_eq!(duration_seconds(text), expected, "{text}");
         }
     }
 }

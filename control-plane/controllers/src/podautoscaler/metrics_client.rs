@@ -1,229 +1,234 @@
-//! Where figures come from: the APIs of metrics, which other programs serve behind this one.
+//! Requests to the resource, custom and external metrics APIs, which aggregated API servers serve.
+//!
+//! Upstream: `pkg/controller/podautoscaler/metrics`.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use futures::future::BoxFuture;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
-use skiff_apiserver::Client;
-use skiff_apiserver::error::{Error, Result};
-use skiff_apiserver::selector::LabelSelector;
+use skiff_kube::api::autoscaling::v2::MetricIdentifier;
+use skiff_kube::{Client, Loopback, Request, escape, labels};
+use skiff_status::{Error, Result};
 
-/// How long an answer may take.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// What stands for itself in a path and a query.
-const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+use super::error::FetchError;
+use super::metrics_api::{MetricList, MetricValue, PodMetrics};
 
-/// Asks the APIs of metrics: `metrics.k8s.io`, `custom.metrics.k8s.io`, `external.metrics.k8s.io`.
-pub trait Figures: Send + Sync {
-    /// What a GET of a path with its query answers.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A client of `metrics.k8s.io`, `custom.metrics.k8s.io` and `external.metrics.k8s.io`.
+pub trait MetricsClient: Send + Sync {
+    /// Returns the response to a GET of a path with its query.
     fn ask<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Value>>;
 }
 
-impl Figures for Client {
+impl<C: Client + ?Sized> MetricsClient for C {
     fn ask<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Value>> {
-        Client::ask(self, path)
+        async move {
+            let body = self.send(Request::get(path.to_owned())).await?;
+            serde_json::from_slice(&body).map_err(Error::internal)
+        }
+        .boxed()
     }
 }
 
-async fn ask(figures: &dyn Figures, path: &str) -> Result<Value> {
-    let answer = tokio::time::timeout(PATIENCE, figures.ask(path)).await;
-    answer.unwrap_or_else(|_| Err(Error::new(504, "Timeout", "the API did not answer in time")))
-}
+/// The cluster's own metrics APIs. A `dyn Loopback` is a [`MetricsClient`], but does not coerce to a `dyn` of it.
+pub(super) struct ClusterMetricsClient(pub(super) Arc<dyn Loopback>);
 
-fn encoded(text: &str) -> impl std::fmt::Display {
-    utf8_percent_encode(text, PLAIN)
-}
-
-/// Who asks for what no program serves is told what that was, as by other clients.
-fn told(error: &Error, what: &str) -> String {
-    match error.code() {
-        503 => format!("the server is currently unable to handle the request (get {what})"),
-        _ if *error == Error::unknown_resource() => format!("{error} (get {what})"),
-        _ => error.to_string(),
+impl MetricsClient for ClusterMetricsClient {
+    fn ask<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Value>> {
+        (*self.0).ask(path)
     }
 }
 
-fn filled(list: Value, api: &str) -> Result<Value, String> {
-    match list["items"].as_array().is_none_or(Vec::is_empty) {
-        true => Err(format!("no metrics returned from {api} metrics API")),
-        false => Ok(list),
+async fn list<T: DeserializeOwned>(client: &dyn MetricsClient, path: &str) -> Result<MetricList<T>> {
+    match tokio::time::timeout(REQUEST_TIMEOUT, client.ask(path)).await {
+        Ok(response) => Ok(MetricList::decode(&response?)),
+        Err(_) => Err(Error::new(504, "Timeout", "the request to the metrics API timed out")),
     }
 }
 
-/// What the pods of a selector use of processor and memory.
-///
-/// # Errors
-/// A sentence.
-pub(super) async fn of_resources(
-    figures: &dyn Figures,
+/// The query of the parameters that are not empty.
+fn query(parameters: &[(&str, &str)]) -> String {
+    let parameters = parameters.iter().filter(|(_, value)| !value.is_empty());
+    let pairs: Vec<String> = parameters.map(|(name, value)| format!("{name}={}", escape(value))).collect();
+    if pairs.is_empty() { String::new() } else { format!("?{}", pairs.join("&")) }
+}
+
+fn metric_selector(metric: &MetricIdentifier) -> String {
+    metric.selector.as_ref().map(labels::format).unwrap_or_default()
+}
+
+fn non_empty<T: DeserializeOwned>(
+    list: MetricList<T>,
+    api: &'static str,
+) -> Result<MetricList<T>, FetchError> {
+    if list.len() == 0 { Err(FetchError::Empty(api)) } else { Ok(list) }
+}
+
+/// The CPU and memory usage of the pods that a selector matches.
+pub(super) async fn resource_metrics(
+    client: &dyn MetricsClient,
     namespace: &str,
     selector: &str,
-) -> Result<Value, String> {
-    let selector = encoded(selector);
-    let path = format!("/apis/metrics.k8s.io/v1beta1/namespaces/{namespace}/pods?labelSelector={selector}");
-    let list = ask(figures, &path).await.map_err(|error| {
-        format!("unable to fetch metrics from resource metrics API: {}", told(&error, "pods.metrics.k8s.io"))
-    })?;
-    filled(list, "resource")
+) -> Result<MetricList<PodMetrics>, FetchError> {
+    let query = query(&[("labelSelector", selector)]);
+    let path = format!("/apis/metrics.k8s.io/v1beta1/namespaces/{namespace}/pods{query}");
+    let failed =
+        |error| FetchError::Request { api: "resource", resource: "pods.metrics.k8s.io".to_owned(), error };
+    non_empty(list(client, &path).await.map_err(failed)?, "resource")
 }
 
-/// A metric of objects: of all pods of a selector, or of one object. `of` is the path to them
-/// below the API.
-async fn custom(figures: &dyn Figures, of: &str, metric: &Value, pods: &str) -> Result<Value, String> {
-    let name = encoded(metric["name"].as_str().unwrap_or_default()).to_string();
-    let mut query = Vec::new();
-    if !pods.is_empty() {
-        query.push(format!("labelSelector={}", encoded(pods)));
+/// A custom metric of the objects at a path below the API's version.
+async fn custom_metric(
+    client: &dyn MetricsClient,
+    objects: &str,
+    selector: &str,
+    metric: &MetricIdentifier,
+) -> Result<MetricList<MetricValue>, FetchError> {
+    let query = query(&[("labelSelector", selector), ("metricLabelSelector", &metric_selector(metric))]);
+    // Many adapters serve only v1beta1.
+    for version in ["v1beta2", "v1beta1"] {
+        let path = format!("/apis/custom.metrics.k8s.io/{version}/{objects}/{}{query}", escape(&metric.name));
+        match list(client, &path).await {
+            Ok(list) => return Ok(list),
+            Err(error) if error == Error::unknown_resource() => {}
+            Err(error) => {
+                return Err(FetchError::Request {
+                    api: "custom",
+                    resource: "custom.metrics.k8s.io".to_owned(),
+                    error,
+                });
+            }
+        }
     }
-    let selector = LabelSelector::text_of(&metric["selector"]);
-    if !selector.is_empty() {
-        query.push(format!("metricLabelSelector={}", encoded(&selector)));
-    }
-    let path = format!("{of}/{name}?{}", query.join("&"));
-    let path = path.trim_end_matches('?');
-    let version =
-        async |version: &str| ask(figures, &format!("/apis/custom.metrics.k8s.io/{version}/{path}")).await;
-    let answer = match version("v1beta2").await {
-        // Many programs serve the older one alone.
-        Err(error) if error == Error::unknown_resource() => version("v1beta1").await,
-        answer => answer,
-    };
-    answer.map_err(|error| {
-        let why = match error == Error::unknown_resource() {
-            true => "no custom metrics API (custom.metrics.k8s.io) registered".to_owned(),
-            false => told(&error, "custom.metrics.k8s.io"),
-        };
-        format!("unable to fetch metrics from custom metrics API: {why}")
-    })
+    Err(FetchError::NoCustomMetricsApi)
 }
 
-/// A metric of the pods of a selector.
-///
-/// # Errors
-/// A sentence.
-pub(super) async fn of_pods(
-    figures: &dyn Figures,
+/// A custom metric of the pods that a selector matches.
+pub(super) async fn pods_metric(
+    client: &dyn MetricsClient,
     namespace: &str,
     selector: &str,
-    metric: &Value,
-) -> Result<Value, String> {
-    let list = custom(figures, &format!("namespaces/{namespace}/pods/*"), metric, selector).await?;
-    filled(list, "custom")
+    metric: &MetricIdentifier,
+) -> Result<MetricList<MetricValue>, FetchError> {
+    non_empty(
+        custom_metric(client, &format!("namespaces/{namespace}/pods/*"), selector, metric).await?,
+        "custom",
+    )
 }
 
-/// A metric of one object; `resource` is what it is, `ingresses.networking.k8s.io`.
-///
-/// # Errors
-/// A sentence.
-pub(super) async fn of_object(
-    figures: &dyn Figures,
+/// A custom metric of one object; `resource` is qualified, as in `ingresses.networking.k8s.io`.
+pub(super) async fn object_metric(
+    client: &dyn MetricsClient,
     namespace: &str,
     resource: &str,
     name: &str,
-    metric: &Value,
-) -> Result<Value, String> {
-    let of = match resource {
-        // An autoscaler sees no other namespace than its own.
+    metric: &MetricIdentifier,
+) -> Result<MetricList<MetricValue>, FetchError> {
+    let object = match resource {
+        // An HPA can read the metrics of no namespace but its own.
         "namespaces" => format!("namespaces/{namespace}/metrics"),
-        resource => format!("namespaces/{namespace}/{resource}/{}", encoded(name)),
+        resource => format!("namespaces/{namespace}/{resource}/{}", escape(name)),
     };
-    let list = custom(figures, &of, metric, "").await?;
-    match list["items"].as_array().map_or(0, Vec::len) {
+    let list = custom_metric(client, &object, "", metric).await?;
+    match list.len() {
         1 => Ok(list),
-        count => Err(format!(
-            "unable to fetch metrics from custom metrics API: the custom metrics API server returned {count} \
-             results when we asked for exactly one"
-        )),
+        count => Err(FetchError::NotExactlyOne(count)),
     }
 }
 
-/// A metric of something outside of the cluster.
-///
-/// # Errors
-/// A sentence.
-pub(super) async fn of_others(
-    figures: &dyn Figures,
+/// A metric of something outside the cluster.
+pub(super) async fn external_metric(
+    client: &dyn MetricsClient,
     namespace: &str,
-    metric: &Value,
-) -> Result<Value, String> {
-    let name = metric["name"].as_str().unwrap_or_default();
-    let selector = LabelSelector::text_of(&metric["selector"]);
-    let query =
-        if selector.is_empty() { String::new() } else { format!("?labelSelector={}", encoded(&selector)) };
+    metric: &MetricIdentifier,
+) -> Result<MetricList<MetricValue>, FetchError> {
+    let (name, query) = (&metric.name, query(&[("labelSelector", &metric_selector(metric))]));
     let path =
-        format!("/apis/external.metrics.k8s.io/v1beta1/namespaces/{namespace}/{}{query}", encoded(name));
-    let list = ask(figures, &path).await.map_err(|error| {
-        let what = format!("{name}.external.metrics.k8s.io");
-        format!("unable to fetch metrics from external metrics API: {}", told(&error, &what))
-    })?;
-    filled(list, "external")
+        format!("/apis/external.metrics.k8s.io/v1beta1/namespaces/{namespace}/{}{query}", escape(name));
+    let failed = |error| FetchError::Request {
+        api: "external",
+        resource: format!("{name}.external.metrics.k8s.io"),
+        error,
+    };
+    non_empty(list(client, &path).await.map_err(failed)?, "external")
 }
 
 #[cfg(test)]
 mod tests {
-    use futures::FutureExt;
+
     use parking_lot::Mutex;
-    use serde_json::json;
+    use serde_json::{from_value, json};
 
     use super::*;
 
-    /// Answers one path, and remembers all that were asked for.
-    struct Program(&'static str, Value, Mutex<Vec<String>>);
+    /// Serves the paths with one prefix, and records all requests.
+    struct FakeApi(&'static str, Value, Mutex<Vec<String>>);
 
-    impl Figures for Program {
+    impl MetricsClient for FakeApi {
         fn ask<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Value>> {
             self.2.lock().push(path.to_owned());
-            let known = path.starts_with(self.0).then(|| self.1.clone());
-            async move { known.ok_or_else(Error::unknown_resource) }.boxed()
+            let response = path.starts_with(self.0).then(|| self.1.clone());
+            async move { response.ok_or_else(Error::unknown_resource) }.boxed()
         }
     }
 
-    fn program(path: &'static str, items: Value) -> Program {
-        Program(path, json!({ "items": items }), Mutex::default())
+    fn fake_api(path: &'static str, items: Value) -> FakeApi {
+        FakeApi(path, json!({ "items": items }), Mutex::default())
     }
 
     #[tokio::test]
-    async fn both_versions_of_custom_metrics_are_asked() {
-        let metric = json!({ "name": "hits", "selector": { "matchLabels": { "verb": "GET" } } });
-        let old = program("/apis/custom.metrics.k8s.io/v1beta1/", json!([1]));
-        of_pods(&old, "n", "app in (a,b)", &metric).await.unwrap();
+    async fn custom_metrics_fall_back_to_v1beta1() {
+        let metric =
+            from_value(json!({ "name": "hits", "selector": { "matchLabels": { "verb": "GET" } } })).unwrap();
+        let old = fake_api("/apis/custom.metrics.k8s.io/v1beta1/", json!([1]));
+        pods_metric(&old, "n", "app in (a,b)", &metric).await.unwrap();
         let path =
             "namespaces/n/pods/*/hits?labelSelector=app%20in%20%28a%2Cb%29&metricLabelSelector=verb%3DGET";
         let both =
             ["v1beta2", "v1beta1"].map(|version| format!("/apis/custom.metrics.k8s.io/{version}/{path}"));
         assert_eq!(*old.2.lock(), both);
-        let none = of_pods(&program("/none", json!([])), "n", "a=b", &metric).await.unwrap_err();
-        assert!(none.ends_with("API: no custom metrics API (custom.metrics.k8s.io) registered"), "{none}");
+        let none = pods_metric(&fake_api("/none", json!([])), "n", "a=b", &metric).await.unwrap_err();
+        assert!(
+            none.to_string().ends_with("API: no custom metrics API (custom.metrics.k8s.io) registered"),
+            "{none}"
+        );
     }
 
     #[tokio::test]
-    async fn an_object_has_one_value() {
-        let metric = json!({ "name": "hits" });
-        let two = program("/apis/custom.metrics.k8s.io/v1beta2/namespaces/n/", json!([1, 2]));
+    async fn an_object_metric_has_exactly_one_value() {
+        let metric = MetricIdentifier { name: "hits".to_owned(), selector: None };
+        let two = fake_api("/apis/custom.metrics.k8s.io/v1beta2/namespaces/n/", json!([1, 2]));
         assert!(
-            of_object(&two, "n", "services", "web", &metric)
+            object_metric(&two, "n", "services", "web", &metric)
                 .await
                 .unwrap_err()
+                .to_string()
                 .contains("returned 2 results")
         );
-        of_object(&two, "n", "namespaces", "other", &metric).await.unwrap_err();
-        let asked = two.2.lock();
-        let paths = asked.iter().map(|path| path.split_once("/namespaces/").unwrap().1);
+        object_metric(&two, "n", "namespaces", "other", &metric).await.unwrap_err();
+        let requests = two.2.lock();
+        let paths = requests.iter().map(|path| path.split_once("/namespaces/").unwrap().1);
         assert_eq!(paths.collect::<Vec<_>>(), ["n/services/web/hits", "n/metrics/hits"]);
     }
 
     #[tokio::test]
-    async fn what_is_not_served_is_named() {
-        let nothing = program("/none", json!([]));
-        let error = of_others(&nothing, "n", &json!({ "name": "queue" })).await.unwrap_err();
+    async fn errors_name_the_resource_that_is_not_served() {
+        let nothing = fake_api("/none", json!([]));
+        let error =
+            external_metric(&nothing, "n", &MetricIdentifier { name: "queue".to_owned(), selector: None })
+                .await
+                .unwrap_err();
         assert_eq!(
-            error,
+            error.to_string(),
             "unable to fetch metrics from external metrics API: the server could not find the requested resource \
              (get queue.external.metrics.k8s.io)"
         );
-        let empty = program("/apis/metrics.k8s.io/v1beta1/namespaces/n/pods?labelSelector=a%3Db", json!([]));
-        let error = of_resources(&empty, "n", "a=b").await.unwrap_err();
-        assert_eq!(error, "no metrics returned from resource metrics API");
+        let empty = fake_api("/apis/metrics.k8s.io/v1beta1/namespaces/n/pods?labelSelector=a%3Db", json!([]));
+        let error = resource_metrics(&empty, "n", "a=b").await.unwrap_err();
+        assert_eq!(error.to_string(), "no metrics returned from resource metrics API");
     }
 }

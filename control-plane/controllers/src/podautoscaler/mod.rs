@@ -1,16 +1,19 @@
-//! Horizontal autoscalers: as many pods as figures say there should be.
+//! Scales the target of each HorizontalPodAutoscaler (HPA) by its metrics.
 //!
-//! * `scale`: the size of what an autoscaler is for.
-//! * `figures`: asks the APIs of metrics; `samples`: reads what they answer.
-//! * `pods`: which pods count, and what they have asked for.
-//! * `proposal`: from figures to a number of pods; `metrics`: the same for each sort of metric;
-//!   `consult`: for all of an autoscaler together.
-//! * `limits`: how fast that number may change, and how far.
+//! * `scale`: the target's scale subresource.
+//! * `metrics_client`, `metrics_api`: the requests to the metrics APIs, and their responses.
+//! * `pods`: which pods count, and their requests.
+//! * `replica_calculator`: a replica count from metric values; `metric_source`: from each type of metric;
+//!   `recommendation`: from all metrics of an HPA.
+//! * `behavior`: stabilization windows and rate limits.
 //!
-//! What was proposed and done lately is in memory: another server that takes over begins anew, as
-//! upstream does. Not here: scaling to no pods at all, which is off in 1.36.
+//! Recent recommendations and scale events are in memory only: a new leader starts without them, as upstream's does.
+//! Scaling to zero (`HPAScaleToZero`, off in 1.36) is not implemented.
+//!
+//! Upstream: `pkg/controller/podautoscaler`.
 
 mod behavior;
+mod error;
 mod metric_source;
 mod metrics_api;
 mod metrics_client;
@@ -26,245 +29,200 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use serde_json::Value;
-use skiff_apiserver::Client;
-use skiff_apiserver::cache::Change;
-use skiff_apiserver::error::{Error, Result};
-use skiff_apiserver::object;
-use skiff_apiserver::selector::LabelSelector;
-use skiff_apiserver::storage::Stored;
+use serde::Deserialize;
+use skiff_apimachinery::selector::labels::Requirement;
+use skiff_kube::api::autoscaling::v2::{
+    HorizontalPodAutoscaler, HorizontalPodAutoscalerSpec, HorizontalPodAutoscalerStatus,
+};
+use skiff_kube::controller::{Controller, ReconcileContext, ReconcileResult, Watch};
+use skiff_kube::core::Pod;
+use skiff_kube::{Cached, Error, Lister, Object, ObjectKey, WatchEvent, conditions, now};
 use tokio::time::Instant;
 
-use self::behavior::{Behavior, Memory};
-pub use self::metrics_client::Figures;
+use self::behavior::{Behavior, History};
+use self::metrics_client::ClusterMetricsClient;
+pub use self::metrics_client::MetricsClient as Figures;
+use self::metrics_client::MetricsClient;
 use self::replica_calculator::Tolerance;
-use self::scale::Scale;
-use crate::conditions;
-use crate::controller::{Controller, itself};
-use crate::key::Key;
-use crate::lister::Lister;
-use crate::work::Work;
+use self::scale::ScaleTarget;
+use crate::manager::ControllerContext;
+use crate::util::nonzero;
 
-/// How often figures are looked at.
-const PERIOD: Duration = Duration::from_secs(15);
-/// How far they may be off where nobody says anything else, as a share.
-const TOLERANCE: f64 = 0.1;
-/// More pods than anybody has.
-const MOST: i64 = i32::MAX as i64;
+/// Upstream's default for `--horizontal-pod-autoscaler-sync-period`.
+const SYNC_PERIOD: Duration = Duration::from_secs(15);
+const ABLE_TO_SCALE: &str = "AbleToScale";
+const SCALING_ACTIVE: &str = "ScalingActive";
+const SCALING_LIMITED: &str = "ScalingLimited";
 
-/// Looks after all autoscalers.
-pub(crate) struct Autoscalers {
-    scalers: Lister,
-    pods: Lister,
-    figures: Arc<dyn Figures>,
-    known: Mutex<HashMap<Key, Known>>,
+pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
+    let metrics_client = context.options.metrics_client.clone();
+    context.spawn(HorizontalController {
+        hpas: context.lister()?,
+        pods: context.lister()?,
+        metrics_client: metrics_client
+            .unwrap_or_else(|| Arc::new(ClusterMetricsClient(context.client.clone()))),
+        states: Mutex::default(),
+    });
+    Ok(())
 }
 
-/// What is remembered of an autoscaler.
+struct HorizontalController {
+    hpas: Lister<HorizontalPodAutoscaler>,
+    pods: Lister<Pod>,
+    metrics_client: Arc<dyn MetricsClient>,
+    states: Mutex<HashMap<ObjectKey, HpaState>>,
+}
+
+/// What is kept of an HPA between reconciles.
 #[derive(Default)]
-struct Known {
-    memory: Memory,
-    /// How its pods are found.
-    selector: Option<LabelSelector>,
+struct HpaState {
+    history: History,
+    /// The pod selector of its target.
+    selector: Option<Vec<Requirement>>,
 }
 
-/// What is to become of a target.
-struct Plan {
-    /// Nothing where that is not known.
-    replicas: Option<i32>,
-    reason: String,
-    /// What is known of the metrics, as the status has it.
-    metrics: Value,
+/// One reconcile of one HPA, and the status that it builds.
+struct HpaSync<'a> {
+    controller: &'a HorizontalController,
+    context: &'a ReconcileContext,
+    hpa: &'a HorizontalPodAutoscaler,
+    status: HorizontalPodAutoscalerStatus,
 }
 
-fn say(scaler: &mut Value, kind: &str, holds: bool, reason: &str, message: &str) {
-    conditions::set(&mut scaler["status"], kind, if holds { "True" } else { "False" }, reason, message);
+/// `minReplicas` and `maxReplicas`.
+fn replica_bounds(spec: &HorizontalPodAutoscalerSpec) -> (i32, i32) {
+    let min = spec.min_replicas.unwrap_or(1).max(1);
+    (min, spec.max_replicas.max(min))
 }
 
-fn behavior(scaler: &Value) -> Result<Option<Behavior>> {
-    let behavior = serde_json::from_value(scaler["spec"]["behavior"].clone());
-    behavior.map_err(|error| Error::internal(format!("cannot read what is said about changes: {error}")))
-}
-
-/// How far figures may be off.
-fn tolerance(behavior: Option<&Behavior>) -> Tolerance {
-    let share = |amount: Option<&String>| {
-        let thousandths = metrics_api::thousandths(&amount?.as_str().into())?;
-        Some(thousandths as f64 / 1000.0)
-    };
-    let down = behavior.and_then(|behavior| share(behavior.scale_down.tolerance.as_ref()));
-    let up = behavior.and_then(|behavior| share(behavior.scale_up.tolerance.as_ref()));
-    Tolerance { down: down.unwrap_or(TOLERANCE), up: up.unwrap_or(TOLERANCE) }
-}
-
-/// The least and the most pods that are wanted.
-fn bounds(scaler: &Value) -> (i32, i32) {
-    let count = |field: &str| scaler["spec"][field].as_i64().unwrap_or(1).clamp(1, MOST) as i32;
-    let least = count("minReplicas");
-    (least, count("maxReplicas").max(least))
-}
-
-impl Autoscalers {
-    pub(crate) fn new(client: &Client, figures: Arc<dyn Figures>) -> Result<Autoscalers> {
-        Ok(Autoscalers {
-            scalers: Lister::new(client, "autoscaling", "horizontalpodautoscalers")?,
-            pods: Lister::new(client, "", "pods")?,
-            figures,
-            known: Mutex::default(),
-        })
+impl HpaSync<'_> {
+    fn set_condition(&mut self, type_: &str, is_true: bool, reason: &str, message: &str) {
+        conditions::set(
+            &mut self.status.conditions,
+            type_,
+            if is_true { "True" } else { "False" },
+            reason,
+            message,
+        );
     }
 
-    fn remember<T>(&self, key: &Key, note: impl FnOnce(&mut Known) -> T) -> T {
-        note(self.known.lock().entry(key.clone()).or_default())
+    fn warning(&self, reason: &str, message: impl ToString) {
+        self.context.warning(self.hpa, reason, message.to_string());
     }
 
-    /// Does for one what is to be done, and says so in its status.
-    async fn look(&self, work: &Work, key: &Key, scaler: &mut Value) -> Result<()> {
-        let scale = match Scale::read(&work.client, key, scaler).await {
-            Ok(scale) => scale,
-            Err(why) => {
+    fn with_state<T>(&self, access: impl FnOnce(&mut HpaState) -> T) -> T {
+        access(self.controller.states.lock().entry(self.hpa.key()).or_default())
+    }
+
+    /// Scales the target where needed. Failures become conditions and events.
+    async fn run(&mut self) {
+        let target = match ScaleTarget::get(&**self.context.client(), self.hpa).await {
+            Ok(target) => target,
+            Err(error) => {
+                self.warning("FailedGetScale", &error);
                 let message =
-                    format!("the HPA controller was unable to get the target's current scale: {why}");
-                work.warn(scaler, "FailedGetScale", why);
-                say(scaler, "AbleToScale", false, "FailedGetScale", &message);
-                return Ok(());
+                    format!("the HPA controller was unable to get the target's current scale: {error}");
+                return self.set_condition(ABLE_TO_SCALE, false, "FailedGetScale", &message);
             }
         };
         let message = "the HPA controller was able to get the target's current scale";
-        say(scaler, "AbleToScale", true, "SucceededGetScale", message);
-        let plan = self.plan(work, key, scaler, &scale).await?;
-        scaler["status"]["observedGeneration"] = scaler["metadata"]["generation"].clone();
-        scaler["status"]["currentReplicas"] = scale.wanted.into();
-        scaler["status"]["currentMetrics"] = plan.metrics;
-        let Some(replicas) = plan.replicas else { return Ok(()) };
-        if replicas == scale.wanted || self.resize(work, key, scaler, &scale, replicas, &plan.reason).await {
-            scaler["status"]["desiredReplicas"] = replicas.into();
+        self.set_condition(ABLE_TO_SCALE, true, "SucceededGetScale", message);
+        self.status.observed_generation = self.hpa.metadata.generation;
+        self.status.current_replicas = nonzero(target.spec_replicas());
+        self.status.current_metrics = None;
+        let Some((replicas, reason)) = self.desired_replicas(&target).await else { return };
+        if replicas == target.spec_replicas() || self.rescale(&target, replicas, &reason).await {
+            self.status.desired_replicas = replicas;
         }
-        Ok(())
     }
 
-    /// Decides how many pods there should be.
-    async fn plan(&self, work: &Work, key: &Key, scaler: &mut Value, scale: &Scale) -> Result<Plan> {
-        let (current, bounds) = (scale.wanted, bounds(scaler));
-        self.remember(key, |known| known.memory.begin(current, Instant::now()));
-        let at_once = |replicas, reason: &str| {
-            Ok(Plan { replicas: Some(replicas), reason: reason.to_owned(), metrics: Value::Null })
-        };
+    /// The replica count and the reason for changing to it; `None` where it cannot be computed.
+    async fn desired_replicas(&mut self, target: &ScaleTarget) -> Option<(i32, String)> {
+        let (current, (min, max)) = (target.spec_replicas(), replica_bounds(&self.hpa.spec));
+        self.with_state(|state| state.history.record_initial(current, Instant::now()));
         if current == 0 {
             let message = "scaling is disabled since the replica count of the target is zero";
-            say(scaler, "ScalingActive", false, "ScalingDisabled", message);
-            return at_once(0, "");
+            self.set_condition(SCALING_ACTIVE, false, "ScalingDisabled", message);
+            return Some((0, String::new()));
         }
-        if current > bounds.1 {
-            return at_once(bounds.1, "Current number of replicas above Spec.MaxReplicas");
+        if current > max {
+            return Some((max, "Current number of replicas above Spec.MaxReplicas".to_owned()));
         }
-        if current < bounds.0 {
-            return at_once(bounds.0, "Current number of replicas below Spec.MinReplicas");
+        if current < min {
+            return Some((min, "Current number of replicas below Spec.MinReplicas".to_owned()));
         }
-        let behavior = behavior(scaler)?;
-        let (metrics, advice) = self.consult(work, key, scaler, scale, tolerance(behavior.as_ref())).await;
-        let Some(advice) = advice else {
-            return Ok(Plan { replicas: None, reason: String::new(), metrics });
-        };
-        let proposed = advice.replicas.max(0);
-        let decision = self.remember(key, |known| {
+        let behavior = self.hpa.spec.behavior.as_ref();
+        let proposal = self.recommend(target, Tolerance::of(behavior)).await?;
+        let (behavior, recommended) = (behavior.map(Behavior::new), proposal.replicas.max(0));
+        let decision = self.with_state(|state| {
             let now = Instant::now();
-            behavior::decide(&mut known.memory, behavior.as_ref(), bounds, current, proposed, now)
+            behavior::normalize(&mut state.history, behavior.as_ref(), (min, max), current, recommended, now)
         });
-        let ((steady, told), (limit, why)) = (decision.steady, decision.limit);
-        say(scaler, "AbleToScale", true, steady, told);
-        say(scaler, "ScalingLimited", decision.is_limited, limit, why);
-        let reason = match proposed.cmp(&current) {
-            Ordering::Greater => format!("{} above target", advice.name),
+        self.set_condition(ABLE_TO_SCALE, true, decision.stabilization.0, decision.stabilization.1);
+        self.set_condition(SCALING_LIMITED, decision.is_limited, decision.limit.0, decision.limit.1);
+        let reason = match recommended.cmp(&current) {
+            Ordering::Greater => format!("{} above target", proposal.metric_name),
             Ordering::Less => "All metrics below target".to_owned(),
             Ordering::Equal => String::new(),
         };
-        Ok(Plan { replicas: Some(decision.replicas), reason, metrics })
+        Some((decision.replicas, reason))
     }
 
-    /// Changes the size of a target; answers whether that was possible.
-    async fn resize(
-        &self,
-        work: &Work,
-        key: &Key,
-        scaler: &mut Value,
-        scale: &Scale,
-        replicas: i32,
-        reason: &str,
-    ) -> bool {
-        let (resource, known) = (scale.target.resource.clone(), i64::from(scale.wanted));
-        let set = move |scale: &mut Value| {
-            // Whoever has changed it since the figures were asked for has decided.
-            if scale["spec"]["replicas"].as_i64().unwrap_or(0) != known {
-                return Err(Error::modified(&resource, object::text(scale, "metadata.name")));
-            }
-            scale["spec"]["replicas"] = replicas.into();
-            Ok(())
-        };
-        if let Err(error) = work.client.edit(&scale.target, set).await {
-            let message = format!("New size: {replicas}; reason: {reason}; error: {error}");
-            work.warn(scaler, "FailedRescale", message);
+    /// Updates the target's scale; returns whether that succeeded.
+    async fn rescale(&mut self, target: &ScaleTarget, replicas: i32, reason: &str) -> bool {
+        if let Err(error) = target.update(&**self.context.client(), replicas).await {
+            self.warning("FailedRescale", format!("New size: {replicas}; reason: {reason}; error: {error}"));
             let message = format!("the HPA controller was unable to update the target scale: {error}");
-            say(scaler, "AbleToScale", false, "FailedUpdateScale", &message);
+            self.set_condition(ABLE_TO_SCALE, false, "FailedUpdateScale", &message);
             return false;
         }
-        self.remember(key, |known| known.memory.changed(replicas - scale.wanted, Instant::now()));
+        let change = replicas - target.spec_replicas();
+        self.with_state(|state| state.history.record_scale_event(change, Instant::now()));
         let message = format!("the HPA controller was able to update the target scale to {replicas}");
-        say(scaler, "AbleToScale", true, "SucceededRescale", &message);
-        work.tell(scaler, "SuccessfulRescale", format!("New size: {replicas}; reason: {reason}"));
-        scaler["status"]["lastScaleTime"] = object::timestamp(object::now()).into();
+        self.set_condition(ABLE_TO_SCALE, true, "SucceededRescale", &message);
+        self.context.normal(self.hpa, "SuccessfulRescale", format!("New size: {replicas}; reason: {reason}"));
+        self.status.last_scale_time = Some(now());
         true
     }
 }
 
+/// An HPA is reconciled at once when its spec changes, but not for its own status updates.
+fn keys_for_hpa(event: &WatchEvent<HorizontalPodAutoscaler>) -> Vec<ObjectKey> {
+    #[derive(Deserialize)]
+    struct Partial {
+        metadata: Metadata,
+    }
+    #[derive(Deserialize)]
+    struct Metadata {
+        generation: Option<i64>,
+    }
+    let generation = |hpa: &Option<Cached<HorizontalPodAutoscaler>>| {
+        Some(hpa.as_ref()?.project::<Partial>().ok()?.metadata.generation)
+    };
+    if generation(&event.old) == generation(&event.new) { Vec::new() } else { event.keys() }
+}
+
 #[async_trait]
-impl Controller for Autoscalers {
+impl Controller for HorizontalController {
     fn name(&self) -> &'static str {
         "horizontal-pod-autoscaler"
     }
 
-    fn follows(&self) -> Vec<&Lister> {
-        vec![&self.scalers, &self.pods]
+    fn watches(&self) -> Vec<Watch<'_>> {
+        // Pods are only read with their metrics, but their cache must have synced.
+        vec![self.hpas.watch(keys_for_hpa), self.pods.watch(|_| Vec::new())]
     }
 
-    fn due(&self, kind: &str, change: &Change) -> Vec<Key> {
-        let generation = |object: &Option<Arc<Stored>>| {
-            let object = object.as_ref()?.value().ok()?;
-            Some(object["metadata"]["generation"].clone())
-        };
-        // Pods are looked at with the figures of them, and reports of one's own are no news.
-        if kind != self.scalers.kind() || generation(&change.before) == generation(&change.after) {
-            return Vec::new();
-        }
-        itself(change)
-    }
-
-    async fn reconcile(&self, work: &Work, key: &Key) -> Result<Option<Duration>> {
-        let Some(stored) = self.scalers.get(key) else {
-            self.known.lock().remove(key);
+    async fn reconcile(&self, context: &ReconcileContext, key: &ObjectKey) -> ReconcileResult {
+        let Some(hpa) = self.hpas.get_decoded(key)? else {
+            self.states.lock().remove(key);
             return Ok(None);
         };
-        let known = stored.value()?;
-        let mut scaler = known.clone();
-        // One that was written before there were defaults has none.
-        (self.scalers.resource.strategy.created)(&mut scaler);
-        self.look(work, key, &mut scaler).await?;
-        let reported = work.report(&self.scalers, key, &known, scaler["status"].take()).await;
-        reported.inspect_err(|error| work.warn(&known, "FailedUpdateStatus", error.to_string()))?;
-        Ok(Some(PERIOD))
+        let mut sync =
+            HpaSync { controller: self, context, hpa: &hpa, status: hpa.status.clone().unwrap_or_default() };
+        sync.run().await;
+        let updated = context.update_status(&self.hpas, &hpa, sync.status).await;
+        updated.inspect_err(|error| context.warning(&hpa, "FailedUpdateStatus", error.to_string()))?;
+        Ok(Some(SYNC_PERIOD))
     }
-}
-
-pub(crate) fn start(
-    context: &mut crate::manager::ControllerContext,
-) -> std::result::Result<(), skiff_kube::Error> {
-    context.spawn_legacy(Autoscalers::new(
-        &context.legacy.client,
-        context
-            .options
-            .metrics_client
-            .clone()
-            .unwrap_or_else(|| std::sync::Arc::new(context.legacy.client.clone())),
-    )?);
-    Ok(())
 }

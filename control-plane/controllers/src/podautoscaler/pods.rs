@@ -1,201 +1,213 @@
-//! Which pods count where a number of them is looked for, and what they have asked for.
+//! Which pods count in a replica calculation, and their resource requests.
+//!
+//! Upstream: `groupPods` and `calculateRequests` of `pkg/controller/podautoscaler`.
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
-use skiff_apiserver::object;
+use skiff_kube::core::{Container, Pod, ResourceRequirements};
+use skiff_kube::pod::{is_sidecar, spec};
+use skiff_kube::{Object, conditions};
 
-use super::metrics_api::{Samples, thousandths};
-use crate::conditions;
+use super::error::MetricError;
+use super::metrics_api::{PodMetric, PodMetricsInfo, milli_value};
 
-/// Seconds in which the processor's use of a new pod may be that of its beginning.
-const BEGINNING: i64 = 300;
-/// Seconds after which a pod that is not ready has been so before.
-const FIRST_READY: i64 = 30;
+/// Upstream's default for `--horizontal-pod-autoscaler-cpu-initialization-period`, in seconds.
+const CPU_INITIALIZATION_PERIOD: i64 = 300;
+/// Upstream's default for `--horizontal-pod-autoscaler-initial-readiness-delay`, in seconds.
+const INITIAL_READINESS_DELAY: i64 = 30;
 
-/// Pods by what their figures say.
+/// Pods, grouped by whether their metrics can be used.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Groups {
-    /// How many do their work.
+pub(super) struct PodGroups {
+    /// The number of ready pods with a metric.
     pub(super) ready: usize,
-    /// They do not work yet, and what they use says nothing.
+    /// Pods that are still starting; their metrics are discarded.
     pub(super) unready: Vec<String>,
-    /// They may work, and nobody knows what they use.
+    /// Pods without a metric.
     pub(super) missing: Vec<String>,
-    /// What was measured, in thousandths, but for those that are not ready.
-    pub(super) used: BTreeMap<String, i64>,
+    /// The metrics that count, in milli-units.
+    pub(super) values: BTreeMap<String, i64>,
 }
 
-impl Groups {
-    /// Sorts pods by samples of a resource; the resource's name is empty for any other metric.
-    ///
-    /// # Errors
-    /// A sentence: there is nothing to go by.
-    pub(super) fn of(pods: &[Value], samples: Samples, resource: &str, now: i64) -> Result<Groups, String> {
+fn phase(pod: &Pod) -> &str {
+    pod.status.as_ref().and_then(|status| status.phase.as_deref()).unwrap_or_default()
+}
+
+impl PodGroups {
+    /// `resource` is empty for a custom metric. It is an error if no metric counts.
+    pub(super) fn new(
+        pods: &[Pod],
+        metrics: &PodMetricsInfo,
+        resource: &str,
+        now: i64,
+    ) -> Result<Self, MetricError> {
         if pods.is_empty() {
-            return Err(NONE.to_owned());
+            return Err(MetricError::NoPods);
         }
-        let mut groups = Groups {
-            used: samples.iter().map(|(name, sample)| (name.clone(), sample.value)).collect(),
-            ..Groups::default()
-        };
+        let values = metrics.iter().map(|(name, metric)| (name.clone(), metric.value)).collect();
+        let mut groups = PodGroups { values, ..PodGroups::default() };
         for pod in pods {
-            let name = object::text(pod, "metadata.name");
-            let phase = object::text(pod, "status.phase");
-            let sample = samples.get(name);
-            if object::at(pod, "metadata.deletionTimestamp").is_some() || phase == "Failed" {
-                groups.used.remove(name);
-            } else if phase == "Pending"
-                || sample
-                    .is_some_and(|sample| resource == "cpu" && begins(pod, sample.time, sample.window, now))
+            let (name, metric) = (pod.name(), metrics.get(pod.name()));
+            if pod.is_deleting() || phase(pod) == "Failed" {
+                groups.values.remove(name);
+            } else if phase(pod) == "Pending"
+                || resource == "cpu" && metric.is_some_and(|metric| is_initializing(pod, metric, now))
             {
-                groups.used.remove(name);
+                groups.values.remove(name);
                 groups.unready.push(name.to_owned());
-            } else if sample.is_none() {
+            } else if metric.is_none() {
                 groups.missing.push(name.to_owned());
             } else {
                 groups.ready += 1;
             }
         }
-        match groups.used.is_empty() {
-            true => Err("did not receive metrics for targeted pods (pods might be unready)".to_owned()),
-            false => Ok(groups),
-        }
+        if groups.values.is_empty() { Err(MetricError::NoReadyPodMetrics) } else { Ok(groups) }
     }
 }
 
-const NONE: &str = "no pods returned by selector while calculating replica count";
-
-/// Whether the processor's use of a pod was that of its beginning.
-fn begins(pod: &Value, measured: i64, window: i64, now: i64) -> bool {
-    let ready = conditions::get(&pod["status"], "Ready");
-    let (Some(ready), Some(started)) = (ready, object::time(pod, "status.startTime")) else { return true };
-    let since = object::time(ready, "lastTransitionTime").unwrap_or(0);
-    let is_unready = ready["status"] == "False";
-    match started + BEGINNING > now {
-        // A part of the time may be of before it was ready.
-        true => is_unready || measured < since.saturating_add(window),
-        false => is_unready && started + FIRST_READY > since,
+/// Whether a CPU sample may be of the pod's startup.
+fn is_initializing(pod: &Pod, metric: &PodMetric, now: i64) -> bool {
+    let Some(status) = &pod.status else { return true };
+    let ready = conditions::find(&status.conditions, "Ready");
+    let (Some(ready), Some(started)) = (ready, &status.start_time) else { return true };
+    let started = started.0.as_second();
+    let transition = ready.last_transition_time.as_ref().map_or(0, |time| time.0.as_second());
+    let is_unready = ready.status == "False";
+    match started + CPU_INITIALIZATION_PERIOD > now {
+        // The sample's window may begin before the pod was ready.
+        true => is_unready || metric.timestamp < transition.saturating_add(metric.window),
+        // It has never been ready.
+        false => is_unready && started + INITIAL_READINESS_DELAY > transition,
     }
 }
 
-/// How many pods serve.
-///
-/// # Errors
-/// A sentence: there are no pods at all.
-pub(super) fn serving(pods: &[Value]) -> Result<usize, String> {
+/// The number of running and ready pods. It is an error if there is no pod at all.
+pub(super) fn ready_count(pods: &[Pod]) -> Result<usize, MetricError> {
     if pods.is_empty() {
-        return Err(format!("unable to calculate ready pods: {NONE}"));
+        return Err(MetricError::NoPodsToCount);
     }
-    let serves =
-        |pod: &&Value| pod["status"]["phase"] == "Running" && conditions::holds(&pod["status"], "Ready");
-    Ok(pods.iter().filter(serves).count())
+    let is_ready = |pod: &Pod| {
+        pod.status.as_ref().is_some_and(|status| conditions::is_true(&status.conditions, "Ready"))
+    };
+    Ok(pods.iter().filter(|pod| phase(pod) == "Running" && is_ready(pod)).count())
 }
 
-/// What each pod has asked for of a resource, in thousandths: all its containers, or one that is
-/// named.
-///
-/// # Errors
-/// A sentence: one has asked for nothing.
+/// Each pod's request for a resource in milli-units: that of one container, or of all if `container` is empty.
 pub(super) fn requests(
-    pods: &[Value],
+    pods: &[Pod],
     resource: &str,
     container: &str,
-) -> Result<BTreeMap<String, i64>, String> {
-    let request = |pod: &Value| -> Result<(String, i64), String> {
-        let name = object::text(pod, "metadata.name");
-        let together = &pod["spec"]["resources"]["requests"];
-        let amount = match together.as_object().is_some_and(|all| !all.is_empty()) && container.is_empty() {
-            true => of_pod(pod, resource)
-                .ok_or_else(|| format!("missing pod-level request for {resource} in Pod {name}"))?,
-            false => of_containers(pod, resource, container)?,
+) -> Result<BTreeMap<String, i64>, MetricError> {
+    let request = |pod: &Pod| {
+        let pod_level = spec(pod).resources.as_ref().and_then(|resources| resources.requests.as_ref());
+        let amount = match container.is_empty() && pod_level.is_some_and(|requests| !requests.is_empty()) {
+            true => pod_level_request(pod, resource)?,
+            false => container_requests(pod, resource, container)?,
         };
-        Ok((name.to_owned(), amount))
+        Ok((pod.name().to_owned(), amount))
     };
     pods.iter().map(request).collect()
 }
 
-fn asked(of: &Value, resource: &str) -> Option<i64> {
-    thousandths(&of["requests"][resource])
+fn request_of(resources: &Option<ResourceRequirements>, resource: &str) -> Option<i64> {
+    milli_value(resources.as_ref()?.requests.as_ref()?.get(resource)?)
 }
 
-/// Containers that run for as long as the pod does.
-fn containers(pod: &Value) -> impl Iterator<Item = &Value> {
-    let list = |name: &str| pod["spec"][name].as_array().into_iter().flatten();
-    list("containers").chain(list("initContainers").filter(|one| one["restartPolicy"] == "Always"))
+/// The regular containers and the sidecars.
+fn long_running_containers(pod: &Pod) -> impl Iterator<Item = &Container> {
+    let sidecars = spec(pod).init_containers.iter().flatten().filter(|container| is_sidecar(container));
+    spec(pod).containers.iter().chain(sidecars)
 }
 
-/// What a pod that asks for something as a whole has asked for.
-fn of_pod(pod: &Value, resource: &str) -> Option<i64> {
-    let own =
-        || containers(pod).filter_map(|one| asked(&one["resources"], resource)).reduce(i64::saturating_add);
-    let amount = asked(&pod["spec"]["resources"], resource).or_else(own)?;
-    Some(amount.saturating_add(thousandths(&pod["spec"]["overhead"][resource]).unwrap_or(0)))
+/// The request of a pod with pod-level resources, with its overhead.
+fn pod_level_request(pod: &Pod, resource: &str) -> Result<i64, MetricError> {
+    let containers =
+        long_running_containers(pod).filter_map(|container| request_of(&container.resources, resource));
+    let request =
+        request_of(&spec(pod).resources, resource).or_else(|| containers.reduce(i64::saturating_add));
+    let missing =
+        || MetricError::MissingPodRequest { resource: resource.to_owned(), pod: pod.name().to_owned() };
+    let overhead = spec(pod).overhead.as_ref().and_then(|overhead| milli_value(overhead.get(resource)?));
+    Ok(request.ok_or_else(missing)?.saturating_add(overhead.unwrap_or(0)))
 }
 
-fn of_containers(pod: &Value, resource: &str, container: &str) -> Result<i64, String> {
-    let name = object::text(pod, "metadata.name");
-    let mut counted =
-        containers(pod).filter(|one| container.is_empty() || one["name"] == container).peekable();
-    if counted.peek().is_none() && !container.is_empty() {
-        return Err(format!("container {container} not found in Pod {name}"));
+fn container_requests(pod: &Pod, resource: &str, only: &str) -> Result<i64, MetricError> {
+    let containers = long_running_containers(pod);
+    let mut selected = containers.filter(|container| only.is_empty() || container.name == only).peekable();
+    if selected.peek().is_none() && !only.is_empty() {
+        return Err(MetricError::ContainerNotFound {
+            container: only.to_owned(),
+            pod: pod.name().to_owned(),
+        });
     }
-    counted.try_fold(0i64, |sum, one| {
-        let amount = asked(&one["resources"], resource).ok_or_else(|| {
-            let container = object::text(one, "name");
-            format!("missing request for {resource} in container {container} of Pod {name}")
-        })?;
-        Ok(sum.saturating_add(amount))
+    selected.try_fold(0i64, |sum, container| {
+        let missing = || MetricError::MissingContainerRequest {
+            resource: resource.to_owned(),
+            container: container.name.clone(),
+            pod: pod.name().to_owned(),
+        };
+        Ok(sum.saturating_add(request_of(&container.resources, resource).ok_or_else(missing)?))
     })
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, from_value, json};
+    use skiff_kube::time;
 
-    use super::super::metrics_api::Sample;
+    use super::super::metrics_api::PodMetric;
     use super::*;
 
-    /// A pod that has begun at one time, and was ready or not since another.
+    /// A running pod with its start time, and its Ready condition with the time of the last transition.
     fn pod(name: &str, started: i64, ready: &str, since: i64) -> Value {
         json!({
             "metadata": { "name": name },
             "status": {
                 "phase": "Running",
-                "startTime": object::timestamp(started),
-                "conditions": [{ "type": "Ready", "status": ready, "lastTransitionTime": object::timestamp(since) }],
+                "startTime": time(started),
+                "conditions": [{ "type": "Ready", "status": ready, "lastTransitionTime": time(since) }],
             },
         })
     }
 
-    fn samples(names: &[&str], time: i64) -> Samples {
-        names.iter().map(|name| ((*name).to_owned(), Sample { value: 7, time, window: 60 })).collect()
+    fn decode(pod: Value) -> Pod {
+        from_value(pod).unwrap()
+    }
+
+    fn metrics(names: &[&str], timestamp: i64) -> PodMetricsInfo {
+        names.iter().map(|name| ((*name).to_owned(), PodMetric { value: 7, timestamp, window: 60 })).collect()
     }
 
     #[test]
-    fn pods_that_go_or_wait_do_not_count() {
-        let (mut going, mut failed, mut waiting) =
+    fn terminating_failed_and_pending_pods_do_not_count() {
+        let (mut terminating, mut failed, mut pending) =
             (pod("g", 0, "True", 0), pod("f", 0, "True", 0), pod("w", 0, "", 0));
-        going["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
+        terminating["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
         failed["status"]["phase"] = "Failed".into();
-        waiting["status"]["phase"] = "Pending".into();
-        let pods = [going, failed, waiting, pod("silent", 0, "True", 0), pod("good", 0, "False", 0)];
-        let groups = Groups::of(&pods, samples(&["g", "f", "w", "good"], 0), "", 0).unwrap();
-        let expected = Groups {
+        pending["status"]["phase"] = "Pending".into();
+        let pods = [terminating, failed, pending, pod("silent", 0, "True", 0), pod("good", 0, "False", 0)]
+            .map(decode);
+        let groups = PodGroups::new(&pods, &metrics(&["g", "f", "w", "good"], 0), "", 0).unwrap();
+        let expected = PodGroups {
             ready: 1,
             unready: vec!["w".to_owned()],
             missing: vec!["silent".to_owned()],
-            used: [("good".to_owned(), 7)].into(),
+            values: [("good".to_owned(), 7)].into(),
         };
         assert_eq!(groups, expected);
-        let nothing = Groups::of(&pods, samples(&["g", "w"], 0), "", 0).unwrap_err();
+        let nothing = PodGroups::new(&pods, &metrics(&["g", "w"], 0), "", 0).unwrap_err().to_string();
         assert!(nothing.starts_with("did not receive metrics"), "{nothing}");
-        assert!(Groups::of(&[], samples(&["g"], 0), "", 0).unwrap_err().starts_with("no pods returned"));
+        assert!(
+            PodGroups::new(&[], &metrics(&["g"], 0), "", 0)
+                .unwrap_err()
+                .to_string()
+                .starts_with("no pods returned")
+        );
     }
 
     #[test]
-    fn the_processor_of_a_beginning_does_not_count() {
-        // Started, ready or not, since when, measured at, now: whether it counts.
+    fn cpu_usage_during_startup_does_not_count() {
+        // Start time, Ready status, its transition time, sample time, now, whether the pod counts.
         let cases = [
             (1000, "True", 1010, 1070, 1080, true),
             (1000, "True", 1011, 1070, 1080, false),
@@ -206,29 +218,32 @@ mod tests {
         ];
         for case in cases {
             let (started, ready, since, measured, now, counts) = case;
-            let pods = [pod("a", started, ready, since), pod("b", 0, "True", 0)];
-            let groups = |resource| Groups::of(&pods, samples(&["a", "b"], measured), resource, now).unwrap();
+            let pods = [pod("a", started, ready, since), pod("b", 0, "True", 0)].map(decode);
+            let groups =
+                |resource| PodGroups::new(&pods, &metrics(&["a", "b"], measured), resource, now).unwrap();
             assert_eq!(groups("cpu").ready, if counts { 2 } else { 1 }, "{case:?}");
             assert_eq!(groups("memory").ready, 2, "{case:?}");
         }
     }
 
     #[test]
-    fn every_container_that_counts_has_asked_for_something() {
-        let one =
-            |name: &str, cpu: Value| json!({ "name": name, "resources": { "requests": { "cpu": cpu } } });
-        let mut stays = one("s", json!("30m"));
-        stays["restartPolicy"] = "Always".into();
-        let first = one("first", Value::Null);
+    fn every_counted_container_needs_a_request() {
+        let container = |name: &str, cpu: Value| {
+            let requests = (!cpu.is_null()).then(|| json!({ "cpu": cpu }));
+            json!({ "name": name, "resources": { "requests": requests } })
+        };
+        let mut sidecar = container("s", json!("30m"));
+        sidecar["restartPolicy"] = "Always".into();
+        let first = container("first", Value::Null);
         let mut pod = json!({ "metadata": { "name": "p" }, "spec": {
-            "containers": [one("a", json!("100m")), one("b", json!("1"))], "initContainers": [first, stays] } });
+            "containers": [container("a", json!("100m")), container("b", json!("1"))], "initContainers": [first, sidecar] } });
         let of = |pod: &Value, container: &str| {
-            requests(std::slice::from_ref(pod), "cpu", container).map(|requests| requests["p"])
+            requests(&[decode(pod.clone())], "cpu", container).map(|requests| requests["p"])
         };
         assert_eq!((of(&pod, ""), of(&pod, "b")), (Ok(1130), Ok(1000)));
-        assert_eq!(of(&pod, "x").unwrap_err(), "container x not found in Pod p");
-        pod["spec"]["containers"][1] = one("b", Value::Null);
-        assert_eq!(of(&pod, "").unwrap_err(), "missing request for cpu in container b of Pod p");
+        assert_eq!(of(&pod, "x").unwrap_err().to_string(), "container x not found in Pod p");
+        pod["spec"]["containers"][1] = container("b", Value::Null);
+        assert_eq!(of(&pod, "").unwrap_err().to_string(), "missing request for cpu in container b of Pod p");
         pod["spec"]["resources"] = json!({ "requests": { "cpu": "2" } });
         pod["spec"]["overhead"] = json!({ "cpu": "5m" });
         assert_eq!((of(&pod, ""), of(&pod, "a")), (Ok(2005), Ok(100)));

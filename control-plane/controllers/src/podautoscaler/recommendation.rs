@@ -1,137 +1,136 @@
-//! What all metrics of an autoscaler say together, about pods that are its own.
-
-use std::sync::Arc;
+//! The replica count that all metrics of an HPA recommend together.
+//!
+//! Upstream: `computeReplicasForMetrics` and `validateAndParseSelector` of `pkg/controller/podautoscaler`.
 
 use futures::future::join_all;
-use serde_json::{Value, json};
-use skiff_apiserver::selector::LabelSelector;
-use skiff_apiserver::storage::Stored;
+use skiff_apimachinery::selector::labels::{self, Requirement};
+use skiff_kube::api::autoscaling::v2::{MetricSpec, MetricStatus, MetricTarget, ResourceMetricSource};
+use skiff_kube::core::Pod;
+use skiff_kube::{Cached, Object};
 
-use super::metric_source::{Advice, Subject};
+use super::error::SelectionError;
+use super::metric_source::{MetricContext, Proposal};
 use super::replica_calculator::Tolerance;
-use super::scale::Scale;
-use super::{Autoscalers, say};
-use crate::key::Key;
-use crate::work::Work;
+use super::scale::ScaleTarget;
+use super::{HpaSync, SCALING_ACTIVE};
 
-impl Autoscalers {
-    /// What is known of each metric, and what they say together: that which wants the most pods
-    /// counts.
-    pub(super) async fn consult(
-        &self,
-        work: &Work,
-        key: &Key,
-        scaler: &mut Value,
-        scale: &Scale,
-        tolerance: Tolerance,
-    ) -> (Value, Option<Advice>) {
-        let pods = match self.pods_of(work, key, scaler, &scale.selector) {
-            Ok(pods) => pods,
-            Err(why) => {
-                work.warn(scaler, "FailedComputeMetricsReplicas", why);
-                return (Value::Null, None);
-            }
-        };
-        let subject = Subject {
-            figures: &*self.figures,
-            client: &work.client,
-            namespace: &key.namespace,
-            selector: &scale.selector,
+const DEFAULT_CPU_UTILIZATION: i32 = 80;
+
+/// For an HPA that was stored before the API server defaulted `spec.metrics`.
+fn default_metric() -> MetricSpec {
+    let target = MetricTarget {
+        type_: "Utilization".to_owned(),
+        average_utilization: Some(DEFAULT_CPU_UTILIZATION),
+        ..MetricTarget::default()
+    };
+    let resource = Some(ResourceMetricSource { name: "cpu".to_owned(), target });
+    MetricSpec { type_: "Resource".to_owned(), resource, ..MetricSpec::default() }
+}
+
+fn selects(selector: &[Requirement], pod: &Cached<Pod>) -> bool {
+    selector.iter().all(|requirement| requirement.matches(pod.label(&requirement.key)))
+}
+
+impl HpaSync<'_> {
+    /// Sets `status.currentMetrics`, and returns the proposal with the most replicas.
+    pub(super) async fn recommend(&mut self, target: &ScaleTarget, tolerance: Tolerance) -> Option<Proposal> {
+        let pods =
+            self.select_pods(target.selector()).inspect_err(|error| self.report_selection(error)).ok()?;
+        let context = MetricContext {
+            metrics_client: &*self.controller.metrics_client,
+            client: &**self.context.client(),
+            namespace: self.hpa.namespace(),
+            target,
             pods: &pods,
-            wanted: scale.wanted,
-            has: scale.has,
             tolerance,
         };
-        let metrics = scaler["spec"]["metrics"].as_array().cloned().unwrap_or_default();
-        let (mut known, mut most, mut failures) = (Vec::new(), None::<Advice>, Vec::new());
-        for answer in join_all(metrics.iter().map(|metric| subject.advice(metric))).await {
-            match answer {
-                Ok(advice) => {
-                    known.push(advice.status.clone());
-                    if most.as_ref().is_none_or(|most| advice.replicas > most.replicas) {
-                        most = Some(advice);
+        let metrics = self.hpa.spec.metrics.clone().filter(|metrics| !metrics.is_empty());
+        let metrics = metrics.unwrap_or_else(|| vec![default_metric()]);
+        let (mut statuses, mut highest, mut failures) = (Vec::new(), None::<Proposal>, Vec::new());
+        for result in join_all(metrics.iter().map(|metric| context.propose(metric))).await {
+            match result {
+                Ok(proposal) => {
+                    statuses.push(proposal.status.clone());
+                    if highest.as_ref().is_none_or(|highest| proposal.replicas > highest.replicas) {
+                        highest = Some(proposal);
                     }
                 }
                 Err(failure) => {
-                    // Each has its place.
-                    known.push(json!({ "type": "" }));
-                    work.warn(scaler, failure.reason, failure.why.as_str());
+                    // Statuses keep the positions of their metrics.
+                    statuses.push(MetricStatus::default());
+                    self.warning(failure.reason, &failure.error);
                     failures.push(failure);
                 }
             }
         }
-        // One that says nothing may want more pods than all others.
-        let is_safe = most.as_ref().is_some_and(|most| most.replicas >= scale.wanted);
+        self.status.current_metrics = Some(statuses);
+        // Never scale down while a metric fails: it might ask for more replicas than all others.
+        let is_safe = highest.as_ref().is_some_and(|highest| highest.replicas >= target.spec_replicas());
         if let Some(first) = failures.first().filter(|_| !is_safe) {
-            let message = format!("the HPA was unable to compute the replica count: {}", first.why);
-            say(scaler, "ScalingActive", false, first.reason, &message);
-            let (bad, all) = (failures.len(), metrics.len());
-            let message =
-                format!("invalid metrics ({bad} invalid out of {all}), first error is: {}", first.whole);
-            work.warn(scaler, "FailedComputeMetricsReplicas", message);
-            return (known.into(), None);
+            let message = format!("the HPA was unable to compute the replica count: {}", first.error);
+            self.set_condition(SCALING_ACTIVE, false, first.reason, &message);
+            let (invalid, all) = (failures.len(), metrics.len());
+            let message = format!(
+                "invalid metrics ({invalid} invalid out of {all}), first error is: {}{}",
+                first.prefix, first.error
+            );
+            self.warning("FailedComputeMetricsReplicas", message);
+            return None;
         }
-        if let Some(most) = &most {
-            let message =
-                format!("the HPA was able to successfully calculate a replica count from {}", most.name);
-            say(scaler, "ScalingActive", true, "ValidMetricFound", &message);
-        }
-        (known.into(), most)
+        let highest = highest?;
+        let message = format!(
+            "the HPA was able to successfully calculate a replica count from {}",
+            highest.metric_name
+        );
+        self.set_condition(SCALING_ACTIVE, true, "ValidMetricFound", &message);
+        Some(highest)
     }
 
-    /// The pods that a selector finds, unless another autoscaler has any of them too.
-    fn pods_of(
-        &self,
-        work: &Work,
-        key: &Key,
-        scaler: &mut Value,
-        selector: &str,
-    ) -> Result<Vec<Value>, String> {
+    /// The pods that a selector matches, unless another HPA selects any of them too.
+    fn select_pods(&self, selector: &str) -> Result<Vec<Pod>, SelectionError> {
         if selector.is_empty() {
-            let why = "selector is required";
-            work.warn(scaler, "SelectorRequired", why);
-            let message = "the HPA target's scale is missing a selector";
-            say(scaler, "ScalingActive", false, "InvalidSelector", message);
-            return Err(why.to_owned());
+            return Err(SelectionError::Missing);
         }
-        let mut refuse = |reason, why: String| {
-            work.warn(scaler, reason, why.as_str());
-            say(scaler, "ScalingActive", false, reason, &why);
-            Err(why)
-        };
-        let parsed: LabelSelector = match selector.parse() {
-            Ok(parsed) => parsed,
-            Err(error) => {
-                let why = format!(
-                    "couldn't convert selector into a corresponding internal selector object: {error}"
-                );
-                return refuse("InvalidSelector", why);
-            }
-        };
-        let mut pods = self.pods.within(&key.namespace);
-        pods.retain(|pod| parsed.matches(|label| pod.label(label)));
-        self.remember(key, |known| known.selector = Some(parsed));
-        let owners = self.owners(&key.namespace, &pods);
-        if owners.len() > 1 {
-            let owners = owners.join(" ");
-            let why = format!("pods by selector {selector} are controlled by multiple HPAs: [{owners}]");
-            return refuse("AmbiguousSelector", why);
+        let requirements = labels::parse(selector)?;
+        let mut pods = self.controller.pods.list(self.hpa.namespace());
+        pods.retain(|pod| selects(&requirements, pod));
+        self.with_state(|state| state.selector = Some(requirements));
+        let hpas = self.hpas_selecting(&pods);
+        if hpas.len() > 1 {
+            return Err(SelectionError::Ambiguous { selector: selector.to_owned(), hpas });
         }
-        pods.iter().map(|pod| pod.value().map_err(|error| error.to_string())).collect()
+        Ok(pods.iter().map(Cached::decode).collect::<Result<_, _>>()?)
     }
 
-    /// The autoscalers that have any of some pods.
-    fn owners(&self, namespace: &str, pods: &[Arc<Stored>]) -> Vec<String> {
-        let finds =
-            |selector: &LabelSelector| pods.iter().any(|pod| selector.matches(|label| pod.label(label)));
-        let known = self.known.lock();
-        let owners = known
+    fn report_selection(&mut self, error: &SelectionError) {
+        let message = error.to_string();
+        let reasons = match error {
+            SelectionError::Missing => {
+                Some(("SelectorRequired", "InvalidSelector", "the HPA target's scale is missing a selector"))
+            }
+            SelectionError::Invalid(_) => Some(("InvalidSelector", "InvalidSelector", &*message)),
+            SelectionError::Ambiguous { .. } => Some(("AmbiguousSelector", "AmbiguousSelector", &*message)),
+            SelectionError::Decode(_) => None,
+        };
+        if let Some((event_reason, condition_reason, condition_message)) = reasons {
+            self.warning(event_reason, error);
+            self.set_condition(SCALING_ACTIVE, false, condition_reason, condition_message);
+        }
+        self.warning("FailedComputeMetricsReplicas", error);
+    }
+
+    /// The keys of the HPAs that select any of these pods, sorted.
+    fn hpas_selecting(&self, pods: &[Cached<Pod>]) -> Vec<String> {
+        let selects_any = |selector: &[Requirement]| pods.iter().any(|pod| selects(selector, pod));
+        let states = self.controller.states.lock();
+        let selecting = states
             .iter()
-            .filter(|(key, known)| key.namespace == namespace && known.selector.as_ref().is_some_and(finds))
-            // Where changes could not be followed for a while, one may have gone unseen.
-            .filter(|(key, _)| self.scalers.get(key).is_some());
-        let mut owners: Vec<String> = owners.map(|(key, _)| key.to_string()).collect();
-        owners.sort();
-        owners
+            .filter(|(key, _)| key.namespace == self.hpa.namespace())
+            .filter(|(_, state)| state.selector.as_deref().is_some_and(selects_any))
+            // The deletion of an HPA is missed where it happens between a failed watch and the relist.
+            .filter(|(key, _)| self.controller.hpas.get(key).is_some());
+        let mut keys: Vec<String> = selecting.map(|(key, _)| key.to_string()).collect();
+        keys.sort();
+        keys
     }
 }

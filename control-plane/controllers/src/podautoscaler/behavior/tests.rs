@@ -1,4 +1,4 @@
-//! What is done with proposals, over time.
+//! Stabilization and rate limits over time.
 
 use proptest::prelude::*;
 use serde_json::{Value, json};
@@ -13,7 +13,7 @@ fn behavior(up: Value, down: Value) -> Behavior {
     };
     let all = json!({ "type": "Percent", "value": 100, "periodSeconds": 15 });
     let up = rules(up, json!({ "type": "Pods", "value": 1000, "periodSeconds": 15 }));
-    serde_json::from_value(json!({ "scaleUp": up, "scaleDown": rules(down, all) })).unwrap()
+    Behavior::new(&serde_json::from_value(json!({ "scaleUp": up, "scaleDown": rules(down, all) })).unwrap())
 }
 
 fn policy(unit: &str, value: i32, seconds: u32) -> Value {
@@ -21,16 +21,20 @@ fn policy(unit: &str, value: i32, seconds: u32) -> Value {
 }
 
 #[test]
-fn it_shrinks_after_five_minutes_and_grows_by_half() {
-    let (mut memory, begun) = (Memory::default(), Instant::now());
-    let mut at = |seconds, current, proposed| {
+fn without_a_behavior_scale_down_waits_five_minutes_and_scale_up_at_most_doubles() {
+    let (mut history, begun) = (History::default(), Instant::now());
+    let mut at = |seconds, current, recommended| {
         let now = begun + Duration::from_secs(seconds);
-        memory.begin(current, now);
-        let decision = decide(&mut memory, None, (2, 20), current, proposed, now);
-        (decision.replicas, decision.steady.0, decision.limit.0)
+        history.record_initial(current, now);
+        let decision = normalize(&mut history, None, (2, 20), current, recommended, now);
+        (decision.replicas, decision.stabilization.0, decision.limit.0)
     };
     let (ready, later) = ("ReadyForNewScale", "ScaleDownStabilized");
-    assert_eq!(at(0, 10, 3), (10, later, "DesiredWithinRange"), "what there is was proposed once");
+    assert_eq!(
+        at(0, 10, 3),
+        (10, later, "DesiredWithinRange"),
+        "the initial replicas count as a recommendation"
+    );
     assert_eq!(at(100, 10, 5), (10, later, "DesiredWithinRange"));
     assert_eq!(at(299, 10, 3), (10, later, "DesiredWithinRange"));
     assert_eq!(at(300, 10, 3), (5, later, "DesiredWithinRange"), "the highest of the last five minutes");
@@ -41,13 +45,14 @@ fn it_shrinks_after_five_minutes_and_grows_by_half() {
 }
 
 #[test]
-fn both_directions_wait_where_that_is_wanted() {
+fn stabilization_windows_apply_in_both_directions() {
     let waits = |seconds: u32| json!({ "stabilizationWindowSeconds": seconds });
-    let (behavior, mut memory, begun) = (behavior(waits(60), waits(120)), Memory::default(), Instant::now());
-    let mut at = |seconds, current, proposed| {
+    let (behavior, mut history, begun) =
+        (behavior(waits(60), waits(120)), History::default(), Instant::now());
+    let mut at = |seconds, current, recommended| {
         let now = begun + Duration::from_secs(seconds);
-        let decision = decide(&mut memory, Some(&behavior), (1, 100), current, proposed, now);
-        (decision.replicas, decision.steady.0)
+        let decision = normalize(&mut history, Some(&behavior), (1, 100), current, recommended, now);
+        (decision.replicas, decision.stabilization.0)
     };
     assert_eq!(at(0, 5, 5), (5, "ReadyForNewScale"));
     assert_eq!(at(10, 5, 9), (5, "ScaleUpStabilized"));
@@ -59,18 +64,18 @@ fn both_directions_wait_where_that_is_wanted() {
 }
 
 #[test]
-fn policies_say_how_fast() {
+fn policies_limit_the_rate() {
     let begun = Instant::now();
-    let at = |up: Value, down: Value, changes: &[(u64, i32)], current, proposed| {
-        let mut memory = Memory::default();
+    let at = |up: Value, down: Value, changes: &[(u64, i32)], current, recommended| {
+        let mut history = History::default();
         for (seconds, by) in changes {
-            memory.changed(*by, begun + Duration::from_secs(*seconds));
+            history.record_scale_event(*by, begun + Duration::from_secs(*seconds));
         }
         let down =
             json!({ "stabilizationWindowSeconds": 0, "selectPolicy": down["s"], "policies": down["p"] });
         let up = json!({ "selectPolicy": up["s"], "policies": up["p"] });
         let (behavior, now) = (behavior(up, down), begun + Duration::from_secs(100));
-        let decision = decide(&mut memory, Some(&behavior), (1, 1000), current, proposed, now);
+        let decision = normalize(&mut history, Some(&behavior), (1, 1000), current, recommended, now);
         (decision.replicas, decision.limit.0)
     };
     let two = |select: &str, unit: i32, percent: i32, seconds| json!({ "s": select, "p": [policy("Pods", unit, seconds), policy("Percent", percent, seconds)] });
@@ -81,7 +86,11 @@ fn policies_say_how_fast() {
     assert_eq!(at(two("Disabled", 4, 10, 60), any(), &[], 10, 500), (10, up));
     assert_eq!(at(two("Max", 4, 1, 60), any(), &[(41, 3)], 13, 500), (14, up), "three were added already");
     assert_eq!(at(two("Max", 4, 1, 60), any(), &[(40, 3)], 13, 500), (17, up), "a minute ago");
-    assert_eq!(at(two("Max", 4, 1, 60), any(), &[(90, 9)], 19, 500), (19, up), "too many stay");
+    assert_eq!(
+        at(two("Max", 4, 1, 60), any(), &[(90, 9)], 19, 500),
+        (19, up),
+        "earlier events are not undone"
+    );
     assert_eq!(at(two("Max", 4, 1, 60), any(), &[(80, 9), (90, -9)], 10, 500), (14, up));
     assert_eq!(at(any(), two("Max", 4, 10, 60), &[], 100, 1), (90, down));
     assert_eq!(at(any(), two("Min", 4, 10, 60), &[], 100, 1), (96, down));
@@ -91,14 +100,14 @@ fn policies_say_how_fast() {
 }
 
 #[test]
-fn a_mind_that_changes_all_the_time_fills_no_memory() {
-    let (mut memory, now) = (Memory::default(), Instant::now());
-    for proposed in 0..5000 {
-        decide(&mut memory, None, (1, 9), 5, proposed, now);
+fn the_history_is_bounded() {
+    let (mut history, now) = (History::default(), Instant::now());
+    for recommended in 0..5000 {
+        normalize(&mut history, None, (1, 9), 5, recommended, now);
     }
-    assert_eq!(memory.proposed.len(), REMEMBERED);
-    decide(&mut memory, None, (1, 9), 5, 5, now + LONGEST * 2);
-    assert_eq!(memory.proposed.len(), 1);
+    assert_eq!(history.recommendations.len(), MAX_HISTORY);
+    normalize(&mut history, None, (1, 9), 5, 5, now + MAX_WINDOW * 2);
+    assert_eq!(history.recommendations.len(), 1);
 }
 
 fn any_rules() -> impl Strategy<Value = Value> {
@@ -114,27 +123,27 @@ fn any_rules() -> impl Strategy<Value = Value> {
 }
 
 proptest! {
-    /// Whatever was proposed and allowed, the number stays where it must be.
+    /// For all recommendations and rules, the replicas stay within their bounds.
     #[test]
-    fn the_bounds_are_kept(
+    fn replicas_stay_within_their_bounds(
         rules in prop::option::of((any_rules(), any_rules())),
-        (least, more, begin) in (1..50i32, 0..100i32, 0..100i32),
-        proposals in prop::collection::vec((any::<i32>(), 0..600u64), 1..30),
+        (min, more, begin) in (1..50i32, 0..100i32, 0..100i32),
+        recommendations in prop::collection::vec((any::<i32>(), 0..600u64), 1..30),
     ) {
-        let most = least + more;
+        let max = min + more;
         let behavior = rules.map(|(up, down)| behavior(up, down));
-        let (mut memory, mut now) = (Memory::default(), Instant::now());
-        let mut current = (least + begin).min(most);
-        for (proposed, pause) in proposals {
+        let (mut history, mut now) = (History::default(), Instant::now());
+        let mut current = (min + begin).min(max);
+        for (recommended, pause) in recommendations {
             now += Duration::from_secs(pause);
-            memory.begin(current, now);
-            let decision = decide(&mut memory, behavior.as_ref(), (least, most), current, proposed, now);
-            prop_assert!((least..=most).contains(&decision.replicas), "{decision:?}");
-            prop_assert!(decision.replicas >= current || proposed < current, "nobody wanted fewer");
-            // Without rules the highest number of the last minutes counts, also while it grows.
+            history.record_initial(current, now);
+            let decision = normalize(&mut history, behavior.as_ref(), (min, max), current, recommended, now);
+            prop_assert!((min..=max).contains(&decision.replicas), "{decision:?}");
+            prop_assert!(decision.replicas >= current || recommended < current, "no scale-down was recommended");
+            // Without a behavior the highest recent recommendation applies, on a scale-up too.
             let grows = decision.replicas > current && behavior.is_some();
-            prop_assert!(!grows || proposed > current, "nobody wanted more");
-            memory.changed(decision.replicas - current, now);
+            prop_assert!(!grows || recommended > current, "no scale-up was recommended");
+            history.record_scale_event(decision.replicas - current, now);
             current = decision.replicas;
         }
     }

@@ -1,0 +1,115 @@
+//! Creates and deletes the pods of a running Job. Upstream: `manageJob` of `pkg/controller/job`.
+
+use skiff_kube::api::batch::v1::Job;
+use skiff_kube::controller::ReconcileContext;
+use skiff_kube::core::{EnvVar, EnvVarSource, ObjectFieldSelector, Pod};
+use skiff_kube::{Error, Object, now_seconds};
+
+use super::backoff::{IndexBackoff, job_retry_time};
+use super::pod::{COMPLETION_INDEX, JobPod};
+use super::tracking::TRACKING_FINALIZER;
+use super::{JobController, JobState, only_replace_failed_pods};
+use crate::util::pod::PodSummary;
+use crate::util::pod_control::{BURST_REPLICAS, PodControl, pod_from_template};
+
+impl JobState<'_> {
+    /// How many pods should be active.
+    fn wanted_active(&self) -> usize {
+        let (parallelism, succeeded) =
+            (i64::from(self.spec.parallelism.unwrap_or(1)), self.counts.succeeded());
+        let wanted = match self.spec.completions {
+            Some(all) => parallelism.min(i64::from(all) - succeeded - self.counts.failed_index_count()),
+            // A work queue: no pod is created after the first success.
+            None if succeeded > 0 => parallelism.min(self.active.len() as i64),
+            None => parallelism,
+        };
+        wanted.try_into().unwrap_or(0)
+    }
+}
+
+impl JobController {
+    /// Creates or deletes pods towards the wanted number; returns the seconds until a back-off ends.
+    pub(super) async fn manage_pods(
+        &self,
+        context: &ReconcileContext,
+        state: &JobState<'_>,
+        index_backoff: Option<&IndexBackoff<'_>>,
+    ) -> Result<Option<i64>, Error> {
+        let (wanted, active, now) = (state.wanted_active(), state.active.len(), now_seconds());
+        if active > wanted {
+            let mut ranked = state.active.clone();
+            ranked.sort_by_cached_key(|pod| pod.deletion_rank(0, now));
+            return self.delete_pods(context, state.job, &ranked[..active - wanted]).await.map(|()| None);
+        }
+        let terminating = if only_replace_failed_pods(state.spec) { state.terminating } else { 0 };
+        let missing = (wanted - active).saturating_sub(terminating).min(BURST_REPLICAS);
+        if missing == 0 {
+            return Ok(None);
+        }
+        if index_backoff.is_none()
+            && let Some(time) = job_retry_time(state.spec, state.pods).filter(|time| *time > now)
+        {
+            return Ok(Some(time - now));
+        }
+        let control = PodControl::new(context, &self.pods, state.job);
+        let mut pod = pod_from_template(&state.spec.template, state.job);
+        pod.metadata.finalizers.get_or_insert_default().push(TRACKING_FINALIZER.to_owned());
+        let active_indexes = state.active.iter().filter_map(|pod| pod.index).collect();
+        let Some(pending) = state.counts.pending_indexes(state.spec, &active_indexes) else {
+            return control.create(missing, &|_| pod.clone()).await.map(|()| None);
+        };
+        let mut next_retry: Option<i64> = None;
+        // Only an index with a failed pod backs off, so the search is no longer than the list of pods.
+        let is_due = |index: &u64| {
+            let wait =
+                index_backoff.and_then(|backoff| backoff.retry_time(*index)).map_or(0, |time| time - now);
+            next_retry = next_retry.into_iter().chain((wait > 0).then_some(wait)).min();
+            wait <= 0
+        };
+        let indexes: Vec<u64> = pending.iter().filter(is_due).take(missing).collect();
+        let new_pod = |position: usize| with_index(pod.clone(), state.job, indexes[position], index_backoff);
+        control.create(indexes.len(), &new_pod).await?;
+        Ok(next_retry.filter(|_| indexes.len() < missing))
+    }
+
+    /// Deletes active pods without counting them as failed.
+    pub(super) async fn delete_pods(
+        &self,
+        context: &ReconcileContext,
+        job: &Job,
+        pods: &[&JobPod],
+    ) -> Result<(), Error> {
+        let mut untracked: Vec<&PodSummary> = Vec::new();
+        for pod in &pods[..pods.len().min(BURST_REPLICAS)] {
+            self.remove_tracking_finalizer(context, pod).await?;
+            untracked.push(pod);
+        }
+        PodControl::new(context, &self.pods, job).delete(&untracked).await
+    }
+}
+
+/// Gives a new pod its completion index: in its name, hostname, label, annotation and environment.
+fn with_index(mut pod: Pod, job: &Job, index: u64, backoff: Option<&IndexBackoff<'_>>) -> Pod {
+    pod.metadata.generate_name = Some(format!("{}-{index}-", job.name()));
+    pod.metadata.labels.get_or_insert_default().insert(COMPLETION_INDEX.to_owned(), index.to_string());
+    let annotations = pod.metadata.annotations.get_or_insert_default();
+    annotations.insert(COMPLETION_INDEX.to_owned(), index.to_string());
+    if let Some(backoff) = backoff {
+        backoff.annotate(index, annotations);
+    }
+    let field = ObjectFieldSelector {
+        api_version: None,
+        field_path: format!("metadata.labels['{COMPLETION_INDEX}']"),
+    };
+    let variable = EnvVar {
+        name: "JOB_COMPLETION_INDEX".to_owned(),
+        value: None,
+        value_from: Some(EnvVarSource { field_ref: Some(field), ..EnvVarSource::default() }),
+    };
+    let spec = pod.spec.get_or_insert_default();
+    for container in spec.containers.iter_mut().chain(spec.init_containers.iter_mut().flatten()) {
+        container.env.get_or_insert_default().push(variable.clone());
+    }
+    spec.hostname = Some(format!("{}-{index}", job.name()));
+    pod
+}
