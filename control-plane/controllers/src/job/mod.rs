@@ -6,6 +6,7 @@
 mod backoff;
 mod indexes;
 mod manage;
+mod orphan;
 mod outcome;
 mod pod;
 mod pod_failure_policy;
@@ -21,6 +22,7 @@ use skiff_kube::core::Pod;
 use skiff_kube::{Error, Lister, Object, ObjectKey, WatchEvent, conditions, now, now_seconds, time};
 
 use self::backoff::IndexBackoff;
+use self::orphan::OrphanPodController;
 use self::outcome::Outcome;
 use self::pod::JobPod;
 use self::tracking::PodCounts;
@@ -35,6 +37,7 @@ pub(crate) const FAILED: &str = "Failed";
 const SUSPENDED: &str = "Suspended";
 
 pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
+    context.spawn(OrphanPodController { jobs: context.lister()?, pods: context.lister()? });
     context.spawn(JobController { jobs: context.lister()?, pods: context.lister()? });
     Ok(())
 }
@@ -141,9 +144,7 @@ impl Controller for JobController {
     }
 
     async fn reconcile(&self, context: &ReconcileContext, key: &ObjectKey) -> ReconcileResult {
-        let Some(job) = self.jobs.get_decoded(key)? else {
-            return self.untrack_pods_of_deleted_job(context, key).await.map(|()| None);
-        };
+        let Some(job) = self.jobs.get_decoded(key)? else { return Ok(None) };
         let Some(spec) = job.spec.as_ref().filter(|spec| !is_managed_externally(spec)) else {
             return Ok(None);
         };
@@ -194,20 +195,14 @@ impl JobController {
         if !pod.is_tracked() {
             return Ok(());
         }
-        tracking::remove_finalizer(context, &self.pods, &pod.cached.decode()?).await
-    }
-
-    async fn untrack_pods_of_deleted_job(
-        &self,
-        context: &ReconcileContext,
-        key: &ObjectKey,
-    ) -> Result<(), Error> {
-        for pod in self.pods.list(&key.namespace) {
-            if pod.controller().is_some_and(|owner| owner.kind == "Job" && owner.name == key.name) {
-                self.remove_tracking_finalizer(context, &JobPod::new(&pod)?).await?;
-            }
+        let remove = |pod: &mut Pod| {
+            tracking::remove_finalizer(pod);
+            Ok(())
+        };
+        match context.modify(&self.pods, &pod.cached.decode()?, remove).await {
+            Err(error) if !error.is_not_found() => Err(error),
+            _ => Ok(()),
         }
-        Ok(())
     }
 
     async fn delete_after_ttl(

@@ -6,9 +6,7 @@
 use std::collections::BTreeSet;
 
 use skiff_kube::api::batch::v1::{JobSpec, JobStatus, UncountedTerminatedPods};
-use skiff_kube::controller::ReconcileContext;
 use skiff_kube::core::Pod;
-use skiff_kube::{Error, Lister};
 
 use super::backoff::is_index_failed;
 use super::indexes::Indexes;
@@ -19,21 +17,9 @@ use crate::util::nonzero;
 /// Keeps a pod until its Job's status lists it.
 pub(super) const TRACKING_FINALIZER: &str = "batch.kubernetes.io/job-tracking";
 
-/// Removes a pod's tracking finalizer; a pod that is gone is no error.
-pub(super) async fn remove_finalizer(
-    context: &ReconcileContext,
-    pods: &Lister<Pod>,
-    known: &Pod,
-) -> Result<(), Error> {
-    let removed = context.modify(pods, known, |pod| {
-        if let Some(finalizers) = &mut pod.metadata.finalizers {
-            finalizers.retain(|finalizer| finalizer != TRACKING_FINALIZER);
-        }
-        Ok(())
-    });
-    match removed.await {
-        Err(error) if !error.is_not_found() => Err(error),
-        _ => Ok(()),
+pub(super) fn remove_finalizer(pod: &mut Pod) {
+    if let Some(finalizers) = &mut pod.metadata.finalizers {
+        finalizers.retain(|finalizer| finalizer != TRACKING_FINALIZER);
     }
 }
 
