@@ -17,31 +17,27 @@ mod bench;
 mod certificate;
 mod check_config;
 mod cli;
-mod compactor;
 mod component_args;
 mod config;
 mod datastore;
 mod etcd;
 mod etcd_snapshot;
 mod kine;
-mod logging;
 mod manual;
 mod node;
-mod otlp;
 mod process;
-mod process_metrics;
-mod profiling;
 mod remote;
 mod secrets_encrypt;
-mod serve;
 mod server;
-mod tls;
 mod token;
 mod tools;
 mod util;
 
 use std::path::Path;
 use std::process::ExitCode;
+
+use skiff_net::{serve, tls};
+use skiff_telemetry::logging;
 
 /// Profiles of the heap need an allocator that keeps them.
 #[global_allocator]

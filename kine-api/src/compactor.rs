@@ -1,7 +1,7 @@
 //! `--auto-compaction-mode`: forgets history on its own, while this member
 //! leads.
 //!
-//! Decisions are in [`Compactor`], which does no I/O; [`run`] feeds it.
+//! Decisions are in `Compactor`, which does no I/O; [`run`] feeds it.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -9,10 +9,8 @@ use std::time::Duration;
 
 use skiff_store::pb::etcdserverpb::CompactionRequest;
 use skiff_store::{ApiError, Error, Store, StoreExt};
+use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
-
-use crate::config::AutoCompaction;
-use crate::serve::Stop;
 
 /// Interval of looking, where revisions are counted.
 const REVISION_INTERVAL: Duration = Duration::from_secs(5 * 60);
@@ -20,6 +18,17 @@ const REVISION_INTERVAL: Duration = Duration::from_secs(5 * 60);
 const MAX_PERIOD: Duration = Duration::from_secs(60 * 60);
 /// Samples of the revision in one period.
 const SAMPLES: u32 = 10;
+
+/// What to keep when compacting on its own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AutoCompaction {
+    /// Everything.
+    Off,
+    /// What was current within this time.
+    Periodic(Duration),
+    /// This many revisions.
+    Revision(i64),
+}
 
 /// Decides what to compact, from the revisions it is shown.
 struct Compactor {
@@ -78,7 +87,7 @@ impl Compactor {
 }
 
 /// Compacts on its own until the word to stop.
-pub(crate) async fn run(store: Arc<dyn Store>, mode: AutoCompaction, mut stop: Stop) {
+pub async fn run(store: Arc<dyn Store>, mode: AutoCompaction, mut stop: watch::Receiver<bool>) {
     if mode == AutoCompaction::Off {
         return;
     }
@@ -87,7 +96,7 @@ pub(crate) async fn run(store: Arc<dyn Store>, mode: AutoCompaction, mut stop: S
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
-            () = stop.wait() => return,
+            _ = stop.wait_for(|stop| *stop) => return,
             _ = ticks.tick() => {}
         }
         step(&mut compactor, store.as_ref(), Instant::now()).await;

@@ -13,6 +13,7 @@
 //!   streams, warnings about slow requests.
 //! * `http`: health, version, metrics.
 //! * [`pass_through`]: the API of an etcd that runs elsewhere, in place of a store.
+//! * [`compactor`][]: auto-compaction.
 //! * `gateway`: every call as JSON over HTTP and WebSockets.
 //!
 //! # What a request costs here
@@ -27,6 +28,7 @@
 mod api;
 mod auth;
 mod cluster;
+pub mod compactor;
 mod concurrency;
 mod config;
 mod direct;

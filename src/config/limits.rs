@@ -2,18 +2,9 @@
 
 use std::time::Duration;
 
-use crate::cli::Settings;
+use skiff_kine_api::compactor::AutoCompaction;
 
-/// What to keep when compacting on its own.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum AutoCompaction {
-    /// Everything.
-    Off,
-    /// What was current within this time.
-    Periodic(Duration),
-    /// This many revisions.
-    Revision(i64),
-}
+use crate::cli::Settings;
 
 /// Limits.
 #[derive(Debug, Clone)]

@@ -2,32 +2,34 @@
 
 mod auth;
 mod bootstrap;
-mod endpoint;
 mod features;
 mod limits;
 mod listen;
+mod logging;
+pub(crate) mod tls;
 
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use skiff_kine_api::compactor::AutoCompaction;
+use skiff_net::tls::TlsOptions;
 use skiff_store::SnapshotFormat;
+use skiff_telemetry::logging::LogOptions;
+use skiff_telemetry::otlp::TracingOptions;
 
 pub(crate) use auth::AuthOptions;
 pub(crate) use bootstrap::Bootstrap;
-pub(crate) use endpoint::{Endpoint, Scheme};
 pub(crate) use features::CorruptionChecks;
-pub(crate) use limits::{AutoCompaction, Limits};
+pub(crate) use limits::Limits;
 pub(crate) use listen::Listen;
+pub(crate) use skiff_net::endpoint::{Endpoint, Scheme};
 
 use bootstrap::bootstrap;
 use limits::{auto_compaction, limits, positive};
 use listen::{advertised, check_metrics_tls, check_tls, listen, local_address};
 
 use crate::cli::Settings;
-use crate::logging::LogOptions;
-use crate::otlp::TracingOptions;
-use crate::tls::TlsOptions;
 
 /// Longest election time-out, in milliseconds, as with etcd.
 const MAX_ELECTION_MS: i64 = 50_000;
@@ -115,8 +117,8 @@ impl Config {
         if name.is_empty() {
             return Err("--name must not be empty".to_owned());
         }
-        let client_tls = TlsOptions::for_clients(settings)?;
-        let peer_tls = TlsOptions::for_peers(settings)?;
+        let client_tls = tls::for_clients(settings)?;
+        let peer_tls = tls::for_peers(settings)?;
         let listen = listen(settings)?;
         let (advertise_client, advertise_peer) = advertised(settings)?;
         let bootstrap = bootstrap(settings, &name, &advertise_peer)?;
@@ -177,7 +179,7 @@ impl Config {
             peer_tls,
             auth,
             tracing: tracing(settings)?,
-            log: LogOptions::from_settings(settings)?,
+            log: logging::from_settings(settings)?,
             warnings,
             name,
         })

@@ -4,18 +4,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use skiff_kine_api::{TokenKind, Tracing};
+use skiff_kine_api::{TokenKind, Tracing, compactor};
 use skiff_raft::Node;
 use skiff_store::pb::etcdserverpb::RangeRequest;
 use skiff_store::{Error, NodeError, Store, StoreExt};
+use skiff_telemetry::{otlp, profiling};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
+use super::adapters;
 use super::member::{self, Member};
-use crate::config::{Config, Endpoint};
+use crate::config::{Config, Endpoint, Listen};
+use crate::process;
 use crate::serve::{Access, ConnectionOptions, Listener, Port, Serves, Stop, bind, serve, serve_either};
 use crate::tls::{PeerClientTls, ServerTls};
-use crate::{compactor, otlp, process, profiling};
 
 /// Requests under way have this long to end.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -159,8 +161,30 @@ fn open(config: &mut Config) -> Result<Opened, String> {
         peer_tls: ServerTls::new(&config.peer_tls)?,
         peer_client_tls: PeerClientTls::new(&config.peer_tls)?,
         tokens: config.auth.tokens.load()?,
-        tracing: config.tracing.as_ref().map(otlp::start).transpose()?,
+        tracing: config.tracing.as_ref().map(adapters::start_tracing).transpose()?,
     })
+}
+
+fn client_options(listen: &Listen) -> ConnectionOptions {
+    ConnectionOptions {
+        max_concurrent_streams: listen.max_concurrent_streams,
+        keepalive_interval: listen.keepalive_interval,
+        keepalive_timeout: listen.keepalive_timeout,
+        min_ping_interval: Some(listen.min_ping_interval),
+        ..ConnectionOptions::for_kine()
+    }
+}
+
+fn peer_options() -> ConnectionOptions {
+    ConnectionOptions {
+        max_concurrent_streams: 1024,
+        keepalive_interval: Duration::from_secs(5),
+        keepalive_timeout: Duration::from_secs(5),
+        min_ping_interval: None, // only our own transport connects here
+        stream_window: skiff_raft::transport::SERVER_STREAM_WINDOW,
+        connection_window: skiff_raft::transport::SERVER_CONNECTION_WINDOW,
+        inline: true,
+    }
 }
 
 /// The ports of a running member and what ends them.
@@ -177,12 +201,12 @@ impl Ports {
         let (stop_peers, peers_stop) = Stop::new();
         let mut clients = JoinSet::new();
         let slots = Arc::new(Semaphore::new(process::connection_slots()));
-        let options = ConnectionOptions::for_clients(&config.listen);
+        let options = client_options(&config.listen);
         let mut api = member::api_config(config, opened.tokens);
         // Told "no leader" after a start, clients would give up their watches.
         let first_leader_wait = api.request_timeout;
         api.tracing = opened.tracing.take().map(|(tracing, exporter)| {
-            clients.spawn(exporter.run(stop.clone()));
+            clients.spawn(exporter.run(stop.receiver()));
             tracing
         });
         let (mut whole, direct) =
@@ -193,7 +217,7 @@ impl Ports {
         let metrics = skiff_kine_api::metrics_router(member.store(), member.cluster(), api);
         let at_client = if opened.client_http.is_empty() { Serves::All } else { Serves::Grpc };
         let each = [
-            ("client", &whole, Some(direct), opened.client, Some(at_client)),
+            ("client", &whole, Some(adapters::fast_path(direct)), opened.client, Some(at_client)),
             ("client", &whole, None, opened.client_http, Some(Serves::Http)),
             ("metrics", &metrics, None, opened.metrics, None),
         ];
@@ -212,7 +236,7 @@ impl Ports {
                     router,
                     direct: direct.clone(),
                     tls,
-                    certificates: false,
+                    identify: adapters::identify,
                     options: options.clone(),
                     slots: slots.clone(),
                 }
@@ -233,17 +257,17 @@ impl Ports {
                 });
             }
         }
-        clients.spawn(compactor::run(member.store(), config.auto_compaction, stop));
+        clients.spawn(compactor::run(member.store(), config.auto_compaction, stop.receiver()));
         let mut peers = JoinSet::new();
         for (url, listener) in opened.peer {
             let tls = opened.peer_tls.clone().filter(|_| url.scheme.tls());
-            let options = ConnectionOptions::for_peers();
+            let options = peer_options();
             let port = Port {
                 name: "peer",
                 router: member.peer_router(),
                 direct: None,
                 tls,
-                certificates: false,
+                identify: adapters::identify,
                 options,
                 slots: slots.clone(),
             };

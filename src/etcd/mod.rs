@@ -1,5 +1,6 @@
 //! `skiff etcd`: parses, builds, runs, drains.
 
+pub(crate) mod adapters;
 mod lifecycle;
 mod member;
 

@@ -59,7 +59,7 @@ impl Config {
     /// # Errors
     /// A sentence for the user, naming the flag.
     pub(super) fn from_settings(settings: &Settings) -> Result<Config, String> {
-        let tls = TlsOptions::for_kine(settings)?;
+        let tls = crate::config::tls::for_kine(settings)?;
         let listen = address(settings, "listen-address", tls.enabled())?;
         let metrics_tls = tls.enabled() && !settings.bool("metrics-ignore-tls-config");
         let metrics = match settings.text("metrics-bind-address") {

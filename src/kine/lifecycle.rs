@@ -10,15 +10,17 @@ use skiff_sql::endpoint::Endpoint as Datastore;
 use skiff_sql::{SqlConfig, SqlStore};
 use skiff_store::clock::SystemClock;
 use skiff_store::{Cluster, Store};
+use skiff_telemetry::profiling;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use super::config::Config;
 use super::{compaction, upstream};
 use crate::config::Endpoint;
+use crate::etcd::adapters;
+use crate::process;
 use crate::serve::{Access, ConnectionOptions, Listener, Port, Stop, bind, bind_private, serve};
 use crate::tls::ServerTls;
-use crate::{process, profiling};
 
 /// Requests under way have this long to end.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -163,9 +165,9 @@ fn spawn(config: &Config, opened: Opened, served: &Served, stop: &Stop) -> JoinS
         let port = Port {
             name,
             router,
-            direct,
+            direct: direct.map(adapters::fast_path),
             tls,
-            certificates: false,
+            identify: adapters::identify,
             options: options.clone(),
             slots: slots.clone(),
         };

@@ -371,7 +371,9 @@ async fn serve_cluster(
         router: Access::new(&[], true).guard(router),
         direct: None,
         tls: ServerTls::new(&tls)?,
-        certificates: true,
+        identify: |client, extensions| {
+            extensions.insert(skiff_control_plane::supervisor::ClientCertificate(client.certificate.clone()));
+        },
         options: ConnectionOptions::for_supervisor(),
         slots: Arc::new(Semaphore::new(process::connection_slots())),
     };

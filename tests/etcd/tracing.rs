@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use skiff_telemetry::otlp::pb as otlp;
 use skiff_test_support::pb::etcdserverpb::{PutRequest, PutResponse};
 use skiff_test_support::{Member, Program, Scratch, ports};
 use tonic::transport::{Channel, Endpoint, Server};
@@ -11,11 +12,6 @@ use tonic_prost::ProstCodec;
 
 use otlp::trace_service_server::{TraceService, TraceServiceServer};
 use otlp::value::Value;
-
-#[allow(missing_docs, clippy::all, unreachable_pub, dead_code)]
-mod otlp {
-    include!(concat!(env!("OUT_DIR"), "/opentelemetry.proto.collector.trace.v1.rs"));
-}
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";

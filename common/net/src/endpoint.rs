@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 /// How a URL is reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Scheme {
+pub enum Scheme {
     /// TCP.
     Http,
     /// TCP with TLS.
@@ -18,7 +18,7 @@ pub(crate) enum Scheme {
 
 impl Scheme {
     /// True where TLS is spoken.
-    pub(crate) fn tls(self) -> bool {
+    pub fn tls(self) -> bool {
         matches!(self, Scheme::Https | Scheme::Unixs)
     }
 
@@ -34,18 +34,18 @@ impl Scheme {
 
 /// A URL.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Endpoint {
+pub struct Endpoint {
     /// How it is reached.
-    pub(crate) scheme: Scheme,
+    pub scheme: Scheme,
     /// Name or address without brackets; for a Unix socket its path.
-    pub(crate) host: String,
+    pub host: String,
     /// Port; 0 for a Unix socket.
-    pub(crate) port: u16,
+    pub port: u16,
 }
 
 impl Endpoint {
     /// Reads a URL.
-    pub(crate) fn parse(text: &str) -> Result<Endpoint, String> {
+    pub fn parse(text: &str) -> Result<Endpoint, String> {
         let text = text.trim();
         let (scheme, rest) =
             text.split_once("://").ok_or_else(|| format!("URL {text:?} has no scheme such as http://"))?;
@@ -81,7 +81,7 @@ impl Endpoint {
     }
 
     /// The name a client of TLS expects of it.
-    pub(crate) fn tls_name(&self) -> String {
+    pub fn tls_name(&self) -> String {
         match self.scheme {
             Scheme::Unix | Scheme::Unixs => "localhost".to_owned(),
             Scheme::Http | Scheme::Https => self.host.clone(),
@@ -89,19 +89,19 @@ impl Endpoint {
     }
 
     /// True where both name one socket, with TLS or without.
-    pub(crate) fn same_socket(&self, other: &Endpoint) -> bool {
+    pub fn same_socket(&self, other: &Endpoint) -> bool {
         let is_unix = |url: &Endpoint| matches!(url.scheme, Scheme::Unix | Scheme::Unixs);
         (is_unix(self), &self.host, self.port) == (is_unix(other), &other.host, other.port)
     }
 
     /// The address, if the host is one.
-    pub(crate) fn ip(&self) -> Option<IpAddr> {
+    pub fn ip(&self) -> Option<IpAddr> {
         self.host.parse().ok()
     }
 
     /// True if a socket can be bound to it: an address, `localhost`, nothing,
     /// or a Unix socket. A name may resolve elsewhere tomorrow.
-    pub(crate) fn bindable(&self) -> bool {
+    pub fn bindable(&self) -> bool {
         matches!(self.scheme, Scheme::Unix | Scheme::Unixs)
             || self.host.is_empty()
             || self.host == "localhost"

@@ -4,22 +4,21 @@
 //! Requests put their spans into a bounded queue and never wait: what does not
 //! fit is dropped and counted, and so is what the collector does not take.
 
-use std::sync::{Arc, LazyLock};
+use std::net::SocketAddr;
+use std::sync::LazyLock;
 use std::time::{Duration, SystemTime};
 
 use prometheus::{IntCounter, register_int_counter};
-use skiff_kine_api::{Span, Spans, Tracing};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout_at};
 use tonic::Code;
 use tonic::transport::{Channel, Endpoint};
 
 use self::pb::trace_service_client::TraceServiceClient;
-use crate::serve::Stop;
 
-// The generated server is used by tests alone.
-#[allow(missing_docs, clippy::all, unreachable_pub, dead_code)]
-mod pb {
+/// The generated OTLP messages and client; the server is for tests.
+#[allow(missing_docs, clippy::all, unreachable_pub)]
+pub mod pb {
     tonic::include_proto!("opentelemetry.proto.collector.trace.v1");
 }
 
@@ -36,15 +35,15 @@ const LAST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct TracingOptions {
+pub struct TracingOptions {
     /// `host:port` of the collector.
-    pub(crate) address: String,
+    pub address: String,
     /// Name of the service in the traces.
-    pub(crate) service_name: String,
+    pub service_name: String,
     /// Tells members apart; may be empty.
-    pub(crate) instance_id: String,
+    pub instance_id: String,
     /// Of a million requests without a trace, so many begin one.
-    pub(crate) per_million: u32,
+    pub per_million: u32,
 }
 
 static DROPPED: LazyLock<IntCounter> = LazyLock::new(|| {
@@ -63,11 +62,35 @@ fn counter(name: &str, help: &str) -> IntCounter {
     })
 }
 
-/// The queue's end that requests see.
-struct Queue(mpsc::Sender<Span>);
+/// A finished gRPC server call.
+#[derive(Debug, Clone)]
+pub struct Span {
+    /// The trace ID.
+    pub trace_id: [u8; 16],
+    /// The span ID.
+    pub span_id: [u8; 8],
+    /// The client's span, if it sent a `traceparent`.
+    pub parent_id: Option<[u8; 8]>,
+    /// The gRPC service.
+    pub service: &'static str,
+    /// The gRPC method.
+    pub method: &'static str,
+    /// When the request arrived.
+    pub start: SystemTime,
+    /// When the response was sent.
+    pub end: SystemTime,
+    /// The gRPC status code.
+    pub code: Code,
+    /// The client's address.
+    pub remote: Option<SocketAddr>,
+}
 
-impl Spans for Queue {
-    fn take(&self, span: Span) {
+/// The sending end of the exporter's queue.
+pub struct Queue(mpsc::Sender<Span>);
+
+impl Queue {
+    /// Queues a span, or drops and counts it if the queue is full. Never blocks.
+    pub fn push(&self, span: Span) {
         if self.0.try_send(span).is_err() {
             DROPPED.inc();
         }
@@ -75,7 +98,7 @@ impl Spans for Queue {
 }
 
 /// Sends what is in the queue, batch by batch.
-pub(crate) struct Exporter {
+pub struct Exporter {
     spans: mpsc::Receiver<Span>,
     client: TraceServiceClient<Channel>,
     resource: pb::Resource,
@@ -88,7 +111,7 @@ pub(crate) struct Exporter {
 ///
 /// # Errors
 /// The address is not one.
-pub(crate) fn start(options: &TracingOptions) -> Result<(Tracing, Exporter), String> {
+pub fn start(options: &TracingOptions) -> Result<(Queue, Exporter), String> {
     let endpoint = Endpoint::from_shared(format!("http://{}", options.address))
         .map_err(|error| format!("--distributed-tracing-address {:?}: {error}", options.address))?
         .timeout(SEND_TIMEOUT)
@@ -106,15 +129,15 @@ pub(crate) fn start(options: &TracingOptions) -> Result<(Tracing, Exporter), Str
         resource: pb::Resource { attributes },
         failing: false,
     };
-    Ok((Tracing::new(options.per_million, Arc::new(Queue(sender))), exporter))
+    Ok((Queue(sender), exporter))
 }
 
 impl Exporter {
     /// Runs until the word to stop, and sends what is left then.
-    pub(crate) async fn run(mut self, mut stop: Stop) {
+    pub async fn run(mut self, mut stop: watch::Receiver<bool>) {
         loop {
             let first = tokio::select! {
-                () = stop.wait() => break,
+                () = stopped(&mut stop) => break,
                 first = self.spans.recv() => match first {
                     Some(first) => first,
                     None => return,
@@ -125,7 +148,7 @@ impl Exporter {
             while batch.len() < BATCH {
                 let room = BATCH - batch.len();
                 let more = tokio::select! {
-                    () = stop.wait() => break,
+                    () = stopped(&mut stop) => break,
                     more = timeout_at(deadline, self.spans.recv_many(&mut batch, room)) => more,
                 };
                 if !matches!(more, Ok(1..)) {
@@ -171,6 +194,10 @@ impl Exporter {
             }
         }
     }
+}
+
+async fn stopped(stop: &mut watch::Receiver<bool>) {
+    let _ = stop.wait_for(|stop| *stop).await;
 }
 
 fn text(key: &str, value: &str) -> pb::KeyValue {

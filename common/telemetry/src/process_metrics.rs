@@ -1,122 +1,68 @@
-//! What the process uses, as `process_*` metrics: `etcdctl check datascale` and
-//! dashboards read them.
+//! The `process_*` metrics, from prometheus's process collector, and etcd's `os_fd_*` metrics.
+//! `etcdctl check datascale` and dashboards read them.
+//!
+//! The library rounds `process_cpu_seconds_total` down to whole seconds, so a mostly idle server
+//! would show a rate of zero. That one value is replaced by an exact one.
+//!
+//! Upstream: client_golang's process collector, and etcd's `server/etcdserver/metrics.go`.
 
 use prometheus::core::{Collector, Desc};
+use prometheus::process_collector::ProcessCollector;
 use prometheus::proto::MetricFamily;
 use prometheus::{Counter, Gauge};
 
-/// Reads `/proc/self` whenever metrics are asked for.
+const CPU_SECONDS: &str = "process_cpu_seconds_total";
+
 struct ProcessMetrics {
+    library: ProcessCollector,
     cpu_seconds: Counter,
-    open_fds: Gauge,
-    max_fds: Gauge,
-    virtual_bytes: Gauge,
-    resident_bytes: Gauge,
-    start_seconds: Gauge,
-    /// The same two under the names etcd gives them.
-    used_fds: Gauge,
-    limit_fds: Gauge,
+    fd_used: Gauge,
+    fd_limit: Gauge,
 }
 
-/// Exports the metrics.
+/// Registers the metrics in the default registry, in place of the plain process collector that it
+/// starts with.
 ///
 /// # Errors
-/// They are exported already.
-pub(crate) fn export() -> prometheus::Result<()> {
-    prometheus::register(Box::new(ProcessMetrics::new()?))
-}
-
-impl ProcessMetrics {
-    fn new() -> prometheus::Result<ProcessMetrics> {
-        Ok(ProcessMetrics {
-            cpu_seconds: Counter::new(
-                "process_cpu_seconds_total",
-                "Total user and system CPU time spent in seconds.",
-            )?,
-            open_fds: Gauge::new("process_open_fds", "Number of open file descriptors.")?,
-            max_fds: Gauge::new("process_max_fds", "Maximum number of open file descriptors.")?,
-            virtual_bytes: Gauge::new("process_virtual_memory_bytes", "Virtual memory size in bytes.")?,
-            resident_bytes: Gauge::new("process_resident_memory_bytes", "Resident memory size in bytes.")?,
-            start_seconds: Gauge::new(
-                "process_start_time_seconds",
-                "Start time of the process since unix epoch in seconds.",
-            )?,
-            used_fds: Gauge::new("os_fd_used", "The number of used file descriptors.")?,
-            limit_fds: Gauge::new("os_fd_limit", "The file descriptor limit.")?,
-        })
-    }
-
-    fn refresh(&self) {
-        if let Some(usage) = Usage::read() {
-            self.cpu_seconds.inc_by((usage.cpu_seconds - self.cpu_seconds.get()).max(0.0));
-            self.virtual_bytes.set(usage.virtual_bytes);
-            self.resident_bytes.set(usage.resident_bytes);
-            self.start_seconds.set(usage.start_seconds);
-        }
-        if let Ok(entries) = std::fs::read_dir("/proc/self/fd") {
-            self.open_fds.set(entries.count() as f64);
-            self.used_fds.set(self.open_fds.get());
-        }
-        let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
-        self.max_fds.set(limit.current.map_or(f64::INFINITY, |most| most as f64));
-        self.limit_fds.set(self.max_fds.get());
-    }
-
-    fn all(&self) -> [&dyn Collector; 8] {
-        [
-            &self.cpu_seconds,
-            &self.open_fds,
-            &self.max_fds,
-            &self.virtual_bytes,
-            &self.resident_bytes,
-            &self.start_seconds,
-            &self.used_fds,
-            &self.limit_fds,
-        ]
-    }
+/// They are already registered.
+pub fn export() -> prometheus::Result<()> {
+    prometheus::unregister(Box::new(ProcessCollector::for_self()))?;
+    prometheus::register(Box::new(ProcessMetrics {
+        library: ProcessCollector::for_self(),
+        cpu_seconds: Counter::new(CPU_SECONDS, "Total user and system CPU time spent in seconds.")?,
+        fd_used: Gauge::new("os_fd_used", "The number of used file descriptors.")?,
+        fd_limit: Gauge::new("os_fd_limit", "The file descriptor limit.")?,
+    }))
 }
 
 impl Collector for ProcessMetrics {
     fn desc(&self) -> Vec<&Desc> {
-        self.all().into_iter().flat_map(Collector::desc).collect()
+        [self.library.desc(), self.fd_used.desc(), self.fd_limit.desc()].concat()
     }
 
     fn collect(&self) -> Vec<MetricFamily> {
-        self.refresh();
-        self.all().into_iter().flat_map(Collector::collect).collect()
+        let mut families = self.library.collect();
+        for (name, copy) in [("process_open_fds", &self.fd_used), ("process_max_fds", &self.fd_limit)] {
+            let family = families.iter().find(|family| family.name() == name);
+            if let Some(metric) = family.and_then(|family| family.get_metric().first()) {
+                copy.set(metric.get_gauge().get_value());
+            }
+        }
+        if let Some(seconds) = std::fs::read_to_string("/proc/self/stat").ok().and_then(|s| cpu_seconds(&s)) {
+            self.cpu_seconds.inc_by((seconds - self.cpu_seconds.get()).max(0.0));
+        }
+        families.retain(|family| family.name() != CPU_SECONDS);
+        families
+            .extend([self.cpu_seconds.collect(), self.fd_used.collect(), self.fd_limit.collect()].concat());
+        families
     }
 }
 
-/// What `/proc/self/stat` tells.
-struct Usage {
-    cpu_seconds: f64,
-    virtual_bytes: f64,
-    resident_bytes: f64,
-    start_seconds: f64,
-}
-
-impl Usage {
-    fn read() -> Option<Usage> {
-        let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
-        let system = std::fs::read_to_string("/proc/stat").ok()?;
-        let boot = system.lines().find_map(|line| line.strip_prefix("btime "))?.trim().parse().ok()?;
-        Usage::parse(&stat, boot)
-    }
-
-    /// Fields as in proc(5), counted behind the name, which may hold anything.
-    fn parse(stat: &str, boot_seconds: f64) -> Option<Usage> {
-        let (_, fields) = stat.rsplit_once(')')?;
-        let fields: Vec<&str> = fields.split_whitespace().collect();
-        // The first field behind the name is number 3.
-        let field = |number: usize| fields.get(number - 3).and_then(|text| text.parse::<f64>().ok());
-        let ticks = rustix::param::clock_ticks_per_second() as f64;
-        Some(Usage {
-            cpu_seconds: (field(14)? + field(15)?) / ticks,
-            start_seconds: boot_seconds + field(22)? / ticks,
-            virtual_bytes: field(23)?,
-            resident_bytes: field(24)? * rustix::param::page_size() as f64,
-        })
-    }
+/// `utime` plus `stime`, fields 14 and 15 of proc_pid_stat(5). Field 2, the name, may contain anything.
+fn cpu_seconds(stat: &str) -> Option<f64> {
+    let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
+    let mut next = || fields.next()?.parse::<f64>().ok();
+    Some((next()? + next()?) / rustix::param::clock_ticks_per_second() as f64)
 }
 
 #[cfg(test)]
@@ -124,21 +70,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_process_uses_something() {
-        let metrics = ProcessMetrics::new().unwrap();
-        assert_eq!(metrics.collect().len(), 8);
-        assert!(metrics.resident_bytes.get() > 100_000.0);
-        assert!(metrics.virtual_bytes.get() >= metrics.resident_bytes.get());
-        assert!(metrics.open_fds.get() > 0.0 && metrics.max_fds.get() >= metrics.open_fds.get());
-        assert!(metrics.start_seconds.get() > 1.0e9);
+    fn every_metric_is_exported_once() {
+        export().unwrap();
+        let families = prometheus::gather();
+        let metric = |name: &str| {
+            let family = families.iter().find(|family| family.name() == name).expect(name);
+            assert_eq!(family.get_metric().len(), 1, "{name}");
+            &family.get_metric()[0]
+        };
+        let gauge = |name: &str| metric(name).get_gauge().get_value();
+        metric(CPU_SECONDS);
+        assert!(gauge("process_resident_memory_bytes") > 100_000.0);
+        assert!(gauge("process_virtual_memory_bytes") >= gauge("process_resident_memory_bytes"));
+        assert!(gauge("process_open_fds") > 0.0 && gauge("process_max_fds") >= gauge("process_open_fds"));
+        assert!(gauge("process_start_time_seconds") > 1.0e9);
+        assert_eq!(gauge("os_fd_used"), gauge("process_open_fds"));
+        assert_eq!(gauge("os_fd_limit"), gauge("process_max_fds"));
     }
 
     #[test]
-    fn a_name_with_parentheses_confuses_nothing() {
-        let stat = "1 (a) b (c)) S 0 0 0 0 0 0 0 0 0 0 100 200 0 0 20 0 4 0 500 4096 3 0";
-        let usage = Usage::parse(stat, 1000.0).unwrap();
-        assert_eq!(usage.virtual_bytes, 4096.0);
-        assert!(usage.cpu_seconds > 0.0 && usage.start_seconds > 1000.0);
-        assert!(Usage::parse("nonsense", 0.0).is_none());
+    fn cpu_time_keeps_fractions_and_ignores_parentheses_in_the_name() {
+        let stat = "1 (a) b (c)) S 0 0 0 0 0 0 0 0 0 0 101 200 0 0 20 0 4 0 500 4096 3 0";
+        assert_eq!(cpu_seconds(stat), Some(301.0 / rustix::param::clock_ticks_per_second() as f64));
+        assert_eq!(cpu_seconds("nonsense"), None);
     }
 }

@@ -1,17 +1,23 @@
 //! `--tls-min-version`, `--tls-max-version` and `--cipher-suites`, from the
 //! flags to the handshake.
 
+use std::path::Path;
+use std::sync::Arc;
+
+use rustls::pki_types::ServerName;
 use rustls::{CipherSuite, ProtocolVersion};
+use skiff_net::tls::{ServerTls, accept};
+use tokio_rustls::TlsConnector;
 
 use super::*;
-use crate::cli::{Request, Settings};
+use crate::cli::Request;
 
 fn from_flags(files: &KeyFiles, flags: &[&str]) -> Result<TlsOptions, String> {
     let (cert, key) = (files.cert.display(), files.key.display());
     let arguments = [format!("--cert-file={cert}"), format!("--key-file={key}")];
     let arguments = arguments.into_iter().chain(flags.iter().map(|flag| (*flag).to_owned()));
     match Settings::parse(arguments, []) {
-        Ok(Request::Run(settings)) => TlsOptions::for_clients(&settings),
+        Ok(Request::Run(settings)) => for_clients(&settings),
         other => panic!("{other:?}"),
     }
 }
@@ -24,12 +30,13 @@ async fn agreed(
 ) -> Option<(ProtocolVersion, CipherSuite)> {
     let server = ServerTls::new(server).unwrap().unwrap();
     let mut roots = rustls::RootCertStore::empty();
-    roots.add_parsable_certificates(load::certificates(ca).unwrap());
-    let client = rustls::ClientConfig::builder_with_provider(provider(&[]))
-        .with_protocol_versions(versions)
-        .unwrap()
-        .with_root_certificates(roots)
-        .with_no_client_auth();
+    roots.add_parsable_certificates(skiff_tls::read_certificates(ca).unwrap());
+    let client =
+        rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+            .with_protocol_versions(versions)
+            .unwrap()
+            .with_root_certificates(roots)
+            .with_no_client_auth();
     let (near, far) = tokio::io::duplex(16 << 10);
     let name = ServerName::try_from("localhost").unwrap();
     let connector = TlsConnector::from(Arc::new(client));
@@ -42,9 +49,10 @@ async fn agreed(
 #[tokio::test]
 async fn versions_and_suites_are_those_of_the_flags() {
     let dir = tempfile::tempdir().unwrap();
-    let authority = Authority::new(dir.path());
-    let files = authority.issue("server", "server");
-    let ca = authority.ca();
+    let mut self_signed = TlsOptions { auto: true, ..TlsOptions::none() };
+    self_signed.prepare(dir.path(), &["localhost".to_owned()]).unwrap();
+    let files = self_signed.server.unwrap();
+    let ca = files.cert.clone();
     let both = [&rustls::version::TLS12, &rustls::version::TLS13];
     let only12 = [&rustls::version::TLS12];
     let only13 = [&rustls::version::TLS13];
@@ -115,6 +123,6 @@ fn names_and_hosts_cannot_both_be_asked_for() {
         "--peer-cert-allowed-hostname=c",
     ];
     let Ok(Request::Run(settings)) = Settings::parse(arguments.map(str::to_owned), []) else { panic!() };
-    let error = TlsOptions::for_peers(&settings).unwrap_err();
+    let error = for_peers(&settings).unwrap_err();
     assert!(error.contains("AllowedCNs and AllowedHostnames are mutually exclusive"), "{error}");
 }

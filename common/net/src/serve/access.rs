@@ -20,7 +20,7 @@ use hyper::{Method, StatusCode, Version};
 
 /// Which protocols a port serves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Serves {
+pub enum Serves {
     /// Both.
     All,
     /// gRPC alone; HTTP has URLs of its own.
@@ -51,7 +51,7 @@ impl Allowed {
 
 /// The rules of a port.
 #[derive(Debug, Clone)]
-pub(crate) struct Access {
+pub struct Access {
     serves: Serves,
     hosts: Allowed,
     /// `None` where browsers' questions are not answered at all.
@@ -61,23 +61,23 @@ pub(crate) struct Access {
 impl Access {
     /// The rules for these host names. A port with TLS has none: its name is
     /// in its certificate.
-    pub(crate) fn new(hosts: &[String], tls: bool) -> Access {
+    pub fn new(hosts: &[String], tls: bool) -> Access {
         let hosts = if tls { Allowed(None) } else { Allowed::new(hosts) };
         Access { serves: Serves::All, hosts, origins: None }
     }
 
     /// The same with origins that browsers may call from.
-    pub(crate) fn with_origins(self, origins: &[String]) -> Access {
+    pub fn with_origins(self, origins: &[String]) -> Access {
         Access { origins: Some(Allowed::new(origins)), ..self }
     }
 
     /// The same for some protocols alone.
-    pub(crate) fn serving(self, serves: Serves) -> Access {
+    pub fn serving(self, serves: Serves) -> Access {
         Access { serves, ..self }
     }
 
     /// Puts the rules before a router.
-    pub(crate) fn guard(self, router: Router) -> Router {
+    pub fn guard(self, router: Router) -> Router {
         if self.serves == Serves::All && self.hosts.any() && self.origins.is_none() {
             return router; // nothing to check, and layering is not free
         }

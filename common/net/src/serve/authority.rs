@@ -41,7 +41,7 @@ enum State {
 }
 
 /// A stream whose HTTP/2 requests carry authorities that can be read.
-pub(super) struct Readable<S> {
+pub(super) struct AuthorityRepair<S> {
     inner: S,
     state: State,
     /// Bytes read and not yet looked at.
@@ -52,10 +52,10 @@ pub(super) struct Readable<S> {
     passed: usize,
 }
 
-impl<S> Readable<S> {
+impl<S> AuthorityRepair<S> {
     /// Wraps a stream.
     pub(super) fn new(inner: S) -> Self {
-        Readable { inner, state: State::Preface, raw: Vec::new(), done: Vec::new(), passed: 0 }
+        AuthorityRepair { inner, state: State::Preface, raw: Vec::new(), done: Vec::new(), passed: 0 }
     }
 
     /// Moves whatever is complete from `raw` to `done`.
@@ -160,7 +160,7 @@ fn rewrite(frame: &[u8]) -> Option<Vec<u8>> {
     Some(better)
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Readable<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for AuthorityRepair<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -204,7 +204,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Readable<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Readable<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for AuthorityRepair<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.inner).poll_write(cx, bytes)
     }
@@ -258,7 +258,7 @@ mod tests {
             }
         };
         let mut out = Vec::new();
-        let mut readable = Readable::new(far);
+        let mut readable = AuthorityRepair::new(far);
         let (_, read) = tokio::join!(write, readable.read_to_end(&mut out));
         read.unwrap();
         out

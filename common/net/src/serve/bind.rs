@@ -12,7 +12,7 @@ use rustix::net::{RecvFlags, sockopt};
 use tokio::io::Interest;
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream};
 
-use crate::config::{Endpoint, Scheme};
+use crate::endpoint::{Endpoint, Scheme};
 
 /// Silence after which the kernel asks whether a client is still there, and how often then:
 /// etcd's value.
@@ -21,7 +21,7 @@ const KEEPALIVE: Duration = Duration::from_secs(30);
 const BACKLOG: u32 = 1024;
 
 /// An open listener.
-pub(crate) enum Listener {
+pub enum Listener {
     /// TCP.
     Tcp(TcpListener),
     /// A Unix socket.
@@ -30,7 +30,7 @@ pub(crate) enum Listener {
 
 /// A Unix socket whose file is removed when it closes, unless another's is
 /// there by then.
-pub(crate) struct UnixSocket {
+pub struct UnixSocket {
     listener: UnixListener,
     path: PathBuf,
     inode: u64,
@@ -46,7 +46,7 @@ impl Drop for UnixSocket {
 }
 
 /// An accepted connection.
-pub(crate) enum Socket {
+pub(super) enum Socket {
     /// TCP.
     Tcp(TcpStream),
     /// A Unix socket.
@@ -105,7 +105,7 @@ fn notice_death(stream: &TcpStream) -> rustix::io::Result<()> {
 ///
 /// # Errors
 /// A sentence naming the URL, and what to do where it is in use.
-pub(crate) fn bind(url: &Endpoint, reuse_port: bool) -> Result<Listener, String> {
+pub fn bind(url: &Endpoint, reuse_port: bool) -> Result<Listener, String> {
     let opened = match url.scheme {
         Scheme::Unix | Scheme::Unixs => bind_unix(&url.host).map(Listener::Unix),
         Scheme::Http | Scheme::Https => bind_tcp(url, reuse_port).map(Listener::Tcp),
@@ -124,7 +124,7 @@ pub(crate) fn bind(url: &Endpoint, reuse_port: bool) -> Result<Listener, String>
 ///
 /// # Errors
 /// As [`bind`].
-pub(crate) fn bind_private(url: &Endpoint) -> Result<Listener, String> {
+pub fn bind_private(url: &Endpoint) -> Result<Listener, String> {
     let mask = rustix::process::umask(Mode::RWXG | Mode::RWXO | Mode::XUSR);
     let opened = bind(url, false);
     rustix::process::umask(mask);

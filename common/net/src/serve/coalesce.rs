@@ -24,7 +24,7 @@ const MOST: usize = 128 << 10;
 const KEPT: usize = 4 << 10;
 
 /// A stream whose writes wait; its clones are the same one.
-pub(super) struct Gathered<S>(Arc<Mutex<Inner<S>>>);
+pub(super) struct CoalescingWriter<S>(Arc<Mutex<Inner<S>>>);
 
 struct Inner<S> {
     stream: S,
@@ -37,21 +37,21 @@ struct Inner<S> {
     is_flushed: bool,
 }
 
-impl<S> Clone for Gathered<S> {
+impl<S> Clone for CoalescingWriter<S> {
     fn clone(&self) -> Self {
-        Gathered(self.0.clone())
+        CoalescingWriter(self.0.clone())
     }
 }
 
-impl<S> Gathered<S> {
+impl<S> CoalescingWriter<S> {
     pub(super) fn new(stream: S) -> Self {
         let inner = Inner { stream, gathers: None, waiting: Vec::new(), sent: 0, is_flushed: true };
-        Gathered(Arc::new(Mutex::new(inner)))
+        CoalescingWriter(Arc::new(Mutex::new(inner)))
     }
 }
 
 /// Polls a connection, and sends what it has written each time.
-pub(super) async fn drive<C, S, E>(mut connection: Pin<&mut C>, stream: &Gathered<S>) -> Result<(), E>
+pub(super) async fn drive<C, S, E>(mut connection: Pin<&mut C>, stream: &CoalescingWriter<S>) -> Result<(), E>
 where
     C: Future<Output = Result<(), E>>,
     S: AsyncWrite + Unpin,
@@ -97,7 +97,7 @@ impl<S: AsyncWrite + Unpin> Inner<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Gathered<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for CoalescingWriter<S> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, out: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let mut inner = self.0.lock();
         let before = out.filled().len();
@@ -109,7 +109,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Gathered<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Gathered<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for CoalescingWriter<S> {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.poll_write_vectored(cx, &[io::IoSlice::new(bytes)])
     }
@@ -201,7 +201,7 @@ mod tests {
     async fn exchange(first: &[u8], parts: &[usize], room: usize) -> (Vec<u8>, usize) {
         let (mut client, server) = duplex(room);
         let total = parts.iter().sum();
-        let mut stream = Gathered::new(Counted(server, 0));
+        let mut stream = CoalescingWriter::new(Counted(server, 0));
         let driven = stream.clone();
         let write = async {
             stream.read_exact(&mut vec![0; first.len()]).await?;
@@ -249,7 +249,7 @@ mod tests {
     #[tokio::test]
     async fn an_end_sends_what_waits() {
         let (mut client, server) = duplex(10);
-        let mut stream = Gathered::new(server);
+        let mut stream = CoalescingWriter::new(server);
         client.write_all(&PREFACE[..3]).await.unwrap();
         stream.read_exact(&mut [0; 3]).await.unwrap();
         stream.write_all(&text(1000)).await.unwrap();

@@ -4,11 +4,13 @@ use std::convert::Infallible;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use axum::Router;
 use axum::body::Body;
 use axum::extract::ConnectInfo;
+use axum::http::Extensions;
 use futures::TryFutureExt;
 use hyper::body::Incoming;
 use hyper::header::DATE;
@@ -17,14 +19,13 @@ use hyper::{Request, Response};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
-use skiff_control_plane::supervisor::ClientCertificate;
-use skiff_kine_api::{Direct, PeerIdentity};
+use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::authority::Readable;
+use super::authority::AuthorityRepair;
 use super::bind::Socket;
-use super::calm::Calm;
-use super::gathered::{Gathered, drive};
+use super::coalesce::{CoalescingWriter, drive};
+use super::keepalive::KeepaliveEnforcer;
 use super::requests::{Intake, Requests};
 use super::{Port, Stop, is_grpc};
 use crate::tls;
@@ -40,42 +41,50 @@ const SEND_BUFFER: usize = 1 << 20;
 const CLIENT_STREAM_WINDOW: u32 = 2 << 20;
 const CLIENT_CONNECTION_WINDOW: u32 = 4 << 20;
 
+/// The future of a response.
+pub type ResponseFuture = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
+
+/// Handles the most frequent gRPC calls of a port without going through its router.
+pub trait FastPath: Send + Sync {
+    /// Whether gRPC calls to `path` are handled here.
+    fn serves(&self, path: &str) -> bool;
+
+    /// Handles a call from `remote`.
+    fn call(&self, request: Request<Body>, remote: Option<SocketAddr>) -> ResponseFuture;
+}
+
+/// The verified certificate of a TLS client.
+#[derive(Debug, Clone)]
+pub struct ClientIdentity {
+    /// The common name of the certificate's subject.
+    pub common_name: Option<String>,
+    /// The leaf certificate.
+    pub certificate: CertificateDer<'static>,
+}
+
 /// Settings of connections.
 #[derive(Debug, Clone)]
-pub(crate) struct ConnectionOptions {
+pub struct ConnectionOptions {
     /// Most concurrent streams.
-    pub(crate) max_concurrent_streams: u32,
+    pub max_concurrent_streams: u32,
     /// Time between pings to a silent client; zero for none.
-    pub(crate) keepalive_interval: Duration,
+    pub keepalive_interval: Duration,
     /// Time a client has to answer one.
-    pub(crate) keepalive_timeout: Duration,
+    pub keepalive_timeout: Duration,
     /// Shortest time a client must leave between two pings; `None` for any.
-    pub(crate) min_ping_interval: Option<Duration>,
+    pub min_ping_interval: Option<Duration>,
     /// Flow-control window of a stream, in bytes.
-    pub(crate) stream_window: u32,
+    pub stream_window: u32,
     /// Flow-control window of a connection, in bytes.
-    pub(crate) connection_window: u32,
+    pub connection_window: u32,
     /// Run requests in the task that reads them: for ports where none computes for long.
-    pub(crate) inline: bool,
+    pub inline: bool,
 }
 
 impl ConnectionOptions {
-    /// Settings of a client port.
-    pub(crate) fn for_clients(listen: &crate::config::Listen) -> ConnectionOptions {
-        ConnectionOptions {
-            max_concurrent_streams: listen.max_concurrent_streams,
-            keepalive_interval: listen.keepalive_interval,
-            keepalive_timeout: listen.keepalive_timeout,
-            min_ping_interval: Some(listen.min_ping_interval),
-            stream_window: CLIENT_STREAM_WINDOW,
-            connection_window: CLIENT_CONNECTION_WINDOW,
-            inline: true,
-        }
-    }
-
     /// Settings of the ports of `skiff kine`, which has no flags for them:
     /// etcd's defaults.
-    pub(crate) fn for_kine() -> ConnectionOptions {
+    pub fn for_kine() -> ConnectionOptions {
         ConnectionOptions {
             max_concurrent_streams: u32::MAX,
             keepalive_interval: Duration::from_secs(2 * 60 * 60),
@@ -88,25 +97,12 @@ impl ConnectionOptions {
     }
 
     /// Settings of a supervisor's port.
-    pub(crate) fn for_supervisor() -> ConnectionOptions {
+    pub fn for_supervisor() -> ConnectionOptions {
         ConnectionOptions {
             max_concurrent_streams: 256,
             min_ping_interval: None,
             inline: false,
             ..ConnectionOptions::for_kine()
-        }
-    }
-
-    /// Settings of a peer port.
-    pub(crate) fn for_peers() -> ConnectionOptions {
-        ConnectionOptions {
-            max_concurrent_streams: 1024,
-            keepalive_interval: Duration::from_secs(5),
-            keepalive_timeout: Duration::from_secs(5),
-            min_ping_interval: None, // our own transport pings as it should
-            stream_window: skiff_raft::transport::SERVER_STREAM_WINDOW,
-            connection_window: skiff_raft::transport::SERVER_CONNECTION_WINDOW,
-            inline: true,
         }
     }
 }
@@ -127,22 +123,15 @@ pub(super) async fn run(socket: Socket, mut port: Port, other: Option<Port>, mut
     match (socket, port.tls.clone()) {
         (Socket::Tcp(stream), None) => {
             let remote = stream.peer_addr().ok();
-            serve(stream, remote, Shown::default(), port, stop).await;
+            serve(stream, remote, None, port, stop).await;
         }
-        (Socket::Unix(stream), None) => serve(stream, None, Shown::default(), port, stop).await,
+        (Socket::Unix(stream), None) => serve(stream, None, None, port, stop).await,
         (Socket::Tcp(stream), Some(tls)) => {
             let remote = stream.peer_addr().ok();
             handshake(stream, remote, &tls, port, stop).await;
         }
         (Socket::Unix(stream), Some(tls)) => handshake(stream, None, &tls, port, stop).await,
     }
-}
-
-/// What the client has shown of itself.
-#[derive(Default)]
-struct Shown {
-    identity: PeerIdentity,
-    certificate: Option<ClientCertificate>,
 }
 
 async fn handshake<S>(stream: S, remote: Option<SocketAddr>, tls: &tls::ServerTls, port: Port, mut stop: Stop)
@@ -155,11 +144,9 @@ where
     };
     match accepted {
         Ok(accepted) => {
-            let shown = Shown {
-                identity: PeerIdentity { common_name: accepted.common_name },
-                certificate: accepted.certificate.filter(|_| port.certificates).map(ClientCertificate),
-            };
-            serve(accepted.stream, remote, shown, port, stop).await;
+            let common_name = accepted.common_name;
+            let client = accepted.certificate.map(|certificate| ClientIdentity { common_name, certificate });
+            serve(accepted.stream, remote, client, port, stop).await;
         }
         Err(error) => {
             let remote = remote.map_or_else(|| "local".to_owned(), |address| address.to_string());
@@ -168,15 +155,28 @@ where
     }
 }
 
-async fn serve<S>(stream: S, remote: Option<SocketAddr>, shown: Shown, port: Port, mut stop: Stop)
-where
+async fn serve<S>(
+    stream: S,
+    remote: Option<SocketAddr>,
+    client: Option<ClientIdentity>,
+    port: Port,
+    mut stop: Stop,
+) where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let service =
-        Entrance { router: TowerToHyperService::new(port.router), direct: port.direct, remote, shown };
+    let service = Dispatcher {
+        router: TowerToHyperService::new(port.router),
+        direct: port.direct,
+        remote,
+        client,
+        identify: port.identify,
+    };
     let mut requests = Requests::default();
     let builder = builder(&port.options, if port.options.inline { requests.intake() } else { Intake::Tasks });
-    let stream = Gathered::new(Readable::new(Calm::new(stream, port.options.min_ping_interval)));
+    let stream = CoalescingWriter::new(AuthorityRepair::new(KeepaliveEnforcer::new(
+        stream,
+        port.options.min_ping_interval,
+    )));
     // With upgrades: the gateway speaks WebSocket too.
     let connection = builder
         .serve_connection_with_upgrades::<_, _, axum::body::Body>(TokioIo::new(stream.clone()), service);
@@ -195,30 +195,25 @@ where
 }
 
 /// Tells every request where it comes from, and sends it on its way.
-struct Entrance {
+struct Dispatcher {
     router: TowerToHyperService<Router>,
-    direct: Option<Direct>,
+    direct: Option<Arc<dyn FastPath>>,
     remote: Option<SocketAddr>,
-    shown: Shown,
+    client: Option<ClientIdentity>,
+    identify: fn(&ClientIdentity, &mut Extensions),
 }
 
-type Answer = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
-
-impl Service<Request<Incoming>> for Entrance {
+impl Service<Request<Incoming>> for Dispatcher {
     type Response = Response<Body>;
     type Error = Infallible;
-    type Future = Answer;
+    type Future = ResponseFuture;
 
-    fn call(&self, mut request: Request<Incoming>) -> Answer {
-        let extensions = request.extensions_mut();
-        if self.shown.identity.common_name.is_some() {
-            extensions.insert(self.shown.identity.clone());
-        }
-        if let Some(certificate) = &self.shown.certificate {
-            extensions.insert(certificate.clone());
+    fn call(&self, mut request: Request<Incoming>) -> ResponseFuture {
+        if let Some(client) = &self.client {
+            (self.identify)(client, request.extensions_mut());
         }
         if let Some(direct) = &self.direct
-            && Direct::serves(request.uri().path())
+            && direct.serves(request.uri().path())
             && is_grpc(&request)
         {
             return direct.call(request.map(Body::new), self.remote);
@@ -247,7 +242,7 @@ fn builder(options: &ConnectionOptions, intake: Intake) -> auto::Builder<Intake>
     let keepalive = Some(options.keepalive_interval).filter(|interval| !interval.is_zero());
     builder
         .http2()
-        // `Entrance` dates what is no gRPC.
+        // `Dispatcher` dates what is no gRPC.
         .auto_date_header(false)
         .timer(TokioTimer::new())
         .max_concurrent_streams(options.max_concurrent_streams)

@@ -28,7 +28,7 @@ const REASON: &[u8] = b"too_many_pings";
 const END_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A stream whose client is let go when it pings too often.
-pub(super) struct Calm<S> {
+pub(super) struct KeepaliveEnforcer<S> {
     inner: S,
     /// `None` where nothing is policed.
     watch: Option<Watch>,
@@ -61,7 +61,7 @@ enum Step {
     Drain,
 }
 
-impl<S> Calm<S> {
+impl<S> KeepaliveEnforcer<S> {
     /// Wraps a stream; a client must leave `min_interval` between two pings.
     pub(super) fn new(inner: S, min_interval: Option<Duration>) -> Self {
         let watch = min_interval.map(|least| Watch {
@@ -71,7 +71,7 @@ impl<S> Calm<S> {
             pings: Pings::new(least),
             end: None,
         });
-        Calm { inner, watch }
+        KeepaliveEnforcer { inner, watch }
     }
 
     fn saw_received(&mut self, bytes: &[u8]) {
@@ -175,7 +175,7 @@ fn ended() -> io::Error {
     io::Error::new(io::ErrorKind::ConnectionAborted, "too many pings from the client")
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Calm<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> KeepaliveEnforcer<S> {
     /// Goes on with the end, if it has come.
     fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<io::Error> {
         let Some(watch) = &mut self.watch else { return Poll::Pending };
@@ -187,7 +187,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Calm<S> {
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Calm<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for KeepaliveEnforcer<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -204,7 +204,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Calm<S> {
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Calm<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for KeepaliveEnforcer<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let this = &mut *self;
         if this.must_end() {
@@ -273,13 +273,13 @@ mod tests {
     }
 
     /// Both ends; the pipe to the client holds `room` bytes.
-    fn pair(room: usize) -> (DuplexStream, Calm<DuplexStream>) {
+    fn pair(room: usize) -> (DuplexStream, KeepaliveEnforcer<DuplexStream>) {
         let (client, server) = tokio::io::duplex(room);
-        (client, Calm::new(server, Some(LEAST)))
+        (client, KeepaliveEnforcer::new(server, Some(LEAST)))
     }
 
     /// Reads as the library does, until the end.
-    async fn read_on(server: &mut Calm<DuplexStream>) -> io::Error {
+    async fn read_on(server: &mut KeepaliveEnforcer<DuplexStream>) -> io::Error {
         let mut buffer = [0; 100];
         loop {
             match server.read(&mut buffer).await {
@@ -370,7 +370,7 @@ mod tests {
         ];
         for (least, bytes) in cases {
             let (mut client, server) = tokio::io::duplex(1 << 10);
-            let mut server = Calm::new(server, least);
+            let mut server = KeepaliveEnforcer::new(server, least);
             client.write_all(&bytes).await.unwrap();
             client.shutdown().await.unwrap();
             let mut seen = Vec::new();

@@ -4,11 +4,11 @@
 mod access;
 mod authority;
 mod bind;
-mod calm;
+mod coalesce;
 mod connection;
 mod frames;
-mod gathered;
 mod hpack;
+mod keepalive;
 mod pings;
 mod requests;
 
@@ -17,14 +17,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use skiff_kine_api::Direct;
+use axum::http::Extensions;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 
 use access::is_grpc;
-pub(crate) use access::{Access, Serves};
-pub(crate) use bind::{Listener, bind, bind_private};
-pub(crate) use connection::ConnectionOptions;
+pub use access::{Access, Serves};
+pub use bind::{Listener, bind, bind_private};
+pub use connection::{ClientIdentity, ConnectionOptions, FastPath, ResponseFuture};
 
 use crate::tls::ServerTls;
 
@@ -34,56 +34,56 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// The word to stop, for any number of listeners and streams.
 #[derive(Debug, Clone)]
-pub(crate) struct Stop(watch::Receiver<bool>);
+pub struct Stop(watch::Receiver<bool>);
 
 impl Stop {
     /// A stop signal and its trigger: send `true`.
-    pub(crate) fn new() -> (watch::Sender<bool>, Stop) {
+    pub fn new() -> (watch::Sender<bool>, Stop) {
         let (sender, receiver) = watch::channel(false);
         (sender, Stop(receiver))
     }
 
     /// The signal as other crates take it: true means stop.
-    pub(crate) fn receiver(&self) -> watch::Receiver<bool> {
+    pub fn receiver(&self) -> watch::Receiver<bool> {
         self.0.clone()
     }
 
     /// Waits for the word, or for its sender to be gone.
-    pub(crate) async fn wait(&mut self) {
+    pub async fn wait(&mut self) {
         let _ = self.0.wait_for(|stop| *stop).await;
     }
 }
 
 /// What a port serves.
 #[derive(Clone)]
-pub(crate) struct Port {
+pub struct Port {
     /// Called "client" or "peer" in logs.
-    pub(crate) name: &'static str,
+    pub name: &'static str,
     /// Answers the requests.
-    pub(crate) router: Router,
+    pub router: Router,
     /// Answers some of gRPC's calls in its place, where the port has them.
-    pub(crate) direct: Option<Direct>,
+    pub direct: Option<Arc<dyn FastPath>>,
     /// TLS, if the port speaks it.
-    pub(crate) tls: Option<Arc<ServerTls>>,
-    /// Requests carry the client's certificate: only where it counts, since it is copied for
-    /// each.
-    pub(crate) certificates: bool,
+    pub tls: Option<Arc<ServerTls>>,
+    /// Called for each request of a client that presented a certificate, to add what the handlers
+    /// need of it to the request's extensions.
+    pub identify: fn(&ClientIdentity, &mut Extensions),
     /// Settings of its connections.
-    pub(crate) options: ConnectionOptions,
+    pub options: ConnectionOptions,
     /// Bounds the connections of the process.
-    pub(crate) slots: Arc<Semaphore>,
+    pub slots: Arc<Semaphore>,
 }
 
 /// Accepts connections until the word to stop; then lets requests under way
 /// end and returns when all connections are closed. The caller sets the
 /// deadline: connections end when the future is dropped.
-pub(crate) fn serve(listener: Listener, port: Port, stop: Stop) -> impl Future<Output = ()> + Send {
+pub fn serve(listener: Listener, port: Port, stop: Stop) -> impl Future<Output = ()> + Send {
     serve_either(listener, port, None, stop)
 }
 
 /// As [`serve`], where `other` may share the listener: of two ports one has TLS and the other none, and a
 /// connection's first byte tells which it is for.
-pub(crate) fn serve_either(
+pub fn serve_either(
     listener: Listener,
     port: Port,
     other: Option<Port>,

@@ -5,16 +5,16 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::*;
-use crate::config::Endpoint;
+use crate::endpoint::Endpoint;
 
 fn port(router: Router) -> Port {
     Port {
-        certificates: false,
+        identify: |_, _| {},
         name: "test",
         router,
         direct: None,
         tls: None,
-        options: ConnectionOptions::for_peers(),
+        options: ConnectionOptions::for_kine(),
         slots: Arc::new(Semaphore::new(100)),
     }
 }

@@ -17,13 +17,13 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const ADDRESS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An accepted connection.
-pub(crate) struct Accepted<S> {
+pub struct Accepted<S> {
     /// The stream.
-    pub(crate) stream: TlsStream<S>,
+    pub stream: TlsStream<S>,
     /// Common name of the client's certificate, if it showed one.
-    pub(crate) common_name: Option<String>,
+    pub common_name: Option<String>,
     /// That certificate.
-    pub(crate) certificate: Option<CertificateDer<'static>>,
+    pub certificate: Option<CertificateDer<'static>>,
 }
 
 /// Shakes hands; on a peer port also checks that a certificate is for the
@@ -31,7 +31,7 @@ pub(crate) struct Accepted<S> {
 ///
 /// # Errors
 /// The handshake failed or took too long, or the client may not connect.
-pub(crate) async fn accept<S>(tls: &ServerTls, stream: S, remote: Option<IpAddr>) -> io::Result<Accepted<S>>
+pub async fn accept<S>(tls: &ServerTls, stream: S, remote: Option<IpAddr>) -> io::Result<Accepted<S>>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {

@@ -10,7 +10,7 @@ use super::verify::{Conditions, Restricted};
 use super::{load, reload::Reload};
 
 /// TLS of connections to peers; its files are read again when they change.
-pub(crate) struct PeerClientTls {
+pub struct PeerClientTls {
     config: Reload<Arc<ClientConfig>>,
 }
 
@@ -19,7 +19,7 @@ impl PeerClientTls {
     ///
     /// # Errors
     /// A sentence with the path.
-    pub(crate) fn new(options: &TlsOptions) -> Result<Option<Arc<PeerClientTls>>, String> {
+    pub fn new(options: &TlsOptions) -> Result<Option<Arc<PeerClientTls>>, String> {
         if !options.enabled() {
             return Ok(None);
         }
@@ -31,7 +31,7 @@ impl PeerClientTls {
     ///
     /// # Errors
     /// A sentence with the path.
-    pub(crate) fn load(options: &TlsOptions) -> Result<Arc<PeerClientTls>, String> {
+    pub fn load(options: &TlsOptions) -> Result<Arc<PeerClientTls>, String> {
         Self::trusting(options, None)
     }
 
@@ -48,7 +48,7 @@ impl PeerClientTls {
     }
 
     /// The settings for the next connection.
-    pub(crate) fn config(&self) -> Arc<ClientConfig> {
+    pub fn config(&self) -> Arc<ClientConfig> {
         Arc::clone(&self.config.get())
     }
 }

@@ -13,7 +13,7 @@ use super::options::{KeyFiles, TlsOptions};
 use super::verify::{Conditions, Restricted};
 
 /// A chain and its key.
-pub(crate) type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
+pub type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
 
 pub(super) fn at(path: &Path, problem: impl std::fmt::Display) -> String {
     format!("{}: {problem}", path.display())
@@ -25,7 +25,7 @@ pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
 }
 
 /// Reads a chain and its key.
-pub(crate) fn identity(files: &KeyFiles) -> Result<Identity, String> {
+pub fn identity(files: &KeyFiles) -> Result<Identity, String> {
     let key = skiff_tls::read_private_key(&files.key).map_err(|e| e.to_string())?;
     Ok((certificates(&files.cert)?, key))
 }

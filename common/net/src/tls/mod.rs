@@ -19,11 +19,11 @@ use std::sync::Arc;
 
 use rustls::crypto::CryptoProvider;
 
-pub(crate) use accept::accept;
-pub(crate) use client::PeerClientTls;
-pub(crate) use load::identity as load_identity;
-pub(crate) use options::{KeyFiles, TlsOptions};
-pub(crate) use server::ServerTls;
+pub use accept::{Accepted, accept};
+pub use client::PeerClientTls;
+pub use load::{Identity, identity as load_identity};
+pub use options::{KeyFiles, TlsOptions};
+pub use server::ServerTls;
 
 /// The cryptography used, cut down to the named cipher suites if any are.
 fn provider(suites: &[rustls::CipherSuite]) -> Arc<CryptoProvider> {

@@ -8,7 +8,7 @@ use super::options::TlsOptions;
 use super::{load, reload::Reload};
 
 /// TLS of a listening port; its files are read again when they change.
-pub(crate) struct ServerTls {
+pub struct ServerTls {
     config: Reload<Arc<ServerConfig>>,
     /// A client's certificate must be for the address it comes from.
     pub(super) check_address: bool,
@@ -19,7 +19,7 @@ impl ServerTls {
     ///
     /// # Errors
     /// A sentence with the path.
-    pub(crate) fn new(options: &TlsOptions) -> Result<Option<Arc<ServerTls>>, String> {
+    pub fn new(options: &TlsOptions) -> Result<Option<Arc<ServerTls>>, String> {
         let Some(server) = &options.server else { return Ok(None) };
         let mut files = vec![server.cert.clone(), server.key.clone()];
         files.extend(options.ca.clone());
@@ -32,7 +32,7 @@ impl ServerTls {
     }
 
     /// The settings for the next connection.
-    pub(crate) fn config(&self) -> Arc<ServerConfig> {
+    pub fn config(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.config.get())
     }
 }

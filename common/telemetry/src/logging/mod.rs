@@ -23,38 +23,38 @@ use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::{Layer, Registry};
 
 use self::journal::Journal;
-pub(crate) use self::rotate::{Rotated, Rotation};
-use crate::cli::Settings;
+pub use self::rotate::{Rotated, Rotation};
 
-/// Outputs that are no files.
-const DEFAULT: &str = "default";
-const JOURNAL: &str = "systemd/journal";
+/// The default output: stderr.
+pub const DEFAULT: &str = "default";
+/// The output that writes to the systemd journal.
+pub const JOURNAL: &str = "systemd/journal";
 const STDERR: [&str; 2] = ["stderr", "/dev/stderr"];
 const STDOUT: [&str; 2] = ["stdout", "/dev/stdout"];
 
 /// The logging flags.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct LogOptions {
+pub struct LogOptions {
     /// Least severe level.
-    pub(crate) level: LevelFilter,
+    pub level: LevelFilter,
     /// JSON rather than words.
-    pub(crate) json: bool,
+    pub json: bool,
     /// `stderr`, `stdout`, or files.
-    pub(crate) outputs: Vec<String>,
+    pub outputs: Vec<String>,
     /// How files are replaced when they grow, if they are.
-    pub(crate) rotation: Option<Rotation>,
+    pub rotation: Option<Rotation>,
 }
 
 impl LogOptions {
     /// Warnings alone, unless more was asked for: for a tool that tells its
     /// progress itself.
-    pub(crate) fn quiet(self) -> LogOptions {
+    pub fn quiet(self) -> LogOptions {
         let level = if self.level == LevelFilter::DEBUG { self.level } else { LevelFilter::WARN };
         LogOptions { level, ..self }
     }
 
     /// The flags of `skiff kine`, which has few.
-    pub(crate) fn for_kine(json: bool, debug: bool) -> LogOptions {
+    pub fn for_kine(json: bool, debug: bool) -> LogOptions {
         LogOptions {
             level: if debug { LevelFilter::DEBUG } else { LevelFilter::INFO },
             json,
@@ -64,7 +64,7 @@ impl LogOptions {
     }
 
     /// The flags of `skiff server`: words on stderr, or in a file.
-    pub(crate) fn for_server(debug: bool, file: &str, also_stderr: bool) -> LogOptions {
+    pub fn for_server(debug: bool, file: &str, also_stderr: bool) -> LogOptions {
         let outputs = match (file, also_stderr) {
             ("", _) => vec![DEFAULT.to_owned()],
             (file, false) => vec![file.to_owned()],
@@ -72,56 +72,10 @@ impl LogOptions {
         };
         LogOptions { outputs, ..LogOptions::for_kine(false, debug) }
     }
-
-    /// Reads the flags, with etcd's rules.
-    ///
-    /// # Errors
-    /// Outputs that do not go together, or a rotation that cannot be.
-    pub(crate) fn from_settings(settings: &Settings) -> Result<LogOptions, String> {
-        let outputs = outputs(settings)?;
-        let rotation = match settings.bool("enable-log-rotation") {
-            true => Some(rotation(settings, &outputs)?),
-            false => None,
-        };
-        Ok(LogOptions {
-            level: match settings.text("log-level") {
-                "debug" => LevelFilter::DEBUG,
-                "warn" => LevelFilter::WARN,
-                "error" | "dpanic" | "panic" | "fatal" => LevelFilter::ERROR,
-                _ => LevelFilter::INFO,
-            },
-            json: settings.text("log-format") == "json",
-            outputs,
-            rotation,
-        })
-    }
 }
 
-fn outputs(settings: &Settings) -> Result<Vec<String>, String> {
-    let outputs = settings.list("log-outputs");
-    if outputs.len() > 1 && outputs.iter().any(|output| output == DEFAULT) {
-        return Err(format!("multi logoutput for {DEFAULT:?} is not supported yet (--log-outputs)"));
-    }
-    if outputs.len() > 1 && outputs.iter().any(|output| output == JOURNAL) {
-        return Err(format!(
-            "running with systemd/journal but other '--log-outputs' values ({outputs:?}) are configured; \
-             give systemd/journal alone"
-        ));
-    }
-    Ok(if outputs.is_empty() { vec![DEFAULT.to_owned()] } else { outputs })
-}
-
-fn rotation(settings: &Settings, outputs: &[String]) -> Result<Rotation, String> {
-    if outputs.iter().filter(|output| is_file(output)).count() != 1 {
-        return Err("--log-outputs requires a single file path when --log-rotate-config-json is defined \
-                    (--enable-log-rotation)"
-            .to_owned());
-    }
-    Rotation::parse(settings.text("log-rotation-config-json"))
-        .map_err(|problem| format!("--log-rotation-config-json: {problem}"))
-}
-
-fn is_file(output: &str) -> bool {
+/// Whether `output` names a file.
+pub fn is_file(output: &str) -> bool {
     output != DEFAULT && output != JOURNAL && !STDERR.contains(&output) && !STDOUT.contains(&output)
 }
 
@@ -151,7 +105,7 @@ fn open(output: &str, rotation: Option<&Rotation>) -> Result<Box<dyn Write + Sen
 ///
 /// # Errors
 /// A sentence with the output that cannot be opened.
-pub(crate) fn start(options: &LogOptions) -> Result<(), String> {
+pub fn start(options: &LogOptions) -> Result<(), String> {
     let mut outputs: Vec<Box<dyn Write + Send>> = Vec::new();
     for output in &options.outputs {
         outputs.push(open(output, options.rotation.as_ref())?);
@@ -163,12 +117,8 @@ pub(crate) fn start(options: &LogOptions) -> Result<(), String> {
     let openraft = if options.level >= LevelFilter::DEBUG { LevelFilter::INFO } else { LevelFilter::OFF };
     let filter = Targets::new()
         .with_default(libraries)
+        // A prefix: it covers every `skiff_*` crate.
         .with_target("skiff", options.level)
-        .with_target("skiff_store", options.level)
-        .with_target("skiff_raft", options.level)
-        .with_target("skiff_sql", options.level)
-        .with_target("skiff_kine_api", options.level)
-        .with_target("skiff_control_plane", options.level)
         .with_target("openraft", openraft);
     let lines = Lines { json: options.json, outputs: Mutex::new(outputs) };
     tracing::subscriber::set_global_default(Registry::default().with(lines.with_filter(filter)))

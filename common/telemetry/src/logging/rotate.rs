@@ -27,7 +27,7 @@ const COMPRESSED: &str = ".gz";
 
 /// The settings of `--log-rotation-config-json`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Rotation {
+pub struct Rotation {
     /// Size at which a file is replaced, in bytes.
     max_bytes: u64,
     /// Days after which a replaced file is removed; 0 for never.
@@ -43,7 +43,7 @@ pub(crate) struct Rotation {
 impl Rotation {
     /// Of the size in megabytes, the days that replaced files stay, and their number; 0 as with
     /// lumberjack.
-    pub(crate) fn new(megabytes: u32, max_days: u32, max_backups: u32) -> Rotation {
+    pub fn new(megabytes: u32, max_days: u32, max_backups: u32) -> Rotation {
         let megabytes = if megabytes == 0 { DEFAULT_MEGABYTES } else { u64::from(megabytes) };
         Rotation {
             max_bytes: megabytes * MEGABYTE,
@@ -55,7 +55,7 @@ impl Rotation {
     }
 
     /// Reads the settings.
-    pub(super) fn parse(json: &str) -> Result<Rotation, String> {
+    pub fn parse(json: &str) -> Result<Rotation, String> {
         let wrong = |problem: String| format!("invalid log rotation config: {problem}");
         let value: Value = serde_json::from_str(json)
             .map_err(|e| format!("improperly formatted log rotation config: {e}"))?;
@@ -86,7 +86,7 @@ impl Rotation {
 }
 
 /// A file that is replaced when it has grown.
-pub(crate) struct Rotated {
+pub struct Rotated {
     files: Files,
     /// `None` after a failure: opened again by the next line.
     open: Option<(File, u64)>,
@@ -98,7 +98,7 @@ impl Rotated {
     ///
     /// # Errors
     /// It cannot be opened.
-    pub(crate) fn open(path: &Path, rotation: Rotation) -> io::Result<Rotated> {
+    pub fn open(path: &Path, rotation: Rotation) -> io::Result<Rotated> {
         let files = Files { path: path.to_owned(), rotation };
         let (cleaner, work) = sync_channel(1);
         let cleaning = files.clone();
@@ -169,7 +169,7 @@ impl Files {
     }
 
     fn dir(&self) -> &Path {
-        skiff_control_plane::files::folder_of(&self.path)
+        self.path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
     }
 
     /// What the names of replaced files begin and end with.

@@ -20,10 +20,10 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::Query;
+use axum::http::StatusCode;
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::routing::get;
-use hyper::StatusCode;
-use hyper::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use tokio::sync::Semaphore;
 
 use heap::First;
@@ -51,12 +51,12 @@ in seconds is a parameter</td></tr>
 ";
 
 /// Begins what must run before anything can be profiled.
-pub(crate) fn start() {
+pub fn start() {
     heap::start();
 }
 
 /// The paths of profiles.
-pub(crate) fn routes() -> Router {
+pub fn routes() -> Router {
     Router::new()
         .route("/debug/pprof", get(|| async { Redirect::permanent("/debug/pprof/") }))
         .route("/debug/pprof/", get(|| async { Html(INDEX) }))

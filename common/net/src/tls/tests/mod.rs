@@ -15,7 +15,6 @@ use super::*;
 
 mod openssl_defaults;
 mod restrictions;
-mod versions;
 
 struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,

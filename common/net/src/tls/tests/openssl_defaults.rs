@@ -1,6 +1,6 @@
 //! Certificates as `openssl` makes them by default, between clients and peers.
 
-#[path = "../../../common/tls/tests/verify/openssl.rs"]
+#[path = "../../../../tls/tests/verify/openssl.rs"]
 mod openssl;
 
 use self::openssl::{CA, Openssl};
