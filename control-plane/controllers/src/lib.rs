@@ -58,4 +58,6 @@ pub use manager::{Component, Manager};
 
 pub use nodeipam::PodNetworks;
 
-pub use podautoscaler::Figures;
+pub use podautoscaler::MetricsClient;
+#[doc(hidden)]
+pub use podautoscaler::MetricsClient as Figures;

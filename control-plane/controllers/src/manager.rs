@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 
 use crate::certificates::Signer;
 use crate::nodeipam::PodNetworks;
-use crate::podautoscaler::Figures;
+use crate::podautoscaler::MetricsClient;
 
 /// Upstream's default for `--terminated-pod-gc-threshold`.
 const TERMINATED_POD_GC_THRESHOLD: usize = 12_500;
@@ -72,7 +72,7 @@ impl Component {
 pub(crate) struct Options {
     pub(crate) signer: Option<Arc<dyn Signer>>,
     /// `None` for the cluster's own metrics APIs.
-    pub(crate) metrics_client: Option<Arc<dyn Figures>>,
+    pub(crate) metrics_client: Option<Arc<dyn MetricsClient>>,
     pub(crate) cluster_cidrs: Option<PodNetworks>,
     pub(crate) terminated_pod_gc_threshold: usize,
 }
@@ -149,7 +149,7 @@ impl Manager {
 
     /// Gives the HPA controller another source of metrics than the cluster's own APIs.
     #[must_use]
-    pub fn with_figures(mut self, metrics_client: Arc<dyn Figures>) -> Manager {
+    pub fn with_figures(mut self, metrics_client: Arc<dyn MetricsClient>) -> Manager {
         self.options.metrics_client = Some(metrics_client);
         self
     }

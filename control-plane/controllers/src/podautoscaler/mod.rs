@@ -41,8 +41,7 @@ use tokio::time::Instant;
 
 use self::behavior::{Behavior, History};
 use self::metrics_client::ClusterMetricsClient;
-pub use self::metrics_client::MetricsClient as Figures;
-use self::metrics_client::MetricsClient;
+pub use self::metrics_client::MetricsClient;
 use self::replica_calculator::Tolerance;
 use self::scale::ScaleTarget;
 use crate::manager::ControllerContext;
