@@ -142,3 +142,31 @@ async fn a_job_that_was_missed_is_made_once() {
     assert_ne!(cron["status"]["lastScheduleTime"], "2026-01-01T00:00:00Z");
     assert_eq!(cluster.list("batch", "jobs").await.len(), 1, "of all missed times only the last counts");
 }
+
+#[tokio::test]
+async fn pods_that_no_job_will_count_lose_the_tracking_finalizer() {
+    let cluster = Cluster::start().await;
+    cluster.create("batch", "jobs", job("i", json!({}))).await;
+    let pods = cluster.until_all("", "pods", |pods| tracked(pods) == 1).await;
+    let released = ("", "pods", pods[0]["metadata"]["name"].as_str().unwrap());
+    cluster.edit(released, |pod| pod["metadata"]["labels"] = json!({ "app": "other" })).await;
+    let pod = cluster.until(released, |pod| tracked(std::slice::from_ref(pod)) == 0).await;
+    assert!(pod["metadata"].get("ownerReferences").is_none(), "{pod:#}");
+    cluster.delete(released, Propagation::Background).await;
+    cluster.until_gone(released).await;
+
+    // A pod of an earlier Job of the same name, which the garbage collector deletes.
+    let mut stale = template("work", "i");
+    stale["metadata"] = json!({
+        "name": "stale",
+        "finalizers": ["batch.kubernetes.io/job-tracking"],
+        "ownerReferences": [{ "apiVersion": "batch/v1", "kind": "Job", "name": "work", "uid": "earlier", "controller": true }],
+    });
+    cluster.create("", "pods", stale).await;
+    cluster.until_gone(("", "pods", "stale")).await;
+
+    // The replacement of the released pod is tracked until its Job is deleted.
+    cluster.until_all("", "pods", |pods| tracked(pods) == 1).await;
+    cluster.delete(PLACE, Propagation::Background).await;
+    cluster.until_all("", "pods", <[Value]>::is_empty).await;
+}
