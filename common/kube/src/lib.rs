@@ -20,6 +20,7 @@ pub mod informer;
 pub mod labels;
 pub mod leaderelection;
 mod loopback;
+pub mod metadata;
 mod object;
 pub mod object_cache;
 pub mod ownership;

@@ -11,6 +11,7 @@ use bytes::Bytes;
 
 use crate::cache::WatchCache;
 use crate::dynamic::ApiResource;
+use crate::metadata::MetadataWatch;
 use crate::{Client, Error, Request};
 
 /// The response to a write.
@@ -31,6 +32,9 @@ pub trait Loopback: Client {
 
     /// The watch cache of a resource; it starts to fill at the first call.
     fn watch_cache(&self, resource: &ApiResource) -> Result<Arc<dyn WatchCache>, Error>;
+
+    /// Starts a list and watch of the metadata of all objects, which fills no watch cache.
+    fn watch_metadata(&self) -> Box<dyn MetadataWatch>;
 
     /// A resource in its group's preferred version.
     fn resource(&self, group: &str, plural: &str) -> Option<ApiResource>;

@@ -233,7 +233,7 @@ impl Authenticator {
                 return Box::pin(webhook.authenticate(token, wanted, api_audiences)).await;
             }
             (Source::File, _) => self.config.token_file.as_ref().and_then(|file| file.user(token)),
-            (Source::Bootstrap, _) => match bootstrap::halves(token) {
+            (Source::Bootstrap, _) => match bootstrap::parse(token) {
                 Some((id, secret)) => self.by_bootstrap_token(listers, id, secret).await?,
                 None => None,
             },
@@ -256,12 +256,13 @@ impl Authenticator {
         secret: &str,
     ) -> Result<Option<User>> {
         let secrets = self.registry.get("", "v1", "secrets").ok_or_else(Error::unknown_resource)?;
-        let target = Target::new(secrets, bootstrap::NAMESPACE, &bootstrap::secret_of(id));
+        let target = Target::new(secrets, bootstrap::NAMESPACE, &bootstrap::secret_name(id));
         match listers.get(&target, true).await {
             Ok(found) if found.is_deleting() => Ok(None),
             Ok(found) => {
                 let token = BootstrapToken::read(&found.value()?);
-                Ok(token.and_then(|token| token.user(secret, object::now())))
+                let user = token.and_then(|token| token.authenticate(secret, object::now()));
+                Ok(user.map(|(name, groups)| User::known(&name, groups)))
             }
             Err(error) if error.code() == 404 => Ok(None),
             Err(error) => Err(error),

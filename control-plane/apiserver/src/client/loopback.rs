@@ -8,10 +8,12 @@ use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt};
 use skiff_kube::cache::{ControllerRef, RawEvent, RawObject, WatchCache};
 use skiff_kube::dynamic::ApiResource;
+use skiff_kube::metadata::{MetadataEvent, MetadataWatch};
 use skiff_kube::{ByteStream, Error, Loopback, LoopbackServer, ObjectKey, Request, Written};
 
 use super::Client;
 use crate::cache::{Cache, Change, Follower};
+use crate::ownership::MetadataFeed;
 use crate::resource::Resource;
 use crate::server::ApiServer;
 use crate::storage::Stored;
@@ -46,6 +48,11 @@ impl Loopback for Client {
         Ok(Arc::new(SharedCache { cache: self.cache(&resource)?, resource }))
     }
 
+    fn watch_metadata(&self) -> Box<dyn MetadataWatch> {
+        let feed = MetadataFeed::new(self.server.served.subscribe(), |resource| Arc::new(describe(resource)));
+        Box::new(AllMetadata { server: self.server.clone(), feed })
+    }
+
     fn resource(&self, group: &str, plural: &str) -> Option<ApiResource> {
         Client::resource(self, group, plural).ok().map(describe)
     }
@@ -72,6 +79,22 @@ fn describe(resource: Arc<Resource>) -> ApiResource {
         namespaced: resource.namespaced,
         subresources: resource.subresources.iter().map(|subresource| subresource.name).collect(),
         selectable_fields: resource.fields.iter().map(|field| field.name.to_string()).collect(),
+    }
+}
+
+struct AllMetadata {
+    server: Arc<ApiServer>,
+    feed: MetadataFeed<Arc<ApiResource>>,
+}
+
+#[async_trait]
+impl MetadataWatch for AllMetadata {
+    async fn next_page(&mut self) -> Result<Option<Vec<MetadataEvent>>, Error> {
+        Ok(self.feed.next_page(&self.server.engine.storage).await?)
+    }
+
+    async fn next_changes(&mut self) -> Result<Option<Vec<MetadataEvent>>, Error> {
+        Ok(self.feed.next_changes().await?)
     }
 }
 

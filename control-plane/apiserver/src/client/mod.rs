@@ -1,10 +1,11 @@
-//! The API for programs in this process, as controllers and the scheduler: the same engine and
-//! the same admission as behind HTTP, without the way there.
+//! The untyped client for code in this process: the same engine and admission as behind HTTP, without the
+//! transport. Controllers and the scheduler use it as a [`skiff_kube::Loopback`].
 //!
-//! Reads come from the caches that all watches share. They may lag behind a write: who must see
-//! it waits with [`Cache::reaches`].
+//! Listers read the watch caches, which may lag behind a write; [`Cache::reaches`] waits for one.
 //!
-//! What is asked is boxed, so that the engine is compiled here, and not once more wherever it is asked.
+//! Futures are boxed, so that the engine is compiled here and not again in each caller.
+//!
+//! Upstream: the API server's loopback client.
 
 mod loopback;
 
@@ -24,7 +25,7 @@ use crate::ownership::Ownership;
 use crate::resource::Resource;
 use crate::server::ApiServer;
 
-/// Speaks to the API as somebody. It may everything.
+/// Makes requests as a user, without authorization.
 #[derive(Clone)]
 pub struct Client {
     server: Arc<ApiServer>,
@@ -33,7 +34,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// One that is called `user`, and manages fields as `manager`.
+    /// A client with a user name and a field manager.
     #[must_use]
     pub fn new(server: Arc<ApiServer>, user: &str, manager: &str) -> Client {
         let user = User { name: user.to_owned(), ..User::server() };
@@ -44,10 +45,10 @@ impl Client {
         Writer { user: self.user.clone(), manager: self.manager.clone(), ..Writer::server() }
     }
 
-    /// A resource in the version of its group that is preferred.
+    /// A resource in its group's preferred version.
     ///
     /// # Errors
-    /// 404: there is none.
+    /// 404: it is not served.
     pub fn resource(&self, group: &str, plural: &str) -> Result<Arc<Resource>> {
         let registry = self.server.registry();
         let mut all = registry.iter();
@@ -55,77 +56,77 @@ impl Client {
         found.cloned().ok_or_else(Error::unknown_resource)
     }
 
-    /// The resource whose objects are of a kind of a group, in the version that is preferred.
+    /// The stored resource of a kind, in its group's preferred version.
     #[must_use]
     pub fn resource_of_group(&self, group: &str, kind: &str) -> Option<Arc<Resource>> {
         let registry = self.server.registry();
-        let mut kept = registry.iter().filter(|resource| resource.storage.is_some());
-        kept.find(|resource| resource.group == group && resource.kind == kind).cloned()
+        let mut stored = registry.iter().filter(|resource| resource.storage.is_some());
+        stored.find(|resource| resource.group == group && resource.kind == kind).cloned()
     }
 
-    /// The resource whose objects are of a kind.
+    /// The resource of a kind.
     #[must_use]
     pub fn resource_of(&self, api_version: &str, kind: &str) -> Option<Arc<Resource>> {
         self.server.registry().of_kind(api_version, kind).cloned()
     }
 
-    /// The same, where it may take a moment until the kind is served: so long this waits.
+    /// The same, waiting up to `timeout` for the kind to be served.
     pub fn resource_within<'a>(
         &'a self,
         api_version: &'a str,
         kind: &'a str,
-        patience: Duration,
+        timeout: Duration,
     ) -> BoxFuture<'a, Option<Arc<Resource>>> {
         async move {
             let mut served = self.server.served.subscribe();
             let known = served.wait_for(|registry| registry.of_kind(api_version, kind).is_some());
-            let registry = tokio::time::timeout(patience, known).await.ok()?.ok()?;
+            let registry = tokio::time::timeout(timeout, known).await.ok()?.ok()?;
             registry.of_kind(api_version, kind).cloned()
         }
         .boxed()
     }
 
-    /// The newest objects of a resource, and their changes.
+    /// The watch cache of a resource.
     ///
     /// # Errors
-    /// 405: nothing is kept of it.
+    /// 405: the resource is not stored.
     pub fn cache(&self, resource: &Arc<Resource>) -> Result<Arc<Cache>> {
         self.server.engine.caches.of(resource)
     }
 
-    /// Which objects belong to which, over all resources, and what changes about that.
+    /// The ownerReference graph of all resources, with the watch that updates it.
     ///
     /// # Errors
-    /// The store's.
+    /// The datastore fails.
     pub fn ownership(&self) -> BoxFuture<'_, Result<Ownership>> {
         Ownership::read(&self.server.engine.storage, self.server.served.subscribe()).boxed()
     }
 
-    /// Whether somebody may do something.
+    /// Whether a request is authorized.
     ///
     /// # Errors
-    /// The roles are not known yet.
+    /// The RBAC rules have not synced yet.
     pub fn allows<'a>(&'a self, question: &'a Question<'a>) -> BoxFuture<'a, Result<bool>> {
         self.server.authorizer.allows(question).boxed()
     }
 
-    /// What the API answers at a path, whoever serves that: metrics, say, that another program has.
+    /// A GET of any path, including those of aggregated APIs such as the metrics API.
     ///
     /// # Errors
-    /// 404: nobody serves it. 503: who does cannot be reached. As over HTTP.
+    /// 404: the path is not served. 503: its APIService is unavailable. Others as over HTTP.
     pub fn ask<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Value>> {
         self.server.ask(&self.user, Method::GET, path)
     }
 
-    /// An object as it is now, and not as a cache knows it.
+    /// Reads an object from the datastore, not from a cache.
     ///
     /// # Errors
-    /// 404: it is not there. The store's.
+    /// 404: it does not exist. The datastore fails.
     pub fn get<'a>(&'a self, target: &'a Target) -> BoxFuture<'a, Result<Value>> {
         async move { self.server.engine.get(target, false).await?.value() }.boxed()
     }
 
-    /// Makes an object.
+    /// Creates an object.
     ///
     /// # Errors
     /// As over HTTP.
@@ -138,11 +139,11 @@ impl Client {
         async move { self.server.engine.create(&self.writer(), resource, namespace, object).await }.boxed()
     }
 
-    /// Changes an object, or what is below it. `edit` gets it as it is, again where somebody else
-    /// was faster. What stays the same is not written.
+    /// Updates an object or a subresource. `edit` gets the live object, and is called again after a conflict.
+    /// An unchanged object is not written.
     ///
     /// # Errors
-    /// 404: it is not there. Those of `edit`. As over HTTP.
+    /// 404: it does not exist. Those of `edit`. Others as over HTTP.
     pub fn edit<'a>(
         &'a self,
         target: &'a Target,
@@ -155,8 +156,7 @@ impl Client {
         async move { Ok(self.server.engine.update(&self.writer(), target, &change).await?.0) }.boxed()
     }
 
-    /// Sees to it that an object is there and has these fields, whoever managed them before: as
-    /// server-side apply with force.
+    /// A forced server-side apply.
     ///
     /// # Errors
     /// As over HTTP.
@@ -164,10 +164,10 @@ impl Client {
         self.change(target, Change::Apply { configuration, force: true })
     }
 
-    /// Deletes an object, or begins to.
+    /// Deletes an object, or starts its graceful deletion.
     ///
     /// # Errors
-    /// 404: it is not there. As over HTTP.
+    /// 404: it does not exist. Others as over HTTP.
     pub fn delete<'a>(
         &'a self,
         target: &'a Target,
@@ -176,10 +176,10 @@ impl Client {
         async move { self.server.engine.delete(&self.writer(), target, options).await }.boxed()
     }
 
-    /// Gives a pod to a node.
+    /// Binds a pod to a node.
     ///
     /// # Errors
-    /// 404: it is not there. 409: it is another one, on its way out, or on a node already.
+    /// 404: it does not exist. 409: it has another UID, is being deleted, or is bound already.
     pub fn bind<'a>(&'a self, pod: &'a Target, uid: &str, node: &str) -> BoxFuture<'a, Result<()>> {
         let binding = json!({ "metadata": { "uid": uid }, "target": { "kind": "Node", "name": node } });
         async move {

@@ -1,6 +1,7 @@
 //! Deletion: at once, after a time of grace, or when the last finalizer is gone.
 
 use serde_json::{Value, json};
+pub use skiff_kubeapis::ownership::{FOREGROUND, ORPHAN, Propagation};
 use skiff_store::pb::mvccpb::KeyValue;
 
 use super::update::has_content;
@@ -9,22 +10,6 @@ use crate::admission::Operation;
 use crate::error::{Error, Result};
 use crate::object;
 use crate::storage::Outcome;
-
-/// The finalizer of an object whose dependents are to be left alone.
-pub const ORPHAN: &str = "orphan";
-/// The finalizer of an object whose dependents are to go before it.
-pub const FOREGROUND: &str = "foregroundDeletion";
-
-/// What happens to the objects that an object owns.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Propagation {
-    /// They stay.
-    Orphan,
-    /// They go after it.
-    Background,
-    /// They go before it.
-    Foreground,
-}
 
 /// How something is to be deleted.
 #[derive(Debug, Clone, Default)]

@@ -77,10 +77,11 @@ impl ResourceQuotaConfig {
         if !names.is_empty() {
             return Some(format!("insufficient quota to consume: {}", names.join(",")));
         }
-        let matches = |scope: &ScopeRequirement| scope.matches(resource, object);
+        let item = quota::item(resource, object);
+        let matches = |scope: &ScopeRequirement| scope.matches(&item);
         let covered: BTreeSet<String> = quotas
             .iter()
-            .flat_map(ScopeRequirement::all_of)
+            .flat_map(|quota| quota::scopes(quota).0)
             .filter(matches)
             .map(|scope| scope.scope_name)
             .collect();
