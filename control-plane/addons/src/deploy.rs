@@ -1,208 +1,166 @@
-//! One file: from its text to the cluster.
+//! Applies one manifest file and prunes what was removed from it, or deletes a disabled one.
+//!
+//! Upstream: `deploy` and `delete` in K3s's `pkg/deploy`.
 
-use std::collections::HashSet;
-use std::path::Path;
+use std::collections::{BTreeSet, HashSet};
+use std::fmt::Display;
+use std::io;
+use std::path::PathBuf;
 use std::time::Duration;
 
-use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-use skiff_apiserver::engine::Target;
-use skiff_apiserver::error::{Error, Result};
-use skiff_apiserver::object;
-use tokio::io::AsyncReadExt;
+use skiff_kube::controller::{ReconcileContext, delete_options};
+use skiff_kube::recovery::Panicked;
+use skiff_kube::{Error, Lister, ObjectKey};
 
-use super::belonging::{self, KINDS, Kinds, LABEL, NAMESPACE};
-use super::folder::File;
-use super::{GROUP, PATIENCE, manifest};
-use crate::key::Key;
-use crate::lister::Lister;
-use crate::work::{Tools, Work, exactly, uid};
+use crate::addon::{Addon, Addons};
+use crate::directory::File;
+use crate::manifest::{self, ManifestError, Unstructured};
+use crate::objectset::{self, Gvk, HASH_LABEL};
+use crate::{CRD_TIMEOUT, FIELD_MANAGER};
 
-/// The longest file.
-const MAX_BYTES: u64 = 64 << 20;
-
-/// A file that is to be brought to the cluster.
-pub(super) struct Deployment<'a> {
-    pub(super) tools: &'a Tools,
-    pub(super) addons: &'a Lister,
-    pub(super) file: &'a File,
-    /// Also where the cluster has this text already.
-    pub(super) anew: bool,
+/// Why a file was not deployed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DeployError {
+    #[error(transparent)]
+    Manifest(#[from] ManifestError),
+    /// The kind and name of each object that was refused, with its error.
+    #[error("{}", .0.iter().map(|(object, error)| format!("{object}: {error}")).collect::<Vec<_>>().join("; "))]
+    Objects(Vec<(String, Error)>),
+    #[error("failed to delete {}: {source}", path.display())]
+    DeleteFile { path: PathBuf, source: io::Error },
+    #[error(transparent)]
+    Api(#[from] Error),
+    #[error(transparent)]
+    Panicked(#[from] Panicked),
 }
 
-impl Deployment<'_> {
-    /// Does it. What goes wrong is told by events too.
-    pub(super) async fn run(&self) -> Result<()> {
-        let work = Work::new(self.tools, "deploy");
-        let addon = self.addon(&work).await?;
-        let path = self.file.path.display().to_string();
-        let told = |reason: &'static str, what: &str, problem: String| {
-            work.warn(&addon, reason, format!("{what} manifest at {path:?} failed: {problem}"));
-            Error::internal(problem)
-        };
-        let text = read(&self.file.path).await;
-        if self.file.disabled {
-            let parsed = parse(text.unwrap_or_default()).await;
-            return self.remove(&work, &addon, &parsed.unwrap_or_default()).await;
+/// An object in any version: its resource's qualified name, and its key.
+type ObjectId = (String, ObjectKey);
+
+/// The deployment of one file.
+pub(crate) struct Deploy<'a> {
+    pub(crate) context: &'a ReconcileContext,
+    pub(crate) addons: &'a Addons,
+    pub(crate) file: &'a File,
+    /// Apply it even if its Addon has the same checksum.
+    pub(crate) force: bool,
+}
+
+impl Deploy<'_> {
+    /// Failures are also recorded as events, so the Addon is created first.
+    pub(crate) async fn run(&self) -> Result<(), DeployError> {
+        let addon = self.addons.get_or_create(self.context, self.file).await?;
+        match self.file.disabled {
+            true => self.delete(&addon).await?,
+            false => self.deploy(&addon).await?,
         }
-        let text = text.map_err(|problem| told("ReadManifestFailed", "Read", problem))?;
+        Ok(self.context.wait_for_cache().await?)
+    }
+
+    fn normal(&self, addon: &Addon, reason: &str, action: &str) {
+        let path = self.file.path.display().to_string();
+        self.context.recorder().normal(&addon.reference(), reason, format!("{action} manifest at {path:?}"));
+    }
+
+    fn warning(&self, addon: &Addon, reason: &str, action: &str, error: &dyn Display) {
+        let path = self.file.path.display().to_string();
+        let message = format!("{action} manifest at {path:?} failed: {error}");
+        self.context.recorder().warning(&addon.reference(), reason, message);
+    }
+
+    async fn deploy(&self, addon: &Addon) -> Result<(), DeployError> {
+        let text = manifest::read(&self.file.path).await;
+        let text = text.inspect_err(|error| self.warning(addon, "ReadManifestFailed", "Read", error))?;
         let checksum: String = Sha256::digest(&text).iter().map(|byte| format!("{byte:02x}")).collect();
-        if !self.anew && object::text(&addon, "spec.checksum") == checksum {
+        if !self.force && addon.checksum() == Some(&checksum) {
             return Ok(());
         }
-        let objects = parse(text).await.map_err(|problem| told("ParseManifestFailed", "Parse", problem))?;
-        work.tell(&addon, "ApplyingManifest", format!("Applying manifest at {path:?}"));
-        let applied = self.apply(&work, &addon, &objects).await;
-        applied.map_err(|error| told("ApplyManifestFailed", "Applying", error.to_string()))?;
-        self.note(&work, &addon, checksum, &manifest::kinds(&objects)).await?;
-        work.tell(&addon, "AppliedManifest", format!("Applied manifest at {path:?}"));
-        work.settle().await
+        let objects = manifest::parse(text).await;
+        let objects =
+            objects.inspect_err(|error| self.warning(addon, "ParseManifestFailed", "Parse", error))?;
+        self.normal(addon, "ApplyingManifest", "Applying");
+        let applied = self.apply(addon, &objects).await;
+        applied.inspect_err(|error| self.warning(addon, "ApplyManifestFailed", "Applying", error))?;
+        self.addons.record(self.context, addon, self.file, &checksum, &manifest::gvks(&objects)).await?;
+        self.normal(addon, "AppliedManifest", "Applied");
+        Ok(())
     }
 
-    fn key(&self) -> Key {
-        Key::new(NAMESPACE, self.file.addon())
-    }
-
-    /// What the cluster knows of the file. It is there before anything else: events are about it.
-    async fn addon(&self, work: &Work) -> Result<Value> {
-        if let Some(known) = self.addons.get(&self.key()) {
-            return known.value();
-        }
-        let source = self.file.path.display().to_string();
-        let addon = json!({
-            "apiVersion": format!("{GROUP}/v1"),
-            "kind": "Addon",
-            "metadata": { "name": self.file.addon(), "namespace": NAMESPACE },
-            "spec": { "source": source, "checksum": "" },
-        });
-        match work.create(self.addons, NAMESPACE, addon).await {
-            // Another server has such a file too.
-            Err(error) if error.code() == 409 => {
-                self.tools.client.get(&self.addons.target(&self.key())).await
-            }
-            made => made,
-        }
-    }
-
-    /// Sees to it that the objects are there, and none that the file had before.
-    async fn apply(&self, work: &Work, addon: &Value, objects: &[Value]) -> Result<()> {
-        let mut kept = HashSet::new();
-        let mut problems = Vec::new();
-        let defined =
-            |kind: &str| objects.iter().any(|object| object::text(object, "spec.names.kind") == kind);
+    /// Applies the objects, and prunes those that the file no longer has.
+    async fn apply(&self, addon: &Addon, objects: &[Unstructured]) -> Result<(), DeployError> {
+        let (mut applied, mut errors) = (HashSet::new(), Vec::new());
         for object in objects {
-            // What was only just defined is served in a moment.
-            let patience = if defined(object::text(object, "kind")) { PATIENCE } else { Duration::ZERO };
-            match self.apply_one(object, patience).await {
-                Ok(target) => drop(kept.insert(place(&target))),
-                Err((name, error)) => problems.push(format!("{name}: {error}")),
+            // A kind that this file defines is served in a moment.
+            let is_defined_here = objects.iter().any(|other| other.defines(object.kind()));
+            match self.apply_object(object, if is_defined_here { CRD_TIMEOUT } else { Duration::ZERO }).await
+            {
+                Ok(id) => _ = applied.insert(id),
+                Err(error) => errors.push((format!("{} {}", object.kind(), object.name()), error)),
             }
         }
-        // What could not be applied may be there: nothing goes before all is clear.
-        if !problems.is_empty() {
-            return Err(Error::internal(problems.join("; ")));
+        // An object that was refused may exist, and must not be pruned.
+        if !errors.is_empty() {
+            return Err(DeployError::Objects(errors));
         }
-        self.prune(work, addon, manifest::kinds(objects), &kept).await
+        Ok(self.prune(addon, objects, &applied).await?)
     }
 
-    /// Applies an object. What went wrong comes with the name of the object.
-    async fn apply_one(
-        &self,
-        object: &Value,
-        patience: Duration,
-    ) -> std::result::Result<Target, (String, Error)> {
-        let text = |field| object::text(object, field);
-        let (version, kind, name) = (text("apiVersion"), text("kind"), text("metadata.name"));
-        let shown = |error| (format!("{kind} {name}"), error);
-        let client = &self.tools.client;
-        let resource = client.resource_within(version, kind, patience).await.ok_or_else(|| {
-            let why = format!("no matches for kind {kind:?} in version {version:?}");
-            shown(Error::new(404, "NotFound", why))
+    async fn apply_object(&self, object: &Unstructured, timeout: Duration) -> Result<ObjectId, Error> {
+        let (client, version, kind) = (self.context.client(), object.api_version(), object.kind());
+        let resource = client.wait_for_kind(version, kind, timeout).await;
+        let resource = resource.ok_or_else(|| {
+            Error::not_found(format!("no matches for kind {kind:?} in version {version:?}"))
         })?;
-        let namespace = match (resource.namespaced, text("metadata.namespace")) {
+        let namespace = match (resource.namespaced, object.namespace()) {
             (false, _) => "",
             (true, "") => "default",
             (true, namespace) => namespace,
         };
-        let target = Target::new(&resource, namespace, name);
-        let mut object = object.clone();
-        belonging::mark(&mut object, self.file.addon()).map_err(shown)?;
-        client.apply(&target, object).await.map_err(shown)?;
-        Ok(target)
+        let (key, mut configuration) = (ObjectKey::new(namespace, object.name()), object.0.clone());
+        objectset::set_owner(&mut configuration, self.file.addon());
+        client.send(resource.apply(&key, FIELD_MANAGER, &configuration)).await?;
+        Ok((resource.qualified_name(), key))
     }
 
-    /// Deletes what belongs to the file but is not among `kept`.
-    async fn prune(&self, work: &Work, addon: &Value, mut kinds: Kinds, kept: &HashSet<Place>) -> Result<()> {
-        let own = belonging::hash(self.file.addon());
-        let before = addon["metadata"]["annotations"][KINDS].as_str().unwrap_or_default();
-        kinds.extend(belonging::read_kinds(before));
-        kinds.sort();
-        kinds.dedup();
-        for (version, kind) in kinds {
-            // Of what is not served any more there is nothing left.
-            let Some(resource) = self.tools.client.resource_of(&version, &kind) else { continue };
-            let all = Lister { cache: self.tools.client.cache(&resource)?, resource };
-            let (objects, _) = all.cache.objects("").await?;
-            for stored in objects.iter().filter(|stored| stored.label(LABEL) == Some(&own)) {
-                let key = Key::of(stored);
-                if !stored.is_deleting() && !kept.contains(&place(&all.target(&key))) {
-                    tracing::info!(kind, object = %key, addon = self.file.addon(), "deleting what a manifest does not have any more");
-                    work.delete(&all, &key, exactly(uid(&stored.value()?))).await?;
+    /// Deletes the Addon's objects, except `keep`, of the kinds that the file has or had.
+    async fn prune(
+        &self,
+        addon: &Addon,
+        objects: &[Unstructured],
+        keep: &HashSet<ObjectId>,
+    ) -> Result<(), Error> {
+        let (client, hash) = (self.context.client(), objectset::hash(self.file.addon()));
+        let gvks: BTreeSet<Gvk> = manifest::gvks(objects).into_iter().chain(addon.gvks()).collect();
+        for (version, kind) in gvks {
+            // A kind that is no longer served has no objects.
+            let Some(resource) = client.resource_for_kind(&version, &kind) else { continue };
+            let (name, lister) = (resource.qualified_name(), Lister::dynamic(client, resource)?);
+            let (cached, _) = lister.snapshot().await?;
+            for object in cached.iter().filter(|object| object.label(HASH_LABEL) == Some(&hash)) {
+                let key = object.key();
+                if !object.is_deleting() && !keep.contains(&(name.clone(), key.clone())) {
+                    let addon = self.file.addon();
+                    tracing::info!(kind, object = %key, addon, "pruning an object that is no longer in its manifest");
+                    self.context.delete(&lister, &key, &delete_options(&object.uid()?)).await?;
                 }
             }
         }
         Ok(())
     }
 
-    async fn note(&self, work: &Work, addon: &Value, checksum: String, kinds: &Kinds) -> Result<()> {
-        let (source, kinds) = (self.file.path.display().to_string(), belonging::write_kinds(kinds));
-        let note = move |addon: &mut Value| {
-            addon["spec"] = json!({ "source": source, "checksum": checksum });
-            addon["metadata"]["annotations"][KINDS] = kinds.clone().into();
-            Ok(())
-        };
-        work.edit(self.addons, &self.key(), uid(addon), note).await.map(drop)
-    }
-
-    /// Deletes the file's objects, the file, and its `Addon`: the component is not wanted.
-    async fn remove(&self, work: &Work, addon: &Value, objects: &[Value]) -> Result<()> {
+    /// Deletes a disabled component: its objects, its file and its Addon.
+    async fn delete(&self, addon: &Addon) -> Result<(), DeployError> {
         let path = &self.file.path;
-        work.tell(
-            addon,
-            "DeletingManifest",
-            format!("Deleting manifest at {:?}", path.display().to_string()),
-        );
-        self.prune(work, addon, manifest::kinds(objects), &HashSet::new()).await?;
+        let objects =
+            manifest::parse(manifest::read(path).await.unwrap_or_default()).await.unwrap_or_default();
+        self.normal(addon, "DeletingManifest", "Deleting");
+        self.prune(addon, &objects, &HashSet::new()).await?;
         match tokio::fs::remove_file(path).await {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                return Err(Error::internal(format!("cannot delete {}: {error}", path.display())));
+            Err(source) if source.kind() != io::ErrorKind::NotFound => {
+                Err(DeployError::DeleteFile { path: path.clone(), source })
             }
-            _ => {}
+            _ => Ok(self.addons.delete(self.context, addon).await?),
         }
-        work.delete(self.addons, &self.key(), exactly(uid(addon))).await?;
-        work.settle().await
     }
-}
-
-/// Which object it is, in whatever version: group, resource, namespace, name.
-type Place = (String, String, String, String);
-
-fn place(target: &Target) -> Place {
-    let resource = &target.resource;
-    (resource.group.clone(), resource.plural.clone(), target.namespace.clone(), target.name.clone())
-}
-
-async fn read(path: &Path) -> std::result::Result<String, String> {
-    let file = tokio::fs::File::open(path).await.map_err(|error| error.to_string())?;
-    // The size that a file claims may be wrong, or grow.
-    let mut bytes = Vec::new();
-    file.take(MAX_BYTES + 1).read_to_end(&mut bytes).await.map_err(|error| error.to_string())?;
-    if bytes.len() as u64 > MAX_BYTES {
-        return Err(format!("the file is longer than {MAX_BYTES} bytes"));
-    }
-    String::from_utf8(bytes).map_err(|error| error.to_string())
-}
-
-async fn parse(text: String) -> std::result::Result<Vec<Value>, String> {
-    tokio::task::spawn_blocking(move || manifest::parse(&text)).await.map_err(|error| error.to_string())?
 }

@@ -1,4 +1,6 @@
-//! The files of manifests in a folder.
+//! Finds the manifest files in a directory tree.
+//!
+//! Upstream: `listFiles` in K3s's `pkg/deploy`.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -6,55 +8,55 @@ use std::time::SystemTime;
 
 use tokio::task::spawn_blocking;
 
-/// Folders within folders; links may make circles.
+/// The deepest subdirectory; symlinks may form cycles.
 const MAX_DEPTH: usize = 8;
-/// Files and folders that are visited in all; links may lead to each many times.
+/// The entries that one scan visits; symlinks may lead to each many times.
 const MAX_ENTRIES: usize = 10_000;
 
-/// Where manifests are.
+/// The manifests directory.
 #[derive(Clone)]
-pub(super) struct Folder {
-    pub(super) path: PathBuf,
-    /// Components that are not wanted.
-    pub(super) disabled: Vec<String>,
+pub(crate) struct Directory {
+    pub(crate) path: PathBuf,
+    /// The components named by `--disable`.
+    pub(crate) disabled: Vec<String>,
 }
 
-/// A file of manifests.
+/// A manifest file.
 #[derive(Debug, Clone)]
-pub(super) struct File {
-    pub(super) path: PathBuf,
-    pub(super) stamp: Stamp,
-    /// It and its objects are to go.
-    pub(super) disabled: bool,
+pub(crate) struct File {
+    pub(crate) path: PathBuf,
+    pub(crate) stamp: Stamp,
+    /// It and its objects are to be deleted.
+    pub(crate) disabled: bool,
 }
 
-/// By what a changed file is known.
+/// What shows that a file has changed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Stamp {
+pub(crate) struct Stamp {
     modified: SystemTime,
     len: u64,
 }
 
 impl File {
-    /// Whether there may be something else in it. Some file systems know no times: all is of 1970.
-    pub(super) fn has_changed(&self, now: &File) -> bool {
+    /// Whether its content may have changed. Some file systems keep no times, and report the epoch.
+    pub(crate) fn has_changed(&self, now: &File) -> bool {
         self.stamp != now.stamp || now.stamp.modified == SystemTime::UNIX_EPOCH
     }
 
-    /// Its name up to the first dot: that of its `Addon`.
-    pub(super) fn addon(&self) -> &str {
+    /// The name of its Addon: its own up to the first dot.
+    pub(crate) fn addon(&self) -> &str {
         stem(&self.path)
     }
 }
 
-impl Folder {
-    /// The files that count, in the order of their paths.
+impl Directory {
+    /// The files to apply or delete, sorted by path.
     ///
     /// # Errors
-    /// Those of the file system. A folder that is missing is an empty one.
-    pub(super) async fn files(&self) -> io::Result<Vec<File>> {
-        let folder = self.clone();
-        spawn_blocking(move || folder.read()).await.map_err(io::Error::other)?
+    /// Those of the file system. A missing directory counts as empty.
+    pub(crate) async fn files(&self) -> io::Result<Vec<File>> {
+        let directory = self.clone();
+        spawn_blocking(move || directory.read()).await.map_err(io::Error::other)?
     }
 
     fn read(&self) -> io::Result<Vec<File>> {
@@ -75,10 +77,10 @@ impl Folder {
                 continue;
             }
             let file = File { path: path.clone(), stamp: stamp.clone(), disabled };
-            // Both would take away what the other brings.
+            // Each would prune the other's objects.
             if let Some(other) = files.iter().find(|other| other.addon() == file.addon()) {
                 let (file, other) = (path.display(), other.path.display());
-                tracing::warn!(%file, %other, "a manifest is left out: another one has the same name");
+                tracing::warn!(%file, %other, "skipping manifest: another one has the same Addon name");
                 continue;
             }
             files.push(file);
@@ -86,7 +88,7 @@ impl Folder {
         Ok(files)
     }
 
-    /// A component is a file, or a folder with several.
+    /// A component is a file, or a directory with several.
     fn is_disabled(&self, path: &Path) -> bool {
         let below = path.strip_prefix(&self.path).unwrap_or(path);
         below.iter().any(|part| self.disabled.iter().any(|name| name == stem(Path::new(part))))
@@ -94,20 +96,22 @@ impl Folder {
 }
 
 fn walk(
-    folder: &Path,
+    directory: &Path,
     depth: usize,
     visited: &mut usize,
     found: &mut Vec<(PathBuf, Stamp)>,
 ) -> io::Result<()> {
-    for entry in std::fs::read_dir(folder)? {
+    for entry in std::fs::read_dir(directory)? {
         *visited += 1;
         if *visited > MAX_ENTRIES {
-            return Err(io::Error::other(format!("it has more than {MAX_ENTRIES} entries, links followed")));
+            return Err(io::Error::other(format!(
+                "it has more than {MAX_ENTRIES} entries, following symlinks"
+            )));
         }
         let path = entry?.path();
         let metadata = match std::fs::metadata(&path) {
             Ok(metadata) => metadata,
-            // It has gone meanwhile, or is a link to nothing.
+            // It was deleted meanwhile, or is a dangling symlink.
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             Err(error) => return Err(error),
         };
@@ -130,8 +134,8 @@ fn stem(path: &Path) -> &str {
 }
 
 fn is_manifest(path: &Path) -> bool {
-    let ending = path.extension().and_then(|ending| ending.to_str()).unwrap_or_default();
-    ["yaml", "yml", "json"].iter().any(|known| ending.eq_ignore_ascii_case(known))
+    let extension = path.extension().and_then(|extension| extension.to_str()).unwrap_or_default();
+    ["yaml", "yml", "json"].iter().any(|known| extension.eq_ignore_ascii_case(known))
 }
 
 #[cfg(test)]
@@ -139,19 +143,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn links_that_multiply_the_folder_are_an_error() {
-        let folder = tempfile::tempdir().unwrap();
+    fn symlinks_that_multiply_the_tree_are_an_error() {
+        let directory = tempfile::tempdir().unwrap();
         for name in 0..20 {
-            std::os::unix::fs::symlink(".", folder.path().join(name.to_string())).unwrap();
+            std::os::unix::fs::symlink(".", directory.path().join(name.to_string())).unwrap();
         }
-        let error = Folder { path: folder.path().to_owned(), disabled: Vec::new() }.read().unwrap_err();
+        let error = Directory { path: directory.path().to_owned(), disabled: Vec::new() }.read().unwrap_err();
         assert!(error.to_string().contains("more than 10000 entries"), "{error}");
     }
 
     #[test]
-    fn some_files_count() {
-        let folder = tempfile::tempdir().unwrap();
-        let dir = folder.path();
+    fn hidden_skipped_and_duplicate_files_are_ignored() {
+        let directory = tempfile::tempdir().unwrap();
+        let dir = directory.path();
         std::fs::create_dir(dir.join("traefik")).unwrap();
         let names = [
             "b.yaml",
@@ -164,7 +168,7 @@ mod tests {
             "traefik/x.yaml",
         ];
         names.iter().for_each(|name| std::fs::write(dir.join(name), "").unwrap());
-        let mut manifests = Folder { path: dir.to_owned(), disabled: vec!["traefik".to_owned()] };
+        let mut manifests = Directory { path: dir.to_owned(), disabled: vec!["traefik".to_owned()] };
         let files = manifests.read().unwrap();
         let shown: Vec<_> = files
             .iter()
@@ -172,6 +176,6 @@ mod tests {
             .collect();
         assert_eq!(shown, [("a.json", false), ("b.old.yaml", false), ("traefik/x.yaml", true)]);
         manifests.path.push("missing");
-        assert!(manifests.read().unwrap().is_empty(), "a folder that is missing is an empty one");
+        assert!(manifests.read().unwrap().is_empty(), "a missing directory counts as empty");
     }
 }

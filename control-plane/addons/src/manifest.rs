@@ -1,39 +1,115 @@
-//! The objects in a file.
+//! Reads and parses a manifest file. Its objects are of any kind, so they stay JSON values.
+//!
+//! Upstream: `objectSet` in K3s's `pkg/deploy`.
+
+use std::io;
+use std::path::Path;
+use std::string::FromUtf8Error;
 
 use serde_json::Value;
-use skiff_apiserver::object;
-use skiff_schema::decode::Document;
+use skiff_kube::recovery::Panicked;
+use skiff_schema::decode::{DecodeError, Document};
+use tokio::io::AsyncReadExt;
 
-use super::belonging::Kinds;
+use crate::objectset::Gvk;
 
-/// What only a server says of an object: files that were written by `kubectl get -o yaml` have it.
-const SERVERS_OWN: &[&str] =
+/// The size of the largest file.
+const MAX_BYTES: u64 = 64 << 20;
+/// Metadata that the server sets, which the output of `kubectl get -o yaml` has.
+const SERVER_FIELDS: &[&str] =
     &["creationTimestamp", "generation", "managedFields", "resourceVersion", "selfLink", "uid"];
 
-/// Reads the objects, those first that others need.
-///
-/// # Errors
-/// A sentence: the text is no YAML or JSON, or something in it is no object.
-pub(super) fn parse(text: &str) -> Result<Vec<Value>, String> {
-    let documents = Document::parse_all(text).map_err(|error| error.to_string())?;
-    let mut objects = Vec::new();
-    for (number, document) in documents.into_iter().enumerate() {
-        let value = document.into_value();
-        let is_list = object::text(&value, "kind").ends_with("List") && value["items"].is_array();
-        let items =
-            if is_list { value["items"].as_array().cloned().unwrap_or_default() } else { vec![value] };
-        for mut item in items {
-            let missing = ["apiVersion", "kind", "metadata.name"];
-            if let Some(missing) = missing.into_iter().find(|field| object::text(&item, field).is_empty()) {
-                return Err(format!("document {}: an object has no {missing}", number + 1));
-            }
-            if let Some(metadata) = item["metadata"].as_object_mut() {
-                metadata.retain(|field, _| !SERVERS_OWN.contains(&field.as_str()));
-            }
-            objects.push(item);
+/// Why a file is no manifest.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ManifestError {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error("the file is larger than {MAX_BYTES} bytes")]
+    TooLarge,
+    #[error(transparent)]
+    Encoding(#[from] FromUtf8Error),
+    #[error(transparent)]
+    Syntax(#[from] DecodeError),
+    #[error("document {document}: an object has no {field}")]
+    MissingField { document: usize, field: &'static str },
+    #[error(transparent)]
+    Panicked(#[from] Panicked),
+}
+
+/// An object in a manifest. Upstream: `unstructured.Unstructured`.
+#[derive(Debug)]
+pub(crate) struct Unstructured(pub(crate) Value);
+
+impl Unstructured {
+    fn text(&self, pointer: &str) -> &str {
+        self.0.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
+    }
+
+    pub(crate) fn api_version(&self) -> &str {
+        self.text("/apiVersion")
+    }
+
+    pub(crate) fn kind(&self) -> &str {
+        self.text("/kind")
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        self.text("/metadata/name")
+    }
+
+    pub(crate) fn namespace(&self) -> &str {
+        self.text("/metadata/namespace")
+    }
+
+    /// Whether it is the CRD of a kind.
+    pub(crate) fn defines(&self, kind: &str) -> bool {
+        self.text("/spec/names/kind") == kind
+    }
+
+    /// The items of a list; otherwise the object itself.
+    fn flatten(mut self) -> Vec<Unstructured> {
+        let is_list = self.kind().ends_with("List");
+        match self.0.get_mut("items") {
+            Some(Value::Array(items)) if is_list => items.drain(..).map(Unstructured).collect(),
+            _ => vec![self],
         }
     }
-    objects.sort_by_key(|object| match object::text(object, "kind") {
+}
+
+pub(crate) async fn read(path: &Path) -> Result<String, ManifestError> {
+    // The size that a file claims may be wrong, or grow.
+    let mut bytes = Vec::new();
+    tokio::fs::File::open(path).await?.take(MAX_BYTES + 1).read_to_end(&mut bytes).await?;
+    if bytes.len() as u64 > MAX_BYTES {
+        return Err(ManifestError::TooLarge);
+    }
+    Ok(String::from_utf8(bytes)?)
+}
+
+/// The objects in YAML or JSON documents: Namespaces first, then CRDs, since the others may need them.
+pub(crate) async fn parse(text: String) -> Result<Vec<Unstructured>, ManifestError> {
+    tokio::task::spawn_blocking(move || parse_blocking(&text)).await.map_err(|_| Panicked)?
+}
+
+fn parse_blocking(text: &str) -> Result<Vec<Unstructured>, ManifestError> {
+    let mut objects = Vec::new();
+    for (index, document) in Document::parse_all(text)?.into_iter().enumerate() {
+        for mut object in Unstructured(document.into_value()).flatten() {
+            let required = [
+                ("apiVersion", object.api_version()),
+                ("kind", object.kind()),
+                ("metadata.name", object.name()),
+            ];
+            if let Some((field, _)) = required.into_iter().find(|(_, value)| value.is_empty()) {
+                return Err(ManifestError::MissingField { document: index + 1, field });
+            }
+            if let Some(metadata) = object.0["metadata"].as_object_mut() {
+                metadata.retain(|field, _| !SERVER_FIELDS.contains(&field.as_str()));
+            }
+            objects.push(object);
+        }
+    }
+    objects.sort_by_key(|object| match object.kind() {
         "Namespace" => 0,
         "CustomResourceDefinition" => 1,
         _ => 2,
@@ -41,15 +117,13 @@ pub(super) fn parse(text: &str) -> Result<Vec<Value>, String> {
     Ok(objects)
 }
 
-/// The kinds of objects, each once.
-pub(super) fn kinds(objects: &[Value]) -> Kinds {
-    let kind = |object: &Value| {
-        (object::text(object, "apiVersion").to_owned(), object::text(object, "kind").to_owned())
-    };
-    let mut kinds: Kinds = objects.iter().map(kind).collect();
-    kinds.sort();
-    kinds.dedup();
-    kinds
+/// The kinds of the objects, sorted and each once.
+pub(crate) fn gvks(objects: &[Unstructured]) -> Vec<Gvk> {
+    let mut gvks: Vec<Gvk> =
+        objects.iter().map(|object| (object.api_version().to_owned(), object.kind().to_owned())).collect();
+    gvks.sort();
+    gvks.dedup();
+    gvks
 }
 
 #[cfg(test)]
@@ -60,13 +134,16 @@ mod tests {
     fn objects_come_from_documents_and_lists() {
         let text = "# nothing\n---\napiVersion: v1\nkind: List\nitems:\n- apiVersion: v1\n  kind: Secret\n  metadata:\n    \
                     name: a\n    uid: x\n---\n---\napiVersion: v1\nkind: Namespace\nmetadata: {name: b}\n";
-        let objects = parse(text).unwrap();
-        let names: Vec<_> = objects.iter().map(|object| object::text(object, "metadata.name")).collect();
+        let objects = parse_blocking(text).unwrap();
+        let names: Vec<_> = objects.iter().map(Unstructured::name).collect();
         assert_eq!(names, ["b", "a"], "a namespace comes first");
-        assert_eq!(objects[1]["metadata"].get("uid"), None);
-        assert_eq!(kinds(&objects).len(), 2);
-        assert_eq!(parse("").unwrap(), Vec::<Value>::new());
-        assert_eq!(parse("a: b\n").unwrap_err(), "document 1: an object has no apiVersion");
-        assert!(parse("a: [").is_err());
+        assert_eq!(objects[1].0["metadata"].get("uid"), None);
+        assert_eq!(gvks(&objects).len(), 2);
+        assert!(parse_blocking("").unwrap().is_empty());
+        assert_eq!(
+            parse_blocking("a: b\n").unwrap_err().to_string(),
+            "document 1: an object has no apiVersion"
+        );
+        assert!(parse_blocking("a: [").is_err());
     }
 }

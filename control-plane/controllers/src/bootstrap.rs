@@ -1,152 +1,120 @@
-//! Bootstrap tokens: those that have ended go, and the others sign what is told of the cluster.
+//! Deletes expired bootstrap tokens (tokencleaner), and signs the `cluster-info` ConfigMap with the others
+//! (bootstrapsigner).
+//!
+//! Upstream: `pkg/controller/bootstrap`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use serde_json::Value;
-use skiff_apiserver::Client;
-use skiff_apiserver::auth::bootstrap::{self, BootstrapToken};
-use skiff_apiserver::cache::Change;
-use skiff_apiserver::error::Result;
-use skiff_apiserver::object;
+use skiff_kube::controller::{Controller, ReconcileContext, ReconcileResult, Watch, delete_options};
+use skiff_kube::core::{ConfigMap, Secret};
+use skiff_kube::{Cached, Error, Lister, Object, ObjectKey, WatchEvent, now_seconds};
+use skiff_kubeapis::bootstrap_token::{self, BootstrapToken};
 
-use crate::controller::{Controller, itself, sides};
-use crate::key::Key;
-use crate::lister::Lister;
-use crate::work::{Work, exactly, uid};
+use crate::manager::ControllerContext;
 
-/// What is told of the cluster: a config map that anybody may read.
-const TOLD: (&str, &str) = ("kube-public", "cluster-info");
-/// The field that is signed, and what the names of the signatures begin with.
-const SIGNED: &str = "kubeconfig";
-const SIGNATURE: &str = "jws-kubeconfig-";
+/// The key in `cluster-info` whose value is signed.
+const KUBECONFIG_KEY: &str = "kubeconfig";
+/// With a token ID, the key of a signature.
+const SIGNATURE_PREFIX: &str = "jws-kubeconfig-";
 
-fn is_token(secrets: &Lister, change: &Change) -> bool {
-    sides(change).any(|side| {
-        side.namespace() == bootstrap::NAMESPACE && secrets.field(side, "type") == bootstrap::KIND
-    })
+pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
+    context.spawn(TokenCleaner { secrets: context.lister()? });
+    context.spawn(BootstrapSigner { secrets: context.lister()?, config_maps: context.lister()? });
+    Ok(())
 }
 
-/// Removes tokens that have ended.
-pub(crate) struct Cleaner {
-    secrets: Lister,
+fn is_token(secrets: &Lister<Secret>, secret: &Cached<Secret>) -> bool {
+    secret.namespace() == bootstrap_token::NAMESPACE
+        && secrets.secret_type(secret) == bootstrap_token::SECRET_TYPE
 }
 
-impl Cleaner {
-    pub(crate) fn new(client: &Client) -> Result<Cleaner> {
-        Ok(Cleaner { secrets: Lister::new(client, "", "secrets")? })
-    }
+fn is_token_event(secrets: &Lister<Secret>, event: &WatchEvent<Secret>) -> bool {
+    event.objects().any(|secret| is_token(secrets, secret))
+}
+
+struct TokenCleaner {
+    secrets: Lister<Secret>,
 }
 
 #[async_trait]
-impl Controller for Cleaner {
+impl Controller for TokenCleaner {
     fn name(&self) -> &'static str {
         "token-cleaner-controller"
     }
 
-    fn follows(&self) -> Vec<&Lister> {
-        vec![&self.secrets]
+    fn watches(&self) -> Vec<Watch<'_>> {
+        vec![
+            self.secrets
+                .watch(|event| if is_token_event(&self.secrets, event) { event.keys() } else { Vec::new() }),
+        ]
     }
 
-    fn due(&self, _kind: &str, change: &Change) -> Vec<Key> {
-        if is_token(&self.secrets, change) { itself(change) } else { Vec::new() }
-    }
-
-    async fn reconcile(&self, work: &Work, key: &Key) -> Result<Option<Duration>> {
-        let Some(stored) = self.secrets.get(key) else { return Ok(None) };
-        let secret = stored.value()?;
-        let Some(end) = bootstrap::end(&secret) else { return Ok(None) };
-        match u64::try_from(end - object::now()) {
+    async fn reconcile(&self, context: &ReconcileContext, key: &ObjectKey) -> ReconcileResult {
+        let Some(secret) = self.secrets.get_decoded(key)? else { return Ok(None) };
+        let Some(expiration) = bootstrap_token::expiration(&secret) else { return Ok(None) };
+        match u64::try_from(expiration - now_seconds()) {
             Ok(left) if left > 0 => Ok(Some(Duration::from_secs(left))),
-            _ => work.delete(&self.secrets, key, exactly(uid(&secret))).await.map(|()| None),
+            _ => context.delete(&self.secrets, key, &delete_options(secret.uid())).await.map(|()| None),
         }
     }
 }
 
-/// Signs what is told of the cluster with every token that is for that.
-pub(crate) struct Signer {
-    secrets: Lister,
-    maps: Lister,
+struct BootstrapSigner {
+    secrets: Lister<Secret>,
+    config_maps: Lister<ConfigMap>,
 }
 
-impl Signer {
-    pub(crate) fn new(client: &Client) -> Result<Signer> {
-        Ok(Signer {
-            secrets: Lister::new(client, "", "secrets")?,
-            maps: Lister::new(client, "", "configmaps")?,
-        })
-    }
+fn cluster_info() -> ObjectKey {
+    ObjectKey::new("kube-public", "cluster-info")
+}
 
-    /// The signatures that a text should have.
-    fn signatures(&self, text: &str) -> Result<BTreeMap<String, String>> {
-        let mut signatures = BTreeMap::new();
-        for secret in self.secrets.within(bootstrap::NAMESPACE) {
-            if self.secrets.field(&secret, "type") != bootstrap::KIND {
-                continue;
-            }
-            let token = BootstrapToken::read(&secret.value()?);
-            let counts =
-                |token: &BootstrapToken| token.signs && token.ends.is_none_or(|end| end > object::now());
-            if let Some(token) = token.filter(counts) {
-                signatures.insert(format!("{SIGNATURE}{}", token.id), token.sign(text));
-            }
-        }
-        Ok(signatures)
+impl BootstrapSigner {
+    /// The valid, unexpired tokens that are for signing.
+    fn signing_tokens(&self) -> Vec<BootstrapToken> {
+        let (secrets, now) = (self.secrets.list(bootstrap_token::NAMESPACE), now_seconds());
+        // The token cleaner logs a Secret that cannot be decoded.
+        let secrets = secrets.iter().filter(|secret| is_token(&self.secrets, secret));
+        let tokens = secrets.filter_map(|secret| BootstrapToken::from_secret(&secret.decode().ok()?));
+        tokens.filter(|token| token.usage_signing && !token.is_expired(now)).collect()
+    }
+}
+
+/// Replaces the signatures in the data of `cluster-info`.
+fn sign(data: &mut BTreeMap<String, String>, tokens: &[BootstrapToken]) {
+    data.retain(|key, _| !key.starts_with(SIGNATURE_PREFIX));
+    if let Some(kubeconfig) = data.get(KUBECONFIG_KEY).cloned() {
+        data.extend(
+            tokens.iter().map(|token| (format!("{SIGNATURE_PREFIX}{}", token.id), token.sign(&kubeconfig))),
+        );
     }
 }
 
 #[async_trait]
-impl Controller for Signer {
+impl Controller for BootstrapSigner {
     fn name(&self) -> &'static str {
         "bootstrap-signer-controller"
     }
 
-    fn follows(&self) -> Vec<&Lister> {
-        vec![&self.secrets, &self.maps]
+    fn watches(&self) -> Vec<Watch<'_>> {
+        vec![
+            self.secrets
+                .watch(|event| Vec::from_iter(is_token_event(&self.secrets, event).then(cluster_info))),
+            self.config_maps
+                .watch(|event| event.keys().into_iter().filter(|key| *key == cluster_info()).collect()),
+        ]
     }
 
-    fn due(&self, kind: &str, change: &Change) -> Vec<Key> {
-        let told = Key::new(TOLD.0, TOLD.1);
-        let is_due = match kind == self.maps.kind() {
-            true => itself(change) == [told.clone()],
-            false => is_token(&self.secrets, change),
-        };
-        is_due.then_some(told).into_iter().collect()
-    }
-
-    async fn reconcile(&self, work: &Work, key: &Key) -> Result<Option<Duration>> {
-        let Some(stored) = self.maps.get(key) else { return Ok(None) };
-        let map = stored.value()?;
-        let signatures = match map["data"][SIGNED].as_str() {
-            Some(text) => self.signatures(text)?,
-            None => BTreeMap::new(),
-        };
-        let is = |(name, value): (&String, &Value)| Some((name.clone(), value.as_str()?.to_owned()));
-        let known = map["data"].as_object().into_iter().flatten().filter_map(is);
-        let known: BTreeMap<String, String> = known.filter(|(name, _)| name.starts_with(SIGNATURE)).collect();
-        if known == signatures {
-            return Ok(None);
-        }
-        let text = map["data"][SIGNED].clone();
-        let sign = move |map: &mut Value| {
-            // Another text is signed when its change is told.
-            if let Some(data) =
-                map["data"].as_object_mut().filter(|data| data.get(SIGNED).unwrap_or(&Value::Null) == &text)
-            {
-                data.retain(|name, _| !name.starts_with(SIGNATURE));
-                data.extend(signatures.iter().map(|(name, value)| (name.clone(), value.clone().into())));
+    async fn reconcile(&self, context: &ReconcileContext, key: &ObjectKey) -> ReconcileResult {
+        let Some(config_map) = self.config_maps.get_decoded(key)? else { return Ok(None) };
+        let tokens = self.signing_tokens();
+        let change = |config_map: &mut ConfigMap| {
+            if let Some(data) = &mut config_map.data {
+                sign(data, &tokens);
             }
             Ok(())
         };
-        work.edit(&self.maps, key, uid(&map), sign).await.map(|_| None)
+        context.modify(&self.config_maps, &config_map, change).await.map(|_| None)
     }
-}
-
-pub(crate) fn start(
-    context: &mut crate::manager::ControllerContext,
-) -> std::result::Result<(), skiff_kube::Error> {
-    context.spawn_legacy(Cleaner::new(&context.legacy.client)?);
-    context.spawn_legacy(Signer::new(&context.legacy.client)?);
-    Ok(())
 }

@@ -1,63 +1,82 @@
-//! Garbage collection: what belonged to objects that are gone goes too; what an owner waits for
-//! goes first; what an owner is to leave alone is let go.
+//! The garbage collector: deletes objects whose ownerReferences all point to absent owners, and carries out
+//! foreground and orphan deletion.
 //!
-//! It follows who owns whom over all resources, and never looks for it.
+//! It never scans: a graph of all ownerReferences, fed by one metadata watch, names the objects to process.
+//!
+//! Upstream: `pkg/controller/garbagecollector`.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
-use serde_json::Value;
-use skiff_apiserver::Client;
-use skiff_apiserver::engine::{DeleteOptions, FOREGROUND, ORPHAN, Propagation, Target};
-use skiff_apiserver::error::{Error, Result};
-use skiff_apiserver::object;
-use skiff_apiserver::ownership::{Graph, Node, Owned, Uid};
+use serde_json::{Value, json};
+use skiff_kube::dynamic::ApiResource;
+use skiff_kube::meta::{DeleteOptions, OwnerReference, Preconditions};
+use skiff_kube::metadata::{Metadata, PartialObjectMetadata};
 use skiff_kube::recovery::recover;
+use skiff_kube::workqueue::Queue;
+use skiff_kube::{Backoff, Error, Loopback, ObjectKey, Patch};
+use skiff_kubeapis::ownership::{self, FOREGROUND, Graph, ORPHAN, Propagation};
 use tokio::time::Instant;
 
-use crate::queue::Queue;
-use crate::work::uid;
+use crate::manager::ControllerContext;
 
-/// Objects that are looked at at a time.
+/// Objects that are processed at a time.
 const WORKERS: usize = 16;
-/// Pause before everything is read anew.
-const PAUSE: Duration = Duration::from_secs(1);
+/// The delays before an object is processed again after an error.
+const RETRY: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(300));
+/// The delay before the graph is rebuilt after a failed watch.
+const RELIST_DELAY: Duration = Duration::from_secs(1);
+/// How often a patch is tried while others keep writing the object.
+const CONFLICT_RETRIES: usize = 16;
 
-/// Collects garbage for as long as it is polled.
-pub(crate) async fn run(client: Client) {
+type Node = ownership::Node<Arc<ApiResource>>;
+
+pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
+    context.spawn_task(run(context.client.clone()));
+    Ok(())
+}
+
+async fn run(client: Arc<dyn Loopback>) {
     loop {
-        let Err(error) = recover(collect(&client)).await else { return };
-        tracing::warn!(%error, "the garbage collector has lost track; everything is read anew");
-        tokio::time::sleep(PAUSE).await;
+        match recover(list_and_watch(&*client)).await {
+            Ok(()) => tracing::debug!("served resources changed; resyncing the garbage collector"),
+            Err(error) => {
+                tracing::warn!(%error, "garbage collector watch failed; relisting");
+                tokio::time::sleep(RELIST_DELAY).await;
+            }
+        }
     }
 }
 
-/// Ends only with an error.
-async fn collect(client: &Client) -> Result<()> {
-    let mut changes = client.ownership().await?;
-    let collector = Collector { client: client.clone(), graph: changes.graph() };
-    let mut queue: Queue<Uid> = Queue::default();
-    let mut working = FuturesUnordered::new();
+/// Collects garbage until the served resources change.
+async fn list_and_watch(client: &dyn Loopback) -> Result<(), Error> {
+    let (mut watch, mut graph) = (client.watch_metadata(), Graph::default());
+    while let Some(page) = watch.next_page().await? {
+        page.into_iter().for_each(|event| drop(graph.apply(event)));
+    }
+    let mut queue = Queue::new(RETRY);
+    graph.pending().into_iter().for_each(|uid| queue.add(uid));
+    let collector = &GarbageCollector { client, graph: Mutex::new(graph) };
+    let mut workers = FuturesUnordered::new();
     loop {
-        while working.len() < WORKERS
+        while workers.len() < WORKERS
             && let Some(uid) = queue.next(Instant::now())
         {
-            let collector = &collector;
-            working.push(async move {
-                let outcome = recover(collector.look(&uid)).await;
-                (uid, outcome)
-            });
+            workers.push(async move { (recover(collector.process(&uid)).await, uid) });
         }
-        let wakes = queue.wakes().filter(|_| working.len() < WORKERS);
+        let wakes = queue.next_deadline().filter(|_| workers.len() < WORKERS);
         tokio::select! {
-            due = changes.next() => due?.into_iter().for_each(|uid| queue.add(uid)),
-            Some((uid, outcome)) = working.next(), if !working.is_empty() => match outcome {
-                Ok(()) => queue.done(uid, None, Instant::now()),
+            changes = watch.next_changes() => {
+                let Some(changes) = changes? else { return Ok(()) };
+                let mut graph = collector.graph.lock();
+                changes.into_iter().flat_map(|event| graph.apply(event)).for_each(|uid| queue.add(uid));
+            }
+            Some((result, uid)) = workers.next(), if !workers.is_empty() => match result {
+                Ok(()) => queue.succeeded(uid, None, Instant::now()),
                 Err(error) => {
-                    tracing::debug!(%uid, %error, "cannot collect an object yet");
+                    tracing::debug!(%uid, %error, "failed to garbage collect an object; requeued");
                     queue.failed(uid, Instant::now());
                 }
             },
@@ -66,206 +85,190 @@ async fn collect(client: &Client) -> Result<()> {
     }
 }
 
-struct Collector {
-    client: Client,
-    graph: Arc<Mutex<Graph>>,
+struct GarbageCollector<'a> {
+    client: &'a dyn Loopback,
+    graph: Mutex<Graph<Arc<ApiResource>>>,
 }
 
-/// The owners of an object.
-#[derive(Debug, Default)]
-struct Owners {
-    /// Those that keep it.
-    solid: usize,
-    /// Those that wait for its end.
-    waiting: Vec<String>,
-    /// Those that are gone.
-    gone: Vec<String>,
+/// What an ownerReference points to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OwnerState {
+    /// An owner that keeps the dependent alive.
+    Solid,
+    /// An owner in foreground deletion.
+    WaitingForDependents,
+    /// No object.
+    Dangling,
 }
 
-fn target(node: &Node) -> Target {
-    Target::new(&node.resource, &node.namespace, &node.name)
+fn key(node: &Node) -> ObjectKey {
+    ObjectKey::new(&node.namespace, &node.name)
 }
 
-impl Collector {
-    async fn look(&self, id: &Uid) -> Result<()> {
-        let Some(node) = self.graph.lock().get(id).cloned() else { return Ok(()) };
-        let live = match self.client.get(&target(&node)).await {
-            Err(error) if error.code() == 404 => return Ok(()),
-            live => live?,
-        };
-        if uid(&live) != &**id {
-            return Ok(());
+/// The merge patch of a list in the metadata, if a change makes a difference. An emptied list is removed.
+fn list_patch<T: Clone + PartialEq + serde::Serialize>(
+    field: &str,
+    old: &[T],
+    change: impl FnOnce(&mut Vec<T>),
+) -> Option<Value> {
+    let mut new = old.to_vec();
+    change(&mut new);
+    (new != old).then(|| json!({ field: (!new.is_empty()).then_some(new) }))
+}
+
+impl GarbageCollector<'_> {
+    async fn process(&self, uid: &str) -> Result<(), Error> {
+        let Some(node) = self.graph.lock().get(uid).cloned() else { return Ok(()) };
+        let Some(live) = self.get_live(&node.resource, &key(&node), uid).await? else { return Ok(()) };
+        if live.deletion_timestamp.is_none() {
+            return self.attempt_to_delete(&node, &live).await;
         }
-        if object::at(&live, "metadata.deletionTimestamp").is_none() {
-            return self.consider(&node, &live).await;
-        }
-        let finalizers = object::finalizers(&live);
-        let has = |wanted: &str| finalizers.iter().any(|finalizer| finalizer == wanted);
-        if has(ORPHAN) {
-            self.orphan(&node, id).await
-        } else if has(FOREGROUND) {
-            self.wait(&node, id).await
+        let Some(policy) = Propagation::from_finalizers(&live) else { return Ok(()) };
+        let dependents = self.graph.lock().dependents(uid);
+        if policy == Propagation::Orphan {
+            for dependent in dependents {
+                self.remove_owners(&dependent.node, &dependent.uid, &[uid]).await?;
+            }
+            self.remove_finalizer(&node, uid, ORPHAN).await
+        } else if dependents.iter().any(|dependent| dependent.blocks) {
+            // Each dependent is queued itself, and its deletion requeues this owner.
+            Ok(())
         } else {
-            Ok(())
+            self.remove_finalizer(&node, uid, FOREGROUND).await
         }
     }
 
-    /// Lets go what an object leaves behind; then it may go.
-    async fn orphan(&self, node: &Node, id: &Uid) -> Result<()> {
-        let owned = self.graph.lock().owned(id);
-        for one in owned {
-            self.leave(&one.node, &one.uid, &HashSet::from([id.to_string()])).await?;
-        }
-        self.release(node, id, ORPHAN).await
-    }
-
-    /// An object goes when nothing is left that it must wait for.
-    async fn wait(&self, node: &Node, id: &Uid) -> Result<()> {
-        let owned: Vec<Owned> = self.graph.lock().owned(id);
-        if owned.iter().any(|one| one.blocks) {
-            // Each of them is due by itself, and its end makes this one due again.
-            return Ok(());
-        }
-        self.release(node, id, FOREGROUND).await
-    }
-
-    async fn release(&self, node: &Node, id: &Uid, finalizer: &'static str) -> Result<()> {
-        let change = move |object: &mut Value| {
-            if let Some(finalizers) = object["metadata"]["finalizers"].as_array_mut() {
-                finalizers.retain(|other| other != finalizer);
-            }
-            Ok(())
-        };
-        self.edit(node, id, change).await
-    }
-
-    /// Takes owners out of an object.
-    async fn leave(&self, node: &Node, id: &Uid, owners: &HashSet<String>) -> Result<()> {
-        let owners = owners.clone();
-        let change = move |object: &mut Value| {
-            let references = &mut object["metadata"]["ownerReferences"];
-            if let Some(references) = references.as_array_mut() {
-                references.retain(|owner| !owner["uid"].as_str().is_some_and(|uid| owners.contains(uid)));
-            }
-            Ok(())
-        };
-        self.edit(node, id, change).await
-    }
-
-    /// Objects that own each other would wait for each other for ever.
-    async fn unblock(&self, node: &Node, id: &Uid) -> Result<()> {
-        let change = |object: &mut Value| {
-            let references = object["metadata"]["ownerReferences"].as_array_mut();
-            references.into_iter().flatten().for_each(|owner| owner["blockOwnerDeletion"] = false.into());
-            Ok(())
-        };
-        self.edit(node, id, change).await
-    }
-
-    /// Changes an object; one that is gone, or another one now, needs no change.
-    async fn edit(
+    /// Reads the object with a UID from the datastore. One that cannot be decoded is an error, never absent.
+    async fn get_live(
         &self,
-        node: &Node,
-        id: &Uid,
-        change: impl Fn(&mut Value) -> Result<()> + Send + Sync + 'static,
-    ) -> Result<()> {
-        let (id, resource) = (id.clone(), node.resource.clone());
-        let checked = move |object: &mut Value| {
-            if uid(object) != &*id {
-                return Err(Error::not_found(&resource, object::text(object, "metadata.name")));
-            }
-            change(object)
+        resource: &ApiResource,
+        key: &ObjectKey,
+        uid: &str,
+    ) -> Result<Option<Metadata>, Error> {
+        let object: PartialObjectMetadata = match self.client.send(resource.get(key, "")).await {
+            Ok(body) => serde_json::from_slice(&body)?,
+            // A version that is no longer served returns 404 too, though its objects exist.
+            Err(error) if error.is_not_found() && self.is_served(resource) => return Ok(None),
+            Err(error) => return Err(error),
         };
-        match self.client.edit(&target(node), checked).await {
-            Err(error) if error.code() == 404 => Ok(()),
-            done => done.map(drop),
-        }
+        Ok(Some(object.metadata).filter(|metadata| metadata.uid == uid))
     }
 
-    /// Deletes an object if all its owners are gone, or wait for it.
-    async fn consider(&self, node: &Node, live: &Value) -> Result<()> {
-        let owners = self.owners(node, live).await?;
-        let id: Uid = uid(live).into();
-        let surplus: HashSet<String> = owners.waiting.iter().chain(&owners.gone).cloned().collect();
-        if surplus.is_empty() {
+    fn is_served(&self, resource: &ApiResource) -> bool {
+        self.client.resource_for_kind(&resource.api_version(), &resource.kind).is_some()
+    }
+
+    /// Deletes an object if none of its owners is solid; otherwise removes its other ownerReferences.
+    async fn attempt_to_delete(&self, node: &Node, live: &Metadata) -> Result<(), Error> {
+        let (mut has_solid_owner, mut has_waiting_owner, mut obsolete) = (false, false, Vec::new());
+        for owner in live.owners() {
+            match self.classify(owner, node).await? {
+                OwnerState::Solid => has_solid_owner = true,
+                state => {
+                    has_waiting_owner |= state == OwnerState::WaitingForDependents;
+                    obsolete.push(owner.uid.as_str());
+                }
+            }
+        }
+        if obsolete.is_empty() {
             return Ok(());
         }
-        if owners.solid > 0 {
-            return self.leave(node, &id, &surplus).await;
+        if has_solid_owner {
+            return self.remove_owners(node, &live.uid, &obsolete).await;
         }
-        let finalizers = object::finalizers(live);
-        let has = |wanted: &str| finalizers.iter().any(|finalizer| finalizer == wanted);
-        let owned = self.graph.lock().owned(&id);
-        let owns = !owned.is_empty();
-        let references = live["metadata"]["ownerReferences"].as_array();
-        let blocks = references.into_iter().flatten().any(|owner| object::flag(owner, "blockOwnerDeletion"));
-        if blocks && !owners.waiting.is_empty() && owned.iter().any(|one| one.node.waits.is_some()) {
-            // That is a change, after which it comes up again.
-            return self.unblock(node, &id).await;
+        let dependents = self.graph.lock().dependents(&live.uid);
+        let blocks = live.owners().iter().any(|owner| owner.block_owner_deletion == Some(true));
+        if blocks && has_waiting_owner && dependents.iter().any(|dependent| dependent.node.waits.is_some()) {
+            // Objects that own each other would wait for each other forever. The patch requeues this one.
+            return self.unblock_owners(node, &live.uid).await;
         }
-        let propagation = match () {
-            () if has(ORPHAN) => Propagation::Orphan,
-            // Who is waited for goes after what it owns itself.
-            () if has(FOREGROUND) || !owners.waiting.is_empty() && owns => Propagation::Foreground,
-            () => Propagation::Background,
-        };
-        // Somebody may have given it another owner meanwhile.
+        // Foreground deletion cascades: an owner that waits for this object also waits for its dependents.
+        let cascades = has_waiting_owner && !dependents.is_empty();
+        let default = if cascades { Propagation::Foreground } else { Propagation::Background };
         let options = DeleteOptions {
-            propagation: Some(propagation),
-            uid: id.to_string(),
-            version: object::text(live, "metadata.resourceVersion").to_owned(),
+            propagation_policy: Some(
+                Propagation::from_finalizers(live).unwrap_or(default).as_str().to_owned(),
+            ),
+            // It may have been given another owner meanwhile.
+            preconditions: Some(Preconditions {
+                uid: Some(live.uid.clone()),
+                resource_version: live.resource_version.clone(),
+            }),
             ..DeleteOptions::default()
         };
-        match self.client.delete(&target(node), &options).await {
-            Err(error) if error.code() == 404 => Ok(()),
-            done => done.map(drop),
+        match self.client.send(node.resource.delete(&key(node), &options)?).await {
+            Err(error) if !error.is_not_found() => Err(error),
+            _ => Ok(()),
         }
     }
 
-    async fn owners(&self, node: &Node, live: &Value) -> Result<Owners> {
-        let mut owners = Owners::default();
-        for owner in live["metadata"]["ownerReferences"].as_array().into_iter().flatten() {
-            let id = object::text(owner, "uid");
-            let known = self.graph.lock().get(id).cloned();
-            match known {
-                Some(found) if fits(&found, node) => match found.waits {
-                    Some(Propagation::Foreground) => owners.waiting.push(id.to_owned()),
-                    _ => owners.solid += 1,
-                },
-                _ if self.is_gone(owner, node).await? => owners.gone.push(id.to_owned()),
-                _ => owners.solid += 1,
-            }
-        }
-        Ok(owners)
+    async fn classify(&self, owner: &OwnerReference, dependent: &Node) -> Result<OwnerState, Error> {
+        let known = self.graph.lock().get(&owner.uid).cloned();
+        // An owner is cluster-scoped, or in its dependent's namespace.
+        Ok(match known.filter(|known| known.namespace.is_empty() || known.namespace == dependent.namespace) {
+            Some(known) if known.waits == Some(Propagation::Foreground) => OwnerState::WaitingForDependents,
+            None if self.is_dangling(owner, dependent).await? => OwnerState::Dangling,
+            _ => OwnerState::Solid,
+        })
     }
 
-    /// Whether an owner that is not known is not there: the store is asked, and not what was
-    /// heard of it. What is of a kind that is not served here is nobody's to judge.
-    async fn is_gone(&self, owner: &Value, of: &Node) -> Result<bool> {
-        let text = |field: &str| object::text(owner, field);
-        let Some(resource) = self.client.resource_of(text("apiVersion"), text("kind")) else {
-            tracing::debug!(kind = text("kind"), "an owner is of an unknown kind; what it owns stays");
+    /// Whether an owner that is not in the graph, which may lag, is absent from the datastore too.
+    async fn is_dangling(&self, owner: &OwnerReference, dependent: &Node) -> Result<bool, Error> {
+        let Some(resource) = self.client.resource_for_kind(&owner.api_version, &owner.kind) else {
+            tracing::debug!(kind = owner.kind, "the owner's kind is not served; its dependent is kept");
             return Ok(false);
         };
-        if resource.namespaced && of.namespace.is_empty() {
+        // No object has a name that is not a valid path segment.
+        let is_invalid_name =
+            matches!(owner.name.as_str(), "" | "." | "..") || owner.name.contains(['/', '%']);
+        if is_invalid_name || resource.namespaced && dependent.namespace.is_empty() {
             return Ok(true);
         }
-        let namespace = if resource.namespaced { &*of.namespace } else { "" };
-        match self.client.get(&Target::new(&resource, namespace, text("name"))).await {
-            Err(error) if error.code() == 404 => Ok(true),
-            found => found.map(|found| uid(&found) != text("uid")),
-        }
+        let key = ObjectKey::new(&dependent.namespace, &owner.name);
+        Ok(self.get_live(&resource, &key, &owner.uid).await?.is_none())
     }
-}
 
-/// An object belongs to one of its namespace, or to one that has none.
-fn fits(owner: &Node, of: &Node) -> bool {
-    owner.namespace.is_empty() || owner.namespace == of.namespace
-}
+    async fn remove_finalizer(&self, node: &Node, uid: &str, finalizer: &str) -> Result<(), Error> {
+        let patch = |live: &Metadata| {
+            let finalizers = live.finalizers.as_deref().unwrap_or_default();
+            list_patch("finalizers", finalizers, |finalizers| finalizers.retain(|other| other != finalizer))
+        };
+        self.patch_metadata(node, uid, &patch).await
+    }
 
-pub(crate) fn start(
-    context: &mut crate::manager::ControllerContext,
-) -> std::result::Result<(), skiff_kube::Error> {
-    context.spawn_task(run(context.legacy.client.clone()));
-    Ok(())
+    async fn remove_owners(&self, node: &Node, uid: &str, owner_uids: &[&str]) -> Result<(), Error> {
+        let remove =
+            |owners: &mut Vec<OwnerReference>| owners.retain(|owner| !owner_uids.contains(&&*owner.uid));
+        self.patch_metadata(node, uid, &|live| list_patch("ownerReferences", live.owners(), remove)).await
+    }
+
+    async fn unblock_owners(&self, node: &Node, uid: &str) -> Result<(), Error> {
+        let unblock = |owners: &mut Vec<OwnerReference>| {
+            owners.iter_mut().for_each(|owner| owner.block_owner_deletion = Some(false));
+        };
+        self.patch_metadata(node, uid, &|live| list_patch("ownerReferences", live.owners(), unblock)).await
+    }
+
+    /// Patches the metadata of the live object, again after a conflict. One that is gone or was recreated needs no
+    /// patch.
+    async fn patch_metadata(
+        &self,
+        node: &Node,
+        uid: &str,
+        patch: &(dyn Fn(&Metadata) -> Option<Value> + Sync),
+    ) -> Result<(), Error> {
+        let key = key(node);
+        for _ in 0..CONFLICT_RETRIES {
+            let Some(live) = self.get_live(&node.resource, &key, uid).await? else { return Ok(()) };
+            let Some(mut metadata) = patch(&live) else { return Ok(()) };
+            metadata["uid"] = uid.into();
+            metadata["resourceVersion"] = live.resource_version.into();
+            let patch = Patch::Merge(json!({ "metadata": metadata }));
+            match self.client.send(node.resource.patch(&key, "", &patch)).await {
+                Err(error) if error.is_conflict() || error.is_not_found() => {}
+                result => return result.map(drop),
+            }
+        }
+        Err(Error::conflict(format!("{} {key} keeps being modified", node.resource.kind)))
+    }
 }

@@ -31,7 +31,6 @@ mod storage_protection;
 mod util;
 
 // Untyped, until the last controller is ported.
-mod addons;
 mod amount;
 mod backoff;
 mod conditions;
@@ -50,7 +49,7 @@ mod replicas;
 mod scheduler;
 mod work;
 
-pub use addons::AddOns;
+pub use skiff_addons::AddOns;
 
 pub use certificates::{Authority, Signer};
 

@@ -1,5 +1,5 @@
-//! The usage of ResourceQuotas. Admission charges what is created or grows; here everything is counted again when an
-//! object is deleted or its usage changes, and periodically.
+//! The usage of ResourceQuotas. Admission charges what is created or grows; this controller recalculates a quota
+//! when an object is deleted or its usage changes, and periodically.
 //!
 //! Upstream: `pkg/controller/resourcequota`.
 
@@ -9,27 +9,24 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use serde_json::{Value, json};
-use skiff_apiserver::cache::Change;
-use skiff_apiserver::error::Result;
-use skiff_apiserver::quota::{self, Usage};
-use skiff_apiserver::storage::Stored;
-use skiff_apiserver::{Client, object};
+use serde::Deserialize;
+use serde_json::Value;
+use skiff_kube::controller::{Controller, ReconcileContext, ReconcileResult, Watch};
+use skiff_kube::core::{ResourceQuota, ResourceQuotaSpec, ResourceQuotaStatus};
+use skiff_kube::dynamic::ApiResource;
+use skiff_kube::{Cached, Error, Lister, Loopback, ObjectKey, WatchEvent, now_seconds};
+use skiff_kubeapis::quota::{self, Item, Scopes, Usage};
 use tokio::time::Instant;
 
-use crate::controller::{Controller, itself, sides};
-use crate::key::Key;
-use crate::lister::Lister;
-use crate::work::Work;
+use crate::manager::ControllerContext;
 
-/// Pause before everything is counted anew by itself.
-const PAUSE: Duration = Duration::from_secs(300);
+/// How often a quota is recalculated without an event.
+const RESYNC_PERIOD: Duration = Duration::from_secs(300);
+/// How long usage is not lowered after it has changed: admission charges an object before it is stored.
+const ADMISSION_GRACE: Duration = Duration::from_secs(1);
 
-/// Objects are made within so long after they were counted.
-const REST: Duration = Duration::from_secs(1);
-
-/// Resources whose ends are noticed at once: their groups and names.
-const COUNTED: [(&str, &str); 13] = [
+/// The resources whose deletions replenish a quota at once. Others are counted at each resync.
+const MONITORED: [(&str, &str); 13] = [
     ("", "pods"),
     ("", "services"),
     ("", "persistentvolumeclaims"),
@@ -45,140 +42,163 @@ const COUNTED: [(&str, &str); 13] = [
     ("resource.k8s.io", "resourceclaims"),
 ];
 
-/// Counts what is used.
-pub(crate) struct Quotas {
-    quotas: Lister,
-    /// What most quotas are about, the pods first. The rest is counted now and then.
-    counted: Vec<Lister>,
-    /// What was used when it was seen last, and since when.
-    seen: Mutex<HashMap<Key, (Value, Instant)>>,
+pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
+    let monitored = MONITORED.iter().map(|(group, plural)| lister(&context.client, group, plural));
+    let monitored = monitored.collect::<Result<_, _>>()?;
+    context.spawn(ResourceQuotaController {
+        quotas: context.lister()?,
+        monitored,
+        last_used: Mutex::default(),
+    });
+    Ok(())
 }
 
-impl Quotas {
-    pub(crate) fn new(client: &Client) -> Result<Quotas> {
-        let counted = COUNTED.iter().map(|(group, plural)| Lister::new(client, group, plural));
-        Ok(Quotas {
-            quotas: Lister::new(client, "", "resourcequotas")?,
-            counted: counted.collect::<Result<_>>()?,
-            seen: Mutex::default(),
-        })
-    }
-
-    /// For how long a quota has said the same: what it counts may only just be made.
-    fn rests(&self, key: &Key, quota: &Value) -> Duration {
-        let used = quota["status"]["used"].clone();
-        let mut seen = self.seen.lock();
-        let known = seen.entry(key.clone()).or_insert_with(|| (used.clone(), Instant::now()));
-        if known.0 != used {
-            *known = (used, Instant::now());
-        }
-        known.1.elapsed()
-    }
-
-    /// Whether an update changes what an object uses, or which quotas count it.
-    fn changes_usage(&self, kind: &str, before: &Stored, after: &Stored) -> bool {
-        let lister = self.counted.iter().find(|lister| lister.kind() == kind);
-        let ("Pod" | "Service" | "PersistentVolumeClaim", Some(lister)) = (kind, lister) else {
-            return false;
-        };
-        let usage = |stored: &Stored| {
-            let object = stored.value().ok()?;
-            let is_terminating = object["spec"]["activeDeadlineSeconds"].is_number();
-            let classes = quota::volume_attributes_classes(&object).join(",");
-            Some((quota::of(&lister.resource, &object), quota::released_at(&object), is_terminating, classes))
-        };
-        usage(before) != usage(after)
-    }
-
-    /// The resources that a quota limits by their number.
-    fn others(&self, client: &Client, hard: &Usage) -> Vec<Lister> {
-        let names = hard.keys().filter_map(|name| name.strip_prefix("count/"));
-        let names = names.map(|name| name.split_once('.').unwrap_or((name, "")));
-        let known = |plural: &str, group: &str| {
-            self.counted.iter().any(|of| of.resource.plural == plural && of.resource.group == group)
-        };
-        let others = names.filter(|(plural, group)| !known(plural, group));
-        others.filter_map(|(plural, group)| Lister::new(client, group, plural).ok()).collect()
-    }
+fn lister(client: &Arc<dyn Loopback>, group: &str, plural: &str) -> Result<Lister<Value>, Error> {
+    let unserved = || Error::not_found(format!("resource {plural} of group {group:?} is not served"));
+    Lister::dynamic(client, client.resource(group, plural).ok_or_else(unserved)?)
 }
 
-#[async_trait]
-impl Controller for Quotas {
-    fn name(&self) -> &'static str {
-        "resourcequota-controller"
+/// An object that cannot be decoded is still counted.
+fn item<'a>(resource: &'a ApiResource, object: &Cached<Value>) -> Item<'a> {
+    Item::from_json(&resource.group, &resource.plural, object.json()).unwrap_or_else(|error| {
+        tracing::warn!(kind = resource.kind, object = %object.key(), %error, "failed to evaluate quota usage");
+        Item::counted(&resource.group, &resource.plural)
+    })
+}
+
+fn spec(quota: &Cached<ResourceQuota>) -> Option<ResourceQuotaSpec> {
+    #[derive(Deserialize)]
+    struct Partial {
+        spec: Option<ResourceQuotaSpec>,
+    }
+    quota.project::<Partial>().ok()?.spec
+}
+
+struct ResourceQuotaController {
+    quotas: Lister<ResourceQuota>,
+    monitored: Vec<Lister<Value>>,
+    /// Each quota's `status.used` at its last reconcile, and since when it has been that.
+    last_used: Mutex<HashMap<ObjectKey, (Usage, Instant)>>,
+}
+
+impl ResourceQuotaController {
+    fn quotas_in(&self, namespace: &str) -> Vec<ObjectKey> {
+        self.quotas.list(namespace).iter().map(Cached::key).collect()
     }
 
-    fn follows(&self) -> Vec<&Lister> {
-        std::iter::once(&self.quotas).chain(&self.counted).collect()
-    }
-
-    fn due(&self, kind: &str, change: &Change) -> Vec<Key> {
-        let quotas = self.quotas.within(sides(change).next().map_or("", |object| object.namespace()));
-        let all = || quotas.iter().map(|quota| Key::of(quota));
-        let is_quota = kind == self.quotas.kind();
-        let limits = |quota: &Arc<Stored>| quota.value().unwrap_or_default()["spec"].clone();
-        match (&change.before, &change.after) {
-            (_, None) if is_quota => all().chain(itself(change)).collect(),
-            (Some(before), Some(after)) if is_quota && limits(before) == limits(after) => Vec::new(),
-            _ if is_quota => itself(change),
-            (_, None) => all().collect(),
-            (Some(before), Some(after)) if !quotas.is_empty() && self.changes_usage(kind, before, after) => {
-                all().collect()
-            }
-            _ => Vec::new(),
+    fn keys_for_quota(&self, event: &WatchEvent<ResourceQuota>) -> Vec<ObjectKey> {
+        match (&event.old, &event.new) {
+            // The other quotas may count it.
+            (Some(old), None) => [self.quotas_in(old.namespace()), event.keys()].concat(),
+            (Some(old), Some(new)) if spec(old) == spec(new) => Vec::new(),
+            _ => event.keys(),
         }
     }
 
-    async fn reconcile(&self, work: &Work, key: &Key) -> Result<Option<Duration>> {
-        let Some(stored) = self.quotas.get(key) else {
-            self.seen.lock().remove(key);
-            return Ok(None);
+    fn keys_for_object(&self, resource: &ApiResource, event: &WatchEvent<Value>) -> Vec<ObjectKey> {
+        // Admission has charged a new object.
+        let Some(old) = &event.old else { return Vec::new() };
+        let mut quotas = self.quotas_in(old.namespace());
+        if !quotas.is_empty()
+            && let Some(new) = &event.new
+            && !item(resource, old).is_changed_by(&item(resource, new), now_seconds())
+        {
+            quotas.clear();
+        }
+        quotas
+    }
+
+    /// How long a quota's `status.used` has been the same.
+    fn unchanged_for(&self, key: &ObjectKey, used: &Usage) -> Duration {
+        let mut last_used = self.last_used.lock();
+        let last = last_used.entry(key.clone()).or_insert_with(|| (used.clone(), Instant::now()));
+        if last.0 != *used {
+            *last = (used.clone(), Instant::now());
+        }
+        last.1.elapsed()
+    }
+
+    /// The listers of the resources that these hard limits may apply to.
+    fn listers(&self, client: &Arc<dyn Loopback>, hard: &Usage) -> Vec<Lister<Value>> {
+        let is_limited = |resource: &ApiResource| {
+            matches!(resource.group.as_str(), "" | "resource.k8s.io")
+                || hard.contains_key(&format!("count/{}", resource.qualified_name()))
         };
-        let object = stored.value()?;
-        let hard = quota::read(&object["spec"]["hard"]);
+        let monitored = self.monitored.iter().filter(|lister| is_limited(lister.resource())).cloned();
+        let counted = hard.keys().filter_map(|name| name.strip_prefix("count/"));
+        let counted = counted.map(|name| name.split_once('.').unwrap_or((name, "")));
+        let others = counted.filter(|(plural, group)| !MONITORED.contains(&(group, plural)));
+        monitored.chain(others.filter_map(|(plural, group)| lister(client, group, plural).ok())).collect()
+    }
+
+    /// What a namespace uses of each hard limit, and when to calculate that again.
+    async fn calculate_usage(
+        &self,
+        client: &Arc<dyn Loopback>,
+        namespace: &str,
+        spec: &ResourceQuotaSpec,
+    ) -> Result<(Usage, Duration), Error> {
+        let (hard, scopes) = (quota::parse(spec.hard.as_ref()), Scopes::of(spec));
         let mut used: Usage = hard.keys().map(|name| (name.clone(), 0)).collect();
-        let others = self.others(&work.client, &hard);
-        let limited = |lister: &&Lister| {
-            matches!(lister.resource.group.as_str(), "" | "resource.k8s.io")
-                || hard.contains_key(&format!("count/{}", lister.resource.qualified()))
-        };
-        let mut pause = PAUSE;
-        for lister in self.counted.iter().filter(limited).chain(&others) {
-            lister.cache.objects("").await?;
-            for stored in lister.within(&key.namespace) {
-                let value = stored.value()?;
-                if !quota::concerns(&object, &lister.resource, &value) {
-                    continue;
-                }
-                // A pod that is stuck terminating stops counting without any change.
-                let left = quota::released_at(&value)
-                    .and_then(|time| u64::try_from(time.saturating_sub(object::now())).ok());
-                pause = left.map_or(pause, |seconds| pause.min(Duration::from_secs(seconds + 1)));
-                for (name, amount) in quota::of(&lister.resource, &value) {
-                    if let Some(own) = used.get_mut(&name) {
-                        *own = own.saturating_add(amount);
+        let mut resync = RESYNC_PERIOD;
+        for lister in self.listers(client, &hard) {
+            lister.wait_for_sync().await?;
+            let (objects, now) = (lister.list(namespace), now_seconds());
+            let items = objects.iter().map(|object| item(lister.resource(), object));
+            for item in items.filter(|item| scopes.matches(item)) {
+                // A pod that is stuck terminating stops counting without any event.
+                let left = item.released_at().and_then(|time| u64::try_from(time.saturating_sub(now)).ok());
+                resync = left.map_or(resync, |seconds| resync.min(Duration::from_secs(seconds + 1)));
+                for (name, amount) in item.usage(now) {
+                    if let Some(sum) = used.get_mut(&name) {
+                        *sum = sum.saturating_add(amount);
                     }
                 }
             }
         }
-        if let Some(own) = used.get_mut("resourcequotas") {
-            *own = self.quotas.within(&key.namespace).len() as i128 * 1_000_000_000;
+        if let Some(count) = used.get_mut("resourcequotas") {
+            *count = self.quotas.list(namespace).len() as i128 * quota::ONE;
         }
-        let before = quota::read(&object["status"]["used"]);
-        let less = before.iter().any(|(name, amount)| used.get(name).is_some_and(|now| now < amount));
-        let rests = self.rests(key, &object);
-        if less && rests < REST {
-            return Ok(Some(REST - rests));
-        }
-        let status: Value = json!({ "hard": object["spec"]["hard"], "used": quota::write(&used) });
-        work.report(&self.quotas, key, &object, status).await?;
-        Ok(Some(pause))
+        Ok((used, resync))
     }
 }
 
-pub(crate) fn start(
-    context: &mut crate::manager::ControllerContext,
-) -> std::result::Result<(), skiff_kube::Error> {
-    context.spawn_legacy(Quotas::new(&context.legacy.client)?);
-    Ok(())
+#[async_trait]
+impl Controller for ResourceQuotaController {
+    fn name(&self) -> &'static str {
+        "resourcequota-controller"
+    }
+
+    fn watches(&self) -> Vec<Watch<'_>> {
+        let mut watches = vec![self.quotas.watch(|event| self.keys_for_quota(event))];
+        for lister in &self.monitored {
+            watches.push(lister.watch(|event| self.keys_for_object(lister.resource(), event)));
+        }
+        watches
+    }
+
+    async fn reconcile(&self, context: &ReconcileContext, key: &ObjectKey) -> ReconcileResult {
+        let Some(known) = self.quotas.get_decoded(key)? else {
+            self.last_used.lock().remove(key);
+            return Ok(None);
+        };
+        let (spec, status) =
+            (known.spec.clone().unwrap_or_default(), known.status.clone().unwrap_or_default());
+        let (used, resync) = self.calculate_usage(context.client(), &key.namespace, &spec).await?;
+        let recorded = quota::parse(status.used.as_ref());
+        let is_lower =
+            recorded.iter().any(|(name, recorded)| used.get(name).is_some_and(|used| used < recorded));
+        let unchanged_for = self.unchanged_for(key, &recorded);
+        if is_lower && unchanged_for < ADMISSION_GRACE {
+            return Ok(Some(ADMISSION_GRACE - unchanged_for));
+        }
+        // Amounts are compared, not their spellings.
+        if used != recorded || quota::parse(spec.hard.as_ref()) != quota::parse(status.hard.as_ref()) {
+            let used = (!used.is_empty()).then(|| quota::format(&used));
+            context
+                .update_status(&self.quotas, &known, ResourceQuotaStatus { hard: spec.hard, used })
+                .await?;
+        }
+        Ok(Some(resync))
+    }
 }

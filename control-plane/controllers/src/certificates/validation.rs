@@ -1,52 +1,69 @@
-//! What each of Kubernetes' own signers signs.
+//! Which requests each built-in signer accepts.
+//!
+//! Upstream: `ValidateKubeletClientCSR` and `ValidateKubeletServingCSR` in `pkg/apis/certificates`.
 
-use skiff_apiserver::signing::{CLIENT, KUBELET_CLIENT, KUBELET_SERVING, LEGACY, Requested};
+use skiff_kube::api::certificates::v1::CertificateSigningRequestSpec;
+use skiff_kubeapis::certificates::{
+    CertificateRequest, KUBE_APISERVER_CLIENT, KUBE_APISERVER_CLIENT_KUBELET, KUBELET_SERVING,
+    LEGACY_UNKNOWN, ParseError,
+};
 
-use super::Authority;
-
-/// Keys may always be used so.
+/// Usages that every signer allows.
 const KEY_USAGES: [&str; 2] = ["digital signature", "key encipherment"];
 
-/// By whom a signer certifies; `None` where it is not one of ours.
-pub(super) fn authority(signer: &str) -> Option<Authority> {
-    match signer {
-        CLIENT | KUBELET_CLIENT => Some(Authority::Clients),
-        KUBELET_SERVING | LEGACY => Some(Authority::Servers),
-        _ => None,
-    }
+/// Why a signer refuses a request.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Invalid {
+    #[error(transparent)]
+    Request(#[from] ParseError),
+    #[error("the signer is not built in")]
+    UnknownSigner,
+    #[error("usages must include {0:?}, and may only add {others}", others = KEY_USAGES.join(", "))]
+    Usages(&'static str),
+    #[error("subject common name must begin with \"system:node:\"")]
+    CommonName,
+    #[error("subject organization must be \"system:nodes\"")]
+    Organization,
+    #[error("email and URI subjectAltNames are not allowed")]
+    OtherSans,
+    #[error("DNS and IP subjectAltNames are not allowed")]
+    HostSans,
+    #[error("a DNS or IP subjectAltName is required")]
+    NoHostSan,
 }
 
-/// Whether a signer certifies this; `None` where it is not one of ours.
-pub(super) fn check(signer: &str, asked: &Requested, usages: &[String]) -> Option<Result<(), String>> {
-    let purpose = match signer {
-        CLIENT | KUBELET_CLIENT => "client auth",
+/// Parses a CSR's request, and checks it against the rules of its signer.
+pub(super) fn validate(spec: &CertificateSigningRequestSpec) -> Result<CertificateRequest, Invalid> {
+    let request = CertificateRequest::parse(&spec.request.0)?;
+    check(&spec.signer_name, &request, spec.usages.as_deref().unwrap_or_default())?;
+    Ok(request)
+}
+
+fn check(signer_name: &str, request: &CertificateRequest, usages: &[String]) -> Result<(), Invalid> {
+    let required = match signer_name {
+        KUBE_APISERVER_CLIENT | KUBE_APISERVER_CLIENT_KUBELET => "client auth",
         KUBELET_SERVING => "server auth",
-        LEGACY => return Some(Ok(())),
-        _ => return None,
+        LEGACY_UNKNOWN => return Ok(()),
+        _ => return Err(Invalid::UnknownSigner),
     };
-    let is_known = |usage: &String| usage == purpose || KEY_USAGES.contains(&usage.as_str());
-    if !usages.iter().all(is_known) || !usages.iter().any(|usage| usage == purpose) {
-        let known = KEY_USAGES.join(", ");
-        return Some(Err(format!("usages must be {purpose:?}, and may be {known}")));
-    }
-    if signer == CLIENT {
-        return Some(Ok(()));
-    }
-    let is_node = asked.name.strip_prefix("system:node:").is_some_and(|node| !node.is_empty());
-    let problem = if !is_node {
-        "the common name must begin with \"system:node:\""
-    } else if asked.groups != ["system:nodes"] {
-        "the organization must be \"system:nodes\""
-    } else if asked.others > 0 {
-        "there must be no mail address and no URI"
-    } else if signer == KUBELET_CLIENT && asked.hosts > 0 {
-        "there must be no DNS name and no address"
-    } else if signer == KUBELET_SERVING && asked.hosts == 0 {
-        "there must be a DNS name or an address"
+    let is_allowed = |usage: &String| usage == required || KEY_USAGES.contains(&usage.as_str());
+    if !usages.iter().all(is_allowed) || !usages.iter().any(|usage| usage == required) {
+        Err(Invalid::Usages(required))
+    } else if signer_name == KUBE_APISERVER_CLIENT {
+        Ok(())
+    } else if request.common_name.strip_prefix("system:node:").is_none_or(str::is_empty) {
+        Err(Invalid::CommonName)
+    } else if request.organizations != ["system:nodes"] {
+        Err(Invalid::Organization)
+    } else if request.other_sans > 0 {
+        Err(Invalid::OtherSans)
+    } else if signer_name == KUBE_APISERVER_CLIENT_KUBELET && request.host_sans > 0 {
+        Err(Invalid::HostSans)
+    } else if signer_name == KUBELET_SERVING && request.host_sans == 0 {
+        Err(Invalid::NoHostSan)
     } else {
-        return Some(Ok(()));
-    };
-    Some(Err(problem.to_owned()))
+        Ok(())
+    }
 }
 
 #[cfg(test)]
@@ -55,32 +72,28 @@ mod tests {
 
     #[test]
     fn each_signer_has_its_rules() {
-        let node = Requested {
-            name: "system:node:a".into(),
-            groups: vec!["system:nodes".into()],
-            ..Requested::default()
+        let subject = |name: &str, groups: &[&str]| CertificateRequest {
+            common_name: name.to_owned(),
+            organizations: groups.iter().map(|group| (*group).to_owned()).collect(),
+            ..CertificateRequest::default()
         };
-        let serving = Requested { hosts: 1, ..node.clone() };
-        let user =
-            Requested { name: "jane".into(), groups: vec!["a".into(), "b".into()], ..Requested::default() };
-        let signs = |signer, asked: &Requested, usages: &[&str]| {
-            let usages: Vec<String> = usages.iter().map(|usage| (*usage).to_owned()).collect();
-            check(signer, asked, &usages).unwrap().is_ok()
+        let (node, user) = (subject("system:node:a", &["system:nodes"]), subject("jane", &["a", "b"]));
+        let serving = CertificateRequest { host_sans: 1, ..node.clone() };
+        let check = |signer, request: &CertificateRequest, usages: &[&str]| {
+            check(signer, request, &usages.iter().map(|usage| (*usage).to_owned()).collect::<Vec<_>>())
         };
-        assert!(signs(CLIENT, &user, &["client auth"]));
-        assert!(
-            !signs(CLIENT, &user, &["client auth", "server auth"])
-                && !signs(CLIENT, &user, &["digital signature"])
+        let (client, kubelet) = (KUBE_APISERVER_CLIENT, KUBE_APISERVER_CLIENT_KUBELET);
+        assert_eq!(check(client, &user, &["client auth"]), Ok(()));
+        assert_eq!(
+            check(client, &user, &["client auth", "server auth"]),
+            Err(Invalid::Usages("client auth"))
         );
-        assert!(signs(KUBELET_CLIENT, &node, &["client auth", "digital signature"]));
-        assert!(
-            !signs(KUBELET_CLIENT, &user, &["client auth"])
-                && !signs(KUBELET_CLIENT, &serving, &["client auth"])
-        );
-        assert!(
-            signs(KUBELET_SERVING, &serving, &["server auth"])
-                && !signs(KUBELET_SERVING, &node, &["server auth"])
-        );
-        assert_eq!(check("example.com/mine", &user, &[]), None);
+        assert_eq!(check(client, &user, &["digital signature"]), Err(Invalid::Usages("client auth")));
+        assert_eq!(check(kubelet, &node, &["client auth", "digital signature"]), Ok(()));
+        assert_eq!(check(kubelet, &user, &["client auth"]), Err(Invalid::CommonName));
+        assert_eq!(check(kubelet, &serving, &["client auth"]), Err(Invalid::HostSans));
+        assert_eq!(check(KUBELET_SERVING, &serving, &["server auth"]), Ok(()));
+        assert_eq!(check(KUBELET_SERVING, &node, &["server auth"]), Err(Invalid::NoHostSan));
+        assert_eq!(check("example.com/mine", &user, &[]), Err(Invalid::UnknownSigner));
     }
 }

@@ -1,0 +1,60 @@
+//! Approves the CSR of a kubelet's client certificate, if a SubjectAccessReview allows its requester that.
+//!
+//! Upstream: `pkg/controller/certificates/approver`.
+
+use std::sync::Arc;
+
+use skiff_kube::api::authorization::v1::{ResourceAttributes, SubjectAccessReview, SubjectAccessReviewSpec};
+use skiff_kube::controller::ReconcileContext;
+use skiff_kube::{Api, Client, Error, Lister};
+use skiff_kubeapis::certificates::KUBE_APISERVER_CLIENT_KUBELET;
+
+use super::{APPROVED, Csr, is_pending, set_condition, validation};
+
+const MESSAGE: &str = "Auto approving kubelet client certificate after SubjectAccessReview.";
+
+pub(super) async fn approve(context: &ReconcileContext, csrs: &Lister<Csr>, csr: &Csr) -> Result<(), Error> {
+    if csr.spec.signer_name != KUBE_APISERVER_CLIENT_KUBELET {
+        return Ok(());
+    }
+    let Ok(request) = validation::validate(&csr.spec) else { return Ok(()) };
+    // A kubelet renews its own certificate, or a bootstrapping one asks for its first.
+    let is_renewal = csr.spec.username.as_ref() == Some(&request.common_name);
+    let allowed = is_renewal && is_allowed(context, csrs, csr, "selfnodeclient").await?
+        || is_allowed(context, csrs, csr, "nodeclient").await?;
+    if !allowed {
+        return Ok(());
+    }
+    let change = |csr: &mut Csr| {
+        if is_pending(csr) {
+            set_condition(csr.status.get_or_insert_default(), APPROVED, "AutoApproved", MESSAGE);
+        }
+        Ok(())
+    };
+    context.modify_subresource(csrs, csr, "approval", &change).await.map(drop)
+}
+
+/// Whether the requester, as the API server recorded it in the spec, may create a subresource of CSRs.
+async fn is_allowed(
+    context: &ReconcileContext,
+    csrs: &Lister<Csr>,
+    csr: &Csr,
+    subresource: &str,
+) -> Result<bool, Error> {
+    let attributes = ResourceAttributes {
+        verb: Some("create".to_owned()),
+        group: Some(csrs.resource().group.clone()),
+        resource: Some(csrs.resource().plural.clone()),
+        subresource: Some(subresource.to_owned()),
+        ..ResourceAttributes::default()
+    };
+    let spec = SubjectAccessReviewSpec {
+        user: csr.spec.username.clone(),
+        groups: csr.spec.groups.clone(),
+        resource_attributes: Some(attributes),
+        ..SubjectAccessReviewSpec::default()
+    };
+    let client: Arc<dyn Client> = context.client().clone();
+    let review = SubjectAccessReview { spec, ..SubjectAccessReview::default() };
+    Ok(Api::all(&client).create(&review).await?.status.is_some_and(|status| status.allowed))
+}
