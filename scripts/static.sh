@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Links the release so that it needs nothing of the system it runs on, not even a C
 # library: <build folder>/static/skiff. Arguments go to cargo. For another processor see
-# docs/releases.md.
+# docs/install.md.
 . "$(dirname "$0")/common.sh"
 export_cargo_env
 

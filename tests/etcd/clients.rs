@@ -67,7 +67,7 @@ async fn rust() {
     assert!(passes("rust").await, "protoc is needed: scripts/deps.sh test");
 }
 
-/// Debian's own Go is too old for etcd's client, so this one may be missing; see README.md.
+/// Debian's own Go is too old for etcd's client, so this one may be missing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn go() {
     if !passes("go").await {

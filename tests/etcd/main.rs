@@ -1,7 +1,6 @@
 //! `skiff etcd` as its clients and operators see it: real processes, compared with a real etcd.
 
-#[path = "../../store/sql/tests/support/mod.rs"]
-mod databases;
+use skiff_test_support::databases;
 
 mod auth;
 mod clients;

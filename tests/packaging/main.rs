@@ -2,6 +2,8 @@
 //! units, completion in real shells, manual pages.
 
 mod install;
+mod layers;
+mod links;
 mod machine;
 mod runtime;
 mod shells;

@@ -48,7 +48,7 @@ fn programs_in_python_find_a_kubernetes() {
     assert!(passes("kubernetes-python"), "python3 with venv is needed: scripts/deps.sh test");
 }
 
-/// Debian's own Go is too old for client-go, so this one may be missing; see README.md.
+/// Debian's own Go is too old for client-go, so this one may be missing.
 #[test]
 fn informers_in_go_hear_of_everything() {
     if !passes("kubernetes-go") {

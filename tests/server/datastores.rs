@@ -1,8 +1,7 @@
 //! Servers whose data is elsewhere: on an etcd or a PostgreSQL of others, which stops,
 //! fails over and comes back under them.
 
-#[path = "../../store/sql/tests/support/mod.rs"]
-mod databases;
+use skiff_test_support::databases;
 
 use std::process::{Child, Stdio};
 

@@ -1,16 +1,17 @@
-//! The chapter "When all is lost" of README.md, typed as it stands there, after that of "Three
-//! servers": all data directories are deleted under load, and the cluster comes back.
+//! docs/backup-restore.md, typed as it is written, on the servers of docs/ha.md:
+//! all data directories are deleted under load, and the cluster comes back.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 
 use serde_json::Value;
 use skiff_test_support::Scratch;
+use skiff_test_support::docs::blocks;
 
 use super::hosts::{Lab, eventually};
-use super::readme::{Machine, NAMES, blocks};
+use super::pages::{Machine, NAMES, follow};
 
-/// Mounts the share on a machine, where the chapter has it, and types its settings.
+/// Mounts the share on a machine, where the page has it, and types its settings.
 fn prepare(machine: &Machine, share: &Path, settings: &[String]) {
     machine.host.script(&format!(
         "mount -t tmpfs tmpfs /mnt; mkdir /mnt/backup; mount --bind {} /mnt/backup",
@@ -23,28 +24,7 @@ fn prepare(machine: &Machine, share: &Path, settings: &[String]) {
     machine.run(more).expect("more settings");
 }
 
-/// Types a block of servers: each line where its comment says.
-fn start(machines: &mut [Machine], lines: &[String]) {
-    for line in lines {
-        let (command, comment) = line.split_once("  #").unwrap_or_else(|| panic!("where is {line:?} typed?"));
-        let command = command.trim();
-        let told: Vec<usize> = (0..machines.len()).filter(|index| comment.contains(NAMES[*index])).collect();
-        if command.contains("--cluster-reset") {
-            let said = machines[0].run(command).expect("the restore");
-            assert!(said.contains("Next:"), "{said}");
-        } else if command.starts_with("cat") {
-            let said = machines[0].run(command).expect("the token");
-            for machine in &*machines {
-                std::fs::write(Path::new(&machine.home).join("token"), &said).expect("a file");
-            }
-        } else {
-            told.iter().for_each(|index| machines[*index].leave_running(command));
-            told.iter().for_each(|index| machines[*index].logs("ready: other servers join"));
-        }
-    }
-}
-
-/// etcdctl, as the other chapter has it.
+/// etcdctl, as the other page has it.
 fn etcdctl(machine: &Machine, line: &str) -> Result<String, String> {
     machine.run(&format!(". /var/lib/skiff/server/etcdctl.env; etcdctl {line}"))
 }
@@ -105,17 +85,17 @@ fn lose_everything(machines: &mut [Machine]) {
 }
 
 #[test]
-fn a_cluster_comes_back_as_the_readme_has_it() {
-    let [config, restore, moment] = &blocks("When all is lost")[..] else {
-        panic!("three blocks of commands")
-    };
+fn a_cluster_comes_back_from_its_snapshots() {
+    let [config, save, restore, moment] = &blocks("backup-restore.md");
     let scratch = Scratch::new("disaster");
     let lab = Lab::new(scratch.path());
     let backup: PathBuf = scratch.path().join("backup");
     std::fs::create_dir(&backup).expect("a folder");
     let mut machines: Vec<Machine> = [1, 2, 3].map(|number| Machine::new(&lab, number)).into();
     machines.iter().for_each(|machine| prepare(machine, &backup, config));
-    start(&mut machines, &blocks("Three servers")[0]);
+    follow(&mut machines, &blocks::<3>("ha.md")[0]);
+    let saved = machines[1].run(&save.join("\n")).expect("a snapshot is saved, listed and drilled");
+    assert!(saved.contains("before-upgrade-second-"), "{saved}");
 
     let load = Load::start(&machines[1]);
     let mut scheduled = PathBuf::new();
@@ -137,7 +117,7 @@ fn a_cluster_comes_back_as_the_readme_has_it() {
     drop(load);
     lose_everything(&mut machines);
     let named = |line: &String| line.replace("newest", "/mnt/backup/kept");
-    start(&mut machines, &restore.iter().map(named).collect::<Vec<_>>());
+    follow(&mut machines, &restore.iter().map(named).collect::<Vec<_>>());
     all_hold(&machines[2], 3, Path::new("/mnt/backup/kept"));
 
     etcdctl(&machines[0], "put moment before").expect("a write");
@@ -158,13 +138,13 @@ fn a_cluster_comes_back_as_the_readme_has_it() {
     lose_everything(&mut machines);
     // The first machine burned down: a new one gets its name.
     let token = std::fs::read(Path::new(&machines[1].home).join("token")).expect("the token");
-    machines[0] = Machine::named(&lab, 4, NAMES[0]);
+    machines[0] = Machine::named(&lab, 6, NAMES[0]);
     prepare(&machines[0], &backup, config);
     std::fs::write(Path::new(&machines[0].home).join("token"), token).expect("a file");
     for machine in &machines {
-        machine.host.script("sed -i 's/^10.77.0.1 first/10.77.0.4 first/' /etc/hosts");
+        machine.host.script("sed -i 's/^10.77.0.1 first/10.77.0.6 first/' /etc/hosts");
     }
-    start(&mut machines, &restore[..2]);
+    follow(&mut machines, &restore[..2]);
     assert_eq!(etcdctl(&machines[0], "get moment --print-value-only").as_deref(), Ok("after\n"));
     machines[0].power_off();
 
@@ -172,6 +152,6 @@ fn a_cluster_comes_back_as_the_readme_has_it() {
     let line = moment.join("\n").replace("10 minutes ago", &format!("@{at}"));
     let said = machines[0].run(&line).expect("a restore to a moment");
     assert!(said.contains("Next:"), "{said}");
-    start(&mut machines, &restore[1..]);
+    follow(&mut machines, &restore[1..]);
     assert_eq!(etcdctl(&machines[2], "get moment --print-value-only").as_deref(), Ok("before\n"));
 }

@@ -1,7 +1,6 @@
 //! `skiff kine` and `skiff datastore migrate` on real databases.
 
-#[path = "../../store/sql/tests/support/mod.rs"]
-mod databases;
+use skiff_test_support::databases;
 
 mod crash;
 mod kine;

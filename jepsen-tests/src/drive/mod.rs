@@ -13,8 +13,7 @@ mod quick;
 mod recorder;
 mod reload;
 mod run;
-#[path = "../../../store/sql/tests/support/mod.rs"]
-mod servers;
+use skiff_test_support::databases as servers;
 mod session;
 mod shared;
 mod soak;

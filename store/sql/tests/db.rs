@@ -1,6 +1,6 @@
 //! The layer over the drivers, on each real database.
 
-mod support;
+use skiff_test_support::databases as support;
 
 use std::sync::Arc;
 use std::time::Duration;

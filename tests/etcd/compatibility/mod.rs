@@ -1,5 +1,5 @@
 //! How etcd's whole surface stands: scripts sent to a real etcd and to this
-//! project's server, and `docs/etcd-compatibility.md` made of the outcome.
+//! project's server, and `docs/reference/etcd-compatibility.md` made of the outcome.
 
 mod coverage;
 mod listed;
@@ -110,13 +110,13 @@ async fn run(
 }
 
 fn check_page(page: &str) {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/etcd-compatibility.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/etcd-compatibility.md");
     if std::env::var_os("UPDATE_DOCS").is_some() {
         std::fs::write(path, page).expect("the page can be written");
     }
     let written = std::fs::read_to_string(path).unwrap_or_default();
     assert!(
         written == page,
-        "docs/etcd-compatibility.md is stale: UPDATE_DOCS=1 cargo test --test etcd compatibility rewrites it"
+        "docs/reference/etcd-compatibility.md is stale: UPDATE_DOCS=1 cargo test --test etcd compatibility rewrites it"
     );
 }

@@ -1,4 +1,4 @@
-//! The page: `docs/etcd-compatibility.md`.
+//! The page: `docs/reference/etcd-compatibility.md`.
 
 use std::fmt::Write;
 

@@ -8,7 +8,8 @@
 //! * [`locks`]: calls of the lock and election services.
 //! * [`certificates`]: an authority and certificates for tests with TLS.
 //! * [`tools`]: the real etcd and etcdctl the tests compare with.
-//! * [`s3`]: a real S3 server.
+//! * [`s3`], [`databases`]: a real S3 server, and real database servers.
+//! * [`docs`]: the commands in the documentation.
 //! * [`programs`]: programs on real client libraries.
 //! * [`load`] and [`history`]: clients that record what they were told, and the checks of it.
 //! * [`damage`]: files that are cut, or whose bits flip.
@@ -21,7 +22,9 @@ pub mod certificates;
 pub mod clock;
 pub mod cluster;
 pub mod damage;
+pub mod databases;
 pub mod disk;
+pub mod docs;
 pub mod gateway;
 mod get;
 pub mod history;

@@ -1,8 +1,7 @@
 //! The store on real databases: what every store must do, several servers on
 //! one database, databases that kine left, kine beside it.
 
-#[path = "../support/mod.rs"]
-mod support;
+use skiff_test_support::databases as support;
 
 #[path = "../../../../common/tls/tests/verify/openssl.rs"]
 mod openssl;

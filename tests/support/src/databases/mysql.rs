@@ -11,6 +11,7 @@ use super::process::{Process, Scratch, Stop, free_port, is_root, listens, run};
 /// A MySQL with the user `skiff`, password `skiff`, that may do everything.
 pub struct MysqlServer {
     folder: Scratch,
+    /// Its port.
     pub port: u16,
     disk: Disk,
     start: PathBuf,

@@ -71,7 +71,7 @@ impl Drop for Scratch {
 }
 
 /// A running server.
-pub struct Process {
+pub(super) struct Process {
     child: Child,
     pid_file: PathBuf,
     orderly: Signal,
@@ -80,7 +80,12 @@ pub struct Process {
 impl Process {
     /// Starts `command` with its output in `folder`'s `log`, and waits until `ready`.
     /// `orderly` is the signal that stops it as its administrator would.
-    pub fn start(mut command: Command, folder: &Path, orderly: Signal, ready: impl Fn() -> bool) -> Self {
+    pub(super) fn start(
+        mut command: Command,
+        folder: &Path,
+        orderly: Signal,
+        ready: impl Fn() -> bool,
+    ) -> Self {
         let log = folder.join("log");
         let out = File::options().create(true).append(true).open(&log).expect("open the log");
         let err = out.try_clone().expect("share the log");
@@ -109,7 +114,7 @@ impl Process {
     }
 
     /// Stops it and waits until it is gone.
-    pub fn stop(&mut self, how: Stop) {
+    pub(super) fn stop(&mut self, how: Stop) {
         let signal = if how == Stop::Kill { Signal::KILL } else { self.orderly };
         self.signal(signal);
         let begin = Instant::now();
@@ -124,7 +129,7 @@ impl Process {
     }
 
     /// Sends `signal`, unless it is gone already.
-    pub fn signal(&mut self, signal: Signal) {
+    pub(super) fn signal(&mut self, signal: Signal) {
         if self.child.try_wait().expect("look at the server").is_none() {
             let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw).expect("a process id");
             kill_process(pid, signal).expect("signal the server");
@@ -139,12 +144,12 @@ impl Drop for Process {
 }
 
 /// Whether we are root, as whom Postgres does not run.
-pub fn is_root() -> bool {
+pub(super) fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
 
 /// `program`, as `user` when we are root.
-pub fn command_as(user: &str, program: &Path) -> Command {
+pub(super) fn command_as(user: &str, program: &Path) -> Command {
     if !is_root() {
         return Command::new(program);
     }
@@ -162,7 +167,7 @@ pub fn give(path: &Path, user: &str) {
 }
 
 /// Runs `command` to its end, which must be good; answers what it printed.
-pub fn run(command: &mut Command) -> String {
+pub(super) fn run(command: &mut Command) -> String {
     let done = command.output().unwrap_or_else(|error| panic!("starting {command:?}: {error}"));
     assert!(
         done.status.success(),
@@ -174,7 +179,7 @@ pub fn run(command: &mut Command) -> String {
 }
 
 /// Waits until something is so.
-pub fn wait_until(what: &str, is_so: impl Fn() -> bool) {
+pub(super) fn wait_until(what: &str, is_so: impl Fn() -> bool) {
     let begin = Instant::now();
     while !is_so() {
         assert!(begin.elapsed() < LIMIT, "in time: {what}");
@@ -183,6 +188,6 @@ pub fn wait_until(what: &str, is_so: impl Fn() -> bool) {
 }
 
 /// Whether something listens on `port`.
-pub fn listens(port: u16) -> bool {
+pub(super) fn listens(port: u16) -> bool {
     std::net::TcpStream::connect(("127.0.0.1", port)).is_ok()
 }

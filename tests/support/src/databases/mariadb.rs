@@ -11,6 +11,7 @@ use super::process::{Process, Scratch, Stop, free_port, is_root, listens, run};
 /// A MariaDB with the user `skiff`, password `skiff`, that may do everything.
 pub struct MariadbServer {
     folder: Scratch,
+    /// Its port.
     pub port: u16,
     disk: Disk,
     extra: Vec<String>,

@@ -12,6 +12,7 @@ use tokio::task::JoinHandle;
 
 /// Forwards connections to a port.
 pub struct Proxy {
+    /// Its port.
     pub port: u16,
     target: Arc<AtomicU16>,
     silent: watch::Sender<bool>,

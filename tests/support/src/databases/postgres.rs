@@ -15,6 +15,7 @@ const USER: &str = "postgres";
 /// A PostgreSQL with the role `postgres`, password `postgres`.
 pub struct PostgresServer {
     folder: Scratch,
+    /// Its port.
     pub port: u16,
     disk: Disk,
     extra: Vec<String>,
@@ -36,6 +37,11 @@ fn programs() -> PathBuf {
 }
 
 impl PostgresServer {
+    /// Its client program.
+    pub fn psql() -> PathBuf {
+        programs().join("psql")
+    }
+
     /// Makes a cluster and starts it.
     pub fn start(disk: Disk) -> Self {
         Self::start_with(disk, &[])

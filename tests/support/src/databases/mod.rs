@@ -1,9 +1,5 @@
 //! Database servers for tests: private ones, on sockets and ports of their own,
 //! in a scratch folder, gone when the test is over.
-//!
-//! Other crates' tests take this module by `#[path]`.
-
-#![allow(dead_code, unreachable_pub, unused_imports)]
 
 pub mod certificates;
 mod galera;

@@ -13,6 +13,7 @@ const USER: &str = "postgres";
 /// A PgBouncer in transaction mode.
 pub struct PgBouncer {
     folder: Scratch,
+    /// Its port.
     pub port: u16,
     process: Process,
 }
