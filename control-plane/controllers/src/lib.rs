@@ -46,7 +46,6 @@ mod placement;
 mod pod;
 mod queue;
 mod replicas;
-mod scheduler;
 mod work;
 
 pub use skiff_addons::AddOns;
@@ -55,7 +54,7 @@ pub use certificates::{Authority, Signer};
 
 pub use manager::{Component, Manager};
 
-pub use nodeipam::PodNetworks;
+pub use nodeipam::{ClusterCidrs, PodNetworks};
 
 pub use podautoscaler::MetricsClient;
 #[doc(hidden)]

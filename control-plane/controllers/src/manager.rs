@@ -201,7 +201,9 @@ impl Manager {
         context.spawn_task(scribe.run());
         match self.component {
             Component::Controllers => CONTROLLERS.iter().try_for_each(|start| start(&mut context))?,
-            Component::Scheduler => context.spawn_task(crate::scheduler::run(context.legacy.clone())),
+            Component::Scheduler => {
+                context.spawn_task(skiff_scheduler::run(self.client.clone(), context.recorder.clone()));
+            }
         }
         Ok(context.tasks)
     }

@@ -1,5 +1,6 @@
-//! Pods that wait for a node: the most important first; those that found none again when
-//! something has changed, and not too often.
+//! The pending pods, by priority. An unschedulable pod is retried after an event that may help it, with back-off.
+//!
+//! Upstream: `pkg/scheduler/backend/queue`.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -8,119 +9,131 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::wish::Wish;
+use crate::framework::PodInfo;
 use crate::metrics;
 
-/// Pauses after the first and after many failures.
-const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
-/// Whoever found no node is looked at again after so long, whatever has changed.
-const REST: Duration = Duration::from_secs(300);
+const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
+/// After this long an unschedulable pod is retried even without an event.
+const MAX_UNSCHEDULABLE: Duration = Duration::from_secs(300);
 
-type Place = (Reverse<i64>, u64);
+/// Priority, then order of arrival. Upstream: the PrioritySort plugin.
+type Position = (Reverse<i32>, u64);
 
-/// Pods that wait.
-#[derive(Debug, Default)]
-pub(super) struct Pending {
-    /// With how often each has found no node.
-    ready: BTreeMap<Place, (Arc<Wish>, u32)>,
-    places: HashMap<String, Place>,
-    /// Those that found no node: how often, until when they rest, and whether anything changed.
-    resting: HashMap<String, Rest>,
-    /// When each of those may try again.
-    timers: BTreeSet<(Instant, String)>,
-    count: u64,
+/// A pending pod. Upstream: `QueuedPodInfo`.
+#[derive(Debug, Clone)]
+pub(crate) struct QueuedPod {
+    pub(crate) pod: Arc<PodInfo>,
+    /// Its failed scheduling attempts.
+    attempts: u32,
 }
 
 #[derive(Debug)]
-struct Rest {
-    pod: Arc<Wish>,
-    until: Instant,
-    failures: u32,
-    /// It may try again when its pause is over.
-    hopes: bool,
+struct Unschedulable {
+    queued: QueuedPod,
+    backoff_ends: Instant,
+    /// Whether an event may have made it schedulable, so that it only waits for its back-off.
+    requeued: bool,
 }
 
-impl Rest {
+impl Unschedulable {
     fn timer(&self) -> (Instant, String) {
-        (if self.hopes { self.until } else { self.until + REST }, self.pod.uid.clone())
+        let delay = if self.requeued { Duration::ZERO } else { MAX_UNSCHEDULABLE };
+        (self.backoff_ends + delay, self.queued.pod.uid.clone())
     }
 }
 
-impl Pending {
+/// Upstream: `PriorityQueue`.
+#[derive(Debug, Default)]
+pub(crate) struct SchedulingQueue {
+    active: BTreeMap<Position, QueuedPod>,
+    /// The positions in `active`, by UID.
+    positions: HashMap<String, Position>,
+    /// By UID.
+    unschedulable: HashMap<String, Unschedulable>,
+    /// When each unschedulable pod becomes active.
+    timers: BTreeSet<(Instant, String)>,
+    sequence: u64,
+}
+
+impl SchedulingQueue {
     /// Adds a pod that is new or has changed.
-    pub(super) fn add(&mut self, pod: Arc<Wish>) {
+    pub(crate) fn add(&mut self, pod: Arc<PodInfo>) {
         self.remove(&pod.uid);
-        self.activate(pod, 0);
+        self.activate(QueuedPod { pod, attempts: 0 });
     }
 
-    fn activate(&mut self, pod: Arc<Wish>, failures: u32) {
-        self.count += 1;
-        let place = (Reverse(pod.priority), self.count);
-        self.places.insert(pod.uid.clone(), place);
-        self.ready.insert(place, (pod, failures));
+    fn activate(&mut self, queued: QueuedPod) {
+        self.sequence += 1;
+        let position = (Reverse(queued.pod.priority), self.sequence);
+        self.positions.insert(queued.pod.uid.clone(), position);
+        self.active.insert(position, queued);
     }
 
-    pub(super) fn remove(&mut self, uid: &str) {
-        if let Some(place) = self.places.remove(uid) {
-            self.ready.remove(&place);
+    pub(crate) fn remove(&mut self, uid: &str) {
+        if let Some(position) = self.positions.remove(uid) {
+            self.active.remove(&position);
         }
-        if let Some(rest) = self.resting.remove(uid) {
-            self.timers.remove(&rest.timer());
+        if let Some(entry) = self.unschedulable.remove(uid) {
+            self.timers.remove(&entry.timer());
         }
     }
 
-    /// The next pod, and how often it has found no node.
-    pub(super) fn next(&mut self) -> Option<(Arc<Wish>, u32)> {
-        let (_, (pod, failures)) = self.ready.pop_first()?;
-        self.places.remove(&pod.uid);
-        Some((pod, failures))
+    /// Takes the next active pod.
+    pub(crate) fn pop(&mut self) -> Option<QueuedPod> {
+        let (_, queued) = self.active.pop_first()?;
+        self.positions.remove(&queued.pod.uid);
+        Some(queued)
     }
 
-    /// A pod has found no node, for the next time. One that was promised a place needs no pause.
-    pub(super) fn rest(&mut self, pod: Arc<Wish>, failures: u32, promised: bool, now: Instant) {
-        self.remove(&pod.uid);
-        let pause = match promised {
+    /// Adds a pod after a failed attempt. A nominated pod has no back-off.
+    pub(crate) fn add_unschedulable(&mut self, mut queued: QueuedPod, nominated: bool, now: Instant) {
+        self.remove(&queued.pod.uid);
+        let backoff = match nominated {
             true => Duration::ZERO,
-            false => PAUSES.0.saturating_mul(1 << failures.min(10)).min(PAUSES.1),
+            false => INITIAL_BACKOFF.saturating_mul(1 << queued.attempts.min(10)).min(MAX_BACKOFF),
         };
-        let rest = Rest { until: now + pause, failures: failures.saturating_add(1), hopes: false, pod };
-        self.timers.insert(rest.timer());
-        self.resting.insert(rest.pod.uid.clone(), rest);
+        queued.attempts = queued.attempts.saturating_add(1);
+        let entry = Unschedulable { queued, backoff_ends: now + backoff, requeued: false };
+        self.timers.insert(entry.timer());
+        self.unschedulable.insert(entry.queued.pod.uid.clone(), entry);
     }
 
-    /// Something has changed: those that found no node may try again, if that can help them.
-    pub(super) fn hope(&mut self, helps: impl Fn(&Wish) -> bool) {
-        for rest in self.resting.values_mut().filter(|rest| !rest.hopes && helps(&rest.pod)) {
-            self.timers.remove(&rest.timer());
-            rest.hopes = true;
-            self.timers.insert(rest.timer());
+    /// Retries, after their back-off, the unschedulable pods that an event may help.
+    /// Upstream: `MoveAllToActiveOrBackoffQueue`.
+    pub(crate) fn requeue(&mut self, may_help: impl Fn(&PodInfo) -> bool) {
+        let entries = self.unschedulable.values_mut();
+        for entry in entries.filter(|entry| !entry.requeued && may_help(&entry.queued.pod)) {
+            self.timers.remove(&entry.timer());
+            entry.requeued = true;
+            self.timers.insert(entry.timer());
         }
     }
 
-    pub(super) fn contains(&self, uid: &str) -> bool {
-        self.places.contains_key(uid) || self.resting.contains_key(uid)
+    pub(crate) fn contains(&self, uid: &str) -> bool {
+        self.positions.contains_key(uid) || self.unschedulable.contains_key(uid)
     }
 
-    /// When somebody may try again.
-    pub(super) fn wakes(&self) -> Option<Instant> {
+    pub(crate) fn has_active(&self) -> bool {
+        !self.active.is_empty()
+    }
+
+    /// When the next unschedulable pod becomes active.
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
         self.timers.first().map(|(time, _)| *time)
     }
 
-    /// Makes those ready whose time has come.
-    pub(super) fn wake(&mut self, now: Instant) {
-        while self.wakes().is_some_and(|time| time <= now) {
-            if let Some(rest) = self.timers.pop_first().and_then(|(_, uid)| self.resting.remove(&uid)) {
-                self.activate(rest.pod, rest.failures);
+    /// Activates the pods whose timers have expired.
+    pub(crate) fn flush(&mut self, now: Instant) {
+        while self.next_deadline().is_some_and(|time| time <= now) {
+            if let Some(entry) = self.timers.pop_first().and_then(|(_, uid)| self.unschedulable.remove(&uid))
+            {
+                self.activate(entry.queued);
             }
         }
     }
 
-    /// Tells how many wait.
-    pub(super) fn tell(&self) {
-        metrics::pending(self.ready.len(), self.resting.len());
-    }
-
-    pub(super) fn is_idle(&self) -> bool {
-        self.ready.is_empty()
+    pub(crate) fn update_metrics(&self) {
+        metrics::pending(self.active.len(), self.unschedulable.len());
     }
 }

@@ -1,147 +1,160 @@
-//! What the pods around say about a new one: who must be near, who must not, and how evenly
-//! they are spread. It is counted once for each pod, and then looked up for each node.
+//! InterPodAffinity: pod affinity and anti-affinity. Pods are counted once per scheduling cycle, and the counts are
+//! looked up for each node.
+//!
+//! Upstream: `plugins/interpodaffinity`.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashSet};
 
-use super::state::{Node, State};
-use super::wish::{Spread, Term, Wish};
+use skiff_kube::core::{PodAffinity, PodAffinityTerm, PodAntiAffinity};
+use skiff_kube::labels::Selector;
 
-const HOSTNAME: &str = "kubernetes.io/hostname";
-const ZONE: &str = "topology.kubernetes.io/zone";
+use super::{DomainCounts, merge_match_label_keys};
+use crate::cache::Cache;
+use crate::framework::{FilterResult, NodeInfo, PodInfo, Rejection};
 
-/// Pods by the value of a label of their nodes.
-type Counts = HashMap<String, i64>;
-
-/// What is around.
-#[derive(Debug, Default)]
-pub(super) struct Around {
-    /// For each term of the pod: where those are that must be near.
-    near: Vec<(String, Counts)>,
-    /// Nobody is there that the pod wants to be near, and it is such a one itself.
-    first: bool,
-    /// Labels and values of places that the pod itself avoids.
-    apart: HashSet<(String, String)>,
-    /// The same where pods that are there do not want it.
-    unwelcome: HashSet<(String, String)>,
-    spread: Vec<(Spread, Counts, i64)>,
-    likes: HashMap<(String, String), i64>,
-    /// Pods of the same controller, where nothing is said about their spread.
-    siblings: [Counts; 2],
+/// A parsed `PodAffinityTerm`. Upstream: `framework.AffinityTerm`.
+#[derive(Debug)]
+pub(crate) struct AffinityTerm {
+    topology_key: String,
+    selector: Selector,
+    /// `None` for all.
+    namespaces: Option<Vec<String>>,
 }
 
-fn value(node: &Node, topology: &str) -> Option<String> {
-    node.label(topology).map(str::to_owned)
-}
-
-impl Around {
-    pub(super) fn of(pod: &Wish, state: &State) -> Around {
-        let mut around = Around::default();
-        let near: Vec<Counts> = pod.near.iter().map(|term| count(state, term)).collect();
-        around.first = near.iter().all(HashMap::is_empty) && pod.near.iter().all(|term| term.selects(pod));
-        around.near = pod.near.iter().map(|term| term.topology.clone()).zip(near).collect();
-        for term in &pod.apart {
-            let places = count(state, term).into_keys();
-            around.apart.extend(places.map(|value| (term.topology.clone(), value)));
+impl AffinityTerm {
+    /// `namespace` and `labels` are those of the term's pod. `None` if it has no valid selector.
+    fn new(term: PodAffinityTerm, namespace: &str, labels: &BTreeMap<String, String>) -> Option<Self> {
+        let mut selector = term.label_selector;
+        merge_match_label_keys(&mut selector, term.match_label_keys, labels);
+        let mut namespaces = term.namespaces.unwrap_or_default();
+        if namespaces.is_empty() {
+            namespaces.push(namespace.to_owned());
         }
-        for (weight, term) in &pod.likes {
-            for (value, pods) in count(state, term) {
-                *around.likes.entry((term.topology.clone(), value)).or_default() += weight * pods;
-            }
-        }
-        for node in state.real().filter(|_| !state.shy.is_empty()) {
-            for other in node.pods.values() {
-                for term in other.apart.iter().filter(|term| term.selects(pod)) {
-                    around
-                        .unwelcome
-                        .extend(value(node, &term.topology).map(|value| (term.topology.clone(), value)));
-                }
-            }
-        }
-        around.spread = pod.spread.iter().map(|spread| spread_of(pod, spread, state)).collect();
-        if let (true, Some(own)) = (pod.spread.is_empty(), &pod.controller) {
-            for node in state.real() {
-                let same =
-                    node.pods.values().filter(|other| other.controller.as_ref() == Some(own)).count() as i64;
-                for (counts, topology) in around.siblings.iter_mut().zip([HOSTNAME, ZONE]) {
-                    if let Some(value) = value(node, topology) {
-                        *counts.entry(value).or_default() += same;
-                    }
-                }
-            }
-        }
-        around
+        Some(AffinityTerm {
+            topology_key: term.topology_key,
+            selector: Selector::new(&selector?).ok()?,
+            namespaces: term.namespace_selector.is_none().then_some(namespaces),
+        })
     }
 
-    /// Why a pod cannot be on a node.
-    pub(super) fn refuses(&self, pod: &Wish, node: &Node) -> Option<&'static str> {
-        let is_in = |places: &HashSet<(String, String)>| {
-            places.iter().any(|(topology, value)| node.label(topology) == Some(value))
+    fn matches(&self, pod: &PodInfo) -> bool {
+        self.namespaces.as_ref().is_none_or(|names| names.contains(&pod.key.namespace))
+            && self.selector.matches_set(Some(&pod.labels))
+    }
+
+    /// Counts the matching pods; domains without any are left out.
+    fn count(&self, cache: &Cache) -> DomainCounts {
+        let mut counts = DomainCounts::new();
+        for node in cache.nodes() {
+            let pods = node.count_pods(|pod| self.matches(pod));
+            if let Some(domain) = node.label(&self.topology_key).filter(|_| pods > 0) {
+                *counts.entry(domain.to_owned()).or_default() += pods;
+            }
+        }
+        counts
+    }
+}
+
+/// All terms of a pod.
+#[derive(Debug)]
+pub(crate) struct AffinityTerms {
+    /// The required ones.
+    pub(crate) affinity: Vec<AffinityTerm>,
+    pub(crate) anti_affinity: Vec<AffinityTerm>,
+    /// With their weights, which are negative for anti-affinity.
+    preferred: Vec<(i64, AffinityTerm)>,
+}
+
+impl AffinityTerms {
+    pub(crate) fn new(
+        affinity: Option<PodAffinity>,
+        anti_affinity: Option<PodAntiAffinity>,
+        namespace: &str,
+        labels: &BTreeMap<String, String>,
+    ) -> AffinityTerms {
+        let (affinity, anti_affinity) = (affinity.unwrap_or_default(), anti_affinity.unwrap_or_default());
+        let parse = |term| AffinityTerm::new(term, namespace, labels);
+        let required = |terms: Option<Vec<_>>| terms.into_iter().flatten().filter_map(parse).collect();
+        let mut preferred = Vec::new();
+        for (sign, terms) in [
+            (1, affinity.preferred_during_scheduling_ignored_during_execution),
+            (-1, anti_affinity.preferred_during_scheduling_ignored_during_execution),
+        ] {
+            for term in terms.into_iter().flatten() {
+                preferred.extend(
+                    parse(term.pod_affinity_term).map(|parsed| (sign * i64::from(term.weight), parsed)),
+                );
+            }
+        }
+        AffinityTerms {
+            affinity: required(affinity.required_during_scheduling_ignored_during_execution),
+            anti_affinity: required(anti_affinity.required_during_scheduling_ignored_during_execution),
+            preferred,
+        }
+    }
+}
+
+/// The counts for one incoming pod.
+pub(crate) struct InterPodAffinity<'a> {
+    affinity: Vec<(&'a AffinityTerm, DomainCounts)>,
+    /// No pod matches its affinity but itself: the first of a group may go to any domain.
+    is_first: bool,
+    anti_affinity: Vec<(&'a AffinityTerm, DomainCounts)>,
+    /// The topology keys and values that the anti-affinity of existing pods excludes it from.
+    existing_anti_affinity: HashSet<(&'a str, &'a str)>,
+    preferred: Vec<(i64, &'a AffinityTerm, DomainCounts)>,
+}
+
+impl<'a> InterPodAffinity<'a> {
+    /// Upstream: `PreFilter` and `PreScore`.
+    pub(crate) fn new(pod: &'a PodInfo, cache: &'a Cache) -> Self {
+        let matches = |term: &AffinityTerm| term.matches(pod);
+        let count = |term: &AffinityTerm| term.count(cache);
+        let mut existing_anti_affinity = HashSet::new();
+        if cache.has_pods_with_anti_affinity() {
+            for node in cache.nodes() {
+                let terms = node.pods.values().flat_map(|other| &other.terms.anti_affinity);
+                let keys = terms.filter(|term| matches(term)).map(|term| term.topology_key.as_str());
+                existing_anti_affinity.extend(keys.filter_map(|key| Some((key, node.label(key)?))));
+            }
+        }
+        let affinity: Vec<_> = pod.terms.affinity.iter().map(|term| (term, count(term))).collect();
+        InterPodAffinity {
+            is_first: affinity.iter().all(|(term, counts)| counts.is_empty() && matches(term)),
+            affinity,
+            anti_affinity: pod.terms.anti_affinity.iter().map(|term| (term, count(term))).collect(),
+            existing_anti_affinity,
+            preferred: pod
+                .terms
+                .preferred
+                .iter()
+                .map(|(weight, term)| (*weight, term, count(term)))
+                .collect(),
+        }
+    }
+
+    pub(crate) fn filter(&self, node: &NodeInfo) -> FilterResult {
+        if self.existing_anti_affinity.iter().any(|(key, domain)| node.label(key) == Some(domain)) {
+            return Err(Rejection::unresolvable("node(s) didn't satisfy existing pods anti-affinity rules"));
+        }
+        let is_satisfied = |(term, counts): &(&AffinityTerm, DomainCounts)| {
+            node.label(&term.topology_key).is_some_and(|domain| self.is_first || counts.contains_key(domain))
         };
-        for (spread, counts, least) in self.spread.iter().filter(|(spread, ..)| spread.must) {
-            let Some(value) = node.label(&spread.topology) else {
-                return Some("node(s) didn't match pod topology spread constraints (missing required label)");
-            };
-            let own = i64::from(spread.selects(pod, pod));
-            if counts.get(value).copied().unwrap_or(0) + own - least > spread.skew {
-                return Some("node(s) didn't match pod topology spread constraints");
-            }
+        if !self.affinity.iter().all(is_satisfied) {
+            return Err(Rejection::unresolvable("node(s) didn't match pod affinity rules"));
         }
-        if is_in(&self.unwelcome) {
-            return Some("node(s) didn't satisfy existing pods anti-affinity rules");
+        if self.anti_affinity.iter().any(|(term, counts)| pods_in_domain(term, counts, node) > 0) {
+            return Err(Rejection::unresolvable("node(s) didn't match pod anti-affinity rules"));
         }
-        let has = |(topology, counts): &(String, Counts)| {
-            node.label(topology).is_some_and(|value| self.first || counts.contains_key(value))
-        };
-        if !self.near.iter().all(has) {
-            return Some("node(s) didn't match pod affinity rules");
-        }
-        is_in(&self.apart).then_some("node(s) didn't match pod anti-affinity rules")
+        Ok(())
     }
 
-    /// How crowded a node's surroundings are with pods of the same kind: less is better.
-    pub(super) fn crowd(&self, node: &Node) -> i64 {
-        let at = |counts: &Counts, topology: &str| {
-            node.label(topology).and_then(|value| counts.get(value)).copied().unwrap_or(0)
-        };
-        let wanted = self.spread.iter().filter(|(spread, ..)| !spread.must);
-        let wanted: i64 = wanted.map(|(spread, counts, _)| at(counts, &spread.topology)).sum();
-        let [hosts, zones] = &self.siblings;
-        wanted + at(hosts, HOSTNAME) + at(zones, ZONE)
-    }
-
-    /// How much the pod likes those that are near a node.
-    pub(super) fn company(&self, node: &Node) -> i64 {
-        let near = self.likes.iter().filter(|((topology, value), _)| node.label(topology) == Some(value));
-        near.map(|(_, weight)| weight).sum()
+    /// The weighted number of pods in the node's domains that match the preferred terms.
+    pub(crate) fn score(&self, node: &NodeInfo) -> i64 {
+        self.preferred.iter().map(|(weight, term, counts)| weight * pods_in_domain(term, counts, node)).sum()
     }
 }
 
-/// The pods that a term selects, by place.
-fn count(state: &State, term: &Term) -> Counts {
-    let mut counts = Counts::new();
-    for node in state.real() {
-        let pods = node.pods.values().filter(|pod| term.selects(pod)).count() as i64;
-        if let (true, Some(value)) = (pods > 0, value(node, &term.topology)) {
-            *counts.entry(value).or_default() += pods;
-        }
-    }
-    counts
+fn pods_in_domain(term: &AffinityTerm, counts: &DomainCounts, node: &NodeInfo) -> i64 {
+    node.label(&term.topology_key).and_then(|domain| counts.get(domain)).copied().unwrap_or(0)
 }
-
-/// The pods that count for a spread, by place, and the fewest of them at one.
-fn spread_of(pod: &Wish, spread: &Spread, state: &State) -> (Spread, Counts, i64) {
-    let mut counts = Counts::new();
-    // Places where the pod cannot be do not count.
-    for node in state.real().filter(|node| pod.allows(&node.name, &node.labels())) {
-        if let Some(value) = value(node, &spread.topology) {
-            let pods = node.pods.values().filter(|other| spread.selects(pod, other)).count() as i64;
-            *counts.entry(value).or_default() += pods;
-        }
-    }
-    let enough = counts.len() as i64 >= spread.domains;
-    let least = if enough { counts.values().min().copied().unwrap_or(0) } else { 0 };
-    (spread.clone(), counts, least)
-}
-
-/// Why nodes were refused, and how many for each reason.
-pub(super) type Reasons = BTreeMap<String, usize>;

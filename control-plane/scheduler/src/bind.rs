@@ -1,0 +1,124 @@
+//! The scheduler's writes, which run beside the scheduling cycle: bindings, evictions and pod conditions.
+//!
+//! Upstream: `plugins/defaultbinder` (DefaultBinder), `preemption.Executor` and `handleSchedulingFailure`.
+
+use std::sync::Arc;
+
+use skiff_kube::controller::{ReconcileContext, delete_options};
+use skiff_kube::core::{Binding, ObjectReference, Pod, PodStatus};
+use skiff_kube::events::Recorder;
+use skiff_kube::meta::ObjectMeta;
+use skiff_kube::{Cached, Error, Lister, Loopback, Object, conditions};
+
+use crate::SCHEDULER_NAME;
+use crate::framework::PodInfo;
+use crate::preemption::PreemptionCandidate;
+
+/// Writes to pods.
+#[derive(Clone)]
+pub(crate) struct PodWriter {
+    pub(crate) client: Arc<dyn Loopback>,
+    pub(crate) recorder: Recorder,
+    pub(crate) pods: Lister<Pod>,
+}
+
+impl PodWriter {
+    fn context(&self) -> ReconcileContext {
+        ReconcileContext::new(self.client.clone(), self.recorder.clone())
+    }
+
+    /// Binds a pod to a node. It is a conflict if the pod was replaced, is being deleted or is bound already.
+    pub(crate) async fn bind(&self, pod: &PodInfo, node: &str) -> Result<(), Error> {
+        let cached = self.pods.get(&pod.key);
+        let body = Binding {
+            metadata: ObjectMeta {
+                namespace: Some(pod.key.namespace.clone()),
+                name: Some(pod.key.name.clone()),
+                uid: Some(pod.uid.clone()),
+                ..ObjectMeta::default()
+            },
+            target: ObjectReference {
+                kind: Some("Node".to_owned()),
+                name: Some(node.to_owned()),
+                ..ObjectReference::default()
+            },
+        }
+        .encode();
+        self.client.send(self.pods.resource().create_subresource(&pod.key, "binding", body)).await?;
+        if let Some(cached) = cached {
+            let message = format!("Successfully assigned {} to {node}", pod.key);
+            self.recorder.normal(&pod.reference(&cached), "Scheduled", message);
+        }
+        Ok(())
+    }
+
+    /// Deletes the victims of a preemptor.
+    pub(crate) async fn preempt(
+        &self,
+        preemptor: &PodInfo,
+        candidate: &PreemptionCandidate,
+    ) -> Result<(), Error> {
+        for victim in &candidate.victims {
+            let Some(cached) = self.pods.get(&victim.key) else { continue };
+            let disrupt = |status: &mut PodStatus| {
+                let message = format!("{SCHEDULER_NAME}: preempting to accommodate a higher priority pod");
+                conditions::set(
+                    &mut status.conditions,
+                    "DisruptionTarget",
+                    "True",
+                    "PreemptionByScheduler",
+                    &message,
+                );
+            };
+            self.update_status(&cached, disrupt).await;
+            if let Err(error) =
+                self.context().delete(&self.pods, &victim.key, &delete_options(&victim.uid)).await
+            {
+                tracing::warn!(pod = %victim.key, %error, "failed to delete a preemption victim");
+                return Err(error);
+            }
+            let message = format!("Preempted by pod {} on node {}", preemptor.uid, candidate.node);
+            self.recorder.normal(&victim.reference(&cached), "Preempted", message);
+        }
+        Ok(())
+    }
+
+    /// Reports in a pod's status that its `schedulingGates` hold it. Upstream: the SchedulingGates plugin.
+    pub(crate) async fn report_gated(&self, cached: &Cached<Pod>) {
+        let message = "Scheduling is blocked due to non-empty scheduling gates";
+        let gate = |status: &mut PodStatus| {
+            conditions::set(&mut status.conditions, "PodScheduled", "False", "SchedulingGated", message);
+        };
+        self.update_status(cached, gate).await;
+    }
+
+    /// Reports a failed scheduling attempt in an event and in the pod's status.
+    pub(crate) async fn report_unschedulable(
+        &self,
+        pod: &PodInfo,
+        cached: &Cached<Pod>,
+        message: &str,
+        nominated_node: Option<String>,
+    ) {
+        self.recorder.warning(&pod.reference(cached), "FailedScheduling", message);
+        let fail = |status: &mut PodStatus| {
+            conditions::set(&mut status.conditions, "PodScheduled", "False", "Unschedulable", message);
+            status.nominated_node_name = nominated_node;
+        };
+        self.update_status(cached, fail).await;
+    }
+
+    /// A failure is only logged: scheduling does not depend on these statuses.
+    async fn update_status(&self, cached: &Cached<Pod>, change: impl FnOnce(&mut PodStatus)) {
+        let update = async {
+            let pod = cached.decode()?;
+            let mut status = pod.status.clone().unwrap_or_default();
+            change(&mut status);
+            self.context().update_status(&self.pods, &pod, status).await
+        };
+        // Boxed, since it holds several whole pods.
+        if let Err(error) = Box::pin(update).await {
+            tracing::debug!(pod = %cached.key(), %error, "failed to update pod status");
+        }
+    }
+}

@@ -1,0 +1,205 @@
+//! Filters, scores and preemption together, on a cache without an API server.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+use skiff_kube::Cached;
+use skiff_kube::cache::{ControllerRef, RawObject};
+
+use crate::algorithm::{FitError, schedule_pod};
+use crate::cache::Cache;
+use crate::framework::PodInfo;
+use crate::nominator::Nominator;
+use crate::preemption::find_candidate;
+
+const HOSTNAME: &str = "kubernetes.io/hostname";
+const ZONE: &str = "topology.kubernetes.io/zone";
+
+#[derive(Debug)]
+struct FakeObject {
+    metadata: Value,
+    json: Vec<u8>,
+}
+
+impl RawObject for FakeObject {
+    fn name(&self) -> &str {
+        self.metadata["name"].as_str().unwrap()
+    }
+
+    fn namespace(&self) -> &str {
+        self.metadata["namespace"].as_str().unwrap_or_default()
+    }
+
+    fn revision(&self) -> i64 {
+        1
+    }
+
+    fn label(&self, key: &str) -> Option<&str> {
+        self.metadata["labels"][key].as_str()
+    }
+
+    fn controller(&self) -> Option<ControllerRef<'_>> {
+        None
+    }
+
+    fn is_deleting(&self) -> bool {
+        false
+    }
+
+    fn selectable_fields(&self) -> &[Box<str>] {
+        &[]
+    }
+
+    fn json(&self) -> &[u8] {
+        &self.json
+    }
+}
+
+fn cached<K>(object: Value) -> Cached<K> {
+    Cached::new(Arc::new(FakeObject {
+        metadata: object["metadata"].clone(),
+        json: object.to_string().into(),
+    }))
+}
+
+fn add_node(cache: &mut Cache, name: &str, zone: &str, spec: Value) {
+    let metadata = json!({ "name": name, "labels": { HOSTNAME: name, ZONE: zone } });
+    let status = json!({ "allocatable": { "cpu": "4", "memory": "8Gi", "pods": "20" } });
+    cache.update_node(&cached(json!({ "metadata": metadata, "spec": spec, "status": status }))).unwrap();
+}
+
+pub(crate) fn pod(name: &str, cpu: &str, spec: Value) -> Arc<PodInfo> {
+    pod_in("a", name, cpu, spec)
+}
+
+fn pod_in(namespace: &str, name: &str, cpu: &str, spec: Value) -> Arc<PodInfo> {
+    let mut object = json!({
+        "metadata": { "name": name, "namespace": namespace, "uid": name, "labels": { "app": "x" } },
+        "spec": { "containers": [{ "resources": { "requests": { "cpu": cpu } } }] },
+    });
+    for (field, value) in spec.as_object().into_iter().flatten() {
+        object["spec"][field] = value.clone();
+    }
+    Arc::new(PodInfo::new(&cached(object)).unwrap())
+}
+
+fn schedule_from(cache: &mut Cache, pod: &Arc<PodInfo>, next_start: &mut usize) -> Result<String, FitError> {
+    let node = schedule_pod(pod, cache, &Nominator::default(), next_start)?;
+    cache.add_pod(pod.clone(), &node);
+    Ok(node)
+}
+
+fn schedule(cache: &mut Cache, pod: &Arc<PodInfo>) -> Result<String, FitError> {
+    schedule_from(cache, pod, &mut 0)
+}
+
+fn reasons(cache: &mut Cache, pod: &Arc<PodInfo>) -> Vec<String> {
+    schedule(cache, pod).unwrap_err().reasons.into_keys().collect()
+}
+
+fn cluster() -> Cache {
+    let mut cache = Cache::default();
+    for (name, zone) in [("a1", "a"), ("a2", "a"), ("b1", "b")] {
+        add_node(&mut cache, name, zone, json!({}));
+    }
+    cache
+}
+
+fn term(topology_key: &str) -> Value {
+    json!({ "topologyKey": topology_key, "labelSelector": { "matchLabels": { "app": "x" } } })
+}
+
+fn requires(kind: &str, term: Value) -> Value {
+    json!({ "affinity": { kind: { "requiredDuringSchedulingIgnoredDuringExecution": [term] } } })
+}
+
+#[test]
+fn a_pod_needs_enough_allocatable_resources() {
+    let mut cache = cluster();
+    let nodes: BTreeSet<String> =
+        (0..3).map(|n| schedule(&mut cache, &pod(&format!("p{n}"), "3", json!({}))).unwrap()).collect();
+    assert_eq!(nodes.len(), 3, "each node fits one");
+    let error = schedule(&mut cache, &pod("more", "2", json!({}))).unwrap_err();
+    let message = "0/3 nodes are available: 3 Insufficient cpu. preemption: 0/3 nodes are available: 3 No \
+                   preemption victims found for incoming pod.";
+    assert_eq!(error.message(false), message);
+    cache.remove_pod("p1");
+    assert!(schedule(&mut cache, &pod("more", "2", json!({}))).is_ok());
+}
+
+#[test]
+fn tainted_and_cordoned_nodes_need_tolerations() {
+    let mut cache = Cache::default();
+    add_node(&mut cache, "cordoned", "a", json!({ "unschedulable": true }));
+    let taints = json!({ "taints": [{ "key": "k", "value": "v", "effect": "NoSchedule" }] });
+    add_node(&mut cache, "tainted", "a", taints);
+    let expected = ["node(s) had untolerated taint {k: v}", "node(s) were unschedulable"];
+    assert_eq!(reasons(&mut cache, &pod("p", "1", json!({}))), expected);
+    let tolerations = json!({ "tolerations": [{ "key": "k", "operator": "Exists" }] });
+    assert_eq!(schedule(&mut cache, &pod("q", "1", tolerations)).unwrap(), "tainted");
+}
+
+#[test]
+fn required_pod_affinity_and_anti_affinity_hold() {
+    let mut cache = cluster();
+    let anti_affinity = requires("podAntiAffinity", term(ZONE));
+    let zones = ["1", "2"]
+        .map(|name| schedule(&mut cache, &pod(name, "1", anti_affinity.clone())).unwrap().remove(0));
+    assert_ne!(zones[0], zones[1]);
+    assert!(reasons(&mut cache, &pod("3", "1", anti_affinity))[0].contains("anti-affinity"));
+    // The anti-affinity of existing pods also excludes a pod that has none.
+    assert!(reasons(&mut cache, &pod("4", "1", json!({})))[0].contains("existing pods"));
+
+    let mut cache = cluster();
+    let affinity = requires("podAffinity", term(HOSTNAME));
+    let first = schedule(&mut cache, &pod("1", "1", affinity.clone())).unwrap();
+    assert_eq!(schedule(&mut cache, &pod("2", "1", affinity)).unwrap(), first);
+}
+
+#[test]
+fn topology_spread_limits_the_skew() {
+    let mut cache = cluster();
+    let spread = json!({ "topologySpreadConstraints": [{
+        "maxSkew": 1, "topologyKey": ZONE, "whenUnsatisfiable": "DoNotSchedule",
+        "labelSelector": { "matchLabels": { "app": "x" } } }] });
+    let nodes: Vec<String> =
+        (0..6).map(|n| schedule(&mut cache, &pod(&n.to_string(), "100m", spread.clone())).unwrap()).collect();
+    assert_eq!(nodes.iter().filter(|node| node.starts_with('a')).count(), 3, "{nodes:?}");
+}
+
+#[test]
+fn preemption_takes_the_lowest_priorities_first() {
+    let mut cache = Cache::default();
+    let nodes = ["n1", "n2"].map(str::to_owned);
+    nodes.iter().for_each(|name| add_node(&mut cache, name, "a", json!({})));
+    for (name, node, cpu, priority) in [("low", "n1", "1", 1), ("mid", "n1", "3", 5), ("high", "n2", "4", 9)]
+    {
+        cache.add_pod(pod(name, cpu, json!({ "priority": priority })), node);
+    }
+    let find = |cpu: &str, priority: i32, protected: &str| {
+        let pod = pod("new", cpu, json!({ "priority": priority }));
+        let found =
+            find_candidate(&pod, &cache, &Nominator::default(), &nodes, &|victim| victim.uid == protected)?;
+        let mut victims: Vec<&str> = found.victims.iter().map(|victim| victim.uid.as_str()).collect();
+        victims.sort_unstable();
+        Some(format!("{}: {}", found.node, victims.join(",")))
+    };
+    assert_eq!(find("1", 7, "").unwrap(), "n1: low");
+    assert_eq!(find("3", 7, "").unwrap(), "n1: mid");
+    assert_eq!(find("4", 10, "").unwrap(), "n1: low,mid");
+    assert_eq!(find("4", 10, "low").unwrap(), "n2: high", "a PDB violation is avoided");
+    assert_eq!(find("1", 1, ""), None, "pods of equal priority are not preempted");
+}
+
+#[test]
+fn many_pods_are_scheduled_in_a_large_cluster() {
+    let mut cache = Cache::default();
+    (0..1000).for_each(|n| add_node(&mut cache, &format!("n{n}"), &format!("z{}", n % 3), json!({})));
+    let (began, mut next_start) = (std::time::Instant::now(), 0);
+    for n in 0..1000 {
+        schedule_from(&mut cache, &pod(&n.to_string(), "100m", json!({})), &mut next_start).unwrap();
+    }
+    println!("1000 pods on 1000 nodes: {:?}", began.elapsed());
+    assert_eq!(cache.nodes().map(|node| node.pods.len()).sum::<usize>(), 1000);
+}
