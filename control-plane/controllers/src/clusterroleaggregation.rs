@@ -1,83 +1,71 @@
-//! Cluster roles that are the sum of others.
-
-use std::time::Duration;
+//! Sets the rules of each ClusterRole with an `aggregationRule` to the union of the ClusterRoles that it selects.
+//!
+//! Upstream: `pkg/controller/clusterroleaggregation`.
 
 use async_trait::async_trait;
-use serde_json::Value;
-use skiff_apiserver::Client;
-use skiff_apiserver::cache::Change;
-use skiff_apiserver::error::Result;
-use skiff_apiserver::selector::LabelSelector;
+use serde::Deserialize;
+use skiff_kube::api::rbac::v1::{AggregationRule, ClusterRole};
+use skiff_kube::controller::{Controller, ReconcileContext, ReconcileResult, Watch};
+use skiff_kube::labels::Selector;
+use skiff_kube::{Cached, Error, Lister, ObjectKey};
 
-use crate::controller::Controller;
-use crate::key::Key;
-use crate::lister::Lister;
-use crate::work::{Work, uid};
+use crate::manager::ControllerContext;
 
-/// Keeps such roles up to date.
-pub(crate) struct Roles {
-    roles: Lister,
+pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
+    context.spawn(ClusterRoleAggregationController { roles: context.lister()? });
+    Ok(())
 }
 
-/// How a role finds its parts; none where it is none of these.
-fn selectors(role: &Value) -> Vec<LabelSelector> {
-    let selectors = role["aggregationRule"]["clusterRoleSelectors"].as_array();
-    selectors.into_iter().flatten().filter_map(|selector| LabelSelector::from_object(selector).ok()).collect()
+struct ClusterRoleAggregationController {
+    roles: Lister<ClusterRole>,
 }
 
-impl Roles {
-    pub(crate) fn new(client: &Client) -> Result<Roles> {
-        Ok(Roles { roles: Lister::new(client, "rbac.authorization.k8s.io", "clusterroles")? })
+fn is_aggregated(role: &Cached<ClusterRole>) -> bool {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Fields {
+        aggregation_rule: Option<AggregationRule>,
     }
+    role.project::<Fields>().is_ok_and(|role| role.aggregation_rule.is_some())
 }
 
 #[async_trait]
-impl Controller for Roles {
+impl Controller for ClusterRoleAggregationController {
     fn name(&self) -> &'static str {
         "clusterrole-aggregation-controller"
     }
 
-    fn follows(&self) -> Vec<&Lister> {
-        vec![&self.roles]
+    fn watches(&self) -> Vec<Watch<'_>> {
+        let aggregated =
+            || self.roles.all().iter().filter(|role| is_aggregated(role)).map(Cached::key).collect();
+        vec![self.roles.watch(move |_| aggregated())]
     }
 
-    fn due(&self, _kind: &str, _change: &Change) -> Vec<Key> {
-        let is_sum = |role: &Value| role["aggregationRule"].is_object();
-        let roles = self.roles.known();
-        let sums = roles.iter().filter(|role| role.value().is_ok_and(|role| is_sum(&role)));
-        sums.map(|role| Key::of(role)).collect()
-    }
-
-    async fn reconcile(&self, work: &Work, key: &Key) -> Result<Option<Duration>> {
-        let Some(stored) = self.roles.get(key) else { return Ok(None) };
-        let role = stored.value()?;
-        let selectors = selectors(&role);
-        let mut rules: Vec<Value> = Vec::new();
-        // In the order of their names.
-        for part in self.roles.known().iter().filter(|part| part.name() != key.name) {
-            if !selectors.iter().any(|selector| selector.matches(|label| part.label(label))) {
+    async fn reconcile(&self, context: &ReconcileContext, key: &ObjectKey) -> ReconcileResult {
+        let Some(role) = self.roles.get_decoded(key)? else { return Ok(None) };
+        let Some(aggregation) = &role.aggregation_rule else { return Ok(None) };
+        let selectors = aggregation.cluster_role_selectors.iter().flatten();
+        let selectors: Vec<Selector> =
+            selectors.filter_map(|selector| Selector::new(selector).ok()).collect();
+        let mut rules = Vec::new();
+        // The list is sorted by name, so the order of the rules is stable.
+        for source in self.roles.all().iter().filter(|source| source.name() != key.name) {
+            if !selectors.iter().any(|selector| selector.matches(|label| source.label(label))) {
                 continue;
             }
-            for rule in part.value()?["rules"].as_array().into_iter().flatten() {
-                if !rules.contains(rule) {
-                    rules.push(rule.clone());
+            for rule in source.decode()?.rules.into_iter().flatten() {
+                if !rules.contains(&rule) {
+                    rules.push(rule);
                 }
             }
         }
-        if role["rules"].as_array().map_or(&[][..], Vec::as_slice) != rules {
-            let change = move |role: &mut Value| {
-                role["rules"] = rules.clone().into();
+        if role.rules.as_deref().unwrap_or_default() != rules {
+            let set_rules = |role: &mut ClusterRole| {
+                role.rules = Some(rules.clone());
                 Ok(())
             };
-            work.edit(&self.roles, key, uid(&role), change).await?;
+            context.modify(&self.roles, &role, set_rules).await?;
         }
         Ok(None)
     }
-}
-
-pub(crate) fn start(
-    context: &mut crate::manager::ControllerContext,
-) -> std::result::Result<(), skiff_kube::Error> {
-    context.spawn_legacy(Roles::new(&context.legacy.client)?);
-    Ok(())
 }

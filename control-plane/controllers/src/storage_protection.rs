@@ -6,177 +6,242 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use serde_json::{Value, json};
-use skiff_apiserver::admission::protection_finalizer;
-use skiff_apiserver::cache::Change;
-use skiff_apiserver::error::Result;
-use skiff_apiserver::quota::volume_attributes_classes;
-use skiff_apiserver::{Client, object};
+use serde::Deserialize;
+use skiff_kube::api::storage::v1::VolumeAttributesClass;
+use skiff_kube::controller::{Controller, ReconcileContext, ReconcileResult, Watch};
+use skiff_kube::core::{PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimVolumeSource, Pod};
+use skiff_kube::{Cached, Error, Lister, Object, ObjectKey, Request, WatchEvent, escape};
 
-use crate::controller::{Controller, itself, sides};
-use crate::key::Key;
-use crate::lister::Lister;
-use crate::work::{Work, uid};
+use crate::manager::ControllerContext;
 
 /// How often an object that is deleted but in use is checked without a change of its users.
 const RESYNC: Duration = Duration::from_secs(30);
 
-#[derive(Clone, Copy)]
-enum Protected {
-    Claims,
-    Volumes,
-    AttributesClasses,
+pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
+    let claims: Lister<PersistentVolumeClaim> = context.lister()?;
+    let volumes: Lister<PersistentVolume> = context.lister()?;
+    let pvc = PvcProtection { pods: context.lister()? };
+    context.spawn(ProtectionController { objects: claims.clone(), protection: pvc });
+    let pv = PvProtection { claims: claims.clone() };
+    context.spawn(ProtectionController { objects: volumes.clone(), protection: pv });
+    let vac = VacProtection { claims, volumes };
+    context.spawn(ProtectionController { objects: context.lister()?, protection: vac });
+    Ok(())
 }
 
-/// Protects the objects of one kind.
-pub(crate) struct StorageProtection {
-    kind: Protected,
-    objects: Lister,
-    /// Those that may use them.
-    users: Vec<Lister>,
+/// What differs between the protected kinds.
+#[async_trait]
+trait Protection: Send + Sync {
+    type Kind: Object;
+    const CONTROLLER: &'static str;
+    const FINALIZER: &'static str;
+
+    /// Watches the kinds that may use the objects.
+    fn watch_users<'a>(&'a self, objects: &'a Lister<Self::Kind>) -> Vec<Watch<'a>>;
+
+    async fn is_in_use(&self, context: &ReconcileContext, object: &Self::Kind) -> Result<bool, Error>;
 }
 
-impl StorageProtection {
-    pub(crate) fn claims(client: &Client) -> Result<StorageProtection> {
-        StorageProtection::new(client, Protected::Claims, ("", "persistentvolumeclaims"), &["pods"])
-    }
-
-    pub(crate) fn volumes(client: &Client) -> Result<StorageProtection> {
-        StorageProtection::new(
-            client,
-            Protected::Volumes,
-            ("", "persistentvolumes"),
-            &["persistentvolumeclaims"],
-        )
-    }
-
-    pub(crate) fn attributes_classes(client: &Client) -> Result<StorageProtection> {
-        let (classes, users) =
-            (("storage.k8s.io", "volumeattributesclasses"), ["persistentvolumeclaims", "persistentvolumes"]);
-        StorageProtection::new(client, Protected::AttributesClasses, classes, &users)
-    }
-
-    fn new(
-        client: &Client,
-        kind: Protected,
-        (group, plural): (&str, &str),
-        users: &[&str],
-    ) -> Result<StorageProtection> {
-        let users = users.iter().map(|plural| Lister::new(client, "", plural)).collect::<Result<_>>()?;
-        Ok(StorageProtection { kind, objects: Lister::new(client, group, plural)?, users })
-    }
-
-    fn uses(&self, user: &Value, object: &Value) -> bool {
-        match self.kind {
-            Protected::Claims => pod_uses(user, object),
-            // Upstream goes by the phase alone, which its volume binder changes when the claim is gone.
-            Protected::Volumes => {
-                let is_claim = |field: &&str| user["metadata"][*field] == object["spec"]["claimRef"][*field];
-                object["status"]["phase"] == "Bound" && ["namespace", "name"].iter().all(is_claim)
-            }
-            Protected::AttributesClasses => {
-                volume_attributes_classes(user).contains(&object::text(object, "metadata.name"))
-            }
-        }
-    }
-
-    async fn is_in_use(&self, work: &Work, key: &Key, object: &Value) -> Result<bool> {
-        for users in &self.users {
-            let known = if key.namespace.is_empty() { users.known() } else { users.within(&key.namespace) };
-            if known.iter().filter_map(|user| user.value().ok()).any(|user| self.uses(&user, object)) {
-                return Ok(true);
-            }
-        }
-        if !matches!(self.kind, Protected::Claims) {
-            return Ok(false);
-        }
-        // The cache may not have the pod yet that has just been bound.
-        let path = format!("/api/v1/namespaces/{}/pods", key.namespace);
-        let pods = work.client.ask(&path).await?;
-        Ok(pods["items"].as_array().into_iter().flatten().any(|pod| pod_uses(pod, object)))
-    }
-}
-
-/// A pod that is not scheduled yet does not keep a claim.
-fn pod_uses(pod: &Value, claim: &Value) -> bool {
-    let name = object::text(claim, "metadata.name");
-    // The claim of an ephemeral volume may hold up its pod's deletion in turn.
-    let is_shut_down = pod["metadata"]["deletionGracePeriodSeconds"] == 0;
-    let mut owners = claim["metadata"]["ownerReferences"].as_array().into_iter().flatten();
-    let owns = owners.any(|owner| owner["uid"] == uid(pod));
-    let is_own = |volume: &Value| {
-        name == format!("{}-{}", object::text(pod, "metadata.name"), object::text(volume, "name"))
-    };
-    let mut volumes = pod["spec"]["volumes"].as_array().into_iter().flatten();
-    !object::text(pod, "spec.nodeName").is_empty()
-        && volumes.any(|volume| {
-            volume["persistentVolumeClaim"]["claimName"] == name
-                || volume["ephemeral"].is_object() && owns && !is_shut_down && is_own(volume)
-        })
+struct ProtectionController<P: Protection> {
+    objects: Lister<P::Kind>,
+    protection: P,
 }
 
 #[async_trait]
-impl Controller for StorageProtection {
+impl<P: Protection> Controller for ProtectionController<P> {
     fn name(&self) -> &'static str {
-        match self.kind {
-            Protected::Claims => "pvc-protection-controller",
-            Protected::Volumes => "pv-protection-controller",
-            Protected::AttributesClasses => "volumeattributesclass-protection-controller",
-        }
+        P::CONTROLLER
     }
 
-    fn follows(&self) -> Vec<&Lister> {
-        std::iter::once(&self.objects).chain(&self.users).collect()
+    fn watches(&self) -> Vec<Watch<'_>> {
+        let mut watches = vec![self.objects.watch(WatchEvent::keys)];
+        watches.extend(self.protection.watch_users(&self.objects));
+        watches
     }
 
-    fn due(&self, kind: &str, change: &Change) -> Vec<Key> {
-        if kind == self.objects.kind() {
-            return itself(change);
-        }
-        let objects = match (self.kind, sides(change).next()) {
-            // Only the deletion of a pod frees its claims.
-            (Protected::Claims, _) if change.after.as_ref().is_some_and(|pod| !pod.is_deleting()) => {
-                Vec::new()
-            }
-            (Protected::Claims, Some(pod)) => self.objects.within(pod.namespace()),
-            _ if change.before.is_none() => Vec::new(),
-            _ => self.objects.known(),
-        };
-        objects.iter().filter(|object| object.is_deleting()).map(|object| Key::of(object)).collect()
-    }
-
-    async fn reconcile(&self, work: &Work, key: &Key) -> Result<Option<Duration>> {
-        let (Some(stored), Some(finalizer)) =
-            (self.objects.get(key), protection_finalizer(self.objects.kind()))
-        else {
-            return Ok(None);
-        };
-        let (object, is_deleting) = (stored.value()?, stored.is_deleting());
-        let is_protected = object::finalizers(&object).iter().any(|own| own == finalizer);
-        if is_protected != is_deleting {
+    async fn reconcile(&self, context: &ReconcileContext, key: &ObjectKey) -> ReconcileResult {
+        let Some(object) = self.objects.get_decoded(key)? else { return Ok(None) };
+        let is_protected = object.meta().finalizers.iter().flatten().any(|name| name == P::FINALIZER);
+        if is_protected != object.is_deleting() {
             return Ok(None);
         }
-        if is_deleting && self.is_in_use(work, key, &object).await? {
+        if object.is_deleting() && self.protection.is_in_use(context, &object).await? {
             return Ok(Some(RESYNC));
         }
-        let change = move |object: &mut Value| {
-            let mut finalizers = object::finalizers(object);
-            finalizers.retain(|own| own != finalizer);
-            if object::text(object, "metadata.deletionTimestamp").is_empty() {
-                finalizers.push(finalizer.to_owned());
+        let update = |current: &mut P::Kind| {
+            // If its deletion began only now, it has not been checked for users: its event requeues it.
+            if current.is_deleting() == object.is_deleting() {
+                update_finalizer(current, P::FINALIZER);
             }
-            object::set(object, "finalizers", (!finalizers.is_empty()).then(|| json!(finalizers)))
+            Ok(())
         };
-        work.edit(&self.objects, key, uid(&object), change).await?;
+        context.modify(&self.objects, &object, update).await?;
         Ok(None)
     }
 }
 
-pub(crate) fn start(
-    context: &mut crate::manager::ControllerContext,
-) -> std::result::Result<(), skiff_kube::Error> {
-    context.spawn_legacy(StorageProtection::claims(&context.legacy.client)?);
-    context.spawn_legacy(StorageProtection::volumes(&context.legacy.client)?);
-    context.spawn_legacy(StorageProtection::attributes_classes(&context.legacy.client)?);
-    Ok(())
+/// Adds a finalizer to an object, or removes it if the object is being deleted.
+fn update_finalizer<K: Object>(object: &mut K, finalizer: &str) {
+    let mut finalizers = object.metadata_mut().finalizers.take().unwrap_or_default();
+    finalizers.retain(|name| name != finalizer);
+    if !object.is_deleting() {
+        finalizers.push(finalizer.to_owned());
+    }
+    object.metadata_mut().finalizers = (!finalizers.is_empty()).then_some(finalizers);
+}
+
+fn deleting_keys<K>(objects: &[Cached<K>]) -> Vec<ObjectKey> {
+    objects.iter().filter(|object| object.is_deleting()).map(Cached::key).collect()
+}
+
+/// Requeues all terminating objects when a user is updated or deleted; a new user frees nothing.
+fn watch_changes<'a, U: 'static, K: 'static>(users: &'a Lister<U>, objects: &'a Lister<K>) -> Watch<'a> {
+    users.watch(|event| if event.old.is_some() { deleting_keys(&objects.all()) } else { Vec::new() })
+}
+
+struct PvcProtection {
+    pods: Lister<Pod>,
+}
+
+/// The fields of a pod that say which claims it uses.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct PodClaims {
+    metadata: PodMetadata,
+    spec: PodVolumes,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct PodMetadata {
+    name: String,
+    uid: String,
+    deletion_grace_period_seconds: Option<i64>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct PodVolumes {
+    node_name: Option<String>,
+    volumes: Option<Vec<Volume>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct Volume {
+    name: String,
+    persistent_volume_claim: Option<PersistentVolumeClaimVolumeSource>,
+    ephemeral: Option<serde::de::IgnoredAny>,
+}
+
+impl PodClaims {
+    /// A pod that is not scheduled yet does not keep a claim.
+    fn uses(&self, claim: &PersistentVolumeClaim) -> bool {
+        let PodClaims { metadata, spec } = self;
+        // The claim of an ephemeral volume may hold up its pod's deletion in turn.
+        let is_shut_down = metadata.deletion_grace_period_seconds == Some(0);
+        let is_owner =
+            claim.metadata.owner_references.iter().flatten().any(|owner| owner.uid == metadata.uid);
+        let mounts = |volume: &Volume| {
+            volume.persistent_volume_claim.as_ref().is_some_and(|source| source.claim_name == claim.name())
+                || volume.ephemeral.is_some()
+                    && is_owner
+                    && !is_shut_down
+                    && claim.name() == format!("{}-{}", metadata.name, volume.name)
+        };
+        spec.node_name.as_ref().is_some_and(|node| !node.is_empty())
+            && spec.volumes.iter().flatten().any(mounts)
+    }
+}
+
+#[async_trait]
+impl Protection for PvcProtection {
+    type Kind = PersistentVolumeClaim;
+    const CONTROLLER: &'static str = "pvc-protection-controller";
+    const FINALIZER: &'static str = "kubernetes.io/pvc-protection";
+
+    fn watch_users<'a>(&'a self, claims: &'a Lister<PersistentVolumeClaim>) -> Vec<Watch<'a>> {
+        // Only the deletion of a pod frees its claims.
+        vec![self.pods.watch(|event| match event.objects().last() {
+            Some(pod) if event.new.is_none() || pod.is_deleting() => {
+                deleting_keys(&claims.list(pod.namespace()))
+            }
+            _ => Vec::new(),
+        })]
+    }
+
+    async fn is_in_use(
+        &self,
+        context: &ReconcileContext,
+        claim: &PersistentVolumeClaim,
+    ) -> Result<bool, Error> {
+        #[derive(Deserialize)]
+        struct PodList {
+            items: Option<Vec<PodClaims>>,
+        }
+        let uses = |pod: &Cached<Pod>| pod.project::<PodClaims>().is_ok_and(|pod| pod.uses(claim));
+        if self.pods.list(claim.namespace()).iter().any(uses) {
+            return Ok(true);
+        }
+        // The cache may not have the pod yet that has just been bound.
+        let list = Request::get(format!("/api/v1/namespaces/{}/pods", escape(claim.namespace())));
+        let live: PodList = serde_json::from_slice(&context.client().send(list).await?)?;
+        Ok(live.items.iter().flatten().any(|pod| pod.uses(claim)))
+    }
+}
+
+struct PvProtection {
+    claims: Lister<PersistentVolumeClaim>,
+}
+
+#[async_trait]
+impl Protection for PvProtection {
+    type Kind = PersistentVolume;
+    const CONTROLLER: &'static str = "pv-protection-controller";
+    const FINALIZER: &'static str = "kubernetes.io/pv-protection";
+
+    fn watch_users<'a>(&'a self, volumes: &'a Lister<PersistentVolume>) -> Vec<Watch<'a>> {
+        vec![watch_changes(&self.claims, volumes)]
+    }
+
+    /// Upstream goes by the phase alone, which its volume binder changes when the claim is gone.
+    async fn is_in_use(&self, _: &ReconcileContext, volume: &PersistentVolume) -> Result<bool, Error> {
+        let claim = || {
+            let claim = volume.spec.as_ref()?.claim_ref.as_ref()?;
+            self.claims.get(&ObjectKey::new(claim.namespace.as_ref()?, claim.name.as_ref()?))
+        };
+        Ok(volume.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Bound")
+            && claim().is_some())
+    }
+}
+
+struct VacProtection {
+    claims: Lister<PersistentVolumeClaim>,
+    volumes: Lister<PersistentVolume>,
+}
+
+/// The classes that a claim requests, has, or is being modified to.
+fn claim_classes(claim: PersistentVolumeClaim) -> impl Iterator<Item = String> {
+    let status = claim.status.unwrap_or_default();
+    let requested = claim.spec.and_then(|spec| spec.volume_attributes_class_name);
+    let target = status.modify_volume_status.and_then(|status| status.target_volume_attributes_class_name);
+    [requested, status.current_volume_attributes_class_name, target].into_iter().flatten()
+}
+
+#[async_trait]
+impl Protection for VacProtection {
+    type Kind = VolumeAttributesClass;
+    const CONTROLLER: &'static str = "volumeattributesclass-protection-controller";
+    const FINALIZER: &'static str = "kubernetes.io/vac-protection";
+
+    fn watch_users<'a>(&'a self, classes: &'a Lister<VolumeAttributesClass>) -> Vec<Watch<'a>> {
+        vec![watch_changes(&self.claims, classes), watch_changes(&self.volumes, classes)]
+    }
+
+    async fn is_in_use(&self, _: &ReconcileContext, class: &VolumeAttributesClass) -> Result<bool, Error> {
+        let claims = self.claims.all().into_iter().filter_map(|claim| claim.decode().ok());
+        let volumes = self.volumes.all().into_iter().filter_map(|volume| volume.decode().ok());
+        let volume_classes = volumes.filter_map(|volume| volume.spec?.volume_attributes_class_name);
+        Ok(claims.flat_map(claim_classes).chain(volume_classes).any(|name| name == class.name()))
+    }
 }

@@ -1,97 +1,148 @@
-//! The pods behind a service: addresses and ports.
+//! The pods behind a Service, with their addresses and ports.
+//!
+//! Upstream: `podToEndpoint` and `getEndpointPorts` in `k8s.io/endpointslice`.
 
-use serde_json::{Value, json};
-use skiff_apiserver::object;
-use skiff_apiserver::storage::Stored;
+use std::collections::BTreeMap;
 
-use crate::conditions;
+use serde::Deserialize;
+use skiff_kube::api::discovery::v1::EndpointPort;
+use skiff_kube::core::{ContainerPort, ObjectReference, Pod, PodIP, Service, ServicePort};
+use skiff_kube::{Cached, IntOrString, Object};
 
-/// A pod behind a service.
-#[derive(Debug, Clone)]
+use super::{address_type, publishes_not_ready};
+
+/// One address of a pod behind a Service.
+#[derive(Debug, Clone, Default)]
 pub(super) struct Backend {
-    /// One of its addresses.
     pub(super) address: String,
     /// It gets new connections.
     pub(super) ready: bool,
-    /// It answers, if only what has begun.
+    /// Its pod is Ready, even if it is terminating.
     pub(super) serving: bool,
-    /// It is about to end.
     pub(super) terminating: bool,
-    pub(super) node: String,
-    /// Its name below that of the service; empty for none.
-    pub(super) hostname: String,
-    /// Which pod it is.
-    pub(super) reference: Value,
-    /// Where it answers.
-    pub(super) ports: Vec<Value>,
+    pub(super) node_name: Option<String>,
+    /// Its DNS label under the Service's name.
+    pub(super) hostname: Option<String>,
+    pub(super) target_ref: ObjectReference,
+    pub(super) ports: Vec<EndpointPort>,
 }
 
-/// The pods of a service that have an address of a family.
-pub(super) fn of(service: &Value, pods: &[std::sync::Arc<Stored>], family: &str) -> Vec<Backend> {
-    let mut backends: Vec<Backend> =
-        pods.iter().filter_map(|pod| backend(service, &pod.value().ok()?, family)).collect();
+/// The fields of a pod that are decoded at each reconcile of its Services.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Fields {
+    metadata: Metadata,
+    spec: Spec,
+    status: Status,
+}
+
+#[derive(Default, Deserialize)]
+struct Metadata {
+    uid: Option<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Spec {
+    node_name: Option<String>,
+    hostname: Option<String>,
+    subdomain: Option<String>,
+    containers: Option<Vec<Container>>,
+    init_containers: Option<Vec<Container>>,
+}
+
+#[derive(Deserialize)]
+struct Container {
+    ports: Option<Vec<ContainerPort>>,
+}
+
+#[derive(Default, Deserialize)]
+struct Status {
+    phase: Option<String>,
+    #[serde(rename = "podIP")]
+    pod_ip: Option<String>,
+    #[serde(rename = "podIPs")]
+    pod_ips: Option<Vec<PodIP>>,
+    conditions: Option<Vec<Condition>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Condition {
+    r#type: String,
+    status: String,
+}
+
+/// The backends of the pods that have an address of an IP family, sorted by address.
+pub(super) fn of(service: &Service, pods: &[Cached<Pod>], family: &str) -> Vec<Backend> {
+    let mut backends: Vec<Backend> = pods.iter().filter_map(|pod| backend(service, pod, family)).collect();
     backends.sort_by(|one, other| one.address.cmp(&other.address));
     backends
 }
 
-fn backend(service: &Value, pod: &Value, family: &str) -> Option<Backend> {
-    if matches!(object::text(pod, "status.phase"), "Succeeded" | "Failed") {
+/// Groups backends that have the same ports, in a stable order.
+pub(super) fn group_by_ports<'a>(
+    backends: impl IntoIterator<Item = &'a Backend>,
+) -> impl Iterator<Item = (&'a [EndpointPort], Vec<&'a Backend>)> {
+    let mut groups = BTreeMap::new();
+    for backend in backends {
+        // Ports have no order but that of their JSON.
+        let key = serde_json::to_string(&backend.ports).unwrap_or_default();
+        groups.entry(key).or_insert_with(|| (backend.ports.as_slice(), Vec::new())).1.push(backend);
+    }
+    groups.into_values()
+}
+
+fn backend(service: &Service, pod: &Cached<Pod>, family: &str) -> Option<Backend> {
+    let Fields { metadata, spec, status } = pod.project().ok()?;
+    if matches!(status.phase.as_deref(), Some("Succeeded" | "Failed")) {
         return None;
     }
-    let addresses = pod["status"]["podIPs"].as_array().into_iter().flatten();
-    let mut addresses = addresses.filter_map(|address| address["ip"].as_str());
-    let is_wanted = |address: &&str| address.contains(':') == (family == "IPv6");
-    let address = addresses.find(is_wanted).or_else(|| {
-        Some(object::text(pod, "status.podIP")).filter(|address| !address.is_empty() && is_wanted(address))
-    })?;
-    let answers = conditions::holds(&pod["status"], "Ready");
-    let terminating = object::at(pod, "metadata.deletionTimestamp").is_some();
-    let at_once = object::flag(service, "spec.publishNotReadyAddresses");
-    let text = |path| object::text(pod, path);
-    let named =
-        !text("spec.hostname").is_empty() && text("spec.subdomain") == object::text(service, "metadata.name");
+    let mut addresses = status.pod_ips.into_iter().flatten().map(|address| address.ip).chain(status.pod_ip);
+    let address = addresses.find(|address| !address.is_empty() && address_type(address) == family)?;
+    let ready = status.conditions.iter().flatten().find(|condition| condition.r#type == "Ready");
+    let (serving, terminating) = (ready.is_some_and(|ready| ready.status == "True"), pod.is_deleting());
+    let service_ports = service.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
+    let ports = service_ports.filter_map(|port| endpoint_port(port, &spec)).collect();
+    let in_subdomain = spec.subdomain.as_deref() == Some(service.name());
     Some(Backend {
-        address: address.to_owned(),
-        ready: at_once || answers && !terminating,
-        serving: answers,
+        address,
+        ready: publishes_not_ready(service) || serving && !terminating,
+        serving,
         terminating,
-        node: text("spec.nodeName").to_owned(),
-        hostname: if named { text("spec.hostname").to_owned() } else { String::new() },
-        reference: json!({
-            "kind": "Pod",
-            "namespace": pod["metadata"]["namespace"],
-            "name": pod["metadata"]["name"],
-            "uid": pod["metadata"]["uid"],
-        }),
-        ports: ports(service, pod),
+        node_name: spec.node_name.filter(|name| !name.is_empty()),
+        hostname: spec.hostname.filter(|name| in_subdomain && !name.is_empty()),
+        target_ref: ObjectReference {
+            kind: Some("Pod".to_owned()),
+            namespace: Some(pod.namespace().to_owned()),
+            name: Some(pod.name().to_owned()),
+            uid: metadata.uid,
+            ..ObjectReference::default()
+        },
+        ports,
     })
 }
 
-/// Where a pod answers for the ports of a service. One that the pod does not name is left out.
-fn ports(service: &Value, pod: &Value) -> Vec<Value> {
-    let wanted = service["spec"]["ports"].as_array().into_iter().flatten();
-    let found = wanted.filter_map(|port| {
-        let number = number(port, pod)?;
-        let mut found = json!({
-            "name": port.get("name").cloned().unwrap_or_else(|| "".into()),
-            "port": number,
-            "protocol": port.get("protocol").cloned().unwrap_or_else(|| "TCP".into()),
-        });
-        if let Some(protocol) = port.get("appProtocol").filter(|protocol| !protocol.is_null()) {
-            found["appProtocol"] = protocol.clone();
+/// Resolves a Service's `targetPort`; `None` if the pod has no port of that name. Upstream: `FindPort`.
+fn endpoint_port(port: &ServicePort, pod: &Spec) -> Option<EndpointPort> {
+    let protocol = port.protocol.as_deref().unwrap_or("TCP");
+    let number = match &port.target_port {
+        None => port.port,
+        Some(IntOrString::Int(number)) => *number,
+        Some(IntOrString::String(name)) => {
+            let containers = pod.containers.iter().chain(&pod.init_containers).flatten();
+            let mut ports = containers.flat_map(|container| container.ports.iter().flatten());
+            let matches = |port: &&ContainerPort| {
+                port.name.as_ref() == Some(name) && port.protocol.as_deref().unwrap_or("TCP") == protocol
+            };
+            ports.find(matches)?.container_port
         }
-        Some(found)
-    });
-    found.collect()
-}
-
-fn number(port: &Value, pod: &Value) -> Option<i64> {
-    let target = port.get("targetPort").filter(|target| !target.is_null()).unwrap_or(&port["port"]);
-    let Some(name) = target.as_str() else { return target.as_i64() };
-    let protocol = |port: &Value| port["protocol"].as_str().unwrap_or("TCP").to_owned();
-    let lists = ["containers", "initContainers"].into_iter();
-    let containers = lists.filter_map(|list| pod["spec"][list].as_array()).flatten();
-    let mut ports = containers.filter_map(|container| container["ports"].as_array()).flatten();
-    let same = |of: &&Value| of["name"] == name && protocol(of) == protocol(port);
-    ports.find(same)?["containerPort"].as_i64()
+    };
+    Some(EndpointPort {
+        // In an EndpointSlice the API server defaults a missing name to an empty one.
+        name: Some(port.name.clone().unwrap_or_default()),
+        port: Some(number),
+        protocol: Some(protocol.to_owned()),
+        app_protocol: port.app_protocol.clone(),
+    })
 }

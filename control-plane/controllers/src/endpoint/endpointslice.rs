@@ -1,103 +1,200 @@
-//! Which backend is in which slice: one that is in one stays there, so that a change of one pod
-//! is a change of one slice.
+//! The EndpointSlices of a Service. An endpoint stays in its slice, so that a change of one pod changes one slice.
+//!
+//! Upstream: `pkg/controller/endpointslice` and the reconciler in `k8s.io/endpointslice`.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::HashSet;
 
-use serde_json::{Value, json};
+use skiff_kube::api::discovery::v1::{Endpoint, EndpointConditions, EndpointPort, EndpointSlice};
+use skiff_kube::controller::{ReconcileContext, Watch, delete_options};
+use skiff_kube::core::Service;
+use skiff_kube::meta::ObjectMeta;
+use skiff_kube::ownership::controller_ref;
+use skiff_kube::{Cached, Error, Lister, Object, ObjectKey};
 
-use super::backends::Backend;
+use super::backends::{Backend, group_by_ports};
+use super::{Labels, inherited_labels, items};
 
-/// Backends of a slice, at most.
-const MAX: usize = 100;
+const LABEL_SERVICE_NAME: &str = "kubernetes.io/service-name";
+const LABEL_MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
+pub(super) const MANAGED_BY: &str = "endpointslice-controller.k8s.io";
+/// Upstream's default for `--max-endpoints-per-slice`.
+const MAX_ENDPOINTS_PER_SLICE: usize = 100;
 
-/// A slice as it is to be; `known` is the place of the one that is there.
-#[derive(Debug, Clone, PartialEq)]
-pub(super) struct Slice {
-    pub(super) known: Option<usize>,
-    pub(super) ports: Value,
-    pub(super) endpoints: Vec<Value>,
+/// Looks up the zone of a node.
+type Zones<'a> = &'a (dyn Fn(&str) -> Option<String> + Sync);
+
+/// The EndpointSlices that one controller manages.
+pub(super) struct ManagedSlices {
+    pub(super) lister: Lister<EndpointSlice>,
+    /// The value of their `managed-by` label.
+    pub(super) managed_by: &'static str,
 }
 
-/// A backend as slices hold it.
-fn endpoint(backend: &Backend, zone: &dyn Fn(&str) -> Option<String>) -> Value {
-    let mut endpoint = json!({
-        "addresses": [backend.address],
-        "conditions": {
-            "ready": backend.ready,
-            "serving": backend.serving,
-            "terminating": backend.terminating,
-        },
-        "targetRef": backend.reference,
-    });
-    if !backend.hostname.is_empty() {
-        endpoint["hostname"] = backend.hostname.clone().into();
+impl ManagedSlices {
+    /// The name of a slice's Service, if the slice is one of these.
+    fn service_name<'a>(&self, slice: &'a Cached<EndpointSlice>) -> Option<&'a str> {
+        slice.label(LABEL_SERVICE_NAME).filter(|_| slice.label(LABEL_MANAGED_BY) == Some(self.managed_by))
     }
-    if !backend.node.is_empty() {
-        endpoint["nodeName"] = backend.node.clone().into();
-        if let Some(zone) = zone(&backend.node) {
-            endpoint["zone"] = zone.into();
+
+    /// Requeues the Service of a slice that changes.
+    pub(super) fn watch(&self) -> Watch<'_> {
+        self.lister.watch(|event| {
+            event
+                .objects()
+                .filter_map(|slice| Some(ObjectKey::new(slice.namespace(), self.service_name(slice)?)))
+                .collect()
+        })
+    }
+
+    /// Those of a Service that are not being deleted.
+    pub(super) fn of_service(&self, service: &ObjectKey) -> Result<Vec<EndpointSlice>, Error> {
+        let mut slices = self.lister.list(&service.namespace);
+        slices.retain(|slice| self.service_name(slice) == Some(&service.name) && !slice.is_deleting());
+        slices.iter().map(Cached::decode).collect()
+    }
+
+    /// The metadata of a new slice, whose owner has the name of the Service.
+    pub(super) fn metadata(&self, owner: &impl Object, mut labels: Labels) -> ObjectMeta {
+        labels.insert(LABEL_SERVICE_NAME.to_owned(), owner.name().to_owned());
+        labels.insert(LABEL_MANAGED_BY.to_owned(), self.managed_by.to_owned());
+        ObjectMeta {
+            namespace: Some(owner.namespace().to_owned()),
+            generate_name: Some(format!("{}-", owner.name())),
+            labels: Some(labels),
+            owner_references: Some(vec![controller_ref(owner)]),
+            ..ObjectMeta::default()
         }
     }
-    endpoint
+
+    pub(super) async fn delete(
+        &self,
+        context: &ReconcileContext,
+        slice: &EndpointSlice,
+    ) -> Result<(), Error> {
+        context.delete(&self.lister, &slice.key(), &delete_options(slice.uid())).await
+    }
 }
 
-/// Shares the backends among the slices that are there and as many new ones as are needed.
-/// Slices that are not in the answer are not needed any more.
-pub(super) fn arrange(
-    known: &[Value],
+/// Creates, updates and deletes a Service's slices of one IP family.
+pub(super) async fn reconcile(
+    context: &ReconcileContext,
+    slices: &ManagedSlices,
+    service: &Service,
+    family: &str,
     backends: &[Backend],
-    zone: &dyn Fn(&str) -> Option<String>,
-) -> Vec<Slice> {
-    let mut by_ports: BTreeMap<String, (Value, Vec<Value>)> = BTreeMap::new();
-    for backend in backends {
-        let ports = Value::from(backend.ports.clone());
-        let group = by_ports.entry(ports.to_string()).or_insert_with(|| (ports, Vec::new()));
-        group.1.push(endpoint(backend, zone));
+    zones: Zones<'_>,
+) -> Result<(), Error> {
+    let mut existing = slices.of_service(&service.key())?;
+    existing.retain(|slice| slice.address_type == family);
+    let metadata = slices.metadata(service, inherited_labels(service));
+    let mut kept = HashSet::new();
+    for DesiredSlice { index, ports, endpoints } in distribute(&existing, backends, zones) {
+        let Some(index) = index else {
+            let (metadata, address_type) = (metadata.clone(), family.to_owned());
+            let new =
+                EndpointSlice { metadata, address_type, endpoints: Some(endpoints), ports: Some(ports) };
+            context.create(&slices.lister, &new).await?;
+            continue;
+        };
+        kept.insert(index);
+        let known = &existing[index];
+        if items(&known.endpoints) != endpoints || known.metadata.labels != metadata.labels {
+            let update = |slice: &mut EndpointSlice| {
+                (slice.endpoints, slice.metadata.labels) = (Some(endpoints.clone()), metadata.labels.clone());
+                Ok(())
+            };
+            context.modify(&slices.lister, known, update).await?;
+        }
     }
-    let mut slices: Vec<Slice> =
-        by_ports.into_values().flat_map(|(ports, endpoints)| fill(known, &ports, endpoints)).collect();
+    for (index, slice) in existing.iter().enumerate() {
+        if !kept.contains(&index) {
+            slices.delete(context, slice).await?;
+        }
+    }
+    Ok(())
+}
+
+#[derive(Debug)]
+struct DesiredSlice {
+    /// The existing slice to update, if any.
+    index: Option<usize>,
+    ports: Vec<EndpointPort>,
+    endpoints: Vec<Endpoint>,
+}
+
+fn endpoint(backend: &Backend, zones: Zones<'_>) -> Endpoint {
+    Endpoint {
+        addresses: vec![backend.address.clone()],
+        conditions: Some(EndpointConditions {
+            ready: Some(backend.ready),
+            serving: Some(backend.serving),
+            terminating: Some(backend.terminating),
+        }),
+        target_ref: Some(backend.target_ref.clone()),
+        hostname: backend.hostname.clone(),
+        node_name: backend.node_name.clone(),
+        zone: backend.node_name.as_deref().and_then(zones),
+        ..Endpoint::default()
+    }
+}
+
+/// Distributes backends over the existing slices and as many new ones as needed. Existing slices that the result
+/// does not name are surplus.
+fn distribute(existing: &[EndpointSlice], backends: &[Backend], zones: Zones<'_>) -> Vec<DesiredSlice> {
+    let mut slices = Vec::new();
+    for (ports, backends) in group_by_ports(backends) {
+        slices.extend(fill(
+            existing,
+            ports,
+            backends.iter().map(|backend| endpoint(backend, zones)).collect(),
+        ));
+    }
     if slices.is_empty() {
-        // One stays, so that clients see that there is nobody.
-        let first = known.first();
-        let ports = first.map_or_else(|| json!([]), |slice| slice["ports"].clone());
-        slices.push(Slice { known: first.map(|_| 0), ports, endpoints: Vec::new() });
+        // A placeholder shows clients that there are no endpoints.
+        let ports = existing.first().and_then(|slice| slice.ports.clone()).unwrap_or_default();
+        slices.push(DesiredSlice { index: existing.first().map(|_| 0), ports, endpoints: Vec::new() });
     }
     slices
 }
 
-/// The slices of all backends with the same ports.
-fn fill(known: &[Value], ports: &Value, mut endpoints: Vec<Value>) -> Vec<Slice> {
-    let mut slices: Vec<Slice> = Vec::new();
-    for (place, slice) in known.iter().enumerate().filter(|(_, slice)| &slice["ports"] == ports) {
-        let before = slice["endpoints"].as_array().into_iter().flatten();
-        let before: Vec<&Value> = before.map(|endpoint| &endpoint["targetRef"]["uid"]).collect();
-        let stays = |endpoint: &mut Value| before.contains(&&endpoint["targetRef"]["uid"]);
-        let stay: Vec<Value> = endpoints.extract_if(.., stays).collect();
-        if !stay.is_empty() {
-            slices.push(Slice { known: Some(place), ports: ports.clone(), endpoints: stay });
+/// The slices for endpoints that have the same ports. Upstream: `reconcileByPortMapping`.
+fn fill(
+    existing: &[EndpointSlice],
+    ports: &[EndpointPort],
+    mut endpoints: Vec<Endpoint>,
+) -> Vec<DesiredSlice> {
+    fn pod_uid(endpoint: &Endpoint) -> Option<&str> {
+        endpoint.target_ref.as_ref()?.uid.as_deref()
+    }
+    let desired = |index, endpoints| DesiredSlice { index, ports: ports.to_vec(), endpoints };
+    let (mut slices, mut emptied) = (Vec::new(), Vec::new());
+    for (index, slice) in existing.iter().enumerate().filter(|(_, slice)| items(&slice.ports) == ports) {
+        let members: HashSet<&str> = items(&slice.endpoints).iter().filter_map(pod_uid).collect();
+        let stays = |endpoint: &mut Endpoint| pod_uid(endpoint).is_some_and(|uid| members.contains(uid));
+        let staying: Vec<Endpoint> = endpoints.extract_if(.., stays).collect();
+        match staying.is_empty() {
+            true => emptied.push(index),
+            false => slices.push(desired(Some(index), staying)),
         }
     }
-    // The fullest first: few slices change, and few are made.
-    slices.sort_by_key(|slice| std::cmp::Reverse(slice.endpoints.len()));
+    // Filling the fullest first changes and creates the fewest slices.
+    slices.sort_by_key(|slice| Reverse(slice.endpoints.len()));
     for slice in &mut slices {
-        let room = MAX.saturating_sub(slice.endpoints.len()).min(endpoints.len());
+        let room = MAX_ENDPOINTS_PER_SLICE.saturating_sub(slice.endpoints.len()).min(endpoints.len());
         slice.endpoints.extend(endpoints.drain(..room));
     }
-    let mut unused = (0..known.len())
-        .filter(|place| {
-            &known[*place]["ports"] == ports && !slices.iter().any(|slice| slice.known == Some(*place))
-        })
-        .collect::<Vec<_>>()
-        .into_iter();
-    while !endpoints.is_empty() {
-        let some = endpoints.drain(..endpoints.len().min(MAX)).collect();
-        slices.push(Slice { known: unused.next(), ports: ports.clone(), endpoints: some });
-    }
+    let mut emptied = emptied.into_iter();
+    slices.extend(
+        endpoints.chunks(MAX_ENDPOINTS_PER_SLICE).map(|chunk| desired(emptied.next(), chunk.to_vec())),
+    );
     slices
 }
 
 #[cfg(test)]
 mod tests {
+    use skiff_kube::core::ObjectReference;
+
     use super::*;
 
     fn backends(numbers: impl Iterator<Item = usize>) -> Vec<Backend> {
@@ -105,36 +202,34 @@ mod tests {
             address: format!("10.0.0.{number}"),
             ready: true,
             serving: true,
-            terminating: false,
-            node: String::new(),
-            hostname: String::new(),
-            reference: json!({ "uid": number }),
-            ports: vec![json!({ "port": 80 })],
+            target_ref: ObjectReference { uid: Some(number.to_string()), ..ObjectReference::default() },
+            ports: vec![EndpointPort { port: Some(80), ..EndpointPort::default() }],
+            ..Backend::default()
         };
         numbers.map(backend).collect()
     }
 
-    fn kept(slices: &[Slice]) -> Vec<Value> {
-        slices.iter().map(|slice| json!({ "ports": slice.ports, "endpoints": slice.endpoints })).collect()
-    }
-
     #[test]
     fn a_change_of_one_pod_changes_one_slice() {
-        let none = |_: &str| None;
-        let first = arrange(&[], &backends(0..250), &none);
+        let first = distribute(&[], &backends(0..250), &|_| None);
         assert_eq!(first.iter().map(|slice| slice.endpoints.len()).collect::<Vec<_>>(), [100, 100, 50]);
-        let known = kept(&first);
-        let later = arrange(&known, &backends((1..250).chain([300])), &none);
-        let changed = |slice: &&Slice| {
-            slice.known.is_none_or(|place| known[place]["endpoints"] != Value::from(slice.endpoints.clone()))
+        let stored = |slice: DesiredSlice| EndpointSlice {
+            ports: Some(slice.ports),
+            endpoints: Some(slice.endpoints),
+            ..EndpointSlice::default()
+        };
+        let existing: Vec<_> = first.into_iter().map(stored).collect();
+        let later = distribute(&existing, &backends((1..250).chain([300])), &|_| None);
+        let changed = |slice: &&DesiredSlice| {
+            slice.index.is_none_or(|index| items(&existing[index].endpoints) != slice.endpoints)
         };
         assert_eq!(
             later.iter().filter(changed).count(),
             1,
-            "the one that lost a backend has got the new one"
+            "the slice that lost an endpoint gets the new one"
         );
         assert_eq!(later.iter().map(|slice| slice.endpoints.len()).sum::<usize>(), 250);
-        let nobody = arrange(&known, &[], &none);
-        assert_eq!((nobody.len(), nobody[0].known, nobody[0].endpoints.len()), (1, Some(0), 0));
+        let empty = distribute(&existing, &[], &|_| None);
+        assert_eq!((empty.len(), empty[0].index, empty[0].endpoints.len()), (1, Some(0), 0));
     }
 }

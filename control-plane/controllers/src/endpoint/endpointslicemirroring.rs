@@ -1,178 +1,125 @@
-//! Slices of `Endpoints` that users write, for services that select no pods.
-
-use std::time::Duration;
+//! Mirrors into EndpointSlices the Endpoints that users write for Services without a selector.
+//!
+//! Upstream: `pkg/controller/endpointslicemirroring`.
 
 use async_trait::async_trait;
-use serde_json::{Value, json};
-use skiff_apiserver::Client;
-use skiff_apiserver::cache::Change;
-use skiff_apiserver::error::Result;
-use skiff_apiserver::object;
+use skiff_kube::api::discovery::v1::{Endpoint, EndpointConditions, EndpointPort, EndpointSlice};
+use skiff_kube::controller::{Controller, ReconcileContext, ReconcileResult, Watch};
+use skiff_kube::core::{self, EndpointAddress, EndpointSubset, Endpoints, Service};
+use skiff_kube::{Error, Lister, Object, ObjectKey, WatchEvent};
 
-use super::{MANAGED_BY, SERVICE, labels, selector};
-use crate::controller::{Controller, itself, sides};
-use crate::key::Key;
-use crate::lister::Lister;
-use crate::work::{Work, exactly, uid};
+use super::endpointslice::ManagedSlices;
+use super::{address_type, items, pod_selector};
 
-const MANAGER: &str = "endpointslicemirroring-controller.k8s.io";
-/// Users who want no slices say so.
-const SKIP: &str = "endpointslice.kubernetes.io/skip-mirror";
-/// `Endpoints` that were only ever a lock.
-const LOCK: &str = "control-plane.alpha.kubernetes.io/leader";
-/// Notes that are about the `Endpoints` themselves.
-const OWN_NOTES: [&str; 2] =
+pub(super) const MANAGED_BY: &str = "endpointslicemirroring-controller.k8s.io";
+const LABEL_SKIP_MIRROR: &str = "endpointslice.kubernetes.io/skip-mirror";
+/// Marks Endpoints that are only a leader election lock.
+const ANNOTATION_LEADER: &str = "control-plane.alpha.kubernetes.io/leader";
+/// Annotations about the Endpoints object itself.
+const UNMIRRORED_ANNOTATIONS: [&str; 2] =
     ["kubectl.kubernetes.io/last-applied-configuration", "endpoints.kubernetes.io/last-change-trigger-time"];
 
-/// Keeps such slices up to date.
-pub(crate) struct Mirrors {
-    services: Lister,
-    endpoints: Lister,
-    slices: Lister,
+pub(super) struct MirroringController {
+    pub(super) services: Lister<Service>,
+    pub(super) endpoints: Lister<Endpoints>,
+    pub(super) slices: ManagedSlices,
 }
 
-impl Mirrors {
-    pub(crate) fn new(client: &Client) -> Result<Mirrors> {
-        Ok(Mirrors {
-            services: Lister::new(client, "", "services")?,
-            endpoints: Lister::new(client, "", "endpoints")?,
-            slices: Lister::new(client, "discovery.k8s.io", "endpointslices")?,
-        })
-    }
-
-    /// The `Endpoints` of a name, where they are to have slices.
-    fn source(&self, key: &Key) -> Result<Option<Value>> {
+impl MirroringController {
+    /// The Endpoints with a key, if they are to be mirrored.
+    fn source(&self, key: &ObjectKey) -> Result<Option<Endpoints>, Error> {
         let (Some(service), Some(endpoints)) = (self.services.get(key), self.endpoints.get(key)) else {
             return Ok(None);
         };
-        let skipped = endpoints.is_deleting() || endpoints.label(SKIP) == Some("true");
-        if skipped || selector(&service.value()?).is_some() {
+        let skipped = endpoints.is_deleting() || endpoints.label(LABEL_SKIP_MIRROR) == Some("true");
+        if skipped || pod_selector(&service.decode()?).is_some() {
             return Ok(None);
         }
-        let endpoints = endpoints.value()?;
-        Ok(Some(endpoints).filter(|endpoints| endpoints["metadata"]["annotations"].get(LOCK).is_none()))
+        Ok(Some(endpoints.decode()?).filter(|endpoints| endpoints.annotation(ANNOTATION_LEADER).is_none()))
+    }
+
+    /// One slice for each subset and IP family.
+    fn desired_slices(&self, source: &Endpoints) -> Vec<EndpointSlice> {
+        let mut metadata = self.slices.metadata(source, source.metadata.labels.clone().unwrap_or_default());
+        let mut annotations = source.metadata.annotations.clone().unwrap_or_default();
+        annotations.retain(|name, _| !UNMIRRORED_ANNOTATIONS.contains(&name.as_str()));
+        metadata.annotations = (!annotations.is_empty()).then_some(annotations);
+        let mut slices = Vec::new();
+        for subset in items(&source.subsets) {
+            for family in ["IPv4", "IPv6"] {
+                let endpoints = mirror_addresses(subset, family);
+                if !endpoints.is_empty() {
+                    slices.push(EndpointSlice {
+                        metadata: metadata.clone(),
+                        address_type: family.to_owned(),
+                        endpoints: Some(endpoints),
+                        ports: Some(items(&subset.ports).iter().map(mirror_port).collect()),
+                    });
+                }
+            }
+        }
+        slices
     }
 }
 
-/// The slices of `Endpoints`: one for each subset and family of addresses.
-fn mirror(endpoints: &Value) -> Vec<Value> {
-    let labels =
-        labels(endpoints, &[(SERVICE, object::text(endpoints, "metadata.name")), (MANAGED_BY, MANAGER)]);
-    let mut notes = endpoints["metadata"]["annotations"].clone();
-    if let Some(notes) = notes.as_object_mut() {
-        OWN_NOTES.iter().for_each(|note| drop(notes.shift_remove(*note)));
-    }
-    let mut slices = Vec::new();
-    for subset in endpoints["subsets"].as_array().into_iter().flatten() {
-        for family in ["IPv4", "IPv6"] {
-            let found = addresses(subset, family);
-            if found.is_empty() {
-                continue;
-            }
-            let mut slice = json!({
-                "metadata": { "labels": labels }, "addressType": family, "endpoints": found, "ports": ports(subset),
-            });
-            if notes.as_object().is_some_and(|notes| !notes.is_empty()) {
-                slice["metadata"]["annotations"] = notes.clone();
-            }
-            slices.push(slice);
-        }
-    }
-    slices
-}
-
-fn addresses(subset: &Value, family: &str) -> Vec<Value> {
-    let lists = [("addresses", true), ("notReadyAddresses", false)].into_iter();
-    let all = lists.flat_map(|(list, ready)| {
-        subset[list].as_array().into_iter().flatten().map(move |address| (address, ready))
-    });
-    let of_family =
-        all.filter(|(address, _)| object::text(address, "ip").contains(':') == (family == "IPv6"));
-    let endpoint = |(address, ready): (&Value, bool)| {
-        let mut endpoint = json!({ "addresses": [address["ip"]], "conditions": { "ready": ready } });
-        for field in ["hostname", "nodeName", "targetRef"] {
-            if let Some(value) = address.get(field).filter(|value| !value.is_null()) {
-                endpoint[field] = value.clone();
-            }
-        }
-        endpoint
+fn mirror_addresses(subset: &EndpointSubset, family: &str) -> Vec<Endpoint> {
+    let ready = items(&subset.addresses).iter().map(|address| (address, true));
+    let not_ready = items(&subset.not_ready_addresses).iter().map(|address| (address, false));
+    let endpoint = |(address, ready): (&EndpointAddress, bool)| Endpoint {
+        addresses: vec![address.ip.clone()],
+        conditions: Some(EndpointConditions { ready: Some(ready), ..EndpointConditions::default() }),
+        hostname: address.hostname.clone(),
+        node_name: address.node_name.clone(),
+        target_ref: address.target_ref.clone(),
+        ..Endpoint::default()
     };
-    of_family.map(endpoint).collect()
+    ready.chain(not_ready).filter(|(address, _)| address_type(&address.ip) == family).map(endpoint).collect()
 }
 
-fn ports(subset: &Value) -> Vec<Value> {
-    let port = |port: &Value| {
-        let mut named = json!({ "name": "", "protocol": "TCP" });
-        for field in ["name", "port", "protocol", "appProtocol"] {
-            if let Some(value) = port.get(field).filter(|value| !value.is_null()) {
-                named[field] = value.clone();
-            }
-        }
-        named
-    };
-    subset["ports"].as_array().into_iter().flatten().map(port).collect()
+/// With the API server's defaults, so that an unchanged port compares equal.
+fn mirror_port(port: &core::EndpointPort) -> EndpointPort {
+    EndpointPort {
+        name: Some(port.name.clone().unwrap_or_default()),
+        port: Some(port.port),
+        protocol: Some(port.protocol.as_deref().unwrap_or("TCP").to_owned()),
+        app_protocol: port.app_protocol.clone(),
+    }
 }
 
 #[async_trait]
-impl Controller for Mirrors {
+impl Controller for MirroringController {
     fn name(&self) -> &'static str {
         "endpoint-slice-mirroring-controller"
     }
 
-    fn follows(&self) -> Vec<&Lister> {
-        vec![&self.services, &self.endpoints, &self.slices]
+    fn watches(&self) -> Vec<Watch<'_>> {
+        vec![
+            self.services.watch(WatchEvent::keys),
+            self.endpoints.watch(WatchEvent::keys),
+            self.slices.watch(),
+        ]
     }
 
-    fn due(&self, kind: &str, change: &Change) -> Vec<Key> {
-        if kind != "EndpointSlice" {
-            return itself(change);
-        }
-        let own = sides(change).filter(|slice| slice.label(MANAGED_BY) == Some(MANAGER));
-        own.filter_map(|slice| Some(Key::new(slice.namespace(), slice.label(SERVICE)?))).collect()
-    }
-
-    async fn reconcile(&self, work: &Work, key: &Key) -> Result<Option<Duration>> {
-        let mut known = Vec::new();
-        for slice in self.slices.within(&key.namespace) {
-            let own = slice.label(MANAGED_BY) == Some(MANAGER) && slice.label(SERVICE) == Some(&key.name);
-            if own && !slice.is_deleting() {
-                known.push(slice.value()?);
-            }
-        }
-        let source = self.source(key)?;
-        for mut wanted in source.as_ref().map(mirror).unwrap_or_default() {
-            let fits = |slice: &Value| {
-                slice["addressType"] == wanted["addressType"] && slice["ports"] == wanted["ports"]
+    async fn reconcile(&self, context: &ReconcileContext, key: &ObjectKey) -> ReconcileResult {
+        let mut existing = self.slices.of_service(key)?;
+        for desired in self.source(key)?.map(|source| self.desired_slices(&source)).unwrap_or_default() {
+            let matches = |slice: &EndpointSlice| {
+                slice.address_type == desired.address_type && items(&slice.ports) == items(&desired.ports)
             };
-            let Some(place) = known.iter().position(fits) else {
-                wanted["metadata"]["generateName"] = format!("{}-", key.name).into();
-                wanted["metadata"]["ownerReferences"] = json!([{
-                    "apiVersion": "v1", "kind": "Endpoints", "name": key.name,
-                    "uid": source.as_ref().map(uid), "controller": true, "blockOwnerDeletion": true,
-                }]);
-                work.create(&self.slices, &key.namespace, wanted).await?;
+            let Some(index) = existing.iter().position(matches) else {
+                context.create(&self.slices.lister, &desired).await?;
                 continue;
             };
-            let before = known.swap_remove(place);
-            let parts = ["/metadata/labels", "/metadata/annotations", "/endpoints"];
-            if parts.iter().all(|part| before.pointer(part) == wanted.pointer(part)) {
-                continue;
-            }
-            let change = move |slice: &mut Value| {
-                slice["endpoints"] = wanted["endpoints"].clone();
-                slice["metadata"]["labels"] = wanted["metadata"]["labels"].clone();
-                match (slice["metadata"].as_object_mut(), wanted["metadata"].get("annotations")) {
-                    (Some(metadata), None) => drop(metadata.shift_remove("annotations")),
-                    (_, notes) => slice["metadata"]["annotations"] = notes.cloned().unwrap_or_default(),
-                }
+            let update = |slice: &mut EndpointSlice| {
+                slice.endpoints.clone_from(&desired.endpoints);
+                slice.metadata.labels.clone_from(&desired.metadata.labels);
+                slice.metadata.annotations.clone_from(&desired.metadata.annotations);
                 Ok(())
             };
-            let name = Key::new(&key.namespace, object::text(&before, "metadata.name"));
-            work.edit(&self.slices, &name, uid(&before), change).await?;
+            context.modify(&self.slices.lister, &existing.swap_remove(index), update).await?;
         }
-        for slice in &known {
-            let name = Key::new(&key.namespace, object::text(slice, "metadata.name"));
-            work.delete(&self.slices, &name, exactly(uid(slice))).await?;
+        for slice in &existing {
+            self.slices.delete(context, slice).await?;
         }
         Ok(None)
     }

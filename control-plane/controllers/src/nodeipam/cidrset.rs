@@ -1,175 +1,175 @@
-//! Networks that are given out in ranges of one size, each to one node.
+//! Divides the cluster CIDRs into node CIDRs of one size. Upstream: `pkg/controller/nodeipam/ipam/cidrset`.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// How long the common part of the addresses on a node is: of IPv4 and of IPv6.
-const LENGTHS: (u32, u32) = (24, 64);
+use ipnet::IpNet;
 
-/// The networks of pods, of which every node gets a range each: one for IPv4, for IPv6, or both.
-#[derive(Debug, Clone)]
-pub struct PodNetworks(Vec<Pool>);
+/// Upstream's default for `--node-cidr-mask-size-ipv4`.
+const NODE_MASK_SIZE_IPV4: u8 = 24;
+/// Upstream's default for `--node-cidr-mask-size-ipv6`.
+const NODE_MASK_SIZE_IPV6: u8 = 64;
+/// The owner of CIDRs that no node may get.
+const RESERVED: &str = "";
 
-/// One of them.
-#[derive(Debug, Clone)]
-struct Pool {
-    network: Network,
-    /// By the number of the first range and who has it: that of the last one.
-    taken: BTreeMap<(u128, String), u128>,
-    /// What was given back rests until all others had their turn.
-    next: u128,
+#[derive(Debug, thiserror::Error)]
+enum CidrError {
+    #[error("invalid CIDR {0:?}: expected one such as 10.42.0.0/16")]
+    Invalid(String),
+    #[error("{0:?} has no room for a node: each node gets a /{1}")]
+    TooSmall(String, u8),
+    #[error("cannot add {0:?}: at most one CIDR per IP family is allowed")]
+    DuplicateFamily(String),
+    #[error("at least one CIDR is required")]
+    Empty,
 }
 
-#[derive(Debug, Clone, Copy)]
-struct Network {
-    is_v4: bool,
-    first: u128,
-    length: u32,
+fn parse(text: &str) -> Result<IpNet, CidrError> {
+    text.trim().parse().map(|cidr: IpNet| cidr.trunc()).map_err(|_| CidrError::Invalid(text.to_owned()))
 }
 
-impl Network {
-    fn parse(text: &str) -> Result<Network, String> {
-        let wrong = || format!("{text:?} is no network, as 10.42.0.0/16");
-        let (address, length) = text.trim().split_once('/').ok_or_else(wrong)?;
-        let length: u32 = length.parse().map_err(|_| wrong())?;
-        let (number, is_v4) = match address.parse().map_err(|_| wrong())? {
-            IpAddr::V4(address) => (u128::from(u32::from(address)), true),
-            IpAddr::V6(address) => (u128::from(address), false),
+fn is_ipv4(cidr: IpNet) -> bool {
+    cidr.addr().is_ipv4()
+}
+
+fn node_mask_size(cidr: IpNet) -> u8 {
+    if is_ipv4(cidr) { NODE_MASK_SIZE_IPV4 } else { NODE_MASK_SIZE_IPV6 }
+}
+
+fn to_bits(address: IpAddr) -> u128 {
+    match address {
+        IpAddr::V4(address) => address.to_bits().into(),
+        IpAddr::V6(address) => address.to_bits(),
+    }
+}
+
+/// One cluster CIDR. Its node CIDRs are indexed from 0.
+#[derive(Debug, Clone)]
+struct CidrSet {
+    cluster: IpNet,
+    /// Ranges of indexes in use: the last index, by the first index and the owner.
+    used: BTreeMap<(u128, String), u128>,
+    /// Where the next search starts, so that a released CIDR is reused last.
+    next_candidate: u128,
+}
+
+impl CidrSet {
+    /// The number of host bits in a node CIDR.
+    fn host_bits(&self) -> u8 {
+        self.cluster.max_prefix_len() - node_mask_size(self.cluster)
+    }
+
+    /// The index of the node CIDR that contains an address of the cluster CIDR.
+    fn index_of(&self, address: IpAddr) -> u128 {
+        (to_bits(address) - to_bits(self.cluster.network())) >> self.host_bits()
+    }
+
+    fn cidr_at(&self, index: u128) -> Option<IpNet> {
+        let bits = to_bits(self.cluster.network()) + (index << self.host_bits());
+        let address = match self.cluster {
+            IpNet::V4(_) => Ipv4Addr::from_bits(bits.try_into().ok()?).into(),
+            IpNet::V6(_) => Ipv6Addr::from_bits(bits).into(),
         };
-        let network = Network { is_v4, first: number, length };
-        if length > network.bits() {
-            return Err(wrong());
-        }
-        Ok(Network { first: number & !network.rest(), ..network })
+        IpNet::new(address, node_mask_size(self.cluster)).ok()
     }
 
-    fn bits(self) -> u32 {
-        if self.is_v4 { 32 } else { 128 }
-    }
-
-    /// The addresses that differ within it, as a mask.
-    fn rest(self) -> u128 {
-        match self.bits() - self.length {
-            128 => u128::MAX,
-            bits => (1 << bits) - 1,
-        }
-    }
-}
-
-impl Pool {
-    /// How many bits of an address differ within a range.
-    fn inner(&self) -> u32 {
-        self.network.bits() - if self.network.is_v4 { LENGTHS.0 } else { LENGTHS.1 }
-    }
-
-    /// The number of the last range.
-    fn last(&self) -> u128 {
-        self.network.rest() >> self.inner()
-    }
-
-    fn free_from(&self, start: u128) -> Option<u128> {
+    fn first_free(&self, start: u128) -> Option<u128> {
         let mut free = start;
-        for ((first, _), last) in &self.taken {
+        for ((first, _), last) in &self.used {
             if *first > free {
                 break;
             }
             free = free.max(last.saturating_add(1));
         }
-        (free <= self.last()).then_some(free)
+        (free <= self.index_of(self.cluster.broadcast())).then_some(free)
     }
 
-    /// Gives a range to a node: the one that was meant for it already, if there is one.
-    fn take(&mut self, node: &str) -> Option<String> {
-        let known = self.taken.keys().find(|(_, owner)| owner == node).map(|(number, _)| *number);
-        let number = known.or_else(|| self.free_from(self.next)).or_else(|| self.free_from(0))?;
-        self.taken.insert((number, node.to_owned()), number);
-        self.next = number + 1;
-        let address = self.network.first + (number << self.inner());
-        Some(match self.network.is_v4 {
-            // The number was made of one.
-            true => format!("{}/{}", Ipv4Addr::from(u32::try_from(address).unwrap_or(u32::MAX)), LENGTHS.0),
-            false => format!("{}/{}", Ipv6Addr::from(address), LENGTHS.1),
-        })
+    /// Allocates a CIDR to a node, or returns the one that it was allocated before.
+    fn allocate(&mut self, node: &str) -> Option<IpNet> {
+        let known = self.used.keys().find(|(_, owner)| owner == node).map(|(index, _)| *index);
+        let index = known.or_else(|| self.first_free(self.next_candidate)).or_else(|| self.first_free(0))?;
+        self.used.insert((index, node.to_owned()), index);
+        self.next_candidate = index + 1;
+        self.cidr_at(index)
     }
 
-    /// Notes that somebody has all that this pool and a network have in common.
-    fn occupy(&mut self, network: Network, owner: &str) {
-        let (own, other) = (self.network, network);
-        let first = own.first.max(other.first);
-        let last = (own.first | own.rest()).min(other.first | other.rest());
-        if own.is_v4 == other.is_v4 && first <= last {
-            let number = |address: u128| (address - own.first) >> self.inner();
-            let (first, last) = (number(first), number(last));
-            self.taken.insert((first, owner.to_owned()), last);
+    /// Marks as used all node CIDRs that overlap a CIDR.
+    fn occupy(&mut self, cidr: IpNet, owner: &str) {
+        let first = self.cluster.network().max(cidr.network());
+        let last = self.cluster.broadcast().min(cidr.broadcast());
+        if is_ipv4(self.cluster) == is_ipv4(cidr) && first <= last {
+            self.used.insert((self.index_of(first), owner.to_owned()), self.index_of(last));
         }
     }
 }
 
-impl PodNetworks {
-    /// Networks as `10.42.0.0/16`.
+/// The cluster CIDRs, for IPv4, IPv6 or both. Every node gets a pod CIDR from each.
+#[derive(Debug, Clone)]
+pub struct ClusterCidrs(Vec<CidrSet>);
+
+impl ClusterCidrs {
+    /// From CIDRs such as `10.42.0.0/16`.
     ///
     /// # Errors
-    /// A sentence: one is none, has no room for a node, or is one too many.
-    pub fn new(networks: &[String]) -> Result<PodNetworks, String> {
-        let mut pools: Vec<Pool> = Vec::new();
-        for text in networks {
-            let network = Network::parse(text)?;
-            let length = if network.is_v4 { LENGTHS.0 } else { LENGTHS.1 };
-            if network.length > length {
-                return Err(format!(
-                    "{text:?} has no room for a node, which gets a network of the length {length}"
-                ));
-            }
-            if pools.iter().any(|pool| pool.network.is_v4 == network.is_v4) {
-                return Err(format!("{text:?} is one too many: there is one for IPv4 and one for IPv6"));
-            }
-            pools.push(Pool { network, taken: BTreeMap::new(), next: 0 });
-        }
-        if pools.is_empty() {
-            return Err("there must be a network".to_owned());
-        }
-        Ok(PodNetworks(pools))
+    /// A message, if there is no CIDR, or one is invalid, too small for a node, or the second of its IP family.
+    pub fn new(cidrs: &[String]) -> Result<ClusterCidrs, String> {
+        ClusterCidrs::parse(cidrs).map_err(|error| error.to_string())
     }
 
-    /// The same where no node gets what others are for, as the networks of services.
+    fn parse(cidrs: &[String]) -> Result<ClusterCidrs, CidrError> {
+        let mut sets: Vec<CidrSet> = Vec::new();
+        for text in cidrs {
+            let cluster = parse(text)?;
+            if cluster.prefix_len() > node_mask_size(cluster) {
+                return Err(CidrError::TooSmall(text.clone(), node_mask_size(cluster)));
+            }
+            if sets.iter().any(|set| is_ipv4(set.cluster) == is_ipv4(cluster)) {
+                return Err(CidrError::DuplicateFamily(text.clone()));
+            }
+            sets.push(CidrSet { cluster, used: BTreeMap::new(), next_candidate: 0 });
+        }
+        if sets.is_empty() { Err(CidrError::Empty) } else { Ok(ClusterCidrs(sets)) }
+    }
+
+    /// Excludes other CIDRs, such as the service CIDRs, from allocation.
     ///
     /// # Errors
-    /// A sentence: one is no network.
-    pub fn without(mut self, others: &[String]) -> Result<PodNetworks, String> {
-        for other in others {
-            let other = Network::parse(other)?;
-            self.0.iter_mut().for_each(|pool| pool.occupy(other, ""));
+    /// A message, if one is invalid.
+    pub fn without(mut self, reserved: &[String]) -> Result<ClusterCidrs, String> {
+        for text in reserved {
+            let cidr = parse(text).map_err(|error| error.to_string())?;
+            self.0.iter_mut().for_each(|set| set.occupy(cidr, RESERVED));
         }
         Ok(self)
     }
 
-    /// Ranges for a node, one of each network; `None` where there is none left of one.
-    pub(super) fn take(&mut self, node: &str) -> Option<Vec<String>> {
-        let ranges: Option<Vec<String>> = self.0.iter_mut().map(|pool| pool.take(node)).collect();
-        if ranges.is_none() {
+    /// Allocates a node one CIDR from each cluster CIDR; `None` if one of them is exhausted.
+    pub(super) fn allocate(&mut self, node: &str) -> Option<Vec<String>> {
+        let cidrs: Option<_> = self.0.iter_mut().map(|set| Some(set.allocate(node)?.to_string())).collect();
+        if cidrs.is_none() {
             self.release(node);
         }
-        ranges
+        cidrs
     }
 
-    /// Notes what a node has, and nothing else of what it had.
-    pub(super) fn occupy(&mut self, node: &str, ranges: &[&str]) {
+    /// Records a node's CIDRs in place of its earlier ones. Those that are invalid or outside the cluster CIDRs
+    /// conflict with nothing, and are ignored.
+    pub(super) fn occupy(&mut self, node: &str, cidrs: &[String]) {
         self.release(node);
-        // Whatever else a node says of itself is in nobody's way.
-        for range in ranges.iter().filter_map(|range| Network::parse(range).ok()) {
-            self.0.iter_mut().for_each(|pool| pool.occupy(range, node));
+        for cidr in cidrs.iter().filter_map(|cidr| parse(cidr).ok()) {
+            self.0.iter_mut().for_each(|set| set.occupy(cidr, node));
         }
     }
 
-    /// Takes back what a node has.
+    /// Releases a node's CIDRs.
     pub(super) fn release(&mut self, node: &str) {
-        self.keep(|owner| owner != node);
+        self.retain(|owner| owner != node);
     }
 
-    /// Takes back what others than these nodes have.
-    pub(super) fn keep(&mut self, is_there: impl Fn(&str) -> bool) {
-        for pool in &mut self.0 {
-            pool.taken.retain(|(_, owner), _| owner.is_empty() || is_there(owner));
+    /// Releases the CIDRs of all nodes but these.
+    pub(super) fn retain(&mut self, keep: impl Fn(&str) -> bool) {
+        for set in &mut self.0 {
+            set.used.retain(|(_, owner), _| owner == RESERVED || keep(owner));
         }
     }
 }
@@ -182,77 +182,80 @@ mod tests {
 
     use super::*;
 
-    fn networks(texts: &[&str]) -> Result<PodNetworks, String> {
-        PodNetworks::new(&texts.iter().map(|text| (*text).to_owned()).collect::<Vec<_>>())
+    fn cidrs(texts: &[&str]) -> Result<ClusterCidrs, String> {
+        ClusterCidrs::new(&texts.iter().map(|text| (*text).to_owned()).collect::<Vec<_>>())
     }
 
     #[test]
-    fn each_range_is_given_out_once() {
-        let mut networks = networks(&["10.42.0.0/22", "fd00:42::/56"]).unwrap();
-        let mut take = |node: &str| networks.take(node).map(|ranges| ranges.join(" "));
-        assert_eq!(take("a").unwrap(), "10.42.0.0/24 fd00:42::/64");
-        assert_eq!(take("b").unwrap(), "10.42.1.0/24 fd00:42:0:1::/64");
-        assert_eq!(take("a").unwrap(), "10.42.0.0/24 fd00:42::/64", "what was meant for it");
-        networks.occupy("c", &["10.42.2.0/24"]);
-        assert!(networks.take("d").unwrap()[0].starts_with("10.42.3.0/"));
-        assert_eq!(networks.take("e"), None);
-        networks.release("b");
-        assert_eq!(networks.take("e").unwrap()[0], "10.42.1.0/24");
+    fn each_cidr_is_allocated_once() {
+        let mut cidrs = cidrs(&["10.42.0.0/22", "fd00:42::/56"]).unwrap();
+        let mut allocate = |node: &str| cidrs.allocate(node).map(|ranges| ranges.join(" "));
+        assert_eq!(allocate("a").unwrap(), "10.42.0.0/24 fd00:42::/64");
+        assert_eq!(allocate("b").unwrap(), "10.42.1.0/24 fd00:42:0:1::/64");
+        assert_eq!(allocate("a").unwrap(), "10.42.0.0/24 fd00:42::/64", "allocation is idempotent");
+        cidrs.occupy("c", &["10.42.2.0/24".to_owned()]);
+        assert!(cidrs.allocate("d").unwrap()[0].starts_with("10.42.3.0/"));
+        assert_eq!(cidrs.allocate("e"), None);
+        cidrs.release("b");
+        assert_eq!(cidrs.allocate("e").unwrap()[0], "10.42.1.0/24");
     }
 
     #[test]
-    fn what_was_given_back_rests() {
-        let mut networks = networks(&["10.42.0.0/16"]).unwrap();
-        networks.take("a");
-        networks.release("a");
-        assert_eq!(networks.take("b").unwrap(), ["10.42.1.0/24"]);
+    fn a_released_cidr_is_reused_last() {
+        let mut cidrs = cidrs(&["10.42.0.0/16"]).unwrap();
+        cidrs.allocate("a");
+        cidrs.release("a");
+        assert_eq!(cidrs.allocate("b").unwrap(), ["10.42.1.0/24"]);
     }
 
     #[test]
-    fn what_others_have_is_left_out() {
+    fn service_cidrs_and_occupied_cidrs_are_skipped() {
         let others = ["10.42.0.0/23", "10.43.0.0/16", "::/0"].map(str::to_owned);
-        let mut networks = networks(&["10.42.0.0/22"]).unwrap().without(&others).unwrap();
-        networks.occupy("odd", &["10.42.2.128/25", "192.168.0.0/24", "nonsense"]);
-        assert_eq!(networks.take("a").unwrap(), ["10.42.3.0/24"]);
-        networks.keep(|_| false);
-        assert_eq!(networks.take("b").unwrap(), ["10.42.2.0/24"]);
-        assert!(networks.take("c").is_some() && networks.take("d").is_none(), "services keep theirs");
+        let mut cidrs = cidrs(&["10.42.0.0/22"]).unwrap().without(&others).unwrap();
+        cidrs.occupy("odd", &["10.42.2.128/25", "192.168.0.0/24", "nonsense"].map(str::to_owned));
+        assert_eq!(cidrs.allocate("a").unwrap(), ["10.42.3.0/24"]);
+        cidrs.retain(|_| false);
+        assert_eq!(cidrs.allocate("b").unwrap(), ["10.42.2.0/24"]);
+        assert!(
+            cidrs.allocate("c").is_some() && cidrs.allocate("d").is_none(),
+            "service CIDRs stay reserved"
+        );
     }
 
     #[test]
-    fn networks_are_checked() {
-        let wrong = [
+    fn invalid_cluster_cidrs_are_rejected() {
+        let invalid = [
             (&["10.42.0.0/25"][..], "no room for a node"),
             (&["fd00::/65"], "no room for a node"),
-            (&["10.42.0.0"], "is no network"),
-            (&["10.42.0.0/33"], "is no network"),
-            (&["x/16"], "is no network"),
-            (&["10.42.0.0/16", "10.44.0.0/16"], "one too many"),
-            (&[], "must be"),
+            (&["10.42.0.0"], "invalid CIDR"),
+            (&["10.42.0.0/33"], "invalid CIDR"),
+            (&["x/16"], "invalid CIDR"),
+            (&["10.42.0.0/16", "10.44.0.0/16"], "at most one CIDR per IP family"),
+            (&[], "at least one CIDR"),
         ];
-        for (texts, expected) in wrong {
-            let error = networks(texts).unwrap_err();
+        for (texts, expected) in invalid {
+            let error = cidrs(texts).unwrap_err();
             assert!(error.contains(expected), "{texts:?}: {error}");
         }
-        assert!(networks(&["0.0.0.0/0", "::/0"]).unwrap().take("a").is_some());
+        assert!(cidrs(&["0.0.0.0/0", "::/0"]).unwrap().allocate("a").is_some());
     }
 
     proptest! {
-        /// Nodes come and go: no two have the same range, and all ranges are used.
+        /// As nodes are added and deleted, allocation fails only when all CIDRs are in use.
         #[test]
-        fn nobody_shares(steps in prop::collection::vec((0u8..24, any::<bool>()), 1..200)) {
-            let mut networks = networks(&["10.42.0.0/20"]).unwrap();
-            let mut have: BTreeMap<u8, String> = BTreeMap::new();
-            for (node, comes) in steps {
-                if comes {
-                    let range = networks.take(&node.to_string());
-                    prop_assert_eq!(range.is_some(), have.len() < 16 || have.contains_key(&node));
-                    have.extend(range.map(|range| (node, range[0].clone())));
+        fn no_two_nodes_share_a_cidr(steps in prop::collection::vec((0u8..24, any::<bool>()), 1..200)) {
+            let mut cidrs = cidrs(&["10.42.0.0/20"]).unwrap();
+            let mut assigned: BTreeMap<u8, String> = BTreeMap::new();
+            for (node, added) in steps {
+                if added {
+                    let range = cidrs.allocate(&node.to_string());
+                    prop_assert_eq!(range.is_some(), assigned.len() < 16 || assigned.contains_key(&node));
+                    assigned.extend(range.map(|range| (node, range[0].clone())));
                 } else {
-                    networks.release(&node.to_string());
-                    have.remove(&node);
+                    cidrs.release(&node.to_string());
+                    assigned.remove(&node);
                 }
-                prop_assert_eq!(have.values().collect::<BTreeSet<_>>().len(), have.len());
+                prop_assert_eq!(assigned.values().collect::<BTreeSet<_>>().len(), assigned.len());
             }
         }
     }

@@ -1,131 +1,127 @@
-//! Ranges of addresses for the pods of each node.
+//! Allocates each node its `podCIDRs` from the cluster CIDRs.
+//!
+//! Upstream: the range allocator of `pkg/controller/nodeipam`.
 
-mod pool;
+mod cidrset;
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use serde_json::Value;
-use skiff_apiserver::Client;
-use skiff_apiserver::cache::Change;
-use skiff_apiserver::error::Result;
+use serde::Deserialize;
+use skiff_kube::controller::{Controller, ReconcileContext, ReconcileResult, Watch};
+use skiff_kube::core::{Node, NodeSpec};
+use skiff_kube::{Error, Lister, ObjectKey, WatchEvent};
 
-pub use self::pool::PodNetworks;
-use crate::controller::{Controller, itself};
-use crate::key::Key;
-use crate::lister::Lister;
-use crate::work::{Work, uid};
+pub use self::cidrset::ClusterCidrs;
+#[doc(hidden)]
+pub use self::cidrset::ClusterCidrs as PodNetworks;
+use crate::manager::ControllerContext;
 
-/// Gives every node its ranges.
-pub(crate) struct NodeRanges {
-    nodes: Lister,
-    ledger: Mutex<Ledger>,
+pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
+    if let Some(cidrs) = context.options.cluster_cidrs.clone() {
+        let state = Mutex::new(State { cidrs, waiting: BTreeSet::new() });
+        context.spawn(RangeAllocator { nodes: context.lister()?, state });
+    }
+    Ok(())
 }
 
-/// Who has what.
-struct Ledger {
-    networks: PodNetworks,
-    /// Nodes for which there was nothing left.
+struct RangeAllocator {
+    nodes: Lister<Node>,
+    state: Mutex<State>,
+}
+
+struct State {
+    cidrs: ClusterCidrs,
+    /// The nodes for which no CIDR was left.
     waiting: BTreeSet<String>,
 }
 
-/// What a node has.
-fn ranges(node: &Value) -> Vec<&str> {
-    let all = node["spec"]["podCIDRs"].as_array().into_iter().flatten();
-    let all: Vec<&str> = all.filter_map(Value::as_str).collect();
-    // Who writes nodes by hand may name the first one alone.
-    if all.is_empty() { node["spec"]["podCIDR"].as_str().into_iter().collect() } else { all }
+/// The fields of a node that are decoded at each of its events.
+#[derive(Default, Deserialize)]
+struct SpecOnly {
+    spec: Option<NodeSpec>,
 }
 
-impl NodeRanges {
-    pub(crate) fn new(client: &Client, networks: PodNetworks) -> Result<NodeRanges> {
-        let ledger = Mutex::new(Ledger { networks, waiting: BTreeSet::new() });
-        Ok(NodeRanges { nodes: Lister::new(client, "", "nodes")?, ledger })
+fn pod_cidrs(spec: Option<&NodeSpec>) -> &[String] {
+    let Some(spec) = spec else { return &[] };
+    // A node that was written by hand may have only `podCIDR`.
+    spec.pod_cidrs.as_deref().filter(|cidrs| !cidrs.is_empty()).unwrap_or(spec.pod_cidr.as_slice())
+}
+
+impl RangeAllocator {
+    fn keys_for_event(&self, event: &WatchEvent<Node>) -> Vec<ObjectKey> {
+        let State { cidrs, waiting } = &mut *self.state.lock();
+        let Some(node) = &event.new else {
+            let deleted = event.old.as_ref().map_or("", |node| node.name());
+            cidrs.release(deleted);
+            waiting.remove(deleted);
+            return std::mem::take(waiting).iter().map(|node| ObjectKey::new("", node)).collect();
+        };
+        let SpecOnly { spec } = node.project().unwrap_or_default();
+        let assigned = pod_cidrs(spec.as_ref());
+        if !assigned.is_empty() {
+            cidrs.occupy(node.name(), assigned);
+            waiting.remove(node.name());
+            return Vec::new();
+        }
+        // An add may come from a relist, before which deletions may have been missed.
+        if event.old.is_some() && waiting.contains(node.name()) { Vec::new() } else { event.keys() }
     }
 
-    /// Ranges for a node. One that gets none is due again when another one goes.
-    fn take(&self, node: &str) -> Option<Vec<String>> {
-        let Ledger { networks, waiting } = &mut *self.ledger.lock();
-        let taken = networks.take(node).or_else(|| {
-            // Where changes could not be followed for a while, some may have gone unseen.
-            networks.keep(|owner| self.nodes.get(&Key::new("", owner)).is_some());
-            networks.take(node)
+    /// A node that gets no CIDRs is requeued when another is deleted.
+    fn allocate(&self, node: &str) -> Option<Vec<String>> {
+        let State { cidrs, waiting } = &mut *self.state.lock();
+        let allocated = cidrs.allocate(node).or_else(|| {
+            // Deletions may have been missed while the watch was down.
+            cidrs.retain(|owner| self.nodes.get(&ObjectKey::new("", owner)).is_some());
+            cidrs.allocate(node)
         });
-        if taken.is_none() {
+        if allocated.is_none() {
             waiting.insert(node.to_owned());
         }
-        taken
+        allocated
     }
 }
 
 #[async_trait]
-impl Controller for NodeRanges {
+impl Controller for RangeAllocator {
     fn name(&self) -> &'static str {
         "cidrAllocator"
     }
 
-    fn follows(&self) -> Vec<&Lister> {
-        vec![&self.nodes]
+    fn watches(&self) -> Vec<Watch<'_>> {
+        vec![self.nodes.watch(|event| self.keys_for_event(event))]
     }
 
-    fn due(&self, _kind: &str, change: &Change) -> Vec<Key> {
-        let Ledger { networks, waiting } = &mut *self.ledger.lock();
-        let Some(stored) = &change.after else {
-            let gone = change.before.as_ref().map_or("", |node| node.name());
-            networks.release(gone);
-            waiting.remove(gone);
-            return std::mem::take(waiting).iter().map(|node| Key::new("", node)).collect();
-        };
-        let node = stored.value().unwrap_or_default();
-        let ranges = ranges(&node);
-        if !ranges.is_empty() {
-            networks.occupy(stored.name(), &ranges);
-            waiting.remove(stored.name());
-            return Vec::new();
-        }
-        // One that is heard of anew may be so since a new start.
-        let waits = change.before.is_some() && waiting.contains(stored.name());
-        if waits { Vec::new() } else { itself(change) }
-    }
-
-    async fn reconcile(&self, work: &Work, key: &Key) -> Result<Option<Duration>> {
-        let Some(stored) = self.nodes.get(key).filter(|node| !node.is_deleting()) else { return Ok(None) };
-        let node = stored.value()?;
-        if !ranges(&node).is_empty() {
+    async fn reconcile(&self, context: &ReconcileContext, key: &ObjectKey) -> ReconcileResult {
+        let Some(cached) = self.nodes.get(key).filter(|node| !node.is_deleting()) else { return Ok(None) };
+        let node = cached.decode()?;
+        if !pod_cidrs(node.spec.as_ref()).is_empty() {
             return Ok(None);
         }
-        let tell = |state| work.tell(&node, state, format!("Node {} status is now: {state}", key.name));
-        let Some(taken) = self.take(&key.name) else {
-            tell("CIDRNotAvailable");
+        let record =
+            |reason| context.normal(&node, reason, format!("Node {} status is now: {reason}", key.name));
+        let Some(allocated) = self.allocate(&key.name) else {
+            record("CIDRNotAvailable");
             return Ok(None);
         };
-        let change = move |node: &mut Value| {
-            // Whoever was faster has decided.
-            if ranges(node).is_empty() {
-                node["spec"]["podCIDR"] = taken[0].clone().into();
-                node["spec"]["podCIDRs"] = taken.clone().into();
+        let assign = |node: &mut Node| {
+            // CIDRs that another writer has set meanwhile stay.
+            if pod_cidrs(node.spec.as_ref()).is_empty() {
+                let spec = node.spec.get_or_insert_default();
+                (spec.pod_cidr, spec.pod_cidrs) = (allocated.first().cloned(), Some(allocated.clone()));
             }
             Ok(())
         };
-        if let Err(error) = work.edit(&self.nodes, key, uid(&node), change).await {
-            tell("CIDRAssignmentFailed");
-            // After a time-out the node may have them.
-            if error.code() < 500 {
-                self.ledger.lock().networks.release(&key.name);
+        if let Err(error) = context.modify(&self.nodes, &node, assign).await {
+            record("CIDRAssignmentFailed");
+            // After a timeout the write may have happened.
+            if error.code().is_some_and(|code| code < 500) {
+                self.state.lock().cidrs.release(&key.name);
             }
             return Err(error);
         }
         Ok(None)
     }
-}
-
-pub(crate) fn start(
-    context: &mut crate::manager::ControllerContext,
-) -> std::result::Result<(), skiff_kube::Error> {
-    if let Some(cidrs) = context.options.cluster_cidrs.clone() {
-        context.spawn_legacy(NodeRanges::new(&context.legacy.client, cidrs)?);
-    }
-    Ok(())
 }
