@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use crate::cache::Cache;
 use crate::framework::{FilterResult, NodeInfo, PodInfo, normalize};
 use crate::nominator::Nominator;
-use crate::plugins::interpodaffinity::InterPodAffinity;
+use crate::plugins::interpodaffinity::{InterPodAffinity, NamespaceLister};
 use crate::plugins::podtopologyspread::PodTopologySpread;
 use crate::plugins::{
     imagelocality, nodeaffinity, nodeports, noderesources, nodeunschedulable, tainttoleration,
@@ -71,9 +71,11 @@ pub(crate) fn schedule_pod(
     pod: &PodInfo,
     cache: &Cache,
     nominator: &Nominator,
+    namespaces: NamespaceLister<'_>,
     next_start: &mut usize,
 ) -> Result<String, FitError> {
-    let (spread, affinity) = (PodTopologySpread::new(pod, cache), InterPodAffinity::new(pod, cache));
+    let (spread, affinity) =
+        (PodTopologySpread::new(pod, cache), InterPodAffinity::new(pod, cache, namespaces));
     let cycle = Cycle { pod, nominator, spread, affinity };
     let nodes: Vec<&NodeInfo> = cache.nodes().collect();
     let enough = feasible_nodes_to_find(nodes.len());

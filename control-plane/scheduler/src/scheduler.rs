@@ -8,10 +8,10 @@ use std::sync::Arc;
 use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{FuturesUnordered, StreamExt};
 use skiff_kube::api::policy::v1::PodDisruptionBudget;
-use skiff_kube::core::{Node, Pod};
+use skiff_kube::core::{Namespace, Node, Pod};
 use skiff_kube::events::Recorder;
 use skiff_kube::recovery::{recover, recover_sync};
-use skiff_kube::{Error, Lister, Loopback, WatchEvent};
+use skiff_kube::{Error, Lister, Loopback, ObjectKey, WatchEvent};
 use tokio::time::Instant;
 
 use crate::algorithm::{FitError, schedule_pod};
@@ -35,6 +35,7 @@ struct Failure {
 struct Scheduler {
     pods: Lister<Pod>,
     budgets: Lister<PodDisruptionBudget>,
+    namespaces: Lister<Namespace>,
     writer: PodWriter,
     cache: Cache,
     queue: SchedulingQueue,
@@ -52,6 +53,7 @@ pub(crate) async fn list_and_watch(
     let mut scheduler = Scheduler {
         pods: pods.clone(),
         budgets: Lister::new(client)?,
+        namespaces: Lister::new(client)?,
         writer: PodWriter { client: client.clone(), recorder: recorder.clone(), pods: pods.clone() },
         cache: Cache::default(),
         queue: SchedulingQueue::default(),
@@ -60,6 +62,7 @@ pub(crate) async fn list_and_watch(
         writes: FuturesUnordered::new(),
     };
     scheduler.budgets.wait_for_sync().await?;
+    scheduler.namespaces.wait_for_sync().await?;
     let (listed, revision) = nodes.snapshot().await?;
     let mut node_events = nodes.events_after(revision);
     listed.into_iter().for_each(|node| scheduler.on_node_event(&WatchEvent::added(node, revision)));
@@ -177,7 +180,9 @@ impl Scheduler {
 
     fn schedule_one(&mut self, queued: QueuedPod) {
         let began = Instant::now();
-        let result = schedule_pod(&queued.pod, &self.cache, &self.nominator, &mut self.next_start_node);
+        let namespaces = |name: &str| self.namespaces.get(&ObjectKey::new("", name));
+        let result =
+            schedule_pod(&queued.pod, &self.cache, &self.nominator, &namespaces, &mut self.next_start_node);
         metrics::attempted(result.is_ok(), began.elapsed());
         match result {
             Ok(node) => self.assume_and_bind(queued, node),

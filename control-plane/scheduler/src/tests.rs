@@ -85,7 +85,9 @@ fn pod_in(namespace: &str, name: &str, cpu: &str, spec: Value) -> Arc<PodInfo> {
 }
 
 fn schedule_from(cache: &mut Cache, pod: &Arc<PodInfo>, next_start: &mut usize) -> Result<String, FitError> {
-    let node = schedule_pod(pod, cache, &Nominator::default(), next_start)?;
+    let namespaces =
+        |name: &str| Some(cached(json!({ "metadata": { "name": name, "labels": { "team": name } } })));
+    let node = schedule_pod(pod, cache, &Nominator::default(), &namespaces, next_start)?;
     cache.add_pod(pod.clone(), &node);
     Ok(node)
 }
@@ -155,6 +157,32 @@ fn required_pod_affinity_and_anti_affinity_hold() {
     let affinity = requires("podAffinity", term(HOSTNAME));
     let first = schedule(&mut cache, &pod("1", "1", affinity.clone())).unwrap();
     assert_eq!(schedule(&mut cache, &pod("2", "1", affinity)).unwrap(), first);
+}
+
+#[test]
+fn a_namespace_selector_adds_the_namespaces_that_it_selects() {
+    let team = |name: &str| json!({ "matchLabels": { "team": name } });
+    // Whether a term of a pod in the namespace `a` applies to a pod in another.
+    let applies_to = |namespace: &str, names: Value, selector: Value| {
+        let mut term = term(HOSTNAME);
+        (term["namespaces"], term["namespaceSelector"]) = (names, selector);
+        let owner = pod("owner", "1", requires("podAntiAffinity", term));
+        let other = pod_in(namespace, "other", "1", json!({}));
+        let [incoming, existing] = [(&other, &owner), (&owner, &other)].map(|(first, second)| {
+            let mut cache = Cache::default();
+            add_node(&mut cache, "n1", "a", json!({}));
+            cache.add_pod(first.clone(), "n1");
+            schedule(&mut cache, second).is_err()
+        });
+        assert_eq!(incoming, existing, "anti-affinity is symmetric");
+        incoming
+    };
+    assert!(applies_to("b", Value::Null, team("b")));
+    assert!(!applies_to("c", Value::Null, team("b")));
+    assert!(!applies_to("a", Value::Null, team("b")), "the pod's own namespace is only the default");
+    assert!(applies_to("c", json!(["c"]), team("b")) && applies_to("b", json!(["c"]), team("b")));
+    assert!(applies_to("c", Value::Null, json!({})), "an empty selector selects all");
+    assert!(applies_to("a", Value::Null, Value::Null) && !applies_to("b", Value::Null, Value::Null));
 }
 
 #[test]

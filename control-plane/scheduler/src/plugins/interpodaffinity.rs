@@ -5,20 +5,25 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use skiff_kube::core::{PodAffinity, PodAffinityTerm, PodAntiAffinity};
+use skiff_kube::Cached;
+use skiff_kube::core::{Namespace, PodAffinity, PodAffinityTerm, PodAntiAffinity};
 use skiff_kube::labels::Selector;
 
 use super::{DomainCounts, merge_match_label_keys};
 use crate::cache::Cache;
 use crate::framework::{FilterResult, NodeInfo, PodInfo, Rejection};
 
+/// Looks up a namespace by its name.
+pub(crate) type NamespaceLister<'a> = &'a dyn Fn(&str) -> Option<Cached<Namespace>>;
+
 /// A parsed `PodAffinityTerm`. Upstream: `framework.AffinityTerm`.
 #[derive(Debug)]
 pub(crate) struct AffinityTerm {
     topology_key: String,
     selector: Selector,
-    /// `None` for all.
-    namespaces: Option<Vec<String>>,
+    /// It applies to these namespaces, and to those that `namespace_selector` selects.
+    namespaces: Vec<String>,
+    namespace_selector: Option<Selector>,
 }
 
 impl AffinityTerm {
@@ -27,26 +32,34 @@ impl AffinityTerm {
         let mut selector = term.label_selector;
         merge_match_label_keys(&mut selector, term.match_label_keys, labels);
         let mut namespaces = term.namespaces.unwrap_or_default();
-        if namespaces.is_empty() {
+        if namespaces.is_empty() && term.namespace_selector.is_none() {
             namespaces.push(namespace.to_owned());
         }
         Some(AffinityTerm {
             topology_key: term.topology_key,
             selector: Selector::new(&selector?).ok()?,
-            namespaces: term.namespace_selector.is_none().then_some(namespaces),
+            namespaces,
+            namespace_selector: term.namespace_selector.as_ref().map(Selector::new).transpose().ok()?,
         })
     }
 
-    fn matches(&self, pod: &PodInfo) -> bool {
-        self.namespaces.as_ref().is_none_or(|names| names.contains(&pod.key.namespace))
-            && self.selector.matches_set(Some(&pod.labels))
+    fn matches(&self, pod: &PodInfo, namespaces: NamespaceLister<'_>) -> bool {
+        let selects_namespace = |selector: &Selector| {
+            selector.is_empty() || {
+                let namespace = namespaces(&pod.key.namespace);
+                selector.matches(|key| namespace.as_ref()?.label(key))
+            }
+        };
+        self.selector.matches_set(Some(&pod.labels))
+            && (self.namespaces.contains(&pod.key.namespace)
+                || self.namespace_selector.as_ref().is_some_and(selects_namespace))
     }
 
     /// Counts the matching pods; domains without any are left out.
-    fn count(&self, cache: &Cache) -> DomainCounts {
+    fn count(&self, cache: &Cache, namespaces: NamespaceLister<'_>) -> DomainCounts {
         let mut counts = DomainCounts::new();
         for node in cache.nodes() {
-            let pods = node.count_pods(|pod| self.matches(pod));
+            let pods = node.count_pods(|pod| self.matches(pod, namespaces));
             if let Some(domain) = node.label(&self.topology_key).filter(|_| pods > 0) {
                 *counts.entry(domain.to_owned()).or_default() += pods;
             }
@@ -107,9 +120,9 @@ pub(crate) struct InterPodAffinity<'a> {
 
 impl<'a> InterPodAffinity<'a> {
     /// Upstream: `PreFilter` and `PreScore`.
-    pub(crate) fn new(pod: &'a PodInfo, cache: &'a Cache) -> Self {
-        let matches = |term: &AffinityTerm| term.matches(pod);
-        let count = |term: &AffinityTerm| term.count(cache);
+    pub(crate) fn new(pod: &'a PodInfo, cache: &'a Cache, namespaces: NamespaceLister<'_>) -> Self {
+        let matches = |term: &AffinityTerm| term.matches(pod, namespaces);
+        let count = |term: &AffinityTerm| term.count(cache, namespaces);
         let mut existing_anti_affinity = HashSet::new();
         if cache.has_pods_with_anti_affinity() {
             for node in cache.nodes() {
