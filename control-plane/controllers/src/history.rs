@@ -13,8 +13,8 @@ use skiff_kube::meta::ObjectMeta;
 use skiff_kube::ownership::controller_ref;
 use skiff_kube::{Cached, Error, Lister, Object};
 
-use crate::deployment::hash::compute_hash;
 use crate::util::controller_ref::ControllerRefManager;
+use crate::util::hash::compute_hash;
 
 /// The label that names the revision of a pod, and the hash of a ControllerRevision.
 pub(crate) const CONTROLLER_REVISION_HASH: &str = "controller-revision-hash";

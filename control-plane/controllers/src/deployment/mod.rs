@@ -8,7 +8,6 @@
 //!
 //! Upstream: `pkg/controller/deployment`.
 
-pub(crate) mod hash;
 mod replica_sets;
 mod rolling;
 mod status;

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use skiff_kube::Error;
 
-use super::hash::compute_hash;
+use crate::util::hash::compute_hash;
 
 /// The label that keeps the pods of a Deployment's ReplicaSets apart.
 pub(super) const POD_TEMPLATE_HASH: &str = "pod-template-hash";

@@ -1,6 +1,7 @@
 //! What several controllers share. Upstream: the top of `pkg/controller`.
 
 pub(crate) mod controller_ref;
+pub(crate) mod hash;
 pub(crate) mod int_or_percent;
 pub(crate) mod pod;
 pub(crate) mod pod_control;
