@@ -36,7 +36,7 @@ mod controllers;
 pub mod egress;
 pub mod engine;
 pub mod error;
-mod fairness;
+mod flowcontrol;
 pub mod http;
 mod labels;
 pub mod lister;
@@ -59,6 +59,6 @@ mod webhook;
 
 pub use client::Client;
 pub use engine::{Network, Ranges};
-pub use fairness::SEATS;
+pub use flowcontrol::SEATS;
 pub use server::{ApiServer, Config, Options};
 pub use webhook::FrontProxy;

@@ -15,7 +15,7 @@ use crate::auth::{AuthenticationConfig, Authenticator, Authorizer, ServiceKeys, 
 use crate::cache::Caches;
 use crate::egress::NodeDialer;
 use crate::engine::{Engine, Ranges, Services};
-use crate::fairness::Fairness;
+use crate::flowcontrol::Fairness;
 use crate::openapi_cache::Documents;
 use crate::request::Target;
 use crate::resource::Registry;

@@ -5,7 +5,7 @@
 use async_trait::async_trait;
 use serde_json::Value;
 
-use super::subject::{Action, Written};
+use super::match_resources::{Action, Written};
 use super::{AdmissionPlugin, Attempt, Attributes, ConnectAttempt};
 use crate::error::Result;
 use crate::lister::Listers;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::index::{Binding, Grant, Index, RoleKind, RoleRef};
-use super::nodes::Nodes;
+use super::node_authorizer::Nodes;
+use super::rbac_index::{Binding, Grant, Index, RoleKind, RoleRef};
 use super::{Rule, User};
 use crate::cache::{Cache, Caches};
 use crate::error::{Error, Result};

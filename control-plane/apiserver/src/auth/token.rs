@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 
 use super::User;
+use super::http_client::FetchError;
 use super::oidc::OidcError;
-use super::outbound::FetchError;
 use crate::error::Error;
 
 /// A token that is accepted.

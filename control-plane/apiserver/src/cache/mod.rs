@@ -7,13 +7,13 @@
 //! * [`Follower`]: a client's watch. Where it lags behind what is remembered, it reads the
 //!   store's own history, so that a slow client loses nothing until that is compacted.
 
+mod cache_watcher;
+mod cacher;
 mod change;
-mod convert;
-mod feed;
-mod follower;
-mod state;
+mod conversion;
 #[cfg(test)]
 mod tests;
+mod watch_cache;
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,10 +24,10 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 
+pub use cache_watcher::{Followed, Follower};
 pub use change::Change;
-pub(crate) use convert::ConversionClient;
-pub use follower::{Followed, Follower};
-use state::State;
+pub(crate) use conversion::ConversionClient;
+use watch_cache::State;
 
 use crate::error::{Error, Result};
 use crate::resource::Resource;
@@ -202,7 +202,7 @@ impl Caches {
             });
             let task = {
                 let cache = cache.clone();
-                tokio::spawn(supervise("watch cache", move || feed::run(cache.clone())))
+                tokio::spawn(supervise("watch cache", move || cacher::run(cache.clone())))
             };
             (cache, task.abort_handle())
         });

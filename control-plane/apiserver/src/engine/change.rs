@@ -8,7 +8,7 @@ use skiff_schema::decode::Document;
 use skiff_schema::patch::{self, PatchError};
 use skiff_schema::{Schema, apply};
 
-use super::{Target, Writer, metadata, part};
+use super::{Target, Writer, metadata, subresource};
 use crate::error::{Cause, Error, Result};
 use crate::object;
 use crate::resource::Part;
@@ -113,7 +113,7 @@ pub(super) fn applied(
     if let Some(live) = live {
         check_expected(target, live, configuration)?;
     }
-    let reset = part::reset(&target.resource, target.part.as_ref().map(|part| part.part))?;
+    let reset = subresource::reset(&target.resource, target.part.as_ref().map(|part| part.part))?;
     let time = object::timestamp(object::now());
     let who = apply::Writer {
         manager: &writer.manager,

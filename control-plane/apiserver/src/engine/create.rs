@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::{Engine, Target, Writer, form, metadata, part, place};
+use super::{Engine, Target, Writer, metadata, place, storage_version, subresource};
 use crate::admission::{Attempt, Attributes, ConnectAttempt, Operation};
 use crate::error::{Error, Result};
 use crate::object;
@@ -60,7 +60,7 @@ impl Engine {
         let schema = &resource.schema()?;
         let mut new = normal(new, schema)?;
         if !applied {
-            part::track(writer, resource, None, None, &mut new, schema)?;
+            subresource::track(writer, resource, None, None, &mut new, schema)?;
         }
         let name = object::text(&new, "metadata.name").to_owned();
         let target = Target { resource: resource.clone(), namespace: namespace.to_owned(), name, part: None };
@@ -98,7 +98,7 @@ impl Engine {
     /// Writes an object that is complete and admitted.
     async fn insert(&self, writer: &Writer, target: &Target, new: Value) -> Result<Value> {
         let resource = &target.resource;
-        let kept = form::stored(resource, new);
+        let kept = storage_version::stored(resource, new);
         let key = target.key();
         let revision = if writer.dry_run {
             match self.storage.get(place(resource)?, &key, false).await? {
@@ -113,7 +113,7 @@ impl Engine {
                 Outcome::Changed(_) => return Err(Error::already_exists(resource, &target.name)),
             }
         };
-        part::answer(resource, kept, revision)
+        subresource::answer(resource, kept, revision)
     }
 
     /// Runs the admission chain for a CONNECT request.

@@ -5,7 +5,7 @@ pub use skiff_kubeapis::ownership::{FOREGROUND, ORPHAN, Propagation};
 use skiff_store::pb::mvccpb::KeyValue;
 
 use super::update::has_content;
-use super::{Engine, MAX_TRIES, Target, Writer, form, is_same, metadata, part, place};
+use super::{Engine, MAX_TRIES, Target, Writer, is_same, metadata, place, storage_version, subresource};
 use crate::admission::Operation;
 use crate::error::{Error, Result};
 use crate::object;
@@ -107,7 +107,7 @@ impl Engine {
         pair: &KeyValue,
     ) -> Result<Result<Deleted, Option<KeyValue>>> {
         let resource = &target.resource;
-        let live = form::read(resource, pair)?;
+        let live = storage_version::read(resource, pair)?;
         metadata::check_expected(resource, &live, &options.uid, &options.version)?;
         // An eviction has been admitted as such.
         if target.part.is_none() {
@@ -136,7 +136,7 @@ impl Engine {
         if is_same(&waiting, &live) {
             return Ok(Ok(Deleted { answer: live, gone: false, revision: at }));
         }
-        let kept = form::stored(resource, waiting);
+        let kept = storage_version::stored(resource, waiting);
         let mut revision = at;
         if !writer.dry_run {
             let text = self.caches.to_kept(resource, &kept).await?.to_string();
@@ -145,7 +145,11 @@ impl Engine {
                 Outcome::Changed(now) => return Ok(Err(now)),
             }
         }
-        Ok(Ok(Deleted { answer: part::answer(resource, kept, Some(revision))?, gone: false, revision }))
+        Ok(Ok(Deleted {
+            answer: subresource::answer(resource, kept, Some(revision))?,
+            gone: false,
+            revision,
+        }))
     }
 }
 

@@ -15,16 +15,16 @@
 //! (`http`).
 
 mod change;
-mod collection;
 mod create;
 mod delete;
-mod form;
-mod leases;
+mod delete_collection;
+mod event_ttl;
 mod listers;
 mod metadata;
-mod part;
 mod read;
-mod services;
+mod service_allocator;
+mod storage_version;
+mod subresource;
 mod unreadable;
 mod update;
 
@@ -32,12 +32,12 @@ use serde_json::Value;
 
 pub use change::Change;
 pub use delete::{DeleteOptions, Deleted, FOREGROUND, ORPHAN, Propagation};
-pub use form::{served, stored};
-pub(crate) use part::check_kind;
 pub(crate) use read::parse_version;
 pub use read::{ListQuery, Listed, Version};
-pub(crate) use services::Services;
-pub use services::{Network, Ranges};
+pub(crate) use service_allocator::Services;
+pub use service_allocator::{Network, Ranges};
+pub use storage_version::{served, stored};
+pub(crate) use subresource::check_kind;
 pub(crate) use update::check_namespace;
 
 use crate::admission::Chain;
@@ -46,7 +46,7 @@ use crate::error::{Error, Result};
 pub use crate::request::{Target, Writer};
 use crate::resource::Resource;
 use crate::storage::Storage;
-use leases::Leases;
+use event_ttl::Leases;
 
 /// How often a write is tried again because somebody else was faster.
 const MAX_TRIES: usize = 32;

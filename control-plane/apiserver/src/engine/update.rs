@@ -5,7 +5,9 @@ use std::collections::HashSet;
 use serde_json::Value;
 use skiff_store::pb::mvccpb::KeyValue;
 
-use super::{Change, Engine, MAX_TRIES, Target, Writer, change, form, is_same, metadata, part, place};
+use super::{
+    Change, Engine, MAX_TRIES, Target, Writer, change, is_same, metadata, place, storage_version, subresource,
+};
 use crate::admission::Operation;
 use crate::error::{Error, Result};
 use crate::object;
@@ -98,7 +100,7 @@ impl Engine {
         pair: &KeyValue,
     ) -> Result<Tried> {
         let resource = &target.resource;
-        let live = form::read(resource, pair)?;
+        let live = storage_version::read(resource, pair)?;
         let schema = &target.schema()?;
         let changed = change.of(writer, target, &live, schema)?;
         if target.part.is_none() {
@@ -135,7 +137,7 @@ impl Engine {
         if applied {
             object::set(&mut new, "managedFields", managed)?;
         } else {
-            part::track(writer, resource, target.part.as_ref(), Some(&live), &mut new, whole)?;
+            subresource::track(writer, resource, target.part.as_ref(), Some(&live), &mut new, whole)?;
         }
         // A scale was admitted above, a binding before it came here.
         if !matches!(subresource, Some(Part::Scale | Part::Binding)) {
@@ -211,9 +213,13 @@ impl Engine {
     async fn write(&self, writer: &Writer, target: &Target, new: Value, pair: &KeyValue) -> Result<Tried> {
         let resource = &target.resource;
         let goes = is_released(&new, target);
-        let kept = form::stored(resource, new);
+        let kept = storage_version::stored(resource, new);
         if writer.dry_run {
-            return Ok(Tried::Done(target.view(&part::answer(resource, kept, Some(pair.mod_revision))?)));
+            return Ok(Tried::Done(target.view(&subresource::answer(
+                resource,
+                kept,
+                Some(pair.mod_revision),
+            )?)));
         }
         let (place, key, at) = (place(resource)?, target.key(), pair.mod_revision);
         let outcome = match goes {
@@ -226,7 +232,7 @@ impl Engine {
         };
         Ok(match outcome {
             Outcome::Done(revision) => {
-                Tried::Done(target.view(&part::answer(resource, kept, Some(revision))?))
+                Tried::Done(target.view(&subresource::answer(resource, kept, Some(revision))?))
             }
             Outcome::Changed(now) => Tried::Again(now),
         })

@@ -81,7 +81,7 @@ pub(crate) async fn read(mut body: Body) -> Result<Bytes> {
 
 /// The memory that working on a body takes, about.
 pub(super) async fn weight(content: &str, body: &Bytes) -> Result<usize> {
-    let (is_yaml, is_json_patch) = (content.ends_with("yaml"), content == super::objects::JSON_PATCH);
+    let (is_yaml, is_json_patch) = (content.ends_with("yaml"), content == super::handlers::JSON_PATCH);
     offload::weigh(body, move |body| estimate(body, is_yaml, is_json_patch)).await
 }
 

@@ -11,7 +11,7 @@ use super::encode::{Encoder, Included};
 use super::negotiate::Answer;
 use super::path::{self, Call, Parameters, Verb};
 use super::request_info::RequestInfo;
-use super::{ApiServer, body, objects};
+use super::{ApiServer, body, handlers};
 use crate::auth::User;
 use crate::engine::{Change, DeleteOptions};
 use crate::error::{Error, Result};
@@ -57,7 +57,7 @@ impl ApiServer {
                 if !parameters.get("fieldManager").is_empty() {
                     parameters.get("fieldManager").clone_into(&mut writer.manager);
                 }
-                objects::patch(&target, &writer, &parameters, content_type, &body.into())?
+                handlers::patch(&target, &writer, &parameters, content_type, &body.into())?
             }
             Verb::List | Verb::Watch | Verb::DeleteCollection => return Err(Error::method_not_allowed()),
         };

@@ -7,24 +7,24 @@
 //! * `remote`: what another program answers.
 //! * `discovery`, `openapi`, `health`, `metrics`: what the server says of itself.
 
+mod apiservice_path;
 mod apiservice_proxy;
 mod body;
 mod connect;
 mod discovery;
 mod drain;
 mod encode;
+mod handlers;
 mod health;
 mod loopback;
 mod metrics;
 mod negotiate;
-mod objects;
+mod non_persisted;
 mod openapi;
 mod path;
-mod remote;
 mod request_info;
 mod reviews;
-mod special;
-mod tokens;
+mod token_request;
 mod unauthenticated;
 mod watch;
 
@@ -48,16 +48,16 @@ use skiff_apimachinery::limits::Meter;
 use self::body::read;
 use self::connect::{Route, Session};
 use self::discovery::Served;
+use self::handlers::Asked;
 use self::metrics::{Asks, Counted};
 use self::negotiate::{Answer, Media};
-use self::objects::Asked;
 use self::path::{Parameters, Verb};
 use self::request_info::RequestInfo;
 use crate::aggregation::Remote;
 use crate::audit::Trail;
 use crate::auth::{Certified, Question, User, impersonated};
 use crate::error::{Error, Result};
-use crate::fairness::{Flow, Seat};
+use crate::flowcontrol::{Flow, Seat};
 use crate::server::ApiServer;
 use crate::{object, offload};
 use skiff_kube::recovery::recover;
@@ -166,7 +166,7 @@ impl ApiServer {
         seen: &mut Seen,
     ) -> Result<Response> {
         let parameters = Parameters::of(&parts.uri)?;
-        remote::check(&parts.method, info)?;
+        apiservice_path::check(&parts.method, info)?;
         let question = info.question(users.0);
         let goes_on = question.verb == Verb::Watch.name();
         seen.asks = Asks::remote(&parts.method, &remote.group, &remote.version, goes_on);
@@ -213,7 +213,7 @@ impl ApiServer {
         let _counted = (call.verb != Verb::Watch).then(|| Counted::in_flight(call.verb.writes()));
         offload::authorized(call.verb.writes());
         let body = noted(body, &mut seen.trail).await?;
-        let writer = objects::writer(user, &parts, &parameters)?;
+        let writer = handlers::writer(user, &parts, &parameters)?;
         self.serve(call, Asked { parts, parameters, body, writer }).await
     }
 

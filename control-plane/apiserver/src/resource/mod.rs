@@ -12,7 +12,7 @@
 
 pub mod columns;
 mod connect;
-mod custom;
+mod crd;
 mod registry;
 pub mod strategy;
 mod table;
@@ -27,8 +27,8 @@ use skiff_status::{AsGroupResource, GroupResource};
 
 pub use columns::{Cell, Column};
 pub use connect::Connector;
-pub(crate) use custom::{CLEANUP, Conversion, resources as custom_resources};
-pub use custom::{Custom, Scale};
+pub(crate) use crd::{CLEANUP, Conversion, resources as custom_resources};
+pub use crd::{Custom, Scale};
 pub use registry::Registry;
 pub use strategy::{Names, Strategy};
 

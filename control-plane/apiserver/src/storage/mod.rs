@@ -7,8 +7,8 @@
 
 mod compactor;
 mod encryption;
-mod page;
-mod sealing;
+mod encryption_at_rest;
+mod pagination;
 mod stored;
 mod watch;
 
@@ -25,8 +25,8 @@ use pb::request_op::Request;
 use pb::response_op::Response;
 
 pub use encryption::{EncryptionConfig, EncryptionConfigError};
-pub use page::{Page, Place};
-pub use sealing::Keys;
+pub use encryption_at_rest::Keys;
+pub use pagination::{Page, Place};
 pub use stored::{Controller, Stored};
 pub(crate) use watch::Watch;
 
@@ -48,7 +48,7 @@ pub enum Outcome {
 #[derive(Clone)]
 pub struct Storage {
     store: Arc<dyn Store>,
-    encryption: Arc<RwLock<sealing::Encryption>>,
+    encryption: Arc<RwLock<encryption_at_rest::Encryption>>,
     key_changes: tokio::sync::watch::Sender<()>,
 }
 

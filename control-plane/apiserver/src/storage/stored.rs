@@ -7,7 +7,7 @@ use skiff_apimachinery::limits::{ENVELOPE_DEPTH, Meter};
 use skiff_schema::{Schemas, protobuf};
 use skiff_store::pb::mvccpb::KeyValue;
 
-use super::sealing;
+use super::encryption_at_rest;
 use crate::error::{Error, Result};
 use crate::object;
 use crate::resource::Resource;
@@ -180,7 +180,7 @@ fn drop_deep_managers(object: &mut Value) {
 }
 
 fn parse(bytes: &[u8]) -> Result<Value, String> {
-    if bytes.starts_with(sealing::MARK) {
+    if bytes.starts_with(encryption_at_rest::MARK) {
         return Err("it is encrypted with a key that this server does not have".to_owned());
     }
     match bytes.starts_with(PROTOBUF) {

@@ -1,6 +1,6 @@
 //! Other programs that the server asks over HTTPS.
 
-mod proxy;
+mod front_proxy;
 mod transport;
 
 use std::collections::HashMap;
@@ -22,7 +22,7 @@ use skiff_apimachinery::json;
 use skiff_apimachinery::limits::{self, Meter};
 use skiff_token::AnyCertificate;
 
-pub use proxy::FrontProxy;
+pub use front_proxy::FrontProxy;
 use transport::Transport;
 
 use crate::cache::{Caches, ConversionClient};

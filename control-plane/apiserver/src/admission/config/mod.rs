@@ -15,8 +15,8 @@ pub(super) use plugin::Plugin;
 
 use super::event_rate_limit::EventRateLimitConfig;
 use super::node_selector::PodNodeSelectorConfig;
-use super::quota::ResourceQuotaConfig;
-use super::security::PodSecurityConfig;
+use super::pod_security::PodSecurityConfig;
+use super::resource_quota::ResourceQuotaConfig;
 use super::toleration_restriction::PodTolerationRestrictionConfig;
 
 /// The admission plugins of a server; by default those of K3s.

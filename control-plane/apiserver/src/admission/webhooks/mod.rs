@@ -1,7 +1,7 @@
 //! Other programs that are asked about writes: `MutatingWebhookConfiguration`, whose answers change
 //! objects, and `ValidatingWebhookConfiguration`.
 
-mod read;
+mod config;
 
 use std::sync::Arc;
 
@@ -15,12 +15,12 @@ use skiff_apimachinery::limits::Meter;
 use skiff_cel::Budget;
 use skiff_schema::patch;
 
-use self::read::Webhook;
+use self::config::Webhook;
 use super::annotations::annotate;
+use super::cel::Judge;
 use super::dynamic::{Dispatcher, GROUP};
-use super::judge::Judge;
-use super::readings::Readings;
-use super::subject::{Subject, Written, namespace_of};
+use super::match_resources::{Subject, Written, namespace_of};
+use super::parse_cache::Readings;
 use crate::auth::Authorizer;
 use crate::error::{Error, Result};
 use crate::lister::Listers;

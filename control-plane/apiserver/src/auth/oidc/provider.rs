@@ -16,8 +16,8 @@ use tokio::time::Instant;
 use super::OidcError;
 use super::jwk::{Algorithm, Jwk};
 use super::spec::IssuerSpec;
+use crate::auth::http_client::{self, ClientError, FetchError};
 use crate::auth::jwt::Jwt;
-use crate::auth::outbound::{self, ClientError, FetchError};
 
 /// Between two fetches, however many tokens name unknown keys.
 const MIN_INTERVAL: Duration = Duration::from_secs(5);

@@ -15,7 +15,7 @@ use serde_json::json;
 use tokio::sync::Semaphore;
 
 use self::cache::Cache;
-use super::outbound::{self, FetchError};
+use super::http_client::{self, FetchError};
 use super::token::{Authenticated, TokenError, intersection};
 use super::{AuthenticationConfigError, User};
 
@@ -92,7 +92,7 @@ impl TokenWebhook {
         if let Some(reason) = self.denied.lock().get(&key) {
             return denial(reason);
         }
-        let status = tokio::time::timeout(outbound::TIMEOUT, self.review(token, audiences)).await;
+        let status = tokio::time::timeout(http_client::TIMEOUT, self.review(token, audiences)).await;
         let status = status.unwrap_or(Err(FetchError::Timeout)).map_err(TokenError::Webhook)?;
         let named = status.audiences.as_deref().filter(|named| !named.is_empty());
         let audiences = intersection(audiences, named.unwrap_or(api_audiences));
@@ -121,7 +121,7 @@ impl TokenWebhook {
         let mut backoff = BACKOFF.into_iter();
         loop {
             let request = self.client.post(self.url.clone()).header(CONTENT_TYPE, "application/json");
-            let error = match outbound::json::<TokenReview>(request.body(review.to_string())).await {
+            let error = match http_client::json::<TokenReview>(request.body(review.to_string())).await {
                 Ok(review) => return Ok(review.status.unwrap_or_default()),
                 Err(error) => error,
             };

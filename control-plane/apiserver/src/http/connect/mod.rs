@@ -28,7 +28,7 @@ pub(super) use self::route::Route;
 pub(super) use self::session::Session;
 use super::metrics::Asks;
 use super::path::Parameters;
-use super::{Seen, add_warnings, objects};
+use super::{Seen, add_warnings, handlers};
 use crate::admission::ConnectAttempt;
 use crate::audit::Trail;
 use crate::auth::{Question, User};
@@ -71,7 +71,7 @@ impl ApiServer {
         }
         seen.trail.iter_mut().for_each(Trail::allow);
         // Nothing is written, and a proxy's query is the backend's: no `dryRun` here.
-        let writer = objects::writer(user, &parts, &Parameters::default())?;
+        let writer = handlers::writer(user, &parts, &Parameters::default())?;
         let session = Session::new(self.stop.clone());
         let response = session.until_stop(self.connect_to(&route, &writer, &session, parts, body)).await;
         let mut response = response.ok_or_else(session::stopping)??;

@@ -2,9 +2,9 @@
 
 mod cluster;
 mod duration;
+mod hpa;
 mod path;
 mod pod;
-mod scalers;
 mod text;
 mod workloads;
 
@@ -12,9 +12,9 @@ use serde_json::{Value, json};
 
 pub use self::cluster::*;
 pub(super) use self::duration::human;
+pub use self::hpa::*;
 pub use self::path::Path;
 pub(super) use self::path::shown;
-pub use self::scalers::*;
 pub use self::workloads::*;
 use crate::object;
 

@@ -3,7 +3,7 @@
 //! A path names fields; `[]` after one stands for every item of a list. What leads to the last
 //! field must be there, unless the path has a `!`: then everything after it is made.
 
-mod more;
+mod derived;
 
 use serde_json::{Map, Value};
 
@@ -110,7 +110,7 @@ fn of(kind: &str) -> &'static [Default] {
         "FlowSchema" => &[("spec.matchingPrecedence", "1000")],
         "PriorityLevelConfiguration" => PRIORITY_LEVEL,
         "CustomResourceDefinition" => &[("spec!conversion.strategy", "\"None\"")],
-        _ => more::of(kind),
+        _ => derived::of(kind),
     }
 }
 
@@ -164,7 +164,7 @@ pub fn apply(kind: &str, object: &mut Value) {
                 object["metadata"]["labels"]["kubernetes.io/metadata.name"] = name;
             }
         }
-        _ => more::complete(kind, object),
+        _ => derived::complete(kind, object),
     }
 }
 

@@ -1,17 +1,17 @@
 //! The few things that single resources do in their own way: functions of the object alone,
 //! that read no store and no clock.
 
-mod convert;
-mod data;
+mod configmap_secret;
 mod defaults;
-mod fixed;
-mod flows;
+mod events;
+mod flowcontrol;
+mod hpa;
+mod immutable;
 mod jobs;
 mod pods;
 mod prepare;
 mod rbac;
 mod resize;
-mod scalers;
 mod services;
 mod validate;
 mod workloads;
@@ -93,21 +93,21 @@ impl Strategy {
 /// Of events: they have no other version of themselves, but another group.
 pub const EVENT: Strategy = Strategy::PLAIN;
 /// Of events in their own group, which are kept as those of the core group.
-pub const REGARDING_EVENT: Strategy = Strategy { conversion: Some(convert::EVENT), ..Strategy::PLAIN };
+pub const REGARDING_EVENT: Strategy = Strategy { conversion: Some(events::EVENT), ..Strategy::PLAIN };
 /// Of autoscalers.
 pub const SCALER: Strategy = Strategy {
-    created: scalers::complete,
-    updated: |new, _| scalers::complete(new),
-    validate: scalers::validate,
+    created: hpa::complete,
+    updated: |new, _| hpa::complete(new),
+    validate: hpa::validate,
     ..Strategy::COUNTED
 };
 /// Of autoscalers in version 1.
 pub const SCALER_V1: Strategy = Strategy {
-    created: |new| scalers::older::keep_status(new, &Value::Null),
-    updated: scalers::older::keep_status,
-    reported: scalers::older::keep_wanted,
-    validate: scalers::older::validate,
-    conversion: Some(scalers::older::CONVERSION),
+    created: |new| hpa::v1::keep_status(new, &Value::Null),
+    updated: hpa::v1::keep_status,
+    reported: hpa::v1::keep_wanted,
+    validate: hpa::v1::validate,
+    conversion: Some(hpa::v1::CONVERSION),
     ..Strategy::COUNTED
 };
 /// Of namespaces.
@@ -138,18 +138,18 @@ pub const SERVICE: Strategy = Strategy {
     ..Strategy::PLAIN
 };
 /// Of config maps.
-pub const CONFIG_MAP: Strategy = Strategy { validate: data::config_map, ..Strategy::PLAIN };
+pub const CONFIG_MAP: Strategy = Strategy { validate: configmap_secret::config_map, ..Strategy::PLAIN };
 /// Of secrets.
 pub const SECRET: Strategy = Strategy {
     created: prepare::secret,
     updated: |new, _| prepare::secret(new),
-    validate: data::secret,
+    validate: configmap_secret::secret,
     ..Strategy::PLAIN
 };
 /// Of persistent volumes.
 pub const VOLUME: Strategy = Strategy { returned: true, created: prepare::pending, ..Strategy::PLAIN };
 /// Of claims.
-pub const CLAIM: Strategy = Strategy { validate: fixed::claim, ..VOLUME };
+pub const CLAIM: Strategy = Strategy { validate: immutable::claim, ..VOLUME };
 /// Of jobs.
 pub const JOB: Strategy = Strategy {
     counted: true,
@@ -169,32 +169,28 @@ pub const REPLICATION_CONTROLLER: Strategy =
     Strategy { orphans: true, validate: workloads::replication_controller, ..Strategy::COUNTED };
 /// Of revisions of those who make pods.
 pub const REVISION: Strategy =
-    Strategy { validate: |new, old| fixed::fixed(new, old, &["data"]), ..Strategy::PLAIN };
+    Strategy { validate: |new, old| immutable::fixed(new, old, &["data"]), ..Strategy::PLAIN };
 /// Of priority classes.
-pub const PRIORITY_CLASS: Strategy = Strategy { validate: fixed::priority_class, ..Strategy::COUNTED };
+pub const PRIORITY_CLASS: Strategy = Strategy { validate: immutable::priority_class, ..Strategy::COUNTED };
 /// Of classes of storage.
-pub const STORAGE_CLASS: Strategy = Strategy { validate: fixed::storage_class, ..Strategy::PLAIN };
+pub const STORAGE_CLASS: Strategy = Strategy { validate: immutable::storage_class, ..Strategy::PLAIN };
 /// Of classes of ingresses.
 pub const INGRESS_CLASS: Strategy =
-    Strategy { validate: |new, old| fixed::fixed(new, old, &["spec.controller"]), ..Strategy::COUNTED };
+    Strategy { validate: |new, old| immutable::fixed(new, old, &["spec.controller"]), ..Strategy::COUNTED };
 /// Of classes of what runs containers.
 pub const RUNTIME_CLASS: Strategy =
-    Strategy { validate: |new, old| fixed::fixed(new, old, &["handler"]), ..Strategy::PLAIN };
+    Strategy { validate: |new, old| immutable::fixed(new, old, &["handler"]), ..Strategy::PLAIN };
 /// Of attachments, and claims of devices.
 pub const SPEC_KEPT: Strategy =
-    Strategy { validate: |new, old| fixed::fixed(new, old, &["spec"]), ..Strategy::PLAIN };
+    Strategy { validate: |new, old| immutable::fixed(new, old, &["spec"]), ..Strategy::PLAIN };
 /// Of endpoint slices.
 pub const SLICE: Strategy =
-    Strategy { validate: |new, old| fixed::fixed(new, old, &["addressType"]), ..Strategy::COUNTED };
+    Strategy { validate: |new, old| immutable::fixed(new, old, &["addressType"]), ..Strategy::COUNTED };
 /// Of addresses.
 pub const ADDRESS: Strategy = Strategy { names: Names::Address, ..Strategy::PLAIN };
 /// Of definitions of resources.
-pub const DEFINITION: Strategy = Strategy {
-    counted: true,
-    created: super::custom::prepare,
-    validate: super::custom::check,
-    ..Strategy::PLAIN
-};
+pub const DEFINITION: Strategy =
+    Strategy { counted: true, created: super::crd::prepare, validate: super::crd::check, ..Strategy::PLAIN };
 /// Of requests for certificates.
 pub const SIGNING_REQUEST: Strategy = Strategy {
     names: Names::Path,
@@ -203,9 +199,9 @@ pub const SIGNING_REQUEST: Strategy = Strategy {
     ..Strategy::PLAIN
 };
 /// Of flow schemas.
-pub const FLOW_SCHEMA: Strategy = Strategy { validate: flows::schema, ..Strategy::COUNTED };
+pub const FLOW_SCHEMA: Strategy = Strategy { validate: flowcontrol::schema, ..Strategy::COUNTED };
 /// Of priority levels.
-pub const PRIORITY_LEVEL: Strategy = Strategy { validate: flows::level, ..Strategy::COUNTED };
+pub const PRIORITY_LEVEL: Strategy = Strategy { validate: flowcontrol::level, ..Strategy::COUNTED };
 /// Of roles and their bindings.
 pub const RBAC: Strategy = Strategy { names: Names::Path, validate: rbac::validate, ..Strategy::PLAIN };
 /// Of who serves a group and version.

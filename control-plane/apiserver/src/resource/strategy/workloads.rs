@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{fixed, jobs, pods};
+use super::{immutable, jobs, pods};
 use crate::error::Cause;
 use crate::labels::LabelSelector;
 use crate::object;
@@ -22,7 +22,7 @@ pub(super) fn workload(object: &Value, old: Option<&Value>) -> Vec<Cause> {
 pub(super) fn stateful_set(set: &Value, old: Option<&Value>) -> Vec<Cause> {
     let mut causes = selector(set, None);
     causes.extend(replicas(set));
-    causes.extend(fixed::stateful_set(set, old));
+    causes.extend(immutable::stateful_set(set, old));
     causes
 }
 
@@ -112,6 +112,6 @@ fn selector(object: &Value, old: Option<&Value>) -> Vec<Cause> {
         let why = "`selector` does not match template `labels`";
         causes.push(Cause::invalid("spec.template.metadata.labels", labels, why));
     }
-    causes.extend(fixed::fixed(object, old, &["spec.selector"]));
+    causes.extend(immutable::fixed(object, old, &["spec.selector"]));
     causes
 }

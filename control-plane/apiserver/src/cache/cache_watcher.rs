@@ -7,7 +7,7 @@ use skiff_store::pb::mvccpb::Event;
 use skiff_store::watch::WatchItem;
 use tokio::sync::watch;
 
-use super::{Cache, Change, feed};
+use super::{Cache, Change, cacher};
 use crate::error::{Error, Result};
 use crate::storage::Watch;
 
@@ -93,7 +93,7 @@ impl Follower {
         let Some((revision, events)) = &mut self.unread else {
             return Err(Error::internal("a watch has ended"));
         };
-        self.cache.convert(feed::pairs(events)).await?;
+        self.cache.convert(cacher::pairs(events)).await?;
         let (revision, seen) = (*revision, self.seen);
         let changes = events.iter().map(|event| {
             let is_new = event.kv.as_ref().is_some_and(|pair| pair.version == 1);
@@ -110,7 +110,8 @@ impl Follower {
 
     async fn wait_for_history(&mut self) -> Result<(i64, Vec<Event>)> {
         let (cache, seen) = (&self.cache, self.seen);
-        let watcher = self.history.get_or_insert_with(|| cache.storage.watch(feed::spec(cache, seen, true)));
+        let watcher =
+            self.history.get_or_insert_with(|| cache.storage.watch(cacher::spec(cache, seen, true)));
         match watcher.next().await {
             Some(WatchItem::Events { revision, events }) => Ok((revision, events)),
             Some(WatchItem::Compacted { compact_revision }) => {

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::fixed;
+use super::immutable;
 use crate::error::Cause;
 use crate::object;
 
@@ -45,7 +45,7 @@ pub(super) fn secret(secret: &Value, old: Option<&Value>) -> Vec<Cause> {
     let missing = |key: &&&str| secret["data"].get(**key).is_none();
     let needed = NEEDED.iter().filter(|(of, _)| *of == kind).flat_map(|(_, keys)| *keys);
     causes.extend(needed.filter(missing).map(|key| Cause::required(format!("data[{key}]"), "")));
-    causes.extend(fixed::fixed(secret, old, &["type"]));
+    causes.extend(immutable::fixed(secret, old, &["type"]));
     causes.extend(kept(secret, old, &["immutable", "data"]));
     causes
 }
@@ -55,7 +55,7 @@ fn kept(new: &Value, old: Option<&Value>, fields: &[&str]) -> Vec<Cause> {
     let old = old.filter(|old| object::flag(old, "immutable"));
     let why = "field is immutable when `immutable` is set";
     let fields: Vec<(&str, &str)> = fields.iter().map(|field| (*field, why)).collect();
-    fixed::forbidden(new, old, &fields)
+    immutable::forbidden(new, old, &fields)
 }
 
 fn keys(object: &Value, field: &str) -> Vec<Cause> {

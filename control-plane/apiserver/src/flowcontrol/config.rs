@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::level::Limits;
-use super::schema::Schema;
+use super::flow_schema::Schema;
+use super::priority_level::Limits;
 use crate::bootstrap_policy::flowcontrol as flows;
 use crate::object;
 

@@ -1,7 +1,7 @@
 //! Autoscalers: what clients leave out of them, what they must be (`validate`), and how version 1
 //! tells of them (`older`).
 
-pub(super) mod older;
+pub(super) mod v1;
 mod validate;
 
 use serde_json::{Value, json};

@@ -7,8 +7,8 @@
 //!
 //! Not here: two families of addresses for one service.
 
-mod network;
-mod ports;
+mod node_port;
+mod service_cidr;
 
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
@@ -16,8 +16,8 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-pub use self::network::Network;
-use self::ports::Wish;
+use self::node_port::Wish;
+pub use self::service_cidr::Network;
 use super::{DeleteOptions, Engine, Target, Writer};
 use crate::error::{Cause, Error, Result};
 use crate::object;
@@ -146,8 +146,10 @@ impl Engine {
             let wanted = new["spec"]["ports"][index]["nodePort"].as_u64().unwrap_or(0);
             let port = match u16::try_from(wanted) {
                 Ok(port) if had.ports.contains(&port) => continue,
-                Ok(0) => ports::change(&self.storage, &services.ranges.ports, Wish::Any).await?,
-                Ok(port) => ports::change(&self.storage, &services.ranges.ports, Wish::Take(port)).await?,
+                Ok(0) => node_port::change(&self.storage, &services.ranges.ports, Wish::Any).await?,
+                Ok(port) => {
+                    node_port::change(&self.storage, &services.ranges.ports, Wish::Take(port)).await?
+                }
                 Err(_) => None,
             };
             let Some(port) = port else {
@@ -246,7 +248,8 @@ impl Engine {
             }
         }
         for port in &holdings.ports {
-            if let Err(error) = ports::change(&self.storage, &services.ranges.ports, Wish::Free(*port)).await
+            if let Err(error) =
+                node_port::change(&self.storage, &services.ranges.ports, Wish::Free(*port)).await
             {
                 tracing::warn!(port, %error, "a port of a service stays taken");
             }

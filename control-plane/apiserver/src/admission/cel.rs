@@ -3,7 +3,7 @@
 use serde_json::Value as Json;
 use skiff_cel::{Ask, Authority, Budget, Expression, Scope, Value};
 
-use super::subject::Subject;
+use super::match_resources::Subject;
 use crate::auth::{Authorizer, Question, User};
 use crate::error::Cause;
 use crate::object;

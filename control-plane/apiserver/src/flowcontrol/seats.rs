@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::level::{Level, Limits, Refusal};
+use super::priority_level::{Level, Limits, Refusal};
 
 /// The level of whoever has no other. It is always there.
 pub(super) const REST: &str = "catch-all";

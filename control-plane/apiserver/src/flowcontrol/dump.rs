@@ -1,7 +1,7 @@
 //! Who has seats and who waits just now, as tables for people: `/debug/api_priority_and_fairness/...`.
 
 use super::Fairness;
-use super::level::{Counts, Level};
+use super::priority_level::{Counts, Level};
 
 const LEVELS: [&str; 10] = [
     "PriorityLevelName",

@@ -3,8 +3,8 @@
 //!
 //! Not here: `reinvocationPolicy`. A policy is asked once, before any webhook.
 
-mod change;
-mod read;
+mod compile;
+mod mutate;
 
 use std::sync::Arc;
 
@@ -13,12 +13,12 @@ use serde_json::{Value as Json, json};
 use skiff_cel::{Budget, Value};
 use tokio::sync::watch;
 
-use self::read::{Binding, Policy};
+use self::compile::{Binding, Policy};
 use super::annotations::annotate;
+use super::cel::Judge;
 use super::dynamic::{Dispatcher, GROUP};
-use super::judge::Judge;
-use super::readings::Readings;
-use super::subject::{Subject, Written, namespace_of};
+use super::match_resources::{Subject, Written, namespace_of};
+use super::parse_cache::Readings;
 use crate::auth::{Authorizer, Question};
 use crate::cache::Cache;
 use crate::error::{Error, Result};

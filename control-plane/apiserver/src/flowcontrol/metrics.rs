@@ -6,7 +6,7 @@ use std::time::Duration;
 use prometheus::{HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts};
 use skiff_store::metrics::register;
 
-use super::level::Limits;
+use super::priority_level::Limits;
 
 const LABELS: [&str; 2] = ["priority_level", "flow_schema"];
 /// Upstream's bounds, in seconds.

@@ -18,13 +18,13 @@
 //! request, and not by what was wanted in the last seconds; and whoever is refused is always told to come
 //! back after a second.
 
+mod config;
 mod dump;
-mod hand;
-mod level;
+mod flow_schema;
 mod metrics;
-mod schema;
+mod priority_level;
 mod seats;
-mod settings;
+mod shuffle_sharding;
 #[cfg(test)]
 mod tests;
 
@@ -38,10 +38,10 @@ use serde_json::Value;
 use skiff_cel::parse_span;
 use tokio::sync::oneshot;
 
+use self::config::Settings;
+use self::flow_schema::Schema;
 use self::metrics::Meter;
-use self::schema::Schema;
 use self::seats::{Place, Seats};
-use self::settings::Settings;
 use crate::auth::Question;
 use crate::bootstrap_policy::flowcontrol as flows;
 use crate::error::{Error, Result};

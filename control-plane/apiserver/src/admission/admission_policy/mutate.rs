@@ -5,9 +5,9 @@ use skiff_cel::{Budget, Expression, Value};
 use skiff_schema::{apply, patch};
 
 use super::Policies;
-use super::read::{Binding, Mutation, Policy};
-use crate::admission::judge::Judge;
-use crate::admission::subject::Written;
+use super::compile::{Binding, Mutation, Policy};
+use crate::admission::cel::Judge;
+use crate::admission::match_resources::Written;
 use crate::error::{Error, Result};
 use crate::lister::Listers;
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use serde_json::Value as Json;
 
-use crate::admission::judge::{Conditions, NAMES};
-use crate::admission::subject::Subjects;
+use crate::admission::cel::{Conditions, NAMES};
+use crate::admission::match_resources::Subjects;
 use crate::client_config::Endpoint;
 use crate::error::{Cause, Error};
 use crate::object;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 
-use super::level::{Limits, Refusal};
+use super::priority_level::{Limits, Refusal};
 use super::seats::{Place, Seats};
 
 const LEVELS: [&str; 4] = ["catch-all", "exempt", "high", "low"];

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use skiff_schema::apply::{self, FieldSet};
 use skiff_schema::{Gvk, Schema};
 
-use super::{Target, Writer, form};
+use super::{Target, Writer, storage_version};
 use crate::error::{Error, Result};
 use crate::object;
 use crate::resource::{Part, Resource, Subresource};
@@ -168,7 +168,7 @@ pub(super) fn track(
 
 /// A written object as the client gets it. Without a revision it was not written.
 pub(super) fn answer(resource: &Resource, kept: Value, revision: Option<i64>) -> Result<Value> {
-    let mut object = form::served(resource, kept);
+    let mut object = storage_version::served(resource, kept);
     if let Some(revision) = revision {
         object::set(&mut object, "resourceVersion", Some(revision.to_string().into()))?;
     }

@@ -4,8 +4,8 @@ use serde_json::Value as Json;
 use skiff_cel::{Budget, Expression, Scope};
 
 use super::Objection;
-use crate::admission::judge::{Conditions, NAMES, expression};
-use crate::admission::subject::Subjects;
+use crate::admission::cel::{Conditions, NAMES, expression};
+use crate::admission::match_resources::Subjects;
 use crate::error::Cause;
 use crate::labels::LabelSelector;
 use crate::object;

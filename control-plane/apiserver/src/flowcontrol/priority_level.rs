@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::hand;
+use super::shuffle_sharding;
 
 /// What a level may.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -123,7 +123,7 @@ impl<W> Level<W> {
     /// The queue for a request of a flow.
     pub(super) fn queue_of(&self, flow: u64) -> u32 {
         let busy = |queue| self.queues.get(&queue).map_or(0, Queue::load);
-        hand::choose(flow, self.limits.queues, self.limits.hand, busy)
+        shuffle_sharding::choose(flow, self.limits.queues, self.limits.hand, busy)
     }
 
     /// Gives a request a seat.
