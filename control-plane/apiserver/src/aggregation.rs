@@ -1,7 +1,7 @@
 //! APIs that other programs serve below this server's address: an `APIService` says who, and requests for its group
 //! and version go there.
 //!
-//! * [`Remote`]: one of them, as far as it is known.
+//! * [`ApiService`]: one of them, as far as it is known.
 //! * `tend`: follows the `APIService`s, and asks the programs what they serve.
 //! * `forward`: sends requests on, with the name of who asks.
 //! * `clear`: a namespace that is to go is emptied there too.
@@ -12,44 +12,44 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use crate::client_config::Endpoint;
+use crate::client_config::WebhookClientConfig;
 use crate::object;
 
 /// A group and version that another program serves.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Remote {
+pub(crate) struct ApiService {
     pub(crate) group: String,
     pub(crate) version: String,
     /// Places of the group, and of the version in it: more is further ahead.
     priority: (i64, i64),
-    pub(crate) endpoint: Endpoint,
+    pub(crate) endpoint: WebhookClientConfig,
     /// What it serves, as it has said itself; nothing before it was asked.
     pub(crate) resources: Vec<Value>,
     /// Where it describes that, below this server's address too.
     pub(crate) document: Option<String>,
     /// It answers.
-    pub(crate) is_there: bool,
+    pub(crate) is_available: bool,
 }
 
-impl Remote {
+impl ApiService {
     /// What an `APIService` says; nothing where this server serves it itself.
-    pub(crate) fn read(service: &Value) -> Option<Remote> {
+    pub(crate) fn read(service: &Value) -> Option<ApiService> {
         let spec = &service["spec"];
         let text = |field| object::text(spec, field).to_owned();
         let priority = |field| spec[field].as_i64().unwrap_or_default();
-        spec["service"].is_object().then(|| Remote {
+        spec["service"].is_object().then(|| ApiService {
             group: text("group"),
             version: text("version"),
             priority: (priority("groupPriorityMinimum"), priority("versionPriority")),
-            endpoint: Endpoint::read(spec).with_proxy(),
+            endpoint: WebhookClientConfig::read(spec).with_proxy(),
             resources: Vec::new(),
             document: None,
-            is_there: false,
+            is_available: false,
         })
     }
 
     /// Whether both are to be found in the same way.
-    pub(crate) fn is_at_the_place_of(&self, other: &Remote) -> bool {
+    pub(crate) fn has_same_backend(&self, other: &ApiService) -> bool {
         (&self.endpoint, self.priority) == (&other.endpoint, other.priority)
     }
 
@@ -104,27 +104,27 @@ impl Remote {
 
 /// All of them, in the order of discovery.
 #[derive(Debug, Default, PartialEq)]
-pub(crate) struct Remotes(Vec<Arc<Remote>>);
+pub(crate) struct ApiServices(Vec<Arc<ApiService>>);
 
-impl Remotes {
-    pub(crate) fn new(mut all: Vec<Remote>) -> Remotes {
+impl ApiServices {
+    pub(crate) fn new(mut all: Vec<ApiService>) -> ApiServices {
         all.sort_by(|a, b| {
             let ahead = b.priority.0.cmp(&a.priority.0).then_with(|| a.group.cmp(&b.group));
             ahead.then_with(|| b.priority.1.cmp(&a.priority.1)).then_with(|| a.version.cmp(&b.version))
         });
-        Remotes(all.into_iter().map(Arc::new).collect())
+        ApiServices(all.into_iter().map(Arc::new).collect())
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<Remote>> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<ApiService>> {
         self.0.iter()
     }
 
-    pub(crate) fn of(&self, group: &str, version: &str) -> Option<&Arc<Remote>> {
-        self.0.iter().find(|remote| remote.group == group && remote.version == version)
+    pub(crate) fn of(&self, group: &str, version: &str) -> Option<&Arc<ApiService>> {
+        self.0.iter().find(|api_service| api_service.group == group && api_service.version == version)
     }
 
     /// Who answers what is at a path, where that is not this server.
-    pub(crate) fn at(&self, path: &str) -> Option<&Arc<Remote>> {
+    pub(crate) fn at(&self, path: &str) -> Option<&Arc<ApiService>> {
         if self.0.is_empty() {
             return None;
         }
@@ -138,28 +138,35 @@ impl Remotes {
 mod tests {
     use super::*;
 
-    fn remote(group: &str, version: &str, priority: (i64, i64)) -> Remote {
+    fn api_service(group: &str, version: &str, priority: (i64, i64)) -> ApiService {
         let service = json!({ "spec": {
             "group": group, "version": version, "service": { "namespace": "a", "name": "b" },
             "groupPriorityMinimum": priority.0, "versionPriority": priority.1,
         } });
-        Remote::read(&service).expect("it is served elsewhere")
+        ApiService::read(&service).expect("it is served elsewhere")
     }
 
     #[test]
     fn paths_lead_to_who_serves_them() {
-        let all =
-            [remote("a.io", "v1", (10, 1)), remote("a.io", "v2", (10, 2)), remote("b.io", "v1", (20, 1))];
-        let all = Remotes::new(all.into());
-        let order: Vec<String> = all.iter().map(|remote| remote.path()).collect();
+        let all = [
+            api_service("a.io", "v1", (10, 1)),
+            api_service("a.io", "v2", (10, 2)),
+            api_service("b.io", "v1", (20, 1)),
+        ];
+        let all = ApiServices::new(all.into());
+        let order: Vec<String> = all.iter().map(|api_service| api_service.path()).collect();
         assert_eq!(order, ["/apis/b.io/v1", "/apis/a.io/v2", "/apis/a.io/v1"]);
         for path in ["/apis/a.io/v1", "/apis/a.io/v1/things/x", "/openapi/v3/apis/a.io/v1"] {
-            assert_eq!(all.at(path).map(|remote| remote.path()).as_deref(), Some("/apis/a.io/v1"), "{path}");
+            assert_eq!(
+                all.at(path).map(|api_service| api_service.path()).as_deref(),
+                Some("/apis/a.io/v1"),
+                "{path}"
+            );
         }
         for path in ["/apis/a.io", "/apis/a.io/v3/things", "/apis", "/api/v1/pods", "/openapi/v3"] {
             assert!(all.at(path).is_none(), "{path}");
         }
-        assert!(Remote::read(&json!({ "spec": { "group": "apps", "version": "v1" } })).is_none());
+        assert!(ApiService::read(&json!({ "spec": { "group": "apps", "version": "v1" } })).is_none());
     }
 
     #[test]
@@ -168,7 +175,7 @@ mod tests {
             { "name": "pods", "singularName": "pod", "namespaced": true, "kind": "PodMetrics", "verbs": ["get", "list"] },
             { "name": "pods/log", "singularName": "", "namespaced": true, "kind": "Log", "group": "c.io", "verbs": ["get"] },
         ]);
-        let mut told = remote("a.io", "v1", (10, 1));
+        let mut told = api_service("a.io", "v1", (10, 1));
         told.resources = list.as_array().expect("a list").clone();
         let own = json!({ "group": "a.io", "version": "v1", "kind": "PodMetrics" });
         let below = json!({ "group": "c.io", "version": "v1", "kind": "Log" });

@@ -11,54 +11,56 @@ use crate::object;
 
 /// Where a program is, and how it is known.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) struct Endpoint {
-    pub(crate) place: Place,
+pub(crate) struct WebhookClientConfig {
+    pub(crate) location: Location,
     /// The authorities of its certificate; empty for those of the system.
-    pub(crate) authorities: Arc<[u8]>,
+    pub(crate) ca_bundle: Arc<[u8]>,
     /// Any certificate does.
-    pub(crate) is_unchecked: bool,
+    pub(crate) insecure_skip_tls_verify: bool,
     /// It is shown the certificate of the proxy that this server is.
-    pub(crate) knows_proxy: bool,
+    pub(crate) uses_front_proxy: bool,
 }
 
 /// Where it is.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) enum Place {
+pub(crate) enum Location {
     Url(String),
     Service { namespace: String, name: String, port: u16, path: String },
 }
 
-impl Endpoint {
-    pub(crate) fn read(given: &Json) -> Endpoint {
+impl WebhookClientConfig {
+    pub(crate) fn read(given: &Json) -> WebhookClientConfig {
         let service = &given["service"];
-        let place = match given["url"].as_str() {
-            Some(url) => Place::Url(url.to_owned()),
-            None => Place::Service {
+        let location = match given["url"].as_str() {
+            Some(url) => Location::Url(url.to_owned()),
+            None => Location::Service {
                 namespace: object::text(service, "namespace").to_owned(),
                 name: object::text(service, "name").to_owned(),
                 port: service["port"].as_u64().and_then(|port| u16::try_from(port).ok()).unwrap_or(443),
                 path: object::text(service, "path").trim_start_matches('/').to_owned(),
             },
         };
-        Endpoint {
-            place,
-            authorities: STANDARD.decode(object::text(given, "caBundle")).unwrap_or_default().into(),
-            is_unchecked: object::flag(given, "insecureSkipTLSVerify"),
-            knows_proxy: false,
+        WebhookClientConfig {
+            location,
+            ca_bundle: STANDARD.decode(object::text(given, "caBundle")).unwrap_or_default().into(),
+            insecure_skip_tls_verify: object::flag(given, "insecureSkipTLSVerify"),
+            uses_front_proxy: false,
         }
     }
 
     /// One that believes what this server says of who asks.
-    pub(crate) fn with_proxy(self) -> Endpoint {
-        Endpoint { knows_proxy: true, ..self }
+    pub(crate) fn with_proxy(self) -> WebhookClientConfig {
+        WebhookClientConfig { uses_front_proxy: true, ..self }
     }
 
     /// Its URL. That of a service names whom the certificate must be for, and no port: where there is none, the
     /// connection goes to that of the address.
     pub(crate) fn url(&self) -> String {
-        match &self.place {
-            Place::Url(url) => url.clone(),
-            Place::Service { namespace, name, path, .. } => format!("https://{name}.{namespace}.svc/{path}"),
+        match &self.location {
+            Location::Url(url) => url.clone(),
+            Location::Service { namespace, name, path, .. } => {
+                format!("https://{name}.{namespace}.svc/{path}")
+            }
         }
     }
 

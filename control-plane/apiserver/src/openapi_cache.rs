@@ -11,10 +11,10 @@ use sha2::{Digest, Sha256};
 
 /// Documents that were made, by their paths.
 #[derive(Default)]
-pub(crate) struct Documents(Mutex<Kept>);
+pub(crate) struct OpenApiCache(Mutex<State>);
 
 #[derive(Default)]
-struct Kept {
+struct State {
     documents: BTreeMap<String, Arc<Document>>,
     /// How often they were forgotten.
     cleared: u64,
@@ -25,29 +25,29 @@ pub(crate) struct Document {
     pub(crate) hash: String,
 }
 
-impl Documents {
+impl OpenApiCache {
     /// Forgets all: something else is served now.
     pub(crate) fn clear(&self) {
-        let mut kept = self.0.lock();
-        kept.documents.clear();
-        kept.cleared += 1;
+        let mut state = self.0.lock();
+        state.documents.clear();
+        state.cleared += 1;
     }
 
     pub(crate) fn get(&self, path: &str, make: impl FnOnce() -> Vec<u8>) -> Arc<Document> {
         let cleared = {
-            let kept = self.0.lock();
-            if let Some(document) = kept.documents.get(path) {
+            let state = self.0.lock();
+            if let Some(document) = state.documents.get(path) {
                 return document.clone();
             }
-            kept.cleared
+            state.cleared
         };
         let text = make();
         let hash = Sha256::digest(&text).iter().map(|byte| format!("{byte:02X}")).collect();
         let document = Arc::new(Document { text: text.into(), hash });
-        let mut kept = self.0.lock();
+        let mut state = self.0.lock();
         // Something else may be served since it was begun.
-        if kept.cleared == cleared {
-            kept.documents.insert(path.to_owned(), document.clone());
+        if state.cleared == cleared {
+            state.documents.insert(path.to_owned(), document.clone());
         }
         document
     }
@@ -59,7 +59,7 @@ mod tests {
 
     #[test]
     fn what_was_outdated_when_it_was_done_is_not_kept() {
-        let documents = Documents::default();
+        let documents = OpenApiCache::default();
         let making = || {
             documents.clear();
             b"old".to_vec()

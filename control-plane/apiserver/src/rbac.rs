@@ -10,7 +10,7 @@ pub(crate) const ANY: &str = "*";
 
 /// What may be done with what.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Rule {
+pub struct PolicyRule {
     /// What may be done.
     pub verbs: Vec<String>,
     /// With resources of which groups.
@@ -23,28 +23,28 @@ pub struct Rule {
     pub paths: Vec<String>,
 }
 
-impl Rule {
+impl PolicyRule {
     /// The rules of a role.
     #[must_use]
-    pub fn all(role: &Value) -> Vec<Rule> {
+    pub fn all(role: &Value) -> Vec<PolicyRule> {
         let rules = role.get("rules").and_then(Value::as_array);
-        rules.into_iter().flatten().map(Rule::read).collect()
+        rules.into_iter().flatten().map(PolicyRule::read).collect()
     }
 
     /// Everything with all resources, and with all paths.
-    pub(crate) fn everything() -> [Rule; 2] {
+    pub(crate) fn everything() -> [PolicyRule; 2] {
         let any = || vec![ANY.to_owned()];
-        let resources = Rule { verbs: any(), groups: any(), resources: any(), ..Rule::default() };
-        [resources, Rule { verbs: any(), paths: any(), ..Rule::default() }]
+        let resources = PolicyRule { verbs: any(), groups: any(), resources: any(), ..PolicyRule::default() };
+        [resources, PolicyRule { verbs: any(), paths: any(), ..PolicyRule::default() }]
     }
 
     /// One rule, of roles or of flow schemas.
-    pub(crate) fn read(value: &Value) -> Rule {
+    pub(crate) fn read(value: &Value) -> PolicyRule {
         let texts = |field: &str| {
             let list = value.get(field).and_then(Value::as_array).into_iter().flatten();
             list.filter_map(Value::as_str).map(str::to_owned).collect()
         };
-        Rule {
+        PolicyRule {
             verbs: texts("verbs"),
             groups: texts("apiGroups"),
             resources: texts("resources"),
@@ -55,7 +55,7 @@ impl Rule {
 
     /// Whether others together allow all that this one does.
     #[must_use]
-    pub fn is_covered(&self, others: &[Rule]) -> bool {
+    pub fn is_covered(&self, others: &[PolicyRule]) -> bool {
         Coverage::new(others, usize::MAX).missing(self, 1).is_ok_and(|missing| missing.is_empty())
     }
 }
@@ -67,24 +67,28 @@ pub(crate) struct BudgetExceeded;
 /// Finds what a rule grants beyond the rules that are held. A rule grants the product of its lists, which
 /// may be vast, so every comparison is paid from a budget.
 pub(crate) struct Coverage<'a> {
-    held: Vec<&'a Rule>,
+    held: Vec<&'a PolicyRule>,
     budget: usize,
 }
 
 impl<'a> Coverage<'a> {
-    pub(crate) fn new(held: &'a [Rule], budget: usize) -> Coverage<'a> {
+    pub(crate) fn new(held: &'a [PolicyRule], budget: usize) -> Coverage<'a> {
         Coverage { held: held.iter().collect(), budget }
     }
 
     /// The grants of `rule` that are not held, one rule for each resource name or URL; at most `limit`.
-    pub(crate) fn missing(&mut self, rule: &Rule, limit: usize) -> Result<Vec<Rule>, BudgetExceeded> {
+    pub(crate) fn missing(
+        &mut self,
+        rule: &PolicyRule,
+        limit: usize,
+    ) -> Result<Vec<PolicyRule>, BudgetExceeded> {
         let Coverage { held, budget } = self;
         let mut missing = Vec::new();
         for path in &rule.paths {
             let held = narrow(held, budget, |held| &held.paths, |held| matches_path(held, path))?;
             let verbs = missing_verbs(&held, budget, rule)?;
             if !verbs.is_empty() {
-                missing.push(Rule { verbs, paths: vec![path.clone()], ..Rule::default() });
+                missing.push(PolicyRule { verbs, paths: vec![path.clone()], ..PolicyRule::default() });
             }
             if missing.len() >= limit {
                 return Ok(missing);
@@ -97,7 +101,8 @@ impl<'a> Coverage<'a> {
             for resource in &rule.resources {
                 let held =
                     narrow(&held, budget, |held| &held.resources, |held| covers_resource(held, resource))?;
-                let unnamed: Vec<&Rule> = held.iter().copied().filter(|held| held.names.is_empty()).collect();
+                let unnamed: Vec<&PolicyRule> =
+                    held.iter().copied().filter(|held| held.names.is_empty()).collect();
                 if missing_verbs(&unnamed, budget, rule)?.is_empty() {
                     continue;
                 }
@@ -106,7 +111,7 @@ impl<'a> Coverage<'a> {
                     held.extend(&unnamed);
                     let verbs = missing_verbs(&held, budget, rule)?;
                     if !verbs.is_empty() {
-                        missing.push(Rule {
+                        missing.push(PolicyRule {
                             verbs,
                             groups: vec![group.clone()],
                             resources: vec![resource.clone()],
@@ -126,18 +131,22 @@ impl<'a> Coverage<'a> {
 
 /// The rules with a matching entry in one of their lists.
 fn narrow<'a>(
-    rules: &[&'a Rule],
+    rules: &[&'a PolicyRule],
     budget: &mut usize,
-    list: fn(&Rule) -> &Vec<String>,
+    list: fn(&PolicyRule) -> &Vec<String>,
     matches: impl Fn(&String) -> bool,
-) -> Result<Vec<&'a Rule>, BudgetExceeded> {
+) -> Result<Vec<&'a PolicyRule>, BudgetExceeded> {
     let cost = rules.iter().map(|rule| 1 + list(rule).len()).sum::<usize>();
     *budget = budget.checked_sub(1 + cost).ok_or(BudgetExceeded)?;
     Ok(rules.iter().copied().filter(|rule| list(rule).iter().any(&matches)).collect())
 }
 
 /// The first verbs of `rule` that none of `held` has.
-fn missing_verbs(held: &[&Rule], budget: &mut usize, rule: &Rule) -> Result<Vec<String>, BudgetExceeded> {
+fn missing_verbs(
+    held: &[&PolicyRule],
+    budget: &mut usize,
+    rule: &PolicyRule,
+) -> Result<Vec<String>, BudgetExceeded> {
     const MAX_REPORTED: usize = 16;
     let mut missing = Vec::new();
     for verb in &rule.verbs {
@@ -157,7 +166,7 @@ pub(crate) fn quoted(list: &[String]) -> String {
     format!("[{}]", items.join(" "))
 }
 
-impl fmt::Display for Rule {
+impl fmt::Display for PolicyRule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let lists = [
             ("APIGroups", &self.groups),
@@ -198,13 +207,13 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::auth::Question;
+    use crate::auth::AuthorizerAttributes;
 
     fn words(text: &str) -> Vec<&str> {
         text.split_whitespace().collect()
     }
 
-    fn rule(verbs: &str, groups: &str, resources: &str, names: &str) -> Rule {
+    fn rule(verbs: &str, groups: &str, resources: &str, names: &str) -> PolicyRule {
         // The core group has no name: no split by spaces alone would keep it.
         let groups: Vec<&str> = groups.split(' ').collect();
         let rules = json!({"rules": [{
@@ -213,13 +222,13 @@ mod tests {
             "resources": words(resources),
             "resourceNames": words(names),
         }]});
-        Rule::all(&rules).remove(0)
+        PolicyRule::all(&rules).remove(0)
     }
 
     #[test]
     fn a_subresource_needs_a_right_of_its_own() {
         let user = crate::auth::User::anonymous();
-        let asks = |resource, subresource, name| Question {
+        let metric_labels = |resource, subresource, name| AuthorizerAttributes {
             user: &user,
             verb: "get",
             group: "",
@@ -231,11 +240,15 @@ mod tests {
             selector: "",
         };
         let pods = rule("get", "", "pods", "");
-        assert!(pods.allows(&asks("pods", "", "a")) && !pods.allows(&asks("pods", "log", "a")));
+        assert!(
+            pods.allows(&metric_labels("pods", "", "a")) && !pods.allows(&metric_labels("pods", "log", "a"))
+        );
         let one = rule("get", "", "pods/log", "a");
-        assert!(one.allows(&asks("pods", "log", "a")) && !one.allows(&asks("pods", "log", "b")));
-        assert!(!one.allows(&asks("pods", "log", "")), "a list has no name");
-        assert!(rule("*", "*", "*/scale", "").allows(&asks("pods", "scale", "")));
+        assert!(
+            one.allows(&metric_labels("pods", "log", "a")) && !one.allows(&metric_labels("pods", "log", "b"))
+        );
+        assert!(!one.allows(&metric_labels("pods", "log", "")), "a list has no name");
+        assert!(rule("*", "*", "*/scale", "").allows(&metric_labels("pods", "scale", "")));
     }
 
     #[test]
@@ -259,10 +272,14 @@ mod tests {
     fn a_vast_product_ends_at_the_budget() {
         let held = [rule("get", "", "pods", "")];
         let repeat = |word: &str| vec![word.to_owned(); 1000];
-        let vast =
-            Rule { verbs: repeat("get"), groups: repeat(""), resources: repeat("pods"), ..Rule::default() };
+        let vast = PolicyRule {
+            verbs: repeat("get"),
+            groups: repeat(""),
+            resources: repeat("pods"),
+            ..PolicyRule::default()
+        };
         assert_eq!(Coverage::new(&held, 100_000).missing(&vast, 1), Err(BudgetExceeded));
-        let named = Rule { names: repeat("a"), ..rule("get", "", "pods", "") };
+        let named = PolicyRule { names: repeat("a"), ..rule("get", "", "pods", "") };
         assert_eq!(Coverage::new(&held, 100).missing(&named, 1), Ok(Vec::new()));
     }
 }

@@ -21,7 +21,7 @@ pub(crate) fn schema(group: &str, version: &str, kind: &str) -> Result<&'static 
 
 /// An object as its schema writes it: what is always there is there, in the usual order, and
 /// amounts and times have their usual form. Two that mean the same are equal then.
-pub(crate) fn normal(object: Value, schema: &Schema) -> Result<Value> {
+pub(crate) fn normalize(object: Value, schema: &Schema) -> Result<Value> {
     let decoded = Document::of(object).decode(schema, FieldValidation::Ignore);
     decoded.map(|(object, _)| object).map_err(|error| Error::bad_request(error.to_string()))
 }

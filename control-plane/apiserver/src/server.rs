@@ -9,18 +9,18 @@ use skiff_store::Store;
 use tokio::sync::watch;
 
 use crate::admission::{self, AdmissionConfig};
-use crate::aggregation::Remotes;
+use crate::aggregation::ApiServices;
 use crate::audit::Audit;
 use crate::auth::{AuthenticationConfig, Authenticator, Authorizer, ServiceKeys, Tokens};
 use crate::cache::Caches;
 use crate::egress::NodeDialer;
-use crate::engine::{Engine, Ranges, Services};
-use crate::flowcontrol::Fairness;
-use crate::openapi_cache::Documents;
+use crate::engine::{Engine, Ranges, ServiceAllocator};
+use crate::flowcontrol::FlowControl;
+use crate::openapi_cache::OpenApiCache;
 use crate::request::Target;
 use crate::resource::Registry;
 use crate::storage::{EncryptionConfig, Keys, Storage};
-use crate::webhook::{Caller, FrontProxy};
+use crate::webhook::{FrontProxy, WebhookClient};
 
 /// The Kubernetes release whose API this is.
 const MAJOR: &str = "1";
@@ -75,23 +75,23 @@ pub struct ApiServer {
     /// All that are served now.
     pub(crate) served: watch::Sender<Arc<Registry>>,
     /// What other programs serve below the same address.
-    pub(crate) remotes: watch::Sender<Arc<Remotes>>,
+    pub(crate) api_services: watch::Sender<Arc<ApiServices>>,
     /// Asks them, and others.
-    pub(crate) caller: Arc<Caller>,
+    pub(crate) webhook_client: Arc<WebhookClient>,
     pub(crate) proxy: watch::Sender<Option<FrontProxy>>,
     pub(crate) engine: Engine,
     pub(crate) authenticator: Authenticator,
     pub(crate) authorizer: Arc<Authorizer>,
     pub(crate) tokens: Arc<Tokens>,
     pub(crate) audit: Option<Arc<Audit>>,
-    pub(crate) documents: Documents,
-    pub(crate) fairness: Fairness,
+    pub(crate) documents: OpenApiCache,
+    pub(crate) flow_control: FlowControl,
     pub(crate) version: Value,
     pub(crate) address: String,
     pub(crate) reached: Option<SocketAddr>,
     pub(crate) ranges: Option<Ranges>,
     pub(crate) stop: watch::Receiver<bool>,
-    pub(crate) authorities: watch::Sender<String>,
+    pub(crate) ca_bundle: watch::Sender<String>,
     pub(crate) prepared: AtomicBool,
 }
 
@@ -114,15 +114,16 @@ impl ApiServer {
         storage.use_keys(options.encryption);
         storage.use_encryption_config(config.encryption);
         let text = |error: crate::error::Error| error.to_string();
-        let caller = Arc::new(Caller::new(&registry).map_err(text)?);
-        caller.show(options.proxy.clone());
-        let caches = Caches::new(storage.clone(), caller.clone());
+        let webhook_client = Arc::new(WebhookClient::new(&registry).map_err(text)?);
+        webhook_client.set_front_proxy(options.proxy.clone());
+        let caches = Caches::new(storage.clone(), webhook_client.clone());
         let authorizer = Arc::new(Authorizer::new(&registry, &caches).map_err(text)?);
         let served = watch::Sender::new(registry.clone());
-        let admission = admission::chain(&config.admission, &served, &authorizer, &caller).map_err(text)?;
+        let admission =
+            admission::chain(&config.admission, &served, &authorizer, &webhook_client).map_err(text)?;
         let addresses = registry.get("networking.k8s.io", "v1", "ipaddresses").cloned();
         let services = options.ranges.clone().zip(addresses);
-        let services = services.map(|(ranges, addresses)| Services { ranges, addresses });
+        let services = services.map(|(ranges, addresses)| ServiceAllocator { ranges, addresses });
         let tokens = Arc::new(Tokens::with_config(&options.keys, &options.issuer, &config.authentication)?);
         Ok(Arc::new(ApiServer {
             engine: Engine::new(storage, caches, admission, services),
@@ -132,21 +133,21 @@ impl ApiServer {
                 &config.authentication,
             ),
             served,
-            remotes: watch::Sender::default(),
-            caller,
+            api_services: watch::Sender::default(),
+            webhook_client,
             proxy: watch::Sender::new(options.proxy),
             registry,
             authorizer,
             tokens,
             audit: options.audit.map(Arc::new),
-            documents: Documents::default(),
-            fairness: Fairness::new(options.seats),
+            documents: OpenApiCache::default(),
+            flow_control: FlowControl::new(options.seats),
             version: version(&options.version),
             address: options.address,
             reached: options.reached,
             ranges: options.ranges,
             stop: options.stop,
-            authorities: watch::Sender::new(options.authorities),
+            ca_bundle: watch::Sender::new(options.authorities),
             prepared: AtomicBool::new(false),
         }))
     }
@@ -156,18 +157,18 @@ impl ApiServer {
     ///
     /// # Errors
     /// A sentence: a key cannot be used. The old ones are kept then.
-    pub fn renew(&self, keys: &ServiceKeys, authorities: String, proxy: FrontProxy) -> Result<(), String> {
+    pub fn renew(&self, keys: &ServiceKeys, ca_bundle: String, proxy: FrontProxy) -> Result<(), String> {
         self.tokens.replace(keys)?;
-        self.caller.show(Some(proxy.clone()));
+        self.webhook_client.set_front_proxy(Some(proxy.clone()));
         self.proxy.send_replace(Some(proxy));
-        self.authorities.send_replace(authorities);
+        self.ca_bundle.send_replace(ca_bundle);
         Ok(())
     }
 
     /// Reaches kubelets and pods through this dialer from now on. Without one, logs, exec and the proxies answer
     /// 503, and webhooks are dialed directly.
     pub fn set_node_dialer(&self, dialer: Arc<dyn NodeDialer>) {
-        self.caller.set_dialer(dialer);
+        self.webhook_client.set_dialer(dialer);
     }
 
     /// Encrypts secrets with these keys from now on, and reads what they have encrypted.
@@ -185,7 +186,7 @@ impl ApiServer {
     /// # Errors
     /// The store's; a secret is encrypted with a key that is not there.
     pub async fn encrypt_again(&self) -> crate::error::Result<u64> {
-        self.engine.storage.reseal().await
+        self.engine.storage.reencrypt().await
     }
 
     /// The resources that are served now.

@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::{Attempt, Operation};
-use crate::auth::Question;
+use super::{MutableAttributes, Operation};
+use crate::auth::AuthorizerAttributes;
 use crate::error::{Error, Result};
 use crate::lister::Listers;
-use crate::request::{Target, Writer};
-use crate::resource::{Part, Registry, Resource};
+use crate::request::{RequestContext, Target};
+use crate::resource::{Registry, Resource, SubresourceKind};
 use crate::storage::Stored;
 
 /// The lists of a pod's spec that hold containers.
@@ -26,7 +26,7 @@ const MAX_PROBLEMS: usize = 100;
 #[non_exhaustive]
 pub struct Attributes<'a> {
     /// Who writes.
-    pub writer: &'a Writer,
+    pub writer: &'a RequestContext,
     /// What is written.
     pub target: &'a Target,
     /// What is done with it.
@@ -39,7 +39,7 @@ pub struct Attributes<'a> {
 }
 
 impl<'a> Attributes<'a> {
-    pub(super) fn part(&self) -> Option<Part> {
+    pub(super) fn part(&self) -> Option<SubresourceKind> {
         part(self.target)
     }
 
@@ -54,28 +54,28 @@ impl<'a> Attributes<'a> {
     }
 
     /// Whether the writer may do something else with the same object.
-    pub(super) fn question(&self, verb: &'a str) -> Question<'a> {
-        Question {
+    pub(super) fn authorizer_attributes(&self, verb: &'a str) -> AuthorizerAttributes<'a> {
+        AuthorizerAttributes {
             group: &self.target.resource.group,
             resource: &self.target.resource.plural,
             subresource: self.target.part.as_ref().map_or("", |part| part.name),
             namespace: &self.target.namespace,
             name: &self.target.name,
-            ..Question::of(&self.writer.user, verb)
+            ..AuthorizerAttributes::of(&self.writer.user, verb)
         }
     }
 }
 
-impl<'a> Attempt<'a> {
+impl<'a> MutableAttributes<'a> {
     /// The same write, to be read only.
     pub(crate) fn attributes(&self) -> Attributes<'_> {
-        let Attempt { writer, target, operation, old, .. } = *self;
+        let MutableAttributes { writer, target, operation, old, .. } = *self;
         Attributes { writer, target, operation, object: self.object.as_deref(), old }
     }
 
     /// The same write, for the next plugin.
-    pub(super) fn reborrow(&mut self) -> Attempt<'_> {
-        Attempt { object: self.object.as_deref_mut(), ..*self }
+    pub(super) fn reborrow(&mut self) -> MutableAttributes<'_> {
+        MutableAttributes { object: self.object.as_deref_mut(), ..*self }
     }
 
     /// As [`Attributes::written`].
@@ -95,7 +95,7 @@ fn is_whole(target: &Target, kind: &str) -> bool {
     target.part.is_none() && target.resource.builtin() == kind
 }
 
-pub(super) fn part(target: &Target) -> Option<Part> {
+pub(super) fn part(target: &Target) -> Option<SubresourceKind> {
     target.part.as_ref().map(|subresource| subresource.part)
 }
 

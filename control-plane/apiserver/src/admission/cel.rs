@@ -3,24 +3,24 @@
 use serde_json::Value as Json;
 use skiff_cel::{Ask, Authority, Budget, Expression, Scope, Value};
 
-use super::match_resources::Subject;
-use crate::auth::{Authorizer, Question, User};
+use super::match_resources::AdmissionRequest;
+use crate::auth::{Authorizer, AuthorizerAttributes, User};
 use crate::error::Cause;
 use crate::object;
 
 /// Answers what the writer may do. The authorizer must have been refreshed.
-pub(super) struct Judge<'a> {
+pub(super) struct CelAuthorizer<'a> {
     authorizer: &'a Authorizer,
     user: &'a User,
 }
 
-impl<'a> Judge<'a> {
-    pub(super) fn new(authorizer: &'a Authorizer, user: &'a User) -> Judge<'a> {
-        Judge { authorizer, user }
+impl<'a> CelAuthorizer<'a> {
+    pub(super) fn new(authorizer: &'a Authorizer, user: &'a User) -> CelAuthorizer<'a> {
+        CelAuthorizer { authorizer, user }
     }
 
     /// The names that all expressions about a request may use.
-    pub(super) fn scope<'s>(&'s self, subject: &'s Subject<'_>) -> Scope<'s> {
+    pub(super) fn scope<'s>(&'s self, subject: &'s AdmissionRequest<'_>) -> Scope<'s> {
         let target = subject.target;
         let request = Ask {
             group: target.resource.group.clone(),
@@ -43,9 +43,9 @@ fn read(json: Option<&Json>) -> Value<'_> {
     json.map_or(Value::Null, |json| Value::read(json, None))
 }
 
-impl skiff_cel::Authorizer for Judge<'_> {
+impl skiff_cel::Authorizer for CelAuthorizer<'_> {
     fn may(&self, ask: &Ask) -> bool {
-        self.authorizer.known_to_allow(&Question {
+        self.authorizer.allows_cached(&AuthorizerAttributes {
             user: self.user,
             verb: &ask.verb,
             group: &ask.group,
@@ -64,11 +64,11 @@ pub(super) const NAMES: [&str; 5] = ["object", "oldObject", "request", "namespac
 
 /// Conditions that all have to hold: `matchConditions`.
 #[derive(Debug, Default)]
-pub(super) struct Conditions(Vec<(String, Expression)>);
+pub(super) struct MatchConditions(Vec<(String, Expression)>);
 
-impl Conditions {
+impl MatchConditions {
     /// Reads them, with what is wrong with those that cannot be read.
-    pub(super) fn read(conditions: &Json, path: &str, names: &[&str]) -> (Conditions, Vec<Cause>) {
+    pub(super) fn read(conditions: &Json, path: &str, names: &[&str]) -> (MatchConditions, Vec<Cause>) {
         let (mut read, mut problems) = (Vec::new(), Vec::new());
         for (at, condition) in conditions.as_array().into_iter().flatten().enumerate() {
             let path = format!("{path}[{at}].expression");
@@ -77,7 +77,7 @@ impl Conditions {
                 Err(problem) => problems.push(problem),
             }
         }
-        (Conditions(read), problems)
+        (MatchConditions(read), problems)
     }
 
     /// Whether they hold.

@@ -10,13 +10,13 @@ use async_trait::async_trait;
 use serde_json::{Value, json};
 
 use super::config::{AdmissionConfig, Plugin};
-use super::{AdmissionPlugin, Attempt, Attributes, Operation};
-use crate::auth::{Authorizer, Question};
+use super::{AdmissionPlugin, Attributes, MutableAttributes, Operation};
+use crate::auth::{Authorizer, AuthorizerAttributes};
 use crate::error::{Cause, Error, Result};
 use crate::lister::Listers;
 use crate::object;
-use crate::request::{Target, Writer};
-use crate::resource::Part;
+use crate::request::{RequestContext, Target};
+use crate::resource::SubresourceKind;
 use crate::signing::{self, Requested};
 
 /// Decisions about a request that stay.
@@ -41,10 +41,16 @@ impl SigningRequests {
     }
 
     /// Whether somebody may do this with what is for a signer.
-    async fn check_signer(&self, writer: &Writer, target: &Target, verb: &str, signer: &str) -> Result<()> {
+    async fn check_signer(
+        &self,
+        writer: &RequestContext,
+        target: &Target,
+        verb: &str,
+        signer: &str,
+    ) -> Result<()> {
         let all = format!("{}/*", signer.split('/').next().unwrap_or_default());
         for name in [signer, &all] {
-            let question = Question {
+            let authz = AuthorizerAttributes {
                 user: &writer.user,
                 verb,
                 group: &target.resource.group,
@@ -55,7 +61,7 @@ impl SigningRequests {
                 path: "",
                 selector: "",
             };
-            if self.authorizer.allows(&question).await? {
+            if self.authorizer.allows(&authz).await? {
                 return Ok(());
             }
         }
@@ -66,23 +72,22 @@ impl SigningRequests {
 
 #[async_trait]
 impl AdmissionPlugin for SigningRequests {
-    async fn admit(&self, _listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
-        let (target, writer) = (attempt.target, attempt.writer);
-        let Some(new) = attempt.object else { return Ok(()) };
-        if target.resource.builtin() != "CertificateSigningRequest" || attempt.operation == Operation::Delete
-        {
+    async fn admit(&self, _listers: &dyn Listers, attrs: MutableAttributes<'_>) -> Result<()> {
+        let (target, writer) = (attrs.target, attrs.writer);
+        let Some(new) = attrs.object else { return Ok(()) };
+        if target.resource.builtin() != "CertificateSigningRequest" || attrs.operation == Operation::Delete {
             return Ok(());
         }
-        match (attempt.old, target.part.as_ref().map(|part| part.part)) {
+        match (attrs.old, target.part.as_ref().map(|part| part.part)) {
             (None, _) => {
                 sign_for(new, writer);
                 Ok(())
             }
-            (Some(old), Some(Part::Approval)) if new["status"] != old["status"] => {
+            (Some(old), Some(SubresourceKind::Approval)) if new["status"] != old["status"] => {
                 date(new);
                 check_decisions(target, new, old)
             }
-            (Some(old), Some(Part::Status)) if new["status"] != old["status"] => {
+            (Some(old), Some(SubresourceKind::Status)) if new["status"] != old["status"] => {
                 keep_decisions(new, old);
                 date(new);
                 check_certificate(target, new, old)
@@ -100,10 +105,10 @@ impl AdmissionPlugin for SigningRequests {
         let is_on = |plugin| self.enabled.contains(&plugin);
         match (old, attributes.part()) {
             (None, _) if is_on(Plugin::CertificateSubjectRestriction) => check_groups(target, new, signer),
-            (Some(_), Some(Part::Approval)) if is_on(Plugin::CertificateApproval) => {
+            (Some(_), Some(SubresourceKind::Approval)) if is_on(Plugin::CertificateApproval) => {
                 self.check_signer(writer, target, "approve", signer).await
             }
-            (Some(old), Some(Part::Status))
+            (Some(old), Some(SubresourceKind::Status))
                 if is_on(Plugin::CertificateSigning) && new["status"] != old["status"] =>
             {
                 self.check_signer(writer, target, "sign", signer).await
@@ -114,7 +119,7 @@ impl AdmissionPlugin for SigningRequests {
 }
 
 /// Writes down who asks, whatever he says himself.
-fn sign_for(request: &mut Value, writer: &Writer) {
+fn sign_for(request: &mut Value, writer: &RequestContext) {
     let user = &writer.user;
     let Some(spec) = request["spec"].as_object_mut() else { return };
     for field in ["username", "uid", "groups", "extra"] {

@@ -23,16 +23,16 @@ use super::toleration_restriction::PodTolerationRestriction;
 use super::tolerations::ExtendedResourceToleration;
 use super::topology::PodTopologyLabels;
 use super::{
-    AdmissionPlugin, Attempt, Attributes, Classes, ConnectAttempt, DefaultTolerationSeconds, Escalation,
-    LimitRanger, NamespaceLifecycle, NodeRestriction, Operation, PodSecurity, Policies, Priority,
-    ResourceQuota, ServiceAccount, SigningRequests, Webhooks,
+    AdmissionPlugin, Attributes, Classes, ConnectAttributes, DefaultTolerationSeconds, Escalation,
+    LimitRanger, MutableAttributes, NamespaceLifecycle, NodeRestriction, Operation, PodSecurity, Policies,
+    Priority, ResourceQuota, ServiceAccount, SigningRequests, Webhooks,
 };
 use crate::auth::Authorizer;
 use crate::error::Result;
 use crate::lister::Listers;
-use crate::request::{Target, Writer};
+use crate::request::{RequestContext, Target};
 use crate::resource::Registry;
-use crate::webhook::Caller;
+use crate::webhook::WebhookClient;
 
 /// What every write has to pass.
 pub(crate) struct Chain {
@@ -53,11 +53,11 @@ pub(crate) fn chain(
     config: &AdmissionConfig,
     served: &watch::Sender<Arc<Registry>>,
     authorizer: &Arc<Authorizer>,
-    caller: &Arc<Caller>,
+    webhook_client: &Arc<WebhookClient>,
 ) -> Result<Chain> {
     let registry = served.borrow().clone();
     let policies = |mutates| Policies::new(&registry, served.subscribe(), authorizer.clone(), mutates);
-    let webhooks = |mutates| Webhooks::new(&registry, authorizer.clone(), caller.clone(), mutates);
+    let webhooks = |mutates| Webhooks::new(&registry, authorizer.clone(), webhook_client.clone(), mutates);
     let namespaces = || Getter::new(&registry, "", "namespaces");
     let nodes = || Getter::new(&registry, "", "nodes");
     let (mut builtin, mut dynamic) = (Vec::new(), Vec::new());
@@ -132,18 +132,18 @@ pub(crate) fn chain(
 
 impl Chain {
     /// The mutating phase. Answers with the first refusal.
-    pub(crate) async fn admit(&self, listers: &dyn Listers, mut attempt: Attempt<'_>) -> Result<()> {
-        admit_all(&self.builtin, listers, &mut attempt).await?;
+    pub(crate) async fn admit(&self, listers: &dyn Listers, mut attrs: MutableAttributes<'_>) -> Result<()> {
+        admit_all(&self.builtin, listers, &mut attrs).await?;
         // Built-in plugins change only pods and new objects.
         let may_reinvoke =
-            attempt.operation == Operation::Create || attempt.attributes().written("Pod").is_some();
-        let before = attempt.object.as_deref().filter(|_| may_reinvoke).cloned();
-        admit_all(&self.dynamic, listers, &mut attempt).await?;
+            attrs.operation == Operation::Create || attrs.attributes().written("Pod").is_some();
+        let before = attrs.object.as_deref().filter(|_| may_reinvoke).cloned();
+        admit_all(&self.dynamic, listers, &mut attrs).await?;
         // A sidecar that a webhook has injected needs its token and its default resources too.
-        if before.is_some_and(|before| Some(&before) != attempt.object.as_deref()) {
-            admit_all(&self.builtin, listers, &mut attempt).await?;
+        if before.is_some_and(|before| Some(&before) != attrs.object.as_deref()) {
+            admit_all(&self.builtin, listers, &mut attrs).await?;
         }
-        admit_all(&self.strategies, listers, &mut attempt).await
+        admit_all(&self.strategies, listers, &mut attrs).await
     }
 
     /// The validating phase. Quota is last, so that what is refused has not been charged.
@@ -160,12 +160,12 @@ impl Chain {
     pub(crate) async fn admit_connect(
         &self,
         listers: &dyn Listers,
-        attempt: ConnectAttempt<'_>,
+        attrs: ConnectAttributes<'_>,
     ) -> Result<()> {
         for plugins in [&self.builtin, &self.dynamic] {
             for plugin in plugins {
                 plugin
-                    .admit_connect(listers, ConnectAttempt { options: &mut *attempt.options, ..attempt })
+                    .admit_connect(listers, ConnectAttributes { options: &mut *attrs.options, ..attrs })
                     .await?;
             }
         }
@@ -173,19 +173,19 @@ impl Chain {
     }
 
     /// A patch or an update that creates its object needs the verb `create` too.
-    pub(crate) async fn authorize_create(&self, writer: &Writer, target: &Target) -> Result<()> {
+    pub(crate) async fn authorize_create(&self, writer: &RequestContext, target: &Target) -> Result<()> {
         let attributes = Attributes { writer, target, operation: Operation::Create, object: None, old: None };
-        let question = attributes.question("create");
-        if self.authorizer.allows(&question).await? {
+        let authz = attributes.authorizer_attributes("create");
+        if self.authorizer.allows(&authz).await? {
             return Ok(());
         }
-        let scope = match question.namespace {
+        let scope = match authz.namespace {
             "" => "at the cluster scope".to_owned(),
             namespace => format!("in the namespace {namespace:?}"),
         };
         let why = format!(
             "User {:?} cannot create resource {:?} in API group {:?} {scope}",
-            writer.user.name, question.resource, question.group
+            writer.user.name, authz.resource, authz.group
         );
         Err(forbidden(target, why))
     }
@@ -194,10 +194,10 @@ impl Chain {
 async fn admit_all(
     plugins: &[Box<dyn AdmissionPlugin>],
     listers: &dyn Listers,
-    attempt: &mut Attempt<'_>,
+    attrs: &mut MutableAttributes<'_>,
 ) -> Result<()> {
     for plugin in plugins {
-        plugin.admit(listers, attempt.reborrow()).await?;
+        plugin.admit(listers, attrs.reborrow()).await?;
     }
     Ok(())
 }

@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use serde_json::{Value, json};
 
 use super::config::Plugin;
-use super::{AdmissionPlugin, Attempt, Operation};
+use super::{AdmissionPlugin, MutableAttributes, Operation};
 use crate::error::{Error, Result};
 use crate::lister::Listers;
 use crate::object;
@@ -130,10 +130,10 @@ fn place(spec: &mut Value, scheduling: &Value) -> Result<(), String> {
 
 #[async_trait]
 impl AdmissionPlugin for Classes {
-    async fn admit(&self, listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
-        let target = attempt.target;
-        let is_new = attempt.operation == Operation::Create && target.part.is_none();
-        let (true, Some(object)) = (is_new, attempt.object) else { return Ok(()) };
+    async fn admit(&self, listers: &dyn Listers, attrs: MutableAttributes<'_>) -> Result<()> {
+        let target = attrs.target;
+        let is_new = attrs.operation == Operation::Create && target.part.is_none();
+        let (true, Some(object)) = (is_new, attrs.object) else { return Ok(()) };
         let is = |plugin| self.plugin.is_none_or(|own| own == plugin);
         let (field, class) = match target.resource.builtin() {
             "Pod" if is(Plugin::RuntimeClass) => return self.run(listers, target, object).await,

@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 
-use super::{AdmissionPlugin, Attempt};
+use super::{AdmissionPlugin, MutableAttributes};
 use crate::error::Result;
 use crate::lister::Listers;
 
@@ -19,13 +19,13 @@ pub trait Admission: Send + Sync {
     ///
     /// # Errors
     /// The write is denied.
-    async fn admit(&self, engine: &<() as Host>::Engine, attempt: Attempt<'_>) -> Result<()>;
+    async fn admit(&self, engine: &<() as Host>::Engine, attrs: MutableAttributes<'_>) -> Result<()>;
 }
 
 #[async_trait]
 impl<T: AdmissionPlugin> Admission for T {
-    async fn admit(&self, engine: &<() as Host>::Engine, mut attempt: Attempt<'_>) -> Result<()> {
-        AdmissionPlugin::admit(self, engine, attempt.reborrow()).await?;
-        self.validate(engine, attempt.attributes()).await
+    async fn admit(&self, engine: &<() as Host>::Engine, mut attrs: MutableAttributes<'_>) -> Result<()> {
+        AdmissionPlugin::admit(self, engine, attrs.reborrow()).await?;
+        self.validate(engine, attrs.attributes()).await
     }
 }

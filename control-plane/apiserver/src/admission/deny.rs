@@ -5,7 +5,7 @@
 use async_trait::async_trait;
 
 use super::attributes::forbidden;
-use super::{AdmissionPlugin, Attempt, ConnectAttempt};
+use super::{AdmissionPlugin, ConnectAttributes, MutableAttributes};
 use crate::error::Result;
 use crate::lister::Listers;
 
@@ -15,11 +15,11 @@ pub(super) struct AlwaysDeny;
 
 #[async_trait]
 impl AdmissionPlugin for AlwaysDeny {
-    async fn admit(&self, _listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
-        Err(forbidden(attempt.target, MESSAGE))
+    async fn admit(&self, _listers: &dyn Listers, attrs: MutableAttributes<'_>) -> Result<()> {
+        Err(forbidden(attrs.target, MESSAGE))
     }
 
-    async fn admit_connect(&self, _listers: &dyn Listers, attempt: ConnectAttempt<'_>) -> Result<()> {
-        Err(forbidden(attempt.target, MESSAGE))
+    async fn admit_connect(&self, _listers: &dyn Listers, attrs: ConnectAttributes<'_>) -> Result<()> {
+        Err(forbidden(attrs.target, MESSAGE))
     }
 }

@@ -5,11 +5,11 @@
 use async_trait::async_trait;
 use serde_json::Value;
 
-use super::match_resources::{Action, Written};
-use super::{AdmissionPlugin, Attempt, Attributes, ConnectAttempt};
+use super::match_resources::{Action, PendingRequest};
+use super::{AdmissionPlugin, Attributes, ConnectAttributes, MutableAttributes};
 use crate::error::Result;
 use crate::lister::Listers;
-use crate::request::{Target, Writer};
+use crate::request::{RequestContext, Target};
 
 /// The group of their own configuration, to which they never apply: nobody can lock themselves out.
 pub(super) const GROUP: &str = "admissionregistration.k8s.io";
@@ -23,7 +23,7 @@ pub(super) trait Dispatcher: Send + Sync {
     async fn check_configuration(
         &self,
         listers: &dyn Listers,
-        writer: &Writer,
+        writer: &RequestContext,
         target: &Target,
         object: &Value,
     ) -> Result<()>;
@@ -32,24 +32,28 @@ pub(super) trait Dispatcher: Send + Sync {
     async fn mutate(
         &self,
         listers: &dyn Listers,
-        written: Written<'_>,
+        pending: PendingRequest<'_>,
         object: Option<&mut Value>,
     ) -> Result<()>;
 
     /// Has whatever matches the request allow or deny it.
-    async fn review(&self, listers: &dyn Listers, written: Written<'_>, object: Option<&Value>)
-    -> Result<()>;
+    async fn review(
+        &self,
+        listers: &dyn Listers,
+        pending: PendingRequest<'_>,
+        object: Option<&Value>,
+    ) -> Result<()>;
 }
 
 #[async_trait]
 impl<T: Dispatcher> AdmissionPlugin for T {
-    async fn admit(&self, listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
-        let Attempt { writer, target, operation, object, old } = attempt;
+    async fn admit(&self, listers: &dyn Listers, attrs: MutableAttributes<'_>) -> Result<()> {
+        let MutableAttributes { writer, target, operation, object, old } = attrs;
         if !self.mutates() || target.resource.group == GROUP {
             return Ok(());
         }
         let action = Action::Write(operation);
-        self.mutate(listers, Written { writer, target, action, old, namespace: None }, object).await
+        self.mutate(listers, PendingRequest { writer, target, action, old, namespace: None }, object).await
     }
 
     async fn validate(&self, listers: &dyn Listers, attributes: Attributes<'_>) -> Result<()> {
@@ -58,19 +62,20 @@ impl<T: Dispatcher> AdmissionPlugin for T {
             (true, Some(object)) => self.check_configuration(listers, writer, target, object).await,
             (false, _) if !self.mutates() => {
                 let action = Action::Write(operation);
-                self.review(listers, Written { writer, target, action, old, namespace: None }, object).await
+                self.review(listers, PendingRequest { writer, target, action, old, namespace: None }, object)
+                    .await
             }
             _ => Ok(()),
         }
     }
 
-    async fn admit_connect(&self, listers: &dyn Listers, attempt: ConnectAttempt<'_>) -> Result<()> {
-        let ConnectAttempt { writer, target, connector, options } = attempt;
-        let written =
-            Written { writer, target, action: Action::Connect(connector), old: None, namespace: None };
+    async fn admit_connect(&self, listers: &dyn Listers, attrs: ConnectAttributes<'_>) -> Result<()> {
+        let ConnectAttributes { writer, target, connector, options } = attrs;
+        let pending =
+            PendingRequest { writer, target, action: Action::Connect(connector), old: None, namespace: None };
         match self.mutates() {
-            true => self.mutate(listers, written, Some(options)).await,
-            false => self.review(listers, written, Some(options)).await,
+            true => self.mutate(listers, pending, Some(options)).await,
+            false => self.review(listers, pending, Some(options)).await,
         }
     }
 }

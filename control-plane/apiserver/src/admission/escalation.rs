@@ -7,12 +7,12 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use serde_json::Value;
 
-use super::{AdmissionPlugin, Attempt, Operation};
-use crate::auth::{Authorizer, Binding, Question, RoleKind, User};
+use super::{AdmissionPlugin, MutableAttributes, Operation};
+use crate::auth::{Authorizer, AuthorizerAttributes, Binding, RoleKind, User};
 use crate::error::{Error, Result};
 use crate::lister::Listers;
 use crate::object;
-use crate::rbac::{BudgetExceeded, Coverage, Rule, quoted};
+use crate::rbac::{BudgetExceeded, Coverage, PolicyRule, quoted};
 use crate::request::Target;
 
 const GROUP: &str = "rbac.authorization.k8s.io";
@@ -34,24 +34,24 @@ impl Escalation {
     }
 
     async fn admit_role(&self, user: &User, target: &Target, new: &Value, old: Option<&Value>) -> Result<()> {
-        let escalate = Question {
+        let escalate = AuthorizerAttributes {
             group: GROUP,
             resource: &target.resource.plural,
             namespace: &target.namespace,
             // As for `create` itself, `resourceNames` do not apply to a new object.
             name: if old.is_some() { &target.name } else { "" },
-            ..Question::of(user, "escalate")
+            ..AuthorizerAttributes::of(user, "escalate")
         };
         if self.authorizer.allows(&escalate).await? {
             return Ok(());
         }
-        self.confirm_held(user, target, Rule::all(new)).await?;
+        self.confirm_held(user, target, PolicyRule::all(new)).await?;
         // An aggregated role gets the rules of whichever roles its selectors match.
         let is_aggregated = |role: &Value| {
             role["aggregationRule"]["clusterRoleSelectors"].as_array().is_some_and(|all| !all.is_empty())
         };
         if (is_aggregated(new) || old.is_some_and(is_aggregated))
-            && !self.missing(user, target, Rule::everything().into()).await?.is_empty()
+            && !self.missing(user, target, PolicyRule::everything().into()).await?.is_empty()
         {
             let why = "must have cluster-admin privileges to use the aggregationRule";
             return Err(Error::forbidden(&target.resource, &target.name, why));
@@ -67,12 +67,12 @@ impl Escalation {
             let why = format!("unsupported role reference kind: {:?}", object::text(new, "roleRef.kind"));
             return Err(Error::forbidden(&target.resource, &target.name, why));
         };
-        let bind = Question {
+        let bind = AuthorizerAttributes {
             group: GROUP,
             resource,
             namespace,
             name: &role_ref.name,
-            ..Question::of(user, "bind")
+            ..AuthorizerAttributes::of(user, "bind")
         };
         if self.authorizer.allows(&bind).await? {
             return Ok(());
@@ -81,12 +81,12 @@ impl Escalation {
         self.confirm_held(user, target, self.authorizer.rules_of_role(scope, &role_ref.name).await?).await
     }
 
-    async fn confirm_held(&self, user: &User, target: &Target, granted: Vec<Rule>) -> Result<()> {
+    async fn confirm_held(&self, user: &User, target: &Target, granted: Vec<PolicyRule>) -> Result<()> {
         let missing = self.missing(user, target, granted).await?;
         if missing.is_empty() {
             return Ok(());
         }
-        let missing: BTreeSet<String> = missing.iter().map(Rule::to_string).collect();
+        let missing: BTreeSet<String> = missing.iter().map(PolicyRule::to_string).collect();
         let why = format!(
             "user {:?} (groups={}) is attempting to grant RBAC permissions not currently held:\n{}",
             user.name,
@@ -97,9 +97,14 @@ impl Escalation {
     }
 
     /// What of `granted` the user does not hold in the target's namespace.
-    async fn missing(&self, user: &User, target: &Target, granted: Vec<Rule>) -> Result<Vec<Rule>> {
+    async fn missing(
+        &self,
+        user: &User,
+        target: &Target,
+        granted: Vec<PolicyRule>,
+    ) -> Result<Vec<PolicyRule>> {
         let held = self.authorizer.rules_of(user, &target.namespace).await?;
-        let compare = move || -> Result<Vec<Rule>, BudgetExceeded> {
+        let compare = move || -> Result<Vec<PolicyRule>, BudgetExceeded> {
             let (mut coverage, mut missing) = (Coverage::new(&held, BUDGET), Vec::new());
             for rule in &granted {
                 if missing.len() < MAX_REPORTED {
@@ -118,17 +123,17 @@ impl Escalation {
 
 #[async_trait]
 impl AdmissionPlugin for Escalation {
-    async fn admit(&self, _listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
-        let (target, user) = (attempt.target, &attempt.writer.user);
-        let Some(new) = attempt.object.as_deref() else { return Ok(()) };
-        if target.resource.group != GROUP || attempt.operation == Operation::Delete || user.is_master() {
+    async fn admit(&self, _listers: &dyn Listers, attrs: MutableAttributes<'_>) -> Result<()> {
+        let (target, user) = (attrs.target, &attrs.writer.user);
+        let Some(new) = attrs.object.as_deref() else { return Ok(()) };
+        if target.resource.group != GROUP || attrs.operation == Operation::Delete || user.is_master() {
             return Ok(());
         }
-        if attempt.old.is_some_and(|old| without_gc_fields(old) == without_gc_fields(new)) {
+        if attrs.old.is_some_and(|old| without_gc_fields(old) == without_gc_fields(new)) {
             return Ok(());
         }
         match target.resource.builtin() {
-            "Role" | "ClusterRole" => self.admit_role(user, target, new, attempt.old).await,
+            "Role" | "ClusterRole" => self.admit_role(user, target, new, attrs.old).await,
             "RoleBinding" | "ClusterRoleBinding" => self.admit_binding(user, target, new).await,
             _ => Ok(()),
         }

@@ -8,11 +8,11 @@ use async_trait::async_trait;
 use serde_json::Value;
 
 use super::attributes::{CONTAINER_LISTS, aggregate, forbidden, items};
-use super::{AdmissionPlugin, Attempt, Attributes};
+use super::{AdmissionPlugin, Attributes, MutableAttributes};
 use crate::error::{Cause, Result};
 use crate::lister::Listers;
 use crate::object;
-use crate::resource::Part;
+use crate::resource::SubresourceKind;
 
 const ALWAYS: &str = "Always";
 
@@ -49,7 +49,7 @@ fn lax_policies(attributes: Attributes<'_>) -> Vec<PullPolicy> {
             policies.extend(CONTAINER_LISTS.into_iter().flat_map(|list| of_list(list, "imagePullPolicy")));
             policies.extend(of_list("volumes", "image.pullPolicy"));
         }
-        Some(Part::EphemeralContainers) => {
+        Some(SubresourceKind::EphemeralContainers) => {
             let list = "ephemeralContainers";
             let known: HashSet<_> = items(&old["spec"][list]).map(|container| &container["name"]).collect();
             policies = of_list(list, "imagePullPolicy");
@@ -68,9 +68,9 @@ fn images(pod: &Value) -> HashSet<&str> {
 
 #[async_trait]
 impl AdmissionPlugin for AlwaysPullImages {
-    async fn admit(&self, _listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
-        let policies = lax_policies(attempt.attributes());
-        let Some(pod) = attempt.object else { return Ok(()) };
+    async fn admit(&self, _listers: &dyn Listers, attrs: MutableAttributes<'_>) -> Result<()> {
+        let policies = lax_policies(attrs.attributes());
+        let Some(pod) = attrs.object else { return Ok(()) };
         for policy in policies {
             let item = &mut pod["spec"][policy.list][policy.index];
             *policy.path().iter().fold(item, |owner, field| &mut owner[*field]) = ALWAYS.into();

@@ -13,10 +13,10 @@ use skiff_kube::core::LimitRangeItem;
 use skiff_kube::quantity::nanos;
 
 use super::attributes::{aggregate, forbidden, items, items_mut};
-use super::{AdmissionPlugin, Attempt, Attributes, Operation};
+use super::{AdmissionPlugin, Attributes, MutableAttributes, Operation};
 use crate::error::{Error, Result};
 use crate::lister::Listers;
-use crate::resource::{Part, Registry, Resource};
+use crate::resource::{Registry, Resource, SubresourceKind};
 use crate::{object, quota};
 
 const ANNOTATION: &str = "kubernetes.io/limit-ranger";
@@ -46,7 +46,7 @@ impl LimitRanger {
         let applies = match (attributes.target.resource.builtin(), attributes.operation, attributes.part()) {
             ("Pod" | CLAIM, Operation::Create, None) => true,
             // A range that came later must not keep a finalizer from being removed.
-            ("Pod", _, Some(Part::Resize)) | (CLAIM, Operation::Update, None) => {
+            ("Pod", _, Some(SubresourceKind::Resize)) | (CLAIM, Operation::Update, None) => {
                 attributes.old.is_some_and(|old| object::text(old, "metadata.deletionTimestamp").is_empty())
             }
             _ => false,
@@ -55,7 +55,7 @@ impl LimitRanger {
             return Ok(Vec::new());
         }
         let cache = listers.caches().of(&self.ranges)?;
-        cache.reaches(1).await?;
+        cache.wait_for_revision(1).await?;
         let mut ranges = Vec::new();
         for range in cache.within(&attributes.target.namespace) {
             let limits = Option::deserialize(&range.value()?["spec"]["limits"]).map_err(Error::internal)?;
@@ -160,12 +160,12 @@ fn subjects(kind: &str, object: &Value, limit_type: &str) -> Vec<(ResourceList, 
 
 #[async_trait]
 impl AdmissionPlugin for LimitRanger {
-    async fn admit(&self, listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
-        if attempt.target.resource.builtin() != "Pod" {
+    async fn admit(&self, listers: &dyn Listers, attrs: MutableAttributes<'_>) -> Result<()> {
+        if attrs.target.resource.builtin() != "Pod" {
             return Ok(());
         }
-        let ranges = self.ranges(listers, attempt.attributes()).await?;
-        if let Some(pod) = attempt.object {
+        let ranges = self.ranges(listers, attrs.attributes()).await?;
+        if let Some(pod) = attrs.object {
             ranges.iter().for_each(|limits| set_defaults(pod, limits));
         }
         Ok(())

@@ -9,9 +9,9 @@ use crate::error::Result;
 use crate::labels::LabelSelector;
 use crate::lister::Listers;
 use crate::object;
-use crate::request::{Target, Writer};
+use crate::request::{RequestContext, Target};
 use crate::resource::{Connector, Resource};
-use crate::scheme::normal;
+use crate::scheme::normalize;
 
 /// What a request does.
 #[derive(Clone, Copy)]
@@ -21,8 +21,8 @@ pub(super) enum Action {
 }
 
 /// A request that is judged.
-pub(super) struct Subject<'a> {
-    pub(super) writer: &'a Writer,
+pub(super) struct AdmissionRequest<'a> {
+    pub(super) writer: &'a RequestContext,
     pub(super) target: &'a Target,
     pub(super) action: Action,
     pub(super) object: Option<&'a Json>,
@@ -33,16 +33,17 @@ pub(super) struct Subject<'a> {
     pub(super) request: Json,
 }
 
-impl<'a> Subject<'a> {
+impl<'a> AdmissionRequest<'a> {
     pub(super) fn new(
-        writer: &'a Writer,
+        writer: &'a RequestContext,
         target: &'a Target,
         action: Action,
         object: Option<&'a Json>,
         old: Option<&'a Json>,
         namespace: Option<Json>,
-    ) -> Subject<'a> {
-        let mut subject = Subject { writer, target, action, object, old, namespace, request: Json::Null };
+    ) -> AdmissionRequest<'a> {
+        let mut subject =
+            AdmissionRequest { writer, target, action, object, old, namespace, request: Json::Null };
         subject.request = subject.request();
         subject
     }
@@ -85,18 +86,18 @@ fn body_kind(target: &Target) -> Option<(&str, &str, &str)> {
 }
 
 /// What is written, while its object may still change.
-pub(super) struct Written<'a> {
-    pub(super) writer: &'a Writer,
+pub(super) struct PendingRequest<'a> {
+    pub(super) writer: &'a RequestContext,
     pub(super) target: &'a Target,
     pub(super) action: Action,
     pub(super) old: Option<&'a Json>,
     pub(super) namespace: Option<Json>,
 }
 
-impl Written<'_> {
+impl PendingRequest<'_> {
     /// The request, with its object as it is now.
-    pub(super) fn subject<'s>(&'s self, object: Option<&'s Json>) -> Subject<'s> {
-        Subject::new(self.writer, self.target, self.action, object, self.old, self.namespace.clone())
+    pub(super) fn subject<'s>(&'s self, object: Option<&'s Json>) -> AdmissionRequest<'s> {
+        AdmissionRequest::new(self.writer, self.target, self.action, object, self.old, self.namespace.clone())
     }
 
     /// What somebody has made of the object, in its usual form; or why that must not be.
@@ -109,9 +110,9 @@ impl Written<'_> {
             return Ok(Ok(changed));
         }
         if body_kind(self.target).is_none() {
-            self.target.resource.complete(&mut changed);
+            self.target.resource.set_defaults(&mut changed);
         }
-        let changed = normal(changed, &*self.target.schema()?)?;
+        let changed = normalize(changed, &*self.target.schema()?)?;
         // Where an object is kept follows from these.
         let own = |object: &Json| ["name", "namespace", "uid"].map(|field| object["metadata"][field].clone());
         Ok(if own(&changed) == own(object) { Ok(changed) } else { Err("may not change which object it is") })
@@ -133,17 +134,17 @@ pub(super) async fn namespace_of(
 
 /// A choice of requests: `matchConstraints`, `matchResources`.
 #[derive(Debug)]
-pub(super) struct Subjects {
+pub(super) struct MatchResources {
     namespaces: Option<LabelSelector>,
     objects: Option<LabelSelector>,
-    rules: Vec<Rule>,
-    excluded: Vec<Rule>,
+    rules: Vec<ResourceRule>,
+    excluded: Vec<ResourceRule>,
     /// Without rules it is every request.
-    or_all: bool,
+    empty_matches_all: bool,
 }
 
 #[derive(Debug)]
-struct Rule {
+struct ResourceRule {
     groups: Vec<String>,
     versions: Vec<String>,
     operations: Vec<String>,
@@ -162,13 +163,13 @@ fn labels_match(selector: &LabelSelector, object: &Json) -> bool {
     selector.matches(|label| labels.get(label).and_then(Json::as_str))
 }
 
-impl Rule {
-    fn read(rule: &Json) -> Rule {
+impl ResourceRule {
+    fn read(rule: &Json) -> ResourceRule {
         let list = |field: &str| {
             let list = rule[field].as_array().into_iter().flatten().filter_map(Json::as_str);
             list.map(str::to_owned).collect()
         };
-        Rule {
+        ResourceRule {
             groups: list("apiGroups"),
             versions: list("apiVersions"),
             operations: list("operations"),
@@ -178,7 +179,7 @@ impl Rule {
         }
     }
 
-    fn includes(&self, subject: &Subject<'_>) -> bool {
+    fn includes(&self, subject: &AdmissionRequest<'_>) -> bool {
         let Target { resource, name, .. } = subject.target;
         let operation = subject.request["operation"].as_str().unwrap_or_default();
         let is_in_scope = match self.scope.as_str() {
@@ -201,26 +202,30 @@ impl Rule {
     }
 }
 
-impl Subjects {
+impl MatchResources {
     /// Reads a choice; without rules it is every request where `or_all` says so.
-    pub(super) fn read(subjects: &Json, or_all: bool) -> Subjects {
+    pub(super) fn read(match_resources: &Json, empty_matches_all: bool) -> MatchResources {
         let selector = |field: &str| {
-            LabelSelector::from_object(&subjects[field]).ok().filter(|_| subjects[field].is_object())
+            LabelSelector::from_object(&match_resources[field])
+                .ok()
+                .filter(|_| match_resources[field].is_object())
         };
-        let rules = |field: &str| subjects[field].as_array().into_iter().flatten().map(Rule::read).collect();
-        Subjects {
+        let rules = |field: &str| {
+            match_resources[field].as_array().into_iter().flatten().map(ResourceRule::read).collect()
+        };
+        MatchResources {
             namespaces: selector("namespaceSelector"),
             objects: selector("objectSelector"),
             // Webhooks call them otherwise.
-            rules: if subjects["rules"].is_array() { rules("rules") } else { rules("resourceRules") },
+            rules: if match_resources["rules"].is_array() { rules("rules") } else { rules("resourceRules") },
             excluded: rules("excludeResourceRules"),
-            or_all,
+            empty_matches_all,
         }
     }
 
-    pub(super) fn include(&self, subject: &Subject<'_>) -> bool {
-        let any = |rules: &[Rule]| rules.iter().any(|rule| rule.includes(subject));
-        if !(any(&self.rules) || self.or_all && self.rules.is_empty()) || any(&self.excluded) {
+    pub(super) fn include(&self, subject: &AdmissionRequest<'_>) -> bool {
+        let any = |rules: &[ResourceRule]| rules.iter().any(|rule| rule.includes(subject));
+        if !(any(&self.rules) || self.empty_matches_all && self.rules.is_empty()) || any(&self.excluded) {
             return false;
         }
         let is_namespace = subject.target.resource.builtin() == "Namespace";

@@ -64,8 +64,11 @@ pub use webhooks::Webhooks;
 
 use crate::error::Result;
 use crate::lister::Listers;
-use crate::request::{Target, Writer};
+use crate::request::{RequestContext, Target};
 use crate::resource::Connector;
+
+#[doc(hidden)]
+pub use self::MutableAttributes as Attempt;
 
 /// What is done with an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,9 +82,9 @@ pub enum Operation {
 }
 
 /// A write that wants to pass.
-pub struct Attempt<'a> {
+pub struct MutableAttributes<'a> {
     /// Who writes.
-    pub writer: &'a Writer,
+    pub writer: &'a RequestContext,
     /// What is written.
     pub target: &'a Target,
     /// What is done with it.
@@ -93,9 +96,9 @@ pub struct Attempt<'a> {
 }
 
 /// A CONNECT request that wants to pass: exec, attach, port-forward or a proxy.
-pub struct ConnectAttempt<'a> {
+pub struct ConnectAttributes<'a> {
     /// Who connects.
-    pub writer: &'a Writer,
+    pub writer: &'a RequestContext,
     /// The pod, service or node.
     pub target: &'a Target,
     /// The subresource.
@@ -112,7 +115,7 @@ pub(crate) trait AdmissionPlugin: Send + Sync {
     ///
     /// # Errors
     /// It must not be.
-    async fn admit(&self, _listers: &dyn Listers, _attempt: Attempt<'_>) -> Result<()> {
+    async fn admit(&self, _listers: &dyn Listers, _attrs: MutableAttributes<'_>) -> Result<()> {
         Ok(())
     }
 
@@ -128,7 +131,7 @@ pub(crate) trait AdmissionPlugin: Send + Sync {
     ///
     /// # Errors
     /// It is denied.
-    async fn admit_connect(&self, _listers: &dyn Listers, _attempt: ConnectAttempt<'_>) -> Result<()> {
+    async fn admit_connect(&self, _listers: &dyn Listers, _attrs: ConnectAttributes<'_>) -> Result<()> {
         Ok(())
     }
 }

@@ -6,14 +6,14 @@ use async_trait::async_trait;
 use serde_json::json;
 
 use super::attributes::{Getter, forbidden};
-use super::{AdmissionPlugin, Attempt, Attributes, Operation};
+use super::{AdmissionPlugin, Attributes, MutableAttributes, Operation};
 use crate::error::{Cause, Result};
 use crate::lister::Listers;
 use crate::object;
 use crate::resource::Registry;
 
 /// Namespaces that the cluster cannot do without.
-const KEPT: [&str; 3] = ["default", "kube-system", "kube-public"];
+const IMMORTAL_NAMESPACES: [&str; 3] = ["default", "kube-system", "kube-public"];
 
 /// Nothing is created in a namespace that is absent or terminating.
 pub struct NamespaceLifecycle {
@@ -32,13 +32,16 @@ impl NamespaceLifecycle {
 
 #[async_trait]
 impl AdmissionPlugin for NamespaceLifecycle {
-    async fn admit(&self, listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
-        let target = attempt.target;
+    async fn admit(&self, listers: &dyn Listers, attrs: MutableAttributes<'_>) -> Result<()> {
+        let target = attrs.target;
         let is_namespace = target.resource.builtin() == "Namespace";
-        if attempt.operation == Operation::Delete && is_namespace && KEPT.contains(&target.name.as_str()) {
+        if attrs.operation == Operation::Delete
+            && is_namespace
+            && IMMORTAL_NAMESPACES.contains(&target.name.as_str())
+        {
             return Err(forbidden(target, "this namespace may not be deleted"));
         }
-        if attempt.operation != Operation::Create || !target.resource.namespaced {
+        if attrs.operation != Operation::Create || !target.resource.namespaced {
             return Ok(());
         }
         let name = target.namespace.as_str();
@@ -74,10 +77,9 @@ pub(super) struct NamespaceAutoProvision(pub(super) Getter);
 
 #[async_trait]
 impl AdmissionPlugin for NamespaceAutoProvision {
-    async fn admit(&self, listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
-        let (target, Getter(namespaces)) = (attempt.target, &self.0);
-        let creates =
-            attempt.operation == Operation::Create && target.part.is_none() && !attempt.writer.dry_run;
+    async fn admit(&self, listers: &dyn Listers, attrs: MutableAttributes<'_>) -> Result<()> {
+        let (target, Getter(namespaces)) = (attrs.target, &self.0);
+        let creates = attrs.operation == Operation::Create && target.part.is_none() && !attrs.writer.dry_run;
         if !creates || !target.resource.namespaced || self.0.find(listers, &target.namespace).await?.is_some()
         {
             return Ok(());

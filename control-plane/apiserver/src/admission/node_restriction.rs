@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{AdmissionPlugin, Attempt, Operation};
+use super::{AdmissionPlugin, MutableAttributes, Operation};
 use crate::auth::references::{MIRROR_ANNOTATION, Pod};
 use crate::error::{Error, Result};
 use crate::lister::Listers;
@@ -54,8 +54,8 @@ struct Write<'a> {
 
 #[async_trait]
 impl AdmissionPlugin for NodeRestriction {
-    async fn admit(&self, listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
-        let (target, user) = (attempt.target, &attempt.writer.user);
+    async fn admit(&self, listers: &dyn Listers, attrs: MutableAttributes<'_>) -> Result<()> {
+        let (target, user) = (attrs.target, &attrs.writer.user);
         let forbidden = |why: String| Error::forbidden(&target.resource, &target.name, why);
         if user.name == "system:node:" && user.is_in("system:nodes") {
             return Err(forbidden(format!("could not determine node from user {:?}", user.name)));
@@ -64,9 +64,9 @@ impl AdmissionPlugin for NodeRestriction {
         let write = Write {
             node,
             target,
-            operation: attempt.operation,
-            new: attempt.object.as_deref().unwrap_or(&Value::Null),
-            old: attempt.old.unwrap_or(&Value::Null),
+            operation: attrs.operation,
+            new: attrs.object.as_deref().unwrap_or(&Value::Null),
+            old: attrs.old.unwrap_or(&Value::Null),
         };
         let subresource = target.part.as_ref().map_or("", |part| part.name);
         let is_own = |what: &str| {

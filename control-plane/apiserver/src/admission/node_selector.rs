@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::attributes::{Getter, forbidden};
 use super::config::ConfigKind;
-use super::{AdmissionPlugin, Attempt, Attributes};
+use super::{AdmissionPlugin, Attributes, MutableAttributes};
 use crate::error::{Error, Result};
 use crate::lister::Listers;
 use crate::request::Target;
@@ -81,9 +81,9 @@ impl PodNodeSelector {
 
 #[async_trait]
 impl AdmissionPlugin for PodNodeSelector {
-    async fn admit(&self, listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
-        let target = attempt.target;
-        let Some(pod) = attempt.created("Pod") else { return Ok(()) };
+    async fn admit(&self, listers: &dyn Listers, attrs: MutableAttributes<'_>) -> Result<()> {
+        let target = attrs.target;
+        let Some(pod) = attrs.created("Pod") else { return Ok(()) };
         for (key, value) in self.of_namespace(listers, target, pod).await?.0 {
             pod["spec"]["nodeSelector"][key] = value.into();
         }

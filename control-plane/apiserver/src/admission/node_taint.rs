@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::attributes::{items, push};
 use super::tolerations::NOT_READY;
-use super::{AdmissionPlugin, Attempt};
+use super::{AdmissionPlugin, MutableAttributes};
 use crate::error::Result;
 use crate::lister::Listers;
 
@@ -16,8 +16,8 @@ pub(super) struct TaintNodesByCondition;
 
 #[async_trait]
 impl AdmissionPlugin for TaintNodesByCondition {
-    async fn admit(&self, _listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
-        let Some(node) = attempt.created("Node") else { return Ok(()) };
+    async fn admit(&self, _listers: &dyn Listers, attrs: MutableAttributes<'_>) -> Result<()> {
+        let Some(node) = attrs.created("Node") else { return Ok(()) };
         let taints = &mut node["spec"]["taints"];
         if !items(taints).any(|taint| taint["key"] == NOT_READY && taint["effect"] == "NoSchedule") {
             push(taints, json!({ "key": NOT_READY, "effect": "NoSchedule" }));

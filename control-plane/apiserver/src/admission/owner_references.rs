@@ -11,11 +11,11 @@ use tokio::sync::watch;
 
 use super::attributes::{forbidden, items};
 use super::{AdmissionPlugin, Attributes};
-use crate::auth::{Authorizer, Question};
+use crate::auth::{Authorizer, AuthorizerAttributes};
 use crate::error::Result;
 use crate::lister::Listers;
 use crate::object;
-use crate::resource::{Part, Registry};
+use crate::resource::{Registry, SubresourceKind};
 
 pub(super) struct OwnerReferencesPermissionEnforcement {
     pub(super) served: watch::Receiver<Arc<Registry>>,
@@ -42,15 +42,15 @@ impl OwnerReferencesPermissionEnforcement {
             None => ("*", "*", ""),
         };
         let name = if owner.is_some() { object::text(reference, "name") } else { "*" };
-        let question = Question {
+        let authz = AuthorizerAttributes {
             group,
             resource,
             subresource: "finalizers",
             namespace,
             name,
-            ..attributes.question("update")
+            ..attributes.authorizer_attributes("update")
         };
-        if self.authorizer.allows(&question).await? {
+        if self.authorizer.allows(&authz).await? {
             return Ok(());
         }
         let why = match owner {
@@ -71,12 +71,12 @@ impl AdmissionPlugin for OwnerReferencesPermissionEnforcement {
             return Ok(());
         }
         if attributes.old.is_some() {
-            let mut question = attributes.question("delete");
+            let mut authz = attributes.authorizer_attributes("delete");
             // The status of an object brings its metadata along.
-            if attributes.part() == Some(Part::Status) {
-                question.subresource = "";
+            if attributes.part() == Some(SubresourceKind::Status) {
+                authz.subresource = "";
             }
-            if !self.authorizer.allows(&question).await? {
+            if !self.authorizer.allows(&authz).await? {
                 return Err(forbidden(
                     attributes.target,
                     "cannot set an ownerRef on a resource you can't delete",

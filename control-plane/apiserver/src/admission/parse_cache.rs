@@ -10,18 +10,18 @@ use crate::error::Result;
 use crate::storage::Stored;
 
 /// So many are kept; then all are read anew, and those that are gone are forgotten.
-const KEPT: usize = 1024;
+const MAX_ENTRIES: usize = 1024;
 
 /// What was read, by the names of the objects, with their revisions.
-pub(super) struct Readings<T>(Mutex<HashMap<String, (i64, Arc<T>)>>);
+pub(super) struct ParseCache<T>(Mutex<HashMap<String, (i64, Arc<T>)>>);
 
-impl<T> Default for Readings<T> {
+impl<T> Default for ParseCache<T> {
     fn default() -> Self {
-        Readings(Mutex::default())
+        ParseCache(Mutex::default())
     }
 }
 
-impl<T> Readings<T> {
+impl<T> ParseCache<T> {
     /// What `read` makes of an object.
     pub(super) fn of(&self, stored: &Stored, read: impl FnOnce(&Value) -> T) -> Result<Arc<T>> {
         if let Some((revision, known)) = self.0.lock().get(stored.name())
@@ -31,7 +31,7 @@ impl<T> Readings<T> {
         }
         let made = Arc::new(read(&stored.value()?));
         let mut all = self.0.lock();
-        if all.len() >= KEPT {
+        if all.len() >= MAX_ENTRIES {
             all.clear();
         }
         all.insert(stored.name().to_owned(), (stored.revision, made.clone()));

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use serde_json::Value;
 
 use super::attributes::forbidden;
-use super::{AdmissionPlugin, Attempt, Attributes};
+use super::{AdmissionPlugin, Attributes, MutableAttributes};
 use crate::error::{Error, Result};
 use crate::lister::Listers;
 use crate::object;
@@ -49,9 +49,9 @@ impl Priority {
 
 #[async_trait]
 impl AdmissionPlugin for Priority {
-    async fn admit(&self, listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
-        let (target, old) = (attempt.target, attempt.old);
-        let Some(pod) = attempt.written("Pod") else { return Ok(()) };
+    async fn admit(&self, listers: &dyn Listers, attrs: MutableAttributes<'_>) -> Result<()> {
+        let (target, old) = (attrs.target, attrs.old);
+        let Some(pod) = attrs.written("Pod") else { return Ok(()) };
         if let Some(old) = old {
             // A replacement made from the original manifest lacks what was set here.
             for field in ["priority", "preemptionPolicy"] {

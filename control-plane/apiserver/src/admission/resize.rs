@@ -11,13 +11,13 @@ use super::attributes::{Getter, forbidden, items};
 use super::{AdmissionPlugin, Attributes};
 use crate::error::{Cause, Result};
 use crate::lister::Listers;
-use crate::resource::Part;
+use crate::resource::SubresourceKind;
 use crate::{object, quota};
 
 /// The pod after and before a resize that changes something, if it is bound.
 fn resized(attributes: Attributes<'_>) -> Option<(&Value, &Value)> {
     let (pod, old) = attributes.object.zip(attributes.old)?;
-    let is_resize = attributes.part() == Some(Part::Resize);
+    let is_resize = attributes.part() == Some(SubresourceKind::Resize);
     (is_resize && !object::text(pod, "spec.nodeName").is_empty() && pod["spec"] != old["spec"])
         .then_some((pod, old))
 }

@@ -9,12 +9,12 @@ use async_trait::async_trait;
 use serde_json::{Value, json};
 
 use super::attributes::{CONTAINER_LISTS, forbidden, items, items_mut, push};
-use super::{AdmissionPlugin, Attempt, Attributes};
+use super::{AdmissionPlugin, Attributes, MutableAttributes};
 use crate::error::{Error, Result};
 use crate::lister::Listers;
 use crate::object;
 use crate::request::Target;
-use crate::resource::{Part, Registry, Resource};
+use crate::resource::{Registry, Resource, SubresourceKind};
 
 /// Where programs look for the token.
 const PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
@@ -62,9 +62,9 @@ fn is_mirror(pod: &Value) -> bool {
 
 #[async_trait]
 impl AdmissionPlugin for ServiceAccount {
-    async fn admit(&self, listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
-        let target = attempt.target;
-        let Some(pod) = attempt.created("Pod") else { return Ok(()) };
+    async fn admit(&self, listers: &dyn Listers, attrs: MutableAttributes<'_>) -> Result<()> {
+        let target = attrs.target;
+        let Some(pod) = attrs.created("Pod") else { return Ok(()) };
         if is_mirror(pod) {
             return check_mirror(target, &pod["spec"]);
         }
@@ -90,7 +90,7 @@ impl AdmissionPlugin for ServiceAccount {
 
     async fn validate(&self, listers: &dyn Listers, attributes: Attributes<'_>) -> Result<()> {
         let (target, is_ephemeral) =
-            (attributes.target, attributes.part() == Some(Part::EphemeralContainers));
+            (attributes.target, attributes.part() == Some(SubresourceKind::EphemeralContainers));
         let Some(pod) = (if is_ephemeral { attributes.object } else { attributes.created("Pod") }) else {
             return Ok(());
         };

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use serde_json::Value;
 
 use super::attributes::{Getter, forbidden, items, push};
-use super::{AdmissionPlugin, Attempt, Attributes};
+use super::{AdmissionPlugin, Attributes, MutableAttributes};
 use crate::error::Result;
 use crate::lister::Listers;
 use crate::{object, quota};
@@ -26,9 +26,9 @@ pub(super) struct StorageObjectInUseProtection;
 
 #[async_trait]
 impl AdmissionPlugin for StorageObjectInUseProtection {
-    async fn admit(&self, _listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
-        let kind = attempt.target.resource.builtin();
-        let (Some(finalizer), Some(object)) = (protection_finalizer(kind), attempt.created(kind)) else {
+    async fn admit(&self, _listers: &dyn Listers, attrs: MutableAttributes<'_>) -> Result<()> {
+        let kind = attrs.target.resource.builtin();
+        let (Some(finalizer), Some(object)) = (protection_finalizer(kind), attrs.created(kind)) else {
             return Ok(());
         };
         let finalizers = &mut object["metadata"]["finalizers"];

@@ -8,11 +8,11 @@ use serde_json::{Value, json};
 
 use super::attributes::{Getter, forbidden, push};
 use super::config::ConfigKind;
-use super::{AdmissionPlugin, Attempt, Attributes, Operation};
+use super::{AdmissionPlugin, Attributes, MutableAttributes, Operation};
 use crate::error::{Error, Result};
 use crate::lister::Listers;
 use crate::request::Target;
-use crate::resource::strategy::service_class;
+use crate::resource::strategy::qos_class;
 
 const DEFAULTS: &str = "scheduler.alpha.kubernetes.io/defaultTolerations";
 const WHITELIST: &str = "scheduler.alpha.kubernetes.io/tolerationsWhitelist";
@@ -97,9 +97,9 @@ impl PodTolerationRestriction {
 
 #[async_trait]
 impl AdmissionPlugin for PodTolerationRestriction {
-    async fn admit(&self, listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
-        let (target, operation) = (attempt.target, attempt.operation);
-        let Some(pod) = attempt.written("Pod") else { return Ok(()) };
+    async fn admit(&self, listers: &dyn Listers, attrs: MutableAttributes<'_>) -> Result<()> {
+        let (target, operation) = (attrs.target, attrs.operation);
+        let Some(pod) = attrs.written("Pod") else { return Ok(()) };
         let mut extra = Vec::new();
         if operation == Operation::Create {
             extra = self
@@ -107,7 +107,7 @@ impl AdmissionPlugin for PodTolerationRestriction {
                 .await?
                 .unwrap_or_else(|| self.config.default.clone());
         }
-        if service_class(pod) != "BestEffort" {
+        if qos_class(pod) != "BestEffort" {
             extra.push(Toleration {
                 key: "node.kubernetes.io/memory-pressure".to_owned(),
                 operator: "Exists".to_owned(),

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use serde_json::{Value, json};
 
 use super::attributes::{items, push};
-use super::{AdmissionPlugin, Attempt};
+use super::{AdmissionPlugin, MutableAttributes};
 use crate::error::Result;
 use crate::lister::Listers;
 use crate::object;
@@ -31,8 +31,8 @@ fn is_about(toleration: &Value, taint: &str) -> bool {
 
 #[async_trait]
 impl AdmissionPlugin for DefaultTolerationSeconds {
-    async fn admit(&self, _listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
-        let Some(pod) = attempt.written("Pod") else { return Ok(()) };
+    async fn admit(&self, _listers: &dyn Listers, attrs: MutableAttributes<'_>) -> Result<()> {
+        let Some(pod) = attrs.written("Pod") else { return Ok(()) };
         let tolerations = &mut pod["spec"]["tolerations"];
         for taint in [NOT_READY, UNREACHABLE] {
             if !items(tolerations).any(|toleration| is_about(toleration, taint)) {
@@ -49,8 +49,8 @@ pub(super) struct ExtendedResourceToleration;
 
 #[async_trait]
 impl AdmissionPlugin for ExtendedResourceToleration {
-    async fn admit(&self, _listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
-        let Some(pod) = attempt.written("Pod") else { return Ok(()) };
+    async fn admit(&self, _listers: &dyn Listers, attrs: MutableAttributes<'_>) -> Result<()> {
+        let Some(pod) = attrs.written("Pod") else { return Ok(()) };
         let spec = &pod["spec"];
         let containers = items(&spec["containers"]).chain(items(&spec["initContainers"]));
         let requests = containers.filter_map(|container| container["resources"]["requests"].as_object());

@@ -5,11 +5,11 @@
 use async_trait::async_trait;
 
 use super::attributes::{Getter, part};
-use super::{AdmissionPlugin, Attempt, Operation};
+use super::{AdmissionPlugin, MutableAttributes, Operation};
 use crate::error::Result;
 use crate::lister::Listers;
 use crate::object;
-use crate::resource::Part;
+use crate::resource::SubresourceKind;
 
 const LABELS: [&str; 2] = ["topology.kubernetes.io/zone", "topology.kubernetes.io/region"];
 
@@ -17,15 +17,17 @@ pub(super) struct PodTopologyLabels(pub(super) Getter);
 
 #[async_trait]
 impl AdmissionPlugin for PodTopologyLabels {
-    async fn admit(&self, listers: &dyn Listers, attempt: Attempt<'_>) -> Result<()> {
+    async fn admit(&self, listers: &dyn Listers, attrs: MutableAttributes<'_>) -> Result<()> {
         let ("Pod", Operation::Create, Some(object)) =
-            (attempt.target.resource.builtin(), attempt.operation, attempt.object)
+            (attrs.target.resource.builtin(), attrs.operation, attrs.object)
         else {
             return Ok(());
         };
-        let name = match part(attempt.target) {
+        let name = match part(attrs.target) {
             None => object::text(object, "spec.nodeName"),
-            Some(Part::Binding) if object["target"]["kind"] == "Node" => object::text(object, "target.name"),
+            Some(SubresourceKind::Binding) if object["target"]["kind"] == "Node" => {
+                object::text(object, "target.name")
+            }
             Some(_) => "",
         };
         if name.is_empty() {

@@ -22,8 +22,8 @@ use skiff_apimachinery::json;
 use skiff_apimachinery::limits::Meter;
 use skiff_schema::{Schemas, protobuf};
 
-use self::policy::{Level, Policy, Stage, Wanted};
-use crate::auth::{Question, User};
+use self::policy::{Level, Policy, RequestAuditConfig, Stage};
+use crate::auth::{AuthorizerAttributes, User};
 use crate::error::Error;
 use crate::object;
 
@@ -50,10 +50,11 @@ impl Audit {
         self: &Arc<Self>,
         parts: &Parts,
         real: &User,
-        question: &Question<'_>,
+        authz: &AuthorizerAttributes<'_>,
         version: &str,
-    ) -> Option<Trail> {
-        self.trail(parts, real, question, version).inspect(|trail| trail.write(Stage::RequestReceived))
+    ) -> Option<AuditEvent> {
+        self.audit_event(parts, real, authz, version)
+            .inspect(|audit_event| audit_event.write(Stage::RequestReceived))
     }
 
     /// Follows a request that could not be authenticated; `question` has a user without name and groups. As
@@ -61,31 +62,31 @@ impl Audit {
     pub(crate) fn failed_authentication(
         self: &Arc<Self>,
         parts: &Parts,
-        question: &Question<'_>,
+        authz: &AuthorizerAttributes<'_>,
         version: &str,
         error: &Error,
-    ) -> Option<Trail> {
-        let mut trail = self.trail(parts, question.user, question, version)?;
-        trail.authenticated = false;
-        trail.event["user"] = json!({});
-        trail.event["responseStatus"] = json!({
+    ) -> Option<AuditEvent> {
+        let mut audit_event = self.audit_event(parts, authz.user, authz, version)?;
+        audit_event.authenticated = false;
+        audit_event.event["user"] = json!({});
+        audit_event.event["responseStatus"] = json!({
             "metadata": {},
             "status": "Failure",
             "message": error.to_string(),
             "reason": error.reason(),
             "code": error.code(),
         });
-        Some(trail)
+        Some(audit_event)
     }
 
-    fn trail(
+    fn audit_event(
         self: &Arc<Self>,
         parts: &Parts,
         real: &User,
-        question: &Question<'_>,
+        authz: &AuthorizerAttributes<'_>,
         version: &str,
-    ) -> Option<Trail> {
-        let wanted = self.policy.wanted(question);
+    ) -> Option<AuditEvent> {
+        let wanted = self.policy.wanted(authz);
         if wanted.level == Level::None {
             return None;
         }
@@ -100,30 +101,30 @@ impl Audit {
             "auditID": id,
             "stage": "",
             "requestURI": parts.uri.path_and_query().map_or("/", |uri| uri.as_str()),
-            "verb": question.verb,
+            "verb": authz.verb,
             "user": real.info(),
         });
-        if real != question.user {
-            event["impersonatedUser"] = question.user.info();
+        if real != authz.user {
+            event["impersonatedUser"] = authz.user.info();
         }
         let remote =
             parts.extensions.get::<ConnectInfo<SocketAddr>>().map(|remote| remote.0.ip().to_string());
         event["sourceIPs"] = json!(Vec::from_iter(remote));
         event["userAgent"] = text("user-agent").into();
-        if !question.resource.is_empty() {
+        if !authz.resource.is_empty() {
             let named = [
-                ("resource", question.resource),
-                ("namespace", question.namespace),
-                ("name", question.name),
-                ("apiGroup", question.group),
+                ("resource", authz.resource),
+                ("namespace", authz.namespace),
+                ("name", authz.name),
+                ("apiGroup", authz.group),
                 ("apiVersion", version),
-                ("subresource", question.subresource),
+                ("subresource", authz.subresource),
             ];
             let named = named.into_iter().filter(|(_, value)| !value.is_empty());
             event["objectRef"] = named.map(|(field, value)| (field.to_owned(), Value::from(value))).collect();
         }
         event["requestReceivedTimestamp"] = now().into();
-        Some(Trail { audit: self.clone(), wanted, event, authenticated: true, allowed: false })
+        Some(AuditEvent { audit: self.clone(), wanted, event, authenticated: true, allowed: false })
     }
 }
 
@@ -132,16 +133,16 @@ fn now() -> String {
 }
 
 /// What is known of a request.
-pub(crate) struct Trail {
+pub(crate) struct AuditEvent {
     audit: Arc<Audit>,
-    wanted: Wanted,
+    wanted: RequestAuditConfig,
     event: Value,
     authenticated: bool,
     /// Who asks may: what is refused after that has other reasons.
     allowed: bool,
 }
 
-impl Trail {
+impl AuditEvent {
     /// The id that the client learns.
     pub(crate) fn id(&self) -> &str {
         self.event["auditID"].as_str().unwrap_or_default()
@@ -182,8 +183,8 @@ impl Trail {
         let Some(mut object) = object else { return };
         if self.wanted.omit_managed_fields {
             let items = object.get_mut("items").and_then(Value::as_array_mut);
-            items.into_iter().flatten().for_each(forget_managers);
-            forget_managers(&mut object);
+            items.into_iter().flatten().for_each(omit_managed_fields);
+            omit_managed_fields(&mut object);
         }
         redact::body(&self.event["objectRef"], &mut object);
         self.event[field] = object;
@@ -226,7 +227,7 @@ impl Trail {
     }
 }
 
-impl Drop for Trail {
+impl Drop for AuditEvent {
     /// Where the answer ends, however that comes.
     fn drop(&mut self) {
         self.write(match (std::thread::panicking(), self.authenticated) {
@@ -237,7 +238,7 @@ impl Drop for Trail {
     }
 }
 
-fn forget_managers(object: &mut Value) {
+fn omit_managed_fields(object: &mut Value) {
     if let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut) {
         metadata.shift_remove("managedFields");
     }

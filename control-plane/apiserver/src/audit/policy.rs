@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use skiff_schema::decode::{Document, Syntax};
 
-use crate::auth::Question;
+use crate::auth::AuthorizerAttributes;
 
 /// How much of a request is written down.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
@@ -89,7 +89,7 @@ struct Resources {
 
 /// What is written down of a request.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Wanted {
+pub(super) struct RequestAuditConfig {
     pub(super) level: Level,
     pub(super) omit_stages: Vec<Stage>,
     pub(super) omit_managed_fields: bool,
@@ -111,9 +111,11 @@ impl Policy {
         }
     }
 
-    pub(super) fn wanted(&self, question: &Question<'_>) -> Wanted {
-        let Some(rule) = self.rules.iter().find(|rule| rule.fits(question)) else { return Wanted::default() };
-        Wanted {
+    pub(super) fn wanted(&self, authz: &AuthorizerAttributes<'_>) -> RequestAuditConfig {
+        let Some(rule) = self.rules.iter().find(|rule| rule.fits(authz)) else {
+            return RequestAuditConfig::default();
+        };
+        RequestAuditConfig {
             level: rule.level,
             omit_stages: self.omit_stages.iter().chain(&rule.omit_stages).copied().collect(),
             omit_managed_fields: rule.omit_managed_fields.unwrap_or(self.omit_managed_fields),
@@ -127,36 +129,36 @@ fn has(list: &[String], wanted: &str) -> bool {
 }
 
 impl Rule {
-    fn fits(&self, question: &Question<'_>) -> bool {
-        let user = question.user;
+    fn fits(&self, authz: &AuthorizerAttributes<'_>) -> bool {
+        let user = authz.user;
         let is_group = |group: &String| user.is_in(group);
         let of_resources = !self.resources.is_empty() || !self.namespaces.is_empty();
-        let is_resource = !question.resource.is_empty();
+        let is_resource = !authz.resource.is_empty();
         has(&self.users, &user.name)
             && (self.user_groups.is_empty() || self.user_groups.iter().any(is_group))
-            && has(&self.verbs, question.verb)
+            && has(&self.verbs, authz.verb)
             && match (of_resources, self.paths.is_empty()) {
                 (true, _) => {
                     is_resource
-                        && has(&self.namespaces, question.namespace)
-                        && (self.resources.is_empty() || self.resources.iter().any(|all| all.have(question)))
+                        && has(&self.namespaces, authz.namespace)
+                        && (self.resources.is_empty() || self.resources.iter().any(|all| all.have(authz)))
                 }
-                (false, false) => !is_resource && self.paths.iter().any(|path| fits(path, question.path)),
+                (false, false) => !is_resource && self.paths.iter().any(|path| fits(path, authz.path)),
                 (false, true) => true,
             }
     }
 }
 
 impl Resources {
-    fn have(&self, question: &Question<'_>) -> bool {
-        let Question { resource, subresource, .. } = *question;
+    fn have(&self, authz: &AuthorizerAttributes<'_>) -> bool {
+        let AuthorizerAttributes { resource, subresource, .. } = *authz;
         let is_meant = |pattern: &String| match pattern.split_once('/') {
             None => pattern == "*" || pattern == resource && subresource.is_empty(),
             Some((of, below)) => (of == "*" || of == resource) && (below == "*" || below == subresource),
         };
-        self.group == question.group
+        self.group == authz.group
             && (self.resources.is_empty()
-                || self.resources.iter().any(is_meant) && has(&self.resource_names, question.name))
+                || self.resources.iter().any(is_meant) && has(&self.resource_names, authz.name))
     }
 }
 
@@ -201,9 +203,16 @@ rules:
         else {
             panic!("{words}")
         };
-        let question =
-            Question { group, resource, subresource, namespace, name, path, ..Question::of(&user, verb) };
-        policy.wanted(&question).level
+        let authz = AuthorizerAttributes {
+            group,
+            resource,
+            subresource,
+            namespace,
+            name,
+            path,
+            ..AuthorizerAttributes::of(&user, verb)
+        };
+        policy.wanted(&authz).level
     }
 
     #[test]

@@ -33,7 +33,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(1);
 /// Who a client is by the certificate that it showed, and that the port has verified. Whoever
 /// serves the API puts it among the extensions of a request.
 #[derive(Debug, Clone)]
-pub struct Certified {
+pub struct X509Identity {
     /// The common name; where it is empty, nobody is let in.
     pub name: String,
     /// The organizations.
@@ -151,11 +151,11 @@ impl Authenticator {
             let user = self.by_token(listers, &token.ok_or_else(Error::unauthorized)?, &[]).await?;
             return user.ok_or_else(Error::unauthorized);
         }
-        match extensions.get::<Certified>() {
+        match extensions.get::<X509Identity>() {
             None if self.config.anonymous.allows(path) => Ok(User::anonymous()),
             None => Err(Error::unauthorized()),
-            Some(Certified { name, .. }) if name.is_empty() => Err(Error::unauthorized()),
-            Some(Certified { name, groups }) => Ok(User::known(name, groups.clone())),
+            Some(X509Identity { name, .. }) if name.is_empty() => Err(Error::unauthorized()),
+            Some(X509Identity { name, groups }) => Ok(User::known(name, groups.clone())),
         }
     }
 

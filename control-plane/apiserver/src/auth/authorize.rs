@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use super::node_authorizer::Nodes;
 use super::rbac_index::{Binding, Grant, Index, RoleKind, RoleRef};
-use super::{Rule, User};
+use super::{PolicyRule, User};
 use crate::cache::{Cache, Caches};
 use crate::error::{Error, Result};
 use crate::resource::Registry;
@@ -16,7 +16,7 @@ const GROUP: &str = "rbac.authorization.k8s.io";
 
 /// What somebody wants to do.
 #[derive(Debug, Clone, Copy)]
-pub struct Question<'a> {
+pub struct AuthorizerAttributes<'a> {
     /// Who asks.
     pub user: &'a User,
     /// What he wants to do: `get`, `list`, `create`, ...
@@ -37,10 +37,10 @@ pub struct Question<'a> {
     pub selector: &'a str,
 }
 
-impl<'a> Question<'a> {
+impl<'a> AuthorizerAttributes<'a> {
     /// What somebody wants to do, and not yet with what.
-    pub(crate) fn of(user: &'a User, verb: &'a str) -> Question<'a> {
-        Question {
+    pub(crate) fn of(user: &'a User, verb: &'a str) -> AuthorizerAttributes<'a> {
+        AuthorizerAttributes {
             user,
             verb,
             group: "",
@@ -60,7 +60,7 @@ impl<'a> Question<'a> {
 
     /// The 403 that refuses it; `reason` may be empty.
     pub(crate) fn forbidden(&self, reason: &str) -> Error {
-        let Question { user, verb, group, resource, .. } = *self;
+        let AuthorizerAttributes { user, verb, group, resource, .. } = *self;
         let reason = if reason.is_empty() { String::new() } else { format!(": {reason}") };
         if !self.is_resource_request() {
             let message =
@@ -154,38 +154,38 @@ impl Authorizer {
     ///
     /// # Errors
     /// The roles are not known yet: nobody but the masters may anything.
-    pub async fn allows(&self, question: &Question<'_>) -> Result<bool> {
-        Ok(self.decide(question).await?.is_allowed())
+    pub async fn allows(&self, authz: &AuthorizerAttributes<'_>) -> Result<bool> {
+        Ok(self.decide(authz).await?.is_allowed())
     }
 
     /// The same, with the reason.
-    pub(crate) async fn decide(&self, question: &Question<'_>) -> Result<Decision> {
-        if !question.user.is_master() {
+    pub(crate) async fn decide(&self, authz: &AuthorizerAttributes<'_>) -> Result<Decision> {
+        if !authz.user.is_master() {
             self.refresh().await?;
-            if question.user.node().is_some() {
-                self.nodes.refresh(question).await?;
+            if authz.user.node().is_some() {
+                self.nodes.refresh(authz).await?;
             }
         }
-        Ok(self.known_decision(question))
+        Ok(self.cached_decision(authz))
     }
 
     /// Whether somebody may, by what was known at the last [`Authorizer::refresh`].
-    pub(crate) fn known_to_allow(&self, question: &Question<'_>) -> bool {
-        self.known_decision(question).is_allowed()
+    pub(crate) fn allows_cached(&self, authz: &AuthorizerAttributes<'_>) -> bool {
+        self.cached_decision(authz).is_allowed()
     }
 
-    fn known_decision(&self, question: &Question<'_>) -> Decision {
-        if question.user.is_master() {
+    fn cached_decision(&self, authz: &AuthorizerAttributes<'_>) -> Decision {
+        if authz.user.is_master() {
             return Decision::Allowed;
         }
         let mut reasons = Vec::new();
-        match question.user.node().map(|node| self.nodes.authorize(node, question)) {
+        match authz.user.node().map(|node| self.nodes.authorize(node, authz)) {
             Some(Ok(())) => return Decision::Allowed,
             Some(Err(reason)) if !reason.is_empty() => reasons.push(reason),
             _ => {}
         }
-        let mut grants = self.index.lock().grants(question.user, question.namespace);
-        if let Some(found) = grants.iter().position(|grant| grant.rules().any(|rule| rule.allows(question))) {
+        let mut grants = self.index.lock().grants(authz.user, authz.namespace);
+        if let Some(found) = grants.iter().position(|grant| grant.rules().any(|rule| rule.allows(authz))) {
             return Decision::Granted(grants.swap_remove(found));
         }
         let errors = unresolved(&grants);
@@ -199,9 +199,9 @@ impl Authorizer {
     ///
     /// # Errors
     /// 403, with what was asked and the reason.
-    pub async fn check(&self, question: &Question<'_>) -> Result<()> {
-        match self.decide(question).await? {
-            Decision::Refused(reason) => Err(question.forbidden(&reason)),
+    pub async fn check(&self, authz: &AuthorizerAttributes<'_>) -> Result<()> {
+        match self.decide(authz).await? {
+            Decision::Refused(reason) => Err(authz.forbidden(&reason)),
             _ => Ok(()),
         }
     }
@@ -210,12 +210,12 @@ impl Authorizer {
     ///
     /// # Errors
     /// As [`Authorizer::allows`].
-    pub async fn rules_of(&self, user: &User, namespace: &str) -> Result<Vec<Rule>> {
+    pub async fn rules_of(&self, user: &User, namespace: &str) -> Result<Vec<PolicyRule>> {
         Ok(self.resolve(user, namespace).await?.0)
     }
 
     /// The same, and the errors of bindings whose role does not exist.
-    pub(crate) async fn resolve(&self, user: &User, namespace: &str) -> Result<(Vec<Rule>, String)> {
+    pub(crate) async fn resolve(&self, user: &User, namespace: &str) -> Result<(Vec<PolicyRule>, String)> {
         self.refresh().await?;
         let grants = self.index.lock().grants(user, namespace);
         // A role that is bound many times is copied once.
@@ -228,7 +228,7 @@ impl Authorizer {
     ///
     /// # Errors
     /// 404: there is none.
-    pub async fn rules_of_role(&self, namespace: &str, name: &str) -> Result<Vec<Rule>> {
+    pub async fn rules_of_role(&self, namespace: &str, name: &str) -> Result<Vec<PolicyRule>> {
         self.refresh().await?;
         let kind = if namespace.is_empty() { RoleKind::ClusterRole } else { RoleKind::Role };
         let role_ref = RoleRef { kind, name: name.to_owned() };
@@ -252,8 +252,8 @@ impl Authorizer {
                 }
             };
         }
-        follow!(cluster_roles, Rule::all);
-        follow!(roles, Rule::all);
+        follow!(cluster_roles, PolicyRule::all);
+        follow!(roles, PolicyRule::all);
         follow!(cluster_bindings, Binding::read);
         follow!(bindings, Binding::read);
         Ok(())

@@ -8,7 +8,7 @@ use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 use serde::de::DeserializeOwned;
 
-use crate::webhook::{client_tls, told};
+use crate::webhook::{client_tls, error_chain};
 
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
@@ -42,7 +42,7 @@ impl From<reqwest::Error> for FetchError {
     fn from(error: reqwest::Error) -> FetchError {
         match error.is_timeout() {
             true => FetchError::Timeout,
-            false => FetchError::Connection(told(&error.without_url())),
+            false => FetchError::Connection(error_chain(&error.without_url())),
         }
     }
 }

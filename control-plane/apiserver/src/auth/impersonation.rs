@@ -4,7 +4,7 @@
 use axum::http::{HeaderMap, HeaderValue};
 use percent_encoding::percent_decode_str;
 
-use super::{Authorizer, Question, User};
+use super::{Authorizer, AuthorizerAttributes, User};
 use crate::error::{Error, Result};
 use crate::resource::Names;
 
@@ -99,36 +99,44 @@ async fn authorize(
     mode: Option<&str>,
 ) -> Result<()> {
     let verb = mode.map_or_else(|| "impersonate".to_owned(), |mode| format!("impersonate:{mode}"));
-    let base = Question { group: AUTHENTICATION, ..Question::of(requester, &verb) };
-    let identity = Question { group: if mode.is_some() { AUTHENTICATION } else { "" }, ..base };
+    let base = AuthorizerAttributes { group: AUTHENTICATION, ..AuthorizerAttributes::of(requester, &verb) };
+    let identity = AuthorizerAttributes { group: if mode.is_some() { AUTHENTICATION } else { "" }, ..base };
     let username = match (service_account(&wanted.name), node(&wanted.name), mode) {
         (Some((namespace, name)), ..) => {
-            Question { resource: "serviceaccounts", namespace, name, ..identity }
+            AuthorizerAttributes { resource: "serviceaccounts", namespace, name, ..identity }
         }
-        (_, Some(_), Some("associated-node")) => Question { resource: "nodes", name: "*", ..identity },
-        (_, Some(name), Some(_)) => Question { resource: "nodes", name, ..identity },
-        _ => Question { resource: "users", name: &wanted.name, ..identity },
+        (_, Some(_), Some("associated-node")) => {
+            AuthorizerAttributes { resource: "nodes", name: "*", ..identity }
+        }
+        (_, Some(name), Some(_)) => AuthorizerAttributes { resource: "nodes", name, ..identity },
+        _ => AuthorizerAttributes { resource: "users", name: &wanted.name, ..identity },
     };
     authorizer.check(&username).await?;
     if !wanted.uid.is_empty() {
-        authorizer.check(&Question { resource: "uids", name: &wanted.uid, ..base }).await?;
+        authorizer.check(&AuthorizerAttributes { resource: "uids", name: &wanted.uid, ..base }).await?;
     }
     for name in &wanted.groups {
-        authorizer.check(&Question { resource: "groups", name, ..identity }).await?;
+        authorizer.check(&AuthorizerAttributes { resource: "groups", name, ..identity }).await?;
     }
     for (subresource, values) in &wanted.extra {
         for name in values {
-            authorizer.check(&Question { resource: "userextras", subresource, name, ..base }).await?;
+            authorizer
+                .check(&AuthorizerAttributes { resource: "userextras", subresource, name, ..base })
+                .await?;
         }
     }
     Ok(())
 }
 
 /// Whether a constrained mode allows both the request and the identity.
-async fn is_constrained(authorizer: &Authorizer, request: &Question<'_>, wanted: &User) -> Result<bool> {
+async fn is_constrained(
+    authorizer: &Authorizer,
+    request: &AuthorizerAttributes<'_>,
+    wanted: &User,
+) -> Result<bool> {
     for mode in modes(request.user, wanted) {
         let verb = format!("impersonate-on:{mode}:{}", request.verb);
-        if authorizer.allows(&Question { verb: &verb, ..*request }).await?
+        if authorizer.allows(&AuthorizerAttributes { verb: &verb, ..*request }).await?
             && authorize(authorizer, request.user, wanted, Some(mode)).await.is_ok()
         {
             return Ok(true);
@@ -142,7 +150,7 @@ async fn is_constrained(authorizer: &Authorizer, request: &Question<'_>, wanted:
 /// # Errors
 /// 400: the headers name no user, or too many values. 403: the sender may not.
 pub(crate) async fn impersonated(
-    request: &Question<'_>,
+    request: &AuthorizerAttributes<'_>,
     headers: &HeaderMap,
     authorizer: &Authorizer,
 ) -> Result<User> {

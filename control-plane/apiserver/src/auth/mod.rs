@@ -25,8 +25,8 @@ mod token_webhook;
 mod tokens;
 
 pub(crate) use authenticate::Review;
-pub use authenticate::{Authenticator, Certified};
-pub use authorize::{Authorizer, Question};
+pub use authenticate::{Authenticator, X509Identity};
+pub use authorize::{Authorizer, AuthorizerAttributes};
 pub use config::{AuthenticationConfig, AuthenticationConfigError};
 pub(crate) use impersonation::impersonated;
 pub use keys::ServiceKeys;
@@ -35,5 +35,8 @@ pub(crate) use rbac_index::{Binding, RoleKind};
 pub use tokens::{Bound, TokenRequest, Tokens};
 pub(crate) use tokens::{MAX_SECONDS, MIN_SECONDS};
 
-pub use crate::rbac::Rule;
+pub use crate::rbac::PolicyRule;
 pub use crate::request::User;
+
+#[doc(hidden)]
+pub use self::{AuthorizerAttributes as Question, PolicyRule as Rule, X509Identity as Certified};

@@ -7,7 +7,7 @@ pub(crate) mod references;
 use std::sync::{Arc, LazyLock};
 
 use self::references::{PersistentVolume, Pod, read};
-use super::{Question, Rule};
+use super::{AuthorizerAttributes, PolicyRule};
 use crate::bootstrap_policy;
 use crate::cache::{Cache, Caches};
 use crate::error::{Error, Result};
@@ -17,7 +17,8 @@ use crate::selector::FieldSelector;
 use crate::storage::Stored;
 
 /// For the resources that have no rule of their own below.
-static RULES: LazyLock<Vec<Rule>> = LazyLock::new(|| bootstrap_policy::rbac::default_rules("system:node"));
+static RULES: LazyLock<Vec<PolicyRule>> =
+    LazyLock::new(|| bootstrap_policy::rbac::default_rules("system:node"));
 
 /// Allowed, or why not; the reason may be empty.
 type Verdict = Result<(), String>;
@@ -54,23 +55,23 @@ impl Nodes {
     }
 
     /// Waits until the caches that decide a request are filled.
-    pub(super) async fn refresh(&self, question: &Question<'_>) -> Result<()> {
+    pub(super) async fn refresh(&self, authz: &AuthorizerAttributes<'_>) -> Result<()> {
         for cache in [&self.pods, &self.volumes, &self.attachments] {
-            cache.reaches(1).await?;
+            cache.wait_for_revision(1).await?;
         }
-        if question.resource == self.slices.plural {
-            self.caches.of(&self.slices)?.reaches(1).await?;
+        if authz.resource == self.slices.plural {
+            self.caches.of(&self.slices)?.wait_for_revision(1).await?;
         }
         Ok(())
     }
 
-    pub(super) fn authorize(&self, node: &str, question: &Question<'_>) -> Verdict {
-        let Question { verb, group, resource, subresource, namespace, name, .. } = *question;
+    pub(super) fn authorize(&self, node: &str, authz: &AuthorizerAttributes<'_>) -> Verdict {
+        let AuthorizerAttributes { verb, group, resource, subresource, namespace, name, .. } = *authz;
         let reads = matches!(verb, "get" | "list" | "watch");
         let updates = matches!(verb, "update" | "patch");
         let is_single = updates || matches!(verb, "get" | "create" | "delete");
         let selects_own = || {
-            let values = FieldSelector::required_values(question.selector, "spec.nodeName");
+            let values = FieldSelector::required_values(authz.selector, "spec.nodeName");
             values.is_some_and(|values| values.iter().any(|value| value == node))
         };
         let related = || {
@@ -145,7 +146,7 @@ impl Nodes {
             ("", "nodes" | "pods", "status") => require(updates, ""),
             ("", "pods", "eviction") => require(verb == "create", ""),
             ("", "nodes" | "pods", _) | ("resource.k8s.io", "resourceslices", _) => Err(String::new()),
-            _ => require(RULES.iter().any(|rule| rule.allows(question)), ""),
+            _ => require(RULES.iter().any(|rule| rule.allows(authz)), ""),
         }
     }
 

@@ -2,25 +2,25 @@
 //!
 //! Upstream: `RuleAllows` in `plugin/pkg/auth/authorizer/rbac`.
 
-use super::Question;
-use crate::rbac::{ANY, Rule, matches_path, matches_resource};
+use super::AuthorizerAttributes;
+use crate::rbac::{ANY, PolicyRule, matches_path, matches_resource};
 
-impl Rule {
+impl PolicyRule {
     /// Whether it allows what is asked.
     #[must_use]
-    pub fn allows(&self, question: &Question<'_>) -> bool {
-        if !has(&self.verbs, question.verb) {
+    pub fn allows(&self, authz: &AuthorizerAttributes<'_>) -> bool {
+        if !has(&self.verbs, authz.verb) {
             return false;
         }
-        if !question.is_resource_request() {
-            return self.paths.iter().any(|path| matches_path(path, question.path));
+        if !authz.is_resource_request() {
+            return self.paths.iter().any(|path| matches_path(path, authz.path));
         }
-        has(&self.groups, question.group)
+        has(&self.groups, authz.group)
             && self
                 .resources
                 .iter()
-                .any(|allowed| matches_resource(allowed, question.resource, question.subresource))
-            && (self.names.is_empty() || self.names.iter().any(|name| name == question.name))
+                .any(|allowed| matches_resource(allowed, authz.resource, authz.subresource))
+            && (self.names.is_empty() || self.names.iter().any(|name| name == authz.name))
     }
 }
 

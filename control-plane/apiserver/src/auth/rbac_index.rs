@@ -7,7 +7,7 @@ use std::sync::Arc;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{Rule, User};
+use super::{PolicyRule, User};
 use crate::object;
 use crate::storage::Stored;
 
@@ -144,11 +144,11 @@ pub(crate) struct Grant {
     /// Which of its subjects the user is.
     subject: usize,
     /// `None` if its role does not exist.
-    pub(super) rules: Option<Arc<Vec<Rule>>>,
+    pub(super) rules: Option<Arc<Vec<PolicyRule>>>,
 }
 
 impl Grant {
-    pub(super) fn rules(&self) -> impl Iterator<Item = &Rule> {
+    pub(super) fn rules(&self) -> impl Iterator<Item = &PolicyRule> {
         self.rules.iter().flat_map(|rules| rules.iter())
     }
 }
@@ -169,15 +169,15 @@ impl fmt::Display for Grant {
 /// All roles and bindings.
 #[derive(Debug, Default)]
 pub(super) struct Index {
-    pub(super) cluster_roles: Parsed<Vec<Rule>>,
-    pub(super) roles: Parsed<Vec<Rule>>,
+    pub(super) cluster_roles: Parsed<Vec<PolicyRule>>,
+    pub(super) roles: Parsed<Vec<PolicyRule>>,
     pub(super) cluster_bindings: Parsed<Binding>,
     pub(super) bindings: Parsed<Binding>,
 }
 
 impl Index {
     /// The rules of the role that a binding in `namespace` refers to.
-    pub(super) fn role(&self, namespace: &str, role_ref: &RoleRef) -> Option<Arc<Vec<Rule>>> {
+    pub(super) fn role(&self, namespace: &str, role_ref: &RoleRef) -> Option<Arc<Vec<PolicyRule>>> {
         match role_ref.kind {
             RoleKind::ClusterRole => self.cluster_roles.get("", &role_ref.name).cloned(),
             RoleKind::Role if !namespace.is_empty() => self.roles.get(namespace, &role_ref.name).cloned(),

@@ -12,12 +12,12 @@ use crate::bootstrap_policy::flowcontrol as flows;
 use crate::engine::Change;
 use crate::error::Result;
 use crate::object;
-use crate::request::{Target, Writer};
+use crate::request::{RequestContext, Target};
 use crate::server::ApiServer;
 
 const NAMESPACES: [&str; 4] = ["default", "kube-system", "kube-public", "kube-node-lease"];
 /// Objects that are made at a time.
-const AT_ONCE: usize = 32;
+const CONCURRENCY: usize = 32;
 
 impl ApiServer {
     /// Sees to it that everything is there. May be repeated, and done by several servers.
@@ -37,12 +37,14 @@ impl ApiServer {
         }
         let flows = flows::all().map(|(resource, object)| self.ensure(flows::GROUP, resource, "", object));
         let flows: Vec<_> = flows.collect();
-        stream::iter(flows).buffer_unordered(AT_ONCE).map_ok(drop).try_collect::<()>().await?;
+        stream::iter(flows).buffer_unordered(CONCURRENCY).map_ok(drop).try_collect::<()>().await?;
         if let Some(ranges) = &self.ranges {
-            self.tell_network(ranges.network.to_string()).await?;
+            self.ensure_service_cidr(ranges.network.to_string()).await?;
         }
         match (&self.ranges, self.reached) {
-            (Some(ranges), Some(server)) => self.lead_here(ranges.network.first(), server).await,
+            (Some(ranges), Some(server)) => {
+                self.ensure_kubernetes_service(ranges.network.first(), server).await
+            }
             _ => Ok(()),
         }
     }
@@ -61,14 +63,14 @@ impl ApiServer {
             Err(error) if error.code() == 404 => {}
             found => return found.map(|_| false),
         }
-        match self.engine.create(&Writer::server(), &target.resource, namespace, object).await {
+        match self.engine.create(&RequestContext::server(), &target.resource, namespace, object).await {
             Err(error) if error.code() == 409 => Ok(false),
             made => made.map(|_| true),
         }
     }
 
     /// Makes a config map, or sees to it that it has this data.
-    pub(crate) async fn keep_map(&self, namespace: &str, map: Value) -> Result<()> {
+    pub(crate) async fn ensure_config_map(&self, namespace: &str, map: Value) -> Result<()> {
         let (name, data) = (object::text(&map, "metadata.name").to_owned(), map["data"].clone());
         if self.ensure("", "configmaps", namespace, map).await? {
             return Ok(());
@@ -78,15 +80,15 @@ impl ApiServer {
             Ok(())
         });
         let target = self.target("", "configmaps", namespace, &name)?;
-        self.engine.update(&Writer::server(), &target, &change).await.map(drop)
+        self.engine.update(&RequestContext::server(), &target, &change).await.map(drop)
     }
 
     /// Tells clients of the network that services have their addresses from.
-    async fn tell_network(&self, network: String) -> Result<()> {
+    async fn ensure_service_cidr(&self, network: String) -> Result<()> {
         let (group, plural) = ("networking.k8s.io", "servicecidrs");
         let object = json!({ "metadata": { "name": "kubernetes" }, "spec": { "cidrs": [network] } });
         self.ensure(group, plural, "", object).await?;
-        let target = self.target(group, plural, "", "kubernetes")?.below("status");
+        let target = self.target(group, plural, "", "kubernetes")?.with_subresource("status");
         let change = Change::edit(|network| {
             if network["status"]["conditions"].as_array().is_none_or(Vec::is_empty) {
                 network["status"]["conditions"] = json!([{
@@ -97,11 +99,11 @@ impl ApiServer {
             }
             Ok(())
         });
-        self.engine.update(&Writer::server(), &target, &change).await.map(drop)
+        self.engine.update(&RequestContext::server(), &target, &change).await.map(drop)
     }
 
     /// Makes the service `kubernetes`, and adds this server to what it leads to.
-    async fn lead_here(&self, service: IpAddr, server: SocketAddr) -> Result<()> {
+    async fn ensure_kubernetes_service(&self, service: IpAddr, server: SocketAddr) -> Result<()> {
         let labels = json!({ "component": "apiserver", "provider": "kubernetes" });
         let family = if service.is_ipv4() { "IPv4" } else { "IPv6" };
         let object = json!({
@@ -150,6 +152,6 @@ impl ApiServer {
             }
             Ok(())
         });
-        self.engine.update(&Writer::server(), target, &change).await.map(drop)
+        self.engine.update(&RequestContext::server(), target, &change).await.map(drop)
     }
 }

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::Value;
 
-use super::AT_ONCE;
+use super::CONCURRENCY;
 use crate::bootstrap_policy::rbac::{self as policy, AUTOUPDATE, GROUP};
 use crate::engine::{Change, DeleteOptions, ListQuery};
 use crate::error::Result;
 use crate::object;
-use crate::rbac::Rule;
-use crate::request::{Target, Writer};
+use crate::rbac::PolicyRule;
+use crate::request::{RequestContext, Target};
 use crate::selector::Selector;
 use crate::server::ApiServer;
 use crate::storage::Stored;
@@ -43,11 +43,11 @@ impl ApiServer {
         }
         // The store commits concurrent writes together.
         let written: Vec<(&str, i64)> =
-            stream::iter(reconciles).buffer_unordered(AT_ONCE).try_collect().await?;
+            stream::iter(reconciles).buffer_unordered(CONCURRENCY).try_collect().await?;
         for plural in RESOURCES {
             let newest = written.iter().filter(|(of, _)| *of == plural).map(|(_, revision)| *revision).max();
             let cache = self.engine.caches.of(&self.target(GROUP, plural, "", "")?.resource)?;
-            cache.reaches(newest.unwrap_or(1)).await?;
+            cache.wait_for_revision(newest.unwrap_or(1)).await?;
         }
         Ok(())
     }
@@ -59,7 +59,7 @@ impl ApiServer {
         found: Option<Arc<Stored>>,
         expected: Value,
     ) -> Result<i64> {
-        let writer = Writer::server();
+        let writer = RequestContext::server();
         let revision = |object: Value| object::text(&object, "metadata.resourceVersion").parse().unwrap_or(1);
         let mut creates = true;
         if let Some(found) = found {
@@ -124,10 +124,10 @@ fn merge(current: &mut Value, expected: &Value) -> bool {
     if expected["aggregationRule"].is_object() {
         append("aggregationRule.clusterRoleSelectors", missing("aggregationRule.clusterRoleSelectors"));
     } else {
-        let held = Rule::all(&before);
+        let held = PolicyRule::all(&before);
         append(
             "rules",
-            missing("rules").into_iter().filter(|rule| !Rule::read(rule).is_covered(&held)).collect(),
+            missing("rules").into_iter().filter(|rule| !PolicyRule::read(rule).is_covered(&held)).collect(),
         );
         if let Some(fields) = current.as_object_mut() {
             fields.shift_remove("aggregationRule");

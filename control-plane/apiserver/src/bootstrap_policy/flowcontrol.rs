@@ -188,7 +188,7 @@ fn subject(text: &str) -> Value {
 mod tests {
     use super::*;
     use crate::resource::Registry;
-    use crate::scheme::normal;
+    use crate::scheme::normalize;
 
     #[test]
     fn what_is_built_in_is_whole_and_valid() {
@@ -196,10 +196,10 @@ mod tests {
         for (plural, object) in all() {
             let resource = registry.get(GROUP, "v1", plural).unwrap();
             let mut completed = object.clone();
-            resource.complete(&mut completed);
-            let completed = normal(completed, &resource.schema().unwrap()).unwrap();
+            resource.set_defaults(&mut completed);
+            let completed = normalize(completed, &resource.schema().unwrap()).unwrap();
             assert_eq!(completed["spec"], object["spec"], "servers would repair it for ever");
-            assert_eq!(resource.check(&completed, None), [], "{object}");
+            assert_eq!(resource.validate(&completed, None), [], "{object}");
         }
     }
 }

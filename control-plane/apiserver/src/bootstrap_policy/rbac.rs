@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::rbac::Rule;
+use crate::rbac::PolicyRule;
 
 /// The text they are kept in.
 const TEXT: &str = include_str!("roles.txt");
@@ -10,17 +10,17 @@ pub(crate) const GROUP: &str = "rbac.authorization.k8s.io";
 /// `"false"` keeps a default role or binding from being reconciled.
 pub(crate) const AUTOUPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
 /// Roles that are the sum of others.
-const SUMS: [(&str, &[&str]); 3] =
+const AGGREGATED_ROLES: [(&str, &[&str]); 3] =
     [("admin", &["admin", "edit", "view"]), ("edit", &["edit", "view"]), ("view", &["view"])];
 
 /// An object that a cluster has from its beginning: its resource, its namespace, itself.
 pub(crate) type Default = (&'static str, &'static str, Value);
 
 /// The rules of a default role.
-pub(crate) fn default_rules(name: &str) -> Vec<Rule> {
+pub(crate) fn default_rules(name: &str) -> Vec<PolicyRule> {
     let mut roles = all().into_iter().filter(|(resource, ..)| *resource == "clusterroles");
     let role = roles.find(|(_, _, role)| role["metadata"]["name"] == name);
-    role.map(|(_, _, role)| Rule::all(&role)).unwrap_or_default()
+    role.map(|(_, _, role)| PolicyRule::all(&role)).unwrap_or_default()
 }
 
 /// All default roles and bindings, roles first.
@@ -53,7 +53,7 @@ pub(crate) fn all() -> Vec<Default> {
         }
     }
     let sums: Vec<Default> =
-        SUMS.iter().map(|(name, of)| ("clusterroles", "", sum(name, of, &roles))).collect();
+        AGGREGATED_ROLES.iter().map(|(name, of)| ("clusterroles", "", sum(name, of, &roles))).collect();
     roles.into_iter().chain(sums).chain(bindings).collect()
 }
 
@@ -137,7 +137,7 @@ mod tests {
         for (resource, _, object) in &all {
             assert!(!object.to_string().contains("null"), "{object}");
             if resource.ends_with("roles") {
-                let rules = Rule::all(object);
+                let rules = PolicyRule::all(object);
                 assert!(!rules.is_empty(), "{object}");
                 for rule in rules {
                     assert!(
@@ -150,11 +150,11 @@ mod tests {
             }
         }
         let (admin, edit, view) =
-            (Rule::all(named("admin")), Rule::all(named("edit")), Rule::all(named("view")));
+            (PolicyRule::all(named("admin")), PolicyRule::all(named("edit")), PolicyRule::all(named("view")));
         assert!(
             edit.iter().all(|rule| rule.is_covered(&admin)) && view.iter().all(|rule| rule.is_covered(&edit))
         );
-        let secret = |rule: &Rule| rule.resources.iter().any(|resource| resource == "secrets");
+        let secret = |rule: &PolicyRule| rule.resources.iter().any(|resource| resource == "secrets");
         assert!(
             !view.iter().any(secret) && edit.iter().any(secret),
             "who may only look must not see secrets"

@@ -16,7 +16,7 @@ const BATCH: usize = 256;
 
 /// What a follower learns.
 #[derive(Debug)]
-pub struct Followed {
+pub struct WatchBatch {
     /// The changes, in order; none where only time has passed.
     pub changes: Vec<Arc<Change>>,
     /// Everything up to here was handed over.
@@ -24,7 +24,7 @@ pub struct Followed {
 }
 
 /// Follows the changes of a resource. It keeps a position and no changes.
-pub struct Follower {
+pub struct CacheWatcher {
     cache: Arc<Cache>,
     /// Everything up to here was handed over.
     seen: i64,
@@ -35,30 +35,30 @@ pub struct Follower {
     unread: Option<(i64, Vec<Event>)>,
 }
 
-impl Follower {
-    pub(super) fn new(cache: Arc<Cache>, after: i64) -> Follower {
+impl CacheWatcher {
+    pub(super) fn new(cache: Arc<Cache>, after: i64) -> CacheWatcher {
         let revision = cache.revision.subscribe();
-        Follower { cache, seen: after, revision, history: None, unread: None }
+        CacheWatcher { cache, seen: after, revision, history: None, unread: None }
     }
 
-    /// Asks the cache how far it is; [`Follower::next`] answers where that is further than
+    /// Asks the cache how far it is; [`CacheWatcher::next`] answers where that is further than
     /// before.
-    pub fn ask(&self) {
-        self.cache.asked.notify_one();
+    pub fn request_progress(&self) {
+        self.cache.progress_requested.notify_one();
     }
 
     /// Waits for what comes next. May be dropped while it waits, without loss.
     ///
     /// # Errors
     /// 410: the store has forgotten what comes next. The store's.
-    pub async fn next(&mut self) -> Result<Followed> {
+    pub async fn next(&mut self) -> Result<WatchBatch> {
         loop {
-            if let Some(followed) = self.remembered() {
-                self.seen = followed.revision;
+            if let Some(batch) = self.next_from_cache() {
+                self.seen = batch.revision;
                 (self.history, self.unread) = (None, None);
-                return Ok(followed);
+                return Ok(batch);
             }
-            if self.cache.ended.load(Ordering::Acquire) {
+            if self.cache.terminated.load(Ordering::Acquire) {
                 return Err(Error::expired("the resource is not served any more, or is another one now"));
             }
             if self.is_behind() {
@@ -76,17 +76,17 @@ impl Follower {
     }
 
     /// What the cache knows and the client does not.
-    fn remembered(&mut self) -> Option<Followed> {
+    fn next_from_cache(&mut self) -> Option<WatchBatch> {
         self.revision.mark_unchanged();
         let state = self.cache.state.lock();
         if self.seen < state.oldest || self.seen >= state.revision {
             return None;
         }
         let (changes, revision) = state.after(self.seen, BATCH);
-        Some(Followed { changes, revision })
+        Some(WatchBatch { changes, revision })
     }
 
-    async fn read_history(&mut self) -> Result<Followed> {
+    async fn read_history(&mut self) -> Result<WatchBatch> {
         if self.unread.is_none() {
             self.unread = Some(self.wait_for_history().await?);
         }
@@ -96,7 +96,7 @@ impl Follower {
         self.cache.convert(cacher::pairs(events)).await?;
         let (revision, seen) = (*revision, self.seen);
         let changes = events.iter().map(|event| {
-            let is_new = event.kv.as_ref().is_some_and(|pair| pair.version == 1);
+            let is_new = event.kv.as_ref().is_some_and(|kv| kv.version == 1);
             if event.prev_kv.is_none() && !is_new {
                 return Err(Error::expired(format!("too old resource version: {seen}")));
             }
@@ -105,7 +105,7 @@ impl Follower {
         let mut changes = changes.collect::<Result<Vec<_>>>()?;
         changes.retain(|change| !change.is_empty());
         (self.seen, self.unread) = (revision, None);
-        Ok(Followed { changes, revision })
+        Ok(WatchBatch { changes, revision })
     }
 
     async fn wait_for_history(&mut self) -> Result<(i64, Vec<Event>)> {
@@ -120,5 +120,13 @@ impl Follower {
             Some(WatchItem::Closed(error)) => Err(error.into()),
             None => Err(Error::internal("a watch has ended")),
         }
+    }
+}
+
+// Former names.
+impl CacheWatcher {
+    #[doc(hidden)]
+    pub fn ask(&self) {
+        self.request_progress();
     }
 }

@@ -11,26 +11,26 @@ use tokio::sync::watch;
 
 use super::{Cache, Change};
 use crate::error::{Error, Result};
-use crate::storage::{Place, Stored, end_of, folder};
+use crate::storage::{ContinueToken, Stored, key_prefix, prefix_end};
 
 /// Pause before another attempt, after a store that did not answer.
-const PAUSE: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Objects that are read at once.
-const PAGE: usize = 1000;
+const PAGE_SIZE: usize = 1000;
 /// Bytes of an object after which other tasks get their turn.
-const LARGE: usize = 64 << 10;
+const YIELD_BYTES: usize = 64 << 10;
 
 /// Runs for as long as the cache is used.
 pub(super) async fn run(cache: Arc<Cache>) {
     loop {
         let keys = cache.storage.watch_keys();
-        let ended = match fill(&cache).await {
-            Ok(revision) => follow(&cache, revision, keys).await,
+        let terminated = match fill(&cache).await {
+            Ok(revision) => watch_from(&cache, revision, keys).await,
             Err(error) => Err(error),
         };
-        if let Err(error) = ended {
+        if let Err(error) = terminated {
             tracing::warn!(resource = cache.resource.qualified(), %error, "cannot follow a resource; it is tried again");
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
     }
 }
@@ -41,26 +41,26 @@ fn prefix(cache: &Cache) -> &str {
 
 async fn fill(cache: &Cache) -> Result<i64> {
     let (mut objects, mut unreadable) = (BTreeMap::new(), BTreeSet::new());
-    let mut place = Place { start: String::new(), revision: 0 };
-    let root = folder(prefix(cache));
+    let mut position = ContinueToken { start: String::new(), revision: 0 };
+    let root = key_prefix(prefix(cache));
     loop {
-        let mut page = cache.storage.page(prefix(cache), "", &place, PAGE).await?;
+        let mut page = cache.storage.page(prefix(cache), "", &position, PAGE_SIZE).await?;
         cache.convert(&mut page.pairs).await?;
-        for pair in &page.pairs {
-            match Stored::read(&cache.resource, pair) {
-                Ok(object) => drop(objects.insert(key_of(&root, &pair.key), Arc::new(object))),
+        for kv in &page.pairs {
+            match Stored::read(&cache.resource, kv) {
+                Ok(object) => drop(objects.insert(key_of(&root, &kv.key), Arc::new(object))),
                 Err(error) => {
                     report(cache, &error);
-                    unreadable.insert(key_of(&root, &pair.key));
+                    unreadable.insert(key_of(&root, &kv.key));
                 }
             }
             // A page of large objects takes seconds to parse.
-            if pair.value.len() > LARGE {
+            if kv.value.len() > YIELD_BYTES {
                 tokio::task::yield_now().await;
             }
         }
         match page.next {
-            Some(next) => place = next,
+            Some(next) => position = next,
             None => {
                 let mut state = cache.state.lock();
                 state.fill(objects, page.revision);
@@ -87,9 +87,9 @@ fn key_of(root: &str, key: &[u8]) -> String {
 
 /// What to watch for a resource: all of it after a revision.
 pub(super) fn spec(cache: &Cache, after: i64, prev_kv: bool) -> WatchSpec {
-    let root = folder(prefix(cache));
+    let root = key_prefix(prefix(cache));
     WatchSpec {
-        range_end: end_of(&root),
+        range_end: prefix_end(&root),
         key: root.into(),
         start_revision: after + 1,
         prev_kv,
@@ -99,7 +99,7 @@ pub(super) fn spec(cache: &Cache, after: i64, prev_kv: bool) -> WatchSpec {
 
 /// Ends where the store has forgotten what comes next, or where new keys may open what is unreadable: then it is
 /// listed again.
-async fn follow(cache: &Cache, revision: i64, mut keys: watch::Receiver<()>) -> Result<()> {
+async fn watch_from(cache: &Cache, revision: i64, mut keys: watch::Receiver<()>) -> Result<()> {
     let mut watcher = cache.storage.watch(spec(cache, revision, false));
     loop {
         let item = tokio::select! {
@@ -110,7 +110,7 @@ async fn follow(cache: &Cache, revision: i64, mut keys: watch::Receiver<()>) -> 
                 }
                 return Ok(());
             }
-            () = cache.asked.notified() => {
+            () = cache.progress_requested.notified() => {
                 if let Some(revision) = watcher.progress() {
                     advance(cache, Vec::new(), revision);
                 }
@@ -137,11 +137,11 @@ pub(super) fn pairs(events: &mut [Event]) -> impl Iterator<Item = &mut KeyValue>
 
 /// The changes in the store's events. The objects before are in the cache, or in the same events.
 fn read(cache: &Cache, events: &[Event]) -> Vec<(String, Change)> {
-    let root = folder(prefix(cache));
+    let root = key_prefix(prefix(cache));
     let mut changes: Vec<(String, Change)> = Vec::with_capacity(events.len());
     let mut newest: BTreeMap<String, Option<Arc<Stored>>> = BTreeMap::new();
     for event in events {
-        let key = key_of(&root, event.kv.as_ref().map_or(&[], |pair| &pair.key));
+        let key = key_of(&root, event.kv.as_ref().map_or(&[], |kv| &kv.key));
         let before = newest.get(&key).cloned();
         let before = before.unwrap_or_else(|| cache.state.lock().objects.get(&key).cloned());
         let (change, error) = Change::read(&cache.resource, event, before);

@@ -28,14 +28,14 @@ impl Change {
         event: &Event,
         before: Option<Arc<Stored>>,
     ) -> (Change, Option<Error>) {
-        let read = |pair| Stored::read(resource, pair).map(Arc::new);
+        let read = |kv| Stored::read(resource, kv).map(Arc::new);
         let before = before.or_else(|| read(event.prev_kv.as_ref()?).ok());
         let (after, error) = match event.kv.as_ref().filter(|_| event.r#type() == EventType::Put).map(read) {
             Some(Ok(after)) => (Some(after), None),
             Some(Err(error)) => (None, Some(error)),
             None => (None, None),
         };
-        (Change { revision: event.kv.as_ref().map_or(0, |pair| pair.mod_revision), before, after }, error)
+        (Change { revision: event.kv.as_ref().map_or(0, |kv| kv.mod_revision), before, after }, error)
     }
 
     /// Whether there is an object on neither side.

@@ -11,15 +11,15 @@ use skiff_apimachinery::limits::{self, Meter};
 use skiff_store::pb::mvccpb::KeyValue;
 
 use super::{Cache, Caches};
-use crate::client_config::Endpoint;
+use crate::client_config::WebhookClientConfig;
 use crate::error::{Error, Result};
 use crate::resource::{Conversion, Resource};
 use crate::{object, offload};
 
 /// How long a program may take for one request.
-const PATIENCE: Duration = Duration::from_secs(30);
+const WEBHOOK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Bytes of objects that it gets at once, about.
-const AT_ONCE: usize = 1 << 20;
+const MAX_BATCH_BYTES: usize = 1 << 20;
 
 /// Calls conversion webhooks. The webhook client resolves Services through the caches, so it sits above them.
 #[async_trait]
@@ -28,7 +28,7 @@ pub(crate) trait ConversionClient: Send + Sync {
     async fn send_review(
         &self,
         caches: &Caches,
-        endpoint: &Endpoint,
+        endpoint: &WebhookClientConfig,
         review: &Value,
         timeout: Duration,
     ) -> Result<Value, String>;
@@ -40,14 +40,13 @@ impl Caches {
     ///
     /// # Errors
     /// 500: who converts does not. 429: too many large requests.
-    pub(crate) async fn to_served<'a>(
+    pub(crate) async fn to_served_version<'a>(
         &self,
         resource: &Resource,
         pairs: impl IntoIterator<Item = &'a mut KeyValue>,
     ) -> Result<()> {
         let pairs: Vec<&mut KeyValue> = pairs.into_iter().collect();
-        let weight =
-            pairs.iter().map(|pair| offload::stored_weight(&pair.value)).fold(0, usize::saturating_add);
+        let weight = pairs.iter().map(|kv| offload::stored_weight(&kv.value)).fold(0, usize::saturating_add);
         offload::reserve(weight).await?;
         if resource.custom.is_none() {
             return Ok(());
@@ -56,20 +55,20 @@ impl Caches {
         // As every object begins that was written here.
         let begin = format!("{{\"kind\":{},\"apiVersion\":{}", json!(resource.kind), json!(version));
         let (mut others, mut objects) = (Vec::new(), Vec::new());
-        for pair in pairs {
-            if pair.value.is_empty() || pair.value.starts_with(begin.as_bytes()) {
+        for kv in pairs {
+            if kv.value.is_empty() || kv.value.starts_with(begin.as_bytes()) {
                 continue;
             }
             // What cannot be read is told by whoever reads it.
-            let Ok(object) = serde_json::from_slice::<Value>(&pair.value) else { continue };
+            let Ok(object) = serde_json::from_slice::<Value>(&kv.value) else { continue };
             if !object::text(&object, "metadata.name").is_empty() && object["apiVersion"] != version {
-                others.push(pair);
+                others.push(kv);
                 objects.push(object);
             }
         }
         let converted = self.convert(resource, objects, &version).await?;
-        for (pair, object) in others.into_iter().zip(converted) {
-            pair.value = object.to_string().into();
+        for (kv, object) in others.into_iter().zip(converted) {
+            kv.value = object.to_string().into();
         }
         Ok(())
     }
@@ -77,9 +76,9 @@ impl Caches {
     /// An object in the version that is kept. Every write passes here last, after admission and conversion.
     ///
     /// # Errors
-    /// As [`Caches::to_served`]. 400: it is beyond the limits, and might not read back.
-    pub(crate) async fn to_kept(&self, resource: &Resource, object: &Value) -> Result<Value> {
-        let kept = match &resource.storage {
+    /// As [`Caches::to_served_version`]. 400: it is beyond the limits, and might not read back.
+    pub(crate) async fn to_storage_version(&self, resource: &Resource, object: &Value) -> Result<Value> {
+        let stored = match &resource.storage {
             Some(storage) if resource.custom.is_some() && object["apiVersion"] != storage.api_version => {
                 let converted = self.convert(resource, vec![object.clone()], &storage.api_version).await?;
                 converted.into_iter().next().ok_or_else(|| Error::internal("an object was lost"))?
@@ -87,12 +86,12 @@ impl Caches {
             _ => object.clone(),
         };
         // Whatever an earlier release stored can be deleted, and lose its finalizers.
-        let checked = match object::text(&kept, "metadata.deletionTimestamp") {
-            "" => limits::check(&kept),
-            _ => Meter::envelope().value(&kept, 0),
+        let checked = match object::text(&stored, "metadata.deletionTimestamp") {
+            "" => limits::check(&stored),
+            _ => Meter::envelope().value(&stored, 0),
         };
         checked.map_err(|error| Error::bad_request(format!("the object cannot be stored: {error}")))?;
-        Ok(kept)
+        Ok(stored)
     }
 
     async fn convert(
@@ -114,11 +113,11 @@ impl Caches {
             let fit = objects.iter().take_while(|object| {
                 let begins = bytes == 0;
                 bytes += object.to_string().len();
-                begins || bytes <= AT_ONCE
+                begins || bytes <= MAX_BATCH_BYTES
             });
             let rest = objects.split_off(fit.count());
             let part = std::mem::replace(&mut objects, rest);
-            let answered = self.ask(endpoint, part, version).await;
+            let answered = self.call_webhook(endpoint, part, version).await;
             converted.extend(answered.map_err(|why| {
                 let kind = format!("{}/{}, Kind={}", resource.group, resource.version, resource.kind);
                 Error::internal(format!("conversion webhook for {kind} failed: {why}"))
@@ -127,9 +126,9 @@ impl Caches {
         Ok(converted)
     }
 
-    async fn ask(
+    async fn call_webhook(
         &self,
-        endpoint: &Endpoint,
+        endpoint: &WebhookClientConfig,
         objects: Vec<Value>,
         version: &str,
     ) -> Result<Vec<Value>, String> {
@@ -138,7 +137,7 @@ impl Caches {
             "kind": "ConversionReview",
             "request": { "uid": object::uid(), "desiredAPIVersion": version, "objects": objects },
         });
-        let mut response = self.0.conversion.send_review(self, endpoint, &review, PATIENCE).await?;
+        let mut response = self.0.conversion.send_review(self, endpoint, &review, WEBHOOK_TIMEOUT).await?;
         if response["result"]["status"] != "Success" {
             return Err(match object::text(&response, "result.message") {
                 "" => "it gives no reason".to_owned(),
@@ -153,12 +152,12 @@ impl Caches {
             }
         };
         let same = converted.into_iter().zip(&objects);
-        same.map(|(converted, object)| check(converted, object, version)).collect()
+        same.map(|(converted, object)| validate_converted(converted, object, version)).collect()
     }
 }
 
 /// An answer, as far as it may be one: who converts an object says nothing about which object it is.
-fn check(mut converted: Value, object: &Value, version: &str) -> Result<Value, String> {
+fn validate_converted(mut converted: Value, object: &Value, version: &str) -> Result<Value, String> {
     let name = object::text(object, "metadata.name");
     let wrong = |what: &str, is: &Value| Err(format!("{what} of {name:?} must not be {is}"));
     match &converted {
@@ -184,13 +183,13 @@ fn check(mut converted: Value, object: &Value, version: &str) -> Result<Value, S
 }
 
 impl Cache {
-    /// As [`Caches::to_served`].
+    /// As [`Caches::to_served_version`].
     pub(super) async fn convert<'a>(&self, pairs: impl IntoIterator<Item = &'a mut KeyValue>) -> Result<()> {
         if self.resource.custom.is_none() {
             return Ok(());
         }
         let caches = self.caches.upgrade().ok_or_else(|| Error::internal("the server has stopped"))?;
-        Caches(caches).to_served(&self.resource, pairs).await
+        Caches(caches).to_served_version(&self.resource, pairs).await
     }
 }
 
@@ -204,7 +203,7 @@ mod tests {
         let answer = |change: fn(&mut Value)| {
             let mut converted = json!({ "apiVersion": "a.b/v2", "kind": "K", "metadata": { "name": "x", "uid": "1", "annotations": { "c": "d" } }, "spec": {} });
             change(&mut converted);
-            check(converted, &object, "a.b/v2")
+            validate_converted(converted, &object, "a.b/v2")
         };
         let converted = answer(|_| {}).unwrap();
         let metadata = json!({ "name": "x", "uid": "1", "generation": 3, "annotations": { "c": "d" } });

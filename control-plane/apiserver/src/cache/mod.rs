@@ -4,7 +4,7 @@
 //! * [`Cache`]: of one resource.
 //! * [`Caches`]: those in use; one begins when somebody needs it first.
 //! * `convert`: between the versions of resources that users define.
-//! * [`Follower`]: a client's watch. Where it lags behind what is remembered, it reads the
+//! * [`CacheWatcher`]: a client's watch. Where it lags behind what is remembered, it reads the
 //!   store's own history, so that a slow client loses nothing until that is compacted.
 
 mod cache_watcher;
@@ -24,7 +24,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 
-pub use cache_watcher::{Followed, Follower};
+pub use cache_watcher::{CacheWatcher, WatchBatch};
 pub use change::Change;
 pub(crate) use conversion::ConversionClient;
 use watch_cache::State;
@@ -34,28 +34,31 @@ use crate::resource::Resource;
 use crate::storage::{Storage, Stored};
 use skiff_kube::recovery::supervise;
 
+#[doc(hidden)]
+pub use self::{CacheWatcher as Follower, WatchBatch as Followed};
+
 /// How long a request waits for a cache that has only begun.
-const PATIENCE: Duration = Duration::from_secs(10);
+const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a list waits for a cache to be as new as the store: no longer than it would take to read each
 /// object there, within these bounds.
 const LAG: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(3));
 const LAG_PER_OBJECT: Duration = Duration::from_micros(100);
 /// How often a cache is asked how far it is, if the store tells its watches later than its readers.
-const AGAIN: Duration = Duration::from_millis(10);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The newest state of a resource.
 pub struct Cache {
     resource: Arc<Resource>,
     storage: Storage,
-    caches: Weak<Running>,
+    caches: Weak<Shared>,
     state: Mutex<State>,
     /// The revision up to which everything is known; 0 until it is filled.
     revision: watch::Sender<i64>,
     /// Somebody wants to know how far it is, without a change.
-    asked: Notify,
+    progress_requested: Notify,
     /// The resource is not served any more, or is another one now.
-    ended: AtomicBool,
+    terminated: AtomicBool,
 }
 
 impl Cache {
@@ -64,7 +67,7 @@ impl Cache {
     /// # Errors
     /// 504: it could not be filled in time.
     pub async fn objects(&self, namespace: &str) -> Result<(Vec<Arc<Stored>>, i64)> {
-        self.reaches(1).await?;
+        self.wait_for_revision(1).await?;
         let state = self.state.lock();
         Ok((state.within(namespace), state.revision))
     }
@@ -75,9 +78,9 @@ impl Cache {
         let mut revision = self.revision.subscribe();
         let reached = async {
             loop {
-                self.asked.notify_one();
+                self.progress_requested.notify_one();
                 let reached = revision.wait_for(|revision| *revision >= wanted);
-                if tokio::time::timeout(AGAIN, reached).await.is_ok() {
+                if tokio::time::timeout(PROGRESS_INTERVAL, reached).await.is_ok() {
                     return;
                 }
             }
@@ -100,7 +103,7 @@ impl Cache {
     /// # Errors
     /// As [`Cache::objects`].
     pub async fn get(&self, key: &str) -> Result<Option<Arc<Stored>>> {
-        self.reaches(1).await?;
+        self.wait_for_revision(1).await?;
         Ok(self.state.lock().objects.get(key).cloned())
     }
 
@@ -130,8 +133,8 @@ impl Cache {
 
     /// Follows the changes after a revision.
     #[must_use]
-    pub fn follow(self: &Arc<Self>, after: i64) -> Follower {
-        Follower::new(self.clone(), after)
+    pub fn watch(self: &Arc<Self>, after: i64) -> CacheWatcher {
+        CacheWatcher::new(self.clone(), after)
     }
 
     /// The revision up to which everything is known; 0 until it is filled.
@@ -145,9 +148,9 @@ impl Cache {
     ///
     /// # Errors
     /// 504: that takes too long.
-    pub async fn reaches(&self, wanted: i64) -> Result<()> {
+    pub async fn wait_for_revision(&self, wanted: i64) -> Result<()> {
         let mut revision = self.revision.subscribe();
-        let reached = tokio::time::timeout(PATIENCE, revision.wait_for(|revision| *revision >= wanted));
+        let reached = tokio::time::timeout(SYNC_TIMEOUT, revision.wait_for(|revision| *revision >= wanted));
         match reached.await {
             Ok(Ok(_)) => Ok(()),
             _ => Err(Error::new(504, "Timeout", "the datastore did not answer in time").retry_after(1)),
@@ -157,9 +160,9 @@ impl Cache {
 
 /// The caches in use.
 #[derive(Clone)]
-pub struct Caches(Arc<Running>);
+pub struct Caches(Arc<Shared>);
 
-struct Running {
+struct Shared {
     storage: Storage,
     /// Asks who converts objects.
     conversion: Arc<dyn ConversionClient>,
@@ -172,7 +175,7 @@ impl Caches {
     /// None yet.
     #[must_use]
     pub(crate) fn new(storage: Storage, conversion: Arc<dyn ConversionClient>) -> Caches {
-        Caches(Arc::new(Running {
+        Caches(Arc::new(Shared {
             storage,
             conversion,
             caches: Mutex::default(),
@@ -197,8 +200,8 @@ impl Caches {
                 caches: Arc::downgrade(&self.0),
                 state: Mutex::default(),
                 revision: watch::Sender::new(0),
-                asked: Notify::new(),
-                ended: AtomicBool::new(false),
+                progress_requested: Notify::new(),
+                terminated: AtomicBool::new(false),
             });
             let task = {
                 let cache = cache.clone();
@@ -253,24 +256,38 @@ impl Caches {
         };
         let mut revision = cache.revision.subscribe();
         let empty = revision.wait_for(|_| cache.state.lock().objects.is_empty());
-        let _ = tokio::time::timeout(PATIENCE, empty).await;
+        let _ = tokio::time::timeout(SYNC_TIMEOUT, empty).await;
     }
 
     /// Forgets the cache of a resource that is not served any more, or is another one now.
     pub(crate) fn forget(&self, resource: &Resource) {
         if let Some((cache, task)) = self.0.caches.lock().remove(&name(resource)) {
             task.abort();
-            cache.ended.store(true, Ordering::Release);
+            cache.terminated.store(true, Ordering::Release);
             // Whoever waits for a change looks again.
             cache.revision.send_modify(|_| {});
         }
     }
 }
 
-impl Drop for Running {
+impl Drop for Shared {
     fn drop(&mut self) {
         for (_, task) in self.caches.lock().values() {
             task.abort();
         }
+    }
+}
+
+// Former names.
+impl Cache {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn follow(self: &Arc<Self>, after: i64) -> CacheWatcher {
+        self.watch(after)
+    }
+
+    #[doc(hidden)]
+    pub async fn reaches(&self, wanted: i64) -> Result<()> {
+        self.wait_for_revision(wanted).await
     }
 }

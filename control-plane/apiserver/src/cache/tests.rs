@@ -11,7 +11,7 @@ use super::*;
 use crate::resource::Registry;
 use crate::storage::Outcome;
 use crate::testing;
-use crate::webhook::Caller;
+use crate::webhook::WebhookClient;
 
 struct Subject {
     store: Arc<dyn Store>,
@@ -22,8 +22,8 @@ struct Subject {
 fn subject() -> Subject {
     let store = testing::store();
     let storage = Storage::new(store.clone());
-    let caller = Arc::new(Caller::new(&Registry::builtin()).unwrap());
-    Subject { store, caches: Caches::new(storage.clone(), caller), storage }
+    let webhook_client = Arc::new(WebhookClient::new(&Registry::builtin()).unwrap());
+    Subject { store, caches: Caches::new(storage.clone(), webhook_client), storage }
 }
 
 impl Subject {
@@ -42,15 +42,15 @@ impl Subject {
 }
 
 /// The names and revisions of all changes up to a revision.
-async fn changes(follower: &mut Follower, upto: i64) -> Vec<(String, i64)> {
+async fn changes(watcher: &mut CacheWatcher, upto: i64) -> Vec<(String, i64)> {
     let mut told = Vec::new();
     loop {
-        let followed = follower.next().await.unwrap();
-        for change in followed.changes {
+        let batch = watcher.next().await.unwrap();
+        for change in batch.changes {
             let object = change.after.as_ref().or(change.before.as_ref()).unwrap();
             told.push((object.name().to_owned(), change.revision));
         }
-        if followed.revision >= upto {
+        if batch.revision >= upto {
             return told;
         }
     }
@@ -62,7 +62,7 @@ async fn a_client_that_lags_behind_loses_nothing() {
     let first = subject.put("a", 0, 1).await;
     let (objects, _) = subject.cache().objects("").await.unwrap();
     assert_eq!(objects.len(), 1);
-    let mut slow = subject.cache().follow(first);
+    let mut slow = subject.cache().watch(first);
     let mut expected = Vec::new();
     // More than the cache remembers: each change holds two objects.
     for number in 0..12 {
@@ -71,7 +71,7 @@ async fn a_client_that_lags_behind_loses_nothing() {
         expected.push((name, revision));
     }
     let last = expected.last().unwrap().1;
-    let mut wait = subject.cache().follow(last - 1);
+    let mut wait = subject.cache().watch(last - 1);
     changes(&mut wait, last).await;
     assert!(subject.cache().state.lock().oldest > first, "the cache forgot nothing: the test is too small");
     assert_eq!(changes(&mut slow, last).await, expected);
@@ -110,6 +110,6 @@ async fn history_that_is_gone_is_said_to_be_gone() {
     let third = subject.put("a", second, 1).await;
     subject.store.compact(CompactionRequest { revision: third, physical: true }).await.unwrap();
     subject.cache().objects("").await.unwrap();
-    let error = subject.cache().follow(first).next().await.unwrap_err();
+    let error = subject.cache().watch(first).next().await.unwrap_err();
     assert_eq!((error.code(), error.reason()), (410, "Expired"));
 }

@@ -12,11 +12,11 @@ use serde_json::{Value, json};
 use skiff_store::metrics::register;
 use tokio::time::Instant;
 
-use crate::aggregation::{Remote, Remotes};
+use crate::aggregation::{ApiService, ApiServices};
 use crate::engine::{Change, DeleteOptions};
 use crate::error::Result;
 use crate::object;
-use crate::request::{Target, Writer};
+use crate::request::{RequestContext, Target};
 use crate::resource::Resource;
 use crate::server::ApiServer;
 use crate::storage::Stored;
@@ -24,17 +24,17 @@ use crate::webhook::Unreachable;
 
 const GROUP: &str = "apiregistration.k8s.io";
 /// Pause after a fault.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Time until a program is asked again: one that answers, and one that does not.
-const AGAIN: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(2));
+const CHECK_INTERVAL: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(2));
 /// How long it may take to answer.
-const PATIENCE: Duration = Duration::from_secs(5);
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Programs that are asked at a time.
-const AT_ONCE: usize = 16;
+const CONCURRENCY: usize = 16;
 /// Says who keeps an `APIService`: the server, as long as it is served (`true`), or from its start on.
-const MANAGED: &str = "kube-aggregator.kubernetes.io/automanaged";
+const AUTOMANAGED_LABEL: &str = "kube-aggregator.kubernetes.io/automanaged";
 /// What programs need to believe this server.
-const AUTHENTICATION: &str = "extension-apiserver-authentication";
+const AUTHENTICATION_CONFIG_MAP: &str = "extension-apiserver-authentication";
 
 static UNAVAILABLE: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     let help = "APIServices whose program does not answer (1), by name.";
@@ -42,40 +42,40 @@ static UNAVAILABLE: LazyLock<IntGaugeVec> = LazyLock::new(|| {
 });
 
 /// What is known of the programs, by the names of their `APIService`s, and when each is to be asked again.
-type Known = HashMap<String, (Instant, Remote)>;
+type Availability = HashMap<String, (Instant, ApiService)>;
 
 impl ApiServer {
     /// Looks after the APIs that are served, for as long as it is polled.
-    pub(crate) async fn tend_apis(&self) {
+    pub(crate) async fn run_apiservice_controller(&self) {
         loop {
-            let Err(error) = self.follow_apis().await else { return };
+            let Err(error) = self.watch_api_services().await else { return };
             tracing::warn!(%error, "cannot look after the APIs that are served; it is tried again");
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
 
-    async fn follow_apis(&self) -> Result<()> {
+    async fn watch_api_services(&self) -> Result<()> {
         let of = self.target(GROUP, "apiservices", "", "")?.resource;
         let cache = self.engine.caches.of(&of)?;
         let (_, revision) = cache.objects("").await?;
-        let mut changes = cache.follow(revision);
+        let mut changes = cache.watch(revision);
         let (mut served, mut proxy) = (self.served.subscribe(), self.proxy.subscribe());
-        let mut known = Known::new();
+        let mut known = Availability::new();
         loop {
             let all = cache.all();
             // What cannot be written keeps nobody from being served.
-            let kept = match self.tell_authorities().await {
-                Ok(()) => self.register_own(&of, &all).await,
+            let registered = match self.publish_authentication_config().await {
+                Ok(()) => self.register_local(&of, &all).await,
                 error => error,
             };
-            let again = kept.err().map(|error| {
+            let again = registered.err().map(|error| {
                 tracing::warn!(%error, "cannot write yet which APIs there are; it is tried again");
-                Instant::now() + AGAIN.1
+                Instant::now() + CHECK_INTERVAL.1
             });
-            self.ask_programs(&of, &all, &mut known).await;
+            self.check_availability(&of, &all, &mut known).await;
             let due = known.values().map(|(due, _)| *due).chain(again).min();
             tokio::select! {
-                followed = changes.next() => drop(followed?),
+                batch = changes.next() => drop(batch?),
                 changed = served.changed() => if changed.is_err() { return Ok(()) },
                 changed = proxy.changed() => if changed.is_err() { return Ok(()) },
                 () = tokio::time::sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
@@ -84,10 +84,10 @@ impl ApiServer {
     }
 
     /// Publishes what programs need to know this server as their proxy.
-    async fn tell_authorities(&self) -> Result<()> {
+    async fn publish_authentication_config(&self) -> Result<()> {
         let Some(proxy) = self.proxy.borrow().clone() else { return Ok(()) };
         let map = json!({
-            "metadata": { "name": AUTHENTICATION },
+            "metadata": { "name": AUTHENTICATION_CONFIG_MAP },
             "data": {
                 "client-ca-file": proxy.clients,
                 "requestheader-allowed-names": json!([proxy.name]).to_string(),
@@ -98,12 +98,12 @@ impl ApiServer {
                 "requestheader-username-headers": "[\"X-Remote-User\"]",
             },
         });
-        self.keep_map("kube-system", map).await
+        self.ensure_config_map("kube-system", map).await
     }
 
     /// Sees to it that what is served here has an `APIService`, and what is not has none of ours.
-    async fn register_own(&self, of: &Arc<Resource>, all: &[Arc<Stored>]) -> Result<()> {
-        let mut wanted = own(&self.registry());
+    async fn register_local(&self, of: &Arc<Resource>, all: &[Arc<Stored>]) -> Result<()> {
+        let mut wanted = local_api_services(&self.registry());
         for stored in all {
             let name = stored.name();
             let is_served = wanted.remove(name).is_some();
@@ -112,29 +112,36 @@ impl ApiServer {
                 continue;
             }
             let target = Target::new(of, "", name);
-            if !is_served && stored.label(MANAGED) == Some("true") {
+            if !is_served && stored.label(AUTOMANAGED_LABEL) == Some("true") {
                 ignore(
                     &[404, 409],
-                    self.engine.delete(&Writer::server(), &target, &DeleteOptions::default()).await,
+                    self.engine.delete(&RequestContext::server(), &target, &DeleteOptions::default()).await,
                 )?;
             } else {
-                self.say(&target, &service, Ok(("Local", "Local APIServices are always available"))).await?;
+                self.set_available_condition(
+                    &target,
+                    &service,
+                    Ok(("Local", "Local APIServices are always available")),
+                )
+                .await?;
             }
         }
         for service in wanted.into_values() {
-            ignore(&[409], self.engine.create(&Writer::server(), of, "", service).await)?;
+            ignore(&[409], self.engine.create(&RequestContext::server(), of, "", service).await)?;
         }
         Ok(())
     }
 
     /// Asks the programs that it is time for, and serves what they serve.
-    async fn ask_programs(&self, of: &Arc<Resource>, all: &[Arc<Stored>], known: &mut Known) {
+    async fn check_availability(&self, of: &Arc<Resource>, all: &[Arc<Stored>], known: &mut Availability) {
         let now = Instant::now();
         let services = all.iter().filter(|stored| !stored.is_deleting());
-        let services = services.filter_map(|stored| Some((stored, Remote::read(&stored.value().ok()?)?)));
-        let services: HashMap<&str, (&Arc<Stored>, Remote)> = services
-            .filter(|(_, remote)| self.registry.of(&remote.group, &remote.version).next().is_none())
-            .map(|(stored, remote)| (stored.name(), (stored, remote)))
+        let services = services.filter_map(|stored| Some((stored, ApiService::read(&stored.value().ok()?)?)));
+        let services: HashMap<&str, (&Arc<Stored>, ApiService)> = services
+            .filter(|(_, api_service)| {
+                self.registry.of(&api_service.group, &api_service.version).next().is_none()
+            })
+            .map(|(stored, api_service)| (stored.name(), (stored, api_service)))
             .collect();
         known.retain(|name, _| {
             let stays = services.contains_key(name.as_str());
@@ -143,65 +150,78 @@ impl ApiServer {
             }
             stays
         });
-        let asked = services.into_values().filter_map(|(stored, mut remote)| {
+        let asked = services.into_values().filter_map(|(stored, mut api_service)| {
             if let Some((due, before)) = known.get(stored.name()) {
                 // What others say of it is no reason to ask again: two servers would never end.
-                if *due > now && before.is_at_the_place_of(&remote) {
+                if *due > now && before.has_same_backend(&api_service) {
                     return None;
                 }
                 // What it said before counts until it says something else.
-                (remote.resources, remote.document) = (before.resources.clone(), before.document.clone());
+                (api_service.resources, api_service.document) =
+                    (before.resources.clone(), before.document.clone());
             }
-            Some(self.ask_program(of, stored, remote))
+            Some(self.check_api_service(of, stored, api_service))
         });
-        let asked: Vec<_> = stream::iter(asked.collect::<Vec<_>>()).buffer_unordered(AT_ONCE).collect().await;
-        for (name, remote) in asked {
-            let pause = if remote.is_there { AGAIN.0 } else { AGAIN.1 };
-            UNAVAILABLE.with_label_values(&[&name]).set((!remote.is_there).into());
-            known.insert(name, (Instant::now() + pause, remote));
+        let asked: Vec<_> =
+            stream::iter(asked.collect::<Vec<_>>()).buffer_unordered(CONCURRENCY).collect().await;
+        for (name, api_service) in asked {
+            let pause = if api_service.is_available { CHECK_INTERVAL.0 } else { CHECK_INTERVAL.1 };
+            UNAVAILABLE.with_label_values(&[&name]).set((!api_service.is_available).into());
+            known.insert(name, (Instant::now() + pause, api_service));
         }
-        let remotes = Remotes::new(known.values().map(|(_, remote)| remote.clone()).collect());
-        self.remotes.send_if_modified(|served| {
-            let differs = **served != remotes;
+        let api_services =
+            ApiServices::new(known.values().map(|(_, api_service)| api_service.clone()).collect());
+        self.api_services.send_if_modified(|served| {
+            let differs = **served != api_services;
             if differs {
-                *served = Arc::new(remotes);
+                *served = Arc::new(api_services);
             }
             differs
         });
     }
 
     /// Asks a program what it serves, and says in its `APIService` whether it did answer.
-    async fn ask_program(&self, of: &Arc<Resource>, stored: &Stored, mut remote: Remote) -> (String, Remote) {
-        let path = remote.path();
-        let told = self.caller.get(&self.engine.caches, &remote.endpoint, &path, PATIENCE).await;
-        remote.is_there = told.is_ok();
-        if let Ok(told) = &told {
-            remote.resources = told["resources"].as_array().cloned().unwrap_or_default();
-            let documents =
-                self.caller.get(&self.engine.caches, &remote.endpoint, "/openapi/v3", PATIENCE).await;
+    async fn check_api_service(
+        &self,
+        of: &Arc<Resource>,
+        stored: &Stored,
+        mut api_service: ApiService,
+    ) -> (String, ApiService) {
+        let path = api_service.path();
+        let discovery = self
+            .webhook_client
+            .get(&self.engine.caches, &api_service.endpoint, &path, DISCOVERY_TIMEOUT)
+            .await;
+        api_service.is_available = discovery.is_ok();
+        if let Ok(discovery) = &discovery {
+            api_service.resources = discovery["resources"].as_array().cloned().unwrap_or_default();
+            let documents = self
+                .webhook_client
+                .get(&self.engine.caches, &api_service.endpoint, "/openapi/v3", DISCOVERY_TIMEOUT)
+                .await;
             let document = documents
                 .ok()
                 .and_then(|all| all["paths"][&path[1..]]["serverRelativeURL"].as_str().map(str::to_owned));
             // It leads back to here: no other path is this program's.
-            remote.document = document.filter(|url| url.starts_with(&format!("/openapi/v3{path}")));
+            api_service.document = document.filter(|url| url.starts_with(&format!("/openapi/v3{path}")));
         }
-        let state = match &told {
+        let state = match &discovery {
             Ok(_) => Ok(("Passed", "all checks passed")),
             Err(why) => Err(why),
         };
         let target = Target::new(of, "", stored.name());
         let said = match stored.value() {
-            Ok(service) => self.say(&target, &service, state).await,
+            Ok(service) => self.set_available_condition(&target, &service, state).await,
             Err(error) => Err(error),
         };
         if let Err(error) = said {
             tracing::warn!(%error, name = stored.name(), "cannot say whether an API is there");
         }
-        (stored.name().to_owned(), remote)
+        (stored.name().to_owned(), api_service)
     }
 
     /// Says in an `APIService` whether it can be used, where it does not say so yet.
-    async fn say(
+    async fn set_available_condition(
         &self,
         target: &Target,
         service: &Value,
@@ -232,13 +252,15 @@ impl ApiServer {
         });
         ignore(
             &[404, 409],
-            self.engine.update(&Writer::server(), &target.clone().below("status"), &change).await,
+            self.engine
+                .update(&RequestContext::server(), &target.clone().with_subresource("status"), &change)
+                .await,
         )
     }
 }
 
 /// The `APIService`s of what a server serves itself, by their names.
-fn own(registry: &crate::resource::Registry) -> HashMap<String, Value> {
+fn local_api_services(registry: &crate::resource::Registry) -> HashMap<String, Value> {
     let mut own = HashMap::new();
     for (place, (group, versions)) in (0_i64..).zip(registry.groups()) {
         for (rank, version) in (1_i64..).zip(versions.iter().rev()) {
@@ -256,8 +278,7 @@ fn own(registry: &crate::resource::Registry) -> HashMap<String, Value> {
             if !group.is_empty() {
                 spec["group"] = group.into();
             }
-            let service =
-                json!({ "metadata": { "name": name, "labels": { MANAGED: managed } }, "spec": spec });
+            let service = json!({ "metadata": { "name": name, "labels": { AUTOMANAGED_LABEL: managed } }, "spec": spec });
             own.insert(name, service);
         }
     }

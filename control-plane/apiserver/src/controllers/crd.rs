@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::engine::{Change, DeleteOptions, ListQuery, Propagation};
 use crate::error::Result;
 use crate::object;
-use crate::request::{Target, Writer};
+use crate::request::{RequestContext, Target};
 use crate::resource::{CLEANUP, Resource, custom_resources};
 use crate::selector::Selector;
 use crate::server::ApiServer;
@@ -21,60 +21,60 @@ use skiff_kube::recovery::{Panicked, recover, recover_sync};
 
 const GROUP: &str = "apiextensions.k8s.io";
 /// Pause after a fault, and while objects take their time to go.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Definitions that were read: their revisions, and what came of them.
-type Read = HashMap<String, (i64, Vec<Arc<Resource>>)>;
+type ParsedCrds = HashMap<String, (i64, Vec<Arc<Resource>>)>;
 
 impl ApiServer {
     /// Serves all custom resources for as long as it is polled.
-    pub(crate) async fn tend_definitions(&self) {
-        let mut read = Read::new();
+    pub(crate) async fn run_crd_controller(&self) {
+        let mut read = ParsedCrds::new();
         loop {
-            let Err(error) = self.follow_definitions(&mut read).await else { return };
+            let Err(error) = self.watch_crds(&mut read).await else { return };
             tracing::warn!(%error, "cannot follow the definitions of resources; it is tried again");
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
 
-    async fn follow_definitions(&self, read: &mut Read) -> Result<()> {
+    async fn watch_crds(&self, read: &mut ParsedCrds) -> Result<()> {
         let of = self.target(GROUP, "customresourcedefinitions", "", "")?.resource;
         let cache = self.engine.caches.of(&of)?;
         let (_, revision) = cache.objects("").await?;
-        let mut changes = cache.follow(revision);
+        let mut changes = cache.watch(revision);
         loop {
             let all = cache.all();
-            self.serve_defined(&all, read);
+            self.update_registry(&all, read);
             let mut waits = false;
-            for definition in &all {
+            for crd in &all {
                 // One that cannot be brought in order keeps no other waiting.
-                waits |= !recover(self.tend_definition(&of, definition)).await.unwrap_or_else(|error| {
-                    let name = definition.name();
+                waits |= !recover(self.reconcile_crd(&of, crd)).await.unwrap_or_else(|error| {
+                    let name = crd.name();
                     tracing::warn!(%error, name, "cannot look after a definition; it is tried again");
                     false
                 });
             }
             tokio::select! {
-                followed = changes.next() => drop(followed?),
-                () = tokio::time::sleep(PAUSE), if waits => {}
+                batch = changes.next() => drop(batch?),
+                () = tokio::time::sleep(RETRY_PAUSE), if waits => {}
             }
         }
     }
 
     /// Serves exactly what is defined. What has not changed stays as it is.
-    fn serve_defined(&self, all: &[Arc<Stored>], read: &mut Read) {
-        let mut now = Read::new();
+    fn update_registry(&self, all: &[Arc<Stored>], read: &mut ParsedCrds) {
+        let mut now = ParsedCrds::new();
         let mut changed = false;
-        for definition in all {
-            let known = read.remove(definition.name());
+        for crd in all {
+            let known = read.remove(crd.name());
             let resources = match known {
-                Some((revision, resources)) if revision == definition.revision => resources,
+                Some((revision, resources)) if revision == crd.revision => resources,
                 known => {
                     let before = known.map(|(_, resources)| resources).unwrap_or_default();
-                    let value = definition.value().unwrap_or_default();
+                    let value = crd.value().unwrap_or_default();
                     let resources = recover_sync::<_, Panicked>(|| Ok(custom_resources(&value)))
                         .unwrap_or_else(|error| {
-                            tracing::error!(%error, name = definition.name(), "a definition is not served");
+                            tracing::error!(%error, name = crd.name(), "a definition is not served");
                             Vec::new()
                         });
                     let resources: Vec<_> = resources.into_iter().map(Arc::new).collect();
@@ -88,7 +88,7 @@ impl ApiServer {
                     }
                 }
             };
-            now.insert(definition.name().to_owned(), (definition.revision, resources));
+            now.insert(crd.name().to_owned(), (crd.revision, resources));
         }
         for (_, resources) in read.values() {
             changed |= !resources.is_empty();
@@ -101,7 +101,7 @@ impl ApiServer {
         let mut served: Vec<Arc<Resource>> =
             read.values().flat_map(|(_, resources)| resources.clone()).collect();
         served.sort_by_cached_key(|resource| {
-            (resource.group.clone(), age(&resource.version), resource.plural.clone())
+            (resource.group.clone(), version_priority(&resource.version), resource.plural.clone())
         });
         self.served.send_replace(Arc::new(self.registry.with(served)));
         self.documents.clear();
@@ -109,43 +109,44 @@ impl ApiServer {
 
     /// Says of a definition that it is served, or empties one that is to go; answers false where
     /// that takes more time.
-    async fn tend_definition(&self, of: &Arc<Resource>, stored: &Stored) -> Result<bool> {
+    async fn reconcile_crd(&self, of: &Arc<Resource>, stored: &Stored) -> Result<bool> {
         let target = Target::new(of, "", stored.name());
-        let definition = stored.value()?;
+        let crd = stored.value()?;
         if stored.is_deleting() {
-            return self.clear_definition(&target, &definition).await;
+            return self.finalize_crd(&target, &crd).await;
         }
-        let wanted = status(&definition);
-        if definition["status"] == wanted {
+        let wanted = status(&crd);
+        if crd["status"] == wanted {
             return Ok(true);
         }
-        let change = Change::edit(move |definition| {
-            definition["status"] = status(definition);
+        let change = Change::edit(move |crd| {
+            crd["status"] = status(crd);
             Ok(())
         });
-        match self.engine.update(&Writer::server(), &target.below("status"), &change).await {
+        match self.engine.update(&RequestContext::server(), &target.with_subresource("status"), &change).await
+        {
             Err(error) if matches!(error.code(), 404 | 409) => Ok(true),
             done => done.map(|_| true),
         }
     }
 
     /// Deletes all objects of a definition, and then lets it go.
-    async fn clear_definition(&self, target: &Target, definition: &Value) -> Result<bool> {
-        if !object::finalizers(definition).iter().any(|finalizer| finalizer == CLEANUP) {
+    async fn finalize_crd(&self, target: &Target, crd: &Value) -> Result<bool> {
+        if !object::finalizers(crd).iter().any(|finalizer| finalizer == CLEANUP) {
             return Ok(true);
         }
-        let served = custom_resources(definition);
+        let served = custom_resources(crd);
         // As they are kept: whoever converts them may be gone already.
-        let as_kept = served.iter().find(|one| one.is_as_kept()).cloned();
-        if let Some(resource) = as_kept.or_else(|| storage_version(definition)).map(Arc::new) {
+        let storage_versions = served.iter().find(|one| one.is_storage_version()).cloned();
+        if let Some(resource) = storage_versions.or_else(|| storage_version(crd)).map(Arc::new) {
             let all = ListQuery::newest(Selector::default());
             let one = ListQuery { limit: 1, ..all.clone() };
             let options =
                 DeleteOptions { propagation: Some(Propagation::Background), ..DeleteOptions::default() };
             let mut unreadable = Vec::new();
-            let found = self.engine.list_noting(&resource, &one, &mut unreadable).await?;
+            let found = self.engine.list_reporting_unreadable(&resource, &one, &mut unreadable).await?;
             if !found.objects.is_empty() || !unreadable.is_empty() {
-                self.engine.delete_collection(&Writer::server(), &resource, &all, &options).await?;
+                self.engine.delete_collection(&RequestContext::server(), &resource, &all, &options).await?;
                 if !self.engine.list(&resource, &one).await?.objects.is_empty() {
                     return Ok(false);
                 }
@@ -155,13 +156,13 @@ impl ApiServer {
         for resource in &served {
             self.engine.caches.drained(resource).await;
         }
-        let change = Change::edit(|definition| {
-            if let Some(finalizers) = definition["metadata"]["finalizers"].as_array_mut() {
+        let change = Change::edit(|crd| {
+            if let Some(finalizers) = crd["metadata"]["finalizers"].as_array_mut() {
                 finalizers.retain(|finalizer| finalizer != CLEANUP);
             }
             Ok(())
         });
-        match self.engine.update(&Writer::server(), target, &change).await {
+        match self.engine.update(&RequestContext::server(), target, &change).await {
             Err(error) if matches!(error.code(), 404 | 409) => Ok(true),
             done => done.map(|_| true),
         }
@@ -169,12 +170,12 @@ impl ApiServer {
 }
 
 /// The resource of the storage version, served or not, without its schema: enough to delete objects.
-fn storage_version(definition: &Value) -> Option<Resource> {
-    let versions = definition["spec"]["versions"].as_array()?;
+fn storage_version(crd: &Value) -> Option<Resource> {
+    let versions = crd["spec"]["versions"].as_array()?;
     let name = &versions.iter().find(|version| object::flag(version, "storage"))?["name"];
-    let mut definition = definition.clone();
-    definition["spec"]["versions"] = json!([{ "name": name, "served": true, "storage": true }]);
-    custom_resources(&definition).pop()
+    let mut crd = crd.clone();
+    crd["spec"]["versions"] = json!([{ "name": name, "served": true, "storage": true }]);
+    custom_resources(&crd).pop()
 }
 
 /// Whether two definitions make the same resources.
@@ -184,7 +185,7 @@ fn is_same(one: &[Arc<Resource>], other: &[Arc<Resource>]) -> bool {
 }
 
 /// Sorts versions as clients expect it, the ripest first: `v2`, `v1`, `v1beta1`, `v1alpha1`.
-fn age(version: &str) -> impl Ord + use<> {
+fn version_priority(version: &str) -> impl Ord + use<> {
     let number = |text: &str| text.parse::<u32>().unwrap_or(0);
     let rest = version.strip_prefix('v').unwrap_or_default();
     let digits = rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len());
@@ -199,9 +200,9 @@ fn age(version: &str) -> impl Ord + use<> {
 }
 
 /// What a definition that is served says of itself.
-fn status(definition: &Value) -> Value {
-    let spec = &definition["spec"];
-    let mut status = definition["status"].clone();
+fn status(crd: &Value) -> Value {
+    let spec = &crd["spec"];
+    let mut status = crd["status"].clone();
     let since = |kind: &str| {
         let conditions = status["conditions"].as_array().into_iter().flatten();
         let mut known =
@@ -246,7 +247,7 @@ mod tests {
     #[test]
     fn the_ripest_version_comes_first() {
         let mut versions = ["v1alpha1", "foo", "v1", "v10", "v2beta2", "v1beta1", "v2", "v1beta3"];
-        versions.sort_by_cached_key(|version| age(version));
+        versions.sort_by_cached_key(|version| version_priority(version));
         assert_eq!(versions, ["v10", "v2", "v1", "v2beta2", "v1beta3", "v1beta1", "v1alpha1", "foo"]);
     }
 }

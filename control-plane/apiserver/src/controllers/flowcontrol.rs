@@ -11,22 +11,22 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::bootstrap_policy::flowcontrol::{self as flows, AUTOUPDATE, GROUP, LEVELS, SCHEMAS};
-use crate::cache::{Cache, Follower};
+use crate::cache::{Cache, CacheWatcher};
 use crate::engine::{Change, DeleteOptions};
 use crate::error::{Error, Result};
 use crate::object;
-use crate::request::Writer;
+use crate::request::RequestContext;
 use crate::server::ApiServer;
 
 /// Pause after a fault.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Pause between repairs: servers of two releases, which want different things, would hardly do anything
 /// else.
-const REPAIRS: Duration = Duration::from_secs(60);
+const ENSURE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// What is wrong with an object that servers look after.
 #[derive(Debug, PartialEq)]
-enum Fault {
+enum Drift {
     /// It is not there, and should be as this one.
     Missing(Value),
     /// It differs from this one.
@@ -36,14 +36,17 @@ enum Fault {
 }
 
 /// The objects, as far as they are known now.
-struct Known {
-    levels: (Arc<Cache>, Follower),
-    schemas: (Arc<Cache>, Follower),
+struct ConfigWatch {
+    levels: (Arc<Cache>, CacheWatcher),
+    schemas: (Arc<Cache>, CacheWatcher),
 }
 
-impl Known {
-    async fn begin(server: &ApiServer) -> Result<Known> {
-        Ok(Known { levels: followed(server, LEVELS).await?, schemas: followed(server, SCHEMAS).await? })
+impl ConfigWatch {
+    async fn begin(server: &ApiServer) -> Result<ConfigWatch> {
+        Ok(ConfigWatch {
+            levels: list_and_watch(server, LEVELS).await?,
+            schemas: list_and_watch(server, SCHEMAS).await?,
+        })
     }
 
     /// All levels and all schemas that can be read.
@@ -54,36 +57,36 @@ impl Known {
 
     async fn changed(&mut self) -> Result<()> {
         tokio::select! {
-            followed = self.levels.1.next() => followed.map(drop),
-            followed = self.schemas.1.next() => followed.map(drop),
+            batch = self.levels.1.next() => batch.map(drop),
+            batch = self.schemas.1.next() => batch.map(drop),
         }
     }
 }
 
-async fn followed(server: &ApiServer, plural: &str) -> Result<(Arc<Cache>, Follower)> {
+async fn list_and_watch(server: &ApiServer, plural: &str) -> Result<(Arc<Cache>, CacheWatcher)> {
     let cache = server.engine.caches.of(&server.target(GROUP, plural, "", "")?.resource)?;
     let (_, revision) = cache.objects("").await?;
-    Ok((cache.clone(), cache.follow(revision)))
+    Ok((cache.clone(), cache.watch(revision)))
 }
 
 async fn pause(error: Error) {
     tracing::warn!(%error, "cannot follow priority levels and flow schemas; it is tried again");
-    tokio::time::sleep(PAUSE).await;
+    tokio::time::sleep(RETRY_PAUSE).await;
 }
 
 impl ApiServer {
     /// Looks after priority and fairness for as long as it is polled.
-    pub(crate) async fn tend_fairness(&self) {
+    pub(crate) async fn run_flowcontrol_controller(&self) {
         // What counts must not wait for what is written.
         let follow = async {
             loop {
-                let Err(error) = self.follow_flows().await;
+                let Err(error) = self.apply_flowcontrol_config().await;
                 pause(error).await;
             }
         };
         let keep = async {
             loop {
-                let Err(error) = self.keep_flows().await;
+                let Err(error) = self.ensure_flowcontrol_config().await;
                 pause(error).await;
             }
         };
@@ -91,74 +94,74 @@ impl ApiServer {
     }
 
     /// Lets requests in as the objects say.
-    async fn follow_flows(&self) -> Result<Infallible> {
-        let mut known = Known::begin(self).await?;
+    async fn apply_flowcontrol_config(&self) -> Result<Infallible> {
+        let mut known = ConfigWatch::begin(self).await?;
         loop {
             let (levels, schemas) = known.all();
-            self.fairness.configure(&levels, &schemas);
+            self.flow_control.configure(&levels, &schemas);
             known.changed().await?;
         }
     }
 
     /// Keeps the objects as they should be.
-    async fn keep_flows(&self) -> Result<Infallible> {
-        let mut known = Known::begin(self).await?;
+    async fn ensure_flowcontrol_config(&self) -> Result<Infallible> {
+        let mut known = ConfigWatch::begin(self).await?;
         let mut next_repair = Instant::now();
         loop {
             let (levels, schemas) = known.all();
-            let all_judged = self.judge_schemas(&levels, &schemas).await;
-            let faults: Vec<_> = faults(LEVELS, &levels).chain(faults(SCHEMAS, &schemas)).collect();
-            let waits = !all_judged || !faults.is_empty();
-            if !faults.is_empty() && next_repair <= Instant::now() {
-                next_repair = Instant::now() + REPAIRS;
-                for (plural, fault) in faults {
+            let all_updated = self.update_dangling_conditions(&levels, &schemas).await;
+            let drifts: Vec<_> = drifts(LEVELS, &levels).chain(drifts(SCHEMAS, &schemas)).collect();
+            let waits = !all_updated || !drifts.is_empty();
+            if !drifts.is_empty() && next_repair <= Instant::now() {
+                next_repair = Instant::now() + ENSURE_INTERVAL;
+                for (plural, drift) in drifts {
                     // One that cannot be repaired keeps no other waiting.
-                    if let Err(error) = self.repair(plural, fault).await {
+                    if let Err(error) = self.repair(plural, drift).await {
                         tracing::warn!(%error, plural, "cannot repair an object; it is tried again");
                     }
                 }
             }
             tokio::select! {
                 changed = known.changed() => changed?,
-                () = tokio::time::sleep(REPAIRS), if waits => {}
+                () = tokio::time::sleep(ENSURE_INTERVAL), if waits => {}
             }
         }
     }
 
-    async fn repair(&self, plural: &str, fault: Fault) -> Result<()> {
+    async fn repair(&self, plural: &str, drift: Drift) -> Result<()> {
         let target = |object: &Value| self.target(GROUP, plural, "", object::text(object, "metadata.name"));
-        match fault {
-            Fault::Missing(wanted) => self.ensure(GROUP, plural, "", wanted).await.map(drop),
-            Fault::Changed(wanted) => {
+        match drift {
+            Drift::Missing(wanted) => self.ensure(GROUP, plural, "", wanted).await.map(drop),
+            Drift::Changed(wanted) => {
                 let target = target(&wanted)?;
                 let change = Change::edit(move |object| {
                     restore(object, &wanted);
                     Ok(())
                 });
-                self.engine.update(&Writer::server(), &target, &change).await.map(drop)
+                self.engine.update(&RequestContext::server(), &target, &change).await.map(drop)
             }
-            Fault::Unknown(object) => {
+            Drift::Unknown(object) => {
                 let text = |path| object::text(&object, path).to_owned();
                 let (uid, version) = (text("metadata.uid"), text("metadata.resourceVersion"));
                 let options = DeleteOptions { uid, version, ..DeleteOptions::default() };
-                self.engine.delete(&Writer::server(), &target(&object)?, &options).await.map(drop)
+                self.engine.delete(&RequestContext::server(), &target(&object)?, &options).await.map(drop)
             }
         }
     }
 
     /// Says of every schema whether its level is there; answers false where that could not be written.
-    async fn judge_schemas(&self, levels: &[Value], schemas: &[Value]) -> bool {
+    async fn update_dangling_conditions(&self, levels: &[Value], schemas: &[Value]) -> bool {
         let levels = levels.iter().map(|level| object::text(level, "metadata.name").to_owned());
         let levels: Arc<BTreeSet<String>> = Arc::new(levels.collect());
         let mut all_written = true;
         for schema in schemas {
-            let mut judged = schema.clone();
-            judge(&mut judged, &levels);
-            if judged == *schema {
+            let mut updated = schema.clone();
+            set_dangling_condition(&mut updated, &levels);
+            if updated == *schema {
                 continue;
             }
             let name = object::text(schema, "metadata.name");
-            match self.judge_schema(name, levels.clone()).await {
+            match self.update_dangling_condition(name, levels.clone()).await {
                 // What is gone needs no word about it.
                 Err(error) if error.code() != 404 => {
                     tracing::warn!(%error, name, "cannot say of a flow schema whether it leads to a level");
@@ -170,18 +173,18 @@ impl ApiServer {
         all_written
     }
 
-    async fn judge_schema(&self, name: &str, levels: Arc<BTreeSet<String>>) -> Result<()> {
-        let target = self.target(GROUP, SCHEMAS, "", name)?.below("status");
+    async fn update_dangling_condition(&self, name: &str, levels: Arc<BTreeSet<String>>) -> Result<()> {
+        let target = self.target(GROUP, SCHEMAS, "", name)?.with_subresource("status");
         let change = Change::edit(move |schema| {
-            judge(schema, &levels);
+            set_dangling_condition(schema, &levels);
             Ok(())
         });
-        self.engine.update(&Writer::server(), &target, &change).await.map(drop)
+        self.engine.update(&RequestContext::server(), &target, &change).await.map(drop)
     }
 }
 
 /// Whether an object says that servers look after it; none where it says nothing of it.
-fn is_kept(object: &Value) -> Option<bool> {
+fn autoupdate_spec(object: &Value) -> Option<bool> {
     let said = object.pointer("/metadata/annotations").and_then(|all| all.get(AUTOUPDATE))?.as_str()?;
     match said.to_lowercase().as_str() {
         "true" | "t" | "1" => Some(true),
@@ -191,32 +194,33 @@ fn is_kept(object: &Value) -> Option<bool> {
 }
 
 /// What is wrong with the objects of a resource.
-fn faults<'a>(plural: &'a str, objects: &'a [Value]) -> impl Iterator<Item = (&'a str, Fault)> {
+fn drifts<'a>(plural: &'a str, objects: &'a [Value]) -> impl Iterator<Item = (&'a str, Drift)> {
     let name = |object: &Value| object::text(object, "metadata.name").to_owned();
     let wanted = if plural == LEVELS { flows::levels() } else { flows::schemas() };
     let known: BTreeSet<String> = wanted.iter().map(name).collect();
     let wrong = wanted.into_iter().filter_map(move |wanted| {
         let Some(object) = objects.iter().find(|object| name(object) == name(&wanted)) else {
-            return Some(Fault::Missing(wanted));
+            return Some(Drift::Missing(wanted));
         };
         let mut restored = object.clone();
         restore(&mut restored, &wanted);
-        (restored != *object).then_some(Fault::Changed(wanted))
+        (restored != *object).then_some(Drift::Changed(wanted))
     });
-    let unknown =
-        objects.iter().filter(move |object| is_kept(object) == Some(true) && !known.contains(&name(object)));
-    wrong.chain(unknown.cloned().map(Fault::Unknown)).map(move |fault| (plural, fault))
+    let unknown = objects
+        .iter()
+        .filter(move |object| autoupdate_spec(object) == Some(true) && !known.contains(&name(object)));
+    wrong.chain(unknown.cloned().map(Drift::Unknown)).map(move |drift| (plural, drift))
 }
 
 /// Makes an object as it should be, unless users have taken it over.
 fn restore(object: &mut Value, wanted: &Value) {
     let is_new = object::at(object, "metadata.generation").is_some_and(|generation| generation == 1);
-    let said = is_kept(object);
-    let kept = flows::is_mandatory(object::text(wanted, "metadata.name")) || said.unwrap_or(is_new);
-    if said != Some(kept) {
-        object["metadata"]["annotations"][AUTOUPDATE] = kept.to_string().into();
+    let said = autoupdate_spec(object);
+    let autoupdate = flows::is_mandatory(object::text(wanted, "metadata.name")) || said.unwrap_or(is_new);
+    if said != Some(autoupdate) {
+        object["metadata"]["annotations"][AUTOUPDATE] = autoupdate.to_string().into();
     }
-    if kept {
+    if autoupdate {
         let mut spec = wanted["spec"].clone();
         // How many seats are laid by for exempt requests is for users to say.
         if let Some(own) = object["spec"].get("exempt") {
@@ -227,7 +231,7 @@ fn restore(object: &mut Value, wanted: &Value) {
 }
 
 /// Says of a schema whether its level is there.
-fn judge(schema: &mut Value, levels: &BTreeSet<String>) {
+fn set_dangling_condition(schema: &mut Value, levels: &BTreeSet<String>) {
     let level = object::text(schema, "spec.priorityLevelConfiguration.name");
     let (status, reason, end) = match levels.contains(level) {
         true => ("False", "Found", "and it exists"),
@@ -261,7 +265,7 @@ mod tests {
     use super::*;
 
     /// The levels of a new cluster, as they are kept.
-    fn kept() -> Vec<Value> {
+    fn autoupdate() -> Vec<Value> {
         let mut levels = flows::levels();
         levels.iter_mut().for_each(|level| level["metadata"]["generation"] = 1.into());
         levels
@@ -269,17 +273,17 @@ mod tests {
 
     fn told(levels: &[Value]) -> Vec<String> {
         let name = |object: &Value| object::text(object, "metadata.name").to_owned();
-        let tell = |(_, fault)| match fault {
-            Fault::Missing(wanted) => format!("missing {}", name(&wanted)),
-            Fault::Changed(wanted) => format!("changed {}", name(&wanted)),
-            Fault::Unknown(object) => format!("unknown {}", name(&object)),
+        let tell = |(_, drift)| match drift {
+            Drift::Missing(wanted) => format!("missing {}", name(&wanted)),
+            Drift::Changed(wanted) => format!("changed {}", name(&wanted)),
+            Drift::Unknown(object) => format!("unknown {}", name(&object)),
         };
-        faults(LEVELS, levels).map(tell).collect()
+        drifts(LEVELS, levels).map(tell).collect()
     }
 
     #[test]
     fn an_object_is_repaired_unless_users_took_it_over() {
-        let mut levels = kept();
+        let mut levels = autoupdate();
         assert_eq!(told(&levels), Vec::<String>::new());
         for level in &mut levels {
             let (own, field) = match level["spec"]["type"].as_str() {
@@ -306,7 +310,7 @@ mod tests {
                 "unknown own"
             ]
         );
-        restore(&mut levels[4], &kept()[4]);
+        restore(&mut levels[4], &autoupdate()[4]);
         assert_eq!(levels[4]["spec"]["limited"]["lendablePercent"], 99);
         assert_eq!(levels[4]["metadata"]["annotations"][AUTOUPDATE], "false");
     }

@@ -24,7 +24,7 @@ use skiff_kube::recovery::{recover, supervise};
 use crate::server::ApiServer;
 
 /// Pause between two attempts to make what a cluster has from its beginning.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 impl ApiServer {
     /// Makes what a cluster has from its beginning. Ends when it is there.
@@ -32,7 +32,7 @@ impl ApiServer {
         async {
             while let Err(error) = recover(self.bootstrap()).await {
                 tracing::warn!(%error, "cannot make yet what a cluster has from its beginning; it is tried again");
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(RETRY_PAUSE).await;
             }
             self.prepared.store(true, Ordering::Release);
             tracing::info!("the Kubernetes API is ready");
@@ -46,10 +46,10 @@ impl ApiServer {
         async {
             futures::join!(
                 supervise("serviceaccount-token", || self.run_tokens_controller()),
-                supervise("namespaces", || self.tend_namespaces()),
-                supervise("customresourcedefinitions", || self.tend_definitions()),
-                supervise("apiservices", || self.tend_apis()),
-                supervise("flowcontrol", || self.tend_fairness()),
+                supervise("namespaces", || self.run_namespace_controller()),
+                supervise("customresourcedefinitions", || self.run_crd_controller()),
+                supervise("apiservices", || self.run_apiservice_controller()),
+                supervise("flowcontrol", || self.run_flowcontrol_controller()),
                 supervise("authentication", || self.authenticator.run()),
                 supervise("compaction", || self.engine.storage.compact())
             );

@@ -17,7 +17,7 @@ use crate::cache::Cache;
 use crate::engine::{Change, DeleteOptions};
 use crate::error::{Error, Result};
 use crate::object;
-use crate::request::{Target, Writer};
+use crate::request::{RequestContext, Target};
 use crate::server::ApiServer;
 use crate::storage::Stored;
 
@@ -89,9 +89,9 @@ impl ApiServer {
     async fn watch_token_secrets(&self) -> Result<()> {
         let cache = |plural| self.engine.caches.of(&self.target("", plural, "", "")?.resource);
         let (secrets, accounts) = (cache("secrets")?, cache("serviceaccounts")?);
-        let mut ca = self.authorities.subscribe();
-        let mut account_changes = accounts.follow(accounts.objects("").await?.1);
-        let mut secret_changes = secrets.follow(secrets.objects("").await?.1);
+        let mut ca = self.ca_bundle.subscribe();
+        let mut account_changes = accounts.watch(accounts.objects("").await?.1);
+        let mut secret_changes = secrets.watch(secrets.objects("").await?.1);
         let mut due: BTreeSet<Key> = keys(&secrets, "").into_iter().collect();
         let mut failed = BTreeSet::new();
         let mut retry = tokio::time::interval(RETRY_INTERVAL);
@@ -113,8 +113,8 @@ impl ApiServer {
                 }
             }
             tokio::select! {
-                followed = secret_changes.next() => {
-                    for change in &followed?.changes {
+                batch = secret_changes.next() => {
+                    for change in &batch?.changes {
                         due.extend(change.after.as_deref().and_then(key));
                         if let (Some(deleted), None) = (&change.before, &change.after)
                             && key(deleted).is_some()
@@ -125,9 +125,9 @@ impl ApiServer {
                         }
                     }
                 }
-                followed = account_changes.next() => {
-                    let followed = followed?;
-                    let deleted = followed.changes.iter().filter(|change| change.after.is_none());
+                batch = account_changes.next() => {
+                    let batch = batch?;
+                    let deleted = batch.changes.iter().filter(|change| change.after.is_none());
                     let namespaces: BTreeSet<&str> =
                         deleted.filter_map(|change| change.before.as_deref()).map(Stored::namespace).collect();
                     due.extend(namespaces.into_iter().flat_map(|namespace| keys(&secrets, namespace)));
@@ -156,14 +156,14 @@ impl ApiServer {
         let version = stored.revision.to_string();
         let Some(account) = account else {
             let options = DeleteOptions { uid: secret.metadata.uid, version, ..DeleteOptions::default() };
-            self.engine.delete(&Writer::server(), &target, &options).await?;
+            self.engine.delete(&RequestContext::server(), &target, &options).await?;
             tracing::info!(namespace, name, "deleted a token Secret whose ServiceAccount does not exist");
             return Ok(());
         };
         let account =
             Bound { name: account_name.to_owned(), uid: object::text(&account, "metadata.uid").to_owned() };
         let mut missing = Vec::new();
-        let ca = STANDARD.encode(&*self.authorities.borrow());
+        let ca = STANDARD.encode(&*self.ca_bundle.borrow());
         if secret.value("ca.crt") != ca {
             missing.push(("ca.crt", ca));
         }
@@ -183,7 +183,7 @@ impl ApiServer {
         }
         filled["metadata"]["annotations"][ACCOUNT_UID] = account.uid.into();
         // With its resourceVersion: another server may have given it a token meanwhile.
-        self.engine.update(&Writer::server(), &target, &Change::Replace(filled)).await.map(drop)
+        self.engine.update(&RequestContext::server(), &target, &Change::Replace(filled)).await.map(drop)
     }
 
     fn account_of(&self, stored: &Stored, secret: &Secret) -> Result<Target> {
@@ -202,6 +202,6 @@ impl ApiServer {
             }
             Ok(())
         });
-        self.engine.update(&Writer::server(), &target, &change).await.map(drop)
+        self.engine.update(&RequestContext::server(), &target, &change).await.map(drop)
     }
 }

@@ -8,10 +8,10 @@ use skiff_schema::decode::Document;
 use skiff_schema::patch::{self, PatchError};
 use skiff_schema::{Schema, apply};
 
-use super::{Target, Writer, metadata, subresource};
+use super::{RequestContext, Target, metadata, subresource};
 use crate::error::{Cause, Error, Result};
 use crate::object;
-use crate::resource::Part;
+use crate::resource::SubresourceKind;
 
 /// What a client wants of an object.
 #[derive(Debug, Clone)]
@@ -56,7 +56,7 @@ impl Change {
     /// What a client would see after the change, of what it sees now.
     pub(super) fn of(
         &self,
-        writer: &Writer,
+        ctx: &RequestContext,
         target: &Target,
         live: &Value,
         schema: &Schema,
@@ -78,15 +78,15 @@ impl Change {
                 patch::strategic(&view, patch, schema).map_err(|e| refusal(target, e))?
             }
             Change::Apply { configuration, force } => {
-                return applied(writer, target, Some(&view), configuration, *force, schema);
+                return applied(ctx, target, Some(&view), configuration, *force, schema);
             }
         };
         check_expected(target, live, &patched)?;
-        let (new, warnings) = Document::of(patched).decode(schema, writer.validation).map_err(|error| {
+        let (new, warnings) = Document::of(patched).decode(schema, ctx.validation).map_err(|error| {
             let cause = Cause::invalid("patch", &self.text(), error);
             Error::invalid_kind("", "", "", &[cause])
         })?;
-        warnings.into_iter().for_each(|warning| writer.warn(warning));
+        warnings.into_iter().for_each(|warning| ctx.warn(warning));
         Ok(new)
     }
 
@@ -103,7 +103,7 @@ impl Change {
 
 /// Applies a configuration to an object, or to none.
 pub(super) fn applied(
-    writer: &Writer,
+    ctx: &RequestContext,
     target: &Target,
     live: Option<&Value>,
     configuration: &Value,
@@ -116,7 +116,7 @@ pub(super) fn applied(
     let reset = subresource::reset(&target.resource, target.part.as_ref().map(|part| part.part))?;
     let time = object::timestamp(object::now());
     let who = apply::Writer {
-        manager: &writer.manager,
+        manager: &ctx.manager,
         subresource: target.part.as_ref().map_or("", |part| part.name),
         time: &time,
         reset: &reset,
@@ -126,7 +126,7 @@ pub(super) fn applied(
 
 /// Whoever replaces a custom resource must say which version he has seen.
 fn check_versioned(target: &Target, new: &Value) -> Result<()> {
-    let is_whole = target.part.as_ref().is_none_or(|part| part.part == Part::Status);
+    let is_whole = target.part.as_ref().is_none_or(|part| part.part == SubresourceKind::Status);
     let is_versioned = !matches!(object::text(new, "metadata.resourceVersion"), "" | "0");
     if is_versioned || !is_whole || target.resource.custom.is_none() {
         return Ok(());

@@ -4,16 +4,16 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::{Engine, Target, Writer, metadata, place, storage_version, subresource};
-use crate::admission::{Attempt, Attributes, ConnectAttempt, Operation};
+use super::{Engine, RequestContext, Target, metadata, place, storage_version, subresource};
+use crate::admission::{Attributes, ConnectAttributes, MutableAttributes, Operation};
 use crate::error::{Error, Result};
 use crate::object;
 use crate::resource::Resource;
-use crate::scheme::normal;
+use crate::scheme::normalize;
 use crate::storage::Outcome;
 
 /// How many names are made up before a taken one is reported.
-const MAX_NAMES: usize = 8;
+const MAX_GENERATE_NAME_ATTEMPTS: usize = 8;
 
 impl Engine {
     /// Creates an object; answers it as it is now.
@@ -22,7 +22,7 @@ impl Engine {
     /// 409: the name is taken. 422: it breaks rules. What admission says. The store's.
     pub async fn create(
         &self,
-        writer: &Writer,
+        ctx: &RequestContext,
         resource: &Arc<Resource>,
         namespace: &str,
         object: Value,
@@ -31,8 +31,12 @@ impl Engine {
         loop {
             let mut new = object.clone();
             let made_up = metadata::generate_name(&mut new)?;
-            match self.create_named(writer, resource, namespace, new, false).await {
-                Err(error) if made_up && error.reason() == "AlreadyExists" && tries < MAX_NAMES => tries += 1,
+            match self.create_named(ctx, resource, namespace, new, false).await {
+                Err(error)
+                    if made_up && error.reason() == "AlreadyExists" && tries < MAX_GENERATE_NAME_ATTEMPTS =>
+                {
+                    tries += 1
+                }
                 done => return done,
             }
         }
@@ -42,14 +46,14 @@ impl Engine {
     /// fields already.
     pub(super) async fn create_named(
         &self,
-        writer: &Writer,
+        ctx: &RequestContext,
         resource: &Arc<Resource>,
         namespace: &str,
         mut new: Value,
         applied: bool,
     ) -> Result<Value> {
-        metadata::begin(&mut new, resource, namespace)?;
-        resource.complete(&mut new);
+        metadata::fill_system_fields(&mut new, resource, namespace)?;
+        resource.set_defaults(&mut new);
         if resource.has_status()
             && !resource.strategy.keeps_status
             && let Some(fields) = new.as_object_mut()
@@ -58,74 +62,74 @@ impl Engine {
         }
         (resource.strategy.created)(&mut new);
         let schema = &resource.schema()?;
-        let mut new = normal(new, schema)?;
+        let mut new = normalize(new, schema)?;
         if !applied {
-            subresource::track(writer, resource, None, None, &mut new, schema)?;
+            subresource::track(ctx, resource, None, None, &mut new, schema)?;
         }
         let name = object::text(&new, "metadata.name").to_owned();
         let target = Target { resource: resource.clone(), namespace: namespace.to_owned(), name, part: None };
-        self.admit(writer, &target, Operation::Create, Some(&mut new), None).await?;
+        self.admit(ctx, &target, Operation::Create, Some(&mut new), None).await?;
         if resource.builtin() == "Pod" {
             // Admission has added to it, maybe resources that give it another QoS class. Left out of its normal form,
             // its first update would count as a new generation.
             (resource.strategy.created)(&mut new);
-            new = normal(new, schema)?;
+            new = normalize(new, schema)?;
         }
-        let taken = self.provide(writer, &target, &mut new, None).await?;
-        if let Err(error) = self.validate_create(writer, &target, &new).await {
-            self.give_back(&taken).await;
+        let allocated = self.allocate(ctx, &target, &mut new, None).await?;
+        if let Err(error) = self.validate_create(ctx, &target, &new).await {
+            self.roll_back(&allocated).await;
             return Err(error);
         }
-        let made = self.insert(writer, &target, new).await;
+        let made = self.insert(ctx, &target, new).await;
         // After a time-out the object may be there, and have what was taken for it.
         if made.as_ref().is_err_and(|error| error.code() < 500) {
-            self.give_back(&taken).await;
+            self.roll_back(&allocated).await;
         }
         made
     }
 
     /// Validation, and then the validating phase of admission.
-    async fn validate_create(&self, writer: &Writer, target: &Target, new: &Value) -> Result<()> {
+    async fn validate_create(&self, ctx: &RequestContext, target: &Target, new: &Value) -> Result<()> {
         let resource = &target.resource;
-        let mut causes = metadata::check(new, None, resource);
-        causes.extend(resource.check(new, None));
+        let mut causes = metadata::validate(new, None, resource);
+        causes.extend(resource.validate(new, None));
         if !causes.is_empty() {
             return Err(Error::invalid(resource, &target.name, &causes));
         }
-        self.admit_validating(writer, target, Operation::Create, Some(new), None).await
+        self.admit_validating(ctx, target, Operation::Create, Some(new), None).await
     }
 
     /// Writes an object that is complete and admitted.
-    async fn insert(&self, writer: &Writer, target: &Target, new: Value) -> Result<Value> {
+    async fn insert(&self, ctx: &RequestContext, target: &Target, new: Value) -> Result<Value> {
         let resource = &target.resource;
-        let kept = storage_version::stored(resource, new);
+        let stored = storage_version::stored(resource, new);
         let key = target.key();
-        let revision = if writer.dry_run {
-            match self.storage.get(place(resource)?, &key, false).await? {
+        let revision = if ctx.dry_run {
+            match self.storage.get(storage_prefix(resource)?, &key, false).await? {
                 Some(_) => return Err(Error::already_exists(resource, &target.name)),
                 None => None,
             }
         } else {
             let lease = self.lease(resource).await?;
-            let text = self.caches.to_kept(resource, &kept).await?.to_string().into_bytes();
-            match self.storage.put(place(resource)?, &key, 0, text, lease).await? {
+            let text = self.caches.to_storage_version(resource, &stored).await?.to_string().into_bytes();
+            match self.storage.put(storage_prefix(resource)?, &key, 0, text, lease).await? {
                 Outcome::Done(revision) => Some(revision),
                 Outcome::Changed(_) => return Err(Error::already_exists(resource, &target.name)),
             }
         };
-        subresource::answer(resource, kept, revision)
+        subresource::to_response(resource, stored, revision)
     }
 
     /// Runs the admission chain for a CONNECT request.
-    pub(crate) async fn admit_connect(&self, attempt: ConnectAttempt<'_>) -> Result<()> {
-        self.admission.admit_connect(self, attempt).await?;
+    pub(crate) async fn admit_connect(&self, attrs: ConnectAttributes<'_>) -> Result<()> {
+        self.admission.admit_connect(self, attrs).await?;
         self.check_connect_policies_readable()
     }
 
     /// Both phases of admission for a body that is acted on and not stored: a Binding, an Eviction, a TokenRequest.
     pub(crate) async fn admit_request(
         &self,
-        writer: &Writer,
+        ctx: &RequestContext,
         target: &Target,
         body: &mut Value,
     ) -> Result<()> {
@@ -137,32 +141,32 @@ impl Engine {
                 object::set(body, field, Some(value.as_str().into()))?;
             }
         }
-        self.admit(writer, target, Operation::Create, Some(&mut *body), None).await?;
-        self.admit_validating(writer, target, Operation::Create, Some(body), None).await
+        self.admit(ctx, target, Operation::Create, Some(&mut *body), None).await?;
+        self.admit_validating(ctx, target, Operation::Create, Some(body), None).await
     }
 
     /// The mutating phase of admission.
     pub(super) async fn admit(
         &self,
-        writer: &Writer,
+        ctx: &RequestContext,
         target: &Target,
         operation: Operation,
         object: Option<&mut Value>,
         old: Option<&Value>,
     ) -> Result<()> {
-        self.admission.admit(self, Attempt { writer, target, operation, object, old }).await
+        self.admission.admit(self, MutableAttributes { writer: ctx, target, operation, object, old }).await
     }
 
     /// The validating phase of admission.
     pub(super) async fn admit_validating(
         &self,
-        writer: &Writer,
+        ctx: &RequestContext,
         target: &Target,
         operation: Operation,
         object: Option<&Value>,
         old: Option<&Value>,
     ) -> Result<()> {
-        self.admission.validate(self, Attributes { writer, target, operation, object, old }).await?;
-        self.check_policies_readable(writer, target, operation)
+        self.admission.validate(self, Attributes { writer: ctx, target, operation, object, old }).await?;
+        self.check_policies_readable(ctx, target, operation)
     }
 }

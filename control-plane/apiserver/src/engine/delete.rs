@@ -4,8 +4,11 @@ use serde_json::{Value, json};
 pub use skiff_kubeapis::ownership::{FOREGROUND, ORPHAN, Propagation};
 use skiff_store::pb::mvccpb::KeyValue;
 
-use super::update::has_content;
-use super::{Engine, MAX_TRIES, Target, Writer, is_same, metadata, place, storage_version, subresource};
+use super::update::has_spec_finalizers;
+use super::{
+    Engine, MAX_CONFLICT_RETRIES, RequestContext, Target, is_same, metadata, prefix, storage_version,
+    subresource,
+};
 use crate::admission::Operation;
 use crate::error::{Error, Result};
 use crate::object;
@@ -82,17 +85,22 @@ impl Engine {
     /// # Errors
     /// 404: it is not there. 409: it is not the one that is meant. What admission says. The
     /// store's.
-    pub async fn delete(&self, writer: &Writer, target: &Target, options: &DeleteOptions) -> Result<Deleted> {
-        let place = place(&target.resource)?;
-        let mut pair = self.storage.get(place, &target.key(), false).await?;
-        for _ in 0..MAX_TRIES {
-            let Some(current) = &mut pair else {
+    pub async fn delete(
+        &self,
+        ctx: &RequestContext,
+        target: &Target,
+        options: &DeleteOptions,
+    ) -> Result<Deleted> {
+        let prefix = storage_prefix(&target.resource)?;
+        let mut kv = self.storage.get(prefix, &target.key(), false).await?;
+        for _ in 0..MAX_CONFLICT_RETRIES {
+            let Some(current) = &mut kv else {
                 return Err(Error::not_found(&target.resource, &target.name));
             };
-            self.caches.to_served(&target.resource, [&mut *current]).await?;
-            match self.try_delete(writer, target, options, current).await? {
+            self.caches.to_served_version(&target.resource, [&mut *current]).await?;
+            match self.try_delete(ctx, target, options, current).await? {
                 Ok(deleted) => return Ok(deleted),
-                Err(now) => pair = now,
+                Err(now) => kv = now,
             }
         }
         Err(Error::modified(&target.resource, &target.name))
@@ -101,26 +109,26 @@ impl Engine {
     /// One try; the inner error is the object as somebody else has made it meanwhile.
     async fn try_delete(
         &self,
-        writer: &Writer,
+        ctx: &RequestContext,
         target: &Target,
         options: &DeleteOptions,
-        pair: &KeyValue,
+        kv: &KeyValue,
     ) -> Result<Result<Deleted, Option<KeyValue>>> {
         let resource = &target.resource;
-        let live = storage_version::read(resource, pair)?;
+        let live = storage_version::read(resource, kv)?;
         metadata::check_expected(resource, &live, &options.uid, &options.version)?;
         // An eviction has been admitted as such.
         if target.part.is_none() {
-            self.admit(writer, target, Operation::Delete, None, Some(&live)).await?;
-            self.admit_validating(writer, target, Operation::Delete, None, Some(&live)).await?;
+            self.admit(ctx, target, Operation::Delete, None, Some(&live)).await?;
+            self.admit_validating(ctx, target, Operation::Delete, None, Some(&live)).await?;
         }
         let grace = grace(&live, target, options);
         let finalizers = finalizers(&live, target, options);
-        let (place, key, at) = (place(resource)?, target.key(), pair.mod_revision);
-        if grace == 0 && finalizers.is_empty() && !has_content(&live, target) {
+        let (prefix, key, at) = (storage_prefix(resource)?, target.key(), kv.mod_revision);
+        if grace == 0 && finalizers.is_empty() && !has_spec_finalizers(&live, target) {
             let mut revision = at;
-            if !writer.dry_run {
-                match self.storage.delete(place, &key, at).await? {
+            if !ctx.dry_run {
+                match self.storage.delete(prefix, &key, at).await? {
                     Outcome::Done(deleted) => revision = deleted,
                     Outcome::Changed(now) => return Ok(Err(now)),
                 }
@@ -136,17 +144,17 @@ impl Engine {
         if is_same(&waiting, &live) {
             return Ok(Ok(Deleted { answer: live, gone: false, revision: at }));
         }
-        let kept = storage_version::stored(resource, waiting);
+        let stored = storage_version::stored(resource, waiting);
         let mut revision = at;
-        if !writer.dry_run {
-            let text = self.caches.to_kept(resource, &kept).await?.to_string();
-            match self.storage.put(place, &key, at, text.into_bytes(), 0).await? {
+        if !ctx.dry_run {
+            let text = self.caches.to_storage_version(resource, &stored).await?.to_string();
+            match self.storage.put(prefix, &key, at, text.into_bytes(), 0).await? {
                 Outcome::Done(written) => revision = written,
                 Outcome::Changed(now) => return Ok(Err(now)),
             }
         }
         Ok(Ok(Deleted {
-            answer: subresource::answer(resource, kept, Some(revision))?,
+            answer: subresource::to_response(resource, stored, Some(revision))?,
             gone: false,
             revision,
         }))
@@ -193,12 +201,12 @@ fn marked(live: &Value, grace: i64, finalizers: &[String], target: &Target) -> R
         object::set(&mut object, "deletionTimestamp", Some(end.into()))?;
         object::set(&mut object, "deletionGracePeriodSeconds", Some(grace.into()))?;
         if object::at(live, "metadata.generation").is_some() {
-            metadata::count(&mut object)?;
+            metadata::increment_generation(&mut object)?;
         }
     }
     let finalizers = (!finalizers.is_empty()).then(|| json!(finalizers));
     object::set(&mut object, "finalizers", finalizers)?;
-    if has_content(live, target) {
+    if has_spec_finalizers(live, target) {
         object["status"]["phase"] = "Terminating".into();
     }
     Ok(object)

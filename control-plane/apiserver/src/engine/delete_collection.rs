@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::read::{ListQuery, Listed};
-use super::{DeleteOptions, Engine, Target, Writer};
+use super::{DeleteOptions, Engine, RequestContext, Target};
 use crate::error::Result;
 use crate::resource::Resource;
 
@@ -15,20 +15,20 @@ impl Engine {
     /// As a list; as a deletion. Some may be gone by then.
     pub async fn delete_collection(
         &self,
-        writer: &Writer,
+        ctx: &RequestContext,
         resource: &Arc<Resource>,
         query: &ListQuery,
         options: &DeleteOptions,
     ) -> Result<Listed> {
         let mut unreadable = Vec::new();
-        let listed = self.list_noting(resource, query, &mut unreadable).await?;
+        let listed = self.list_reporting_unreadable(resource, query, &mut unreadable).await?;
         let unreadable = unreadable.iter().filter(|_| query.selector.is_everything());
         let unreadable = unreadable.map(|key| key.split_once('/').unwrap_or(("", key)));
         let names = listed.objects.iter().map(|object| (object.namespace(), object.name()));
         let targets: Vec<Target> =
             names.chain(unreadable).map(|(namespace, name)| Target::new(resource, namespace, name)).collect();
         for target in &targets {
-            match self.delete_any(writer, target, options).await {
+            match self.delete_any(ctx, target, options).await {
                 Err(error) if error.code() != 404 => return Err(error),
                 _ => {}
             }

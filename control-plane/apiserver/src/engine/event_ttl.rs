@@ -16,7 +16,7 @@ const MAX_SHARED: usize = 1000;
 
 /// The lease that is given out.
 #[derive(Default)]
-pub(super) struct Leases(Mutex<Option<Shared>>);
+pub(super) struct EventLeases(Mutex<Option<Shared>>);
 
 struct Shared {
     id: i64,
@@ -24,7 +24,7 @@ struct Shared {
     used: usize,
 }
 
-impl Leases {
+impl EventLeases {
     /// A lease for one event.
     pub(super) async fn current(&self, storage: &Storage) -> Result<i64> {
         let mut shared = self.0.lock().await;

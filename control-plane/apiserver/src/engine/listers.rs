@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use serde_json::Value;
 
-use super::{Change, Engine, Target, Writer};
+use super::{Change, Engine, RequestContext, Target};
 use crate::admission::compat::Host;
 use crate::cache::Caches;
 use crate::error::Result;
@@ -31,11 +31,11 @@ impl Listers for Engine {
 #[async_trait]
 impl WriteClient for Engine {
     async fn create(&self, resource: &Arc<Resource>, namespace: &str, object: Value) -> Result<()> {
-        Engine::create(self, &Writer::server(), resource, namespace, object).await.map(drop)
+        Engine::create(self, &RequestContext::server(), resource, namespace, object).await.map(drop)
     }
 
     async fn update(&self, target: &Target, mutate: Mutator) -> Result<()> {
-        Engine::update(self, &Writer::server(), target, &Change::edit(mutate)).await.map(drop)
+        Engine::update(self, &RequestContext::server(), target, &Change::edit(mutate)).await.map(drop)
     }
 }
 

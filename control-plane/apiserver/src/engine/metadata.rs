@@ -17,7 +17,7 @@ const MAX_BASE: usize = 63 - SUFFIX;
 const MAX_ANNOTATIONS: usize = 256 << 10;
 
 /// Gives a new object its identity.
-pub(super) fn begin(object: &mut Value, resource: &Resource, namespace: &str) -> Result<()> {
+pub(super) fn fill_system_fields(object: &mut Value, resource: &Resource, namespace: &str) -> Result<()> {
     let counted = resource.strategy.counted;
     let metadata = object::metadata(object)?;
     for field in
@@ -54,34 +54,38 @@ pub(super) fn generate_name(object: &mut Value) -> Result<bool> {
 }
 
 /// Keeps what an update must not change, and counts changes of what is wanted.
-pub(super) fn carry_on(new: &mut Value, old: &Value, resource: &Resource) -> Result<()> {
+pub(super) fn preserve_immutable(new: &mut Value, old: &Value, resource: &Resource) -> Result<()> {
     let before = old["metadata"].as_object();
-    let kept = ["uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "generation"];
-    for field in kept.into_iter().chain(["name", "namespace", "generateName"]) {
+    let immutable =
+        ["uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "generation"];
+    for field in immutable.into_iter().chain(["name", "namespace", "generateName"]) {
         let value = before.and_then(|before| before.get(field)).cloned();
         object::set(new, field, value)?;
     }
-    if resource.strategy.counted && wanted(new) != wanted(old) {
-        count(new)?;
+    if resource.strategy.counted && desired_state(new) != desired_state(old) {
+        increment_generation(new)?;
     }
     Ok(())
 }
 
 /// Counts one change.
-pub(super) fn count(object: &mut Value) -> Result<()> {
+pub(super) fn increment_generation(object: &mut Value) -> Result<()> {
     let generation = object::at(object, "metadata.generation").and_then(Value::as_i64).unwrap_or(0);
     object::set(object, "generation", Some((generation + 1).into()))
 }
 
 /// Everything but metadata and status.
-fn wanted(object: &Value) -> Map<String, Value> {
+fn desired_state(object: &Value) -> Map<String, Value> {
     let fields = object.as_object().into_iter().flatten();
-    let told = ["metadata", "status", "kind", "apiVersion"];
-    fields.filter(|(name, _)| !told.contains(&name.as_str())).map(|(k, v)| (k.clone(), v.clone())).collect()
+    let ignored = ["metadata", "status", "kind", "apiVersion"];
+    fields
+        .filter(|(name, _)| !ignored.contains(&name.as_str()))
+        .map(|(k, v)| (k.clone(), v.clone()))
+        .collect()
 }
 
 /// Checks name, labels, annotations and finalizers.
-pub(super) fn check(object: &Value, old: Option<&Value>, resource: &Resource) -> Vec<Cause> {
+pub(super) fn validate(object: &Value, old: Option<&Value>, resource: &Resource) -> Vec<Cause> {
     let mut causes = Vec::new();
     let name = object::text(object, "metadata.name");
     if old.is_none() {

@@ -33,8 +33,8 @@ use serde_json::Value;
 pub use change::Change;
 pub use delete::{DeleteOptions, Deleted, FOREGROUND, ORPHAN, Propagation};
 pub(crate) use read::parse_version;
-pub use read::{ListQuery, Listed, Version};
-pub(crate) use service_allocator::Services;
+pub use read::{ListQuery, Listed, ResourceVersionMatch};
+pub(crate) use service_allocator::ServiceAllocator;
 pub use service_allocator::{Network, Ranges};
 pub use storage_version::{served, stored};
 pub(crate) use subresource::check_kind;
@@ -43,21 +43,24 @@ pub(crate) use update::check_namespace;
 use crate::admission::Chain;
 use crate::cache::Caches;
 use crate::error::{Error, Result};
-pub use crate::request::{Target, Writer};
+pub use crate::request::{RequestContext, Target};
 use crate::resource::Resource;
 use crate::storage::Storage;
-use event_ttl::Leases;
+use event_ttl::EventLeases;
+
+#[doc(hidden)]
+pub use self::{RequestContext as Writer, ResourceVersionMatch as Version};
 
 /// How often a write is tried again because somebody else was faster.
-const MAX_TRIES: usize = 32;
+const MAX_CONFLICT_RETRIES: usize = 32;
 
 /// Works on objects.
 pub struct Engine {
     pub(crate) storage: Storage,
     pub(crate) caches: Caches,
     admission: Chain,
-    leases: Leases,
-    services: Option<Services>,
+    leases: EventLeases,
+    services: Option<ServiceAllocator>,
 }
 
 impl Engine {
@@ -66,9 +69,9 @@ impl Engine {
         storage: Storage,
         caches: Caches,
         admission: Chain,
-        services: Option<Services>,
+        services: Option<ServiceAllocator>,
     ) -> Engine {
-        Engine { storage, caches, admission, leases: Leases::default(), services }
+        Engine { storage, caches, admission, leases: EventLeases::default(), services }
     }
 
     /// How long what is kept of a resource lives: events end by themselves.
@@ -81,7 +84,7 @@ impl Engine {
 }
 
 /// Where the objects of a resource are kept.
-fn place(resource: &Resource) -> Result<&str> {
+fn storage_prefix(resource: &Resource) -> Result<&str> {
     let storage = resource.storage.as_ref().ok_or_else(Error::method_not_allowed)?;
     Ok(&storage.prefix)
 }

@@ -9,14 +9,14 @@ use crate::error::{Cause, Error, Result};
 use crate::offload;
 use crate::resource::Resource;
 use crate::selector::Selector;
-use crate::storage::{Place, Stored, folder};
+use crate::storage::{ContinueToken, Stored, key_prefix};
 
 /// Objects that are looked at at once where a selector leaves most of them out.
-const SCANNED: usize = 500;
+const SCAN_PAGE_SIZE: usize = 500;
 
 /// Of when a list is to be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Version {
+pub enum ResourceVersionMatch {
     /// The newest state.
     Newest,
     /// Whatever this server has in memory.
@@ -37,7 +37,7 @@ pub struct ListQuery {
     /// The token of the page before.
     pub after: String,
     /// Of when.
-    pub version: Version,
+    pub version: ResourceVersionMatch,
 }
 
 /// A list, or a page of it.
@@ -57,14 +57,14 @@ impl ListQuery {
     /// Everything that is selected, as it is now.
     #[must_use]
     pub fn newest(selector: Selector) -> ListQuery {
-        ListQuery { selector, limit: 0, after: String::new(), version: Version::Newest }
+        ListQuery { selector, limit: 0, after: String::new(), version: ResourceVersionMatch::Newest }
     }
 
     /// Of when a request wants a list, by `resourceVersion` and `resourceVersionMatch`.
     ///
     /// # Errors
     /// 400: the version is none. 422: both do not go together.
-    pub fn version(version: &str, matching: &str, limit: usize, after: &str) -> Result<Version> {
+    pub fn version(version: &str, matching: &str, limit: usize, after: &str) -> Result<ResourceVersionMatch> {
         let invalid = |cause| Err(Error::invalid_kind("meta.k8s.io", "ListOptions", "", &[cause]));
         let forbidden = |why| invalid(Cause::forbidden("resourceVersionMatch", why));
         let revision = match version {
@@ -73,16 +73,16 @@ impl ListQuery {
         };
         match (matching, revision) {
             ("", _) if !after.is_empty() => match revision {
-                None | Some(0) => Ok(Version::Newest),
+                None | Some(0) => Ok(ResourceVersionMatch::Newest),
                 Some(_) => {
                     Err(Error::bad_request("specifying resource version is not allowed when using continue"))
                 }
             },
-            ("", None) => Ok(Version::Newest),
-            ("", Some(0)) => Ok(Version::Any),
+            ("", None) => Ok(ResourceVersionMatch::Newest),
+            ("", Some(0)) => Ok(ResourceVersionMatch::Any),
             // Old clients mean that page by page they want one state.
-            ("", Some(revision)) if limit > 0 => Ok(Version::Exact(revision)),
-            ("", Some(revision)) => Ok(Version::NotOlderThan(revision)),
+            ("", Some(revision)) if limit > 0 => Ok(ResourceVersionMatch::Exact(revision)),
+            ("", Some(revision)) => Ok(ResourceVersionMatch::NotOlderThan(revision)),
             (_, None) => forbidden("resourceVersionMatch is forbidden unless resourceVersion is provided"),
             _ if !after.is_empty() => {
                 forbidden("resourceVersionMatch is forbidden when continue is provided")
@@ -90,9 +90,9 @@ impl ListQuery {
             ("Exact", Some(0)) => {
                 forbidden("resourceVersionMatch \"Exact\" is forbidden for resourceVersion \"0\"")
             }
-            ("Exact", Some(revision)) => Ok(Version::Exact(revision)),
-            ("NotOlderThan", Some(0)) => Ok(Version::Any),
-            ("NotOlderThan", Some(revision)) => Ok(Version::NotOlderThan(revision)),
+            ("Exact", Some(revision)) => Ok(ResourceVersionMatch::Exact(revision)),
+            ("NotOlderThan", Some(0)) => Ok(ResourceVersionMatch::Any),
+            ("NotOlderThan", Some(revision)) => Ok(ResourceVersionMatch::NotOlderThan(revision)),
             (other, _) => {
                 invalid(Cause::unsupported("resourceVersionMatch", other, &["Exact", "NotOlderThan", ""]))
             }
@@ -116,16 +116,16 @@ impl Engine {
     /// 404: it is not there. The store's.
     pub async fn get(&self, target: &Target, stale: bool) -> Result<Stored> {
         let resource = &target.resource;
-        let pair = self.storage.get(place(resource)?, &target.key(), stale).await?;
-        let mut pair = pair.ok_or_else(|| Error::not_found(resource, &target.name))?;
-        self.caches.to_served(resource, [&mut pair]).await?;
-        Stored::read(resource, &pair)
+        let kv = self.storage.get(storage_prefix(resource)?, &target.key(), stale).await?;
+        let mut kv = kv.ok_or_else(|| Error::not_found(resource, &target.name))?;
+        self.caches.to_served_version(resource, [&mut kv]).await?;
+        Stored::read(resource, &kv)
     }
 
     /// The memory that changing an object takes, about.
     pub(crate) async fn weight(&self, target: &Target) -> Result<usize> {
-        let pair = self.storage.get(place(&target.resource)?, &target.key(), true).await?;
-        offload::weigh(&pair.unwrap_or_default().value, offload::weight).await
+        let kv = self.storage.get(storage_prefix(&target.resource)?, &target.key(), true).await?;
+        offload::weigh(&kv.unwrap_or_default().value, offload::weight).await
     }
 
     /// Lists objects, without those that cannot be read.
@@ -133,31 +133,31 @@ impl Engine {
     /// # Errors
     /// 410: the revision is not kept any more. 504: it has not been yet. The store's.
     pub async fn list(&self, resource: &Arc<Resource>, query: &ListQuery) -> Result<Listed> {
-        self.list_noting(resource, query, &mut Vec::new()).await
+        self.list_reporting_unreadable(resource, query, &mut Vec::new()).await
     }
 
     /// The same; adds the keys of those that cannot be read to `unreadable`, whatever their labels and fields.
-    pub(crate) async fn list_noting(
+    pub(crate) async fn list_reporting_unreadable(
         &self,
         resource: &Arc<Resource>,
         query: &ListQuery,
         unreadable: &mut Vec<String>,
     ) -> Result<Listed> {
-        if let Some((mut objects, revision)) = self.remembered(resource, query).await? {
+        if let Some((mut objects, revision)) = self.list_from_cache(resource, query).await? {
             if self.caches.has_unreadable() {
                 unreadable.extend(self.caches.of(resource)?.unreadable(namespace(resource, &query.selector)));
             }
             objects.retain(|object| query.selector.matches(object));
             return Ok(Listed { objects, revision, next: String::new(), remaining: None });
         }
-        let root = folder(place(resource)?);
-        let key_of = |pair: &KeyValue| {
-            String::from_utf8_lossy(pair.key.strip_prefix(root.as_bytes()).unwrap_or(&pair.key)).into_owned()
+        let root = key_prefix(storage_prefix(resource)?);
+        let key_of = |kv: &KeyValue| {
+            String::from_utf8_lossy(kv.key.strip_prefix(root.as_bytes()).unwrap_or(&kv.key)).into_owned()
         };
-        let revision = if let Version::Exact(revision) = query.version { revision } else { 0 };
-        let mut place_now = match query.after.as_str() {
-            "" => Place { start: String::new(), revision },
-            token => Place::from_token(token)?,
+        let revision = if let ResourceVersionMatch::Exact(revision) = query.version { revision } else { 0 };
+        let mut position = match query.after.as_str() {
+            "" => ContinueToken { start: String::new(), revision },
+            token => ContinueToken::from_token(token)?,
         };
         let part = part_of(resource, &query.selector);
         let plain = query.selector.is_everything();
@@ -165,21 +165,21 @@ impl Engine {
         loop {
             let missing = query.limit.saturating_sub(objects.len());
             let wanted = match query.limit {
-                0 => SCANNED,
+                0 => SCAN_PAGE_SIZE,
                 _ if plain => missing,
-                _ => SCANNED.max(missing),
+                _ => SCAN_PAGE_SIZE.max(missing),
             };
-            let mut page = self.storage.page(place(resource)?, &part, &place_now, wanted).await?;
-            self.caches.to_served(resource, &mut page.pairs).await?;
-            if let Version::NotOlderThan(asked) = query.version
+            let mut page = self.storage.page(storage_prefix(resource)?, &part, &position, wanted).await?;
+            self.caches.to_served_version(resource, &mut page.pairs).await?;
+            if let ResourceVersionMatch::NotOlderThan(asked) = query.version
                 && page.revision < asked
             {
                 return Err(Error::future_version(asked, page.revision));
             }
             let count = page.pairs.len();
-            for (index, pair) in page.pairs.iter().enumerate() {
-                let Ok(object) = Stored::read(resource, pair) else {
-                    unreadable.push(key_of(pair));
+            for (index, kv) in page.pairs.iter().enumerate() {
+                let Ok(object) = Stored::read(resource, kv) else {
+                    unreadable.push(key_of(kv));
                     continue;
                 };
                 if !query.selector.matches(&object) {
@@ -188,15 +188,15 @@ impl Engine {
                 objects.push(Arc::new(object));
                 let is_last = index + 1 == count && page.next.is_none();
                 if objects.len() == query.limit && !is_last {
-                    let start = format!("{}\0", key_of(pair));
-                    let next = Place { start, revision: page.revision }.token();
+                    let start = format!("{}\0", key_of(kv));
+                    let next = ContinueToken { start, revision: page.revision }.token();
                     let left = page.left - i64::try_from(index + 1).unwrap_or(0);
                     let remaining = plain.then_some(left).filter(|left| *left > 0);
                     return Ok(Listed { objects, revision: page.revision, next, remaining });
                 }
             }
             match page.next {
-                Some(next) => place_now = next,
+                Some(next) => position = next,
                 None => {
                     return Ok(Listed {
                         objects,
@@ -212,7 +212,7 @@ impl Engine {
 
 impl Engine {
     /// What is in memory of all that a list is about, where it may answer.
-    async fn remembered(
+    async fn list_from_cache(
         &self,
         resource: &Arc<Resource>,
         query: &ListQuery,
@@ -222,10 +222,10 @@ impl Engine {
         }
         let namespace = namespace(resource, &query.selector);
         let revision = match query.version {
-            Version::Any => return self.caches.of(resource)?.objects(namespace).await.map(Some),
-            Version::Exact(_) => return Ok(None),
-            Version::Newest => None,
-            Version::NotOlderThan(revision) => Some(revision),
+            ResourceVersionMatch::Any => return self.caches.of(resource)?.objects(namespace).await.map(Some),
+            ResourceVersionMatch::Exact(_) => return Ok(None),
+            ResourceVersionMatch::Newest => None,
+            ResourceVersionMatch::NotOlderThan(revision) => Some(revision),
         };
         // Nothing is kept in memory for a single list.
         let Some(cache) = self.caches.filled(resource) else { return Ok(None) };

@@ -10,14 +10,14 @@ use crate::storage::Stored;
 
 /// A kept object as the resource serves it.
 #[must_use]
-pub fn served(resource: &Resource, mut kept: Value) -> Value {
+pub fn served(resource: &Resource, mut stored: Value) -> Value {
     if let Some(custom) = resource.custom.as_ref().filter(|_| !resource.is_plain()) {
-        custom.schema.fill_defaults(&mut kept);
-        return object::ordered(kept, &resource.api_version(), &resource.kind);
+        custom.schema.fill_defaults(&mut stored);
+        return object::ordered(stored, &resource.api_version(), &resource.kind);
     }
-    let Some(conversion) = resource.strategy.conversion else { return kept };
-    (conversion.to_served)(&mut kept);
-    object::ordered(kept, &resource.api_version(), &resource.kind)
+    let Some(conversion) = resource.strategy.conversion else { return stored };
+    (conversion.to_served)(&mut stored);
+    object::ordered(stored, &resource.api_version(), &resource.kind)
 }
 
 /// An object as it is kept: without the revision, which the store knows.
@@ -39,6 +39,6 @@ pub fn stored(resource: &Resource, mut served: Value) -> Value {
 }
 
 /// What the store has, as the resource serves it.
-pub(super) fn read(resource: &Resource, pair: &KeyValue) -> Result<Value> {
-    Ok(served(resource, Stored::read(resource, pair)?.value()?))
+pub(super) fn read(resource: &Resource, kv: &KeyValue) -> Result<Value> {
+    Ok(served(resource, Stored::read(resource, kv)?.value()?))
 }

@@ -4,10 +4,10 @@ use serde_json::{Value, json};
 use skiff_schema::apply::{self, FieldSet};
 use skiff_schema::{Gvk, Schema};
 
-use super::{Target, Writer, storage_version};
+use super::{RequestContext, Target, storage_version};
 use crate::error::{Error, Result};
 use crate::object;
-use crate::resource::{Part, Resource, Subresource};
+use crate::resource::{Resource, Subresource, SubresourceKind};
 use crate::selector::LabelSelector;
 
 impl Target {
@@ -15,13 +15,13 @@ impl Target {
     #[must_use]
     pub fn view(&self, object: &Value) -> Value {
         match self.part.as_ref().map(|part| part.part) {
-            Some(Part::Scale) => scale(&self.resource, object),
+            Some(SubresourceKind::Scale) => scale(&self.resource, object),
             _ => object.clone(),
         }
     }
 
     /// Puts what a client wrote here into the whole object.
-    pub(super) fn put_back(&self, new: Value, live: &Value) -> Value {
+    pub(super) fn merge_into(&self, new: Value, live: &Value) -> Value {
         let take = |paths: &[&str]| {
             let mut whole = live.clone();
             for path in paths {
@@ -38,23 +38,23 @@ impl Target {
                 new
             }
             // What users define has nothing but its status there.
-            Some(Part::Status) if self.resource.custom.is_some() => take(&["/status"]),
-            Some(Part::Status) => take(&["/status", "/metadata"]),
-            Some(Part::Approval) => take(&["/status/conditions", "/metadata"]),
-            Some(Part::Finalize) => take(&["/spec/finalizers"]),
-            Some(Part::EphemeralContainers) => take(&["/spec/ephemeralContainers"]),
-            Some(Part::Scale) => {
+            Some(SubresourceKind::Status) if self.resource.custom.is_some() => take(&["/status"]),
+            Some(SubresourceKind::Status) => take(&["/status", "/metadata"]),
+            Some(SubresourceKind::Approval) => take(&["/status/conditions", "/metadata"]),
+            Some(SubresourceKind::Finalize) => take(&["/spec/finalizers"]),
+            Some(SubresourceKind::EphemeralContainers) => take(&["/spec/ephemeralContainers"]),
+            Some(SubresourceKind::Scale) => {
                 let mut whole = live.clone();
                 // None at all is a number that is not written.
                 let count = object::at(&new, "spec.replicas").filter(|count| !count.is_null()).cloned();
                 set_replicas(&self.resource, &mut whole, count.unwrap_or_else(|| 0.into()));
                 whole
             }
-            Some(Part::Resize) => resized(&new, live),
-            Some(Part::Binding) => {
+            Some(SubresourceKind::Resize) => resized(&new, live),
+            Some(SubresourceKind::Binding) => {
                 take(&["/spec/nodeName", "/status/conditions", "/metadata/annotations", "/metadata/labels"])
             }
-            Some(Part::Eviction | Part::Token) => live.clone(),
+            Some(SubresourceKind::Eviction | SubresourceKind::Token) => live.clone(),
         }
     }
 }
@@ -136,11 +136,11 @@ fn scale(resource: &Resource, object: &Value) -> Value {
 }
 
 /// Fields that cannot be written here, and that nobody manages by writing here.
-pub(super) fn reset(resource: &Resource, part: Option<Part>) -> Result<FieldSet> {
+pub(super) fn reset(resource: &Resource, part: Option<SubresourceKind>) -> Result<FieldSet> {
     let fields = match part {
         None if resource.has_status() => json!({ "f:status": {} }),
         None => json!({}),
-        Some(Part::Status) => json!({ "f:spec": {} }),
+        Some(SubresourceKind::Status) => json!({ "f:spec": {} }),
         Some(_) => json!({}),
     };
     Ok(FieldSet::from_fields_v1(&fields)?)
@@ -148,7 +148,7 @@ pub(super) fn reset(resource: &Resource, part: Option<Part>) -> Result<FieldSet>
 
 /// Notes who manages which fields of a written object.
 pub(super) fn track(
-    writer: &Writer,
+    ctx: &RequestContext,
     resource: &Resource,
     part: Option<&Subresource>,
     live: Option<&Value>,
@@ -158,7 +158,7 @@ pub(super) fn track(
     let reset = reset(resource, part.map(|part| part.part))?;
     let time = object::timestamp(object::now());
     let who = apply::Writer {
-        manager: &writer.manager,
+        manager: &ctx.manager,
         subresource: part.map_or("", |part| part.name),
         time: &time,
         reset: &reset,
@@ -167,8 +167,8 @@ pub(super) fn track(
 }
 
 /// A written object as the client gets it. Without a revision it was not written.
-pub(super) fn answer(resource: &Resource, kept: Value, revision: Option<i64>) -> Result<Value> {
-    let mut object = storage_version::served(resource, kept);
+pub(super) fn to_response(resource: &Resource, stored: Value, revision: Option<i64>) -> Result<Value> {
+    let mut object = storage_version::served(resource, stored);
     if let Some(revision) = revision {
         object::set(&mut object, "resourceVersion", Some(revision.to_string().into()))?;
     }

@@ -6,12 +6,12 @@
 
 use serde_json::json;
 
-use super::{DeleteOptions, Deleted, Engine, Target, Writer, metadata, place};
+use super::{DeleteOptions, Deleted, Engine, RequestContext, Target, metadata, place};
 use crate::admission::Operation;
 use crate::error::{Error, Result};
 use crate::object;
 use crate::request::User;
-use crate::resource::{Part, Resource};
+use crate::resource::{Resource, SubresourceKind};
 use crate::storage::{Outcome, Stored};
 
 const ADMISSION_GROUP: &str = "admissionregistration.k8s.io";
@@ -23,39 +23,39 @@ impl Engine {
     /// As [`Engine::delete`].
     pub(crate) async fn delete_any(
         &self,
-        writer: &Writer,
+        ctx: &RequestContext,
         target: &Target,
         options: &DeleteOptions,
     ) -> Result<Deleted> {
-        let error = match self.delete(writer, target, options).await {
+        let error = match self.delete(ctx, target, options).await {
             Err(error) if error.is_unreadable() => error,
             done => return done,
         };
         let (resource, key) = (&target.resource, target.key());
-        let pair = self.storage.get(place(resource)?, &key, false).await?;
-        let pair = pair.ok_or_else(|| Error::not_found(resource, &target.name))?;
+        let kv = self.storage.get(storage_prefix(resource)?, &key, false).await?;
+        let kv = kv.ok_or_else(|| Error::not_found(resource, &target.name))?;
         // The error may be about an object that admission needs; and a UID cannot be compared.
-        if Stored::read(resource, &pair).is_ok() || !options.uid.is_empty() {
+        if Stored::read(resource, &kv).is_ok() || !options.uid.is_empty() {
             return Err(error);
         }
         // Admission sees all that is known of it.
-        let mut known = json!({ "name": target.name, "resourceVersion": pair.mod_revision.to_string() });
+        let mut known = json!({ "name": target.name, "resourceVersion": kv.mod_revision.to_string() });
         if resource.namespaced {
             known["namespace"] = target.namespace.as_str().into();
         }
         let known = object::ordered(json!({ "metadata": known }), &resource.api_version(), &resource.kind);
         metadata::check_expected(resource, &known, "", &options.version)?;
-        self.admit(writer, target, Operation::Delete, None, Some(&known)).await?;
-        self.admit_validating(writer, target, Operation::Delete, None, Some(&known)).await?;
-        let mut revision = pair.mod_revision;
-        if !writer.dry_run {
-            match self.storage.delete(place(resource)?, &key, revision).await? {
+        self.admit(ctx, target, Operation::Delete, None, Some(&known)).await?;
+        self.admit_validating(ctx, target, Operation::Delete, None, Some(&known)).await?;
+        let mut revision = kv.mod_revision;
+        if !ctx.dry_run {
+            match self.storage.delete(storage_prefix(resource)?, &key, revision).await? {
                 Outcome::Done(deleted) => revision = deleted,
                 Outcome::Changed(_) => return Err(Error::modified(resource, &target.name)),
             }
             tracing::warn!(resource = resource.qualified(), key, "an unreadable object was deleted");
         }
-        writer.warn(format!("deleted without regard to its finalizers: {error}"));
+        ctx.warn(format!("deleted without regard to its finalizers: {error}"));
         Ok(Deleted { answer: metadata::success(resource, &known), gone: true, revision })
     }
 
@@ -65,7 +65,7 @@ impl Engine {
     /// 500, which names the policy.
     pub(super) fn check_policies_readable(
         &self,
-        writer: &Writer,
+        ctx: &RequestContext,
         target: &Target,
         operation: Operation,
     ) -> Result<()> {
@@ -74,15 +74,15 @@ impl Engine {
         if !self.caches.has_unreadable()
             || resource.group == ADMISSION_GROUP
             || resource.builtin() == "Lease"
-            || writer.user.name == User::server().name
+            || ctx.user.name == User::server().name
         {
             return Ok(());
         }
-        let is_status = target.part.as_ref().is_some_and(|part| part.part == Part::Status);
+        let is_status = target.part.as_ref().is_some_and(|part| part.part == SubresourceKind::Status);
         let may_use_more = resource.namespaced && operation != Operation::Delete && !is_status;
-        let folder = format!("{}/", target.namespace);
+        let key_prefix = format!("{}/", target.namespace);
         self.refuse_unreadable(|policy, key| match policy.builtin() {
-            "ResourceQuota" | "LimitRange" => may_use_more && key.starts_with(&folder),
+            "ResourceQuota" | "LimitRange" => may_use_more && key.starts_with(&key_prefix),
             _ => policy.group == ADMISSION_GROUP,
         })
     }

@@ -6,13 +6,14 @@ use serde_json::Value;
 use skiff_store::pb::mvccpb::KeyValue;
 
 use super::{
-    Change, Engine, MAX_TRIES, Target, Writer, change, is_same, metadata, place, storage_version, subresource,
+    Change, Engine, MAX_CONFLICT_RETRIES, RequestContext, Target, change, is_same, metadata, prefix,
+    storage_version, subresource,
 };
 use crate::admission::Operation;
 use crate::error::{Error, Result};
 use crate::object;
-use crate::resource::Part;
-use crate::scheme::normal;
+use crate::resource::SubresourceKind;
+use crate::scheme::normalize;
 use crate::storage::Outcome;
 
 /// The kinds that an update creates if they are absent. Upstream: `AllowCreateOnUpdate`.
@@ -29,7 +30,7 @@ const CREATED_ON_UPDATE: [&str; 9] = [
 ];
 
 /// What came of one try.
-enum Tried {
+enum UpdateOutcome {
     /// The object as the client gets it.
     Done(Value),
     /// Somebody else was faster: the object as it is now.
@@ -42,24 +43,29 @@ impl Engine {
     /// # Errors
     /// 404: it is not there. 409: it is not as the change expects it. 422: the result breaks
     /// rules. What admission says. The store's.
-    pub async fn update(&self, writer: &Writer, target: &Target, change: &Change) -> Result<(Value, bool)> {
-        let place = place(&target.resource)?;
-        let mut pair = self.storage.get(place, &target.key(), false).await?;
-        for _ in 0..MAX_TRIES {
-            let Some(current) = &mut pair else { return self.update_nothing(writer, target, change).await };
-            self.caches.to_served(&target.resource, [&mut *current]).await?;
-            match self.try_update(writer, target, change, current).await? {
-                Tried::Done(object) => return Ok((object, false)),
-                Tried::Again(now) => pair = now,
+    pub async fn update(
+        &self,
+        ctx: &RequestContext,
+        target: &Target,
+        change: &Change,
+    ) -> Result<(Value, bool)> {
+        let prefix = storage_prefix(&target.resource)?;
+        let mut kv = self.storage.get(prefix, &target.key(), false).await?;
+        for _ in 0..MAX_CONFLICT_RETRIES {
+            let Some(current) = &mut kv else { return self.create_on_update(ctx, target, change).await };
+            self.caches.to_served_version(&target.resource, [&mut *current]).await?;
+            match self.try_update(ctx, target, change, current).await? {
+                UpdateOutcome::Done(object) => return Ok((object, false)),
+                UpdateOutcome::Again(now) => kv = now,
             }
         }
         Err(Error::modified(&target.resource, &target.name))
     }
 
     /// An apply creates an object that is absent, and so does an update of some kinds.
-    async fn update_nothing(
+    async fn create_on_update(
         &self,
-        writer: &Writer,
+        ctx: &RequestContext,
         target: &Target,
         change: &Change,
     ) -> Result<(Value, bool)> {
@@ -76,7 +82,7 @@ impl Engine {
                         "uid mismatch: the provided object specified uid, and no existing object was found";
                     return Err(Error::conflict(resource, &target.name, why));
                 }
-                (change::applied(writer, target, None, configuration, *force, &*target.schema()?)?, true)
+                (change::applied(ctx, target, None, configuration, *force, &*target.schema()?)?, true)
             }
             Change::Replace(new)
                 if CREATED_ON_UPDATE.contains(&resource.builtin()) && is_unconditional(new) =>
@@ -87,82 +93,83 @@ impl Engine {
         };
         // The name on the URL is the one that was authorized.
         check_name(target, &new)?;
-        self.admission.authorize_create(writer, target).await?;
-        let made = self.create_named(writer, resource, &target.namespace, new, applied).await?;
+        self.admission.authorize_create(ctx, target).await?;
+        let made = self.create_named(ctx, resource, &target.namespace, new, applied).await?;
         Ok((made, true))
     }
 
     async fn try_update(
         &self,
-        writer: &Writer,
+        ctx: &RequestContext,
         target: &Target,
         change: &Change,
-        pair: &KeyValue,
-    ) -> Result<Tried> {
+        kv: &KeyValue,
+    ) -> Result<UpdateOutcome> {
         let resource = &target.resource;
-        let live = storage_version::read(resource, pair)?;
+        let live = storage_version::read(resource, kv)?;
         let schema = &target.schema()?;
-        let changed = change.of(writer, target, &live, schema)?;
+        let changed = change.of(ctx, target, &live, schema)?;
         if target.part.is_none() {
             check_name(target, &changed)?;
         }
         let applied = matches!(change, Change::Apply { .. });
         let managed = object::at(&changed, "metadata.managedFields").cloned();
-        let mut new = target.put_back(changed, &live);
+        let mut new = target.merge_into(changed, &live);
         let subresource = target.part.as_ref().map(|part| part.part);
-        if subresource == Some(Part::Scale) {
+        if subresource == Some(SubresourceKind::Scale) {
             let mut scale = target.view(&new);
-            self.admit(writer, target, Operation::Update, Some(&mut scale), Some(&target.view(&live)))
-                .await?;
-            new = target.put_back(scale, &live);
+            self.admit(ctx, target, Operation::Update, Some(&mut scale), Some(&target.view(&live))).await?;
+            new = target.merge_into(scale, &live);
         }
-        metadata::carry_on(&mut new, &live, resource)?;
+        metadata::preserve_immutable(&mut new, &live, resource)?;
         match subresource {
             None => {
-                resource.complete(&mut new);
+                resource.set_defaults(&mut new);
                 (resource.strategy.updated)(&mut new, &live);
             }
-            Some(Part::EphemeralContainers | Part::Resize) => resource.complete(&mut new),
+            Some(SubresourceKind::EphemeralContainers | SubresourceKind::Resize) => {
+                resource.set_defaults(&mut new)
+            }
             // Scheduling is not a change of the spec that `observedGeneration` follows.
-            Some(Part::Binding) => {
+            Some(SubresourceKind::Binding) => {
                 object::set(&mut new, "generation", object::at(&live, "metadata.generation").cloned())?;
             }
             // Its schema is held against the status too.
-            Some(_) if resource.custom.is_some() => resource.complete(&mut new),
-            Some(Part::Status) => (resource.strategy.reported)(&mut new, &live),
+            Some(_) if resource.custom.is_some() => resource.set_defaults(&mut new),
+            Some(SubresourceKind::Status) => (resource.strategy.reported)(&mut new, &live),
             Some(_) => {}
         }
         let whole = &resource.schema()?;
-        let mut new = normal(new, whole)?;
+        let mut new = normalize(new, whole)?;
         if applied {
             object::set(&mut new, "managedFields", managed)?;
         } else {
-            subresource::track(writer, resource, target.part.as_ref(), Some(&live), &mut new, whole)?;
+            subresource::track(ctx, resource, target.part.as_ref(), Some(&live), &mut new, whole)?;
         }
         // A scale was admitted above, a binding before it came here.
-        if !matches!(subresource, Some(Part::Scale | Part::Binding)) {
-            self.admit(writer, target, Operation::Update, Some(&mut new), Some(&live)).await?;
+        if !matches!(subresource, Some(SubresourceKind::Scale | SubresourceKind::Binding)) {
+            self.admit(ctx, target, Operation::Update, Some(&mut new), Some(&live)).await?;
         }
         if subresource.is_none() {
             // The generation counts what is stored: admission may have made a change, or undone one.
-            metadata::carry_on(&mut new, &live, resource)?;
+            metadata::preserve_immutable(&mut new, &live, resource)?;
         }
-        let taken = self.provide(writer, target, &mut new, Some(&live)).await?;
-        if let Err(error) = self.validate_update(writer, target, &new, &live).await {
-            self.give_back(&taken).await;
+        let allocated = self.allocate(ctx, target, &mut new, Some(&live)).await?;
+        if let Err(error) = self.validate_update(ctx, target, &new, &live).await {
+            self.roll_back(&allocated).await;
             return Err(error);
         }
-        let is_unchanged =
-            is_same(&new, &live) && !self.storage.is_stale(place(&target.resource)?, &target.key()).await?;
+        let is_unchanged = is_same(&new, &live)
+            && !self.storage.is_stale(storage_prefix(&target.resource)?, &target.key()).await?;
         let tried = match is_unchanged {
-            true => Ok(Tried::Done(target.view(&live))),
-            false => self.write(writer, target, new, pair).await,
+            true => Ok(UpdateOutcome::Done(target.view(&live))),
+            false => self.write(ctx, target, new, kv).await,
         };
         match &tried {
             // After a time-out the change may be there, and need what was taken for it.
-            Ok(Tried::Again(_)) => self.give_back(&taken).await,
-            Err(error) if error.code() < 500 => self.give_back(&taken).await,
-            Ok(Tried::Done(now)) if !writer.dry_run => self.release(target, &live, Some(now)).await,
+            Ok(UpdateOutcome::Again(_)) => self.roll_back(&allocated).await,
+            Err(error) if error.code() < 500 => self.roll_back(&allocated).await,
+            Ok(UpdateOutcome::Done(now)) if !ctx.dry_run => self.release(target, &live, Some(now)).await,
             _ => {}
         }
         tried
@@ -171,21 +178,21 @@ impl Engine {
     /// Validation, and then the validating phase of admission.
     async fn validate_update(
         &self,
-        writer: &Writer,
+        ctx: &RequestContext,
         target: &Target,
         new: &Value,
         live: &Value,
     ) -> Result<()> {
         let resource = &target.resource;
-        let mut causes = metadata::check(new, Some(live), resource);
+        let mut causes = metadata::validate(new, Some(live), resource);
         // The schema of what users define holds for all of it, whichever part is written; and what cannot be
         // converted cannot be kept.
         if target.part.is_none() || resource.custom.is_some() || resource.strategy.conversion.is_some() {
-            let mut found = resource.check(new, Some(live));
+            let mut found = resource.validate(new, Some(live));
             // What an earlier release accepted stays writable in its other fields, and so can lose its finalizers.
             if !found.is_empty() && resource.custom.is_none() {
                 let stored: HashSet<_> = resource
-                    .check(live, Some(live))
+                    .validate(live, Some(live))
                     .into_iter()
                     .map(|old| (old.field, old.message))
                     .collect();
@@ -194,63 +201,69 @@ impl Engine {
             causes.extend(found);
         }
         if let Some(part) = &target.part {
-            causes.extend(resource.check_below(part.part, new, live));
+            causes.extend(resource.validate_subresource(part.part, new, live));
         }
         if !causes.is_empty() {
             return Err(Error::invalid(resource, &target.name, &causes));
         }
         match target.part.as_ref().map(|part| part.part) {
-            Some(Part::Binding) => Ok(()),
-            Some(Part::Scale) => {
+            Some(SubresourceKind::Binding) => Ok(()),
+            Some(SubresourceKind::Scale) => {
                 let (scale, old) = (target.view(new), target.view(live));
-                self.admit_validating(writer, target, Operation::Update, Some(&scale), Some(&old)).await
+                self.admit_validating(ctx, target, Operation::Update, Some(&scale), Some(&old)).await
             }
-            _ => self.admit_validating(writer, target, Operation::Update, Some(new), Some(live)).await,
+            _ => self.admit_validating(ctx, target, Operation::Update, Some(new), Some(live)).await,
         }
     }
 
     /// Writes what was decided on; an object that only waited for its last finalizer goes.
-    async fn write(&self, writer: &Writer, target: &Target, new: Value, pair: &KeyValue) -> Result<Tried> {
+    async fn write(
+        &self,
+        ctx: &RequestContext,
+        target: &Target,
+        new: Value,
+        kv: &KeyValue,
+    ) -> Result<UpdateOutcome> {
         let resource = &target.resource;
-        let goes = is_released(&new, target);
-        let kept = storage_version::stored(resource, new);
-        if writer.dry_run {
-            return Ok(Tried::Done(target.view(&subresource::answer(
+        let goes = should_delete_during_update(&new, target);
+        let stored = storage_version::stored(resource, new);
+        if ctx.dry_run {
+            return Ok(UpdateOutcome::Done(target.view(&subresource::to_response(
                 resource,
-                kept,
-                Some(pair.mod_revision),
+                stored,
+                Some(kv.mod_revision),
             )?)));
         }
-        let (place, key, at) = (place(resource)?, target.key(), pair.mod_revision);
+        let (prefix, key, at) = (storage_prefix(resource)?, target.key(), kv.mod_revision);
         let outcome = match goes {
-            true => self.storage.delete(place, &key, at).await?,
+            true => self.storage.delete(prefix, &key, at).await?,
             false => {
                 let lease = self.lease(resource).await?;
-                let text = self.caches.to_kept(resource, &kept).await?.to_string();
-                self.storage.put(place, &key, at, text.into_bytes(), lease).await?
+                let text = self.caches.to_storage_version(resource, &stored).await?.to_string();
+                self.storage.put(prefix, &key, at, text.into_bytes(), lease).await?
             }
         };
         Ok(match outcome {
             Outcome::Done(revision) => {
-                Tried::Done(target.view(&subresource::answer(resource, kept, Some(revision))?))
+                UpdateOutcome::Done(target.view(&subresource::to_response(resource, stored, Some(revision))?))
             }
-            Outcome::Changed(now) => Tried::Again(now),
+            Outcome::Changed(now) => UpdateOutcome::Again(now),
         })
     }
 }
 
 /// Whether an object that is to be deleted waits for nothing any more.
-pub(super) fn is_released(object: &Value, target: &Target) -> bool {
+pub(super) fn should_delete_during_update(object: &Value, target: &Target) -> bool {
     let grace = object::at(object, "metadata.deletionGracePeriodSeconds").and_then(Value::as_i64);
     object::at(object, "metadata.deletionTimestamp").is_some()
         && grace.unwrap_or(0) == 0
         && object::finalizers(object).is_empty()
-        && !has_content(object, target)
+        && !has_spec_finalizers(object, target)
 }
 
 /// Whether a namespace may still have something in it.
-pub(super) fn has_content(object: &Value, target: &Target) -> bool {
-    let finalizes = target.resource.subresources.iter().any(|below| below.part == Part::Finalize);
+pub(super) fn has_spec_finalizers(object: &Value, target: &Target) -> bool {
+    let finalizes = target.resource.subresources.iter().any(|below| below.part == SubresourceKind::Finalize);
     let finalizers = object::at(object, "spec.finalizers").and_then(Value::as_array);
     finalizes && finalizers.is_some_and(|finalizers| !finalizers.is_empty())
 }

@@ -4,23 +4,23 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::flow_schema::Schema;
+use super::flow_schema::FlowSchema;
 use super::priority_level::Limits;
 use crate::bootstrap_policy::flowcontrol as flows;
 use crate::object;
 
 /// What counts for all requests.
-pub(super) struct Settings {
+pub(super) struct Config {
     /// Names, ids and limits of the levels.
     pub(super) levels: Vec<(Arc<str>, String, Limits)>,
     /// Those that lead to a level, in the order in which they are asked.
-    pub(super) schemas: Vec<Schema>,
+    pub(super) schemas: Vec<FlowSchema>,
 }
 
-impl Settings {
+impl Config {
     /// Divides the seats of a server as the objects say. Those that must not be missing count as they are
     /// built in where they are.
-    pub(super) fn of(levels: &[Value], schemas: &[Value], seats: usize) -> Settings {
+    pub(super) fn of(levels: &[Value], schemas: &[Value], seats: usize) -> Config {
         let (levels, schemas) = (whole(levels, flows::levels()), whole(schemas, flows::schemas()));
         let shares = levels.iter().map(shares_of).fold(0, usize::saturating_add);
         let read = |level: &Value| {
@@ -28,10 +28,10 @@ impl Settings {
             (text("metadata.name").into(), text("metadata.uid").to_owned(), limits(level, shares, seats))
         };
         let levels: Vec<(Arc<str>, String, Limits)> = levels.iter().map(read).collect();
-        let mut schemas: Vec<Schema> = schemas.iter().map(Schema::read).collect();
+        let mut schemas: Vec<FlowSchema> = schemas.iter().map(FlowSchema::read).collect();
         schemas.retain(|schema| levels.iter().any(|(name, ..)| *name == schema.level));
         schemas.sort_by(|a, b| (a.precedence, &a.name).cmp(&(b.precedence, &b.name)));
-        Settings { levels, schemas }
+        Config { levels, schemas }
     }
 }
 
@@ -80,23 +80,23 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::auth::{Question, User};
+    use crate::auth::{AuthorizerAttributes, User};
 
     /// The schema and the level of a request.
-    fn class(settings: &Settings, question: &Question<'_>) -> (String, String) {
-        let schema = settings.schemas.iter().find(|schema| schema.matches(question)).unwrap();
+    fn class(settings: &Config, authz: &AuthorizerAttributes<'_>) -> (String, String) {
+        let schema = settings.schemas.iter().find(|schema| schema.matches(authz)).unwrap();
         (schema.name.clone(), schema.level.to_string())
     }
 
     #[test]
     fn seats_are_divided_by_shares() {
-        let settings = Settings::of(&flows::levels(), &[], 600);
+        let settings = Config::of(&flows::levels(), &[], 600);
         let limits = |name: &str| settings.levels.iter().find(|(level, ..)| **level == *name).unwrap().2;
-        let told = |name| (limits(name).nominal, limits(name).kept(), limits(name).most);
-        assert_eq!(told("workload-low"), (245, 24, 845));
-        assert_eq!(told("leader-election"), (25, 25, 625));
-        assert_eq!(told("system"), (74, 50, 674));
-        assert_eq!(told("catch-all"), (13, 13, 613));
+        let matched = |name| (limits(name).nominal, limits(name).kept(), limits(name).most);
+        assert_eq!(matched("workload-low"), (245, 24, 845));
+        assert_eq!(matched("leader-election"), (25, 25, 625));
+        assert_eq!(matched("system"), (74, 50, 674));
+        assert_eq!(matched("catch-all"), (13, 13, 613));
         assert!(limits("exempt").exempt && limits("exempt").nominal == 0);
         assert_eq!((limits("catch-all").length, limits("system").length), (0, 50));
     }
@@ -118,9 +118,13 @@ mod tests {
         lost["spec"]["matchingPrecedence"] = 600.into();
         lost["spec"]["priorityLevelConfiguration"]["name"] = "nowhere".into();
         schemas.extend([own, lost]);
-        let settings = Settings::of(&flows::levels(), &schemas, 600);
+        let settings = Config::of(&flows::levels(), &schemas, 600);
         let ask = |user: &User, verb: &str, resource: &str, namespace: &str, path: &str| {
-            class(&settings, &Question { resource, namespace, path, ..Question::of(user, verb) }).0
+            class(
+                &settings,
+                &AuthorizerAttributes { resource, namespace, path, ..AuthorizerAttributes::of(user, verb) },
+            )
+            .0
         };
         let groups = |groups: &[&str]| groups.iter().map(|group| (*group).to_owned()).collect::<Vec<_>>();
         let account = User::known("system:serviceaccount:b:a", groups(&["system:serviceaccounts"]));
@@ -143,10 +147,10 @@ mod tests {
 
     #[test]
     fn without_objects_there_are_levels_all_the_same() {
-        let settings = Settings::of(&[], &[], 10);
+        let settings = Config::of(&[], &[], 10);
         assert_eq!(settings.levels.len(), 2);
         let user = User::anonymous();
-        let question = Question { path: "/version", ..Question::of(&user, "get") };
-        assert_eq!(class(&settings, &question), ("catch-all".to_owned(), "catch-all".to_owned()));
+        let authz = AuthorizerAttributes { path: "/version", ..AuthorizerAttributes::of(&user, "get") };
+        assert_eq!(class(&settings, &authz), ("catch-all".to_owned(), "catch-all".to_owned()));
     }
 }

@@ -1,6 +1,6 @@
 //! Who has seats and who waits just now, as tables for people: `/debug/api_priority_and_fairness/...`.
 
-use super::Fairness;
+use super::FlowControl;
 use super::priority_level::{Counts, Level};
 
 const LEVELS: [&str; 10] = [
@@ -20,7 +20,7 @@ const QUEUES: [&str; 5] =
 /// The narrowest column.
 const MIN_WIDTH: usize = 8;
 
-impl Fairness {
+impl FlowControl {
     /// A table by its name; none where there is none of that name.
     pub(crate) fn dump(&self, name: &str) -> Option<String> {
         let seats = self.seats.lock();

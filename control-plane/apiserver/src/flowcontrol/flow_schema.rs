@@ -5,29 +5,29 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use crate::auth::{Question, User};
+use crate::auth::{AuthorizerAttributes, User};
 use crate::object;
-use crate::rbac::Rule;
+use crate::rbac::PolicyRule;
 
 /// Everything of a kind.
 const ANY: &str = "*";
 
 /// A flow schema.
 #[derive(Debug)]
-pub(super) struct Schema {
+pub(super) struct FlowSchema {
     pub(super) name: String,
     pub(super) uid: String,
     /// The name of its priority level.
     pub(super) level: Arc<str>,
     /// The lowest one that fits a request counts.
     pub(super) precedence: i64,
-    flows: Flows,
+    flows: Distinguisher,
     policies: Vec<Policy>,
 }
 
 /// What tells its flows apart.
 #[derive(Debug)]
-enum Flows {
+enum Distinguisher {
     One,
     ByUser,
     ByNamespace,
@@ -38,7 +38,7 @@ enum Flows {
 struct Policy {
     subjects: Vec<Subject>,
     resources: Vec<Resources>,
-    paths: Vec<Rule>,
+    paths: Vec<PolicyRule>,
 }
 
 #[derive(Debug)]
@@ -52,7 +52,7 @@ enum Subject {
 /// Requests for objects in some namespaces, or in none.
 #[derive(Debug)]
 struct Resources {
-    rule: Rule,
+    rule: PolicyRule,
     namespaces: Vec<String>,
     of_cluster: bool,
 }
@@ -61,34 +61,34 @@ fn items<'a>(value: &'a Value, field: &str) -> impl Iterator<Item = &'a Value> {
     value.get(field).and_then(Value::as_array).into_iter().flatten()
 }
 
-impl Schema {
-    pub(super) fn read(object: &Value) -> Schema {
+impl FlowSchema {
+    pub(super) fn read(object: &Value) -> FlowSchema {
         let text = |path| object::text(object, path);
-        Schema {
+        FlowSchema {
             name: text("metadata.name").to_owned(),
             uid: text("metadata.uid").to_owned(),
             level: text("spec.priorityLevelConfiguration.name").into(),
             precedence: object::at(object, "spec.matchingPrecedence").and_then(Value::as_i64).unwrap_or(0),
             flows: match text("spec.distinguisherMethod.type") {
-                "ByUser" => Flows::ByUser,
-                "ByNamespace" => Flows::ByNamespace,
-                _ => Flows::One,
+                "ByUser" => Distinguisher::ByUser,
+                "ByNamespace" => Distinguisher::ByNamespace,
+                _ => Distinguisher::One,
             },
             policies: items(&object["spec"], "rules").map(Policy::read).collect(),
         }
     }
 
     /// Whether a request is one of its own.
-    pub(super) fn matches(&self, question: &Question<'_>) -> bool {
-        self.policies.iter().any(|policy| policy.matches(question))
+    pub(super) fn matches(&self, authz: &AuthorizerAttributes<'_>) -> bool {
+        self.policies.iter().any(|policy| policy.matches(authz))
     }
 
     /// What a request has in common with the others of its flow.
-    pub(super) fn flow<'a>(&self, question: &Question<'a>) -> &'a str {
+    pub(super) fn flow<'a>(&self, authz: &AuthorizerAttributes<'a>) -> &'a str {
         match self.flows {
-            Flows::One => "",
-            Flows::ByUser => &question.user.name,
-            Flows::ByNamespace => question.namespace,
+            Distinguisher::One => "",
+            Distinguisher::ByUser => &authz.user.name,
+            Distinguisher::ByNamespace => authz.namespace,
         }
     }
 }
@@ -98,15 +98,15 @@ impl Policy {
         Policy {
             subjects: items(value, "subjects").filter_map(Subject::read).collect(),
             resources: items(value, "resourceRules").map(Resources::read).collect(),
-            paths: items(value, "nonResourceRules").map(Rule::read).collect(),
+            paths: items(value, "nonResourceRules").map(PolicyRule::read).collect(),
         }
     }
 
-    fn matches(&self, question: &Question<'_>) -> bool {
-        self.subjects.iter().any(|subject| subject.is(question.user))
-            && match question.resource {
-                "" => self.paths.iter().any(|rule| rule.allows(question)),
-                _ => self.resources.iter().any(|resources| resources.include(question)),
+    fn matches(&self, authz: &AuthorizerAttributes<'_>) -> bool {
+        self.subjects.iter().any(|subject| subject.is(authz.user))
+            && match authz.resource {
+                "" => self.paths.iter().any(|rule| rule.allows(authz)),
+                _ => self.resources.iter().any(|resources| resources.include(authz)),
             }
     }
 }
@@ -143,17 +143,17 @@ impl Resources {
     fn read(value: &Value) -> Resources {
         let namespaces = items(value, "namespaces").filter_map(Value::as_str).map(str::to_owned);
         Resources {
-            rule: Rule::read(value),
+            rule: PolicyRule::read(value),
             namespaces: namespaces.collect(),
             of_cluster: object::flag(value, "clusterScope"),
         }
     }
 
-    fn include(&self, question: &Question<'_>) -> bool {
-        let is_there = match question.namespace {
+    fn include(&self, authz: &AuthorizerAttributes<'_>) -> bool {
+        let is_available = match authz.namespace {
             "" => self.of_cluster,
             namespace => self.namespaces.iter().any(|known| known == ANY || known == namespace),
         };
-        is_there && self.rule.allows(question)
+        is_available && self.rule.allows(authz)
     }
 }

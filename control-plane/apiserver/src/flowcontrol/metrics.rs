@@ -30,7 +30,7 @@ static REJECTED: LazyLock<IntCounterVec> = LazyLock::new(|| {
 static WAITING: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     gauges("apiserver_flowcontrol_current_inqueue_requests", "Requests that wait for a seat.", &LABELS)
 });
-static WORKING: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static EXECUTING: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     gauges("apiserver_flowcontrol_current_executing_requests", "Requests that have a seat.", &LABELS)
 });
 static SEATS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
@@ -53,7 +53,7 @@ static UPPER: LazyLock<IntGaugeVec> = LazyLock::new(|| {
 });
 
 /// Tells of the limits of all levels.
-pub(super) fn tell_limits(levels: &[(Arc<str>, String, Limits)]) {
+pub(super) fn record_limits(levels: &[(Arc<str>, String, Limits)]) {
     for (name, _, limits) in levels {
         for (gauge, seats) in [(&NOMINAL, limits.nominal), (&LOWER, limits.kept()), (&UPPER, limits.most)] {
             gauge.with_label_values(&[&**name]).set(i64::try_from(seats).unwrap_or(i64::MAX));
@@ -62,7 +62,7 @@ pub(super) fn tell_limits(levels: &[(Arc<str>, String, Limits)]) {
 }
 
 /// Counts the requests of one flow schema. What every request needs is found beforehand.
-pub(super) struct Meter {
+pub(super) struct FlowMetrics {
     labels: [String; 2],
     dispatched: IntCounter,
     waiting: IntGauge,
@@ -70,13 +70,13 @@ pub(super) struct Meter {
     seats: IntGauge,
 }
 
-impl Meter {
-    pub(super) fn new(level: &str, schema: &str) -> Meter {
+impl FlowMetrics {
+    pub(super) fn new(level: &str, schema: &str) -> FlowMetrics {
         let labels = [level, schema];
-        Meter {
+        FlowMetrics {
             dispatched: DISPATCHED.with_label_values(&labels),
             waiting: WAITING.with_label_values(&labels),
-            working: WORKING.with_label_values(&labels),
+            working: EXECUTING.with_label_values(&labels),
             seats: SEATS.with_label_values(&labels),
             labels: labels.map(str::to_owned),
         }

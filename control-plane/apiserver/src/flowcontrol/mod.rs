@@ -38,11 +38,11 @@ use serde_json::Value;
 use skiff_cel::parse_span;
 use tokio::sync::oneshot;
 
-use self::config::Settings;
-use self::flow_schema::Schema;
-use self::metrics::Meter;
-use self::seats::{Place, Seats};
-use crate::auth::Question;
+use self::config::Config;
+use self::flow_schema::FlowSchema;
+use self::metrics::FlowMetrics;
+use self::seats::{Seats, Ticket};
+use crate::auth::AuthorizerAttributes;
 use crate::bootstrap_policy::flowcontrol as flows;
 use crate::error::{Error, Result};
 
@@ -50,33 +50,33 @@ use crate::error::{Error, Result};
 /// administrators and probes are not among them.
 pub const SEATS: usize = 600;
 /// How long a request takes at most, where it does not say.
-const DEADLINE: Duration = Duration::from_secs(60);
+const DEFAULT_REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// The part of that time for which it waits.
-const WAITS: u32 = 4;
+const QUEUE_WAIT_DIVISOR: u32 = 4;
 
 /// The requests of a flow schema, and how they are counted.
 pub(crate) struct Flow {
-    schema: Schema,
+    schema: FlowSchema,
     /// The ids of the schema and of its level, as clients are told.
     ids: [(&'static str, HeaderValue); 2],
-    meter: Meter,
+    meter: FlowMetrics,
 }
 
 impl Flow {
-    fn new(schema: Schema, level_uid: &str) -> Flow {
+    fn new(schema: FlowSchema, level_uid: &str) -> Flow {
         let id = |uid: &str| HeaderValue::from_str(uid).unwrap_or_else(|_| HeaderValue::from_static(""));
         Flow {
             ids: [
                 ("x-kubernetes-pf-flowschema-uid", id(&schema.uid)),
                 ("x-kubernetes-pf-prioritylevel-uid", id(level_uid)),
             ],
-            meter: Meter::new(&schema.level, &schema.name),
+            meter: FlowMetrics::new(&schema.level, &schema.name),
             schema,
         }
     }
 
     /// Tells a client by which objects its request was judged.
-    pub(crate) fn tell(&self, headers: &mut HeaderMap) {
+    pub(crate) fn set_response_headers(&self, headers: &mut HeaderMap) {
         for (name, id) in self.ids.iter().filter(|(_, id)| !id.is_empty()) {
             headers.insert(*name, id.clone());
         }
@@ -84,7 +84,7 @@ impl Flow {
 }
 
 /// Lets requests in, as many at a time as there are seats.
-pub(crate) struct Fairness {
+pub(crate) struct FlowControl {
     /// The seats of all levels together, but for exempt ones.
     total: usize,
     /// In the order in which they are asked.
@@ -94,29 +94,29 @@ pub(crate) struct Fairness {
     hashes: RandomState,
 }
 
-impl Fairness {
+impl FlowControl {
     /// Divides so many seats by what is built in, until the objects are known.
-    pub(crate) fn new(total: usize) -> Fairness {
-        let fairness = Fairness {
+    pub(crate) fn new(total: usize) -> FlowControl {
+        let flow_control = FlowControl {
             total,
             flows: RwLock::default(),
             seats: Mutex::new(Seats::new()),
             hashes: RandomState::new(),
         };
-        fairness.configure(&flows::levels(), &flows::schemas());
-        fairness
+        flow_control.configure(&flows::levels(), &flows::schemas());
+        flow_control
     }
 
     /// Divides the seats as these objects say.
     pub(crate) fn configure(&self, levels: &[Value], schemas: &[Value]) {
-        let Settings { levels, schemas } = Settings::of(levels, schemas, self.total);
-        metrics::tell_limits(&levels);
+        let Config { levels, schemas } = Config::of(levels, schemas, self.total);
+        metrics::record_limits(&levels);
         let limits: Vec<_> = levels.iter().map(|(name, _, limits)| (name.clone(), *limits)).collect();
         let seated = self.seats.lock().configure(&limits);
         call(seated);
         let uid =
             |level: &str| levels.iter().find(|(name, ..)| **name == *level).map_or("", |(_, uid, _)| uid);
-        let flow = |schema: Schema| {
+        let flow = |schema: FlowSchema| {
             let uid = uid(&schema.level);
             Arc::new(Flow::new(schema, uid))
         };
@@ -124,10 +124,10 @@ impl Fairness {
     }
 
     /// The flow schema of a request.
-    fn flow_of(&self, question: &Question<'_>) -> Option<Arc<Flow>> {
+    fn flow_of(&self, authz: &AuthorizerAttributes<'_>) -> Option<Arc<Flow>> {
         let flows = self.flows.read();
-        let found = flows.iter().find(|flow| flow.schema.matches(question));
-        found.or_else(|| flows.iter().find(|flow| flow.schema.name == seats::REST)).cloned()
+        let found = flows.iter().find(|flow| flow.schema.matches(authz));
+        found.or_else(|| flows.iter().find(|flow| flow.schema.name == seats::CATCH_ALL)).cloned()
     }
 
     /// Waits until a request may be worked on; it may be for as long as the seat is kept. `timeout` is
@@ -138,27 +138,27 @@ impl Fairness {
     /// 429: too many ask.
     pub(crate) async fn enter(
         &self,
-        question: &Question<'_>,
+        authz: &AuthorizerAttributes<'_>,
         timeout: &str,
-        told: &mut Option<Arc<Flow>>,
+        matched: &mut Option<Arc<Flow>>,
     ) -> Result<Seat<'_>> {
         // There is one for everybody.
-        let flow = self.flow_of(question).ok_or_else(busy)?;
-        *told = Some(flow.clone());
-        let id = self.hashes.hash_one((&flow.schema.name, flow.schema.flow(question)));
+        let flow = self.flow_of(authz).ok_or_else(busy)?;
+        *matched = Some(flow.clone());
+        let id = self.hashes.hash_one((&flow.schema.name, flow.schema.flow(authz)));
         let mut turn = None;
         let entered = self.seats.lock().enter(&flow.schema.level, id, || {
             let (call, called) = oneshot::channel();
             turn = Some(called);
             call
         });
-        let place = entered.map_err(|refusal| {
+        let ticket = entered.map_err(|refusal| {
             flow.meter.refused(refusal.reason());
             busy()
         })?;
-        let mut seat = Seat { fairness: self, flow, place, late: false };
+        let mut seat = Seat { flow_control: self, flow, ticket, late: false };
         match turn {
-            Some(turn) => seat.wait(turn, patience(timeout)).await?,
+            Some(turn) => seat.wait(turn, queue_timeout(timeout)).await?,
             None => seat.flow.meter.begins(),
         }
         Ok(seat)
@@ -166,9 +166,9 @@ impl Fairness {
 }
 
 /// How long a request may wait for its seat.
-fn patience(timeout: &str) -> Duration {
+fn queue_timeout(timeout: &str) -> Duration {
     let own = parse_span(timeout).and_then(|span| span.to_std().ok()).filter(|own| !own.is_zero());
-    own.map_or(DEADLINE, |own| own.min(DEADLINE)) / WAITS
+    own.map_or(DEFAULT_REQUEST_TIMEOUT, |own| own.min(DEFAULT_REQUEST_TIMEOUT)) / QUEUE_WAIT_DIVISOR
 }
 
 fn busy() -> Error {
@@ -185,25 +185,25 @@ fn call(seated: Vec<oneshot::Sender<()>>) {
 
 /// The place of a request, until it is dropped: in a queue, then among those that are worked on.
 pub(crate) struct Seat<'a> {
-    fairness: &'a Fairness,
+    flow_control: &'a FlowControl,
     flow: Arc<Flow>,
-    place: Place,
+    ticket: Ticket,
     /// It has waited for too long.
     late: bool,
 }
 
 impl Seat<'_> {
-    async fn wait(&mut self, turn: oneshot::Receiver<()>, patience: Duration) -> Result<()> {
+    async fn wait(&mut self, turn: oneshot::Receiver<()>, timeout: Duration) -> Result<()> {
         let began = Instant::now();
         self.flow.meter.waits();
-        let called = tokio::time::timeout(patience, turn).await;
+        let called = tokio::time::timeout(timeout, turn).await;
         let is_called = matches!(called, Ok(Ok(())));
         self.flow.meter.waited(began.elapsed(), is_called);
         if !is_called {
             self.late = true;
             return Err(busy());
         }
-        self.place.waits = false;
+        self.ticket.waits = false;
         self.flow.meter.waits_no_more();
         self.flow.meter.begins();
         Ok(())
@@ -212,9 +212,9 @@ impl Seat<'_> {
 
 impl Drop for Seat<'_> {
     fn drop(&mut self) {
-        let seated = self.fairness.seats.lock().leave(&self.place, self.late);
+        let seated = self.flow_control.seats.lock().leave(&self.ticket, self.late);
         call(seated);
-        if self.place.waits {
+        if self.ticket.waits {
             self.flow.meter.waits_no_more();
             self.flow.meter.refused(if self.late { "time-out" } else { "cancelled" });
         } else {

@@ -173,8 +173,8 @@ impl<W> Level<W> {
     pub(super) fn leave(&mut self, index: u32, number: u64, late: bool) {
         let Some(queue) = self.queues.get_mut(&index) else { return };
         match queue.waiting.binary_search_by_key(&number, |(number, _)| *number) {
-            Ok(place) => {
-                queue.waiting.remove(place);
+            Ok(ticket) => {
+                queue.waiting.remove(ticket);
                 self.waiting -= 1;
                 *(if late { &mut self.counts.late } else { &mut self.counts.gone }) += 1;
             }

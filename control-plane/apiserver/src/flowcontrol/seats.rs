@@ -14,11 +14,11 @@ use std::sync::Arc;
 use super::priority_level::{Level, Limits, Refusal};
 
 /// The level of whoever has no other. It is always there.
-pub(super) const REST: &str = "catch-all";
+pub(super) const CATCH_ALL: &str = "catch-all";
 
 /// Where a request is. Whoever has it must bring it back by [`Seats::leave`], once.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct Ticket {
     level: Arc<str>,
     queue: u32,
     number: u64,
@@ -61,11 +61,11 @@ impl<W> Seats<W> {
         level: &Arc<str>,
         flow: u64,
         call: impl FnOnce() -> W,
-    ) -> Result<Place, Refusal> {
+    ) -> Result<Ticket, Refusal> {
         self.step += 1;
         let spare = self.spare();
         // The level may have gone since somebody was told of it.
-        let name = if self.levels.contains_key(level) { level.clone() } else { REST.into() };
+        let name = if self.levels.contains_key(level) { level.clone() } else { CATCH_ALL.into() };
         let level = self.levels.get_mut(&name).ok_or(Refusal::NoSeat)?;
         let queue = level.queue_of(flow);
         let waits = !level.has_seat(spare);
@@ -73,16 +73,16 @@ impl<W> Seats<W> {
             true => level.wait(queue, self.step, call)?,
             false => level.seat(queue),
         }
-        Ok(Place { level: name, queue, number: self.step, waits })
+        Ok(Ticket { level: name, queue, number: self.step, waits })
     }
 
     /// Takes a request out, whether it has a seat or waits; answers who has a seat now. `late` says that
     /// it waited for too long.
-    pub(super) fn leave(&mut self, place: &Place, late: bool) -> Vec<W> {
-        if let Some(level) = self.levels.get_mut(&place.level) {
-            level.leave(place.queue, place.number, late);
+    pub(super) fn leave(&mut self, ticket: &Ticket, late: bool) -> Vec<W> {
+        if let Some(level) = self.levels.get_mut(&ticket.level) {
+            level.leave(ticket.queue, ticket.number, late);
             if level.is_leaving && level.is_idle() {
-                self.levels.remove(&place.level);
+                self.levels.remove(&ticket.level);
             }
         }
         self.seat_waiting()

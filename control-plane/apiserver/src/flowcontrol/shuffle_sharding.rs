@@ -1,24 +1,24 @@
 //! Shuffle sharding: a flow has a few queues out of many, so that hardly any two flows share all of theirs.
 
 /// The most queues that a flow has: a hash does not tell more of them apart.
-const MAX_HAND: usize = 16;
+const MAX_HAND_SIZE: usize = 16;
 
 /// The least busy of the queues that a flow is dealt; the first of them, where several are.
 pub(super) fn choose(mut flow: u64, queues: u32, hand: usize, busy: impl Fn(u32) -> usize) -> u32 {
     // Those that are dealt already, in order.
-    let mut dealt = [0; MAX_HAND];
+    let mut dealt = [0; MAX_HAND_SIZE];
     let mut best = None;
-    for (count, left) in (0..hand.min(MAX_HAND)).zip((1..=u64::from(queues)).rev()) {
+    for (count, left) in (0..hand.min(MAX_HAND_SIZE)).zip((1..=u64::from(queues)).rev()) {
         // Which one of those that are left: it comes after all dealt ones that are not above it.
         let mut queue = (flow % left) as u32;
         flow /= left;
-        let mut place = 0;
-        while place < count && dealt[place] <= queue {
+        let mut ticket = 0;
+        while ticket < count && dealt[ticket] <= queue {
             queue += 1;
-            place += 1;
+            ticket += 1;
         }
-        dealt.copy_within(place..count, place + 1);
-        dealt[place] = queue;
+        dealt.copy_within(ticket..count, ticket + 1);
+        dealt[ticket] = queue;
         let load = busy(queue);
         if best.is_none_or(|(least, _)| load < least) {
             best = Some((load, queue));
@@ -43,7 +43,7 @@ mod tests {
         fn a_hand_has_different_queues_and_the_least_busy_is_taken(
             flow: u64,
             queues in 1..200u32,
-            hand in 1..=MAX_HAND,
+            hand in 1..=MAX_HAND_SIZE,
             loads in prop::collection::vec(1..9usize, 200),
         ) {
             let dealt = RefCell::new(Vec::new());

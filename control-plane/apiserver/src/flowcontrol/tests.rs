@@ -6,7 +6,7 @@ use std::sync::Arc;
 use proptest::prelude::*;
 
 use super::priority_level::{Limits, Refusal};
-use super::seats::{Place, Seats};
+use super::seats::{Seats, Ticket};
 
 const LEVELS: [&str; 4] = ["catch-all", "exempt", "high", "low"];
 
@@ -42,7 +42,7 @@ fn op() -> impl Strategy<Value = Op> {
 /// Requests, as those see it who made them.
 struct World {
     seats: Seats<usize>,
-    places: Vec<(usize, Place)>,
+    places: Vec<(usize, Ticket)>,
     waiting: BTreeSet<usize>,
     made: usize,
     /// Limits were lowered: until enough have left, there are more than may be.
@@ -73,19 +73,19 @@ impl World {
     fn enter(&mut self, level: &str, flow: u64) -> Result<bool, Refusal> {
         let request = self.made;
         self.made += 1;
-        let place = self.seats.enter(&level.into(), flow, || request)?;
-        let waits = place.waits;
+        let ticket = self.seats.enter(&level.into(), flow, || request)?;
+        let waits = ticket.waits;
         if waits {
             self.waiting.insert(request);
         }
-        self.places.push((request, place));
+        self.places.push((request, ticket));
         Ok(waits)
     }
 
     fn leave(&mut self, index: usize) {
-        let (request, place) = self.places.remove(index);
+        let (request, ticket) = self.places.remove(index);
         self.waiting.remove(&request);
-        let called = self.seats.leave(&place, false);
+        let called = self.seats.leave(&ticket, false);
         self.called(called);
     }
 

@@ -15,17 +15,17 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::io::copy_bidirectional;
 use tokio::sync::watch;
 
-use crate::aggregation::Remote;
+use crate::aggregation::ApiService;
 use crate::auth::User;
 use crate::error::{Error, Result};
 use crate::server::ApiServer;
 
 /// How long an answer may take to begin.
-const PATIENCE: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Prefixes of headers in which this server says who asks: nobody else may.
-const OURS: [&str; 2] = ["x-remote-", "impersonate-"];
+const IDENTITY_HEADER_PREFIXES: [&str; 2] = ["x-remote-", "impersonate-"];
 /// Headers that are a matter between two neighbours.
-const HOP: [HeaderName; 6] = [
+const HOP_BY_HOP: [HeaderName; 6] = [
     header::CONNECTION,
     header::TE,
     header::TRAILER,
@@ -43,32 +43,32 @@ impl ApiServer {
     /// 503: nobody answers. 504: that takes too long.
     pub(crate) async fn forward(
         &self,
-        remote: &Remote,
+        api_service: &ApiService,
         user: &User,
         mut parts: Parts,
         body: Body,
-        goes_on: bool,
+        is_long_running: bool,
     ) -> Result<Response> {
         let unavailable = |why: &str| {
-            tracing::debug!(path = remote.path(), why, "cannot send a request on");
+            tracing::debug!(path = api_service.path(), why, "cannot send a request on");
             Error::new(503, "ServiceUnavailable", "service unavailable")
         };
-        if !remote.is_there {
+        if !api_service.is_available {
             return Err(unavailable("it does not answer"));
         }
-        let client = self.caller.reach(&self.engine.caches, &remote.endpoint).await;
+        let client = self.webhook_client.transport(&self.engine.caches, &api_service.endpoint).await;
         let client = client.map_err(|why| unavailable(&why.message))?;
         let upgrade = parts.headers.get(header::UPGRADE).cloned();
         let upgrade = parts.extensions.remove::<OnUpgrade>().zip(upgrade);
-        introduce(&mut parts.headers, user)?;
+        set_identity_headers(&mut parts.headers, user)?;
         if let Some((_, protocol)) = &upgrade {
             parts.headers.insert(header::CONNECTION, HeaderValue::from_static("upgrade"));
             parts.headers.insert(header::UPGRADE, protocol.clone());
         }
         let target = parts.uri.path_and_query().map_or("/", PathAndQuery::as_str);
-        let url = format!("{}{target}", remote.endpoint.url().trim_end_matches('/'));
+        let url = format!("{}{target}", api_service.endpoint.url().trim_end_matches('/'));
         let request = client.send(parts.method, &url, parts.headers, super::body::read(body).await?);
-        let answer = tokio::time::timeout(PATIENCE, request).await;
+        let answer = tokio::time::timeout(RESPONSE_TIMEOUT, request).await;
         let answer = answer
             .map_err(|_| Error::new(504, "Timeout", "the API behind this server did not answer in time"))?;
         let answer = answer.map_err(|error| {
@@ -79,10 +79,10 @@ impl ApiServer {
             return self.connect(upgrade.map(|(upgrade, _)| upgrade), answer);
         }
         let mut response = answer;
-        for name in HOP {
+        for name in HOP_BY_HOP {
             response.headers_mut().remove(name);
         }
-        Ok(if goes_on { response.map(|body| until(self.stop.clone(), body)) } else { response })
+        Ok(if is_long_running { response.map(|body| until(self.stop.clone(), body)) } else { response })
     }
 
     /// Connects a client with a program, as both have agreed to speak something else now.
@@ -117,11 +117,12 @@ async fn ended(mut stop: watch::Receiver<bool>) {
 }
 
 /// Says who asks, and takes away what he has shown to this server alone.
-fn introduce(headers: &mut HeaderMap, user: &User) -> Result<()> {
-    let is_ours = |name: &&HeaderName| OURS.iter().any(|prefix| name.as_str().starts_with(prefix));
+fn set_identity_headers(headers: &mut HeaderMap, user: &User) -> Result<()> {
+    let is_ours =
+        |name: &&HeaderName| IDENTITY_HEADER_PREFIXES.iter().any(|prefix| name.as_str().starts_with(prefix));
     let ours: Vec<HeaderName> = headers.keys().filter(is_ours).cloned().collect();
     let private = [header::AUTHORIZATION, header::HOST, header::CONTENT_LENGTH];
-    for name in ours.into_iter().chain(private).chain(HOP) {
+    for name in ours.into_iter().chain(private).chain(HOP_BY_HOP) {
         headers.remove(name);
     }
     let mut say = |name: &str, value: &str| -> Result<()> {
@@ -162,7 +163,7 @@ mod tests {
             .collect();
         let mut user = User::known("jane", vec!["staff".to_owned()]);
         user.extra.insert("example.com/Teams".to_owned(), vec!["a".to_owned(), "b".to_owned()]);
-        introduce(&mut headers, &user).expect("he can be named");
+        set_identity_headers(&mut headers, &user).expect("he can be named");
         let told: Vec<(&str, &str)> =
             headers.iter().map(|(name, value)| (name.as_str(), value.to_str().expect("text"))).collect();
         assert_eq!(told.len(), 6, "{told:?}");

@@ -15,7 +15,7 @@ use super::negotiate::{JSON, PROTOBUF, SERVED, YAML};
 use crate::engine::check_kind;
 use crate::error::{Error, Result};
 use crate::offload;
-use crate::request::Writer;
+use crate::request::RequestContext;
 
 /// Bytes of a body that take no share of [`BUFFERED`].
 const UNMETERED: usize = 128 << 10;
@@ -24,7 +24,7 @@ const UNMETERED: usize = 128 << 10;
 static BUFFERED: Semaphore = Semaphore::const_new(192 << 20);
 
 /// How long a client may take to send one: it holds a place that others need.
-const PATIENCE: Duration = Duration::from_secs(60);
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A body, and its share of [`BUFFERED`], which goes when it does.
 #[derive(Default)]
@@ -75,7 +75,7 @@ pub(crate) async fn read(mut body: Body) -> Result<Bytes> {
         let full = || Error::too_many_requests("too many large requests, please try again later");
         buffer.map(Bytes::from_owner).ok_or_else(full)
     };
-    let read = tokio::time::timeout(PATIENCE, read).await;
+    let read = tokio::time::timeout(READ_TIMEOUT, read).await;
     read.map_err(|_| Error::new(504, "Timeout", "the body did not come in time"))?
 }
 
@@ -108,7 +108,7 @@ pub(super) async fn whole(body: Body) -> Result<Bytes> {
 ///
 /// # Errors
 /// 400: it is none of that kind. 415: its form is not known.
-pub(super) fn decode(writer: &Writer, content: &str, body: &[u8], schema: &Schema) -> Result<Value> {
+pub(super) fn decode(ctx: &RequestContext, content: &str, body: &[u8], schema: &Schema) -> Result<Value> {
     let gvk = &schema.gvk;
     let refuse = |error: &dyn std::fmt::Display| {
         let message =
@@ -123,8 +123,8 @@ pub(super) fn decode(writer: &Writer, content: &str, body: &[u8], schema: &Schem
     }
     let document = Document::parse(body, syntax(content)?).map_err(|e| refuse(&e))?;
     check_kind(&document.gvk(), gvk)?;
-    let (object, warnings) = document.decode(schema, writer.validation).map_err(|e| refuse(&e))?;
-    warnings.into_iter().for_each(|warning| writer.warn(warning));
+    let (object, warnings) = document.decode(schema, ctx.validation).map_err(|e| refuse(&e))?;
+    warnings.into_iter().for_each(|warning| ctx.warn(warning));
     Ok(object)
 }
 
@@ -150,13 +150,13 @@ pub(super) fn parse(body: &[u8], syntax: Syntax) -> Result<Value> {
 ///
 /// # Errors
 /// 400: it is no YAML, of another kind, or has a field twice where that is not allowed.
-pub(super) fn configuration(writer: &Writer, body: &[u8], schema: &Schema) -> Result<Value> {
+pub(super) fn configuration(ctx: &RequestContext, body: &[u8], schema: &Schema) -> Result<Value> {
     let document = Document::parse(body, Syntax::Yaml)
         .map_err(|error| Error::bad_request(format!("error decoding YAML: {error}")))?;
     check_kind(&document.gvk(), &schema.gvk)?;
-    match (document.duplicates(), writer.validation) {
+    match (document.duplicates(), ctx.validation) {
         (None, _) | (_, FieldValidation::Ignore) => {}
-        (Some(twice), FieldValidation::Warn) => writer.warn(twice.to_owned()),
+        (Some(twice), FieldValidation::Warn) => ctx.warn(twice.to_owned()),
         (Some(twice), FieldValidation::Strict) => {
             return Err(Error::bad_request(format!("error strict decoding YAML: {twice}")));
         }

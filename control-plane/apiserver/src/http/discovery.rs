@@ -8,25 +8,25 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
-use crate::aggregation::Remotes;
+use crate::aggregation::ApiServices;
 use crate::resource::{Registry, Resource};
 
 /// What there is: of this server itself, and of other programs.
 #[derive(Clone, Copy)]
 pub(super) struct Served<'a> {
     pub(super) registry: &'a Registry,
-    pub(super) remotes: &'a Remotes,
+    pub(super) api_services: &'a ApiServices,
 }
 
 impl<'a> Served<'a> {
     /// The groups in the order of discovery, each with its versions, the preferred one first.
     pub(super) fn groups(self) -> Vec<(&'a str, Vec<&'a str>)> {
         let mut groups = self.registry.groups();
-        for remote in self.remotes.iter() {
-            match groups.iter_mut().find(|(group, _)| *group == remote.group) {
-                Some((_, versions)) if versions.contains(&remote.version.as_str()) => {}
-                Some((_, versions)) => versions.push(&remote.version),
-                None => groups.push((&remote.group, vec![&remote.version])),
+        for api_service in self.api_services.iter() {
+            match groups.iter_mut().find(|(group, _)| *group == api_service.group) {
+                Some((_, versions)) if versions.contains(&api_service.version.as_str()) => {}
+                Some((_, versions)) => versions.push(&api_service.version),
+                None => groups.push((&api_service.group, vec![&api_service.version])),
             }
         }
         groups
@@ -183,10 +183,10 @@ pub(super) fn aggregated(served: Served<'_>, version: &str, core: bool) -> Value
             let versions: Vec<Value> = versions
                 .iter()
                 .map(|version| {
-                    let remote = served.remotes.of(group, version);
-                    let resources =
-                        remote.map_or_else(|| entries(served.registry, group, version), |one| one.entries());
-                    let is_known = remote.is_none_or(|remote| remote.is_there);
+                    let api_service = served.api_services.of(group, version);
+                    let resources = api_service
+                        .map_or_else(|| entries(served.registry, group, version), |one| one.entries());
+                    let is_known = api_service.is_none_or(|api_service| api_service.is_available);
                     let freshness = if is_known { "Current" } else { "Stale" };
                     json!({ "version": version, "resources": resources, "freshness": freshness })
                 })
@@ -256,7 +256,8 @@ mod tests {
     #[test]
     fn both_forms_tell_the_same_resources() {
         let registry = Registry::builtin();
-        let all = aggregated(Served { registry: &registry, remotes: &Remotes::default() }, "v2", false);
+        let all =
+            aggregated(Served { registry: &registry, api_services: &ApiServices::default() }, "v2", false);
         let mut count = 0;
         for group in all["items"].as_array().unwrap() {
             for version in group["versions"].as_array().unwrap() {

@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use serde_json::{Value, json};
 use skiff_schema::protobuf;
 
-use super::negotiate::{Answer, Form, Media, SERVED};
+use super::negotiate::{Media, Representation, ResponseFormat, SERVED};
 use crate::engine::{Listed, served};
 use crate::error::{Error, Result};
 use crate::request::Target;
@@ -36,7 +36,7 @@ impl Included {
 /// Writes what a resource's requests are answered.
 #[derive(Debug, Clone)]
 pub(super) struct Encoder {
-    pub(super) answer: Answer,
+    pub(super) answer: ResponseFormat,
     pub(super) target: Target,
     pub(super) included: Included,
 }
@@ -56,7 +56,7 @@ impl Encoder {
 
     /// The text of an object, where it is what the client wants.
     fn text<'a>(&self, stored: &'a Stored) -> Option<&'a [u8]> {
-        let whole = self.answer.media != Media::Protobuf && self.answer.form == Form::Whole;
+        let whole = self.answer.media != Media::Protobuf && self.answer.form == Representation::Whole;
         let same = self.resource().is_plain() && self.target.part.is_none();
         (whole && same).then(|| stored.json().as_ref())
     }
@@ -78,9 +78,9 @@ impl Encoder {
         let is_status = object["kind"] == "Status" && object["apiVersion"] == "v1";
         Ok(match self.answer.form {
             _ if is_status => Cow::Borrowed(object),
-            Form::Whole => Cow::Borrowed(object),
-            Form::Metadata(version) => Cow::Owned(metadata(object, version)),
-            Form::Table(version) => {
+            Representation::Whole => Cow::Borrowed(object),
+            Representation::Metadata(version) => Cow::Owned(metadata(object, version)),
+            Representation::Table(version) => {
                 let meta = json!({ "resourceVersion": object::text(object, "metadata.resourceVersion") });
                 Cow::Owned(self.table(version, meta, std::slice::from_ref(object), columns))
             }
@@ -107,7 +107,7 @@ impl Encoder {
             meta["remainingItemCount"] = remaining.into();
         }
         let (kind, version) = (format!("{}List", self.resource().kind), self.resource().api_version());
-        if let Form::Table(form) = self.answer.form {
+        if let Representation::Table(form) = self.answer.form {
             let objects =
                 listed.objects.iter().map(|object| self.value(object)).collect::<Result<Vec<_>>>()?;
             return Ok(self.table(form, meta, &objects, true).to_string().into_bytes());
@@ -125,7 +125,7 @@ impl Encoder {
             });
         }
         let (kind, version) = match self.answer.form {
-            Form::Metadata(version) => ("PartialObjectMetadataList".to_owned(), version.to_owned()),
+            Representation::Metadata(version) => ("PartialObjectMetadataList".to_owned(), version.to_owned()),
             _ => (kind, version),
         };
         let length: usize = listed.objects.iter().map(|object| object.json().len() + 1).sum();

@@ -8,13 +8,13 @@ use skiff_schema::FieldValidation;
 use skiff_schema::decode::Syntax;
 
 use super::encode::{Encoder, Included};
-use super::negotiate::{self, Answer};
-use super::path::{Call, Parameters, Verb};
+use super::negotiate::{self, ResponseFormat};
+use super::path::{Parameters, ResourceCall, Verb};
 use super::{ApiServer, body, respond, watch};
 use crate::auth::User;
 use crate::engine::{Change, DeleteOptions, Deleted, ListQuery, check_namespace};
 use crate::error::{Cause, Error, Result};
-use crate::request::{Target, Writer};
+use crate::request::{RequestContext, Target};
 use crate::selector::Selector;
 use crate::{object, offload};
 
@@ -25,18 +25,18 @@ const STRATEGIC_PATCH: &str = "application/strategic-merge-patch+json";
 const APPLY: &str = "application/apply-patch+yaml";
 
 /// A request, with what was found out of it.
-pub(super) struct Asked {
+pub(super) struct ResourceRequest {
     pub(super) parts: Parts,
     pub(super) parameters: Parameters,
     pub(super) body: Body,
-    pub(super) writer: Writer,
+    pub(super) ctx: RequestContext,
 }
 
 /// Who writes, and how he wants it.
 ///
 /// # Errors
 /// 422: a parameter has none of its values.
-pub(super) fn writer(user: User, parts: &Parts, parameters: &Parameters) -> Result<Writer> {
+pub(super) fn request_context(user: User, parts: &Parts, parameters: &Parameters) -> Result<RequestContext> {
     let invalid = |cause| Err(Error::invalid_kind("meta.k8s.io", "CreateOptions", "", &[cause]));
     let dry_run = match parameters.get("dryRun") {
         "" => false,
@@ -66,18 +66,24 @@ pub(super) fn writer(user: User, parts: &Parts, parameters: &Parameters) -> Resu
             field: "fieldManager".to_owned(),
         });
     }
-    Ok(Writer { user, manager: manager.to_owned(), dry_run, validation, warnings: Default::default() })
+    Ok(RequestContext {
+        user,
+        manager: manager.to_owned(),
+        dry_run,
+        validation,
+        warnings: Default::default(),
+    })
 }
 
 impl ApiServer {
     /// Does what is asked with a resource.
-    pub(super) async fn serve(&self, call: Call, asked: Asked) -> Result<Response> {
-        let answer = Answer::about(&call.target.resource, &asked.parts.headers)?;
+    pub(super) async fn serve(&self, call: ResourceCall, asked: ResourceRequest) -> Result<Response> {
+        let answer = ResponseFormat::about(&call.target.resource, &asked.parts.headers)?;
         let included = Included::read(asked.parameters.get("includeObject"))?;
         let encoder = Encoder { answer, target: call.target.clone(), included };
         match call.verb {
-            Verb::Get => self.get(&encoder, &asked.parameters, &asked.writer).await,
-            Verb::List => self.list(&encoder, &asked.parameters, &asked.writer).await,
+            Verb::Get => self.get(&encoder, &asked.parameters, &asked.ctx).await,
+            Verb::List => self.list(&encoder, &asked.parameters, &asked.ctx).await,
             Verb::Watch => watch::answer(self, encoder, &asked.parameters).await,
             Verb::Create => self.create(&encoder, asked).await,
             Verb::Update | Verb::Patch => self.update(&encoder, call.verb, asked).await,
@@ -85,49 +91,59 @@ impl ApiServer {
         }
     }
 
-    async fn get(&self, encoder: &Encoder, parameters: &Parameters, writer: &Writer) -> Result<Response> {
+    async fn get(
+        &self,
+        encoder: &Encoder,
+        parameters: &Parameters,
+        ctx: &RequestContext,
+    ) -> Result<Response> {
         let stale = parameters.get("resourceVersion") == "0";
         let found = self.engine.get(&encoder.target, stale).await?;
-        Ok(respond(200, encoder.answer, encoder.stored(&found)?, writer))
+        Ok(respond(200, encoder.answer, encoder.stored(&found)?, ctx))
     }
 
-    async fn list(&self, encoder: &Encoder, parameters: &Parameters, writer: &Writer) -> Result<Response> {
+    async fn list(
+        &self,
+        encoder: &Encoder,
+        parameters: &Parameters,
+        ctx: &RequestContext,
+    ) -> Result<Response> {
         let query = query(&encoder.target, parameters)?;
         let (resource, mut unreadable) = (&encoder.target.resource, Vec::new());
-        let listed = self.engine.list_noting(resource, &query, &mut unreadable).await?;
+        let listed = self.engine.list_reporting_unreadable(resource, &query, &mut unreadable).await?;
         // A list that is authorized for one name reveals no others.
         let is_asked_for =
             |key: &&String| query.selector.name().is_none_or(|name| key.rsplit('/').next() == Some(name));
         for key in unreadable.iter().filter(is_asked_for) {
-            writer.warn(format!(
+            ctx.warn(format!(
                 "{} {key} cannot be read from the datastore and is left out",
                 resource.qualified()
             ));
         }
         offload::reserve(encoder.weight(&listed)).await?;
-        Ok(respond(200, encoder.answer, encoder.list(&listed)?, writer))
+        Ok(respond(200, encoder.answer, encoder.list(&listed)?, ctx))
     }
 
-    async fn create(&self, encoder: &Encoder, asked: Asked) -> Result<Response> {
-        let (target, writer) = (&encoder.target, &asked.writer);
+    async fn create(&self, encoder: &Encoder, asked: ResourceRequest) -> Result<Response> {
+        let (target, ctx) = (&encoder.target, &asked.ctx);
         let content = negotiate::content_type(&asked.parts.headers).to_owned();
         let text = body::read(asked.body).await?;
         offload::reserve(body::weight(&content, &text).await?).await?;
-        let object = body::decode(writer, &content, &text, &*target.schema()?)?;
+        let object = body::decode(ctx, &content, &text, &*target.schema()?)?;
         check_namespace(&target.namespace, &object)?;
         if target.part.is_some() || target.resource.storage.is_none() {
-            let answer = self.special(target, writer, object).await?;
-            return Ok(respond(201, encoder.answer, encoder.object(&answer)?, writer));
+            let answer = self.create_non_persisted(target, ctx, object).await?;
+            return Ok(respond(201, encoder.answer, encoder.object(&answer)?, ctx));
         }
         if !matches!(object::text(&object, "metadata.resourceVersion"), "" | "0") {
             return Err(Error::new(500, "", "resourceVersion should not be set on objects to be created"));
         }
-        let made = self.engine.create(writer, &target.resource, &target.namespace, object).await?;
-        Ok(respond(201, encoder.answer, encoder.object(&made)?, writer))
+        let made = self.engine.create(ctx, &target.resource, &target.namespace, object).await?;
+        Ok(respond(201, encoder.answer, encoder.object(&made)?, ctx))
     }
 
-    async fn update(&self, encoder: &Encoder, verb: Verb, asked: Asked) -> Result<Response> {
-        let (target, writer) = (&encoder.target, &asked.writer);
+    async fn update(&self, encoder: &Encoder, verb: Verb, asked: ResourceRequest) -> Result<Response> {
+        let (target, ctx) = (&encoder.target, &asked.ctx);
         let content = negotiate::content_type(&asked.parts.headers).to_owned();
         let text = body::read(asked.body).await?;
         let weight = body::weight(&content, &text).await?;
@@ -136,27 +152,27 @@ impl ApiServer {
             offload::reserve(weight.saturating_add(self.engine.weight(target).await?)).await?;
         }
         let change = match verb {
-            Verb::Update => Change::Replace(body::decode(writer, &content, &text, &*target.schema()?)?),
-            _ => patch(target, writer, &asked.parameters, &content, &text)?,
+            Verb::Update => Change::Replace(body::decode(ctx, &content, &text, &*target.schema()?)?),
+            _ => patch(target, ctx, &asked.parameters, &content, &text)?,
         };
-        let (object, is_new) = self.engine.update(writer, target, &change).await?;
-        Ok(respond(if is_new { 201 } else { 200 }, encoder.answer, encoder.object(&object)?, writer))
+        let (object, is_new) = self.engine.update(ctx, target, &change).await?;
+        Ok(respond(if is_new { 201 } else { 200 }, encoder.answer, encoder.object(&object)?, ctx))
     }
 
-    async fn delete(&self, encoder: &Encoder, verb: Verb, mut asked: Asked) -> Result<Response> {
+    async fn delete(&self, encoder: &Encoder, verb: Verb, mut asked: ResourceRequest) -> Result<Response> {
         let content = negotiate::content_type(&asked.parts.headers).to_owned();
         let text = body::read(std::mem::take(&mut asked.body)).await?;
         offload::reserve(body::weight(&content, &text).await?).await?;
         let options = options(&mut asked, &content, &text)?;
-        let (target, writer) = (&encoder.target, &asked.writer);
+        let (target, ctx) = (&encoder.target, &asked.ctx);
         if verb == Verb::DeleteCollection {
             let query = query(target, &asked.parameters)?;
-            let gone = self.engine.delete_collection(writer, &target.resource, &query, &options).await?;
-            return Ok(respond(200, encoder.answer, encoder.list(&gone)?, writer));
+            let gone = self.engine.delete_collection(ctx, &target.resource, &query, &options).await?;
+            return Ok(respond(200, encoder.answer, encoder.list(&gone)?, ctx));
         }
-        let Deleted { answer, gone, .. } = self.engine.delete_any(writer, target, &options).await?;
+        let Deleted { answer, gone, .. } = self.engine.delete_any(ctx, target, &options).await?;
         let waits = !gone && options.propagation == Some(crate::engine::Propagation::Foreground);
-        Ok(respond(if waits { 202 } else { 200 }, encoder.answer, encoder.object(&answer)?, writer))
+        Ok(respond(if waits { 202 } else { 200 }, encoder.answer, encoder.object(&answer)?, ctx))
     }
 }
 
@@ -182,7 +198,7 @@ pub(super) fn query(target: &Target, parameters: &Parameters) -> Result<ListQuer
 
 pub(super) fn patch(
     target: &Target,
-    writer: &Writer,
+    ctx: &RequestContext,
     parameters: &Parameters,
     content: &str,
     text: &Bytes,
@@ -205,7 +221,7 @@ pub(super) fn patch(
             Err(Error::invalid_kind("meta.k8s.io", "PatchOptions", "", &[cause]))
         }
         APPLY => {
-            let configuration = body::configuration(writer, text, &*target.schema()?)?;
+            let configuration = body::configuration(ctx, text, &*target.schema()?)?;
             Ok(Change::Apply { configuration, force })
         }
         _ => {
@@ -216,7 +232,7 @@ pub(super) fn patch(
 }
 
 /// How a deletion is meant: by the body, or else by the query.
-fn options(asked: &mut Asked, content: &str, text: &[u8]) -> Result<DeleteOptions> {
+fn options(asked: &mut ResourceRequest, content: &str, text: &[u8]) -> Result<DeleteOptions> {
     if !text.is_empty() {
         // Clients name the group whose object they delete: that is not looked at.
         let options = match content {
@@ -226,7 +242,7 @@ fn options(asked: &mut Asked, content: &str, text: &[u8]) -> Result<DeleteOption
             negotiate::YAML => body::parse(text, Syntax::Yaml)?,
             _ => body::parse(text, Syntax::Json)?,
         };
-        asked.writer.dry_run |= DeleteOptions::is_dry(&options);
+        asked.ctx.dry_run |= DeleteOptions::is_dry(&options);
         return DeleteOptions::from_object(&options);
     }
     let mut options = serde_json::Map::new();

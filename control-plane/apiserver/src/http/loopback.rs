@@ -8,15 +8,15 @@ use skiff_kube::{ByteStream, Request, Written};
 use skiff_schema::decode::Syntax;
 
 use super::encode::{Encoder, Included};
-use super::negotiate::Answer;
-use super::path::{self, Call, Parameters, Verb};
+use super::negotiate::ResponseFormat;
+use super::path::{self, Parameters, ResourceCall, Verb};
 use super::request_info::RequestInfo;
 use super::{ApiServer, body, handlers};
 use crate::auth::User;
 use crate::engine::{Change, DeleteOptions};
 use crate::error::{Error, Result};
 use crate::object;
-use crate::request::Writer;
+use crate::request::RequestContext;
 
 fn written(object: &Value) -> Written {
     let revision = object::text(object, "metadata.resourceVersion").parse().unwrap_or(0);
@@ -25,43 +25,44 @@ fn written(object: &Value) -> Written {
 
 impl ApiServer {
     /// Serves a request for one object. Any other GET, of a list or an aggregated API, takes the whole HTTP path.
-    pub(crate) async fn serve_loopback(&self, mut writer: Writer, request: Request) -> Result<Written> {
+    pub(crate) async fn serve_loopback(&self, mut ctx: RequestContext, request: Request) -> Result<Written> {
         let Request { method, path, content_type, body } = request;
         let uri: Uri = path.parse().map_err(|error| Error::bad_request(format!("invalid path: {error}")))?;
         let call = path::parse(&self.registry(), &method, &RequestInfo::new(&method, &uri)?);
-        if method == Method::GET && !matches!(call, Ok(Some(Call { verb: Verb::Get, .. }))) {
-            return Ok(written(&self.ask(&writer.user, method, &path).await?));
+        if method == Method::GET && !matches!(call, Ok(Some(ResourceCall { verb: Verb::Get, .. }))) {
+            return Ok(written(&self.ask(&ctx.user, method, &path).await?));
         }
-        let Call { target, verb } = call?.ok_or_else(Error::unknown_resource)?;
+        let ResourceCall { target, verb } = call?.ok_or_else(Error::unknown_resource)?;
         let change = match verb {
             Verb::Get => {
                 let stored = self.engine.get(&target, false).await?;
-                let encoder = Encoder { answer: Answer::PLAIN, target, included: Included::read("")? };
+                let encoder =
+                    Encoder { answer: ResponseFormat::PLAIN, target, included: Included::read("")? };
                 return Ok(Written { body: encoder.stored(&stored)?.into(), revision: stored.revision });
             }
             Verb::Create => {
                 let object = body::parse(&body, Syntax::Json)?;
                 return Ok(written(&match target.part.is_some() || target.resource.storage.is_none() {
-                    true => self.special(&target, &writer, object).await?,
-                    false => self.engine.create(&writer, &target.resource, &target.namespace, object).await?,
+                    true => self.create_non_persisted(&target, &ctx, object).await?,
+                    false => self.engine.create(&ctx, &target.resource, &target.namespace, object).await?,
                 }));
             }
             Verb::Delete => {
                 let options = DeleteOptions::from_object(&body::parse(&body, Syntax::Json)?)?;
-                let deleted = self.engine.delete(&writer, &target, &options).await?;
+                let deleted = self.engine.delete(&ctx, &target, &options).await?;
                 return Ok(Written { revision: deleted.revision, ..written(&deleted.answer) });
             }
-            Verb::Update => Change::Replace(body::decode(&writer, content_type, &body, &*target.schema()?)?),
+            Verb::Update => Change::Replace(body::decode(&ctx, content_type, &body, &*target.schema()?)?),
             Verb::Patch => {
                 let parameters = Parameters::of(&uri)?;
                 if !parameters.get("fieldManager").is_empty() {
-                    parameters.get("fieldManager").clone_into(&mut writer.manager);
+                    parameters.get("fieldManager").clone_into(&mut ctx.manager);
                 }
-                handlers::patch(&target, &writer, &parameters, content_type, &body.into())?
+                handlers::patch(&target, &ctx, &parameters, content_type, &body.into())?
             }
             Verb::List | Verb::Watch | Verb::DeleteCollection => return Err(Error::method_not_allowed()),
         };
-        Ok(written(&self.engine.update(&writer, &target, &change).await?.0))
+        Ok(written(&self.engine.update(&ctx, &target, &change).await?.0))
     }
 
     /// Starts a watch, on the whole HTTP path.

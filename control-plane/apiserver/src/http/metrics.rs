@@ -14,7 +14,7 @@ use prometheus::{
 use skiff_store::metrics::register;
 
 use super::connect::Session;
-use super::path::{Call, Parameters, Verb};
+use super::path::{Parameters, ResourceCall, Verb};
 use super::plain;
 use crate::cache::Caches;
 use crate::error::{Error, Result};
@@ -55,7 +55,7 @@ static OBJECTS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
 
 /// What a request asks for.
 #[derive(Default)]
-pub(super) struct Asks {
+pub(super) struct RequestLabels {
     verb: String,
     dry_run: &'static str,
     group: String,
@@ -63,20 +63,20 @@ pub(super) struct Asks {
     resource: String,
     subresource: &'static str,
     scope: &'static str,
-    goes_on: bool,
+    is_long_running: bool,
 }
 
-impl Asks {
+impl RequestLabels {
     /// Something that is no resource.
-    pub(super) fn path(method: &Method) -> Asks {
+    pub(super) fn path(method: &Method) -> RequestLabels {
         // Anybody may send any word, and each that is counted is kept.
         let verb = if KNOWN.contains(method) { method.as_str() } else { "OTHER" };
-        Asks { verb: verb.to_owned(), ..Asks::default() }
+        RequestLabels { verb: verb.to_owned(), ..RequestLabels::default() }
     }
 
-    pub(super) fn of(call: &Call, method: &Method, parameters: &Parameters) -> Asks {
+    pub(super) fn of(call: &ResourceCall, method: &Method, parameters: &Parameters) -> RequestLabels {
         let target = &call.target;
-        Asks {
+        RequestLabels {
             verb: match call.verb {
                 Verb::Create | Verb::Update => method.as_str().to_owned(),
                 verb => verb.name().to_uppercase(),
@@ -91,35 +91,45 @@ impl Asks {
                 (true, false) => "namespace",
                 (true, true) => "cluster",
             },
-            goes_on: call.verb == Verb::Watch,
+            is_long_running: call.verb == Verb::Watch,
         }
     }
 
     /// Something that another program answers. Its group and version are known here, its resources are any words.
-    pub(super) fn remote(method: &Method, group: &str, version: &str, goes_on: bool) -> Asks {
-        Asks { group: group.to_owned(), version: version.to_owned(), goes_on, ..Asks::path(method) }
+    pub(super) fn api_service(
+        method: &Method,
+        group: &str,
+        version: &str,
+        is_long_running: bool,
+    ) -> RequestLabels {
+        RequestLabels {
+            group: group.to_owned(),
+            version: version.to_owned(),
+            is_long_running,
+            ..RequestLabels::path(method)
+        }
     }
 
     /// A request that a kubelet or a pod answers.
-    pub(super) fn connect(resource: &Resource, connector: Connector) -> Asks {
-        Asks {
+    pub(super) fn connect(resource: &Resource, connector: Connector) -> RequestLabels {
+        RequestLabels {
             verb: "CONNECT".to_owned(),
             version: resource.version.clone(),
             resource: resource.plural.clone(),
             subresource: connector.name(),
             scope: "resource",
-            goes_on: true,
-            ..Asks::default()
+            is_long_running: true,
+            ..RequestLabels::default()
         }
     }
 
     /// Whether the answer goes on, as that of a watch does.
-    pub(super) fn goes_on(&self) -> bool {
-        self.goes_on
+    pub(super) fn is_long_running(&self) -> bool {
+        self.is_long_running
     }
 
     fn labels(&self) -> [&str; 8] {
-        let Asks { verb, dry_run, group, version, resource, subresource, scope, .. } = self;
+        let RequestLabels { verb, dry_run, group, version, resource, subresource, scope, .. } = self;
         [verb, dry_run, group, version, resource, subresource, scope, COMPONENT]
     }
 
@@ -127,7 +137,7 @@ impl Asks {
     pub(super) fn answered(&self, took: Duration, response: Response) -> Response {
         let labels = self.labels();
         REQUESTS.with_label_values(&[&labels[..], &[response.status().as_str()]].concat()).inc();
-        if !self.goes_on {
+        if !self.is_long_running {
             SECONDS.with_label_values(&labels).observe(took.as_secs_f64());
             return response;
         }
@@ -187,7 +197,7 @@ mod tests {
     #[test]
     fn words_that_anybody_makes_up_are_one() {
         for (word, counted) in [("GET", "GET"), ("GETS", "OTHER"), ("X1", "OTHER")] {
-            assert_eq!(Asks::path(&Method::from_bytes(word.as_bytes()).unwrap()).verb, counted);
+            assert_eq!(RequestLabels::path(&Method::from_bytes(word.as_bytes()).unwrap()).verb, counted);
         }
     }
 }

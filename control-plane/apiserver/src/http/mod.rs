@@ -9,11 +9,13 @@
 
 mod apiservice_path;
 mod apiservice_proxy;
+mod binding;
 mod body;
 mod connect;
 mod discovery;
 mod drain;
 mod encode;
+mod eviction;
 mod handlers;
 mod health;
 mod loopback;
@@ -48,14 +50,14 @@ use skiff_apimachinery::limits::Meter;
 use self::body::read;
 use self::connect::{Route, Session};
 use self::discovery::Served;
-use self::handlers::Asked;
-use self::metrics::{Asks, Counted};
-use self::negotiate::{Answer, Media};
+use self::handlers::ResourceRequest;
+use self::metrics::{Counted, RequestLabels};
+use self::negotiate::{Media, ResponseFormat};
 use self::path::{Parameters, Verb};
 use self::request_info::RequestInfo;
-use crate::aggregation::Remote;
-use crate::audit::Trail;
-use crate::auth::{Certified, Question, User, impersonated};
+use crate::aggregation::ApiService;
+use crate::audit::AuditEvent;
+use crate::auth::{AuthorizerAttributes, User, X509Identity, impersonated};
 use crate::error::{Error, Result};
 use crate::flowcontrol::{Flow, Seat};
 use crate::server::ApiServer;
@@ -63,13 +65,13 @@ use crate::{object, offload};
 use skiff_kube::recovery::recover;
 
 /// How long this server waits for an answer to a question of its own, and how long that may be.
-const PATIENCE: Duration = Duration::from_secs(60);
-const MAX_ANSWER: usize = 64 << 20;
+const LOOPBACK_TIMEOUT: Duration = Duration::from_secs(60);
+const MAX_LOOPBACK_RESPONSE_BYTES: usize = 64 << 20;
 
 /// What is found out about a request while it is answered.
-struct Seen {
-    asks: Asks,
-    trail: Option<Trail>,
+struct RequestState {
+    metric_labels: RequestLabels,
+    audit_event: Option<AuditEvent>,
     flow: Option<Arc<Flow>>,
 }
 
@@ -92,15 +94,19 @@ impl ApiServer {
     ) -> BoxFuture<'a, Result<Value>> {
         async move {
             let (parts, body) = self.respond_as(user, method, path).await?.into_parts();
-            let told = tokio::time::timeout(PATIENCE, Limited::new(body, MAX_ANSWER).collect()).await;
-            let told =
-                told.map_err(|_| Error::new(504, "Timeout", format!("{path} did not answer in time")))?;
-            let told = told.map_err(Error::internal)?.to_bytes();
-            let told = json::parse(&told, &Meter::envelope()).unwrap_or_default();
+            let document = tokio::time::timeout(
+                LOOPBACK_TIMEOUT,
+                Limited::new(body, MAX_LOOPBACK_RESPONSE_BYTES).collect(),
+            )
+            .await;
+            let document =
+                document.map_err(|_| Error::new(504, "Timeout", format!("{path} did not answer in time")))?;
+            let document = document.map_err(Error::internal)?.to_bytes();
+            let document = json::parse(&document, &Meter::envelope()).unwrap_or_default();
             match parts.status.as_u16() {
-                200..300 if told.is_object() => Ok(told),
+                200..300 if document.is_object() => Ok(document),
                 200..300 => Err(Error::internal(format!("{path} answers with no JSON object"))),
-                code => Err(Error::from_code(code, object::text(&told, "message"))),
+                code => Err(Error::from_code(code, object::text(&document, "message"))),
             }
         }
         .boxed()
@@ -110,30 +116,35 @@ impl ApiServer {
     async fn respond_as(&self, user: &User, method: Method, path: &str) -> Result<Response> {
         let request = Request::builder().method(method).uri(path).body(Body::empty());
         let mut request = request.map_err(Error::internal)?;
-        request.extensions_mut().insert(Certified { name: user.name.clone(), groups: user.groups.clone() });
+        request
+            .extensions_mut()
+            .insert(X509Identity { name: user.name.clone(), groups: user.groups.clone() });
         Ok(self.respond(request).await)
     }
 
     async fn respond(&self, request: Request) -> Response {
         let (parts, body) = request.into_parts();
         let body = drain::on_drop(&parts.headers, body);
-        let wanted = Answer::wanted(&parts.headers).unwrap_or(Answer::PLAIN);
-        let mut seen = Seen { asks: Asks::path(&parts.method), trail: None, flow: None };
+        let wanted = ResponseFormat::wanted(&parts.headers).unwrap_or(ResponseFormat::PLAIN);
+        let mut state =
+            RequestState { metric_labels: RequestLabels::path(&parts.method), audit_event: None, flow: None };
         let began = Instant::now();
         let (answer, annotations) =
-            crate::admission::annotated(recover(self.answer(parts, body, &mut seen))).await;
-        if let Some(trail) = &mut seen.trail {
-            trail.annotate(annotations);
+            crate::admission::annotated(recover(self.answer(parts, body, &mut state))).await;
+        if let Some(audit_event) = &mut state.audit_event {
+            audit_event.annotate(annotations);
         }
-        let mut answer = answer.unwrap_or_else(|error| refuse(&error, wanted));
-        if let Some(flow) = &seen.flow {
-            flow.tell(answer.headers_mut());
+        let mut answer = answer.unwrap_or_else(|error| error_response(&error, wanted));
+        if let Some(flow) = &state.flow {
+            flow.set_response_headers(answer.headers_mut());
         }
-        let answer = match seen.trail {
-            Some(trail) => followed(trail, seen.asks.goes_on(), answer).await,
+        let answer = match state.audit_event {
+            Some(audit_event) => {
+                audit_response(audit_event, state.metric_labels.is_long_running(), answer).await
+            }
             None => answer,
         };
-        seen.asks.answered(began.elapsed(), answer)
+        state.metric_labels.answered(began.elapsed(), answer)
     }
 
     /// Lets pass who may when it is his turn, and begins to write down what he does. He is served for as long as
@@ -142,95 +153,108 @@ impl ApiServer {
         &self,
         parts: &Parts,
         real: Option<&User>,
-        question: &Question<'_>,
+        authz: &AuthorizerAttributes<'_>,
         version: &str,
         parameters: &Parameters,
-        seen: &mut Seen,
+        state: &mut RequestState,
     ) -> Result<Seat<'_>> {
         let audit = self.audit.as_ref().zip(real);
-        seen.trail = audit.and_then(|(audit, real)| audit.begin(parts, real, question, version));
-        let seat = self.fairness.enter(question, parameters.get("timeout"), &mut seen.flow).await?;
-        self.authorizer.check(question).await?;
-        seen.trail.iter_mut().for_each(Trail::allow);
+        state.audit_event = audit.and_then(|(audit, real)| audit.begin(parts, real, authz, version));
+        let seat = self.flow_control.enter(authz, parameters.get("timeout"), &mut state.flow).await?;
+        self.authorizer.check(authz).await?;
+        state.audit_event.iter_mut().for_each(AuditEvent::allow);
         Ok(seat)
     }
 
     /// Answers what another program serves.
-    async fn answer_remote(
+    async fn serve_aggregated(
         &self,
-        remote: &Remote,
+        api_service: &ApiService,
         info: &RequestInfo,
         users: (&User, Option<&User>),
         parts: Parts,
         body: Body,
-        seen: &mut Seen,
+        state: &mut RequestState,
     ) -> Result<Response> {
         let parameters = Parameters::of(&parts.uri)?;
         apiservice_path::check(&parts.method, info)?;
-        let question = info.question(users.0);
-        let goes_on = question.verb == Verb::Watch.name();
-        seen.asks = Asks::remote(&parts.method, &remote.group, &remote.version, goes_on);
-        let _seat = self.admit(&parts, users.1, &question, &remote.version, &parameters, seen).await?;
-        let body = noted(body, &mut seen.trail).await?;
-        self.forward(remote, users.0, parts, body, goes_on).await
+        let authz = info.authorizer_attributes(users.0);
+        let is_long_running = authz.verb == Verb::Watch.name();
+        state.metric_labels = RequestLabels::api_service(
+            &parts.method,
+            &api_service.group,
+            &api_service.version,
+            is_long_running,
+        );
+        let _seat = self.admit(&parts, users.1, &authz, &api_service.version, &parameters, state).await?;
+        let body = audit_request_body(body, &mut state.audit_event).await?;
+        self.forward(api_service, users.0, parts, body, is_long_running).await
     }
 
-    async fn answer(&self, mut parts: Parts, body: Body, seen: &mut Seen) -> Result<Response> {
+    async fn answer(&self, mut parts: Parts, body: Body, state: &mut RequestState) -> Result<Response> {
         let path = parts.uri.path().to_owned();
         let user = self.authenticator.identify(&self.engine, &path, &parts.headers, &parts.extensions).await;
-        let user = user.inspect_err(|error| seen.trail = self.audit_failed_login(&parts, error))?;
+        let user = user.inspect_err(|error| state.audit_event = self.audit_failed_login(&parts, error))?;
         let real = self.audit.as_ref().map(|_| user.clone());
         let real = real.as_ref();
         let info = RequestInfo::new(&parts.method, &parts.uri)?;
-        let user = impersonated(&info.question(&user), &parts.headers, &self.authorizer).await.inspect_err(
-            |_| {
-                // A forbidden impersonation is audited too.
-                let audit = self.audit.as_ref().zip(real);
-                seen.trail = audit
-                    .and_then(|(audit, real)| audit.begin(&parts, real, &info.question(real), &info.version));
-            },
-        )?;
-        let remotes = self.remotes.borrow().clone();
-        if let Some(remote) = remotes.at(&path) {
-            return self.answer_remote(remote, &info, (&user, real), parts, body, seen).await;
+        let user = impersonated(&info.authorizer_attributes(&user), &parts.headers, &self.authorizer)
+            .await
+            .inspect_err(|_| {
+            // A forbidden impersonation is audited too.
+            let audit = self.audit.as_ref().zip(real);
+            state.audit_event = audit.and_then(|(audit, real)| {
+                audit.begin(&parts, real, &info.authorizer_attributes(real), &info.version)
+            });
+        })?;
+        let api_services = self.api_services.borrow().clone();
+        if let Some(api_service) = api_services.at(&path) {
+            return self.serve_aggregated(api_service, &info, (&user, real), parts, body, state).await;
         }
         let call = match Route::parse(&self.registry, &parts.method, &path) {
             Ok(Some(route)) => {
-                return self.answer_connect(route, (user, real), parts, body, seen).boxed().await;
+                return self.serve_connect(route, (user, real), parts, body, state).boxed().await;
             }
             Ok(None) => path::parse(&self.registry(), &parts.method, &info),
             Err(error) => Err(error),
         };
         let parameters = Parameters::of(&parts.uri)?;
         if let Ok(Some(call)) = &call {
-            seen.asks = Asks::of(call, &parts.method, &parameters);
+            state.metric_labels = RequestLabels::of(call, &parts.method, &parameters);
         }
         // Authorization comes first: a forbidden user does not learn what is served.
-        let _seat = self.admit(&parts, real, &info.question(&user), &info.version, &parameters, seen).await?;
-        let Some(call) = call? else { return self.answer_path(&parts, &info.path, &parameters).await };
+        let _seat = self
+            .admit(&parts, real, &info.authorizer_attributes(&user), &info.version, &parameters, state)
+            .await?;
+        let Some(call) = call? else { return self.serve_non_resource(&parts, &info.path, &parameters).await };
         // Nothing further on has a use for it.
         parts.extensions.clear();
         let _counted = (call.verb != Verb::Watch).then(|| Counted::in_flight(call.verb.writes()));
         offload::authorized(call.verb.writes());
-        let body = noted(body, &mut seen.trail).await?;
-        let writer = handlers::writer(user, &parts, &parameters)?;
-        self.serve(call, Asked { parts, parameters, body, writer }).await
+        let body = audit_request_body(body, &mut state.audit_event).await?;
+        let ctx = handlers::request_context(user, &parts, &parameters)?;
+        self.serve(call, ResourceRequest { parts, parameters, body, ctx }).await
     }
 
     /// Answers what is no resource.
-    async fn answer_path(&self, parts: &Parts, path: &str, parameters: &Parameters) -> Result<Response> {
+    async fn serve_non_resource(
+        &self,
+        parts: &Parts,
+        path: &str,
+        parameters: &Parameters,
+    ) -> Result<Response> {
         if parts.method != Method::GET && parts.method != Method::HEAD {
             return Err(Error::method_not_allowed());
         }
         let segments: Vec<&str> = path.trim_matches('/').split('/').collect();
-        let (registry, remotes) = (&*self.registry(), &*self.remotes.borrow().clone());
-        let served = Served { registry, remotes };
-        let told = match segments.as_slice() {
+        let (registry, api_services) = (&*self.registry(), &*self.api_services.borrow().clone());
+        let served = Served { registry, api_services };
+        let document = match segments.as_slice() {
             ["healthz" | "livez" | "readyz", ..] => return Ok(self.health(&segments, parameters).await),
             ["openapi", ..] => return self.openapi(&segments, parts),
             ["metrics"] => return metrics::page(&self.engine.caches),
             ["debug", "api_priority_and_fairness", name] => {
-                let table = self.fairness.dump(name).ok_or_else(Error::unknown_resource)?;
+                let table = self.flow_control.dump(name).ok_or_else(Error::unknown_resource)?;
                 return Ok(plain(StatusCode::OK, "text/plain; charset=utf-8", table));
             }
             ["version"] => Some(self.version.clone()),
@@ -243,7 +267,7 @@ impl ApiServer {
                     let kind = format!(
                         "application/json;g=apidiscovery.k8s.io;v={version};as=APIGroupDiscoveryList"
                     );
-                    return Ok(with_tag(&parts.headers, &kind, all.to_string().into_bytes()));
+                    return Ok(with_etag(&parts.headers, &kind, all.to_string().into_bytes()));
                 }
                 Some(if core { discovery::core_versions(&self.address) } else { discovery::groups(served) })
             }
@@ -253,15 +277,16 @@ impl ApiServer {
             [""] => Some(paths(served)),
             _ => None,
         };
-        match told {
-            Some(told) => {
-                let answer = Answer::wanted(&parts.headers).unwrap_or(Answer::PLAIN);
+        match document {
+            Some(document) => {
+                let answer = ResponseFormat::wanted(&parts.headers).unwrap_or(ResponseFormat::PLAIN);
                 let text = match answer.media {
                     // Some of it has no binary form.
-                    Media::Protobuf => encode::binary(&told).map(|text| (answer, text)),
-                    _ => Ok((answer, told.to_string().into_bytes())),
+                    Media::Protobuf => encode::binary(&document).map(|text| (answer, text)),
+                    _ => Ok((answer, document.to_string().into_bytes())),
                 };
-                let (answer, text) = text.unwrap_or_else(|_| (Answer::PLAIN, told.to_string().into_bytes()));
+                let (answer, text) =
+                    text.unwrap_or_else(|_| (ResponseFormat::PLAIN, document.to_string().into_bytes()));
                 Ok(plain(StatusCode::OK, answer.content_type(false), text))
             }
             None => Ok(plain(StatusCode::NOT_FOUND, "text/plain; charset=utf-8", "404 page not found\n")),
@@ -271,58 +296,64 @@ impl ApiServer {
 
 async fn handle(State(server): State<Arc<ApiServer>>, request: Request) -> Response {
     let answer = offload::run(async move { server.respond(request).await });
-    answer.await.unwrap_or_else(|error| refuse(&error, Answer::PLAIN))
+    answer.await.unwrap_or_else(|error| error_response(&error, ResponseFormat::PLAIN))
 }
 
 /// Writes down what is sent, where that is wanted.
-async fn noted(body: Body, trail: &mut Option<Trail>) -> Result<Body> {
-    let Some(trail) = trail.as_mut().filter(|trail| trail.wants_request()) else { return Ok(body) };
+async fn audit_request_body(body: Body, audit_event: &mut Option<AuditEvent>) -> Result<Body> {
+    let Some(audit_event) = audit_event.as_mut().filter(|audit_event| audit_event.wants_request()) else {
+        return Ok(body);
+    };
     let sent = read(body).await?;
     let weight = offload::weigh(&sent, offload::weight).await?;
     if offload::is_heavy(weight) {
         // The event keeps a parsed copy. A request reserves once, and what else it needs is not known yet.
         offload::reserve(weight.max(offload::EXPANDS)).await?;
     }
-    trail.request(&sent);
+    audit_event.request(&sent);
     Ok(sent.into())
 }
 
 /// Writes down how a request was answered: now, or at the end of an answer that goes on.
-async fn followed(mut trail: Trail, goes_on: bool, mut answer: Response) -> Response {
-    if let Ok(id) = HeaderValue::from_str(trail.id()) {
+async fn audit_response(
+    mut audit_event: AuditEvent,
+    is_long_running: bool,
+    mut answer: Response,
+) -> Response {
+    if let Ok(id) = HeaderValue::from_str(audit_event.id()) {
         answer.headers_mut().insert("audit-id", id);
     }
     let code = answer.status().as_u16();
     if let Some(session) = answer.extensions().get::<Session>() {
-        trail.started(code);
-        session.hold(trail);
+        audit_event.started(code);
+        session.hold(audit_event);
         return answer;
     }
-    if goes_on && answer.status() == StatusCode::OK {
-        trail.started(code);
+    if is_long_running && answer.status() == StatusCode::OK {
+        audit_event.started(code);
         return answer.map(|body| {
             Body::new(body.map_frame(move |frame| {
-                let _until_the_end = &trail;
+                let _until_the_end = &audit_event;
                 frame
             }))
         });
     }
-    trail.answered(code);
-    if !trail.wants_response() {
+    audit_event.answered(code);
+    if !audit_event.wants_response() {
         return answer;
     }
     let (parts, body) = answer.into_parts();
     match body::whole(body).await {
         Ok(body) => {
-            trail.response(&body);
+            audit_event.response(&body);
             Response::from_parts(parts, body.into())
         }
-        Err(error) => refuse(&error, Answer::PLAIN),
+        Err(error) => error_response(&error, ResponseFormat::PLAIN),
     }
 }
 
 /// Why a request failed, in the form that the client takes.
-fn refuse(error: &Error, wanted: Answer) -> Response {
+fn error_response(error: &Error, wanted: ResponseFormat) -> Response {
     if error.code() >= 500 {
         tracing::warn!(%error, code = error.code(), "a request to the API failed");
     }
@@ -343,15 +374,20 @@ fn refuse(error: &Error, wanted: Answer) -> Response {
 }
 
 /// An answer about objects, with the warnings that came up.
-fn respond(code: u16, answer: Answer, text: Vec<u8>, writer: &crate::request::Writer) -> Response {
+fn respond(
+    code: u16,
+    answer: ResponseFormat,
+    text: Vec<u8>,
+    ctx: &crate::request::RequestContext,
+) -> Response {
     let code = StatusCode::from_u16(code).unwrap_or(StatusCode::OK);
     let mut response = plain(code, answer.content_type(false), text);
-    add_warnings(&mut response, writer);
+    add_warnings(&mut response, ctx);
     response
 }
 
-fn add_warnings(response: &mut Response, writer: &crate::request::Writer) {
-    for warning in writer.warnings.lock().iter() {
+fn add_warnings(response: &mut Response, ctx: &crate::request::RequestContext) {
+    for warning in ctx.warnings.lock().iter() {
         let quoted: String = warning.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
         let quoted = quoted.replace('\\', "\\\\").replace('"', "\\\"");
         if let Ok(value) = HeaderValue::from_str(&format!("299 - \"{quoted}\"")) {
@@ -372,7 +408,7 @@ fn plain(code: StatusCode, content_type: &str, text: impl Into<Body>) -> Respons
 }
 
 /// An answer that clients keep, and ask for again only if it has changed.
-fn with_tag(headers: &axum::http::HeaderMap, content_type: &str, text: Vec<u8>) -> Response {
+fn with_etag(headers: &axum::http::HeaderMap, content_type: &str, text: Vec<u8>) -> Response {
     use axum::http::header::{ETAG, IF_NONE_MATCH, VARY};
     use sha2::{Digest, Sha256};
     let hash: String = Sha256::digest(&text).iter().map(|byte| format!("{byte:02X}")).collect();

@@ -22,7 +22,7 @@ pub(super) enum Media {
 
 /// What of an object is shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Form {
+pub(super) enum Representation {
     /// All of it.
     Whole,
     /// A row, for people; by this version of `meta.k8s.io`.
@@ -33,21 +33,22 @@ pub(super) enum Form {
 
 /// The form of an answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Answer {
+pub(super) struct ResponseFormat {
     pub(super) media: Media,
-    pub(super) form: Form,
+    pub(super) form: Representation,
 }
 
-impl Answer {
+impl ResponseFormat {
     /// Plain JSON.
-    pub(super) const PLAIN: Answer = Answer { media: Media::Json, form: Form::Whole };
+    pub(super) const PLAIN: ResponseFormat =
+        ResponseFormat { media: Media::Json, form: Representation::Whole };
 
     /// The first form among those a client takes that there is.
     ///
     /// # Errors
     /// 406: there is none.
-    pub(super) fn wanted(headers: &HeaderMap) -> Result<Answer> {
-        Answer::first(headers, |_| true)
+    pub(super) fn wanted(headers: &HeaderMap) -> Result<ResponseFormat> {
+        ResponseFormat::first(headers, |_| true)
     }
 
     /// The same among the forms that a resource has: custom ones have no protobuf, and what is
@@ -55,18 +56,18 @@ impl Answer {
     ///
     /// # Errors
     /// 406: the client takes nothing else.
-    pub(super) fn about(resource: &Resource, headers: &HeaderMap) -> Result<Answer> {
-        Answer::first(headers, |answer| match (answer.media, answer.form) {
+    pub(super) fn about(resource: &Resource, headers: &HeaderMap) -> Result<ResponseFormat> {
+        ResponseFormat::first(headers, |answer| match (answer.media, answer.form) {
             (Media::Protobuf, _) => resource.custom.is_none(),
-            (_, Form::Table(_)) => resource.storage.is_some(),
+            (_, Representation::Table(_)) => resource.storage.is_some(),
             _ => true,
         })
     }
 
-    fn first(headers: &HeaderMap, is_served: impl Fn(&Answer) -> bool) -> Result<Answer> {
+    fn first(headers: &HeaderMap, is_served: impl Fn(&ResponseFormat) -> bool) -> Result<ResponseFormat> {
         let mut wanted = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok()).peekable();
         if wanted.peek().is_none() {
-            return Ok(Answer::PLAIN);
+            return Ok(ResponseFormat::PLAIN);
         }
         let mut clauses = wanted.flat_map(|value| value.split(','));
         clauses.find_map(|text| clause(text).filter(&is_served)).ok_or_else(|| Error::not_acceptable(SERVED))
@@ -83,7 +84,7 @@ impl Answer {
     }
 }
 
-fn clause(clause: &str) -> Option<Answer> {
+fn clause(clause: &str) -> Option<ResponseFormat> {
     let (media, parameters) = parts(clause);
     let parameter =
         |name: &str| parameters.clone().find(|(key, _)| *key == name).map_or("", |(_, value)| value);
@@ -98,15 +99,15 @@ fn clause(clause: &str) -> Option<Answer> {
         _ => "meta.k8s.io/v1",
     };
     let form = match parameter("as") {
-        "" => Form::Whole,
+        "" => Representation::Whole,
         // Tables have no binary form.
-        "Table" if media != Media::Protobuf => Form::Table(version),
+        "Table" if media != Media::Protobuf => Representation::Table(version),
         "PartialObjectMetadata" | "PartialObjectMetadataList" if media != Media::Protobuf => {
-            Form::Metadata(version)
+            Representation::Metadata(version)
         }
         _ => return None,
     };
-    Some(Answer { media, form })
+    Some(ResponseFormat { media, form })
 }
 
 /// A media type, and its parameters.
@@ -134,19 +135,19 @@ mod tests {
         let wanted = |text: &str| {
             let mut headers = HeaderMap::new();
             headers.insert(ACCEPT, text.parse().unwrap());
-            Answer::wanted(&headers).map_err(|error| error.code())
+            ResponseFormat::wanted(&headers).map_err(|error| error.code())
         };
         let kubectl = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json;as=Table;v=v1beta1;g=meta.k8s.io,application/json";
-        let table = Form::Table("meta.k8s.io/v1");
-        assert_eq!(wanted(kubectl), Ok(Answer { media: Media::Json, form: table }));
+        let table = Representation::Table("meta.k8s.io/v1");
+        assert_eq!(wanted(kubectl), Ok(ResponseFormat { media: Media::Json, form: table }));
         let client_go = "application/vnd.kubernetes.protobuf,application/json";
         assert_eq!(wanted(client_go).map(|answer| answer.media), Ok(Media::Protobuf));
         let metadata = "application/vnd.kubernetes.protobuf;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json";
         assert_eq!(
             wanted(metadata),
-            Ok(Answer { media: Media::Json, form: Form::Metadata("meta.k8s.io/v1") })
+            Ok(ResponseFormat { media: Media::Json, form: Representation::Metadata("meta.k8s.io/v1") })
         );
-        assert_eq!(wanted("text/html, */*;q=0.8"), Ok(Answer::PLAIN));
+        assert_eq!(wanted("text/html, */*;q=0.8"), Ok(ResponseFormat::PLAIN));
         assert_eq!(wanted("text/html"), Err(406));
     }
 }

@@ -8,7 +8,7 @@ use axum::response::Response;
 use serde_json::{Value, json};
 use skiff_schema::openapi;
 
-use super::{plain, with_tag};
+use super::{plain, with_etag};
 use crate::error::{Error, Result};
 use crate::openapi_cache::Document;
 use crate::resource::Registry;
@@ -31,7 +31,7 @@ impl ApiServer {
                     () if takes(BINARY) || takes(BINARY_BEFORE) => (BINARY, self.binary_swagger()),
                     () => return Err(Error::not_acceptable(&format!("{json}, {BINARY}"))),
                 };
-                Ok(with_tag(&parts.headers, form, document.text.to_vec()))
+                Ok(with_etag(&parts.headers, form, document.text.to_vec()))
             }
             ["openapi", "v3"] => {
                 let mut paths = serde_json::Map::new();
@@ -47,13 +47,13 @@ impl ApiServer {
                         paths.insert(path, json!({ "serverRelativeURL": url }));
                     }
                 }
-                for remote in self.remotes.borrow().iter() {
-                    if let Some(url) = &remote.document {
-                        paths.insert(remote.path()[1..].to_owned(), json!({ "serverRelativeURL": url }));
+                for api_service in self.api_services.borrow().iter() {
+                    if let Some(url) = &api_service.document {
+                        paths.insert(api_service.path()[1..].to_owned(), json!({ "serverRelativeURL": url }));
                     }
                 }
                 let text = json!({ "paths": paths }).to_string();
-                Ok(with_tag(&parts.headers, json, text.into_bytes()))
+                Ok(with_etag(&parts.headers, json, text.into_bytes()))
             }
             ["openapi", "v3", "api", version] => self.described("", version, parts),
             ["openapi", "v3", "apis", group, version] => self.described(group, version, parts),
@@ -92,7 +92,7 @@ impl ApiServer {
             return Err(Error::unknown_resource());
         }
         let document = self.document(group, version);
-        let mut response = with_tag(&parts.headers, "application/json", document.text.to_vec());
+        let mut response = with_etag(&parts.headers, "application/json", document.text.to_vec());
         // Its address names its content: it can be kept for ever.
         if parts.uri.query().is_some_and(|query| query.contains(&document.hash)) {
             let forever = HeaderValue::from_static("public, max-age=31536000");

@@ -60,7 +60,7 @@ impl Verb {
 
 /// A request for a resource.
 #[derive(Debug, Clone)]
-pub(super) struct Call {
+pub(super) struct ResourceCall {
     pub(super) target: Target,
     pub(super) verb: Verb,
 }
@@ -105,7 +105,11 @@ impl Parameters {
 ///
 /// # Errors
 /// 400: a name is no path segment. 404: there is no such resource. 405: it does not do that.
-pub(super) fn parse(registry: &Registry, method: &Method, info: &RequestInfo) -> Result<Option<Call>> {
+pub(super) fn parse(
+    registry: &Registry,
+    method: &Method,
+    info: &RequestInfo,
+) -> Result<Option<ResourceCall>> {
     let Some((plural, rest)) = info.parts.split_first() else { return Ok(None) };
     if info.path.trim_end_matches('/').contains("//") || rest.len() > 2 {
         return Err(Error::unknown_resource());
@@ -156,7 +160,7 @@ pub(super) fn parse(registry: &Registry, method: &Method, info: &RequestInfo) ->
         name: name.to_owned(),
         part: part.cloned(),
     };
-    Ok(Some(Call { target, verb }))
+    Ok(Some(ResourceCall { target, verb }))
 }
 
 #[cfg(test)]
@@ -171,7 +175,7 @@ mod tests {
         let registry = Registry::builtin();
         let call = parse(&registry, &method, &RequestInfo::new(&method, &uri).unwrap());
         let call = call.map_err(|error| error.code())?;
-        Ok(call.map(|Call { target, verb }| {
+        Ok(call.map(|ResourceCall { target, verb }| {
             let part = target.part.map_or("", |part| part.name).to_owned();
             (target.resource.qualified(), target.namespace, target.name, part, verb)
         }))

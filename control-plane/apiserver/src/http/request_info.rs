@@ -5,7 +5,7 @@ use axum::http::{Method, Uri};
 use percent_encoding::percent_decode_str;
 
 use super::path::{Parameters, Verb};
-use crate::auth::{Question, User};
+use crate::auth::{AuthorizerAttributes, User};
 use crate::error::{Error, Result};
 use crate::resource::Names;
 use crate::selector::FieldSelector;
@@ -74,9 +74,9 @@ impl RequestInfo {
         Ok(info)
     }
 
-    pub(super) fn question<'a>(&'a self, user: &'a User) -> Question<'a> {
+    pub(super) fn authorizer_attributes<'a>(&'a self, user: &'a User) -> AuthorizerAttributes<'a> {
         let part = |index: usize| self.parts.get(index).map_or("", String::as_str);
-        Question {
+        AuthorizerAttributes {
             user,
             verb: &self.verb,
             group: &self.group,
@@ -107,8 +107,8 @@ mod tests {
         let user = User::default();
         let read = |method: Method, uri: &str| {
             let info = RequestInfo::new(&method, &uri.parse().expect("a URI")).expect("UTF-8");
-            let Question { verb, group, resource, subresource, namespace, name, path, .. } =
-                info.question(&user);
+            let AuthorizerAttributes { verb, group, resource, subresource, namespace, name, path, .. } =
+                info.authorizer_attributes(&user);
             [verb, group, resource, subresource, namespace, name, path].join(" ")
         };
         let things = "/apis/a.io/v1/namespaces/n/things";

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::auth::{Question, User};
+use crate::auth::{AuthorizerAttributes, User};
 use crate::error::{Cause, Error, Result};
 use crate::labels::LabelSelector;
 use crate::object;
@@ -234,7 +234,7 @@ impl ApiServer {
         let is_path = spec.non_resource_attributes.is_some();
         let attributes = spec.resource_attributes.or(spec.non_resource_attributes).unwrap_or_default();
         let (selector, field_error) = attributes.field_selector();
-        let question = Question {
+        let authz = AuthorizerAttributes {
             user: if target.resource.kind == "SelfSubjectAccessReview" { requester } else { &subject },
             verb: &attributes.verb,
             group: &attributes.group,
@@ -246,7 +246,7 @@ impl ApiServer {
             path: if is_path && attributes.path.is_empty() { "*" } else { &attributes.path },
             selector: &selector,
         };
-        let decision = self.authorizer.decide(&question).await?;
+        let decision = self.authorizer.decide(&authz).await?;
         let mut status = json!({ "allowed": decision.is_allowed() });
         let errors: Vec<String> = field_error.into_iter().chain(attributes.label_selector_error()).collect();
         for (field, text) in [("reason", decision.reason()), ("evaluationError", errors.join("; "))] {

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::auth::{Bound, MAX_SECONDS, MIN_SECONDS, Review, TokenRequest};
 use crate::error::{Cause, Error, Result};
 use crate::object;
-use crate::request::{Target, Writer};
+use crate::request::{RequestContext, Target};
 use crate::server::ApiServer;
 
 const GROUP: &str = "authentication.k8s.io";
@@ -67,7 +67,12 @@ impl ApiServer {
     }
 
     /// A token for a service account.
-    pub(super) async fn token(&self, target: &Target, writer: &Writer, mut request: Value) -> Result<Value> {
+    pub(super) async fn token(
+        &self,
+        target: &Target,
+        ctx: &RequestContext,
+        mut request: Value,
+    ) -> Result<Value> {
         let invalid = |name: &str, field: &str, value: Value, why: &str| {
             Error::invalid_kind(GROUP, "TokenRequest", name, &[Cause::invalid(field, &value, why)])
         };
@@ -110,12 +115,12 @@ impl ApiServer {
             self.bind_token(reference, &mut wanted).await?;
         }
         let pods_node = wanted.pod.as_ref().and(wanted.node.as_ref()).map(|node| node.name.as_str());
-        if writer.user.node().is_some_and(|node| Some(node) != pods_node) {
+        if ctx.user.node().is_some_and(|node| Some(node) != pods_node) {
             let why = "a node gets tokens that are bound to its own pods alone";
             return Err(Error::forbidden(&target.resource, &target.name, why));
         }
         if wanted.seconds < seconds {
-            writer.warn(format!(
+            ctx.warn(format!(
                 "requested expiration of {seconds} seconds shortened to {} seconds",
                 wanted.seconds
             ));

@@ -18,14 +18,14 @@ use tokio::time::Instant;
 use super::ApiServer;
 use super::encode::Encoder;
 use super::path::Parameters;
-use crate::cache::{Change, Follower};
-use crate::engine::{ListQuery, Version, parse_version};
+use crate::cache::{CacheWatcher, Change};
+use crate::engine::{ListQuery, ResourceVersionMatch, parse_version};
 use crate::error::{Cause, Error, Result};
 use crate::selector::Selector;
 use crate::storage::Stored;
 
 /// How often a client that wants it learns how far it is.
-const BOOKMARK_PAUSE: Duration = Duration::from_secs(60);
+const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);
 /// How long a watch goes on where the client does not say; some more at random, so that not all
 /// come back at once.
 const DEFAULT_SECONDS: u64 = 30 * 60;
@@ -35,7 +35,7 @@ const MAX_SECONDS: u64 = 24 * 60 * 60;
 const INITIAL_END: &str = "k8s.io/initial-events-end";
 
 /// What a client wants to hear.
-struct Wanted {
+struct WatchOptions {
     selector: Selector,
     /// After which revision; none for what there is, and all that comes.
     after: Option<i64>,
@@ -45,8 +45,8 @@ struct Wanted {
     timeout: Duration,
 }
 
-impl Wanted {
-    fn read(encoder: &Encoder, parameters: &Parameters) -> Result<Wanted> {
+impl WatchOptions {
+    fn read(encoder: &Encoder, parameters: &Parameters) -> Result<WatchOptions> {
         let target = &encoder.target;
         let mut fields = parameters.get("fieldSelector").to_owned();
         if !target.name.is_empty() {
@@ -81,7 +81,7 @@ impl Wanted {
             Ok(0) | Err(_) => DEFAULT_SECONDS + rand::rng().random_range(0..DEFAULT_SECONDS),
             Ok(seconds) => seconds.min(MAX_SECONDS),
         };
-        Ok(Wanted {
+        Ok(WatchOptions {
             selector,
             after,
             initial,
@@ -97,14 +97,15 @@ pub(super) async fn answer(
     encoder: Encoder,
     parameters: &Parameters,
 ) -> Result<Response> {
-    let wanted = Wanted::read(&encoder, parameters)?;
+    let wanted = WatchOptions::read(&encoder, parameters)?;
     let resource = encoder.target.resource.clone();
     let cache = server.engine.caches.of(&resource)?;
     let mut waiting = VecDeque::new();
     let after = match wanted.after.filter(|_| !wanted.initial) {
         Some(after) => after,
         None => {
-            let version = wanted.after.map_or(Version::Newest, Version::NotOlderThan);
+            let version =
+                wanted.after.map_or(ResourceVersionMatch::Newest, ResourceVersionMatch::NotOlderThan);
             let query = ListQuery { version, ..ListQuery::newest(wanted.selector.clone()) };
             let listed = server.engine.list(&resource, &query).await?;
             waiting.extend(listed.objects.into_iter().map(Frame::Added));
@@ -119,10 +120,10 @@ pub(super) async fn answer(
     let watch = Watch {
         encoder,
         selector: wanted.selector,
-        follower: cache.follow(after),
+        watcher: cache.watch(after),
         waiting,
         told: after,
-        bookmark: wanted.bookmarks.then(|| now + BOOKMARK_PAUSE),
+        bookmark: wanted.bookmarks.then(|| now + BOOKMARK_INTERVAL),
         end: now + wanted.timeout,
         stop: server.stop.clone(),
         first: true,
@@ -146,7 +147,7 @@ enum Frame {
 struct Watch {
     encoder: Encoder,
     selector: Selector,
-    follower: Follower,
+    watcher: CacheWatcher,
     waiting: VecDeque<Frame>,
     /// The client knows everything up to here.
     told: i64,
@@ -185,13 +186,13 @@ impl Watch {
             tokio::select! {
                 biased;
                 () = stopped(&mut self.stop) => return None,
-                followed = self.follower.next() => match followed {
-                    Ok(followed) => {
-                        self.waiting.extend(followed.changes.into_iter().map(Frame::Changed));
+                batch = self.watcher.next() => match batch {
+                    Ok(batch) => {
+                        self.waiting.extend(batch.changes.into_iter().map(Frame::Changed));
                         // A client that listens only for what never changes must not grow old.
                         let overdue = self.bookmark.is_some_and(|due| due <= Instant::now());
-                        if self.waiting.is_empty() && overdue && followed.revision > self.told {
-                            return self.mark(followed.revision);
+                        if self.waiting.is_empty() && overdue && batch.revision > self.told {
+                            return self.mark(batch.revision);
                         }
                     }
                     Err(error) => return self.fail(&error),
@@ -201,21 +202,21 @@ impl Watch {
                         return None;
                     }
                     // The cache answers through the follower, where there is something new.
-                    self.follower.ask();
+                    self.watcher.request_progress();
                     tokio::select! {
                         biased;
-                        followed = self.follower.next() => match followed {
-                            Ok(followed) => {
-                                self.waiting.extend(followed.changes.into_iter().map(Frame::Changed));
+                        batch = self.watcher.next() => match batch {
+                            Ok(batch) => {
+                                self.waiting.extend(batch.changes.into_iter().map(Frame::Changed));
                                 if self.waiting.is_empty() {
-                                    return self.mark(followed.revision);
+                                    return self.mark(batch.revision);
                                 }
-                                self.bookmark = Some(Instant::now() + BOOKMARK_PAUSE);
+                                self.bookmark = Some(Instant::now() + BOOKMARK_INTERVAL);
                             }
                             Err(error) => return self.fail(&error),
                         },
                         () = tokio::time::sleep(Duration::from_secs(1)) => {
-                            self.bookmark = Some(Instant::now() + BOOKMARK_PAUSE);
+                            self.bookmark = Some(Instant::now() + BOOKMARK_INTERVAL);
                         }
                     }
                 }
@@ -224,7 +225,7 @@ impl Watch {
     }
 
     fn mark(&mut self, revision: i64) -> Option<Vec<u8>> {
-        self.bookmark = Some(Instant::now() + BOOKMARK_PAUSE);
+        self.bookmark = Some(Instant::now() + BOOKMARK_INTERVAL);
         self.told = revision;
         match self.encoder.event_of("BOOKMARK", &self.bookmark_at(revision, false), self.first) {
             Ok(text) => Some(text),

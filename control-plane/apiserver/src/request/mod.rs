@@ -14,7 +14,7 @@ pub use user::User;
 
 /// Who writes, and how he wants it.
 #[derive(Debug)]
-pub struct Writer {
+pub struct RequestContext {
     /// Who asks.
     pub user: User,
     /// Under which name his fields are managed.
@@ -27,11 +27,11 @@ pub struct Writer {
     pub warnings: Mutex<Vec<String>>,
 }
 
-impl Writer {
+impl RequestContext {
     /// The server itself.
     #[must_use]
-    pub fn server() -> Writer {
-        Writer {
+    pub fn server() -> RequestContext {
+        RequestContext {
             user: User::server(),
             manager: "skiff".to_owned(),
             dry_run: false,
@@ -42,8 +42,8 @@ impl Writer {
 
     /// The same, who only wants to see what would come of it.
     #[must_use]
-    pub fn dry(&self) -> Writer {
-        Writer {
+    pub fn dry(&self) -> RequestContext {
+        RequestContext {
             user: self.user.clone(),
             manager: self.manager.clone(),
             dry_run: true,

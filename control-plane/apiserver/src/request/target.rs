@@ -48,7 +48,7 @@ impl Target {
     /// What there is below the object by this name; the object itself where the resource has no
     /// such part.
     #[must_use]
-    pub fn below(self, part: &str) -> Target {
+    pub fn with_subresource(self, part: &str) -> Target {
         Target { part: self.resource.subresource(part).cloned(), ..self }
     }
 
@@ -67,5 +67,14 @@ impl Target {
     #[must_use]
     pub fn key(&self) -> String {
         self.resource.key(&self.namespace, &self.name)
+    }
+}
+
+// Former names.
+impl Target {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn below(self, name: &str) -> Target {
+        self.with_subresource(name)
     }
 }

@@ -7,13 +7,13 @@ use skiff_schema::validate::Rules;
 use skiff_schema::{Gvk, Schema, Schemas};
 
 use super::columns::{self, Path, human, shown};
-use super::{ALL_VERBS, Names, Part, Resource, SelectableField, Storage, Strategy, Subresource};
-use crate::client_config::Endpoint;
+use super::{ALL_VERBS, Names, Resource, SelectableField, Storage, Strategy, Subresource, SubresourceKind};
+use crate::client_config::WebhookClientConfig;
 use crate::error::Cause;
 use crate::object;
 
 /// Most fields that selectors of one version may name.
-const MOST_SELECTABLE: usize = 8;
+const MAX_SELECTABLE_FIELDS: usize = 8;
 
 /// What a definition says of one version of its resource.
 #[derive(Debug)]
@@ -26,7 +26,7 @@ pub struct Custom {
     /// What clients leave out is filled in, also in objects that are read.
     pub has_defaults: bool,
     /// What `kubectl get` prints besides the name.
-    pub columns: Vec<Printed>,
+    pub columns: Vec<PrinterColumn>,
     /// Where the numbers of replicas are.
     pub scale: Option<Scale>,
     /// What lies between its versions.
@@ -39,14 +39,14 @@ pub(crate) enum Conversion {
     /// Their names alone.
     Names,
     /// A program converts objects.
-    Webhook(Endpoint),
+    Webhook(WebhookClientConfig),
 }
 
 impl Conversion {
     fn read(definition: &Value) -> Conversion {
         let given = &definition["spec"]["conversion"];
         match given["strategy"] == "Webhook" {
-            true => Conversion::Webhook(Endpoint::read(&given["webhook"]["clientConfig"])),
+            true => Conversion::Webhook(WebhookClientConfig::read(&given["webhook"]["clientConfig"])),
             false => Conversion::Names,
         }
     }
@@ -67,7 +67,7 @@ impl Conversion {
             }
             "Webhook" => {
                 let mut problems =
-                    Endpoint::problems(&webhook["clientConfig"], &field("webhook.clientConfig"));
+                    WebhookClientConfig::problems(&webhook["clientConfig"], &field("webhook.clientConfig"));
                 let mut versions = webhook["conversionReviewVersions"].as_array().into_iter().flatten();
                 if !versions.any(|version| version == "v1") {
                     let (field, given) =
@@ -94,7 +94,7 @@ pub struct Scale {
 
 /// A column of a custom resource.
 #[derive(Debug, Clone)]
-pub struct Printed {
+pub struct PrinterColumn {
     name: String,
     kind: String,
     format: String,
@@ -103,10 +103,10 @@ pub struct Printed {
     path: Path,
 }
 
-impl Printed {
-    fn read(column: &Value) -> Option<Printed> {
+impl PrinterColumn {
+    fn read(column: &Value) -> Option<PrinterColumn> {
         let text = |field: &str| object::text(column, field).to_owned();
-        Some(Printed {
+        Some(PrinterColumn {
             name: text("name"),
             kind: text("type"),
             format: text("format"),
@@ -116,10 +116,10 @@ impl Printed {
         })
     }
 
-    fn age() -> Printed {
+    fn age() -> PrinterColumn {
         let column = json!({ "name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp" });
         // The path is a good one.
-        Printed::read(&column).unwrap_or_else(|| unreachable!("the path of an age"))
+        PrinterColumn::read(&column).unwrap_or_else(|| unreachable!("the path of an age"))
     }
 
     /// As a table describes it.
@@ -154,7 +154,7 @@ impl Printed {
 impl Custom {
     /// Finds what is wrong with an object; the one before is given where there was one.
     #[must_use]
-    pub fn check(&self, object: &Value, old: Option<&Value>) -> Vec<Cause> {
+    pub fn validate(&self, object: &Value, old: Option<&Value>) -> Vec<Cause> {
         let wrong = self.rules.check(object, old).into_iter();
         let causes: Vec<Cause> = wrong
             .map(|wrong| Cause {
@@ -189,8 +189,8 @@ impl Custom {
         let wrong = |error: skiff_schema::SchemaError| (error.path, error.reason);
         let columns = version["additionalPrinterColumns"].as_array().filter(|columns| !columns.is_empty());
         let columns = match columns {
-            Some(columns) => columns.iter().filter_map(Printed::read).collect(),
-            None => vec![Printed::age()],
+            Some(columns) => columns.iter().filter_map(PrinterColumn::read).collect(),
+            None => vec![PrinterColumn::age()],
         };
         let scale = version["subresources"].get("scale").filter(|scale| scale.is_object()).map(|scale| {
             let path = |field: &str| object::text(scale, field).trim_start_matches('.').to_owned();
@@ -250,7 +250,7 @@ fn resource(definition: &Value, version: &Value, kept: &str) -> Option<Resource>
         list.map(str::to_owned).collect()
     };
     let mut subresources = Vec::new();
-    for (name, part) in [("status", Part::Status), ("scale", Part::Scale)] {
+    for (name, part) in [("status", SubresourceKind::Status), ("scale", SubresourceKind::Scale)] {
         if version["subresources"].get(name).is_some_and(|part| !part.is_null()) {
             subresources.push(Subresource { name, part });
         }
@@ -291,8 +291,8 @@ fn field(path: &str) -> SelectableField {
 fn check_selectable(version: &Value, place: &str) -> Vec<Cause> {
     let paths: Vec<&str> = selectable(version).collect();
     let mut causes = Vec::new();
-    if paths.len() > MOST_SELECTABLE {
-        let message = format!("Too many: {}: must have at most {MOST_SELECTABLE} items", paths.len());
+    if paths.len() > MAX_SELECTABLE_FIELDS {
+        let message = format!("Too many: {}: must have at most {MAX_SELECTABLE_FIELDS} items", paths.len());
         causes.push(Cause { reason: "FieldValueTooMany", message, field: place.to_owned() });
     }
     for (index, path) in paths.iter().enumerate() {
@@ -354,7 +354,7 @@ pub(super) fn check(definition: &Value, old: Option<&Value>) -> Vec<Cause> {
         for (number, column) in
             version["additionalPrinterColumns"].as_array().into_iter().flatten().enumerate()
         {
-            if Printed::read(column).is_none() {
+            if PrinterColumn::read(column).is_none() {
                 let field = format!("spec.versions[{index}].additionalPrinterColumns[{number}].jsonPath");
                 causes.push(Cause::invalid(field, &column["jsonPath"], "is no path of fields"));
             }
@@ -394,6 +394,15 @@ pub(super) fn prepare(definition: &mut Value) {
 /// Holds a definition until its objects are gone.
 pub(crate) const CLEANUP: &str = "customresourcecleanup.apiextensions.k8s.io";
 
+// Former names.
+impl Custom {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn check(&self, object: &Value, old: Option<&Value>) -> Vec<Cause> {
+        self.validate(object, old)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -428,7 +437,7 @@ mod tests {
         );
         let custom = trains.custom.as_ref().unwrap();
         assert_eq!(custom.columns[0].cell(&json!({ "spec": { "cars": 5 } }), 0), 5);
-        let wrong = custom.check(&json!({ "spec": { "cars": 0 } }), None);
+        let wrong = custom.validate(&json!({ "spec": { "cars": 0 } }), None);
         assert_eq!(wrong[0].field, "spec.cars");
     }
 

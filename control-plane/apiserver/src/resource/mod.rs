@@ -34,6 +34,9 @@ pub use strategy::{Names, Strategy};
 
 use crate::error::{Cause, Result};
 
+#[doc(hidden)]
+pub use self::SubresourceKind as Part;
+
 /// What can be done with a resource, in the order of discovery.
 pub const ALL_VERBS: &[&str] =
     &["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"];
@@ -88,12 +91,12 @@ pub struct Subresource {
     /// Its name in paths.
     pub name: &'static str,
     /// What it does.
-    pub part: Part,
+    pub part: SubresourceKind,
 }
 
 /// What a subresource shows or does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Part {
+pub enum SubresourceKind {
     /// The object, of which `status` alone is written.
     Status,
     /// Its number of replicas.
@@ -114,13 +117,13 @@ pub enum Part {
     Token,
 }
 
-impl Part {
+impl SubresourceKind {
     /// What can be done with it, in the order of discovery.
     #[must_use]
     pub fn verbs(self) -> &'static [&'static str] {
         match self {
-            Part::Binding | Part::Eviction | Part::Token => &["create"],
-            Part::Finalize => &["update"],
+            SubresourceKind::Binding | SubresourceKind::Eviction | SubresourceKind::Token => &["create"],
+            SubresourceKind::Finalize => &["update"],
             _ => &["get", "patch", "update"],
         }
     }
@@ -129,10 +132,10 @@ impl Part {
     #[must_use]
     pub fn kind(self) -> Option<(&'static str, &'static str, &'static str)> {
         match self {
-            Part::Scale => Some(("autoscaling", "v1", "Scale")),
-            Part::Binding => Some(("", "v1", "Binding")),
-            Part::Eviction => Some(("policy", "v1", "Eviction")),
-            Part::Token => Some(("authentication.k8s.io", "v1", "TokenRequest")),
+            SubresourceKind::Scale => Some(("autoscaling", "v1", "Scale")),
+            SubresourceKind::Binding => Some(("", "v1", "Binding")),
+            SubresourceKind::Eviction => Some(("policy", "v1", "Eviction")),
+            SubresourceKind::Token => Some(("authentication.k8s.io", "v1", "TokenRequest")),
             _ => None,
         }
     }
@@ -169,7 +172,7 @@ impl Resource {
     }
 
     /// Fills in what a client left out of an object.
-    pub fn complete(&self, object: &mut Value) {
+    pub fn set_defaults(&self, object: &mut Value) {
         match &self.custom {
             Some(custom) => custom.schema.fill_defaults(object),
             None => strategy::apply_defaults(&self.kind, object),
@@ -178,9 +181,9 @@ impl Resource {
 
     /// Finds what is wrong with an object; the one before is given where there was one.
     #[must_use]
-    pub fn check(&self, object: &Value, old: Option<&Value>) -> Vec<Cause> {
-        let settled = old.filter(|_| strategy::has_pods(self.builtin())).map(|old| self.settled(old));
-        let old = settled.as_ref().or(old);
+    pub fn validate(&self, object: &Value, old: Option<&Value>) -> Vec<Cause> {
+        let defaulted = old.filter(|_| strategy::has_pods(self.builtin())).map(|old| self.defaulted(old));
+        let old = defaulted.as_ref().or(old);
         let mut causes = (self.strategy.validate)(object, old);
         if let Some(old) = old.filter(|_| !causes.is_empty()) {
             // What was wrong before may stay: else nobody could take away its finalizers.
@@ -188,27 +191,29 @@ impl Resource {
             let before: HashSet<_> = before.iter().map(|cause| (&cause.field, &cause.message)).collect();
             causes.retain(|cause| !before.contains(&(&cause.field, &cause.message)));
         }
-        causes.extend(self.custom.iter().flat_map(|custom| custom.check(object, old)));
+        causes.extend(self.custom.iter().flat_map(|custom| custom.validate(object, old)));
         causes
     }
 
     /// Finds what must not be written through a subresource.
     #[must_use]
-    pub fn check_below(&self, part: Part, object: &Value, old: &Value) -> Vec<Cause> {
+    pub fn validate_subresource(&self, part: SubresourceKind, object: &Value, old: &Value) -> Vec<Cause> {
         match part {
-            Part::Scale if self.custom.is_none() => strategy::replicas(object),
-            Part::EphemeralContainers => strategy::visitors(object, &self.settled(old)),
-            Part::Resize => strategy::validate_resize(object, &self.settled(old)),
+            SubresourceKind::Scale if self.custom.is_none() => strategy::replicas(object),
+            SubresourceKind::EphemeralContainers => {
+                strategy::validate_ephemeral_containers(object, &self.defaulted(old))
+            }
+            SubresourceKind::Resize => strategy::validate_resize(object, &self.defaulted(old)),
             _ => Vec::new(),
         }
     }
 
     /// An object as it would be written now: when it was, less may have been filled in.
-    fn settled(&self, old: &Value) -> Value {
-        let mut settled = old.clone();
-        self.complete(&mut settled);
-        let normal = self.schema().and_then(|schema| crate::scheme::normal(settled.clone(), &schema));
-        normal.unwrap_or(settled)
+    fn defaulted(&self, old: &Value) -> Value {
+        let mut defaulted = old.clone();
+        self.set_defaults(&mut defaulted);
+        let normalize = self.schema().and_then(|schema| crate::scheme::normalize(defaulted.clone(), &schema));
+        normalize.unwrap_or(defaulted)
     }
 
     /// Whether objects are served as they are kept.
@@ -252,7 +257,7 @@ impl Resource {
 
     /// Whether its version is the one in which its objects are kept.
     #[must_use]
-    pub fn is_as_kept(&self) -> bool {
+    pub fn is_storage_version(&self) -> bool {
         self.storage.as_ref().is_some_and(|storage| storage.api_version == self.api_version())
     }
 
@@ -269,5 +274,31 @@ impl Resource {
 impl AsGroupResource for Resource {
     fn group_resource(&self) -> GroupResource<'_> {
         GroupResource { group: &self.group, resource: &self.plural, kind: &self.kind }
+    }
+}
+
+// Former names.
+impl Resource {
+    #[doc(hidden)]
+    pub fn complete(&self, object: &mut Value) {
+        self.set_defaults(object);
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn check(&self, object: &Value, old: Option<&Value>) -> Vec<Cause> {
+        self.validate(object, old)
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn check_below(&self, kind: SubresourceKind, object: &Value, old: &Value) -> Vec<Cause> {
+        self.validate_subresource(kind, object, old)
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_as_kept(&self) -> bool {
+        self.is_storage_version()
     }
 }

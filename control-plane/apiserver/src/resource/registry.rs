@@ -94,7 +94,7 @@ mod tests {
         for resource in registry.iter() {
             let schema = Schemas::builtin().get(&resource.group, &resource.version, &resource.kind);
             assert!(schema.is_some(), "{} has no schema", resource.kind);
-            if let Some(storage) = resource.storage.as_ref().filter(|_| resource.is_as_kept()) {
+            if let Some(storage) = resource.storage.as_ref().filter(|_| resource.is_storage_version()) {
                 assert!(places.insert(storage.prefix.clone()), "{} is kept twice", storage.prefix);
             }
         }

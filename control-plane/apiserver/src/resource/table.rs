@@ -4,7 +4,7 @@
 
 use super::columns::{self, Column};
 use super::strategy::{self, Strategy};
-use super::{ALL_VERBS, Part, Resource, SelectableField, Storage, Subresource};
+use super::{ALL_VERBS, Resource, SelectableField, Storage, Subresource, SubresourceKind};
 
 /// A line of the table.
 #[derive(Clone, Copy)]
@@ -15,7 +15,7 @@ struct Row {
     categories: &'static [&'static str],
     namespaced: bool,
     verbs: &'static [&'static str],
-    subresources: &'static [(&'static str, Part)],
+    subresources: &'static [(&'static str, SubresourceKind)],
     prefix: Option<&'static str>,
     stored_as: Option<&'static str>,
     fields: &'static [(&'static str, &'static str, &'static str)],
@@ -23,8 +23,8 @@ struct Row {
     strategy: Strategy,
 }
 
-const STATUS: (&str, Part) = ("status", Part::Status);
-const SCALE: (&str, Part) = ("scale", Part::Scale);
+const STATUS: (&str, SubresourceKind) = ("status", SubresourceKind::Status);
+const SCALE: (&str, SubresourceKind) = ("scale", SubresourceKind::Scale);
 const CREATE: &[&str] = &["create"];
 const API_EXTENSIONS: &[&str] = &["api-extensions"];
 const ALL: &[&str] = &["all"];
@@ -73,7 +73,7 @@ impl Row {
         self
     }
 
-    const fn with(mut self, subresources: &'static [(&'static str, Part)]) -> Row {
+    const fn with(mut self, subresources: &'static [(&'static str, SubresourceKind)]) -> Row {
         self.subresources = subresources;
         self
     }
@@ -142,11 +142,11 @@ const REGARDING_FIELDS: &[(&str, &str, &str)] = &[
     ("type", "type", ""),
 ];
 
-const POD_PARTS: &[(&str, Part)] = &[
-    ("binding", Part::Binding),
-    ("ephemeralcontainers", Part::EphemeralContainers),
-    ("eviction", Part::Eviction),
-    ("resize", Part::Resize),
+const POD_PARTS: &[(&str, SubresourceKind)] = &[
+    ("binding", SubresourceKind::Binding),
+    ("ephemeralcontainers", SubresourceKind::EphemeralContainers),
+    ("eviction", SubresourceKind::Eviction),
+    ("resize", SubresourceKind::Resize),
     STATUS,
 ];
 
@@ -161,7 +161,7 @@ const CORE: &[Row] = &[
     row("LimitRange", "limitranges").short(&["limits"]).prints(columns::CREATED),
     Row { verbs: NO_COLLECTION, ..wide("Namespace", "namespaces") }
         .short(&["ns"])
-        .with(&[("finalize", Part::Finalize), STATUS])
+        .with(&[("finalize", SubresourceKind::Finalize), STATUS])
         .fields(&[("status.phase", "status.phase", "")])
         .prints(columns::NAMESPACE)
         .does(strategy::NAMESPACE),
@@ -206,7 +206,7 @@ const CORE: &[Row] = &[
     row("Secret", "secrets").fields(&[("type", "type", "")]).prints(columns::SECRET).does(strategy::SECRET),
     row("ServiceAccount", "serviceaccounts")
         .short(&["sa"])
-        .with(&[("token", Part::Token)])
+        .with(&[("token", SubresourceKind::Token)])
         .prints(columns::SERVICE_ACCOUNT)
         .does(Strategy::RETURNED),
     row("Service", "services")
@@ -305,7 +305,7 @@ const SCALER: Row = row("HorizontalPodAutoscaler", "horizontalpodautoscalers")
 
 const CERTIFICATES: &[Row] = &[wide("CertificateSigningRequest", "certificatesigningrequests")
     .short(&["csr"])
-    .with(&[("approval", Part::Approval), STATUS])
+    .with(&[("approval", SubresourceKind::Approval), STATUS])
     .fields(&[("spec.signerName", "spec.signerName", "")])
     .prints(columns::SIGNING_REQUEST)
     .does(strategy::SIGNING_REQUEST)];

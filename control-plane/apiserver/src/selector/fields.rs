@@ -27,7 +27,7 @@ impl FieldSelector {
     pub fn parse(text: &str, resource: &Resource) -> Result<FieldSelector> {
         let mut terms = Vec::new();
         for fields::Term { field, value, equal } in fields::parse(text)? {
-            let field = place_of(field, resource).ok_or_else(|| {
+            let field = index_of(field, resource).ok_or_else(|| {
                 Error::bad_request(format!(
                     "Unable to find {:?} that match label selector \"\", field selector {text:?}: field label not \
                      supported: {field}",
@@ -62,7 +62,7 @@ impl FieldSelector {
 }
 
 /// Name and namespace come first, as [`crate::storage::Stored`] has them.
-fn place_of(field: &str, resource: &Resource) -> Option<usize> {
+fn index_of(field: &str, resource: &Resource) -> Option<usize> {
     match field {
         "metadata.name" => Some(NAME),
         "metadata.namespace" if resource.namespaced => Some(NAME + 1),

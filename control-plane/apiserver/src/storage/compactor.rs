@@ -64,7 +64,7 @@ impl Storage {
                 Some(Response::ResponseRange(mut found)) => found.kvs.pop(),
                 _ => None,
             };
-            return Ok(Round { version: found.map_or(0, |pair| pair.version), revision: now });
+            return Ok(Round { version: found.map_or(0, |kv| kv.version), revision: now });
         }
         if revision > 0 {
             match self.store.compact(pb::CompactionRequest { revision, physical: false }).await {

@@ -15,7 +15,7 @@ use skiff_store::pb::mvccpb::KeyValue;
 use pb::request_op::Request;
 
 use super::encryption::{Cipher, EncryptionConfig, Providers, Transformer};
-use super::{Outcome, Storage, end_of, folder, full};
+use super::{Outcome, Storage, full, key_prefix, prefix_end};
 use crate::error::{Error, Result};
 
 /// The prefix of what the cluster's keys encrypt, and where its objects are.
@@ -26,7 +26,7 @@ pub(super) const MARK: &[u8] = b"k8s:enc:";
 /// Objects that are looked at together.
 const PAGE: i64 = 500;
 /// Objects that are written at a time.
-const AT_ONCE: usize = 32;
+const CONCURRENCY: usize = 32;
 
 /// The keys for what is encrypted.
 #[derive(Default)]
@@ -74,11 +74,11 @@ impl Encryption {
     }
 
     /// Whether a value is as it would be written now.
-    fn is_current(&self, pair: &KeyValue) -> bool {
-        self.writer(&pair.key).map_or(!pair.value.starts_with(MARK), |writer| writer.matches(&pair.value))
+    fn is_current(&self, kv: &KeyValue) -> bool {
+        self.writer(&kv.key).map_or(!kv.value.starts_with(MARK), |writer| writer.matches(&kv.value))
     }
 
-    fn seal(&self, key: &[u8], value: Vec<u8>) -> Result<Vec<u8>> {
+    fn encrypt_value(&self, key: &[u8], value: Vec<u8>) -> Result<Vec<u8>> {
         match self.writer(key) {
             Some(writer) => writer.encrypt(key, value),
             None => Ok(value),
@@ -86,7 +86,7 @@ impl Encryption {
     }
 
     /// The object; none where no key fits.
-    fn open(&self, key: &[u8], value: &[u8]) -> Option<Vec<u8>> {
+    fn decrypt_value(&self, key: &[u8], value: &[u8]) -> Option<Vec<u8>> {
         let configured = self.config.providers(key).into_iter().flat_map(Providers::readers);
         configured.chain(&self.keys.keys).find_map(|reader| reader.decrypt(key, value))
     }
@@ -128,18 +128,18 @@ impl Storage {
     }
 
     /// An object as it is written.
-    pub(super) fn seal(&self, key: &[u8], value: Vec<u8>) -> Result<Vec<u8>> {
-        self.encryption().seal(key, value)
+    pub(super) fn encrypt_value(&self, key: &[u8], value: Vec<u8>) -> Result<Vec<u8>> {
+        self.encryption().encrypt_value(key, value)
     }
 
     /// Decrypts what was read. What no key fits stays as it is: who reads it as an object is told.
-    pub(super) fn open(&self, pair: &mut KeyValue) {
-        if pair.value.starts_with(MARK) {
-            if let Some(value) = self.encryption().open(&pair.key, &pair.value) {
-                pair.value = value.into();
+    pub(super) fn decrypt_value(&self, kv: &mut KeyValue) {
+        if kv.value.starts_with(MARK) {
+            if let Some(value) = self.encryption().decrypt_value(&kv.key, &kv.value) {
+                kv.value = value.into();
             }
-        } else if !pair.value.is_empty() {
-            self.encryption.read().note_unencrypted(&pair.key);
+        } else if !kv.value.is_empty() {
+            self.encryption.read().note_unencrypted(&kv.key);
         }
     }
 
@@ -154,7 +154,7 @@ impl Storage {
             return Ok(false);
         }
         let found = self.store.range(pb::RangeRequest { key, ..Default::default() }).await?;
-        Ok(found.kvs.first().is_some_and(|pair| !encryption.is_current(pair)))
+        Ok(found.kvs.first().is_some_and(|kv| !encryption.is_current(kv)))
     }
 
     /// Writes anew what is not encrypted as it would be now, until nothing is left; answers how many
@@ -162,10 +162,10 @@ impl Storage {
     ///
     /// # Errors
     /// The store's. 500: no key fits an object.
-    pub(crate) async fn reseal(&self) -> Result<u64> {
+    pub(crate) async fn reencrypt(&self) -> Result<u64> {
         let mut all = 0;
         loop {
-            let written = self.reseal_folder(SECRETS).await?;
+            let written = self.reencrypt_prefix(SECRETS).await?;
             if written == 0 {
                 return Ok(all);
             }
@@ -173,10 +173,10 @@ impl Storage {
         }
     }
 
-    async fn reseal_folder(&self, prefix: &str) -> Result<u64> {
-        let root = folder(prefix);
+    async fn reencrypt_prefix(&self, prefix: &str) -> Result<u64> {
+        let root = key_prefix(prefix);
         let mut request = pb::RangeRequest {
-            range_end: end_of(&root),
+            range_end: prefix_end(&root),
             key: root.into(),
             limit: PAGE,
             ..Default::default()
@@ -184,9 +184,10 @@ impl Storage {
         let mut written = 0;
         loop {
             let page = self.store.range(request.clone()).await?;
-            let Some(last) = page.kvs.last().map(|pair| pair.key.clone()) else { return Ok(written) };
+            let Some(last) = page.kvs.last().map(|kv| kv.key.clone()) else { return Ok(written) };
             // The store writes together what comes together.
-            let sealed = stream::iter(page.kvs).map(|pair| self.reseal_pair(pair)).buffer_unordered(AT_ONCE);
+            let sealed =
+                stream::iter(page.kvs).map(|kv| self.reencrypt_value(kv)).buffer_unordered(CONCURRENCY);
             written += sealed.try_fold(0, |sum, one| ready(Ok(sum + u64::from(one)))).await?;
             if !page.more {
                 return Ok(written);
@@ -196,19 +197,19 @@ impl Storage {
     }
 
     /// Answers whether there was something to do; then it is looked at again in the next round.
-    async fn reseal_pair(&self, mut pair: KeyValue) -> Result<bool> {
+    async fn reencrypt_value(&self, mut kv: KeyValue) -> Result<bool> {
         let keys = self.encryption();
-        if keys.is_current(&pair) {
+        if keys.is_current(&kv) {
             return Ok(false);
         }
-        self.open(&mut pair);
-        if pair.value.starts_with(MARK) {
-            let key = String::from_utf8_lossy(&pair.key).into_owned();
+        self.decrypt_value(&mut kv);
+        if kv.value.starts_with(MARK) {
+            let key = String::from_utf8_lossy(&kv.key).into_owned();
             return Err(Error::internal(format!("{key} is encrypted with a key that is not there")));
         }
-        let value = keys.seal(&pair.key, pair.value.into())?.into();
-        let put = pb::PutRequest { key: pair.key.clone(), value, ignore_lease: true, ..Default::default() };
-        match self.change(pair.key, pair.mod_revision, Request::RequestPut(put)).await? {
+        let value = keys.encrypt_value(&kv.key, kv.value.into())?.into();
+        let put = pb::PutRequest { key: kv.key.clone(), value, ignore_lease: true, ..Default::default() };
+        match self.change(kv.key, kv.mod_revision, Request::RequestPut(put)).await? {
             Outcome::Done(_) | Outcome::Changed(_) => Ok(true),
         }
     }
@@ -229,14 +230,14 @@ mod tests {
 
     #[test]
     fn an_object_is_read_with_its_key_and_at_its_place_alone() {
-        let sealed = encryption(&["a"]).seal(b"/registry/secrets/x/y", b"text".to_vec()).unwrap();
+        let sealed = encryption(&["a"]).encrypt_value(b"/registry/secrets/x/y", b"text".to_vec()).unwrap();
         assert!(sealed.starts_with(b"k8s:enc:aesgcm:v1:a:") && !sealed.ends_with(b"text"));
-        let open = |names: &[&str], place: &[u8], value: &[u8]| encryption(names).open(place, value);
-        assert_eq!(open(&["b", "a"], b"/registry/secrets/x/y", &sealed).unwrap(), b"text");
-        assert_eq!(open(&["b"], b"/registry/secrets/x/y", &sealed), None);
-        assert_eq!(open(&["a"], b"/registry/secrets/x/z", &sealed), None);
+        let open = |names: &[&str], place: &[u8], value: &[u8]| encryption(names).decrypt_value(place, value);
+        assert_eq!(decrypt_value(&["b", "a"], b"/registry/secrets/x/y", &sealed).unwrap(), b"text");
+        assert_eq!(decrypt_value(&["b"], b"/registry/secrets/x/y", &sealed), None);
+        assert_eq!(decrypt_value(&["a"], b"/registry/secrets/x/z", &sealed), None);
         for cut in 0..sealed.len() {
-            assert_eq!(open(&["a"], b"/registry/secrets/x/y", &sealed[..cut]), None, "{cut}");
+            assert_eq!(decrypt_value(&["a"], b"/registry/secrets/x/y", &sealed[..cut]), None, "{cut}");
         }
     }
 
@@ -269,8 +270,8 @@ mod tests {
             (&["b"], false, b"{\"a\""),
         ] {
             storage.use_keys(keys(names, writes));
-            assert_eq!(storage.reseal().await.unwrap(), count as u64);
-            assert_eq!(storage.reseal().await.unwrap(), 0);
+            assert_eq!(storage.reencrypt().await.unwrap(), count as u64);
+            assert_eq!(storage.reencrypt().await.unwrap(), 0);
             assert!(raw(&storage, "7").await.value.starts_with(begins));
             let read = storage.get("secrets", "x/7", false).await.unwrap().unwrap();
             assert_eq!(&read.value[..], b"{\"a\":1}");
@@ -284,7 +285,7 @@ mod tests {
         storage.put("secrets", "x/1", 0, b"{}".to_vec(), 0).await.unwrap();
         let before = raw(&storage, "1").await;
         storage.use_keys(keys(&["b"], true));
-        assert!(storage.reseal().await.unwrap_err().to_string().contains("/registry/secrets/x/1"));
+        assert!(storage.reencrypt().await.unwrap_err().to_string().contains("/registry/secrets/x/1"));
         assert_eq!(raw(&storage, "1").await, before);
     }
 }

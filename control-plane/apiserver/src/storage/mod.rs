@@ -26,11 +26,16 @@ use pb::response_op::Response;
 
 pub use encryption::{EncryptionConfig, EncryptionConfigError};
 pub use encryption_at_rest::Keys;
-pub use pagination::{Page, Place};
+pub use pagination::{ContinueToken, Page};
 pub use stored::{Controller, Stored};
 pub(crate) use watch::Watch;
 
 use crate::error::{Error, Result};
+
+#[doc(hidden)]
+pub use self::ContinueToken as Place;
+
+pub(crate) use self::{key_prefix as folder, prefix_end as end_of};
 
 /// Where everything is.
 pub(crate) const ROOT: &str = "/registry/";
@@ -71,7 +76,7 @@ impl Storage {
     pub async fn get(&self, prefix: &str, key: &str, stale: bool) -> Result<Option<KeyValue>> {
         let request = pb::RangeRequest { key: full(prefix, key), serializable: stale, ..Default::default() };
         let mut found = self.store.range(request).await?.kvs.pop();
-        found.iter_mut().for_each(|pair| self.open(pair));
+        found.iter_mut().for_each(|kv| self.decrypt_value(kv));
         Ok(found)
     }
 
@@ -91,7 +96,7 @@ impl Storage {
     /// The store's. After a time-out the outcome is unknown.
     pub async fn put(&self, prefix: &str, key: &str, at: i64, value: Vec<u8>, lease: i64) -> Result<Outcome> {
         let key = full(prefix, key);
-        let value = self.seal(&key, value)?;
+        let value = self.encrypt_value(&key, value)?;
         let put = pb::PutRequest { key: key.clone(), value: value.into(), lease, ..Default::default() };
         self.change(key, at, Request::RequestPut(put)).await
     }
@@ -129,7 +134,7 @@ impl Storage {
         match reply.responses.pop().and_then(|response| response.response) {
             Some(Response::ResponseRange(mut found)) => {
                 let mut found = found.kvs.pop();
-                found.iter_mut().for_each(|pair| self.open(pair));
+                found.iter_mut().for_each(|kv| self.decrypt_value(kv));
                 Ok(Outcome::Changed(found))
             }
             _ => Err(Error::internal("a transaction was answered by something else")),
@@ -147,7 +152,7 @@ impl Storage {
 }
 
 /// The folder of a resource in the store.
-pub(crate) fn folder(prefix: &str) -> String {
+pub(crate) fn key_prefix(prefix: &str) -> String {
     format!("{ROOT}{prefix}/")
 }
 
@@ -156,8 +161,8 @@ fn full(prefix: &str, key: &str) -> Bytes {
 }
 
 /// The end of the range of all keys that begin so. They end in a slash, which has a successor.
-pub(crate) fn end_of(folder: &str) -> Bytes {
-    let mut end = folder.as_bytes().to_vec();
+pub(crate) fn prefix_end(key_prefix: &str) -> Bytes {
+    let mut end = key_prefix.as_bytes().to_vec();
     if let Some(last) = end.last_mut() {
         *last += 1;
     }

@@ -7,13 +7,13 @@ use skiff_store::pb::etcdserverpb as pb;
 use skiff_store::pb::mvccpb::KeyValue;
 use skiff_store::{ApiError, StoreExt};
 
-use super::{Storage, end_of, folder};
+use super::{Storage, key_prefix, prefix_end};
 use crate::error::{Error, Result};
 
 /// What a continue token says. Its form is the one that other API servers use, so that a list
 /// can go on after a change of servers.
 #[derive(Debug, Serialize, Deserialize)]
-struct Token {
+struct EncodedToken {
     v: String,
     /// The revision, or -1 for the newest one.
     rv: i64,
@@ -25,33 +25,33 @@ const VERSION: &str = "meta.k8s.io/v1";
 
 /// Where a list goes on, and at which revision.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Place {
+pub struct ContinueToken {
     /// The first key, below the folder; empty for the beginning.
     pub start: String,
     /// The revision; 0 for the newest one.
     pub revision: i64,
 }
 
-impl Place {
+impl ContinueToken {
     /// Reads a token.
     ///
     /// # Errors
     /// 400: it is none.
-    pub fn from_token(token: &str) -> Result<Place> {
+    pub fn from_token(token: &str) -> Result<ContinueToken> {
         let invalid = |_| Error::bad_request("continue key is not valid");
         let json = URL_SAFE_NO_PAD.decode(token.trim_end_matches('=')).map_err(|_| invalid(()))?;
-        let token: Token = serde_json::from_slice(&json).map_err(|_| invalid(()))?;
+        let token: EncodedToken = serde_json::from_slice(&json).map_err(|_| invalid(()))?;
         if token.v != VERSION || token.start.is_empty() || token.start.contains("..") || token.rv == 0 {
             return Err(invalid(()));
         }
-        Ok(Place { start: token.start, revision: token.rv.max(0) })
+        Ok(ContinueToken { start: token.start, revision: token.rv.max(0) })
     }
 
     /// Writes a token.
     #[must_use]
     pub fn token(&self) -> String {
         let rv = if self.revision == 0 { -1 } else { self.revision };
-        let token = Token { v: VERSION.to_owned(), rv, start: self.start.clone() };
+        let token = EncodedToken { v: VERSION.to_owned(), rv, start: self.start.clone() };
         URL_SAFE_NO_PAD.encode(serde_json::to_vec(&token).unwrap_or_default())
     }
 }
@@ -66,7 +66,7 @@ pub struct Page {
     /// How many there are from the first one of this page on.
     pub left: i64,
     /// Where the next page begins.
-    pub next: Option<Place>,
+    pub next: Option<ContinueToken>,
 }
 
 impl Storage {
@@ -74,20 +74,26 @@ impl Storage {
     ///
     /// # Errors
     /// The store's; 410 where the revision is not kept any more, with a token to go on by.
-    pub async fn page(&self, prefix: &str, part: &str, place: &Place, limit: usize) -> Result<Page> {
-        let root = folder(prefix);
+    pub async fn page(
+        &self,
+        prefix: &str,
+        part: &str,
+        position: &ContinueToken,
+        limit: usize,
+    ) -> Result<Page> {
+        let root = key_prefix(prefix);
         let part = format!("{root}{part}");
-        let start = format!("{root}{}", place.start);
+        let start = format!("{root}{}", position.start);
         let request = pb::RangeRequest {
             key: if start > part { start } else { part.clone() }.into(),
-            range_end: end_of(&part),
+            range_end: prefix_end(&part),
             limit: i64::try_from(limit).unwrap_or(i64::MAX),
-            revision: place.revision,
+            revision: position.revision,
             ..Default::default()
         };
         let mut reply = self.store.range(request).await.map_err(|error| match error {
-            skiff_store::Error::Api(ApiError::Compacted) if !place.start.is_empty() => {
-                let token = Place { revision: 0, ..place.clone() }.token();
+            skiff_store::Error::Api(ApiError::Compacted) if !position.start.is_empty() => {
+                let token = ContinueToken { revision: 0, ..position.clone() }.token();
                 Error::expired(
                     "The provided continue parameter is too old to display a consistent list result: the revision it \
                      is of is not kept any more. Begin the list anew, or go on with the token in this answer; the \
@@ -96,18 +102,18 @@ impl Storage {
                 .with_continue(token)
             }
             skiff_store::Error::Api(ApiError::FutureRevision) => {
-                Error::future_version(place.revision, self.store.vitals().revision)
+                Error::future_version(position.revision, self.store.vitals().revision)
             }
             error => error.into(),
         })?;
-        reply.kvs.iter_mut().for_each(|pair| self.open(pair));
+        reply.kvs.iter_mut().for_each(|kv| self.decrypt_value(kv));
         let header = reply.header.map_or(0, |header| header.revision);
-        let revision = if place.revision > 0 { place.revision } else { header };
+        let revision = if position.revision > 0 { position.revision } else { header };
         let last = reply.kvs.last().filter(|_| reply.more);
         let next = last.map(|last| {
             let key = String::from_utf8_lossy(&last.key);
             let after = format!("{}\0", key.strip_prefix(&root).unwrap_or(&key));
-            Place { start: after, revision }
+            ContinueToken { start: after, revision }
         });
         Ok(Page { pairs: reply.kvs, revision, left: reply.count, next })
     }
@@ -120,13 +126,13 @@ mod tests {
     #[test]
     fn tokens_are_those_of_other_servers() {
         let theirs = "eyJ2IjoibWV0YS5rOHMuaW8vdjEiLCJydiI6NSwic3RhcnQiOiJhL2JcdTAwMDAifQ";
-        let place = Place { start: "a/b\0".to_owned(), revision: 5 };
-        assert_eq!(Place::from_token(theirs).unwrap(), place);
-        assert_eq!(place.token(), theirs);
-        let newest = Place { revision: 0, ..place };
-        assert_eq!(Place::from_token(&newest.token()).unwrap(), newest);
+        let position = ContinueToken { start: "a/b\0".to_owned(), revision: 5 };
+        assert_eq!(ContinueToken::from_token(theirs).unwrap(), position);
+        assert_eq!(position.token(), theirs);
+        let newest = ContinueToken { revision: 0, ..position };
+        assert_eq!(ContinueToken::from_token(&newest.token()).unwrap(), newest);
         for wrong in ["", "x", "e30", "eyJ2IjoidjIiLCJydiI6NSwic3RhcnQiOiJhIn0"] {
-            assert_eq!(Place::from_token(wrong).unwrap_err().code(), 400, "{wrong}");
+            assert_eq!(ContinueToken::from_token(wrong).unwrap_err().code(), 400, "{wrong}");
         }
     }
 }

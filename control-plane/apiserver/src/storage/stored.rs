@@ -54,15 +54,15 @@ impl Stored {
     ///
     /// # Errors
     /// 500: it cannot be read. The text names the key.
-    pub fn read(resource: &Resource, pair: &KeyValue) -> Result<Stored> {
-        let mut value = parse(&pair.value).map_err(|problem| Error::unreadable(&pair.key, problem))?;
+    pub fn read(resource: &Resource, kv: &KeyValue) -> Result<Stored> {
+        let mut value = parse(&kv.value).map_err(|problem| Error::unreadable(&kv.key, problem))?;
         if object::text(&value, "metadata.name").is_empty() {
-            return Err(Error::unreadable(&pair.key, "it is no object with a name"));
+            return Err(Error::unreadable(&kv.key, "it is no object with a name"));
         }
         if resource.custom.is_none() {
             drop_deep_managers(&mut value);
         }
-        Stored::new(resource, value, pair.mod_revision)
+        Stored::new(resource, value, kv.mod_revision)
     }
 
     /// From an object in the version that is kept.

@@ -23,7 +23,7 @@ impl Watch {
         let mut item = self.watcher.next().await;
         if let Some(WatchItem::Events { events, .. }) = &mut item {
             for event in events {
-                event.kv.iter_mut().chain(&mut event.prev_kv).for_each(|pair| self.storage.open(pair));
+                event.kv.iter_mut().chain(&mut event.prev_kv).for_each(|kv| self.storage.decrypt_value(kv));
             }
         }
         item

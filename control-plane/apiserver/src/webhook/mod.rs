@@ -26,26 +26,26 @@ pub use front_proxy::FrontProxy;
 use transport::Transport;
 
 use crate::cache::{Caches, ConversionClient};
-use crate::client_config::{Endpoint, Place};
+use crate::client_config::{Location, WebhookClientConfig};
 use crate::egress::NodeDialer;
 use crate::error::{Error, Result};
 use crate::object;
 use crate::resource::{Registry, Resource};
 
 /// Clients that are kept: one for each place and its authorities.
-const CLIENTS: usize = 64;
+const MAX_CLIENTS: usize = 64;
 /// How long an answer may be, in bytes.
-const ANSWER: usize = limits::BYTES;
+const MAX_RESPONSE_BYTES: usize = limits::BYTES;
 /// Endpoints of a service that are tried.
-const TRIED: usize = 8;
+const MAX_ENDPOINTS: usize = 8;
 /// How long a connection may take to come about.
-const CONNECT: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Asks programs, over connections that it keeps.
-pub(crate) struct Caller {
+pub(crate) struct WebhookClient {
     services: Arc<Resource>,
     slices: Arc<Resource>,
-    clients: Mutex<HashMap<(Endpoint, Vec<ReadyEndpoint>), Transport>>,
+    clients: Mutex<HashMap<(WebhookClientConfig, Vec<ReadyEndpoint>), Transport>>,
     proxy: Mutex<Option<FrontProxy>>,
     dialer: Mutex<Option<Arc<dyn NodeDialer>>>,
 }
@@ -68,12 +68,12 @@ pub(crate) struct Unreachable {
     pub(crate) message: String,
 }
 
-impl Caller {
-    pub(crate) fn new(registry: &Registry) -> Result<Caller> {
+impl WebhookClient {
+    pub(crate) fn new(registry: &Registry) -> Result<WebhookClient> {
         let get =
             |group, plural| registry.get(group, "v1", plural).cloned().ok_or_else(Error::unknown_resource);
         let (services, slices) = (get("", "services")?, get("discovery.k8s.io", "endpointslices")?);
-        Ok(Caller {
+        Ok(WebhookClient {
             services,
             slices,
             clients: Mutex::default(),
@@ -92,7 +92,7 @@ impl Caller {
     }
 
     /// Shows this certificate from now on, to those who know the proxy that this server is.
-    pub(crate) fn show(&self, proxy: Option<FrontProxy>) {
+    pub(crate) fn set_front_proxy(&self, proxy: Option<FrontProxy>) {
         *self.proxy.lock() = proxy;
         self.clients.lock().clear();
     }
@@ -104,20 +104,20 @@ impl Caller {
     pub(crate) async fn review(
         &self,
         caches: &Caches,
-        endpoint: &Endpoint,
+        endpoint: &WebhookClientConfig,
         review: &Json,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Json, String> {
         let url = endpoint.url();
-        let told = |problem: String| format!("Post {url:?}: {problem}");
-        let client = self.reach(caches, endpoint).await.map_err(|why| told(why.message))?;
+        let with_url = |problem: String| format!("Post {url:?}: {problem}");
+        let client = self.transport(caches, endpoint).await.map_err(|why| with_url(why.message))?;
         let call = client.send(
             Method::POST,
             &url,
             headers(&[("content-type", "application/json")]),
             review.to_string().into(),
         );
-        let mut answer = answer(call, patience).await.map_err(&told)?;
+        let mut answer = read_response(call, timeout).await.map_err(&with_url)?;
         let response = answer.get_mut("response").map(Json::take).unwrap_or_default();
         let expected = &review["request"]["uid"];
         if response["uid"] != *expected {
@@ -133,16 +133,16 @@ impl Caller {
     pub(crate) async fn get(
         &self,
         caches: &Caches,
-        endpoint: &Endpoint,
+        endpoint: &WebhookClientConfig,
         path: &str,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Json, Unreachable> {
         let url = format!("{}{path}", endpoint.url().trim_end_matches('/'));
-        let client = self.reach(caches, endpoint).await?;
+        let client = self.transport(caches, endpoint).await?;
         let identity =
             headers(&[("x-remote-user", "system:kube-aggregator"), ("x-remote-group", "system:masters")]);
         let call = client.send(Method::GET, &url, identity, Bytes::new());
-        answer(call, patience).await.map_err(|problem| Unreachable {
+        read_response(call, timeout).await.map_err(|problem| Unreachable {
             reason: "FailedDiscoveryCheck",
             message: format!("failing or missing response from {url}: {problem}"),
         })
@@ -152,10 +152,14 @@ impl Caller {
     ///
     /// # Errors
     /// The service is not there, or leads nowhere.
-    pub(crate) async fn reach(&self, caches: &Caches, endpoint: &Endpoint) -> Result<Transport, Unreachable> {
-        let addresses = match &endpoint.place {
-            Place::Url(_) => Vec::new(),
-            Place::Service { namespace, name, port, .. } => {
+    pub(crate) async fn transport(
+        &self,
+        caches: &Caches,
+        endpoint: &WebhookClientConfig,
+    ) -> Result<Transport, Unreachable> {
+        let addresses = match &endpoint.location {
+            Location::Url(_) => Vec::new(),
+            Location::Service { namespace, name, port, .. } => {
                 self.addresses(caches, namespace, name, *port).await?
             }
         };
@@ -163,11 +167,11 @@ impl Caller {
         if let Some(client) = self.clients.lock().get(&key) {
             return Ok(client.clone());
         }
-        let proxy = if endpoint.knows_proxy { self.proxy.lock().clone() } else { None };
+        let proxy = if endpoint.uses_front_proxy { self.proxy.lock().clone() } else { None };
         let client = client(endpoint, &key.1, proxy.as_ref(), self.dialer());
         let client = client.map_err(|message| Unreachable { reason: "FailedDiscoveryCheck", message })?;
         let mut clients = self.clients.lock();
-        if clients.len() >= CLIENTS {
+        if clients.len() >= MAX_CLIENTS {
             clients.clear();
         }
         clients.insert(key, client.clone());
@@ -193,7 +197,7 @@ impl Caller {
             let host = object::text(&service, "spec.externalName");
             return match tokio::net::lookup_host((host, port)).await {
                 Ok(found) => Ok(found
-                    .take(TRIED)
+                    .take(MAX_ENDPOINTS)
                     .map(|address| ReadyEndpoint { address, node: None, pod: None })
                     .collect()),
                 Err(error) => because("ServiceAccessError", format!("the host {host:?} of {name}: {error}")),
@@ -206,7 +210,7 @@ impl Caller {
         };
         let wanted = object::text(wanted, "name");
         let mut found = self.endpoints(caches, namespace, name, wanted).await.map_err(fault)?;
-        found.truncate(TRIED);
+        found.truncate(MAX_ENDPOINTS);
         if found.is_empty() {
             let message = format!(
                 "endpoints for service/{name} in {namespace:?} have no addresses with port name {wanted:?}"
@@ -225,7 +229,7 @@ impl Caller {
         port: &str,
     ) -> Result<Vec<ReadyEndpoint>> {
         let slices = caches.of(&self.slices)?;
-        slices.reaches(1).await?;
+        slices.wait_for_revision(1).await?;
         let of_service = slices.within(namespace).into_iter();
         let of_service =
             of_service.filter(|slice| slice.label("kubernetes.io/service-name") == Some(service));
@@ -234,11 +238,11 @@ impl Caller {
 }
 
 #[async_trait]
-impl ConversionClient for Caller {
+impl ConversionClient for WebhookClient {
     async fn send_review(
         &self,
         caches: &Caches,
-        endpoint: &Endpoint,
+        endpoint: &WebhookClientConfig,
         review: &Json,
         timeout: Duration,
     ) -> Result<Json, String> {
@@ -270,9 +274,9 @@ fn headers(pairs: &[(&'static str, &'static str)]) -> HeaderMap {
 }
 
 /// The JSON that a program answers with.
-async fn answer(
+async fn read_response(
     call: impl Future<Output = Result<axum::response::Response, String>>,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<Json, String> {
     let read = async {
         let answer = call.await?;
@@ -280,21 +284,23 @@ async fn answer(
             return Err(format!("it answers with {}", answer.status()));
         }
         let (mut pieces, mut body) = (answer.into_body().into_data_stream(), Vec::new());
-        while let Some(piece) = pieces.next().await.transpose().map_err(|error| told(&*error.into_inner()))? {
-            if body.len() + piece.len() > ANSWER {
-                return Err(format!("the answer is longer than {ANSWER} bytes"));
+        while let Some(piece) =
+            pieces.next().await.transpose().map_err(|error| error_chain(&*error.into_inner()))?
+        {
+            if body.len() + piece.len() > MAX_RESPONSE_BYTES {
+                return Err(format!("the answer is longer than {MAX_RESPONSE_BYTES} bytes"));
             }
             body.extend_from_slice(&piece);
         }
         Ok(body)
     };
-    let body = tokio::time::timeout(patience, read).await;
+    let body = tokio::time::timeout(timeout, read).await;
     let body = body.map_err(|_| "context deadline exceeded".to_owned())??;
     json::parse(&body, &Meter::envelope()).map_err(|error| error.to_string())
 }
 
 /// An error with what led to it.
-pub(crate) fn told(error: &dyn std::error::Error) -> String {
+pub(crate) fn error_chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(next) = cause {
@@ -305,7 +311,7 @@ pub(crate) fn told(error: &dyn std::error::Error) -> String {
 }
 
 fn client(
-    endpoint: &Endpoint,
+    endpoint: &WebhookClientConfig,
     ready: &[ReadyEndpoint],
     proxy: Option<&FrontProxy>,
     dialer: Option<Arc<dyn NodeDialer>>,
@@ -315,7 +321,7 @@ fn client(
         return Err("other programs are asked over https alone".to_owned());
     }
     let identity = proxy.map(|proxy| (proxy.certificate.as_bytes(), proxy.key.as_bytes()));
-    let tls = client_tls((!endpoint.is_unchecked).then_some(&endpoint.authorities), identity)?;
+    let tls = client_tls((!endpoint.insecure_skip_tls_verify).then_some(&endpoint.ca_bundle), identity)?;
     if let Some(dialer) = dialer.filter(|_| ready.iter().any(|ready| ready.node.is_some())) {
         return Ok(Transport::tunnelled(dialer, ready, tls));
     }
@@ -324,11 +330,11 @@ fn client(
         .tls_backend_preconfigured(tls)
         .redirect(reqwest::redirect::Policy::none())
         .no_proxy()
-        .connect_timeout(CONNECT);
+        .connect_timeout(CONNECT_TIMEOUT);
     if let (Some(host), false) = (url.host_str(), addresses.is_empty()) {
         builder = builder.resolve_to_addrs(host, &addresses);
     }
-    builder.build().map(Transport::Direct).map_err(|error| told(&error))
+    builder.build().map(Transport::Direct).map_err(|error| error_chain(&error))
 }
 
 /// Verifies by a CA bundle, by the system's where that is empty, or not at all without one. `identity` is a client
@@ -352,12 +358,12 @@ pub(crate) fn client_tls(
     config.with_client_auth_cert(chain, key).map_err(|error| own(&error))
 }
 
-fn roots(authorities: &[u8]) -> Result<RootCertStore, String> {
+fn roots(ca_bundle: &[u8]) -> Result<RootCertStore, String> {
     let mut roots = RootCertStore::empty();
-    if authorities.is_empty() {
+    if ca_bundle.is_empty() {
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     }
-    for certificate in CertificateDer::pem_slice_iter(authorities) {
+    for certificate in CertificateDer::pem_slice_iter(ca_bundle) {
         let certificate = certificate.map_err(|error| format!("its caBundle: {error}"))?;
         roots.add(certificate).map_err(|error| format!("its caBundle: {error}"))?;
     }

@@ -21,7 +21,7 @@ use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 
-use super::{CONNECT, ReadyEndpoint, told};
+use super::{CONNECT_TIMEOUT, ReadyEndpoint, error_chain};
 use crate::egress::{Connection, NodeDialer, handshake};
 
 /// Sends requests.
@@ -55,13 +55,13 @@ impl Transport {
         match self {
             Transport::Direct(client) => {
                 let response = client.request(method, url).headers(headers).body(body).send().await;
-                Ok(axum::http::Response::from(response.map_err(|error| told(&error))?).map(Body::new))
+                Ok(axum::http::Response::from(response.map_err(|error| error_chain(&error))?).map(Body::new))
             }
             Transport::Tunnelled(client) => {
                 let request = Request::builder().method(method).uri(url).body(Full::new(body));
-                let mut request = request.map_err(|error| told(&error))?;
+                let mut request = request.map_err(|error| error_chain(&error))?;
                 *request.headers_mut() = headers;
-                Ok(client.request(request).await.map_err(|error| told(&error))?.map(Body::new))
+                Ok(client.request(request).await.map_err(|error| error_chain(&error))?.map(Body::new))
             }
         }
     }
@@ -85,7 +85,7 @@ impl Connector {
         });
         let direct = self.endpoints.iter().map(|endpoint| (None, endpoint.address));
         let attempts: Vec<(Option<&str>, SocketAddr)> = tunnelled.chain(direct).collect();
-        let share = CONNECT / attempts.len().max(1) as u32;
+        let share = CONNECT_TIMEOUT / attempts.len().max(1) as u32;
         let mut failures = Vec::new();
         for (node, address) in attempts {
             let attempt = async {
@@ -120,7 +120,7 @@ impl tower_service::Service<Uri> for Connector {
             let name =
                 ServerName::try_from(uri.host().unwrap_or_default().to_owned()).map_err(io::Error::other)?;
             let secured = handshake(connector.tls.clone(), name, connector.dial().await?);
-            Ok(Stream(TokioIo::new(tokio::time::timeout(CONNECT, secured).await??)))
+            Ok(Stream(TokioIo::new(tokio::time::timeout(CONNECT_TIMEOUT, secured).await??)))
         }
         .boxed()
     }

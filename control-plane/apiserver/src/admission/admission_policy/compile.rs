@@ -3,9 +3,9 @@
 use serde_json::Value as Json;
 use skiff_cel::{Budget, Expression, Scope};
 
-use super::Objection;
-use crate::admission::cel::{Conditions, NAMES, expression};
-use crate::admission::match_resources::Subjects;
+use super::PolicyViolation;
+use crate::admission::cel::{MatchConditions, NAMES, expression};
+use crate::admission::match_resources::MatchResources;
 use crate::error::Cause;
 use crate::labels::LabelSelector;
 use crate::object;
@@ -22,11 +22,11 @@ const MADE: [&str; 2] = ["Object{}", "JSONPatch{}"];
 /// What a policy wants.
 #[derive(Debug)]
 pub(super) struct Policy {
-    pub(super) subjects: Subjects,
+    pub(super) match_resources: MatchResources,
     /// It speaks only of requests for which all of these hold.
-    pub(super) conditions: Conditions,
+    pub(super) conditions: MatchConditions,
     pub(super) variables: Vec<(String, Expression)>,
-    pub(super) checks: Vec<Check>,
+    pub(super) checks: Vec<Validation>,
     pub(super) mutations: Vec<Mutation>,
     /// Version and kind of its parameters.
     pub(super) parameters: Option<(String, String)>,
@@ -47,7 +47,7 @@ pub(super) enum Mutation {
 
 /// One thing that has to hold.
 #[derive(Debug)]
-pub(super) struct Check {
+pub(super) struct Validation {
     pub(super) holds: Expression,
     message: String,
     message_expression: Option<Expression>,
@@ -95,7 +95,7 @@ impl Reader {
         self.expression_of(&mutation[field], "expression", &format!("{path}.{field}"), &names).map(make)
     }
 
-    fn check(&mut self, check: &Json, path: &str) -> Option<Check> {
+    fn check(&mut self, check: &Json, path: &str) -> Option<Validation> {
         let message_expression = match object::text(check, "messageExpression") {
             "" => None,
             _ => self.expression(check, "messageExpression", path),
@@ -107,7 +107,7 @@ impl Reader {
         };
         let given = object::text(check, "reason");
         let reason = REASONS.into_iter().find(|(_, known)| *known == given).unwrap_or(REASONS[0]);
-        Some(Check { holds, message, message_expression, reason })
+        Some(Validation { holds, message, message_expression, reason })
     }
 }
 
@@ -115,7 +115,7 @@ impl Policy {
     pub(super) fn read(policy: &Json) -> Policy {
         let spec = &policy["spec"];
         let (conditions, problems) =
-            Conditions::read(&spec["matchConditions"], "spec.matchConditions", &names());
+            MatchConditions::read(&spec["matchConditions"], "spec.matchConditions", &names());
         let mut reader = Reader(problems);
         let checks = spec["validations"].as_array().into_iter().flatten().enumerate();
         let checks = checks
@@ -130,7 +130,7 @@ impl Policy {
             (text("apiVersion"), text("kind"))
         });
         Policy {
-            subjects: Subjects::read(&spec["matchConstraints"], false),
+            match_resources: MatchResources::read(&spec["matchConstraints"], false),
             conditions,
             variables: reader.variables(policy),
             checks,
@@ -142,20 +142,20 @@ impl Policy {
     }
 
     /// What becomes of something that cannot be decided.
-    pub(super) fn failure(&self, why: &str) -> Vec<Objection> {
+    pub(super) fn failure(&self, why: &str) -> Vec<PolicyViolation> {
         if self.ignores_failures {
             return Vec::new();
         }
         let (code, reason) = REASONS[0];
-        vec![Objection { message: why.to_owned(), code, reason }]
+        vec![PolicyViolation { message: why.to_owned(), code, reason }]
     }
 }
 
-impl Check {
-    pub(super) fn objection<'a>(&'a self, scope: &Scope<'a>, budget: &Budget) -> Objection {
+impl Validation {
+    pub(super) fn violation<'a>(&'a self, scope: &Scope<'a>, budget: &Budget) -> PolicyViolation {
         let made = self.message_expression.as_ref().and_then(|made| made.message(scope, budget));
         let message = made.unwrap_or_else(|| self.message.clone());
-        Objection { message, code: self.reason.0, reason: self.reason.1 }
+        PolicyViolation { message, code: self.reason.0, reason: self.reason.1 }
     }
 }
 
@@ -163,7 +163,7 @@ impl Check {
 #[derive(Debug)]
 pub(super) struct Binding {
     pub(super) policy: String,
-    pub(super) subjects: Subjects,
+    pub(super) match_resources: MatchResources,
     pub(super) parameters: Parameters,
     pub(super) denies: bool,
     pub(super) warns: bool,
@@ -205,7 +205,7 @@ impl Binding {
         };
         Binding {
             policy: object::text(spec, "policyName").to_owned(),
-            subjects: Subjects::read(&spec["matchResources"], true),
+            match_resources: MatchResources::read(&spec["matchResources"], true),
             parameters: Parameters {
                 namespace: object::text(given, "namespace").to_owned(),
                 name: object::text(given, "name").to_owned(),

@@ -15,15 +15,15 @@ use tokio::sync::watch;
 
 use self::compile::{Binding, Policy};
 use super::annotations::annotate;
-use super::cel::Judge;
+use super::cel::CelAuthorizer;
 use super::dynamic::{Dispatcher, GROUP};
-use super::match_resources::{Subject, Written, namespace_of};
-use super::parse_cache::Readings;
-use crate::auth::{Authorizer, Question};
+use super::match_resources::{AdmissionRequest, PendingRequest, namespace_of};
+use super::parse_cache::ParseCache;
+use crate::auth::{Authorizer, AuthorizerAttributes};
 use crate::cache::Cache;
 use crate::error::{Error, Result};
 use crate::lister::Listers;
-use crate::request::{Target, Writer};
+use crate::request::{RequestContext, Target};
 use crate::resource::{Registry, Resource};
 use crate::storage::Stored;
 
@@ -37,12 +37,12 @@ pub struct Policies {
     /// Everything that is served: parameters are of any kind.
     served: watch::Receiver<Arc<Registry>>,
     authorizer: Arc<Authorizer>,
-    read: Readings<Policy>,
-    read_bindings: Readings<Binding>,
+    read: ParseCache<Policy>,
+    read_bindings: ParseCache<Binding>,
 }
 
 /// Why a write must not be, or what its writer is told.
-struct Objection {
+struct PolicyViolation {
     message: String,
     code: u16,
     reason: &'static str,
@@ -70,8 +70,8 @@ impl Policies {
             namespaces: get("", "namespaces")?,
             served,
             authorizer,
-            read: Readings::default(),
-            read_bindings: Readings::default(),
+            read: ParseCache::default(),
+            read_bindings: ParseCache::default(),
         })
     }
 
@@ -82,15 +82,15 @@ impl Policies {
     }
 
     /// Whoever gives objects to a policy must be able to read them: it can show them to others.
-    async fn check_reader(
+    async fn authorize_param_access(
         &self,
-        writer: &Writer,
+        writer: &RequestContext,
         target: &Target,
         kind: &(String, String),
         binding: &Binding,
     ) -> Result<()> {
         let Ok(resource) = self.resource_of(kind) else { return Ok(()) };
-        let question = Question {
+        let authz = AuthorizerAttributes {
             user: &writer.user,
             verb: "get",
             group: &resource.group,
@@ -101,7 +101,7 @@ impl Policies {
             path: "",
             selector: "",
         };
-        if self.authorizer.allows(&question).await? {
+        if self.authorizer.allows(&authz).await? {
             return Ok(());
         }
         let why = format!(
@@ -116,7 +116,7 @@ impl Policies {
     async fn check(
         &self,
         listers: &dyn Listers,
-        writer: &Writer,
+        writer: &RequestContext,
         target: &Target,
         object: &Json,
     ) -> Result<()> {
@@ -127,7 +127,9 @@ impl Policies {
                     return Err(Error::invalid(&target.resource, &target.name, &policy.problems));
                 }
                 match &policy.parameters {
-                    Some(kind) => self.check_reader(writer, target, kind, &Binding::read(&Json::Null)).await,
+                    Some(kind) => {
+                        self.authorize_param_access(writer, target, kind, &Binding::read(&Json::Null)).await
+                    }
                     None => Ok(()),
                 }
             }
@@ -137,7 +139,7 @@ impl Policies {
                 let policy = policies.get(&self.policies.key("", &binding.policy)).await?;
                 let policy = policy.map(|policy| self.read.of(&policy, Policy::read)).transpose()?;
                 match policy.as_ref().and_then(|policy| policy.parameters.as_ref()) {
-                    Some(kind) => self.check_reader(writer, target, kind, &binding).await,
+                    Some(kind) => self.authorize_param_access(writer, target, kind, &binding).await,
                     None => Ok(()),
                 }
             }
@@ -156,7 +158,7 @@ impl Policies {
         let Some(kind) = &policy.parameters else { return Ok(vec![Json::Null]) };
         let resource = self.resource_of(kind)?;
         let cache: Arc<Cache> = listers.caches().of(&resource)?;
-        cache.reaches(1).await?;
+        cache.wait_for_revision(1).await?;
         let namespace = match (resource.namespaced, binding.parameters.namespace.as_str()) {
             (false, _) => "",
             (true, "") => namespace,
@@ -167,13 +169,13 @@ impl Policies {
     }
 
     /// The objections of a policy as one binding makes it count.
-    async fn ask(
+    async fn evaluate(
         &self,
         listers: &dyn Listers,
-        subject: &Subject<'_>,
+        subject: &AdmissionRequest<'_>,
         policy: &Policy,
         binding: &Binding,
-    ) -> Result<Vec<Objection>> {
+    ) -> Result<Vec<PolicyViolation>> {
         if let Some(problem) = policy.problems.first() {
             return Ok(policy.failure(&format!("{}: {}", problem.field, problem.message)));
         }
@@ -186,18 +188,23 @@ impl Policies {
             Ok(parameters) => parameters,
             Err(error) => return Ok(policy.failure(&error.to_string())),
         };
-        let judge = Judge::new(&self.authorizer, &subject.writer.user);
-        let mut objections = Vec::new();
+        let cel_authorizer = CelAuthorizer::new(&self.authorizer, &subject.writer.user);
+        let mut violations = Vec::new();
         for parameter in &parameters {
-            objections.extend(judge_by(policy, subject, parameter, &judge));
+            violations.extend(evaluate_with_param(policy, subject, parameter, &cel_authorizer));
         }
-        Ok(objections)
+        Ok(violations)
     }
 }
 
 /// Asks about a subject with one parameter.
-fn judge_by(policy: &Policy, subject: &Subject<'_>, parameter: &Json, judge: &Judge<'_>) -> Vec<Objection> {
-    let mut scope = judge.scope(subject).with("params", Value::read(parameter, None));
+fn evaluate_with_param(
+    policy: &Policy,
+    subject: &AdmissionRequest<'_>,
+    parameter: &Json,
+    cel_authorizer: &CelAuthorizer<'_>,
+) -> Vec<PolicyViolation> {
+    let mut scope = cel_authorizer.scope(subject).with("params", Value::read(parameter, None));
     let budget = Budget::new(Budget::OBJECT);
     match policy.conditions.hold(&scope, &budget) {
         Ok(true) => {}
@@ -208,18 +215,18 @@ fn judge_by(policy: &Policy, subject: &Subject<'_>, parameter: &Json, judge: &Ju
         let value = variable.run(&scope, &budget);
         scope.set_variable(name, value);
     }
-    let mut objections = Vec::new();
+    let mut violations = Vec::new();
     for check in &policy.checks {
         match check.holds.holds(&scope, &budget) {
             Ok(true) => {}
-            Ok(false) => objections.push(check.objection(&scope, &budget)),
+            Ok(false) => violations.push(check.violation(&scope, &budget)),
             Err(fault) => {
                 let why = format!("expression '{}' resulted in error: {fault}", check.holds.text());
-                objections.extend(policy.failure(&why));
+                violations.extend(policy.failure(&why));
             }
         }
     }
-    objections
+    violations
 }
 
 #[async_trait]
@@ -231,7 +238,7 @@ impl Dispatcher for Policies {
     async fn check_configuration(
         &self,
         listers: &dyn Listers,
-        writer: &Writer,
+        writer: &RequestContext,
         target: &Target,
         object: &Json,
     ) -> Result<()> {
@@ -241,13 +248,13 @@ impl Dispatcher for Policies {
     async fn mutate(
         &self,
         listers: &dyn Listers,
-        mut written: Written<'_>,
+        mut pending: PendingRequest<'_>,
         object: Option<&mut Json>,
     ) -> Result<()> {
         let Some(object) = object else { return Ok(()) };
-        for bound in self.bound(listers, &mut written).await? {
-            if bound.matches(&written.subject(Some(object))) {
-                self.change(listers, &written, object, &bound.policy, &bound.binding, bound.stored.name())
+        for bound in self.bound(listers, &mut pending).await? {
+            if bound.matches(&pending.subject(Some(object))) {
+                self.change(listers, &pending, object, &bound.policy, &bound.binding, bound.stored.name())
                     .await?;
             }
         }
@@ -257,18 +264,18 @@ impl Dispatcher for Policies {
     async fn review(
         &self,
         listers: &dyn Listers,
-        mut written: Written<'_>,
+        mut pending: PendingRequest<'_>,
         object: Option<&Json>,
     ) -> Result<()> {
-        let all = self.bound(listers, &mut written).await?;
+        let all = self.bound(listers, &mut pending).await?;
         if all.is_empty() {
             return Ok(());
         }
-        let subject = written.subject(object);
+        let subject = pending.subject(object);
         for bound in &all {
             if bound.matches(&subject) {
-                for objection in self.ask(listers, &subject, &bound.policy, &bound.binding).await? {
-                    bound.binding.act(&subject, bound.stored.name(), objection)?;
+                for violation in self.evaluate(listers, &subject, &bound.policy, &bound.binding).await? {
+                    bound.binding.enforce(&subject, bound.stored.name(), violation)?;
                 }
             }
         }
@@ -277,39 +284,43 @@ impl Dispatcher for Policies {
 }
 
 /// A policy with one of its bindings.
-struct Bound {
+struct BoundPolicy {
     policy: Arc<Policy>,
     binding: Arc<Binding>,
     /// The binding's object.
     stored: Arc<Stored>,
 }
 
-impl Bound {
-    fn matches(&self, subject: &Subject<'_>) -> bool {
-        self.policy.subjects.include(subject) && self.binding.subjects.include(subject)
+impl BoundPolicy {
+    fn matches(&self, subject: &AdmissionRequest<'_>) -> bool {
+        self.policy.match_resources.include(subject) && self.binding.match_resources.include(subject)
     }
 }
 
 impl Policies {
     /// The bound policies, by the names of their bindings. If there are any, it also fetches what their expressions
     /// may read: the request's namespace and the roles.
-    async fn bound(&self, listers: &dyn Listers, written: &mut Written<'_>) -> Result<Vec<Bound>> {
+    async fn bound(
+        &self,
+        listers: &dyn Listers,
+        pending: &mut PendingRequest<'_>,
+    ) -> Result<Vec<BoundPolicy>> {
         let bindings = listers.caches().of(&self.bindings)?;
-        bindings.reaches(1).await?;
+        bindings.wait_for_revision(1).await?;
         let mut bindings = bindings.all();
         if bindings.is_empty() {
             return Ok(Vec::new());
         }
         bindings.sort_by(|one, other| one.name().cmp(other.name()));
         let policies = listers.caches().of(&self.policies)?;
-        policies.reaches(1).await?;
+        policies.wait_for_revision(1).await?;
         self.authorizer.refresh().await?;
-        written.namespace = namespace_of(listers, &self.namespaces, written.target).await?;
+        pending.namespace = namespace_of(listers, &self.namespaces, pending.target).await?;
         let mut bound = Vec::new();
         for stored in bindings {
             let binding = self.read_bindings.of(&stored, Binding::read)?;
             let Some(policy) = policies.known(&self.policies.key("", &binding.policy)) else { continue };
-            bound.push(Bound { policy: self.read.of(&policy, Policy::read)?, binding, stored });
+            bound.push(BoundPolicy { policy: self.read.of(&policy, Policy::read)?, binding, stored });
         }
         Ok(bound)
     }
@@ -317,8 +328,8 @@ impl Policies {
 
 impl Binding {
     /// Refuses the write, or warns its writer.
-    fn act(&self, subject: &Subject<'_>, name: &str, objection: Objection) -> Result<()> {
-        let Objection { message, code, reason } = objection;
+    fn enforce(&self, subject: &AdmissionRequest<'_>, name: &str, violation: PolicyViolation) -> Result<()> {
+        let PolicyViolation { message, code, reason } = violation;
         if self.warns {
             let policy = &self.policy;
             subject.writer.warn(format!(

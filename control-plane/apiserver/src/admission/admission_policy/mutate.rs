@@ -6,8 +6,8 @@ use skiff_schema::{apply, patch};
 
 use super::Policies;
 use super::compile::{Binding, Mutation, Policy};
-use crate::admission::cel::Judge;
-use crate::admission::match_resources::Written;
+use crate::admission::cel::CelAuthorizer;
+use crate::admission::match_resources::PendingRequest;
 use crate::error::{Error, Result};
 use crate::lister::Listers;
 
@@ -16,7 +16,7 @@ impl Policies {
     pub(super) async fn change(
         &self,
         listers: &dyn Listers,
-        written: &Written<'_>,
+        pending: &PendingRequest<'_>,
         object: &mut Json,
         policy: &Policy,
         binding: &Binding,
@@ -26,14 +26,14 @@ impl Policies {
             let policy = &binding.policy;
             let why =
                 format!("MutatingAdmissionPolicy '{policy}' with binding '{name}' denied request: {why}");
-            Error::forbidden(&written.target.resource, &written.target.name, why)
+            Error::forbidden(&pending.target.resource, &pending.target.name, why)
         };
         let unreadable =
             policy.problems.first().map(|problem| format!("{}: {}", problem.field, problem.message));
         let parameters = match unreadable {
             Some(why) => Err(why),
             None => {
-                let found = self.parameters(listers, policy, binding, &written.target.namespace).await;
+                let found = self.parameters(listers, policy, binding, &pending.target.namespace).await;
                 found.map_err(|error| error.to_string())
             }
         };
@@ -48,7 +48,7 @@ impl Policies {
             // All of it or nothing.
             let mut changed = object.clone();
             for parameter in &parameters {
-                self.change_by(written, &mut changed, policy, parameter)?;
+                self.mutate_with_param(pending, &mut changed, policy, parameter)?;
             }
             Ok(changed)
         });
@@ -61,9 +61,9 @@ impl Policies {
     }
 
     /// Changes an object with one parameter.
-    fn change_by(
+    fn mutate_with_param(
         &self,
-        written: &Written<'_>,
+        pending: &PendingRequest<'_>,
         object: &mut Json,
         policy: &Policy,
         parameter: &Json,
@@ -71,10 +71,12 @@ impl Policies {
         for (at, mutation) in policy.mutations.iter().enumerate() {
             let (Mutation::Merge(expression) | Mutation::Patch(expression)) = mutation;
             // Conditions are about the object as the client has it.
-            let Some(made) = self.made(written, object, policy, parameter, (at == 0, expression))? else {
+            let Some(made) =
+                self.evaluate_mutation(pending, object, policy, parameter, (at == 0, expression))?
+            else {
                 return Ok(());
             };
-            let schema = written.target.schema().map_err(|error| error.to_string())?;
+            let schema = pending.target.schema().map_err(|error| error.to_string())?;
             let changed = match mutation {
                 Mutation::Merge(_) if !made["metadata"]["managedFields"].is_null() => {
                     Err("managedFields may not be set".to_owned())
@@ -85,7 +87,7 @@ impl Policies {
                 Mutation::Patch(_) => patch::json(object, &made).map_err(|error| error.to_string()),
             };
             let changed = changed.and_then(|changed| {
-                let accepted = written.accept(object, changed).map_err(|error| error.to_string())?;
+                let accepted = pending.accept(object, changed).map_err(|error| error.to_string())?;
                 accepted.map_err(str::to_owned)
             });
             *object = changed.map_err(|why| format!("mutation {at}: {why}"))?;
@@ -94,18 +96,18 @@ impl Policies {
     }
 
     /// What an expression makes that is to change an object; nothing where the policy does not speak of that.
-    fn made(
+    fn evaluate_mutation(
         &self,
-        written: &Written<'_>,
+        pending: &PendingRequest<'_>,
         object: &Json,
         policy: &Policy,
         parameter: &Json,
         (is_first, expression): (bool, &Expression),
     ) -> Result<Option<Json>, String> {
-        let subject = written.subject(Some(object));
-        let judge = Judge::new(&self.authorizer, &written.writer.user);
+        let subject = pending.subject(Some(object));
+        let cel_authorizer = CelAuthorizer::new(&self.authorizer, &pending.writer.user);
         let budget = Budget::new(Budget::OBJECT);
-        let mut scope = judge.scope(&subject).with("params", Value::read(parameter, None));
+        let mut scope = cel_authorizer.scope(&subject).with("params", Value::read(parameter, None));
         if is_first && !policy.conditions.hold(&scope, &budget)? {
             return Ok(None);
         }

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::NodeRestriction;
 use crate::auth::references::{PersistentVolume, Pod, read};
-use crate::auth::{Authorizer, Question, User};
+use crate::auth::{Authorizer, AuthorizerAttributes, User};
 use crate::error::{Error, Result};
 use crate::lister::Listers;
 use crate::object;
@@ -71,15 +71,15 @@ impl NodeRestriction {
             [audience] => audience,
             _ => return forbidden("node may only request 0 or 1 audiences"),
         };
-        let question = Question {
+        let authz = AuthorizerAttributes {
             resource: audience,
             namespace: &target.namespace,
             name: &target.name,
-            ..Question::of(user, "request-serviceaccounts-token-audience")
+            ..AuthorizerAttributes::of(user, "request-serviceaccounts-token-audience")
         };
         if pod.token_audiences().any(|projected| projected == audience)
             || csi_driver_needs(listers, registry, &target.namespace, &pod, audience).await?
-            || authorizer.allows(&question).await?
+            || authorizer.allows(&authz).await?
         {
             return Ok(());
         }

@@ -9,7 +9,7 @@ use skiff_kube::core::{
 };
 
 use super::checks::{Violation, named, plural, quoted, uses, violation};
-use super::pod::{Offence, Pod};
+use super::pod::{Offenders, Pod};
 use super::policy::Version;
 
 pub(super) const APP_ARMOR_ANNOTATION: &str = "container.apparmor.security.beta.kubernetes.io/";
@@ -271,7 +271,7 @@ pub(super) fn sysctls(pod: &Pod, version: Version) -> Option<Violation> {
 pub(super) fn host_process(pod: &Pod, _: Version) -> Option<Violation> {
     let is_set =
         |options: &Option<WindowsSecurityContextOptions>| options.as_ref()?.host_process.filter(|set| *set);
-    let offence: Offence<bool> = pod.offence(
+    let offence: Offenders<bool> = pod.offence(
         pod.spec.security_context.as_ref().and_then(|context| is_set(&context.windows_options)),
         |container| is_set(&container.security_context.as_ref()?.windows_options),
     )?;

@@ -23,7 +23,7 @@ use super::attributes::{CONTAINER_LISTS, Getter, aggregate, forbidden, items};
 use super::{AdmissionPlugin, Attributes};
 use crate::error::{Error, Result};
 use crate::lister::Listers;
-use crate::resource::{Part, Registry, Resource};
+use crate::resource::{Registry, Resource, SubresourceKind};
 
 /// Holds pods to the standard of their namespace.
 pub struct PodSecurity {
@@ -124,7 +124,7 @@ impl AdmissionPlugin for PodSecurity {
         let Some(object) = attributes.object else { return Ok(()) };
         let pod = match (attributes.target.resource.builtin(), attributes.part()) {
             ("Namespace", None) => return self.validate_namespace(listers, attributes, object).await,
-            ("Pod", None | Some(Part::EphemeralContainers)) => {
+            ("Pod", None | Some(SubresourceKind::EphemeralContainers)) => {
                 Some(object).filter(|pod| attributes.old.is_none_or(|old| is_significant(pod, old)))
             }
             ("PodTemplate", None) => object.get("template"),

@@ -45,7 +45,7 @@ impl PodSecurity {
                 .for_each(|warning| writer.warn(warning));
         } else if old.is_some() {
             let cache = listers.caches().of(&self.pods)?;
-            cache.reaches(1).await?;
+            cache.wait_for_revision(1).await?;
             let (name, pods) = (target.name.clone(), cache.within(&target.name));
             let exempt = self.config.exemptions.runtime_classes.clone();
             let warnings =

@@ -41,7 +41,7 @@ pub(super) struct Spec {
 }
 
 /// Who in a pod sets something that is forbidden.
-pub(super) struct Offence<T> {
+pub(super) struct Offenders<T> {
     /// `pod`, `containers "a", "b"`.
     pub(super) setters: Vec<String>,
     pub(super) containers: usize,
@@ -49,7 +49,7 @@ pub(super) struct Offence<T> {
     pub(super) values: Vec<T>,
 }
 
-impl<T> Offence<T> {
+impl<T> Offenders<T> {
     pub(super) fn who(&self) -> String {
         self.setters.join(" and ")
     }
@@ -101,7 +101,7 @@ impl Pod {
         &'a self,
         of_pod: I,
         of_container: impl Fn(&'a Container) -> I,
-    ) -> Option<Offence<T>> {
+    ) -> Option<Offenders<T>> {
         let mut values: Vec<T> = of_pod.into_iter().collect();
         let mut setters = if values.is_empty() { Vec::new() } else { vec!["pod".to_owned()] };
         let mut names = Vec::new();
@@ -117,6 +117,6 @@ impl Pod {
         }
         values.sort();
         values.dedup();
-        (!values.is_empty()).then_some(Offence { setters, containers: names.len(), values })
+        (!values.is_empty()).then_some(Offenders { setters, containers: names.len(), values })
     }
 }

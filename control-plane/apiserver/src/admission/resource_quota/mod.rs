@@ -23,7 +23,7 @@ use crate::lister::Listers;
 use crate::object;
 use crate::quota::{self, Usage};
 use crate::request::Target;
-use crate::resource::{Part, Registry, Resource};
+use crate::resource::{Registry, Resource, SubresourceKind};
 
 /// How long a request waits for the ones before it in its namespace.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -113,9 +113,8 @@ fn is_charged(attributes: Attributes<'_>, object: &Value) -> bool {
     let changes = |path| attributes.old.is_some_and(|old| object::at(old, path) != object::at(object, path));
     match (resource.builtin(), attributes.operation, attributes.part()) {
         (_, Operation::Create, None) => resource.namespaced,
-        ("Service" | "PersistentVolumeClaim" | "ResourceClaim", _, None) | ("Pod", _, Some(Part::Resize)) => {
-            true
-        }
+        ("Service" | "PersistentVolumeClaim" | "ResourceClaim", _, None)
+        | ("Pod", _, Some(SubresourceKind::Resize)) => true,
         ("Pod", _, None) => changes("spec.activeDeadlineSeconds"),
         _ => false,
     }
@@ -199,7 +198,7 @@ impl AdmissionPlugin for ResourceQuota {
             return Ok(());
         };
         let cache = listers.caches().of(&self.quotas)?;
-        cache.reaches(1).await?;
+        cache.wait_for_revision(1).await?;
         let quotas =
             cache.within(&target.namespace).iter().map(|quota| quota.value()).collect::<Result<Vec<_>>>()?;
         if quotas.is_empty() && self.config.is_empty() {
@@ -228,7 +227,7 @@ impl AdmissionPlugin for ResourceQuota {
                 quota["status"]["used"] = quota::write(&used);
                 Ok(())
             });
-            unless_gone(listers.client().update(&quota.below("status"), charge).await)?;
+            unless_gone(listers.client().update(&quota.with_subresource("status"), charge).await)?;
         }
         Ok(())
     }

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use serde_json::Value as Json;
 
-use crate::admission::cel::{Conditions, NAMES};
-use crate::admission::match_resources::Subjects;
-use crate::client_config::Endpoint;
+use crate::admission::cel::{MatchConditions, NAMES};
+use crate::admission::match_resources::MatchResources;
+use crate::client_config::WebhookClientConfig;
 use crate::error::{Cause, Error};
 use crate::object;
 
@@ -14,9 +14,9 @@ use crate::object;
 #[derive(Debug)]
 pub(super) struct Webhook {
     pub(super) name: String,
-    pub(super) endpoint: Endpoint,
-    pub(super) subjects: Subjects,
-    pub(super) conditions: Conditions,
+    pub(super) endpoint: WebhookClientConfig,
+    pub(super) match_resources: MatchResources,
+    pub(super) conditions: MatchConditions,
     pub(super) timeout: Duration,
     /// Where it cannot be asked the write goes on.
     pub(super) ignores_failures: bool,
@@ -32,10 +32,10 @@ impl Webhook {
         let seconds = webhook["timeoutSeconds"].as_i64().unwrap_or(TIMEOUT).clamp(1, 30);
         Webhook {
             name: object::text(webhook, "name").to_owned(),
-            endpoint: Endpoint::read(&webhook["clientConfig"]),
-            subjects: Subjects::read(webhook, false),
+            endpoint: WebhookClientConfig::read(&webhook["clientConfig"]),
+            match_resources: MatchResources::read(webhook, false),
             // One that cannot be read was refused when it was written; without it the webhook is asked.
-            conditions: Conditions::read(&webhook["matchConditions"], "matchConditions", &NAMES).0,
+            conditions: MatchConditions::read(&webhook["matchConditions"], "matchConditions", &NAMES).0,
             timeout: Duration::from_secs(seconds.unsigned_abs()),
             ignores_failures: webhook["failurePolicy"] == "Ignore",
             may_run_dry: matches!(object::text(webhook, "sideEffects"), "None" | "NoneOnDryRun"),
@@ -47,7 +47,7 @@ impl Webhook {
         let mut problems = Vec::new();
         for (at, webhook) in configuration["webhooks"].as_array().into_iter().flatten().enumerate() {
             let field = |name: &str| format!("webhooks[{at}].{name}");
-            problems.extend(Endpoint::problems(&webhook["clientConfig"], &field("clientConfig")));
+            problems.extend(WebhookClientConfig::problems(&webhook["clientConfig"], &field("clientConfig")));
             let effects = object::text(webhook, "sideEffects");
             if !matches!(effects, "None" | "NoneOnDryRun") {
                 problems.push(Cause::unsupported(field("sideEffects"), effects, &["None", "NoneOnDryRun"]));
@@ -61,8 +61,9 @@ impl Webhook {
                     why,
                 ));
             }
-            problems
-                .extend(Conditions::read(&webhook["matchConditions"], &field("matchConditions"), &NAMES).1);
+            problems.extend(
+                MatchConditions::read(&webhook["matchConditions"], &field("matchConditions"), &NAMES).1,
+            );
         }
         problems
     }

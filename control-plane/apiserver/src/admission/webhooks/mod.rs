@@ -17,27 +17,27 @@ use skiff_schema::patch;
 
 use self::config::Webhook;
 use super::annotations::annotate;
-use super::cel::Judge;
+use super::cel::CelAuthorizer;
 use super::dynamic::{Dispatcher, GROUP};
-use super::match_resources::{Subject, Written, namespace_of};
-use super::parse_cache::Readings;
+use super::match_resources::{AdmissionRequest, PendingRequest, namespace_of};
+use super::parse_cache::ParseCache;
 use crate::auth::Authorizer;
 use crate::error::{Error, Result};
 use crate::lister::Listers;
 use crate::object;
-use crate::request::{Target, Writer};
+use crate::request::{RequestContext, Target};
 use crate::resource::{Registry, Resource};
-use crate::webhook::Caller;
+use crate::webhook::WebhookClient;
 
 /// Asks other programs.
 pub struct Webhooks {
     configurations: Arc<Resource>,
     namespaces: Arc<Resource>,
     authorizer: Arc<Authorizer>,
-    caller: Arc<Caller>,
+    webhook_client: Arc<WebhookClient>,
     /// Their answers change objects.
     mutates: bool,
-    read: Readings<Vec<Webhook>>,
+    read: ParseCache<Vec<Webhook>>,
 }
 
 impl Webhooks {
@@ -48,7 +48,7 @@ impl Webhooks {
     pub(crate) fn new(
         registry: &Registry,
         authorizer: Arc<Authorizer>,
-        caller: Arc<Caller>,
+        webhook_client: Arc<WebhookClient>,
         mutates: bool,
     ) -> Result<Webhooks> {
         let get =
@@ -59,31 +59,31 @@ impl Webhooks {
             configurations: get(GROUP, plural)?,
             namespaces: get("", "namespaces")?,
             authorizer,
-            caller,
+            webhook_client,
             mutates,
-            read: Readings::default(),
+            read: ParseCache::default(),
         })
     }
 
     /// Whether a webhook is to be asked about a subject.
-    fn concerns(&self, webhook: &Webhook, subject: &Subject<'_>) -> Result<bool> {
-        if !webhook.subjects.include(subject) {
+    fn matches(&self, webhook: &Webhook, subject: &AdmissionRequest<'_>) -> Result<bool> {
+        if !webhook.match_resources.include(subject) {
             return Ok(false);
         }
-        let judge = Judge::new(&self.authorizer, &subject.writer.user);
-        match webhook.conditions.hold(&judge.scope(subject), &Budget::new(Budget::OBJECT)) {
-            Ok(concerns) => Ok(concerns),
+        let cel_authorizer = CelAuthorizer::new(&self.authorizer, &subject.writer.user);
+        match webhook.conditions.hold(&cel_authorizer.scope(subject), &Budget::new(Budget::OBJECT)) {
+            Ok(matches) => Ok(matches),
             Err(_) if webhook.ignores_failures => Ok(false),
             Err(why) => Err(Error::forbidden(&subject.target.resource, &subject.target.name, why)),
         }
     }
 
     /// Asks a webhook; answers its patch, if it has one.
-    async fn ask(
+    async fn call(
         &self,
         listers: &dyn Listers,
         webhook: &Webhook,
-        subject: &Subject<'_>,
+        subject: &AdmissionRequest<'_>,
     ) -> Result<Option<Json>> {
         if subject.writer.dry_run && !webhook.may_run_dry {
             let name = &webhook.name;
@@ -95,8 +95,8 @@ impl Webhooks {
         request["oldObject"] = subject.old.cloned().unwrap_or_default();
         let review =
             json!({ "apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "request": request });
-        let asked = self.caller.review(listers.caches(), &webhook.endpoint, &review, webhook.timeout);
-        let response = match asked.await {
+        let calls = self.webhook_client.review(listers.caches(), &webhook.endpoint, &review, webhook.timeout);
+        let response = match calls.await {
             Ok(response) => response,
             Err(why) if webhook.ignores_failures => {
                 // The reason may quote the answer, and that the request.
@@ -131,13 +131,17 @@ impl Webhooks {
 
     /// All webhooks, by the names of their configurations. If there are any, it also fetches what their selectors and
     /// conditions may read: the request's namespace and the roles.
-    async fn all(&self, listers: &dyn Listers, written: &mut Written<'_>) -> Result<Vec<Arc<Vec<Webhook>>>> {
+    async fn all(
+        &self,
+        listers: &dyn Listers,
+        pending: &mut PendingRequest<'_>,
+    ) -> Result<Vec<Arc<Vec<Webhook>>>> {
         let cache = listers.caches().of(&self.configurations)?;
-        cache.reaches(1).await?;
+        cache.wait_for_revision(1).await?;
         let mut configurations = cache.all();
         if !configurations.is_empty() {
             self.authorizer.refresh().await?;
-            written.namespace = namespace_of(listers, &self.namespaces, written.target).await?;
+            pending.namespace = namespace_of(listers, &self.namespaces, pending.target).await?;
         }
         configurations.sort_by(|one, other| one.name().cmp(other.name()));
         let all = |configuration: &Json| {
@@ -156,7 +160,7 @@ impl Dispatcher for Webhooks {
     async fn check_configuration(
         &self,
         _: &dyn Listers,
-        _: &Writer,
+        _: &RequestContext,
         target: &Target,
         object: &Json,
     ) -> Result<()> {
@@ -172,22 +176,22 @@ impl Dispatcher for Webhooks {
     async fn mutate(
         &self,
         listers: &dyn Listers,
-        mut written: Written<'_>,
+        mut pending: PendingRequest<'_>,
         mut object: Option<&mut Json>,
     ) -> Result<()> {
-        let webhooks = self.all(listers, &mut written).await?;
+        let webhooks = self.all(listers, &mut pending).await?;
         for webhook in webhooks.iter().flat_map(|webhooks| webhooks.iter()) {
-            let subject = written.subject(object.as_deref());
-            if !self.concerns(webhook, &subject)? {
+            let subject = pending.subject(object.as_deref());
+            if !self.matches(webhook, &subject)? {
                 continue;
             }
-            let patch = self.ask(listers, webhook, &subject).await?;
+            let patch = self.call(listers, webhook, &subject).await?;
             drop(subject);
             if let (Some(patch), Some(object)) = (patch, object.as_deref_mut()) {
                 let wrong =
                     |why: String| Error::internal(format!("admission webhook {:?}: {why}", webhook.name));
                 let changed = patch::json(object, &patch).map_err(|error| wrong(error.to_string()))?;
-                *object = written.accept(object, changed)?.map_err(|why| wrong(why.to_owned()))?;
+                *object = pending.accept(object, changed)?.map_err(|why| wrong(why.to_owned()))?;
             }
         }
         Ok(())
@@ -196,21 +200,21 @@ impl Dispatcher for Webhooks {
     async fn review(
         &self,
         listers: &dyn Listers,
-        mut written: Written<'_>,
+        mut pending: PendingRequest<'_>,
         object: Option<&Json>,
     ) -> Result<()> {
-        let webhooks = self.all(listers, &mut written).await?;
+        let webhooks = self.all(listers, &mut pending).await?;
         if webhooks.is_empty() {
             return Ok(());
         }
-        let subject = written.subject(object);
-        let mut asked = Vec::new();
+        let subject = pending.subject(object);
+        let mut calls = Vec::new();
         for webhook in webhooks.iter().flat_map(|webhooks| webhooks.iter()) {
-            if self.concerns(webhook, &subject)? {
-                asked.push(self.ask(listers, webhook, &subject));
+            if self.matches(webhook, &subject)? {
+                calls.push(self.call(listers, webhook, &subject));
             }
         }
         // All at once: they cannot change anything.
-        join_all(asked).await.into_iter().try_for_each(|answer| answer.map(drop))
+        join_all(calls).await.into_iter().try_for_each(|answer| answer.map(drop))
     }
 }

@@ -3,21 +3,21 @@
 use axum::http::Method;
 use serde_json::Value;
 
-use crate::aggregation::Remote;
+use crate::aggregation::ApiService;
 use crate::auth::User;
 use crate::error::Result;
 use crate::server::ApiServer;
 
-impl Remote {
+impl ApiService {
     /// The resources of which it has objects in namespaces that can be deleted.
-    fn cleared(&self) -> impl Iterator<Item = &str> {
+    fn deletable_resources(&self) -> impl Iterator<Item = &str> {
         let does = |resource: &Value, verb: &str| {
             resource["verbs"].as_array().is_some_and(|verbs| verbs.contains(&verb.into()))
         };
-        let cleared = self.resources.iter().filter(move |resource| {
+        let deletable_resources = self.resources.iter().filter(move |resource| {
             resource["namespaced"] == true && does(resource, "deletecollection") && does(resource, "list")
         });
-        cleared.filter_map(|resource| resource["name"].as_str())
+        deletable_resources.filter_map(|resource| resource["name"].as_str())
     }
 }
 
@@ -26,18 +26,18 @@ impl ApiServer {
     ///
     /// # Errors
     /// One that has told of such objects does not answer. Who never told of any is not waited for: metrics, say.
-    pub(crate) async fn clear_remotes(&self, namespace: &str) -> Result<Vec<(String, i64)>> {
-        let remotes = self.remotes.borrow().clone();
+    pub(crate) async fn delete_aggregated_content(&self, namespace: &str) -> Result<Vec<(String, i64)>> {
+        let api_services = self.api_services.borrow().clone();
         let mut left = Vec::new();
-        for remote in remotes.iter() {
-            for name in remote.cleared() {
-                let path = format!("{}/namespaces/{namespace}/{name}", remote.path());
+        for api_service in api_services.iter() {
+            for name in api_service.deletable_resources() {
+                let path = format!("{}/namespaces/{namespace}/{name}", api_service.path());
                 if self.count_objects(&path).await? == 0 {
                     continue;
                 }
                 self.ask(&User::server(), Method::DELETE, &path).await?;
                 let count = self.count_objects(&path).await?;
-                left.extend((count > 0).then(|| (format!("{name}.{}", remote.group), count)));
+                left.extend((count > 0).then(|| (format!("{name}.{}", api_service.group), count)));
             }
         }
         Ok(left)

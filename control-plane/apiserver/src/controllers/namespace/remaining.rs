@@ -26,12 +26,12 @@ const GOOD: [(&str, &str, &str); 3] = [
 
 /// What is still there, by resource and by finalizer.
 #[derive(Debug, Default)]
-pub(super) struct Remains {
+pub(super) struct RemainingContent {
     resources: BTreeMap<String, i64>,
     finalizers: BTreeMap<String, usize>,
 }
 
-impl Remains {
+impl RemainingContent {
     pub(super) fn is_empty(&self) -> bool {
         self.resources.is_empty()
     }

@@ -16,15 +16,15 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use self::node_port::Wish;
+use self::node_port::PortRequest;
 pub use self::service_cidr::Network;
-use super::{DeleteOptions, Engine, Target, Writer};
+use super::{DeleteOptions, Engine, RequestContext, Target};
 use crate::error::{Cause, Error, Result};
 use crate::object;
 use crate::resource::Resource;
 
 /// How many addresses are drawn before there seems to be none.
-const MAX_DRAWS: usize = 64;
+const MAX_RANDOM_ATTEMPTS: usize = 64;
 
 /// What services get theirs from.
 #[derive(Debug, Clone)]
@@ -36,7 +36,7 @@ pub struct Ranges {
 }
 
 /// The ranges, and how addresses are kept.
-pub(crate) struct Services {
+pub(crate) struct ServiceAllocator {
     pub(crate) ranges: Ranges,
     /// The resource of addresses.
     pub(crate) addresses: Arc<Resource>,
@@ -44,25 +44,25 @@ pub(crate) struct Services {
 
 /// What a service has.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
-pub(super) struct Holdings {
+pub(super) struct Allocation {
     addresses: Vec<IpAddr>,
     ports: Vec<u16>,
 }
 
-impl Holdings {
-    fn of(service: &Value) -> Holdings {
+impl Allocation {
+    fn of(service: &Value) -> Allocation {
         let ports = object::at(service, "spec.ports").and_then(Value::as_array).into_iter().flatten();
         let ports = ports
             .filter_map(|port| port["nodePort"].as_u64())
             .chain(service["spec"]["healthCheckNodePort"].as_u64());
-        Holdings {
+        Allocation {
             addresses: object::text(service, "spec.clusterIP").parse().into_iter().collect(),
             ports: ports.filter_map(|port| u16::try_from(port).ok()).filter(|port| *port > 0).collect(),
         }
     }
 
     /// What is here and not there.
-    fn without(mut self, other: &Holdings) -> Holdings {
+    fn without(mut self, other: &Allocation) -> Allocation {
         self.addresses.retain(|address| !other.addresses.contains(address));
         self.ports.retain(|port| !other.ports.contains(port));
         self
@@ -74,22 +74,22 @@ impl Engine {
     ///
     /// # Errors
     /// 422: an address or a port that it asks for is taken, or none is left.
-    pub(super) async fn provide(
+    pub(super) async fn allocate(
         &self,
-        writer: &Writer,
+        ctx: &RequestContext,
         target: &Target,
         new: &mut Value,
         old: Option<&Value>,
-    ) -> Result<Holdings> {
+    ) -> Result<Allocation> {
         let is_service = target.resource.builtin() == "Service" && target.part.is_none();
-        let Some(services) = self.services.as_ref().filter(|_| is_service && !writer.dry_run) else {
-            return Ok(Holdings::default());
+        let Some(services) = self.services.as_ref().filter(|_| is_service && !ctx.dry_run) else {
+            return Ok(Allocation::default());
         };
-        let had = old.map(Holdings::of).unwrap_or_default();
-        let mut taken = Holdings::default();
+        let had = old.map(Allocation::of).unwrap_or_default();
+        let mut taken = Allocation::default();
         let provided = self.take(services, target, new, &had, &mut taken).await;
         if let Err(error) = provided {
-            self.give_back(&taken).await;
+            self.roll_back(&taken).await;
             return Err(error);
         }
         Ok(taken)
@@ -97,11 +97,11 @@ impl Engine {
 
     async fn take(
         &self,
-        services: &Services,
+        services: &ServiceAllocator,
         target: &Target,
         new: &mut Value,
-        had: &Holdings,
-        taken: &mut Holdings,
+        had: &Allocation,
+        taken: &mut Allocation,
     ) -> Result<()> {
         let refuse = |field: &str, value: Value, why: &str| {
             Err(Error::invalid(&target.resource, &target.name, &[Cause::invalid(field, &value, why)]))
@@ -146,9 +146,9 @@ impl Engine {
             let wanted = new["spec"]["ports"][index]["nodePort"].as_u64().unwrap_or(0);
             let port = match u16::try_from(wanted) {
                 Ok(port) if had.ports.contains(&port) => continue,
-                Ok(0) => node_port::change(&self.storage, &services.ranges.ports, Wish::Any).await?,
+                Ok(0) => node_port::change(&self.storage, &services.ranges.ports, PortRequest::Any).await?,
                 Ok(port) => {
-                    node_port::change(&self.storage, &services.ranges.ports, Wish::Take(port)).await?
+                    node_port::change(&self.storage, &services.ranges.ports, PortRequest::Take(port)).await?
                 }
                 Err(_) => None,
             };
@@ -167,8 +167,8 @@ impl Engine {
         Ok(())
     }
 
-    async fn draw(&self, services: &Services, target: &Target) -> Result<Option<IpAddr>> {
-        for _ in 0..MAX_DRAWS {
+    async fn draw(&self, services: &ServiceAllocator, target: &Target) -> Result<Option<IpAddr>> {
+        for _ in 0..MAX_RANDOM_ATTEMPTS {
             let address = services.ranges.network.any();
             if self.claim(services, target, address).await? {
                 return Ok(Some(address));
@@ -178,7 +178,7 @@ impl Engine {
     }
 
     /// Takes an address, if it is free or its service is gone.
-    async fn claim(&self, services: &Services, target: &Target, address: IpAddr) -> Result<bool> {
+    async fn claim(&self, services: &ServiceAllocator, target: &Target, address: IpAddr) -> Result<bool> {
         let family = if address.is_ipv4() { "IPv4" } else { "IPv6" };
         let parent = json!({ "group": "", "resource": "services", "namespace": target.namespace, "name": target.name });
         let claim = json!({
@@ -188,8 +188,8 @@ impl Engine {
             },
             "spec": { "parentRef": parent },
         });
-        let writer = Writer::server();
-        match Box::pin(self.create(&writer, &services.addresses, "", claim.clone())).await {
+        let ctx = RequestContext::server();
+        match Box::pin(self.create(&ctx, &services.addresses, "", claim.clone())).await {
             Ok(_) => return Ok(true),
             Err(error) if error.code() != 409 => return Err(error),
             Err(_) => {}
@@ -211,7 +211,7 @@ impl Engine {
                 let mut claim = claim;
                 claim["metadata"]["resourceVersion"] = held["metadata"]["resourceVersion"].clone();
                 let change = super::Change::Replace(claim);
-                match Box::pin(self.update(&writer, &holder, &change)).await {
+                match Box::pin(self.update(&ctx, &holder, &change)).await {
                     Ok(_) => Ok(true),
                     Err(error) if matches!(error.code(), 404 | 409) => Ok(false),
                     Err(error) => Err(error),
@@ -220,7 +220,7 @@ impl Engine {
         }
     }
 
-    fn address(&self, services: &Services, address: IpAddr) -> Target {
+    fn address(&self, services: &ServiceAllocator, address: IpAddr) -> Target {
         Target {
             resource: services.addresses.clone(),
             namespace: String::new(),
@@ -232,24 +232,25 @@ impl Engine {
     /// Gives back what a service had and has no more.
     pub(super) async fn release(&self, target: &Target, old: &Value, new: Option<&Value>) {
         if target.resource.builtin() == "Service" && target.part.is_none() {
-            let kept = new.map(Holdings::of).unwrap_or_default();
-            self.give_back(&Holdings::of(old).without(&kept)).await;
+            let kept = new.map(Allocation::of).unwrap_or_default();
+            self.roll_back(&Allocation::of(old).without(&kept)).await;
         }
     }
 
     /// Gives back what is not used. What cannot be given back now stays taken.
-    pub(super) async fn give_back(&self, holdings: &Holdings) {
+    pub(super) async fn roll_back(&self, holdings: &Allocation) {
         let Some(services) = &self.services else { return };
         for address in &holdings.addresses {
             let target = self.address(services, *address);
-            let gone = Box::pin(self.delete(&Writer::server(), &target, &DeleteOptions::default())).await;
+            let gone =
+                Box::pin(self.delete(&RequestContext::server(), &target, &DeleteOptions::default())).await;
             if let Err(error) = gone.map(drop).or_else(|e| if e.code() == 404 { Ok(()) } else { Err(e) }) {
                 tracing::warn!(%address, %error, "an address of a service stays taken");
             }
         }
         for port in &holdings.ports {
             if let Err(error) =
-                node_port::change(&self.storage, &services.ranges.ports, Wish::Free(*port)).await
+                node_port::change(&self.storage, &services.ranges.ports, PortRequest::Free(*port)).await
             {
                 tracing::warn!(port, %error, "a port of a service stays taken");
             }

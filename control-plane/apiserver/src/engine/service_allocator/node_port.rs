@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-use crate::engine::MAX_TRIES;
+use crate::engine::MAX_CONFLICT_RETRIES;
 use crate::error::{Error, Result};
 use crate::object;
 use crate::storage::{Outcome, Storage};
@@ -14,15 +14,15 @@ use crate::storage::{Outcome, Storage};
 const PREFIX: &str = "ranges";
 const KEY: &str = "servicenodeports";
 /// How many ports are drawn before the free ones are counted through.
-const MAX_DRAWS: usize = 16;
+const MAX_RANDOM_ATTEMPTS: usize = 16;
 
 /// The ports that are taken, counted from the first one.
-struct Taken {
+struct RangeAllocation {
     /// A number, its highest byte first; a port's bit is set where it is taken.
     bytes: Vec<u8>,
 }
 
-impl Taken {
+impl RangeAllocation {
     fn place(&self, port: usize) -> Option<usize> {
         self.bytes.len().checked_sub(port / 8 + 1)
     }
@@ -44,7 +44,7 @@ impl Taken {
 
 /// What is wanted of the ports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Wish {
+pub(super) enum PortRequest {
     /// Any free one.
     Any,
     /// This one, if it is free.
@@ -57,22 +57,22 @@ pub(super) enum Wish {
 pub(super) async fn change(
     storage: &Storage,
     range: &RangeInclusive<u16>,
-    wish: Wish,
+    wish: PortRequest,
 ) -> Result<Option<u16>> {
-    let mut pair = storage.get(PREFIX, KEY, false).await?;
+    let mut kv = storage.get(PREFIX, KEY, false).await?;
     let count = usize::from(range.end() - range.start()) + 1;
-    for _ in 0..MAX_TRIES {
-        let map: Value = match &pair {
-            Some(pair) => serde_json::from_slice(&pair.value).map_err(Error::internal)?,
+    for _ in 0..MAX_CONFLICT_RETRIES {
+        let map: Value = match &kv {
+            Some(kv) => serde_json::from_slice(&kv.value).map_err(Error::internal)?,
             None => json!({}),
         };
         let bytes = STANDARD.decode(object::text(&map, "data")).map_err(Error::internal)?;
-        let mut taken = Taken { bytes };
+        let mut taken = RangeAllocation { bytes };
         let offset = |port: u16| port.checked_sub(*range.start()).map(usize::from).filter(|at| *at < count);
         let (place, takes) = match wish {
-            Wish::Any => (draw(&taken, count), true),
-            Wish::Take(port) => (offset(port).filter(|at| !taken.has(*at)), true),
-            Wish::Free(port) => (offset(port).filter(|at| taken.has(*at)), false),
+            PortRequest::Any => (draw(&taken, count), true),
+            PortRequest::Take(port) => (offset(port).filter(|at| !taken.has(*at)), true),
+            PortRequest::Free(port) => (offset(port).filter(|at| taken.has(*at)), false),
         };
         let Some(place) = place else { return Ok(None) };
         taken.set(place, takes);
@@ -83,18 +83,19 @@ pub(super) async fn change(
             "range": format!("{}-{}", range.start(), range.end()),
             "data": STANDARD.encode(&taken.bytes),
         });
-        let at = pair.as_ref().map_or(0, |pair| pair.mod_revision);
+        let at = kv.as_ref().map_or(0, |kv| kv.mod_revision);
         match storage.put(PREFIX, KEY, at, map.to_string().into_bytes(), 0).await? {
             Outcome::Done(_) => return Ok(u16::try_from(place).ok().map(|place| range.start() + place)),
-            Outcome::Changed(now) => pair = now,
+            Outcome::Changed(now) => kv = now,
         }
     }
     Err(Error::too_many_requests("too many services want ports at a time"))
 }
 
-fn draw(taken: &Taken, count: usize) -> Option<usize> {
-    let drawn =
-        (0..MAX_DRAWS).map(|_| rand::random::<u32>() as usize % count).find(|place| !taken.has(*place));
+fn draw(taken: &RangeAllocation, count: usize) -> Option<usize> {
+    let drawn = (0..MAX_RANDOM_ATTEMPTS)
+        .map(|_| rand::random::<u32>() as usize % count)
+        .find(|place| !taken.has(*place));
     drawn.or_else(|| (0..count).find(|place| !taken.has(*place)))
 }
 
@@ -107,16 +108,19 @@ mod tests {
         let storage = Storage::new(crate::testing::store());
         let range = 30_000..=30_019;
         let ask = async |wish| change(&storage, &range, wish).await.unwrap();
-        assert_eq!(ask(Wish::Take(30_019)).await, Some(30_019));
-        assert_eq!((ask(Wish::Take(30_019)).await, ask(Wish::Take(30_020)).await), (None, None));
+        assert_eq!(ask(PortRequest::Take(30_019)).await, Some(30_019));
+        assert_eq!(
+            (ask(PortRequest::Take(30_019)).await, ask(PortRequest::Take(30_020)).await),
+            (None, None)
+        );
         let mut given = vec![30_019];
         for _ in 0..19 {
-            let port = ask(Wish::Any).await.unwrap();
+            let port = ask(PortRequest::Any).await.unwrap();
             assert!(range.contains(&port) && !given.contains(&port), "{port}");
             given.push(port);
         }
-        assert_eq!(ask(Wish::Any).await, None);
-        ask(Wish::Free(30_007)).await;
-        assert_eq!(ask(Wish::Any).await, Some(30_007));
+        assert_eq!(ask(PortRequest::Any).await, None);
+        ask(PortRequest::Free(30_007)).await;
+        assert_eq!(ask(PortRequest::Any).await, Some(30_007));
     }
 }

@@ -262,7 +262,7 @@ impl ApiServer {
             }
         };
         let mut endpoints =
-            self.caller.endpoints(&self.engine.caches, namespace, wanted.name, port_name).await?;
+            self.webhook_client.endpoints(&self.engine.caches, namespace, wanted.name, port_name).await?;
         endpoints.shuffle(&mut rand::rng());
         // Users write endpoints freely: only the address of a pod in their own namespace counts.
         let of_pods =

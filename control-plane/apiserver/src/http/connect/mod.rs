@@ -26,40 +26,40 @@ use serde::de::DeserializeOwned;
 use self::options::{PortForwardOptions, ProxyOptions, RemoteCommandOptions};
 pub(super) use self::route::Route;
 pub(super) use self::session::Session;
-use super::metrics::Asks;
+use super::metrics::RequestLabels;
 use super::path::Parameters;
-use super::{Seen, add_warnings, handlers};
-use crate::admission::ConnectAttempt;
-use crate::audit::Trail;
-use crate::auth::{Question, User};
+use super::{RequestState, add_warnings, handlers};
+use crate::admission::ConnectAttributes;
+use crate::audit::AuditEvent;
+use crate::auth::{AuthorizerAttributes, User};
 use crate::error::{Error, Result};
-use crate::request::Writer;
+use crate::request::RequestContext;
 use crate::resource::Connector;
 use crate::server::ApiServer;
 
 impl ApiServer {
     /// Authorizes, admits and forwards a request. `users` are who it acts as, and who sent it.
-    pub(super) async fn answer_connect(
+    pub(super) async fn serve_connect(
         &self,
         route: Route,
         users: (User, Option<&User>),
         parts: Parts,
         body: Body,
-        seen: &mut Seen,
+        state: &mut RequestState,
     ) -> Result<Response> {
         let (user, real) = users;
         let target = &route.target;
-        seen.asks = Asks::connect(&target.resource, route.connector);
-        let question = Question {
+        state.metric_labels = RequestLabels::connect(&target.resource, route.connector);
+        let authz = AuthorizerAttributes {
             resource: &target.resource.plural,
             subresource: route.connector.name(),
             namespace: &target.namespace,
             name: &target.name,
-            ..Question::of(&user, route.verb)
+            ..AuthorizerAttributes::of(&user, route.verb)
         };
         let audit = self.audit.as_ref().zip(real);
-        seen.trail = audit.and_then(|(audit, real)| audit.begin(&parts, real, &question, "v1"));
-        self.authorizer.check(&question).await?;
+        state.audit_event = audit.and_then(|(audit, real)| audit.begin(&parts, real, &authz, "v1"));
+        self.authorizer.check(&authz).await?;
         // A WebSocket handshake is a GET, which must not let a user with only `get` run commands.
         // Through the node proxy it would reach the kubelet with this server's rights.
         let upgrades_to_kubelet =
@@ -67,22 +67,22 @@ impl ApiServer {
         if upgrades_to_kubelet
             || matches!(route.connector, Connector::Attach | Connector::Exec | Connector::PortForward)
         {
-            self.authorizer.check(&Question { verb: "create", ..question }).await?;
+            self.authorizer.check(&AuthorizerAttributes { verb: "create", ..authz }).await?;
         }
-        seen.trail.iter_mut().for_each(Trail::allow);
+        state.audit_event.iter_mut().for_each(AuditEvent::allow);
         // Nothing is written, and a proxy's query is the backend's: no `dryRun` here.
-        let writer = handlers::writer(user, &parts, &Parameters::default())?;
+        let ctx = handlers::ctx(user, &parts, &Parameters::default())?;
         let session = Session::new(self.stop.clone());
-        let response = session.until_stop(self.connect_to(&route, &writer, &session, parts, body)).await;
+        let response = session.until_stop(self.connect_to(&route, &ctx, &session, parts, body)).await;
         let mut response = response.ok_or_else(session::stopping)??;
-        add_warnings(&mut response, &writer);
+        add_warnings(&mut response, &ctx);
         Ok(session.attach(response))
     }
 
     async fn connect_to(
         &self,
         route: &Route,
-        writer: &Writer,
+        ctx: &RequestContext,
         session: &Session,
         parts: Parts,
         body: Body,
@@ -92,15 +92,15 @@ impl ApiServer {
             Connector::Log => self.logs(route, &query()?, session, parts).await,
             Connector::Attach | Connector::Exec => {
                 let options = RemoteCommandOptions::read(route.connector, &query()?);
-                let options = self.admit_options(route, writer, options).await?;
+                let options = self.admit_options(route, ctx, options).await?;
                 self.remote_command(route, &options, session, parts).await
             }
             Connector::PortForward => {
-                let options = self.admit_options(route, writer, PortForwardOptions::read(&query()?)?).await?;
+                let options = self.admit_options(route, ctx, PortForwardOptions::read(&query()?)?).await?;
                 self.port_forward(route, &options, session, parts).await
             }
             Connector::PodProxy | Connector::ServiceProxy | Connector::NodeProxy => {
-                let options = self.admit_options(route, writer, ProxyOptions::read(&route.path)).await?;
+                let options = self.admit_options(route, ctx, ProxyOptions::read(&route.path)).await?;
                 self.proxy_request(route, &options, session, parts, body).await
             }
         }
@@ -110,19 +110,19 @@ impl ApiServer {
     async fn admit_options<T: Serialize + DeserializeOwned>(
         &self,
         route: &Route,
-        writer: &Writer,
+        ctx: &RequestContext,
         options: T,
     ) -> Result<T> {
         let mut object = serde_json::to_value(options).map_err(Error::internal)?;
         object["kind"] = route.connector.kind().into();
         object["apiVersion"] = "v1".into();
-        let attempt = ConnectAttempt {
-            writer,
+        let attrs = ConnectAttributes {
+            writer: ctx,
             target: &route.target,
             connector: route.connector,
             options: &mut object,
         };
-        self.engine.admit_connect(attempt).await?;
+        self.engine.admit_connect(attrs).await?;
         let invalid =
             |error| Error::internal(format!("admission made an invalid {}: {error}", route.connector.kind()));
         serde_json::from_value(object).map_err(invalid)

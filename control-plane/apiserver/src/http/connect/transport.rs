@@ -17,7 +17,7 @@ use skiff_streaming::websocket;
 use crate::egress::{Connection, NodeDialer, handshake};
 use crate::error::{Error, Result};
 use crate::server::ApiServer;
-use crate::webhook::{client_tls, told};
+use crate::webhook::{client_tls, error_chain};
 
 /// How long dialing and the TLS handshake may take together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -98,8 +98,10 @@ impl ApiServer {
         mut headers: HeaderMap,
         body: Body,
     ) -> Result<Response> {
-        let dialer =
-            self.caller.dialer().ok_or_else(|| backend.unreachable("this server has no route to nodes"))?;
+        let dialer = self
+            .webhook_client
+            .dialer()
+            .ok_or_else(|| backend.unreachable("this server has no route to nodes"))?;
         let host = HeaderValue::try_from(backend.authority()).map_err(Error::internal)?;
         headers.entry(header::HOST).or_insert(host);
         let request = Request::builder().method(method).uri(path).body(body);
@@ -109,7 +111,7 @@ impl ApiServer {
         let connection = tokio::time::timeout(CONNECT_TIMEOUT, backend.connect(&*dialer)).await;
         let connection = connection.map_err(|_| backend.unreachable("the connection timed out"))?;
         let connection = connection.map_err(|error| backend.unreachable(&error.to_string()))?;
-        let failed = |error: hyper::Error| backend.unreachable(&told(&error));
+        let failed = |error: hyper::Error| backend.unreachable(&error_chain(&error));
         let (mut sender, connection) = http1::handshake(TokioIo::new(connection)).await.map_err(failed)?;
         tokio::spawn(connection.with_upgrades());
         Ok(sender.send_request(request).await.map_err(failed)?.map(Body::new))

@@ -7,7 +7,7 @@ use crate::error::Cause;
 use crate::object;
 
 /// All values together, in bytes.
-const MOST_BYTES: usize = 1 << 20;
+const MAX_BYTES: usize = 1 << 20;
 const KEY: &str = "a valid config key must consist of alphanumeric characters, '-', '_' or '.' (e.g. 'key.name',  or \
                    'KEY_NAME',  or 'key-name', regex used for validation is '[-._a-zA-Z0-9]+')";
 /// Keys that secrets of certain types must have.
@@ -28,7 +28,7 @@ pub(super) fn config_map(map: &Value, old: Option<&Value>) -> Vec<Cause> {
             causes.push(Cause::invalid(format!("data[{key}]"), &key.as_str().into(), why));
         }
     }
-    if size(&map["data"]) + size(&map["binaryData"]) / 4 * 3 > MOST_BYTES {
+    if size(&map["data"]) + size(&map["binaryData"]) / 4 * 3 > MAX_BYTES {
         causes.push(too_long(""));
     }
     causes.extend(kept(map, old, &["immutable", "data", "binaryData"]));
@@ -38,7 +38,7 @@ pub(super) fn config_map(map: &Value, old: Option<&Value>) -> Vec<Cause> {
 /// The same for a secret, whose type says more about its keys.
 pub(super) fn secret(secret: &Value, old: Option<&Value>) -> Vec<Cause> {
     let mut causes = keys(secret, "data");
-    if size(&secret["data"]) / 4 * 3 > MOST_BYTES {
+    if size(&secret["data"]) / 4 * 3 > MAX_BYTES {
         causes.push(too_long("data"));
     }
     let kind = object::text(secret, "type");
@@ -83,7 +83,7 @@ fn size(data: &Value) -> usize {
 }
 
 fn too_long(field: &str) -> Cause {
-    let message = format!("Too long: may not be more than {MOST_BYTES} bytes");
+    let message = format!("Too long: may not be more than {MAX_BYTES} bytes");
     Cause { reason: "FieldValueTooLong", message, field: field.to_owned() }
 }
 

@@ -136,7 +136,7 @@ pub(crate) fn has_pods(kind: &str) -> bool {
 /// Fills in what a client left out of an object of this kind.
 pub fn apply(kind: &str, object: &mut Value) {
     if let Some(spec) = pod_spec(kind).and_then(|path| object.pointer_mut(path)) {
-        complete_pod(spec);
+        default_pod(spec);
     }
     match kind {
         "FlowSchema" => forget_zeros(object.get_mut("spec")),
@@ -148,7 +148,7 @@ pub fn apply(kind: &str, object: &mut Value) {
     fill(object, of(kind));
     match kind {
         "Deployment" | "DaemonSet" | "StatefulSet" => rolling(kind, object),
-        "Job" => complete_job(&mut object["spec"]),
+        "Job" => default_job(&mut object["spec"]),
         "ReplicationController" => {
             let labels = object["spec"]["template"]["metadata"]["labels"].clone();
             if labels.is_object() {
@@ -156,19 +156,19 @@ pub fn apply(kind: &str, object: &mut Value) {
                 put(&mut object["metadata"], "labels", labels);
             }
         }
-        "Service" => complete_service(object),
-        "ClusterRoleBinding" | "RoleBinding" => complete_binding(object),
+        "Service" => default_service(object),
+        "ClusterRoleBinding" | "RoleBinding" => default_binding(object),
         "Namespace" => {
             let name = object["metadata"]["name"].clone();
             if name.is_string() {
                 object["metadata"]["labels"]["kubernetes.io/metadata.name"] = name;
             }
         }
-        _ => derived::complete(kind, object),
+        _ => derived::set_defaults(kind, object),
     }
 }
 
-fn complete_pod(spec: &mut Value) {
+fn default_pod(spec: &mut Value) {
     fill(spec, POD_SPEC);
     for volume in spec.get_mut("volumes").and_then(Value::as_array_mut).into_iter().flatten() {
         // One without a source is an empty folder.
@@ -188,7 +188,7 @@ fn complete_pod(spec: &mut Value) {
                     fill(probe, PROBE);
                 }
             }
-            complete_requests(container);
+            default_requests(container);
             let ports = container.get_mut("ports").and_then(Value::as_array_mut);
             for port in ports.into_iter().flatten().filter(|_| on_host) {
                 let same = port["containerPort"].clone();
@@ -211,7 +211,7 @@ fn follows(image: &str) -> bool {
 }
 
 /// What is limited and not asked for is asked for up to the limit.
-fn complete_requests(container: &mut Value) {
+fn default_requests(container: &mut Value) {
     let Some(Value::Object(limits)) = container["resources"].get("limits").cloned() else { return };
     for (resource, limit) in limits {
         let requests = &mut container["resources"]["requests"];
@@ -237,7 +237,7 @@ fn rolling(kind: &str, object: &mut Value) {
     fill(strategy, values);
 }
 
-fn complete_job(spec: &mut Value) {
+fn default_job(spec: &mut Value) {
     if !spec.is_object() {
         return;
     }
@@ -254,7 +254,7 @@ fn complete_job(spec: &mut Value) {
     fill(spec, JOB_SPEC);
 }
 
-fn complete_service(service: &mut Value) {
+fn default_service(service: &mut Value) {
     let Some(spec) = service.get_mut("spec").filter(|spec| spec.is_object()) else { return };
     for port in spec.get_mut("ports").and_then(Value::as_array_mut).into_iter().flatten() {
         let same = port["port"].clone();
@@ -277,7 +277,7 @@ fn complete_service(service: &mut Value) {
     }
 }
 
-fn complete_binding(binding: &mut Value) {
+fn default_binding(binding: &mut Value) {
     // A decoded roleRef has an empty apiGroup where the client gave none.
     let default_group = |reference: &mut Value| {
         if reference.is_object() && reference["apiGroup"].as_str().is_none_or(str::is_empty) {

@@ -6,12 +6,12 @@ use crate::error::Cause;
 use crate::object;
 
 /// Priorities that users may give, at most.
-const HIGHEST: i64 = 1_000_000_000;
+const HIGHEST_USER_PRIORITY: i64 = 1_000_000_000;
 /// The classes of the system itself.
 const SYSTEM: [(&str, i64); 2] =
     [("system-cluster-critical", 2_000_000_000), ("system-node-critical", 2_000_001_000)];
 /// What may change about a stateful set.
-const OF_SETS: [&str; 7] = [
+const STATEFUL_SET_MUTABLE_FIELDS: [&str; 7] = [
     "replicas",
     "ordinals",
     "template",
@@ -52,8 +52,8 @@ pub(super) fn priority_class(new: &Value, old: Option<&Value>) -> Vec<Cause> {
         let why = "priority class names with 'system-' prefix are reserved for system use only";
         causes.push(Cause::forbidden("metadata.name", why));
     }
-    if value > HIGHEST {
-        let why = format!("maximum allowed value of a user defined priority is {HIGHEST}");
+    if value > HIGHEST_USER_PRIORITY {
+        let why = format!("maximum allowed value of a user defined priority is {HIGHEST_USER_PRIORITY}");
         causes.push(Cause::forbidden("value", &why));
     }
     causes
@@ -97,7 +97,7 @@ pub(super) fn claim(new: &Value, old: Option<&Value>) -> Vec<Cause> {
 pub(super) fn stateful_set(new: &Value, old: Option<&Value>) -> Vec<Cause> {
     let kept = |set: &Value| {
         let mut fields = set["spec"].as_object().cloned().unwrap_or_default();
-        fields.retain(|name, _| !OF_SETS.contains(&name.as_str()));
+        fields.retain(|name, _| !STATEFUL_SET_MUTABLE_FIELDS.contains(&name.as_str()));
         fields
     };
     if old.is_none_or(|old| kept(old) == kept(new)) {
@@ -122,9 +122,9 @@ mod tests {
     #[test]
     fn users_have_no_priorities_of_the_system() {
         let class = |name: &str, value: i64| json!({ "metadata": { "name": name }, "value": value });
-        assert!(priority_class(&class("a", HIGHEST), None).is_empty());
+        assert!(priority_class(&class("a", HIGHEST_USER_PRIORITY), None).is_empty());
         assert!(priority_class(&class("system-node-critical", 2_000_001_000), None).is_empty());
-        let wrong = priority_class(&class("system-a", HIGHEST + 1), None);
+        let wrong = priority_class(&class("system-a", HIGHEST_USER_PRIORITY + 1), None);
         assert_eq!(fields(&wrong), ["metadata.name", "value"]);
         assert_eq!(fields(&priority_class(&class("a", 2), Some(&class("a", 1)))), ["value"]);
     }

@@ -6,7 +6,7 @@ use crate::error::Cause;
 use crate::object;
 
 /// Most pods at a time where places count.
-const MOST_AT_ONCE: i64 = 100_000;
+const MAX_PARALLELISM: i64 = 100_000;
 /// Above so many completions, `backoffLimitPerIndex` needs tighter limits, or the status would not fit.
 const COMPLETIONS_SOFT_LIMIT: i64 = 100_000;
 const MAX_FAILED_INDEXES: i64 = 100_000;
@@ -15,18 +15,18 @@ const LIMIT_FOR_HIGH_COMPLETIONS: i64 = 10_000;
 /// Of `podFailurePolicy` and of `successPolicy`.
 const MAX_RULES: usize = 20;
 /// Only jobs whose places count have these.
-const OF_PLACES: [&str; 3] = ["backoffLimitPerIndex", "maxFailedIndexes", "successPolicy"];
+const INDEXED_FIELDS: [&str; 3] = ["backoffLimitPerIndex", "maxFailedIndexes", "successPolicy"];
 /// What a job keeps from its beginning.
 const FROZEN: [&str; 6] =
     ["completionMode", "podFailurePolicy", "backoffLimitPerIndex", "managedBy", "successPolicy", "selector"];
 /// What may change in the pods of a job that has not begun.
-const BEFORE_THE_START: [&str; 4] = ["nodeSelector", "tolerations", "affinity", "schedulingGates"];
+const MUTABLE_BEFORE_START: [&str; 4] = ["nodeSelector", "tolerations", "affinity", "schedulingGates"];
 
 /// Finds what is wrong with a job.
 pub(super) fn validate(job: &Value, old: Option<&Value>) -> Vec<Cause> {
     let spec = &job["spec"];
     let mut causes = numbers(spec);
-    causes.extend(places(spec));
+    causes.extend(validate_indexed(spec));
     // A Job that was stored beyond these limits can still be updated, and so finished and deleted.
     let before = old.map(|old| sizes(&old["spec"])).unwrap_or_default();
     let is_new =
@@ -61,14 +61,14 @@ fn numbers(spec: &Value) -> Vec<Cause> {
 }
 
 /// What counts by place needs places.
-fn places(spec: &Value) -> Vec<Cause> {
+fn validate_indexed(spec: &Value) -> Vec<Cause> {
     let mut causes = Vec::new();
     let mode = object::text(spec, "completionMode");
     if !["", "NonIndexed", "Indexed"].contains(&mode) {
         causes.push(Cause::unsupported("spec.completionMode", mode, &["Indexed", "NonIndexed"]));
     }
     if !is_indexed(spec) {
-        let fields = OF_PLACES.iter().filter(|field| has(spec, field));
+        let fields = INDEXED_FIELDS.iter().filter(|field| has(spec, field));
         let why = "requires indexed completion mode";
         causes.extend(fields.map(|field| Cause::invalid(format!("spec.{field}"), &spec[*field], why)));
         return causes;
@@ -77,8 +77,8 @@ fn places(spec: &Value) -> Vec<Cause> {
         causes.push(Cause::required("spec.completions", "when completion mode is Indexed"));
         return causes;
     };
-    if spec["parallelism"].as_i64().is_some_and(|parallel| parallel > MOST_AT_ONCE) {
-        let why = format!("must be less than or equal to {MOST_AT_ONCE} when completion mode is Indexed");
+    if spec["parallelism"].as_i64().is_some_and(|parallel| parallel > MAX_PARALLELISM) {
+        let why = format!("must be less than or equal to {MAX_PARALLELISM} when completion mode is Indexed");
         causes.push(Cause::invalid("spec.parallelism", &spec["parallelism"], why));
     }
     if has(spec, "maxFailedIndexes") {
@@ -165,7 +165,7 @@ fn template(spec: &Value, not_begun: bool) -> Value {
     if !not_begun {
         return template;
     }
-    for (part, fields) in [("spec", &BEFORE_THE_START[..]), ("metadata", &["labels", "annotations"])] {
+    for (part, fields) in [("spec", &MUTABLE_BEFORE_START[..]), ("metadata", &["labels", "annotations"])] {
         if let Some(part) = template[part].as_object_mut() {
             fields.iter().for_each(|field| drop(part.shift_remove(*field)));
         }

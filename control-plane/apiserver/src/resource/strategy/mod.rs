@@ -20,8 +20,8 @@ use serde_json::Value;
 
 pub use self::defaults::apply as apply_defaults;
 pub(crate) use self::defaults::has_pods;
-pub(crate) use self::pods::visitors;
-pub(crate) use self::prepare::service_class;
+pub(crate) use self::pods::validate_ephemeral_containers;
+pub(crate) use self::prepare::qos_class;
 pub(crate) use self::resize::validate_resize;
 pub use self::validate::Names;
 pub(crate) use self::workloads::replicas;
@@ -96,8 +96,8 @@ pub const EVENT: Strategy = Strategy::PLAIN;
 pub const REGARDING_EVENT: Strategy = Strategy { conversion: Some(events::EVENT), ..Strategy::PLAIN };
 /// Of autoscalers.
 pub const SCALER: Strategy = Strategy {
-    created: hpa::complete,
-    updated: |new, _| hpa::complete(new),
+    created: hpa::set_defaults,
+    updated: |new, _| hpa::set_defaults(new),
     validate: hpa::validate,
     ..Strategy::COUNTED
 };
@@ -105,7 +105,7 @@ pub const SCALER: Strategy = Strategy {
 pub const SCALER_V1: Strategy = Strategy {
     created: |new| hpa::v1::keep_status(new, &Value::Null),
     updated: hpa::v1::keep_status,
-    reported: hpa::v1::keep_wanted,
+    reported: hpa::v1::keep_spec,
     validate: hpa::v1::validate,
     conversion: Some(hpa::v1::CONVERSION),
     ..Strategy::COUNTED

@@ -13,7 +13,7 @@ const CONTAINERS: [&str; 3] = ["containers", "initContainers", "ephemeralContain
 const POLICIES: [&str; 3] = ["Always", "OnFailure", "Never"];
 /// What is said of a port that is none.
 pub(super) const PORT: &str = "must be between 1 and 65535, inclusive";
-const SETTING: &str = "must have at most 253 characters and match regex \
+const SYSCTL_NAME: &str = "must have at most 253 characters and match regex \
                        ^([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\\./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?$";
 
 /// The items of a list, with their places.
@@ -70,16 +70,16 @@ pub(super) fn specification(spec: &Value, place: &str) -> Vec<Cause> {
     }
     for (index, setting) in items(&spec["securityContext"]["sysctls"]) {
         let name = object::text(setting, "name");
-        if !is_setting(name) {
+        if !is_sysctl_name(name) {
             let field = format!("{place}.securityContext.sysctls[{index}].name");
-            causes.push(Cause::invalid(field, &name.into(), SETTING));
+            causes.push(Cause::invalid(field, &name.into(), SYSCTL_NAME));
         }
     }
     causes
 }
 
 /// Whether a name can be one of the kernel's settings: `net.ipv4.ip_forward`.
-fn is_setting(name: &str) -> bool {
+fn is_sysctl_name(name: &str) -> bool {
     let is_end = |c: Option<char>| c.is_some_and(|c| c.is_ascii_lowercase() || c.is_ascii_digit());
     let is_inner = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '-' | '_');
     name.len() <= 253
@@ -190,7 +190,7 @@ fn frozen(spec: &Value, waits: bool) -> Value {
 }
 
 /// Containers for a look into a pod come, and stay as they are.
-pub(crate) fn visitors(pod: &Value, old: &Value) -> Vec<Cause> {
+pub(crate) fn validate_ephemeral_containers(pod: &Value, old: &Value) -> Vec<Cause> {
     let field = "spec.ephemeralContainers";
     let now: HashMap<&str, &Value> = items(&pod["spec"]["ephemeralContainers"])
         .map(|(_, container)| (object::text(container, "name"), container))

@@ -23,7 +23,7 @@ pub(super) fn pending(volume: &mut Value) {
 
 /// A pod waits, in the class of service that its requests and limits give it.
 pub(super) fn pod(pod: &mut Value) {
-    pod["status"] = json!({ "phase": "Pending", "qosClass": service_class(pod) });
+    pod["status"] = json!({ "phase": "Pending", "qosClass": qos_class(pod) });
 }
 
 /// The class does not change.
@@ -44,7 +44,7 @@ pub(super) fn pod_status(new: &mut Value, old: &Value) {
 
 /// `Guaranteed` where every container may use exactly what it asks for, of both processor and
 /// memory; `BestEffort` where none asks for anything.
-pub(crate) fn service_class(pod: &Value) -> &'static str {
+pub(crate) fn qos_class(pod: &Value) -> &'static str {
     let lists = ["spec.containers", "spec.initContainers"];
     let containers = lists.iter().filter_map(|path| object::at(pod, path)?.as_array()).flatten();
     let (mut some, mut guaranteed) = (false, true);

@@ -6,7 +6,7 @@ use super::Names;
 use crate::error::Cause;
 use crate::labels::LabelSelector;
 use crate::object;
-use crate::rbac::Rule;
+use crate::rbac::PolicyRule;
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 
@@ -41,7 +41,7 @@ fn with_group(role: &Value) -> Value {
 }
 
 fn policy_rule(value: &Value, namespaced: bool, field: &str, causes: &mut Vec<Cause>) {
-    let rule = Rule::read(value);
+    let rule = PolicyRule::read(value);
     let required = |name: &str, hint: &str| Cause::required(format!("{field}.{name}"), hint);
     let invalid =
         |why: &str| Cause::invalid(format!("{field}.nonResourceURLs"), &value["nonResourceURLs"], why);

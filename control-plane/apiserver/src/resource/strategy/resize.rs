@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::pods::{items, specification};
-use super::service_class;
+use super::qos_class;
 use crate::error::Cause;
 
 const RESIZABLE: [&str; 2] = ["cpu", "memory"];
@@ -14,9 +14,9 @@ pub(crate) fn validate_resize(pod: &Value, old: &Value) -> Vec<Cause> {
         return vec![Cause::forbidden("[]", "static pods cannot be resized")];
     }
     let mut causes = specification(&pod["spec"], "spec");
-    if service_class(pod) != service_class(old) {
+    if qos_class(pod) != qos_class(old) {
         let why = "Pod QOS Class may not change as a result of resizing";
-        causes.push(Cause::invalid("spec", &service_class(old).into(), why));
+        causes.push(Cause::invalid("spec", &qos_class(old).into(), why));
     }
     for list in ["initContainers", "containers"] {
         for (index, container) in items(&pod["spec"][list]) {

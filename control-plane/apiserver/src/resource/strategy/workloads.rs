@@ -14,7 +14,7 @@ const ENDING: [&str; 2] = ["OnFailure", "Never"];
 /// Whoever keeps pods finds them by a selector that stays.
 pub(super) fn workload(object: &Value, old: Option<&Value>) -> Vec<Cause> {
     let mut causes = selector(object, old);
-    causes.extend(keeper(object));
+    causes.extend(validate_controller(object));
     causes
 }
 
@@ -39,7 +39,7 @@ pub(super) fn replication_controller(controller: &Value, _: Option<&Value>) -> V
         let why = "`selector` does not match template `labels`";
         causes.push(Cause::invalid("spec.template.metadata.labels", labels, why));
     }
-    causes.extend(keeper(controller));
+    causes.extend(validate_controller(controller));
     causes
 }
 
@@ -80,7 +80,7 @@ pub(crate) fn replicas(object: &Value) -> Vec<Cause> {
 }
 
 /// The pods of those who keep them never end by themselves.
-fn keeper(object: &Value) -> Vec<Cause> {
+fn validate_controller(object: &Value) -> Vec<Cause> {
     let mut causes = replicas(object);
     let spec = &object["spec"]["template"]["spec"];
     causes.extend(pods::specification(spec, TEMPLATE));

@@ -17,7 +17,7 @@ use crate::resource::Registry;
 /// The built-in resources by their prefixes in the store. That of a custom resource is `group/plural`.
 static BUILTIN: LazyLock<HashMap<String, GroupResource>> = LazyLock::new(|| {
     let registry = Registry::builtin();
-    let stored = registry.iter().filter(|resource| resource.is_as_kept()).filter_map(|resource| {
+    let stored = registry.iter().filter(|resource| resource.is_storage_version()).filter_map(|resource| {
         Some((
             resource.storage.as_ref()?.prefix.clone(),
             GroupResource::new(&resource.group, &resource.plural),

@@ -55,17 +55,17 @@ pub(super) fn of(kind: &str) -> &'static [Default] {
 }
 
 /// Fills in what follows from the rest of an object.
-pub(super) fn complete(kind: &str, object: &mut Value) {
+pub(super) fn set_defaults(kind: &str, object: &mut Value) {
     match kind {
-        "LimitRange" => complete_limits(object),
-        "NetworkPolicy" => complete_policy(&mut object["spec"]),
+        "LimitRange" => default_limits(object),
+        "NetworkPolicy" => default_policy(&mut object["spec"]),
         "MutatingWebhookConfiguration" => fill(object, &[("webhooks[].reinvocationPolicy", "\"Never\"")]),
         _ => {}
     }
 }
 
 /// What containers are given follows from what they may have.
-fn complete_limits(range: &mut Value) {
+fn default_limits(range: &mut Value) {
     for limit in range["spec"]["limits"].as_array_mut().into_iter().flatten() {
         if limit["type"] != "Container" {
             continue;
@@ -80,7 +80,7 @@ fn complete_limits(range: &mut Value) {
 
 /// Whoever does not say what a policy is about speaks of what comes in, and of what goes out where
 /// he has rules for it.
-fn complete_policy(spec: &mut Value) {
+fn default_policy(spec: &mut Value) {
     if spec["policyTypes"].as_array().is_some_and(|types| !types.is_empty()) || !spec.is_object() {
         return;
     }

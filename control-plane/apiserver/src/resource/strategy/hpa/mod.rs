@@ -19,7 +19,7 @@ const SOURCES: [(&str, &str); 5] = [
 ];
 
 /// The share of the requested processor that pods should use where nobody says anything else.
-const USUAL_SHARE: i64 = 80;
+const DEFAULT_CPU_UTILIZATION: i64 = 80;
 
 /// Who changes the behaviour in one point has the usual one in all others.
 const BEHAVIOR: &[(&str, &str)] = &[
@@ -39,7 +39,7 @@ fn source(metric: &Value) -> Option<&'static str> {
 }
 
 /// The metric that the processor's share is.
-fn processor(share: Value) -> Value {
+fn cpu_metric(share: Value) -> Value {
     json!({
         "type": "Resource",
         "resource": { "name": "cpu", "target": { "type": "Utilization", "averageUtilization": share } },
@@ -47,10 +47,10 @@ fn processor(share: Value) -> Value {
 }
 
 /// Fills in what a client left out.
-pub(super) fn complete(scaler: &mut Value) {
-    let Some(spec) = scaler.get_mut("spec").filter(|spec| spec.is_object()) else { return };
+pub(super) fn set_defaults(hpa: &mut Value) {
+    let Some(spec) = hpa.get_mut("spec").filter(|spec| spec.is_object()) else { return };
     if spec["metrics"].as_array().is_none_or(Vec::is_empty) {
-        spec["metrics"] = json!([processor(USUAL_SHARE.into())]);
+        spec["metrics"] = json!([cpu_metric(DEFAULT_CPU_UTILIZATION.into())]);
     }
     if let Some(behavior) = spec.get_mut("behavior").filter(|behavior| behavior.is_object()) {
         fill(behavior, BEHAVIOR);
@@ -63,20 +63,20 @@ mod tests {
 
     #[test]
     fn what_is_left_out_is_as_usual() {
-        let mut scaler = json!({ "spec": { "maxReplicas": 3 } });
-        complete(&mut scaler);
-        assert_eq!(scaler["spec"]["metrics"], json!([processor(80.into())]));
-        assert!(scaler["spec"].get("behavior").is_none(), "it is another one where nobody speaks of it");
+        let mut hpa = json!({ "spec": { "maxReplicas": 3 } });
+        set_defaults(&mut hpa);
+        assert_eq!(hpa["spec"]["metrics"], json!([cpu_metric(80.into())]));
+        assert!(hpa["spec"].get("behavior").is_none(), "it is another one where nobody speaks of it");
 
         let own = json!([{ "type": "Pods", "value": 1, "periodSeconds": 60 }]);
-        scaler["spec"]["behavior"] = json!({ "scaleDown": { "policies": own } });
-        complete(&mut scaler);
-        let behavior = &scaler["spec"]["behavior"];
+        hpa["spec"]["behavior"] = json!({ "scaleDown": { "policies": own } });
+        set_defaults(&mut hpa);
+        let behavior = &hpa["spec"]["behavior"];
         assert_eq!(behavior["scaleDown"], json!({ "policies": own, "selectPolicy": "Max" }));
         assert_eq!(behavior["scaleUp"]["stabilizationWindowSeconds"], 0);
         assert_eq!(behavior["scaleUp"]["policies"].as_array().map(Vec::len), Some(2));
-        let once = scaler.clone();
-        complete(&mut scaler);
-        assert_eq!(scaler, once, "defaults of defaults change nothing");
+        let once = hpa.clone();
+        set_defaults(&mut hpa);
+        assert_eq!(hpa, once, "defaults of defaults change nothing");
     }
 }

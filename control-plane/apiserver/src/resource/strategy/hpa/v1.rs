@@ -4,10 +4,10 @@
 use serde_json::{Map, Value, json};
 
 use super::super::Conversion;
-use super::{complete, processor, source};
+use super::{cpu_metric, set_defaults, source};
 use crate::error::{Cause, Result};
 use crate::object;
-use crate::scheme::{normal, schema};
+use crate::scheme::{normalize, schema};
 
 const METRICS: &str = "autoscaling.alpha.kubernetes.io/metrics";
 const BEHAVIOR: &str = "autoscaling.alpha.kubernetes.io/behavior";
@@ -17,29 +17,29 @@ const CONDITIONS: &str = "autoscaling.alpha.kubernetes.io/conditions";
 
 /// Between version 1 and the one that is kept.
 pub(in super::super) const CONVERSION: Conversion = Conversion {
-    to_stored: |scaler| {
+    to_stored: |hpa| {
         // One that cannot be read was refused before.
-        if let Ok(newer) = newer(scaler.clone()) {
-            *scaler = newer;
+        if let Ok(newer) = newer(hpa.clone()) {
+            *hpa = newer;
         }
     },
-    to_served: to_older,
+    to_served: to_v1,
 };
 
 /// The same autoscaler in version 2.
-fn newer(mut scaler: Value) -> Result<Value> {
-    to_newer(&mut scaler);
+fn newer(mut hpa: Value) -> Result<Value> {
+    to_v2(&mut hpa);
     // What stood in annotations was not held against any schema yet.
-    normal(scaler, schema("autoscaling", "v2", "HorizontalPodAutoscaler")?)
+    normalize(hpa, schema("autoscaling", "v2", "HorizontalPodAutoscaler")?)
 }
 
 /// Finds what is wrong with one.
-pub(in super::super) fn validate(scaler: &Value, old: Option<&Value>) -> Vec<Cause> {
+pub(in super::super) fn validate(hpa: &Value, old: Option<&Value>) -> Vec<Cause> {
     let old = old.and_then(|old| newer(old.clone()).ok());
-    match newer(scaler.clone()) {
-        Ok(scaler) => super::validate(&scaler, old.as_ref()),
+    match newer(hpa.clone()) {
+        Ok(hpa) => super::validate(&hpa, old.as_ref()),
         Err(problem) => {
-            vec![Cause::invalid("metadata.annotations", &scaler["metadata"]["annotations"], problem)]
+            vec![Cause::invalid("metadata.annotations", &hpa["metadata"]["annotations"], problem)]
         }
     }
 }
@@ -50,7 +50,7 @@ pub(in super::super) fn keep_status(new: &mut Value, old: &Value) {
 }
 
 /// What is wanted stays, where a client writes the status.
-pub(in super::super) fn keep_wanted(new: &mut Value, old: &Value) {
+pub(in super::super) fn keep_spec(new: &mut Value, old: &Value) {
     keep([METRICS, BEHAVIOR], new, old);
 }
 
@@ -64,68 +64,68 @@ fn keep(annotations: [&str; 2], new: &mut Value, old: &Value) {
     }
 }
 
-fn to_newer(scaler: &mut Value) {
-    let share = remove(scaler, "spec", "targetCPUUtilizationPercentage");
-    let mut metrics: Vec<Value> = share.map(processor).into_iter().collect();
-    if let Some(Value::Array(others)) = noted(scaler, METRICS) {
+fn to_v2(hpa: &mut Value) {
+    let share = remove(hpa, "spec", "targetCPUUtilizationPercentage");
+    let mut metrics: Vec<Value> = share.map(cpu_metric).into_iter().collect();
+    if let Some(Value::Array(others)) = noted(hpa, METRICS) {
         metrics.extend(others.iter().map(|metric| renamed(metric, "target", false)));
     }
     if !metrics.is_empty() {
-        scaler["spec"]["metrics"] = metrics.into();
+        hpa["spec"]["metrics"] = metrics.into();
     }
-    if let Some(behavior) = noted(scaler, BEHAVIOR) {
-        scaler["spec"]["behavior"] = begun(behavior, |letter| letter.to_ascii_lowercase());
+    if let Some(behavior) = noted(hpa, BEHAVIOR) {
+        hpa["spec"]["behavior"] = begun(behavior, |letter| letter.to_ascii_lowercase());
     }
-    let share = remove(scaler, "status", "currentCPUUtilizationPercentage");
-    match (noted(scaler, CURRENT), share) {
+    let share = remove(hpa, "status", "currentCPUUtilizationPercentage");
+    match (noted(hpa, CURRENT), share) {
         (Some(Value::Array(known)), _) => {
             let known = known.iter().map(|metric| renamed(metric, "current", false));
-            scaler["status"]["currentMetrics"] = known.collect();
+            hpa["status"]["currentMetrics"] = known.collect();
         }
         (_, Some(share)) => {
             let current = json!({ "name": "cpu", "current": { "averageUtilization": share } });
-            scaler["status"]["currentMetrics"] = json!([{ "type": "Resource", "resource": current }]);
+            hpa["status"]["currentMetrics"] = json!([{ "type": "Resource", "resource": current }]);
         }
         _ => {}
     }
-    if let Some(conditions) = noted(scaler, CONDITIONS) {
-        scaler["status"]["conditions"] = conditions;
+    if let Some(conditions) = noted(hpa, CONDITIONS) {
+        hpa["status"]["conditions"] = conditions;
     }
-    complete(scaler);
+    set_defaults(hpa);
 }
 
-fn to_older(scaler: &mut Value) {
+fn to_v1(hpa: &mut Value) {
     let share = |metric: &Value, part: &str| {
         let is_processor = metric["type"] == "Resource" && metric["resource"]["name"] == "cpu";
         Some(metric["resource"][part]["averageUtilization"].clone())
             .filter(|share| is_processor && !share.is_null())
     };
     let mut notes = Vec::new();
-    if let Some(Value::Array(mut metrics)) = remove(scaler, "spec", "metrics") {
+    if let Some(Value::Array(mut metrics)) = remove(hpa, "spec", "metrics") {
         let found =
             metrics.iter().enumerate().find_map(|(place, metric)| Some((place, share(metric, "target")?)));
         if let Some((place, share)) = found {
             metrics.remove(place);
-            scaler["spec"]["targetCPUUtilizationPercentage"] = share;
+            hpa["spec"]["targetCPUUtilizationPercentage"] = share;
         }
         if !metrics.is_empty() {
             notes.push((METRICS, metrics.iter().map(|metric| renamed(metric, "target", true)).collect()));
         }
     }
-    if let Some(behavior) = remove(scaler, "spec", "behavior") {
+    if let Some(behavior) = remove(hpa, "spec", "behavior") {
         notes.push((BEHAVIOR, begun(behavior, |letter| letter.to_ascii_uppercase())));
     }
-    if let Some(Value::Array(metrics)) = remove(scaler, "status", "currentMetrics") {
+    if let Some(Value::Array(metrics)) = remove(hpa, "status", "currentMetrics") {
         if let Some(share) = metrics.iter().find_map(|metric| share(metric, "current")) {
-            scaler["status"]["currentCPUUtilizationPercentage"] = share;
+            hpa["status"]["currentCPUUtilizationPercentage"] = share;
         }
         if !metrics.is_empty() {
             notes.push((CURRENT, metrics.iter().map(|metric| renamed(metric, "current", true)).collect()));
         }
     }
-    notes.extend(remove(scaler, "status", "conditions").map(|conditions| (CONDITIONS, conditions)));
+    notes.extend(remove(hpa, "status", "conditions").map(|conditions| (CONDITIONS, conditions)));
     for (name, note) in notes {
-        scaler["metadata"]["annotations"][name] = note.to_string().into();
+        hpa["metadata"]["annotations"][name] = note.to_string().into();
     }
 }
 
@@ -193,8 +193,8 @@ fn begun(value: Value, letter: fn(char) -> char) -> Value {
 }
 
 /// Takes what an annotation says.
-fn noted(scaler: &mut Value, name: &str) -> Option<Value> {
-    let metadata = scaler.get_mut("metadata")?.as_object_mut()?;
+fn noted(hpa: &mut Value, name: &str) -> Option<Value> {
+    let metadata = hpa.get_mut("metadata")?.as_object_mut()?;
     let notes = metadata.get_mut("annotations")?.as_object_mut()?;
     let note = notes.shift_remove(name)?;
     if notes.is_empty() {
@@ -220,7 +220,7 @@ mod tests {
                 "maxReplicas": 3,
                 "scaleTargetRef": { "apiVersion": "apps/v1", "kind": "Deployment", "name": "web" },
                 "metrics": [
-                    processor(50.into()),
+                    cpu_metric(50.into()),
                     { "type": "Pods", "pods": {
                         "metric": { "name": "hits" }, "target": { "type": "AverageValue", "averageValue": "5" } } },
                     { "type": "Object", "object": {
@@ -241,25 +241,25 @@ mod tests {
 
     #[test]
     fn what_version_1_cannot_say_survives_it() {
-        let mut scaler = kept();
-        to_older(&mut scaler);
-        assert_eq!(scaler["spec"]["targetCPUUtilizationPercentage"], 50);
-        assert_eq!(scaler["status"]["currentCPUUtilizationPercentage"], 40);
-        assert!(scaler["spec"].get("behavior").is_none() && scaler["status"].get("conditions").is_none());
-        let notes = &scaler["metadata"]["annotations"];
+        let mut hpa = kept();
+        to_v1(&mut hpa);
+        assert_eq!(hpa["spec"]["targetCPUUtilizationPercentage"], 50);
+        assert_eq!(hpa["status"]["currentCPUUtilizationPercentage"], 40);
+        assert!(hpa["spec"].get("behavior").is_none() && hpa["status"].get("conditions").is_none());
+        let notes = &hpa["metadata"]["annotations"];
         let metrics: Value = serde_json::from_str(notes[METRICS].as_str().unwrap()).unwrap();
         assert_eq!(
             metrics[0],
             json!({ "type": "Pods", "pods": { "metricName": "hits", "targetAverageValue": "5" } })
         );
         assert!(notes[BEHAVIOR].as_str().unwrap().contains(r#""ScaleDown":{"StabilizationWindowSeconds":9"#));
-        assert_eq!(newer(scaler).unwrap(), kept());
+        assert_eq!(newer(hpa).unwrap(), kept());
     }
 
     #[test]
     fn the_processor_counts_where_nothing_else_is_said() {
         let spec = newer(json!({ "spec": { "maxReplicas": 3 } })).unwrap()["spec"].take();
-        assert_eq!(spec["metrics"], json!([processor(80.into())]));
+        assert_eq!(spec["metrics"], json!([cpu_metric(80.into())]));
     }
 
     #[test]
@@ -269,7 +269,7 @@ mod tests {
         for wrong in [r#"{"ScaleUp":5}"#, r#"{"ScaleUp":{"Policies":[{"Value":"x"}]}}"#] {
             assert_eq!(validate(&with(BEHAVIOR, wrong), None)[0].field, "metadata.annotations", "{wrong}");
         }
-        assert!(newer(with(METRICS, "[[]]")).is_ok_and(|scaler| !validate(&scaler, None).is_empty()));
+        assert!(newer(with(METRICS, "[[]]")).is_ok_and(|hpa| !validate(&hpa, None).is_empty()));
         let (mut new, old) = (with(CONDITIONS, "[]"), with(CURRENT, "[1]"));
         keep_status(&mut new, &old);
         assert_eq!(new["metadata"], old["metadata"], "the status is not theirs to write");

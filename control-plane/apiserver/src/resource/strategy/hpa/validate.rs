@@ -23,8 +23,8 @@ enum Version {
 }
 
 /// Finds what is wrong with an autoscaler.
-pub(in super::super) fn validate(scaler: &Value, old: Option<&Value>) -> Vec<Cause> {
-    let spec = &scaler["spec"];
+pub(in super::super) fn validate(hpa: &Value, old: Option<&Value>) -> Vec<Cause> {
+    let spec = &hpa["spec"];
     let (least, most) = (spec["minReplicas"].as_i64(), spec["maxReplicas"].as_i64().unwrap_or(0));
     let mut causes = Vec::new();
     if least.is_some_and(|least| least < 1) {
@@ -111,7 +111,7 @@ fn metric(metric: &Value, field: &str, version: Version) -> Vec<Cause> {
     let told = ["object", "external", "pods", "resource", "containerResource"];
     let told: Vec<&str> = told.into_iter().filter(|part| !metric[*part].is_null()).collect();
     if let Some(part) = told.first() {
-        causes.extend(told_of(part, &metric[*part], &format!("{field}.{part}"), version));
+        causes.extend(validate_source(part, &metric[*part], &format!("{field}.{part}"), version));
     }
     if let Some(expected) = expected.filter(|expected| !told.contains(expected)) {
         let why = "must populate information for the given metric source";
@@ -126,7 +126,7 @@ fn metric(metric: &Value, field: &str, version: Version) -> Vec<Cause> {
 }
 
 /// What is wrong with what a metric says about its sort.
-fn told_of(part: &str, source: &Value, field: &str, version: Version) -> Vec<Cause> {
+fn validate_source(part: &str, source: &Value, field: &str, version: Version) -> Vec<Cause> {
     let mut causes = Vec::new();
     if part == "object" {
         causes.extend(reference(&source["describedObject"], &format!("{field}.describedObject"), version));

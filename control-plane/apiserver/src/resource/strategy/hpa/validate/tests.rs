@@ -2,26 +2,26 @@
 
 use serde_json::json;
 
-use super::super::processor;
+use super::super::cpu_metric;
 use super::*;
 
-fn scaler() -> Value {
+fn hpa() -> Value {
     json!({ "spec": {
         "minReplicas": 1, "maxReplicas": 5,
         "scaleTargetRef": { "apiVersion": "apps/v1", "kind": "Deployment", "name": "web" },
-        "metrics": [processor(50.into())],
+        "metrics": [cpu_metric(50.into())],
         "behavior": { "scaleUp": { "policies": [{ "type": "Pods", "value": 1, "periodSeconds": 1800 }] } },
     } })
 }
 
-fn told(scaler: &Value, old: Option<&Value>) -> Vec<String> {
-    let causes = validate(scaler, old);
+fn told(hpa: &Value, old: Option<&Value>) -> Vec<String> {
+    let causes = validate(hpa, old);
     causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect()
 }
 
 #[test]
 fn each_part_has_its_limits() {
-    assert_eq!(told(&scaler(), None), [""; 0]);
+    assert_eq!(told(&hpa(), None), [""; 0]);
     let metric = "/spec/metrics/0/resource/target/averageUtilization";
     let policy = "/spec/behavior/scaleUp/policies/0";
     let cases = [
@@ -50,7 +50,7 @@ fn each_part_has_its_limits() {
         (policy, json!({ "type": "Feet" }), r#"value: "Feet": supported values: "Percent", "Pods""#),
     ];
     for (path, value, expected) in cases {
-        let mut wrong = scaler();
+        let mut wrong = hpa();
         *wrong.pointer_mut(path).unwrap() = value;
         let told = told(&wrong, None);
         assert!(told.iter().any(|told| told.contains(expected)), "{path}: {told:?}");
@@ -60,9 +60,9 @@ fn each_part_has_its_limits() {
 #[test]
 fn a_metric_says_one_thing() {
     let metric = |kind: &str, part: &str, source: Value| {
-        let mut scaler = scaler();
-        scaler["spec"]["metrics"] = json!([{ "type": kind, part: source }]);
-        told(&scaler, None)
+        let mut hpa = hpa();
+        hpa["spec"]["metrics"] = json!([{ "type": kind, part: source }]);
+        told(&hpa, None)
     };
     let hits = json!({ "name": "hits" });
     let both = json!({ "type": "Value", "value": "1", "averageValue": "1" });
@@ -85,7 +85,7 @@ fn a_metric_says_one_thing() {
 
 #[test]
 fn what_was_wrong_before_may_stay() {
-    let mut old = scaler();
+    let mut old = hpa();
     old["spec"]["scaleTargetRef"]["apiVersion"] = "v1".into();
     let mut new = old.clone();
     new["spec"]["maxReplicas"] = 9.into();
