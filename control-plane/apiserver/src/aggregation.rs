@@ -1,12 +1,9 @@
-//! APIs that other programs serve below this server's address: an `APIService` says who, and requests for its group
-//! and version go there.
+//! The aggregation layer's routing table: the APIServices whose group and version an aggregated API server serves.
 //!
-//! * [`ApiService`]: one of them, as far as it is known.
-//! * `tend`: follows the `APIService`s, and asks the programs what they serve.
-//! * `forward`: sends requests on, with the name of who asks.
-//! * `clear`: a namespace that is to go is emptied there too.
+//! `controllers::apiservice` maintains it, and `http::apiservice_proxy` forwards the requests. Aggregated APIs
+//! appear in OpenAPI v3, not in `/openapi/v2`.
 //!
-//! Not here: their part of `/openapi/v2`; clients of today read version 3.
+//! Upstream: `k8s.io/kube-aggregator`.
 
 use std::sync::Arc;
 
@@ -15,24 +12,24 @@ use serde_json::{Value, json};
 use crate::client_config::WebhookClientConfig;
 use crate::object;
 
-/// A group and version that another program serves.
+/// A group and version served by an aggregated API server.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct ApiService {
     pub(crate) group: String,
     pub(crate) version: String,
-    /// Places of the group, and of the version in it: more is further ahead.
+    /// `groupPriorityMinimum` and `versionPriority`; higher sorts first.
     priority: (i64, i64),
     pub(crate) endpoint: WebhookClientConfig,
-    /// What it serves, as it has said itself; nothing before it was asked.
+    /// The resources in its discovery document; empty until the first check.
     pub(crate) resources: Vec<Value>,
-    /// Where it describes that, below this server's address too.
+    /// The URL of its OpenAPI v3 document, relative to this server.
     pub(crate) document: Option<String>,
-    /// It answers.
+    /// The last availability check passed.
     pub(crate) is_available: bool,
 }
 
 impl ApiService {
-    /// What an `APIService` says; nothing where this server serves it itself.
+    /// Parses an APIService; `None` if it is local.
     pub(crate) fn read(service: &Value) -> Option<ApiService> {
         let spec = &service["spec"];
         let text = |field| object::text(spec, field).to_owned();
@@ -48,17 +45,17 @@ impl ApiService {
         })
     }
 
-    /// Whether both are to be found in the same way.
+    /// Whether both have the same client config and priorities.
     pub(crate) fn has_same_backend(&self, other: &ApiService) -> bool {
         (&self.endpoint, self.priority) == (&other.endpoint, other.priority)
     }
 
-    /// Where clients find it.
+    /// Its URL path.
     pub(crate) fn path(&self) -> String {
         format!("/apis/{}/{}", self.group, self.version)
     }
 
-    /// What it serves, in the form that tells of all groups at once.
+    /// Its resources in the format of aggregated discovery.
     pub(crate) fn entries(&self) -> Vec<Value> {
         let is_below = |resource: &&Value| object::text(resource, "name").contains('/');
         let (below, whole): (Vec<&Value>, Vec<&Value>) = self.resources.iter().partition(is_below);
@@ -88,9 +85,9 @@ impl ApiService {
             }
             let parts = below.iter().filter_map(|part| {
                 let (of, below) = object::text(part, "name").split_once('/')?;
-                let told =
+                let described =
                     || json!({ "subresource": below, "responseKind": kind(part), "verbs": part["verbs"] });
-                (of == name).then(told)
+                (of == name).then(described)
             });
             let parts: Vec<Value> = parts.collect();
             if !parts.is_empty() {
@@ -102,7 +99,7 @@ impl ApiService {
     }
 }
 
-/// All of them, in the order of discovery.
+/// All aggregated APIs, in discovery order.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct ApiServices(Vec<Arc<ApiService>>);
 
@@ -123,7 +120,7 @@ impl ApiServices {
         self.0.iter().find(|api_service| api_service.group == group && api_service.version == version)
     }
 
-    /// Who answers what is at a path, where that is not this server.
+    /// The aggregated API that serves a path, if any.
     pub(crate) fn at(&self, path: &str) -> Option<&Arc<ApiService>> {
         if self.0.is_empty() {
             return None;
@@ -170,17 +167,17 @@ mod tests {
     }
 
     #[test]
-    fn what_a_program_says_has_the_other_form_too() {
+    fn legacy_discovery_converts_to_aggregated() {
         let list = json!([
             { "name": "pods", "singularName": "pod", "namespaced": true, "kind": "PodMetrics", "verbs": ["get", "list"] },
             { "name": "pods/log", "singularName": "", "namespaced": true, "kind": "Log", "group": "c.io", "verbs": ["get"] },
         ]);
-        let mut told = api_service("a.io", "v1", (10, 1));
-        told.resources = list.as_array().expect("a list").clone();
+        let mut described = api_service("a.io", "v1", (10, 1));
+        described.resources = list.as_array().expect("a list").clone();
         let own = json!({ "group": "a.io", "version": "v1", "kind": "PodMetrics" });
         let below = json!({ "group": "c.io", "version": "v1", "kind": "Log" });
         assert_eq!(
-            told.entries(),
+            described.entries(),
             [json!({
                 "resource": "pods", "responseKind": own, "scope": "Namespaced", "singularResource": "pod",
                 "verbs": ["get", "list"],

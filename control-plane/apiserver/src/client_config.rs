@@ -1,4 +1,6 @@
-//! Where a program is that the server asks, as users write it: a `clientConfig`, or the `spec` of an `APIService`.
+//! How to reach a webhook or an aggregated API server: a `clientConfig`, or the `spec` of an APIService.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/util/webhook`.
 
 use std::sync::Arc;
 
@@ -9,19 +11,19 @@ use serde_json::Value as Json;
 use crate::error::Cause;
 use crate::object;
 
-/// Where a program is, and how it is known.
+/// The location and TLS settings of a webhook or an aggregated API server.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct WebhookClientConfig {
     pub(crate) location: Location,
-    /// The authorities of its certificate; empty for those of the system.
+    /// `caBundle`; empty for the system's trust roots.
     pub(crate) ca_bundle: Arc<[u8]>,
-    /// Any certificate does.
+    /// The serving certificate is not verified.
     pub(crate) insecure_skip_tls_verify: bool,
-    /// It is shown the certificate of the proxy that this server is.
+    /// The front-proxy client certificate is presented.
     pub(crate) uses_front_proxy: bool,
 }
 
-/// Where it is.
+/// A URL or a Service reference.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum Location {
     Url(String),
@@ -48,13 +50,13 @@ impl WebhookClientConfig {
         }
     }
 
-    /// One that believes what this server says of who asks.
+    /// The same, authenticating with the front-proxy certificate.
     pub(crate) fn with_proxy(self) -> WebhookClientConfig {
         WebhookClientConfig { uses_front_proxy: true, ..self }
     }
 
-    /// Its URL. That of a service names whom the certificate must be for, and no port: where there is none, the
-    /// connection goes to that of the address.
+    /// Its URL. For a Service, the host is the name that the certificate must have. There is no port, so that the
+    /// port of the resolved endpoint is used.
     pub(crate) fn url(&self) -> String {
         match &self.location {
             Location::Url(url) => url.clone(),
@@ -64,7 +66,7 @@ impl WebhookClientConfig {
         }
     }
 
-    /// What is wrong with one, which stands in this field.
+    /// Validates the `clientConfig` at a field path.
     pub(crate) fn problems(given: &Json, field: &str) -> Vec<Cause> {
         let mut problems = Vec::new();
         if given["url"].is_string() == given["service"].is_object() {

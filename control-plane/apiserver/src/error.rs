@@ -1,3 +1,3 @@
-//! What a failed request is answered with: [`skiff_status`].
+//! The errors of API requests, from [`skiff_status`].
 
 pub use skiff_status::{Cause, Error, Result};

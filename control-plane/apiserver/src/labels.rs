@@ -1,4 +1,6 @@
 //! Label selectors: `app=a,tier in (b,c),!old`.
+//!
+//! Upstream: `k8s.io/apimachinery/pkg/labels`.
 
 use std::str::FromStr;
 
@@ -8,12 +10,12 @@ use skiff_apimachinery::selector::labels::{self, Operator, Requirement};
 use crate::error::{Error, Result};
 use crate::object;
 
-/// What labels must be.
+/// A parsed label selector.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LabelSelector(Vec<Requirement>);
 
 impl LabelSelector {
-    /// Whether labels are as they must be.
+    /// Whether a set of labels matches.
     pub fn matches<'a>(&self, label: impl Fn(&str) -> Option<&'a str>) -> bool {
         self.0.iter().all(|requirement| requirement.matches(label(&requirement.key)))
     }
@@ -22,10 +24,10 @@ impl LabelSelector {
         self.0.is_empty()
     }
 
-    /// From the form that objects hold: `matchLabels` and `matchExpressions`.
+    /// Parses a `metav1.LabelSelector`: `matchLabels` and `matchExpressions`.
     ///
     /// # Errors
-    /// 400: an operator is not known.
+    /// 400 for an unknown operator.
     pub fn from_object(selector: &Value) -> Result<LabelSelector> {
         let mut requirements = Vec::new();
         for (key, value) in
@@ -54,7 +56,7 @@ impl LabelSelector {
         Ok(LabelSelector(requirements))
     }
 
-    /// The form that requests hold of one that objects hold: `app=a,tier in (b,c)`.
+    /// Formats a `metav1.LabelSelector` as a string: `app=a,tier in (b,c)`.
     #[must_use]
     pub fn text_of(selector: &Value) -> String {
         let mut parts: Vec<String> = Vec::new();

@@ -1,6 +1,6 @@
 //! The Kubernetes API server over any store, for an unmodified kubectl or client-go. Upstream: kube-apiserver.
 //!
-//! The modules form layers, listed bottom up. A module imports only those listed before it.
+//! The modules form layers, listed bottom up. A module imports only those listed before it, so there is no cycle.
 //!
 //! 1. Types and data: [`error`], [`object`] (metadata accessors), [`egress`] (dialing nodes), `offload` (large
 //!    requests), `scheme`, `labels` (label selectors), `rbac` (PolicyRule), `client_config` (of webhooks),
@@ -10,7 +10,7 @@
 //!    context, target), [`quota`].
 //! 3. Storage: [`storage`] (keys, pagination, encryption at rest), [`selector`], [`cache`] (the watch cache),
 //!    [`lister`] (object access for the next layer), `webhook` (the webhook client).
-//! 4. Policy: [`auth`] (authentication, RBAC, Node authorizer), [`audit`], `fairness` (API Priority and
+//! 4. Policy: [`auth`] (authentication, RBAC, Node authorizer), [`audit`], `flowcontrol` (API Priority and
 //!    Fairness), [`admission`].
 //! 5. [`engine`]: the generic registry. A write passes mutating admission, validation, then validating admission.
 //!    [`ownership`]: the ownerReference graph.

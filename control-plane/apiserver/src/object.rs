@@ -1,4 +1,6 @@
-//! Objects are JSON values; here is how their common parts are read and written.
+//! Accessors for the common fields of objects, which are JSON values.
+//!
+//! Upstream: `k8s.io/apimachinery/pkg/apis/meta/v1/unstructured`.
 
 use chrono::{DateTime, SecondsFormat, Utc};
 use serde_json::{Map, Value};
@@ -11,7 +13,7 @@ pub fn at<'a>(value: &'a Value, path: &str) -> Option<&'a Value> {
     path.split('.').try_fold(value, |value, field| value.get(field))
 }
 
-/// The text at a path; empty where there is none.
+/// The string at a path; empty if absent.
 #[must_use]
 pub fn text<'a>(value: &'a Value, path: &str) -> &'a str {
     at(value, path).and_then(Value::as_str).unwrap_or_default()
@@ -23,31 +25,31 @@ pub fn flag(value: &Value, path: &str) -> bool {
     at(value, path).and_then(Value::as_bool).unwrap_or(false)
 }
 
-/// The time at a path, in seconds since 1970.
+/// The timestamp at a path, as a Unix time.
 #[must_use]
 pub fn time(value: &Value, path: &str) -> Option<i64> {
     DateTime::parse_from_rfc3339(text(value, path)).ok().map(|time| time.timestamp())
 }
 
-/// Now, in seconds since 1970.
+/// The current Unix time.
 #[must_use]
 pub fn now() -> i64 {
     Utc::now().timestamp()
 }
 
-/// A time as objects hold it.
+/// Formats a Unix time as RFC 3339.
 #[must_use]
 pub fn timestamp(seconds: i64) -> String {
     let time = DateTime::<Utc>::from_timestamp(seconds, 0).unwrap_or_default();
     time.to_rfc3339_opts(SecondsFormat::Secs, true)
 }
 
-/// An object's metadata, to change them. They are made where they are missing.
+/// An object's mutable metadata, created if missing.
 ///
 /// # Errors
-/// It is no object, or its metadata are none.
+/// The value or its metadata is not a JSON object.
 pub fn metadata(object: &mut Value) -> Result<&mut Map<String, Value>> {
-    let fields = object.as_object_mut().ok_or_else(|| Error::bad_request("the body is no object"))?;
+    let fields = object.as_object_mut().ok_or_else(|| Error::bad_request("the body is not a JSON object"))?;
     let metadata = fields.entry("metadata").or_insert_with(|| Map::new().into());
     if metadata.is_null() {
         *metadata = Map::new().into();
@@ -75,7 +77,7 @@ pub fn finalizers(object: &Value) -> Vec<String> {
     list.into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
-/// Puts kind, version and metadata first, as every other server does.
+/// Sets `kind` and `apiVersion`, and orders them and `metadata` first, as upstream does.
 #[must_use]
 pub fn ordered(object: Value, api_version: &str, kind: &str) -> Value {
     let Value::Object(mut fields) = object else { return object };
@@ -90,8 +92,7 @@ pub fn ordered(object: Value, api_version: &str, kind: &str) -> Value {
     ordered.into()
 }
 
-/// An object without what changes with every write: its revision, and the times at which
-/// managers wrote. Two that are equal so are the same to clients.
+/// An object without its resourceVersion and managedFields timestamps, for semantic comparison.
 #[must_use]
 pub fn essence(object: &Value) -> Value {
     let mut object = object.clone();

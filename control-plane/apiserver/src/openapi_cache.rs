@@ -9,14 +9,14 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 
-/// Documents that were made, by their paths.
+/// The cached documents, by path.
 #[derive(Default)]
 pub(crate) struct OpenApiCache(Mutex<State>);
 
 #[derive(Default)]
 struct State {
     documents: BTreeMap<String, Arc<Document>>,
-    /// How often they were forgotten.
+    /// The number of invalidations.
     cleared: u64,
 }
 
@@ -26,7 +26,7 @@ pub(crate) struct Document {
 }
 
 impl OpenApiCache {
-    /// Forgets all: something else is served now.
+    /// Invalidates all documents, because the served resources changed.
     pub(crate) fn clear(&self) {
         let mut state = self.0.lock();
         state.documents.clear();
@@ -45,7 +45,7 @@ impl OpenApiCache {
         let hash = Sha256::digest(&text).iter().map(|byte| format!("{byte:02X}")).collect();
         let document = Arc::new(Document { text: text.into(), hash });
         let mut state = self.0.lock();
-        // Something else may be served since it was begun.
+        // The cache may have been invalidated while the document was built.
         if state.cleared == cleared {
             state.documents.insert(path.to_owned(), document.clone());
         }
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_outdated_when_it_was_done_is_not_kept() {
+    fn a_document_invalidated_while_being_built_is_not_cached() {
         let documents = OpenApiCache::default();
         let making = || {
             documents.clear();

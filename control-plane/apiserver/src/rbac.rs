@@ -5,21 +5,21 @@ use std::fmt;
 
 use serde_json::Value;
 
-/// Everything of a kind.
+/// The wildcard.
 pub(crate) const ANY: &str = "*";
 
-/// What may be done with what.
+/// An RBAC PolicyRule.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PolicyRule {
-    /// What may be done.
+    /// `verbs`.
     pub verbs: Vec<String>,
-    /// With resources of which groups.
+    /// `apiGroups`.
     pub groups: Vec<String>,
-    /// With which resources: `pods`, `pods/log`, `*/scale`.
+    /// `resources`: `pods`, `pods/log`, `*/scale`.
     pub resources: Vec<String>,
-    /// With objects of which names; none for all.
+    /// `resourceNames`; empty for all.
     pub names: Vec<String>,
-    /// With which paths that are no resources.
+    /// `nonResourceURLs`.
     pub paths: Vec<String>,
 }
 
@@ -31,14 +31,14 @@ impl PolicyRule {
         rules.into_iter().flatten().map(PolicyRule::read).collect()
     }
 
-    /// Everything with all resources, and with all paths.
+    /// The rules of `cluster-admin`: all verbs on all resources and URLs.
     pub(crate) fn everything() -> [PolicyRule; 2] {
         let any = || vec![ANY.to_owned()];
         let resources = PolicyRule { verbs: any(), groups: any(), resources: any(), ..PolicyRule::default() };
         [resources, PolicyRule { verbs: any(), paths: any(), ..PolicyRule::default() }]
     }
 
-    /// One rule, of roles or of flow schemas.
+    /// Parses a rule of a role or a FlowSchema.
     pub(crate) fn read(value: &Value) -> PolicyRule {
         let texts = |field: &str| {
             let list = value.get(field).and_then(Value::as_array).into_iter().flatten();

@@ -1,4 +1,6 @@
-//! The server: its options, its parts, its life.
+//! The API server's options and shared state. `http` adds its handlers, and `controllers` its background work.
+//!
+//! Upstream: `pkg/controlplane/apiserver`.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -22,37 +24,37 @@ use crate::resource::Registry;
 use crate::storage::{EncryptionConfig, Keys, Storage};
 use crate::webhook::{FrontProxy, WebhookClient};
 
-/// The Kubernetes release whose API this is.
+/// The Kubernetes version that is served.
 const MAJOR: &str = "1";
 const MINOR: &str = "36";
 
-/// What a server is made of.
+/// The options of an API server.
 pub struct Options {
-    /// Where objects are kept.
+    /// The datastore.
     pub store: Arc<dyn Store>,
-    /// The keys of service accounts' tokens.
+    /// The keys that sign and verify ServiceAccount tokens.
     pub keys: ServiceKeys,
-    /// The keys that secrets are encrypted with in the store.
+    /// The keys that encrypt Secrets at rest.
     pub encryption: Keys,
-    /// Writes down who does what; none where nobody wants that.
+    /// The audit log; `None` disables auditing.
     pub audit: Option<Audit>,
-    /// The authorities of this server's certificate, as PEM: pods are told of them.
+    /// The CA bundle (PEM) of the serving certificate, published as `kube-root-ca.crt`.
     pub authorities: String,
-    /// Who this server is to programs that serve APIs behind it; none where there are no such programs.
+    /// The front-proxy identity presented to aggregated API servers, if any.
     pub proxy: Option<FrontProxy>,
-    /// Who makes these tokens, as they say it: a URL.
+    /// The issuer URL of ServiceAccount tokens.
     pub issuer: String,
-    /// Where clients reach this server: host and port.
+    /// The external `host:port` of this server.
     pub address: String,
-    /// Where this server listens, as the service `kubernetes` leads there; none for no such service.
+    /// The endpoint to publish in the `kubernetes` Service; `None` creates no such Service.
     pub reached: Option<SocketAddr>,
-    /// Addresses and ports of services; none where they get none.
+    /// The ClusterIP and NodePort ranges; `None` disables allocation.
     pub ranges: Option<Ranges>,
-    /// Requests that are worked on at a time; [`SEATS`](crate::fairness::SEATS) where nothing speaks for another number.
+    /// The concurrency limit of API Priority and Fairness; usually [`SEATS`](crate::flowcontrol::SEATS).
     pub seats: usize,
-    /// The version of this program.
+    /// Skiff's version.
     pub version: String,
-    /// True when the server is to end: watches end then.
+    /// Becomes true at shutdown, which ends all watches.
     pub stop: watch::Receiver<bool>,
 }
 
@@ -74,9 +76,9 @@ pub struct ApiServer {
     pub(crate) registry: Arc<Registry>,
     /// All that are served now.
     pub(crate) served: watch::Sender<Arc<Registry>>,
-    /// What other programs serve below the same address.
+    /// The aggregated APIs.
     pub(crate) api_services: watch::Sender<Arc<ApiServices>>,
-    /// Asks them, and others.
+    /// Calls webhooks and aggregated API servers.
     pub(crate) webhook_client: Arc<WebhookClient>,
     pub(crate) proxy: watch::Sender<Option<FrontProxy>>,
     pub(crate) engine: Engine,
@@ -96,15 +98,15 @@ pub struct ApiServer {
 }
 
 impl ApiServer {
-    /// Puts one together. It serves at once; [`ApiServer::prepare`] must run beside.
+    /// Builds a server. It can serve at once; [`ApiServer::prepare`] must run alongside.
     ///
     /// # Errors
-    /// A sentence: a key cannot be used.
+    /// A key is invalid.
     pub fn new(options: Options) -> Result<Arc<ApiServer>, String> {
         ApiServer::with_config(options, Config::default())
     }
 
-    /// The same, configured otherwise than by default.
+    /// As [`ApiServer::new`], with a configuration.
     ///
     /// # Errors
     /// As [`ApiServer::new`].
@@ -116,7 +118,7 @@ impl ApiServer {
         let text = |error: crate::error::Error| error.to_string();
         let webhook_client = Arc::new(WebhookClient::new(&registry).map_err(text)?);
         webhook_client.set_front_proxy(options.proxy.clone());
-        let caches = Caches::new(storage.clone(), webhook_client.clone());
+        let caches = Caches::new(storage.clone(), webhook_client.clone(), options.stop.clone());
         let authorizer = Arc::new(Authorizer::new(&registry, &caches).map_err(text)?);
         let served = watch::Sender::new(registry.clone());
         let admission =
@@ -152,11 +154,10 @@ impl ApiServer {
         }))
     }
 
-    /// Uses other keys for service accounts from now on, tells pods of other authorities, and shows another
-    /// certificate to programs behind this server.
+    /// Replaces the ServiceAccount keys, the published CA bundle and the front-proxy certificate.
     ///
     /// # Errors
-    /// A sentence: a key cannot be used. The old ones are kept then.
+    /// A key is invalid; nothing is replaced then.
     pub fn renew(&self, keys: &ServiceKeys, ca_bundle: String, proxy: FrontProxy) -> Result<(), String> {
         self.tokens.replace(keys)?;
         self.webhook_client.set_front_proxy(Some(proxy.clone()));
@@ -171,7 +172,7 @@ impl ApiServer {
         self.webhook_client.set_dialer(dialer);
     }
 
-    /// Encrypts secrets with these keys from now on, and reads what they have encrypted.
+    /// Replaces the keys that encrypt and decrypt Secrets.
     pub fn encrypt_with(&self, keys: Keys) {
         self.engine.storage.use_keys(keys);
     }
@@ -181,10 +182,10 @@ impl ApiServer {
         self.engine.storage.use_encryption_config(config);
     }
 
-    /// Writes all secrets anew that are not encrypted as they would be now; answers how many that were.
+    /// Re-encrypts the Secrets that do not use the current key; returns how many it rewrote.
     ///
     /// # Errors
-    /// The store's; a secret is encrypted with a key that is not there.
+    /// Storage errors; a Secret is encrypted with an unknown key.
     pub async fn encrypt_again(&self) -> crate::error::Result<u64> {
         self.engine.storage.reencrypt().await
     }
@@ -209,7 +210,7 @@ impl ApiServer {
         self.prepared.load(Ordering::Acquire)
     }
 
-    /// What others need to check tokens that are made here.
+    /// The OIDC discovery document of the ServiceAccount issuer.
     pub(crate) fn issuer(&self) -> Value {
         self.tokens.discovery(&self.address)
     }
@@ -233,7 +234,7 @@ fn version(own: &str) -> Value {
     })
 }
 
-/// The processor, by the name that container images go by.
+/// The CPU architecture, by its Go name.
 fn platform() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",

@@ -21,15 +21,15 @@ pub(super) const CONTAINER_LISTS: [&str; 3] = ["initContainers", "containers", "
 /// The most problems that one refusal lists.
 const MAX_PROBLEMS: usize = 100;
 
-/// A write that is valid, and that no plugin changes any more.
+/// A validated write, in the validating phase. Upstream: `admission.Attributes`.
 #[derive(Clone, Copy)]
 #[non_exhaustive]
 pub struct Attributes<'a> {
-    /// Who writes.
+    /// The request's user and options.
     pub writer: &'a RequestContext,
-    /// What is written.
+    /// The object or subresource.
     pub target: &'a Target,
-    /// What is done with it.
+    /// The operation.
     pub operation: Operation,
     /// The object as it would be; none where it is deleted. For `scale`, `binding`, `eviction` and `token` it is
     /// of the subresource's kind.
@@ -53,7 +53,7 @@ impl<'a> Attributes<'a> {
         self.written(kind).filter(|_| self.operation == Operation::Create)
     }
 
-    /// Whether the writer may do something else with the same object.
+    /// The authorizer attributes for another verb by the same user on the same object.
     pub(super) fn authorizer_attributes(&self, verb: &'a str) -> AuthorizerAttributes<'a> {
         AuthorizerAttributes {
             group: &self.target.resource.group,

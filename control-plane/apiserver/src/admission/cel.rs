@@ -1,4 +1,6 @@
-//! What expressions about requests may use, and the conditions that policies and webhooks have.
+//! The CEL environment of admission policies and webhooks, and their `matchConditions`.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/admission/plugin/cel`.
 
 use serde_json::Value as Json;
 use skiff_cel::{Ask, Authority, Budget, Expression, Scope, Value};
@@ -8,7 +10,7 @@ use crate::auth::{Authorizer, AuthorizerAttributes, User};
 use crate::error::Cause;
 use crate::object;
 
-/// Answers what the writer may do. The authorizer must have been refreshed.
+/// The CEL `authorizer` variable, for the requesting user. The authorizer must have been refreshed.
 pub(super) struct CelAuthorizer<'a> {
     authorizer: &'a Authorizer,
     user: &'a User,
@@ -19,7 +21,7 @@ impl<'a> CelAuthorizer<'a> {
         CelAuthorizer { authorizer, user }
     }
 
-    /// The names that all expressions about a request may use.
+    /// Binds the variables that all admission expressions may use.
     pub(super) fn scope<'s>(&'s self, subject: &'s AdmissionRequest<'_>) -> Scope<'s> {
         let target = subject.target;
         let request = Ask {
@@ -59,15 +61,15 @@ impl skiff_cel::Authorizer for CelAuthorizer<'_> {
     }
 }
 
-/// Names that all expressions about requests may use.
+/// The variables that all admission expressions may use.
 pub(super) const NAMES: [&str; 5] = ["object", "oldObject", "request", "namespaceObject", "authorizer"];
 
-/// Conditions that all have to hold: `matchConditions`.
+/// `matchConditions`, all of which must hold.
 #[derive(Debug, Default)]
 pub(super) struct MatchConditions(Vec<(String, Expression)>);
 
 impl MatchConditions {
-    /// Reads them, with what is wrong with those that cannot be read.
+    /// Compiles them; also returns the errors of those that do not compile.
     pub(super) fn read(conditions: &Json, path: &str, names: &[&str]) -> (MatchConditions, Vec<Cause>) {
         let (mut read, mut problems) = (Vec::new(), Vec::new());
         for (at, condition) in conditions.as_array().into_iter().flatten().enumerate() {
@@ -80,10 +82,10 @@ impl MatchConditions {
         (MatchConditions(read), problems)
     }
 
-    /// Whether they hold.
+    /// Whether all hold.
     ///
     /// # Errors
-    /// One cannot be decided, and none does not hold.
+    /// One failed to evaluate, and none is false.
     pub(super) fn hold<'a>(&'a self, scope: &Scope<'a>, budget: &Budget) -> Result<bool, String> {
         let mut failed = None;
         for (name, condition) in &self.0 {
@@ -97,7 +99,7 @@ impl MatchConditions {
     }
 }
 
-/// Reads an expression out of a field.
+/// Compiles the expression in a field.
 pub(super) fn expression(
     owner: &Json,
     field: &str,

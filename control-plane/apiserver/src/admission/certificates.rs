@@ -19,17 +19,17 @@ use crate::request::{RequestContext, Target};
 use crate::resource::SubresourceKind;
 use crate::signing::{self, Requested};
 
-/// Decisions about a request that stay.
+/// The conditions that cannot be removed.
 const DECISIONS: [&str; 2] = ["Approved", "Denied"];
 
-/// Looks after requests for certificates.
+/// The admission plugins and the strategy of CertificateSigningRequests.
 pub struct SigningRequests {
     authorizer: Arc<Authorizer>,
     enabled: BTreeSet<Plugin>,
 }
 
 impl SigningRequests {
-    /// Asks this authorizer.
+    /// Checks signers with this authorizer.
     #[must_use]
     pub fn new(authorizer: Arc<Authorizer>) -> SigningRequests {
         SigningRequests { authorizer, enabled: AdmissionConfig::default().enabled }
@@ -40,7 +40,7 @@ impl SigningRequests {
         SigningRequests { enabled: config.enabled.clone(), ..self }
     }
 
-    /// Whether somebody may do this with what is for a signer.
+    /// Authorizes a verb on the request's signer.
     async fn check_signer(
         &self,
         writer: &RequestContext,
@@ -118,7 +118,7 @@ impl AdmissionPlugin for SigningRequests {
     }
 }
 
-/// Writes down who asks, whatever he says himself.
+/// Sets the requester's identity in the spec, overwriting what the client sent.
 fn sign_for(request: &mut Value, writer: &RequestContext) {
     let user = &writer.user;
     let Some(spec) = request["spec"].as_object_mut() else { return };
@@ -136,7 +136,7 @@ fn sign_for(request: &mut Value, writer: &RequestContext) {
 }
 
 fn check_groups(target: &Target, request: &Value, signer: &str) -> Result<()> {
-    // What cannot be read is refused by the resource's own rules.
+    // A malformed request is rejected by validation.
     let groups = Requested::of(request).map(|requested| requested.groups).unwrap_or_default();
     match groups.iter().any(|group| group == "system:masters") && signer == signing::CLIENT {
         false => Ok(()),
@@ -151,7 +151,7 @@ fn conditions(request: &Value) -> impl Iterator<Item = &Value> {
     request["status"]["conditions"].as_array().into_iter().flatten()
 }
 
-/// Conditions without a time are of now.
+/// Defaults the timestamps of conditions to now.
 fn date(request: &mut Value) {
     let now = object::timestamp(object::now());
     for condition in request["status"]["conditions"].as_array_mut().into_iter().flatten() {
@@ -163,7 +163,7 @@ fn date(request: &mut Value) {
     }
 }
 
-/// A decision is for good, and there is only one.
+/// Approved and Denied are permanent and mutually exclusive.
 fn check_decisions(target: &Target, new: &Value, old: &Value) -> Result<()> {
     let field = "status.conditions";
     let refuse = |why: String| {
@@ -179,7 +179,7 @@ fn check_decisions(target: &Target, new: &Value, old: &Value) -> Result<()> {
     }
 }
 
-/// Whoever signs decides nothing.
+/// A status update cannot approve or deny.
 fn keep_decisions(new: &mut Value, old: &Value) {
     let is_decision = |condition: &Value| DECISIONS.iter().any(|decision| condition["type"] == *decision);
     let others = conditions(new).filter(|condition| !is_decision(condition)).cloned();
@@ -190,7 +190,7 @@ fn keep_decisions(new: &mut Value, old: &Value) {
     }
 }
 
-/// A certificate that was given stays.
+/// An issued certificate is immutable.
 fn check_certificate(target: &Target, new: &Value, old: &Value) -> Result<()> {
     let before = object::text(old, "status.certificate");
     if before.is_empty() || before == object::text(new, "status.certificate") {

@@ -34,7 +34,7 @@ use crate::request::{RequestContext, Target};
 use crate::resource::Registry;
 use crate::webhook::WebhookClient;
 
-/// What every write has to pass.
+/// The admission chain.
 pub(crate) struct Chain {
     /// The plugins before the policies and webhooks of users.
     builtin: Vec<Box<dyn AdmissionPlugin>>,
@@ -131,7 +131,7 @@ pub(crate) fn chain(
 }
 
 impl Chain {
-    /// The mutating phase. Answers with the first refusal.
+    /// The mutating phase. Returns the first denial.
     pub(crate) async fn admit(&self, listers: &dyn Listers, mut attrs: MutableAttributes<'_>) -> Result<()> {
         admit_all(&self.builtin, listers, &mut attrs).await?;
         // Built-in plugins change only pods and new objects.

@@ -18,14 +18,14 @@ use crate::quota::STORAGE_CLASS_ANNOTATION;
 use crate::request::Target;
 use crate::resource::{Registry, Resource};
 
-/// Marks the class of storage for everybody.
+/// The annotation of the default StorageClass.
 const STORAGE: &str = "storageclass.kubernetes.io/is-default-class";
-/// The same of ingresses.
+/// The annotation of the default IngressClass.
 const INGRESS: &str = "ingressclass.kubernetes.io/is-default-class";
-/// How ingresses named their class before they had a field for it.
+/// The legacy annotation that preceded `ingressClassName`.
 const OLD_INGRESS: &str = "kubernetes.io/ingress.class";
 
-/// Gives objects what follows from their classes.
+/// The plugins `RuntimeClass`, `DefaultStorageClass` and `DefaultIngressClass`.
 pub struct Classes {
     runtimes: Arc<Resource>,
     storage: Arc<Resource>,
@@ -35,10 +35,10 @@ pub struct Classes {
 }
 
 impl Classes {
-    /// Looks at the classes of this registry.
+    /// Creates the plugins.
     ///
     /// # Errors
-    /// It lacks some.
+    /// The registry lacks one of the class resources.
     pub fn new(registry: &Registry) -> Result<Classes> {
         let of =
             |group, plural| registry.get(group, "v1", plural).cloned().ok_or_else(Error::unknown_resource);
@@ -55,7 +55,7 @@ impl Classes {
         Classes { plugin: Some(plugin), ..self }
     }
 
-    /// The name of the class for everybody; of several the newest.
+    /// The name of the default class; the newest if there are several.
     async fn for_all(
         &self,
         listers: &dyn Listers,
@@ -72,7 +72,7 @@ impl Classes {
         Ok(named.max().map(|(_, Reverse(name))| name))
     }
 
-    /// Adds to a pod what the class of what runs it says.
+    /// Applies a pod's RuntimeClass.
     async fn run(&self, listers: &dyn Listers, target: &Target, pod: &mut Value) -> Result<()> {
         let refuse = |why: String| Err(Error::forbidden(&target.resource, &target.name, why));
         let is_empty = |amounts: &Value| amounts.as_object().is_none_or(serde_json::Map::is_empty);
@@ -100,12 +100,12 @@ impl Classes {
             }
             _ => {}
         }
-        place(&mut pod["spec"], &class["scheduling"]).or_else(refuse)
+        merge_scheduling(&mut pod["spec"], &class["scheduling"]).or_else(refuse)
     }
 }
 
-/// Adds to a pod where its class can run; or says why both do not go together.
-fn place(spec: &mut Value, scheduling: &Value) -> Result<(), String> {
+/// Merges a RuntimeClass's scheduling into a pod, or reports the conflict.
+fn merge_scheduling(spec: &mut Value, scheduling: &Value) -> Result<(), String> {
     for (label, value) in scheduling["nodeSelector"].as_object().into_iter().flatten() {
         let own = &spec["nodeSelector"][label.as_str()];
         if !own.is_null() && own != value {

@@ -21,13 +21,13 @@ const BUDGET: usize = 50_000_000;
 /// The missing permissions that a refusal names.
 const MAX_REPORTED: usize = 100;
 
-/// Keeps rights from growing.
+/// Prevents RBAC privilege escalation.
 pub struct Escalation {
     authorizer: Arc<Authorizer>,
 }
 
 impl Escalation {
-    /// Asks this authorizer.
+    /// Checks permissions with this authorizer.
     #[must_use]
     pub fn new(authorizer: Arc<Authorizer>) -> Escalation {
         Escalation { authorizer }

@@ -28,10 +28,10 @@ pub struct LimitRanger {
 }
 
 impl LimitRanger {
-    /// Reads the LimitRanges of this registry.
+    /// Creates the plugin.
     ///
     /// # Errors
-    /// It has none.
+    /// The registry has no LimitRanges.
     pub fn new(registry: &Registry) -> Result<LimitRanger> {
         let ranges = registry.get("", "v1", "limitranges").cloned();
         Ok(LimitRanger { ranges: ranges.ok_or_else(Error::unknown_resource)? })

@@ -1,4 +1,6 @@
-//! A request, and which ones policies and webhooks speak of.
+//! The AdmissionRequest, and the rules and selectors by which policies and webhooks match it.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/admission/plugin/policy/matching`.
 
 use std::sync::Arc;
 
@@ -20,16 +22,16 @@ pub(super) enum Action {
     Connect(Connector),
 }
 
-/// A request that is judged.
+/// A request as policies and webhooks see it.
 pub(super) struct AdmissionRequest<'a> {
     pub(super) writer: &'a RequestContext,
     pub(super) target: &'a Target,
     pub(super) action: Action,
     pub(super) object: Option<&'a Json>,
     pub(super) old: Option<&'a Json>,
-    /// Its namespace.
+    /// Its Namespace object.
     pub(super) namespace: Option<Json>,
-    /// The request, as expressions see it.
+    /// The `AdmissionRequest` without its objects, which is the CEL variable `request`.
     pub(super) request: Json,
 }
 
@@ -85,7 +87,7 @@ fn body_kind(target: &Target) -> Option<(&str, &str, &str)> {
     target.part.as_ref()?.part.kind()
 }
 
-/// What is written, while its object may still change.
+/// A request whose object may still be mutated.
 pub(super) struct PendingRequest<'a> {
     pub(super) writer: &'a RequestContext,
     pub(super) target: &'a Target,
@@ -100,12 +102,12 @@ impl PendingRequest<'_> {
         AdmissionRequest::new(self.writer, self.target, self.action, object, self.old, self.namespace.clone())
     }
 
-    /// What somebody has made of the object, in its usual form; or why that must not be.
+    /// Defaults and normalizes a mutated object; the inner error says why the mutation is not allowed.
     ///
     /// # Errors
-    /// 400: it does not fit the schema.
+    /// 400 if it does not fit the schema.
     pub(super) fn accept(&self, object: &Json, mut changed: Json) -> Result<Result<Json, &'static str>> {
-        // Options are decoded by whoever uses them.
+        // The handler decodes the options.
         if matches!(self.action, Action::Connect(_)) {
             return Ok(Ok(changed));
         }
@@ -113,13 +115,17 @@ impl PendingRequest<'_> {
             self.target.resource.set_defaults(&mut changed);
         }
         let changed = normalize(changed, &*self.target.schema()?)?;
-        // Where an object is kept follows from these.
+        // These determine the object's key and identity.
         let own = |object: &Json| ["name", "namespace", "uid"].map(|field| object["metadata"][field].clone());
-        Ok(if own(&changed) == own(object) { Ok(changed) } else { Err("may not change which object it is") })
+        Ok(if own(&changed) == own(object) {
+            Ok(changed)
+        } else {
+            Err("may not change the object's name, namespace or UID")
+        })
     }
 }
 
-/// The namespace that something is in; none where it is in none.
+/// The Namespace object of a request; `None` if it is cluster-scoped.
 pub(super) async fn namespace_of(
     listers: &dyn Listers,
     namespaces: &Arc<Resource>,
@@ -132,14 +138,14 @@ pub(super) async fn namespace_of(
     found.map(|namespace| namespace.value()).transpose()
 }
 
-/// A choice of requests: `matchConstraints`, `matchResources`.
+/// `matchConstraints`, `matchResources`, or a webhook's rules and selectors.
 #[derive(Debug)]
 pub(super) struct MatchResources {
     namespaces: Option<LabelSelector>,
     objects: Option<LabelSelector>,
     rules: Vec<ResourceRule>,
     excluded: Vec<ResourceRule>,
-    /// Without rules it is every request.
+    /// Without rules, every request matches.
     empty_matches_all: bool,
 }
 
@@ -153,7 +159,7 @@ struct ResourceRule {
     scope: String,
 }
 
-/// Whether a list names something; `*` names all.
+/// Whether a list contains a name or `*`.
 fn names(list: &[String], name: &str) -> bool {
     list.iter().any(|known| known == "*" || known == name)
 }
@@ -192,7 +198,7 @@ impl ResourceRule {
             None => part.is_empty() && (pattern == "*" || *pattern == resource.plural),
             Some((of, below)) => (of == "*" || of == resource.plural) && (below == "*" || below == part),
         };
-        // One that speaks of a version speaks of all: they are the same objects.
+        // A rule for one version matches all versions, as with `matchPolicy: Equivalent`.
         is_in_scope
             && names(&self.groups, &resource.group)
             && !self.versions.is_empty()
@@ -203,7 +209,7 @@ impl ResourceRule {
 }
 
 impl MatchResources {
-    /// Reads a choice; without rules it is every request where `or_all` says so.
+    /// Parses it; with `empty_matches_all`, having no rules matches every request.
     pub(super) fn read(match_resources: &Json, empty_matches_all: bool) -> MatchResources {
         let selector = |field: &str| {
             LabelSelector::from_object(&match_resources[field])
@@ -216,7 +222,7 @@ impl MatchResources {
         MatchResources {
             namespaces: selector("namespaceSelector"),
             objects: selector("objectSelector"),
-            // Webhooks call them otherwise.
+            // Webhooks call them `rules`, policies `resourceRules`.
             rules: if match_resources["rules"].is_array() { rules("rules") } else { rules("resourceRules") },
             excluded: rules("excludeResourceRules"),
             empty_matches_all,
@@ -233,7 +239,7 @@ impl MatchResources {
             if is_namespace { subject.object.or(subject.old) } else { subject.namespace.as_ref() };
         let in_namespace = match (&self.namespaces, namespace) {
             (Some(selector), Some(namespace)) => labels_match(selector, namespace),
-            // What is in no namespace is not kept out by them.
+            // A namespaceSelector does not exclude cluster-scoped objects.
             _ => true,
         };
         let sides = || [subject.object, subject.old].into_iter().flatten();

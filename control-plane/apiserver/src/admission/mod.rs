@@ -70,34 +70,34 @@ use crate::resource::Connector;
 #[doc(hidden)]
 pub use self::MutableAttributes as Attempt;
 
-/// What is done with an object.
+/// The operation of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Operation {
-    /// It is made.
+    /// `CREATE`.
     Create,
-    /// It is changed.
+    /// `UPDATE`.
     Update,
-    /// It is deleted.
+    /// `DELETE`.
     Delete,
 }
 
-/// A write that wants to pass.
+/// A write in the mutating phase. Upstream: `admission.Attributes`.
 pub struct MutableAttributes<'a> {
-    /// Who writes.
+    /// The request's user and options.
     pub writer: &'a RequestContext,
-    /// What is written.
+    /// The object or subresource.
     pub target: &'a Target,
-    /// What is done with it.
+    /// The operation.
     pub operation: Operation,
-    /// The object as it would be; none where it is deleted.
+    /// The new object; `None` for a deletion.
     pub object: Option<&'a mut Value>,
-    /// The object as it is; none where it is made.
+    /// The existing object; `None` for a creation.
     pub old: Option<&'a Value>,
 }
 
-/// A CONNECT request that wants to pass: exec, attach, port-forward or a proxy.
+/// A CONNECT request: exec, attach, port-forward or a proxy.
 pub struct ConnectAttributes<'a> {
-    /// Who connects.
+    /// The request's user and options.
     pub writer: &'a RequestContext,
     /// The pod, service or node.
     pub target: &'a Target,
@@ -107,30 +107,29 @@ pub struct ConnectAttributes<'a> {
     pub options: &'a mut Value,
 }
 
-/// An admission plugin.
+/// An admission plugin. Upstream: `MutationInterface` and `ValidationInterface`.
 #[async_trait]
 pub(crate) trait AdmissionPlugin: Send + Sync {
-    /// The mutating phase: lets a write pass, maybe with changes. The object has not been validated yet, and the
-    /// plugin may be called twice.
+    /// The mutating phase. The object has not been validated yet, and the plugin may be reinvoked.
     ///
     /// # Errors
-    /// It must not be.
+    /// The write is denied.
     async fn admit(&self, _listers: &dyn Listers, _attrs: MutableAttributes<'_>) -> Result<()> {
         Ok(())
     }
 
-    /// The validating phase: lets a write pass as it will be stored.
+    /// The validating phase, on the object as it will be stored.
     ///
     /// # Errors
-    /// It is denied.
+    /// The write is denied.
     async fn validate(&self, _listers: &dyn Listers, _attributes: Attributes<'_>) -> Result<()> {
         Ok(())
     }
 
-    /// Lets a CONNECT request pass, maybe with other options.
+    /// Admits a CONNECT request, possibly mutating its options.
     ///
     /// # Errors
-    /// It is denied.
+    /// The request is denied.
     async fn admit_connect(&self, _listers: &dyn Listers, _attrs: ConnectAttributes<'_>) -> Result<()> {
         Ok(())
     }

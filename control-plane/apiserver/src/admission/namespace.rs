@@ -21,10 +21,10 @@ pub struct NamespaceLifecycle {
 }
 
 impl NamespaceLifecycle {
-    /// Looks at the namespaces of this registry.
+    /// Creates the plugin.
     ///
     /// # Errors
-    /// It has none.
+    /// The registry has no Namespaces.
     pub fn new(registry: &Registry) -> Result<NamespaceLifecycle> {
         Ok(NamespaceLifecycle { namespaces: Getter::new(registry, "", "namespaces")? })
     }

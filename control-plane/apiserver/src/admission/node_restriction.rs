@@ -33,7 +33,7 @@ const KUBELET_LABELS: [&str; 10] = [
 ];
 const KUBELET_LABEL_DOMAINS: [&str; 2] = ["kubelet.kubernetes.io", "node.kubernetes.io"];
 
-/// Keeps nodes to themselves.
+/// Limits what a node may write.
 pub struct NodeRestriction;
 
 /// Admitted, or why not.
@@ -149,7 +149,7 @@ impl Write<'_> {
         })
     }
 
-    /// Checks a new pod, and answers the UID that its ownerReference claims for the node.
+    /// Checks a new pod, and returns the UID that its ownerReference claims for the node.
     fn mirror_pod_owner(&self) -> Result<String, String> {
         let node = self.node;
         let pod = Pod::deserialize(self.new).map_err(|error| format!("cannot read the pod: {error}"))?;

@@ -1,4 +1,4 @@
-//! The plugin `OwnerReferencesPermissionEnforcement`: nobody has the garbage collector do what they may not.
+//! The plugin `OwnerReferencesPermissionEnforcement`: users cannot make the garbage collector exceed their rights.
 //!
 //! Upstream: `plugin/pkg/admission/gc`.
 

@@ -1,4 +1,4 @@
-//! What was read of objects that every write asks for: each is read once for each of its revisions.
+//! Caches parsed policies and webhook configurations, which every write needs, by revision.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,10 +9,10 @@ use serde_json::Value;
 use crate::error::Result;
 use crate::storage::Stored;
 
-/// So many are kept; then all are read anew, and those that are gone are forgotten.
+/// When this many are cached, all are dropped, which also evicts deleted objects.
 const MAX_ENTRIES: usize = 1024;
 
-/// What was read, by the names of the objects, with their revisions.
+/// Parsed objects by name, with their revisions.
 pub(super) struct ParseCache<T>(Mutex<HashMap<String, (i64, Arc<T>)>>);
 
 impl<T> Default for ParseCache<T> {
@@ -22,7 +22,7 @@ impl<T> Default for ParseCache<T> {
 }
 
 impl<T> ParseCache<T> {
-    /// What `read` makes of an object.
+    /// The result of `read` for an object, cached for its revision.
     pub(super) fn of(&self, stored: &Stored, read: impl FnOnce(&Value) -> T) -> Result<Arc<T>> {
         if let Some((revision, known)) = self.0.lock().get(stored.name())
             && *revision == stored.revision

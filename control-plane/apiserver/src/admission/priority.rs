@@ -15,22 +15,22 @@ use crate::object;
 use crate::request::Target;
 use crate::resource::{Registry, Resource};
 
-/// Gives pods their priority.
+/// Sets the priority of pods.
 pub struct Priority {
     classes: Arc<Resource>,
 }
 
 impl Priority {
-    /// Looks at the classes of this registry.
+    /// Creates the plugin.
     ///
     /// # Errors
-    /// It has none.
+    /// The registry has no PriorityClasses.
     pub fn new(registry: &Registry) -> Result<Priority> {
         let classes = registry.get("scheduling.k8s.io", "v1", "priorityclasses").cloned();
         Ok(Priority { classes: classes.ok_or_else(Error::unknown_resource)? })
     }
 
-    /// The class of a name; where that is empty, the one for everybody.
+    /// The PriorityClass of a name; the global default if it is empty.
     async fn class(&self, listers: &dyn Listers, name: &str) -> Result<Option<Value>> {
         if !name.is_empty() {
             return match listers.get(&Target::new(&self.classes, "", name), false).await {
@@ -40,7 +40,7 @@ impl Priority {
         }
         let (classes, _) = listers.caches().of(&self.classes)?.objects("").await?;
         let classes = classes.iter().filter_map(|class| class.value().ok());
-        // Of several the least important.
+        // Of several defaults, the lowest.
         Ok(classes
             .filter(|class| object::flag(class, "globalDefault"))
             .min_by_key(|class| class["value"].as_i64()))

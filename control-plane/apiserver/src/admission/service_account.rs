@@ -16,11 +16,11 @@ use crate::object;
 use crate::request::Target;
 use crate::resource::{Registry, Resource, SubresourceKind};
 
-/// Where programs look for the token.
+/// The mount path of the token.
 const PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 /// What the name of the token's volume begins with.
 const VOLUME_PREFIX: &str = "kube-api-access-";
-/// How long a token counts; it is replaced well before.
+/// The token's lifetime; the kubelet refreshes it well before.
 const TOKEN_SECONDS: i64 = 3607;
 /// Marks the mirror pod of a static pod.
 pub(super) const MIRROR: &str = "kubernetes.io/config.mirror";
@@ -33,10 +33,10 @@ pub struct ServiceAccount {
 }
 
 impl ServiceAccount {
-    /// Looks at the accounts of this registry.
+    /// Creates the plugin.
     ///
     /// # Errors
-    /// It has none.
+    /// The registry has no ServiceAccounts.
     pub fn new(registry: &Registry) -> Result<ServiceAccount> {
         let accounts = registry.get("", "v1", "serviceaccounts").cloned();
         Ok(ServiceAccount { accounts: accounts.ok_or_else(Error::unknown_resource)? })

@@ -1,9 +1,9 @@
-//! Who did what: a line for each request that a policy names, in upstream's form
-//! (`audit.k8s.io/v1`), which tools for it read.
+//! Audit logging: one `audit.k8s.io/v1` event per line, for the requests that the policy selects.
 //!
-//! A line is written before the answer goes on its way. Where it cannot be written, that is told in
-//! the server's own log, and the request goes on: so it is upstream. Unlike there, no level writes
-//! a token or a Secret's value.
+//! An event is written before the response is sent. If that fails, the error is logged and the request proceeds, as
+//! upstream. Unlike upstream, no level records a token or a Secret's value.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/audit`.
 
 mod policy;
 mod redact;
@@ -27,25 +27,26 @@ use crate::auth::{AuthorizerAttributes, User};
 use crate::error::Error;
 use crate::object;
 
-/// What protobuf begins with.
+/// The magic prefix of Kubernetes protobuf.
 const PROTOBUF: &[u8] = b"k8s\0";
 
-/// Writes down who did what.
+/// The audit backend.
 pub struct Audit {
     policy: Policy,
     out: Mutex<Box<dyn Write + Send>>,
 }
 
 impl Audit {
-    /// Writes what a policy names; each line is one call of `write`.
+    /// Audits by a policy; `write` is called once for each line.
     ///
     /// # Errors
-    /// A sentence: it is no policy.
+    /// The policy is invalid.
     pub fn new(policy: &[u8], out: Box<dyn Write + Send>) -> Result<Audit, String> {
         Ok(Audit { policy: Policy::read(policy)?, out: Mutex::new(out) })
     }
 
-    /// Begins to follow a request. `real` is who stands behind `question.user`, where that is another one.
+    /// Starts the event of a request. `real` is the authenticated user, who differs from `authz.user` under
+    /// impersonation.
     pub(crate) fn begin(
         self: &Arc<Self>,
         parts: &Parts,
@@ -57,8 +58,8 @@ impl Audit {
             .inspect(|audit_event| audit_event.write(Stage::RequestReceived))
     }
 
-    /// Follows a request that could not be authenticated; `question` has a user without name and groups. As
-    /// upstream's `WithFailedAuthenticationAudit`, it gives one event, at the stage `ResponseStarted`.
+    /// Starts the event of a request that failed authentication; `authz` has a user without name and groups. As
+    /// upstream's `WithFailedAuthenticationAudit`, it logs one event, at the stage `ResponseStarted`.
     pub(crate) fn failed_authentication(
         self: &Arc<Self>,
         parts: &Parts,
@@ -132,23 +133,23 @@ fn now() -> String {
     DateTime::<Utc>::from(std::time::SystemTime::now()).to_rfc3339_opts(SecondsFormat::Micros, true)
 }
 
-/// What is known of a request.
+/// The audit event of a request in progress.
 pub(crate) struct AuditEvent {
     audit: Arc<Audit>,
     wanted: RequestAuditConfig,
     event: Value,
     authenticated: bool,
-    /// Who asks may: what is refused after that has other reasons.
+    /// The request was authorized, so a later 403 has another cause.
     allowed: bool,
 }
 
 impl AuditEvent {
-    /// The id that the client learns.
+    /// The `Audit-ID`.
     pub(crate) fn id(&self) -> &str {
         self.event["auditID"].as_str().unwrap_or_default()
     }
 
-    /// Who asks may do so.
+    /// Records that the request was authorized.
     pub(crate) fn allow(&mut self) {
         self.allowed = true;
     }
@@ -161,7 +162,7 @@ impl AuditEvent {
         self.wanted.level >= Level::RequestResponse
     }
 
-    /// Takes what was sent.
+    /// Records the request body.
     pub(crate) fn request(&mut self, body: &Bytes) {
         let object = match body.starts_with(PROTOBUF) {
             true => protobuf::decode(body, Schemas::builtin(), None).ok(),
@@ -170,7 +171,7 @@ impl AuditEvent {
         self.object("requestObject", object);
     }
 
-    /// Takes what is answered.
+    /// Records the response body.
     pub(crate) fn response(&mut self, body: &Bytes) {
         let object = match body.starts_with(PROTOBUF) {
             true => protobuf::decode_stored(body, Schemas::builtin()).ok(),
@@ -190,13 +191,13 @@ impl AuditEvent {
         self.event[field] = object;
     }
 
-    /// The answer has begun, and goes on.
+    /// Logs the stage `ResponseStarted` of a long-running request.
     pub(crate) fn started(&mut self, code: u16) {
         self.answered(code);
         self.write(Stage::ResponseStarted);
     }
 
-    /// Takes how it was answered.
+    /// Records the status code.
     pub(crate) fn answered(&mut self, code: u16) {
         if !self.authenticated {
             return;
@@ -206,7 +207,7 @@ impl AuditEvent {
         self.event["annotations"]["authorization.k8s.io/decision"] = decision.into();
     }
 
-    /// Takes the annotations of admission plugins.
+    /// Records the annotations of admission plugins.
     pub(crate) fn annotate(&mut self, annotations: impl IntoIterator<Item = (String, String)>) {
         for (key, value) in annotations {
             self.event["annotations"][key] = value.into();
@@ -222,13 +223,13 @@ impl AuditEvent {
         event["stageTimestamp"] = now().into();
         let line = format!("{event}\n");
         if let Err(error) = self.audit.out.lock().write_all(line.as_bytes()) {
-            tracing::error!(%error, "cannot write the audit log");
+            tracing::error!(%error, "failed to write the audit log");
         }
     }
 }
 
 impl Drop for AuditEvent {
-    /// Where the answer ends, however that comes.
+    /// Logs the final stage, however the response ends.
     fn drop(&mut self) {
         self.write(match (std::thread::panicking(), self.authenticated) {
             (true, _) => Stage::Panic,

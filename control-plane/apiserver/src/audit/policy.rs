@@ -1,21 +1,23 @@
-//! Which requests are written down, and how much of them: upstream's `audit.k8s.io/v1` policy.
+//! The audit policy: which requests are logged, and at which level.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/audit/policy`.
 
 use serde::Deserialize;
 use skiff_schema::decode::{Document, Syntax};
 
 use crate::auth::AuthorizerAttributes;
 
-/// How much of a request is written down.
+/// The audit level.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 pub(super) enum Level {
-    /// Nothing.
+    /// No event.
     #[default]
     None,
-    /// Who did what.
+    /// Request metadata only.
     Metadata,
-    /// The same, and what was sent.
+    /// Metadata and the request body.
     Request,
-    /// The same, and what was answered.
+    /// Metadata, and the request and response bodies.
     RequestResponse,
 }
 
@@ -30,16 +32,16 @@ impl Level {
     }
 }
 
-/// A moment in the life of a request.
+/// The audit stage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 pub(super) enum Stage {
-    /// It has come, and nothing was done.
+    /// The request was received and not yet handled.
     RequestReceived,
-    /// The answer has begun, and goes on, as that of a watch does.
+    /// The headers of a long-running response were sent.
     ResponseStarted,
-    /// The answer has ended.
+    /// The response is complete.
     ResponseComplete,
-    /// The server has failed.
+    /// The handler panicked.
     Panic,
 }
 
@@ -54,7 +56,7 @@ impl Stage {
     }
 }
 
-/// The rules, of which the first that fits counts.
+/// The rules; the first match wins.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct Policy {
@@ -87,7 +89,7 @@ struct Resources {
     resource_names: Vec<String>,
 }
 
-/// What is written down of a request.
+/// The audit settings for one request.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct RequestAuditConfig {
     pub(super) level: Level,
@@ -96,10 +98,10 @@ pub(super) struct RequestAuditConfig {
 }
 
 impl Policy {
-    /// Reads a file.
+    /// Parses a policy file.
     ///
     /// # Errors
-    /// A sentence: it is no policy.
+    /// The policy is invalid.
     pub(super) fn read(text: &[u8]) -> Result<Policy, String> {
         let document = Document::parse(text, Syntax::Yaml).map_err(|error| error.to_string())?;
         let policy: Policy =
@@ -107,7 +109,7 @@ impl Policy {
         match policy.kind.as_str() {
             "Policy" if !policy.rules.is_empty() => Ok(policy),
             "Policy" => Err("the policy has no rules".to_owned()),
-            other => Err(format!("{other:?} is no audit policy; its kind must be \"Policy\"")),
+            other => Err(format!("invalid audit policy kind {other:?}; it must be \"Policy\"")),
         }
     }
 
@@ -123,7 +125,7 @@ impl Policy {
     }
 }
 
-/// Whether a list has something; an empty one has all.
+/// Whether a list contains a value; an empty list matches all.
 fn has(list: &[String], wanted: &str) -> bool {
     list.is_empty() || list.iter().any(|known| known == wanted)
 }
@@ -240,7 +242,7 @@ rules:
     #[test]
     fn what_is_no_policy_is_refused() {
         for (text, why) in [
-            ("kind: Pod\nrules: [{level: None}]", "\"Pod\" is no audit policy"),
+            ("kind: Pod\nrules: [{level: None}]", "invalid audit policy kind \"Pod\""),
             ("kind: Policy", "no rules"),
             ("kind: Policy\nrules: [{level: All}]", "All"),
             ("[", ""),

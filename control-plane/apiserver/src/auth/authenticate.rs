@@ -1,4 +1,6 @@
-//! Finds out who asks. Upstream: pkg/kubeapiserver/authenticator.
+//! The authenticator chain: bearer tokens, client certificates, anonymous.
+//!
+//! Upstream: `pkg/kubeapiserver/authenticator`.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -23,35 +25,34 @@ use crate::object;
 use crate::request::Target;
 use crate::resource::Registry;
 
-/// A longer bearer token is not looked at.
+/// Longer bearer tokens are rejected without being examined.
 const MAX_TOKEN_BYTES: usize = 64 << 10;
-/// Between two readings of the file of `authentication-config`.
+/// The polling interval of the `authentication-config` file.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
-/// Between two lines in the log about rejected tokens, which anybody can send.
+/// Rate limit for logging rejected tokens, which any client can send.
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Who a client is by the certificate that it showed, and that the port has verified. Whoever
-/// serves the API puts it among the extensions of a request.
+/// The identity in a verified client certificate. The listener adds it to the request's extensions.
 #[derive(Debug, Clone)]
 pub struct X509Identity {
-    /// The common name; where it is empty, nobody is let in.
+    /// The common name; a request with an empty one is rejected.
     pub name: String,
-    /// The organizations.
+    /// The organizations, which are the user's groups.
     pub groups: Vec<String>,
 }
 
-/// Finds out who asks.
+/// Authenticates requests.
 pub struct Authenticator {
     tokens: Arc<Tokens>,
     registry: Arc<Registry>,
     validator: Validator,
     config: AuthenticationConfig,
-    /// Those of `config`, until its file changes.
+    /// The OIDC issuers, replaced when the configuration file changes.
     oidc: RwLock<Issuers>,
     last_logged: Mutex<Option<Instant>>,
 }
 
-/// What came of a bearer token.
+/// The result of authenticating a bearer token.
 pub(crate) enum Review {
     Accepted(Authenticated),
     /// With the text for a TokenReview's `status.error`.
@@ -59,7 +60,7 @@ pub(crate) enum Review {
 }
 
 impl Authenticator {
-    /// Believes these tokens, and certificates that the port has checked.
+    /// Accepts these ServiceAccount tokens, bootstrap tokens and verified client certificates.
     #[must_use]
     pub fn new(tokens: Arc<Tokens>, registry: Arc<Registry>) -> Authenticator {
         Authenticator::with_config(tokens, registry, &AuthenticationConfig::default())
@@ -83,8 +84,8 @@ impl Authenticator {
         }
     }
 
-    /// Keeps the OIDC issuers' keys fresh and reloads the file of `authentication-config`, for as long as it is
-    /// polled. It ends at once where there is neither.
+    /// Refreshes the OIDC issuers' keys and reloads the `authentication-config` file until dropped. Returns at once
+    /// if neither is configured.
     pub async fn run(&self) {
         let file = self.config.file.as_ref();
         if file.is_none() && self.config.oidc.is_empty() {
@@ -102,12 +103,13 @@ impl Authenticator {
                 continue;
             };
             let text = read.as_ref().ok().cloned();
-            // Read the same twice, it is not half written: its first half may be valid without its rules.
+            // Two identical reads show that the file is not half written: its first half may be valid without its
+            // rules.
             if text == previous && text != handled {
                 handled = text.clone();
                 match read {
                     Ok(text) => self.reload(file.clone(), text).await,
-                    Err(error) => tracing::error!(%error, "authentication-config is not reloaded"),
+                    Err(error) => tracing::error!(%error, "failed to reload authentication-config"),
                 }
             }
             previous = text;
@@ -121,15 +123,15 @@ impl Authenticator {
                 *self.oidc.write() = issuers;
                 tracing::info!("reloaded authentication-config");
             }
-            Ok(Err(error)) => tracing::error!(%error, "authentication-config is not reloaded"),
-            Err(error) => tracing::error!(%error, "authentication-config is not reloaded"),
+            Ok(Err(error)) => tracing::error!(%error, "failed to reload authentication-config"),
+            Err(error) => tracing::error!(%error, "failed to reload authentication-config"),
         }
     }
 
-    /// Who sends a request.
+    /// Authenticates a request.
     ///
     /// # Errors
-    /// 401: he shows nothing, or something that does not count. The store's.
+    /// 401 if its credentials are missing or invalid; storage errors.
     pub async fn identify(
         &self,
         listers: &dyn Listers,
@@ -159,10 +161,10 @@ impl Authenticator {
         }
     }
 
-    /// Whose token it is; nobody's where it does not count for these audiences.
+    /// The user of a bearer token; `None` if it is not valid for these audiences.
     ///
     /// # Errors
-    /// The store's.
+    /// Storage errors.
     pub async fn by_token(
         &self,
         listers: &dyn Listers,
@@ -205,10 +207,7 @@ impl Authenticator {
         let mut last_logged = self.last_logged.lock();
         if last_logged.is_none_or(|last| last.elapsed() >= LOG_INTERVAL) {
             *last_logged = Some(Instant::now());
-            tracing::info!(
-                error = error.chars().take(1024).collect::<String>(),
-                "a bearer token is rejected"
-            );
+            tracing::info!(error = error.chars().take(1024).collect::<String>(), "rejected a bearer token");
         }
         Ok(Review::Rejected(error))
     }

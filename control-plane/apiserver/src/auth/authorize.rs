@@ -14,31 +14,31 @@ use crate::resource::Registry;
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 
-/// What somebody wants to do.
+/// The attributes of a request that are authorized. Upstream: `authorizer.Attributes`.
 #[derive(Debug, Clone, Copy)]
 pub struct AuthorizerAttributes<'a> {
-    /// Who asks.
+    /// The requesting user.
     pub user: &'a User,
-    /// What he wants to do: `get`, `list`, `create`, ...
+    /// The verb: `get`, `list`, `create`, ...
     pub verb: &'a str,
     /// The resource's group.
     pub group: &'a str,
-    /// The resource; empty where a path is meant.
+    /// The resource; empty for a non-resource URL.
     pub resource: &'a str,
-    /// What is below the object; empty for itself.
+    /// The subresource; empty for none.
     pub subresource: &'a str,
     /// The namespace; empty for all.
     pub namespace: &'a str,
-    /// The object; empty for all.
+    /// The object's name; empty for a collection.
     pub name: &'a str,
-    /// The path, where no resource is meant.
+    /// The path of a non-resource URL.
     pub path: &'a str,
-    /// The fields that a list or a watch is narrowed by: `spec.nodeName=a`. Only nodes are asked for it.
+    /// The field selector of a list or watch, such as `spec.nodeName=a`. Only the Node authorizer uses it.
     pub selector: &'a str,
 }
 
 impl<'a> AuthorizerAttributes<'a> {
-    /// What somebody wants to do, and not yet with what.
+    /// A user and a verb, with all other attributes empty.
     pub(crate) fn of(user: &'a User, verb: &'a str) -> AuthorizerAttributes<'a> {
         AuthorizerAttributes {
             user,
@@ -83,7 +83,7 @@ impl<'a> AuthorizerAttributes<'a> {
     }
 }
 
-/// What the chain answers.
+/// The decision of the authorizer chain.
 pub(crate) enum Decision {
     /// By `system:masters` or the Node authorizer.
     Allowed,
@@ -121,7 +121,7 @@ fn unresolved(grants: &[Grant]) -> String {
     if errors.len() > 1 { format!("[{}]", errors.join(", ")) } else { errors.concat() }
 }
 
-/// Decides by roles and bindings, which it follows.
+/// The Node and RBAC authorizers, fed by the watch caches.
 pub struct Authorizer {
     cluster_roles: Arc<Cache>,
     roles: Arc<Cache>,
@@ -132,10 +132,10 @@ pub struct Authorizer {
 }
 
 impl Authorizer {
-    /// Follows the roles and bindings of a registry.
+    /// Starts the caches of roles, bindings and the Node authorizer's graph.
     ///
     /// # Errors
-    /// It has none.
+    /// The registry lacks one of these resources.
     pub fn new(registry: &Registry, caches: &Caches) -> Result<Authorizer> {
         let cache = |plural| -> Result<Arc<Cache>> {
             caches.of(registry.get(GROUP, "v1", plural).ok_or_else(Error::unknown_resource)?)
@@ -150,10 +150,10 @@ impl Authorizer {
         })
     }
 
-    /// Whether somebody may.
+    /// Whether a request is allowed.
     ///
     /// # Errors
-    /// The roles are not known yet: nobody but the masters may anything.
+    /// The RBAC caches have not synced; until then only `system:masters` is allowed.
     pub async fn allows(&self, authz: &AuthorizerAttributes<'_>) -> Result<bool> {
         Ok(self.decide(authz).await?.is_allowed())
     }
@@ -169,7 +169,7 @@ impl Authorizer {
         Ok(self.cached_decision(authz))
     }
 
-    /// Whether somebody may, by what was known at the last [`Authorizer::refresh`].
+    /// Whether a request is allowed, as of the last [`Authorizer::refresh`].
     pub(crate) fn allows_cached(&self, authz: &AuthorizerAttributes<'_>) -> bool {
         self.cached_decision(authz).is_allowed()
     }
@@ -195,10 +195,10 @@ impl Authorizer {
         Decision::Refused(reasons.join("\n"))
     }
 
-    /// Lets pass who may.
+    /// Authorizes a request.
     ///
     /// # Errors
-    /// 403, with what was asked and the reason.
+    /// 403, with the attributes and the reason.
     pub async fn check(&self, authz: &AuthorizerAttributes<'_>) -> Result<()> {
         match self.decide(authz).await? {
             Decision::Refused(reason) => Err(authz.forbidden(&reason)),
@@ -206,7 +206,7 @@ impl Authorizer {
         }
     }
 
-    /// All rules that count for somebody, in the cluster and in a namespace.
+    /// All rules that apply to a user, cluster-wide and in a namespace.
     ///
     /// # Errors
     /// As [`Authorizer::allows`].
@@ -224,10 +224,10 @@ impl Authorizer {
         Ok((distinct.flat_map(Grant::rules).cloned().collect(), unresolved(&grants)))
     }
 
-    /// The rules of a role; of one of the cluster where the namespace is empty.
+    /// The rules of a Role; of a ClusterRole if the namespace is empty.
     ///
     /// # Errors
-    /// 404: there is none.
+    /// 404 if it does not exist.
     pub async fn rules_of_role(&self, namespace: &str, name: &str) -> Result<Vec<PolicyRule>> {
         self.refresh().await?;
         let kind = if namespace.is_empty() { RoleKind::ClusterRole } else { RoleKind::Role };
@@ -238,7 +238,7 @@ impl Authorizer {
         rules.map(|rules| rules.to_vec()).ok_or_else(not_found)
     }
 
-    /// Takes over what has changed.
+    /// Updates the RBAC index from the caches.
     pub(crate) async fn refresh(&self) -> Result<()> {
         macro_rules! follow {
             ($cache:ident, $make:expr) => {

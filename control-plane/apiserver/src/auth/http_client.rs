@@ -32,7 +32,7 @@ pub(super) enum FetchError {
 pub(super) enum ClientError {
     #[error("the CA bundle holds no PEM certificate")]
     NoCertificate,
-    #[error("TLS cannot be set up: {0}")]
+    #[error("failed to set up TLS: {0}")]
     Tls(String),
     #[error("{0}")]
     Http(#[from] reqwest::Error),

@@ -19,7 +19,9 @@ const NODE_NAME_EXTRA: &str = "authentication.kubernetes.io/node-name";
 fn values(headers: &HeaderMap, name: &str) -> Result<Vec<String>> {
     let text = |value: &HeaderValue| String::from_utf8(value.as_bytes().to_vec());
     let values = headers.get_all(name).iter().map(text);
-    values.collect::<Result<_, _>>().map_err(|_| Error::bad_request(format!("the header {name} is no UTF-8")))
+    values
+        .collect::<Result<_, _>>()
+        .map_err(|_| Error::bad_request(format!("the header {name} is not valid UTF-8")))
 }
 
 /// The user that the headers name, if any.

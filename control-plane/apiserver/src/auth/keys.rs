@@ -1,4 +1,6 @@
-//! The keys of service accounts' tokens.
+//! The signing and verification keys of ServiceAccount tokens.
+//!
+//! Upstream: `pkg/serviceaccount`.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -10,50 +12,51 @@ use sha2::{Digest, Sha256};
 use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo};
 use x509_parser::public_key::PublicKey;
 
-/// The keys of service accounts' tokens, as PEM.
+/// The PEM keys of ServiceAccount tokens.
 pub struct ServiceKeys {
     /// The private key that signs, as PKCS #8.
     pub signing: String,
-    /// The public keys that signatures are checked with; the first one is of the private key.
+    /// The public keys that verify signatures; the first belongs to the signing key.
     pub checking: Vec<String>,
 }
 
-/// Keys that can be used.
+/// The parsed keys.
 pub(super) struct Keys {
     pub(super) signing: EncodingKey,
-    /// The first one is of the private key.
+    /// The first belongs to the signing key.
     pub(super) checking: Vec<Key>,
 }
 
 /// A public key.
 pub(super) struct Key {
-    /// How tokens name it.
+    /// Its `kid`.
     pub(super) id: String,
     pub(super) algorithm: Algorithm,
     pub(super) key: DecodingKey,
-    /// The key as JWK describes it.
+    /// The key as a JWK.
     pub(super) described: Value,
 }
 
 impl Keys {
+    /// Parses the keys.
+    ///
     /// # Errors
-    /// A sentence: one cannot be used.
+    /// A key is invalid.
     pub(super) fn read(keys: &ServiceKeys) -> Result<Keys, String> {
         let checking = keys.checking.iter().map(|pem| Key::read(pem)).collect::<Result<Vec<_>, _>>()?;
-        let first = checking.first().ok_or("there is no key for service accounts")?;
+        let first = checking.first().ok_or("no service account key is configured")?;
         let signing = match first.algorithm {
             Algorithm::RS256 => EncodingKey::from_rsa_pem(keys.signing.as_bytes()),
             _ => EncodingKey::from_ec_pem(keys.signing.as_bytes()),
         };
-        let signing = signing.map_err(|e| format!("the key for service accounts cannot sign: {e}"))?;
+        let signing = signing.map_err(|e| format!("invalid service account signing key: {e}"))?;
         Ok(Keys { signing, checking })
     }
 }
 
 impl Key {
     fn read(pem: &str) -> Result<Key, String> {
-        let wrong =
-            |e: &dyn std::fmt::Display| format!("a public key for service accounts cannot be used: {e}");
+        let wrong = |e: &dyn std::fmt::Display| format!("invalid service account public key: {e}");
         let der = SubjectPublicKeyInfoDer::from_pem_slice(pem.as_bytes()).map_err(|e| wrong(&e))?;
         let (_, parsed) = SubjectPublicKeyInfo::from_der(&der).map_err(|e| wrong(&e))?;
         let text = |number: &[u8]| URL_SAFE_NO_PAD.encode(number);
@@ -64,7 +67,7 @@ impl Key {
                 let described = json!({ "kty": "RSA", "n": short(key.modulus), "e": short(key.exponent) });
                 (Algorithm::RS256, described, DecodingKey::from_rsa_pem(pem.as_bytes()))
             }
-            // A point: a mark, then both coordinates.
+            // An uncompressed point: a tag byte, then both coordinates.
             PublicKey::EC(point) if matches!(point.data().len(), 65 | 97) => {
                 let (algorithm, curve) = match point.data().len() {
                     65 => (Algorithm::ES256, "P-256"),

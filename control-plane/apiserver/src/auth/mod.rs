@@ -1,10 +1,11 @@
-//! Who asks, and whether he may.
+//! Authentication and authorization.
 //!
-//! * [`Authenticator`]: by a client certificate or a bearer token, as [`AuthenticationConfig`] sets it up.
-//! * [`Authorizer`]: by the roles that are bound to him; nodes by what their pods use. What cannot be
-//!   decided is refused.
-//! * [`Tokens`]: makes and checks tokens of service accounts.
-//! * [`bootstrap`]: tokens by which somebody new introduces himself.
+//! * [`Authenticator`]: client certificates and bearer tokens, configured by [`AuthenticationConfig`].
+//! * [`Authorizer`]: the Node authorizer and RBAC. A request that cannot be decided is denied.
+//! * [`Tokens`]: issues and verifies ServiceAccount tokens.
+//! * [`bootstrap`]: the bootstrap tokens with which new nodes join.
+//!
+//! Upstream: `pkg/kubeapiserver`.
 
 mod authenticate;
 mod authorize;

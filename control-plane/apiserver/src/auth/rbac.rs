@@ -6,7 +6,7 @@ use super::AuthorizerAttributes;
 use crate::rbac::{ANY, PolicyRule, matches_path, matches_resource};
 
 impl PolicyRule {
-    /// Whether it allows what is asked.
+    /// Whether the rule allows a request.
     #[must_use]
     pub fn allows(&self, authz: &AuthorizerAttributes<'_>) -> bool {
         if !has(&self.verbs, authz.verb) {

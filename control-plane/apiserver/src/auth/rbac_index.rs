@@ -25,12 +25,12 @@ impl<T> Default for Parsed<T> {
 }
 
 impl<T> Parsed<T> {
-    /// The revision it is of.
+    /// The revision of the last update.
     pub(super) fn revision(&self) -> i64 {
         self.revision
     }
 
-    /// Takes over what there is at a revision.
+    /// Replaces the contents with a list at a revision.
     pub(super) fn update(&mut self, objects: &[Arc<Stored>], revision: i64, parse: impl Fn(&Value) -> T) {
         let mut before = std::mem::take(&mut self.by_namespace);
         for object in objects {

@@ -1,5 +1,6 @@
-//! Whether a service account's token still counts: what it is bound to must still be there. Upstream: the validators
-//! of pkg/serviceaccount.
+//! Validates that a token's ServiceAccount and bound objects still exist.
+//!
+//! Upstream: `pkg/serviceaccount`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -144,7 +145,7 @@ async fn record_use(listers: &dyn Listers, target: &Target, secret: &Stored) {
         tracing::debug!(
             namespace = target.namespace,
             secret = target.name,
-            "cannot record a legacy token's use"
+            "failed to record a legacy token's last use"
         );
     }
 }

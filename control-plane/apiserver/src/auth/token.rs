@@ -1,4 +1,6 @@
-//! What the authenticators of bearer tokens answer. Upstream: authentication/authenticator.
+//! The results of bearer token authenticators.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/authentication/authenticator`.
 
 use std::collections::HashSet;
 
@@ -15,7 +17,7 @@ pub(crate) struct Authenticated {
     pub(crate) audiences: Vec<String>,
 }
 
-/// Why an authenticator rejects a token that is its to judge. No message holds the token.
+/// Why an authenticator rejects a token that it is responsible for. No message contains the token.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum TokenError {
     #[error("invalid signature")]

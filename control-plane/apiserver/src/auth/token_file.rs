@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 use super::config::files;
 use super::{AuthenticationConfigError, User};
 
-/// Users by the SHA-256 of their token, so that the time of a lookup tells nothing of a token.
+/// Users by the SHA-256 of their token, so that the lookup time reveals nothing about a token.
 pub(super) struct TokenFile(HashMap<[u8; 32], User>);
 
 impl std::fmt::Debug for TokenFile {
@@ -35,9 +35,9 @@ impl TokenFile {
             let [token, name, uid, rest @ ..] = columns.as_slice() else {
                 return Err(malformed("expected at least 3 columns with commas: token, user name, user uid"));
             };
-            // Taken for a record, a header would let in whoever sends the word.
+            // Parsed as a record, a header line would make its first word a valid token.
             if token.is_empty() || token.eq_ignore_ascii_case("token") {
-                warn("a header, or a line without a token, is skipped");
+                warn("skipped a header or a line without a token");
                 continue;
             }
             if name.is_empty() {
@@ -50,7 +50,7 @@ impl TokenFile {
             let groups = groups.map(str::trim).filter(|group| !group.is_empty()).map(str::to_owned).collect();
             let user = User { name: name.clone(), uid: uid.clone(), groups, ..User::default() };
             if users.insert(Sha256::digest(token).into(), user.authenticated()).is_some() {
-                warn("the token is on an earlier line too; the last one counts");
+                warn("duplicate token; the last line takes effect");
             }
         }
         Ok(TokenFile(users))

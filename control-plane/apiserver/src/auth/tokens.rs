@@ -48,32 +48,32 @@ impl Default for TokenSettings {
     }
 }
 
-/// What a token is bound to beside its account.
+/// An object that a token is bound to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bound {
     /// The object's name.
     pub name: String,
-    /// Its id: one that comes later by the same name is another.
+    /// Its UID, so that a recreated object does not match.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub uid: String,
 }
 
-/// A token that is asked for.
+/// The parameters of a new token.
 #[derive(Debug, Clone)]
 pub struct TokenRequest {
-    /// The account's namespace.
+    /// The ServiceAccount's namespace.
     pub namespace: String,
-    /// The account.
+    /// The ServiceAccount.
     pub account: Bound,
-    /// The pod that it is for.
+    /// The pod that it is bound to.
     pub pod: Option<Bound>,
     /// The node that the pod is on; without a pod, the node that it is bound to.
     pub node: Option<Bound>,
     /// The secret that it is bound to.
     pub secret: Option<Bound>,
-    /// Who is to believe it.
+    /// Its audiences.
     pub audiences: Vec<String>,
-    /// How long it shall count.
+    /// Its lifetime in seconds.
     pub seconds: i64,
 }
 
@@ -101,7 +101,7 @@ struct Private {
     #[serde(skip_serializing_if = "Option::is_none")]
     secret: Option<Bound>,
     serviceaccount: Bound,
-    /// When the token would have ended, had it not been extended.
+    /// When the token would have expired, had it not been extended.
     #[serde(skip_serializing_if = "Option::is_none")]
     warnafter: Option<i64>,
 }
@@ -120,7 +120,7 @@ struct LegacyClaims {
     sub: String,
 }
 
-/// What a token ends with, beside its ServiceAccount.
+/// The object, besides its ServiceAccount, whose deletion invalidates a token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Binding {
     Account,
@@ -133,7 +133,7 @@ pub(super) enum Binding {
     },
 }
 
-/// What a token with a good signature says.
+/// The claims of a token with a valid signature.
 #[derive(Debug, Clone)]
 pub(super) struct Verified {
     pub(super) user: User,
@@ -144,7 +144,7 @@ pub(super) struct Verified {
     pub(super) binding: Binding,
 }
 
-/// Makes and checks tokens.
+/// Issues and verifies ServiceAccount tokens.
 pub struct Tokens {
     /// With at least one issuer and one audience.
     settings: TokenSettings,
@@ -152,10 +152,10 @@ pub struct Tokens {
 }
 
 impl Tokens {
-    /// With these keys, as this issuer.
+    /// Uses these keys and this issuer.
     ///
     /// # Errors
-    /// A sentence: a key cannot be used.
+    /// A key is invalid.
     pub fn new(keys: &ServiceKeys, issuer: &str) -> Result<Tokens, String> {
         Tokens::with_config(keys, issuer, &AuthenticationConfig::default())
     }
@@ -179,16 +179,16 @@ impl Tokens {
         Ok(Tokens { settings, keys: RwLock::new(Keys::read(keys)?) })
     }
 
-    /// Uses other keys from now on.
+    /// Replaces the keys.
     ///
     /// # Errors
-    /// As [`Tokens::new`]; the old ones are kept then.
+    /// As [`Tokens::new`]; the old keys stay in use.
     pub fn replace(&self, keys: &ServiceKeys) -> Result<(), String> {
         *self.keys.write() = Keys::read(keys)?;
         Ok(())
     }
 
-    /// Who it is that makes tokens, as they say it.
+    /// The issuer of new tokens.
     #[must_use]
     pub fn issuer(&self) -> &str {
         &self.settings.issuers[0]
@@ -226,10 +226,10 @@ impl Tokens {
         json!({ "keys": keys.checking.iter().map(|key| &key.described).collect::<Vec<_>>() })
     }
 
-    /// Makes a token; answers it and when it ends.
+    /// Issues a token; returns it and its expiry.
     ///
     /// # Errors
-    /// A sentence: it cannot be signed.
+    /// Signing failed.
     pub fn make(&self, request: &TokenRequest) -> Result<(String, i64), String> {
         let now = object::now();
         let end = now + request.seconds.min(self.max_seconds());
@@ -278,13 +278,14 @@ impl Tokens {
 
     fn sign(&self, claims: &impl Serialize) -> Result<String, String> {
         let keys = self.keys.read();
-        let own = keys.checking.first().ok_or("there is no key for service accounts")?;
+        let own = keys.checking.first().ok_or("no service account key is configured")?;
         let header = Header { kid: Some(own.id.clone()), typ: None, ..Header::new(own.algorithm) };
-        jsonwebtoken::encode(&header, claims, &keys.signing).map_err(|e| format!("cannot sign a token: {e}"))
+        jsonwebtoken::encode(&header, claims, &keys.signing)
+            .map_err(|e| format!("failed to sign a token: {e}"))
     }
 
-    /// Verifies a token for these audiences; none where another issuer has made it. Whether what it is bound to is
-    /// still there is for the caller to ask.
+    /// Verifies a token for these audiences; `None` if it is from another issuer. The caller checks that its bound
+    /// objects still exist.
     pub(super) fn verify(&self, jwt: &Jwt<'_>, wanted: &[String]) -> Result<Option<Verified>, TokenError> {
         let is_legacy = jwt.issuer() == LEGACY_ISSUER && jwt.claims.get("kubernetes.io").is_none();
         if !is_legacy && !self.settings.issuers.iter().any(|issuer| issuer == jwt.issuer()) {

@@ -1,5 +1,7 @@
-//! What a cluster has from its beginning: namespaces, roles, priorities of pods and of requests, and
-//! the service that leads to the API.
+//! Creates a cluster's initial objects: system namespaces, RBAC policy, PriorityClasses, flow-control
+//! configuration, and the `kubernetes` Service.
+//!
+//! Upstream: `pkg/controlplane`.
 
 mod rbac;
 
@@ -16,14 +18,14 @@ use crate::request::{RequestContext, Target};
 use crate::server::ApiServer;
 
 const NAMESPACES: [&str; 4] = ["default", "kube-system", "kube-public", "kube-node-lease"];
-/// Objects that are made at a time.
+/// Concurrent writes.
 const CONCURRENCY: usize = 32;
 
 impl ApiServer {
-    /// Sees to it that everything is there. May be repeated, and done by several servers.
+    /// Creates the bootstrap objects. Idempotent, and safe on several servers at once.
     ///
     /// # Errors
-    /// The store's; what was made stays.
+    /// Storage errors; the objects created so far remain.
     pub(crate) async fn bootstrap(&self) -> Result<()> {
         for name in NAMESPACES {
             self.ensure("", "namespaces", "", json!({ "metadata": { "name": name } })).await?;
@@ -49,7 +51,7 @@ impl ApiServer {
         }
     }
 
-    /// Makes an object if it is not there; answers whether it did.
+    /// Creates an object if it does not exist; returns whether it did.
     pub(crate) async fn ensure(
         &self,
         group: &str,
@@ -69,7 +71,7 @@ impl ApiServer {
         }
     }
 
-    /// Makes a config map, or sees to it that it has this data.
+    /// Creates a ConfigMap, or updates its data.
     pub(crate) async fn ensure_config_map(&self, namespace: &str, map: Value) -> Result<()> {
         let (name, data) = (object::text(&map, "metadata.name").to_owned(), map["data"].clone());
         if self.ensure("", "configmaps", namespace, map).await? {
@@ -83,7 +85,7 @@ impl ApiServer {
         self.engine.update(&RequestContext::server(), &target, &change).await.map(drop)
     }
 
-    /// Tells clients of the network that services have their addresses from.
+    /// Creates the default ServiceCIDR and marks it Ready.
     async fn ensure_service_cidr(&self, network: String) -> Result<()> {
         let (group, plural) = ("networking.k8s.io", "servicecidrs");
         let object = json!({ "metadata": { "name": "kubernetes" }, "spec": { "cidrs": [network] } });
@@ -102,7 +104,7 @@ impl ApiServer {
         self.engine.update(&RequestContext::server(), &target, &change).await.map(drop)
     }
 
-    /// Makes the service `kubernetes`, and adds this server to what it leads to.
+    /// Creates the `kubernetes` Service, and adds this server to its Endpoints and EndpointSlice.
     async fn ensure_kubernetes_service(&self, service: IpAddr, server: SocketAddr) -> Result<()> {
         let labels = json!({ "component": "apiserver", "provider": "kubernetes" });
         let family = if service.is_ipv4() { "IPv4" } else { "IPv6" };

@@ -52,7 +52,7 @@ impl ApiServer {
         Ok(())
     }
 
-    /// Answers the revision of the reconciled object.
+    /// Returns the revision of the reconciled object.
     async fn reconcile_default(
         &self,
         target: &Target,
@@ -95,7 +95,7 @@ fn is_protected(object: &Value) -> bool {
     [AUTOUPDATE, FORMER_AUTOUPDATE].iter().any(|key| object["metadata"]["annotations"][key] == "false")
 }
 
-/// Adds what `current` lacks of `expected`; answers whether that changed it.
+/// Adds what `current` lacks of `expected`; returns whether that changed it.
 fn merge(current: &mut Value, expected: &Value) -> bool {
     if is_protected(current) || current["roleRef"] != expected["roleRef"] {
         return false;

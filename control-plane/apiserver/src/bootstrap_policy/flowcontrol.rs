@@ -1,5 +1,6 @@
-//! Priority and fairness, as every cluster has it from its beginning: the priority levels, and whose
-//! requests are of which.
+//! The mandatory and suggested FlowSchemas and PriorityLevelConfigurations.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/apis/flowcontrol/bootstrap`.
 
 use serde_json::{Value, json};
 
@@ -11,14 +12,14 @@ pub(crate) const GROUP: &str = "flowcontrol.apiserver.k8s.io";
 pub(crate) const LEVELS: &str = "prioritylevelconfigurations";
 /// The resource of flow schemas.
 pub(crate) const SCHEMAS: &str = "flowschemas";
-/// Says whether the servers keep an object as it is here, or leave it to users.
+/// The annotation that says whether the servers maintain an object's spec.
 pub(crate) const AUTOUPDATE: &str = "apf.kubernetes.io/autoupdate-spec";
-/// The names, in both kinds, of what no cluster can be without.
+/// The names of the mandatory objects of both kinds.
 const MANDATORY: [&str; 2] = ["exempt", "catch-all"];
-/// Requests that a queue holds.
+/// `queueLengthLimit`.
 const QUEUE_LENGTH: i64 = 50;
 
-/// A level: name, shares, percent of its seats that it lends; queues, and how many of them a flow has.
+/// Name, nominal concurrency shares, lendable percent, and queues with hand size.
 type Level = (&'static str, i64, i64, Option<(i64, i64)>);
 
 const ALL_LEVELS: [Level; 8] = [
@@ -32,7 +33,7 @@ const ALL_LEVELS: [Level; 8] = [
     ("global-default", 20, 50, Some((128, 6))),
 ];
 
-/// A schema: name, level, precedence, what tells its flows apart, whose requests, and which.
+/// Name, priority level, matching precedence, distinguisher method, subjects and rules.
 type Schema =
     (&'static str, &'static str, i64, &'static str, &'static [&'static str], &'static [&'static str]);
 
@@ -41,7 +42,7 @@ const SCHEDULER: &str = "user:system:kube-scheduler";
 const NODES: &[&str] = &["group:system:nodes"];
 const EVERYBODY: &[&str] = &["group:system:unauthenticated", "group:system:authenticated"];
 const EVERYTHING: &[&str] = &["* * * wide", "path * *"];
-/// An account is one of `kube-system`.
+/// The ServiceAccounts are those of `kube-system`.
 const ACCOUNTS: &[&str] = &["account:*"];
 const LEASES: &str = "get,create,update coordination.k8s.io leases";
 
@@ -89,7 +90,7 @@ const ALL_SCHEMAS: [Schema; 13] = [
     ("catch-all", "catch-all", 10_000, "ByUser", EVERYBODY, EVERYTHING),
 ];
 
-/// Whether no cluster can be without the object of this name.
+/// Whether the object of this name is mandatory.
 pub(crate) fn is_mandatory(name: &str) -> bool {
     MANDATORY.contains(&name)
 }

@@ -4,16 +4,16 @@ use serde_json::{Value, json};
 
 use crate::rbac::PolicyRule;
 
-/// The text they are kept in.
+/// The default policy, in a compact text format.
 const TEXT: &str = include_str!("roles.txt");
 pub(crate) const GROUP: &str = "rbac.authorization.k8s.io";
 /// `"false"` keeps a default role or binding from being reconciled.
 pub(crate) const AUTOUPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
-/// Roles that are the sum of others.
+/// The aggregated ClusterRoles, and the roles that each includes.
 const AGGREGATED_ROLES: [(&str, &[&str]); 3] =
     [("admin", &["admin", "edit", "view"]), ("edit", &["edit", "view"]), ("view", &["view"])];
 
-/// An object that a cluster has from its beginning: its resource, its namespace, itself.
+/// A default object with its resource and namespace.
 pub(crate) type Default = (&'static str, &'static str, Value);
 
 /// The rules of a default role.
@@ -69,7 +69,7 @@ fn object(kind: &str, name: &str) -> Value {
     })
 }
 
-/// Words between commas.
+/// Splits a comma-separated list.
 pub(crate) fn list(text: &str) -> Vec<&str> {
     text.split(',').map(|word| if word == "core" { "" } else { word }).collect()
 }
@@ -109,7 +109,7 @@ fn binding(namespace: &'static str, name: &str, role: &str, subjects: &str) -> D
     (resource, namespace, binding)
 }
 
-/// A role that has the rules of others; a controller keeps it so.
+/// An aggregated ClusterRole, whose rules a controller maintains.
 fn sum(name: &str, of: &[&str], roles: &[Default]) -> Value {
     let mut role = object("ClusterRole", name);
     let label = |of: &str| format!("{GROUP}/aggregate-to-{of}");

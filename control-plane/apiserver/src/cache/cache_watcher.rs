@@ -1,4 +1,6 @@
-//! A client's watch over a resource.
+//! One client's watch on a watch cache.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/storage/cacher/cache_watcher.go`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -11,27 +13,27 @@ use super::{Cache, Change, cacher};
 use crate::error::{Error, Result};
 use crate::storage::Watch;
 
-/// Changes that are handed over at once, about.
+/// Approximate maximum of changes in one batch.
 const BATCH: usize = 256;
 
-/// What a follower learns.
+/// A batch of watch events.
 #[derive(Debug)]
 pub struct WatchBatch {
-    /// The changes, in order; none where only time has passed.
+    /// The changes, in order; empty for a progress notification.
     pub changes: Vec<Arc<Change>>,
-    /// Everything up to here was handed over.
+    /// All changes up to this revision have been delivered.
     pub revision: i64,
 }
 
-/// Follows the changes of a resource. It keeps a position and no changes.
+/// One client's watch on a [`Cache`]. It holds a position, not a buffer of events.
 pub struct CacheWatcher {
     cache: Arc<Cache>,
-    /// Everything up to here was handed over.
+    /// All changes up to this revision have been delivered.
     seen: i64,
     revision: watch::Receiver<i64>,
-    /// The store's history, for as long as the cache does not reach back so far.
+    /// A direct watch on storage, while the position is older than the cache's history.
     history: Option<Watch>,
-    /// What has come of it and was not handed over: whoever waits may give up in the middle.
+    /// Events received from it but not yet delivered, which keeps `next` cancel-safe.
     unread: Option<(i64, Vec<Event>)>,
 }
 
@@ -41,16 +43,15 @@ impl CacheWatcher {
         CacheWatcher { cache, seen: after, revision, history: None, unread: None }
     }
 
-    /// Asks the cache how far it is; [`CacheWatcher::next`] answers where that is further than
-    /// before.
+    /// Requests a progress notification; [`CacheWatcher::next`] returns one if the revision has advanced.
     pub fn request_progress(&self) {
         self.cache.progress_requested.notify_one();
     }
 
-    /// Waits for what comes next. May be dropped while it waits, without loss.
+    /// Waits for the next batch. Cancel-safe.
     ///
     /// # Errors
-    /// 410: the store has forgotten what comes next. The store's.
+    /// 410 if the next revision is compacted; storage errors.
     pub async fn next(&mut self) -> Result<WatchBatch> {
         loop {
             if let Some(batch) = self.next_from_cache() {
@@ -59,23 +60,23 @@ impl CacheWatcher {
                 return Ok(batch);
             }
             if self.cache.terminated.load(Ordering::Acquire) {
-                return Err(Error::expired("the resource is not served any more, or is another one now"));
+                return Err(Error::expired("the resource is no longer served, or its definition changed"));
             }
             if self.is_behind() {
                 return self.read_history().await;
             }
-            // The sender lives in the cache, which lives in this follower.
+            // The sender lives in the cache, which this watcher keeps alive.
             let _ = self.revision.changed().await;
         }
     }
 
-    /// The cache was not filled yet, or has forgotten what comes next.
+    /// Whether the position is older than the cache's history.
     fn is_behind(&self) -> bool {
         let state = self.cache.state.lock();
         state.revision > 0 && self.seen < state.oldest
     }
 
-    /// What the cache knows and the client does not.
+    /// The next batch from the cache's history, if there is one.
     fn next_from_cache(&mut self) -> Option<WatchBatch> {
         self.revision.mark_unchanged();
         let state = self.cache.state.lock();
@@ -91,7 +92,7 @@ impl CacheWatcher {
             self.unread = Some(self.wait_for_history().await?);
         }
         let Some((revision, events)) = &mut self.unread else {
-            return Err(Error::internal("a watch has ended"));
+            return Err(Error::internal("the storage watch was closed"));
         };
         self.cache.convert(cacher::pairs(events)).await?;
         let (revision, seen) = (*revision, self.seen);
@@ -118,7 +119,7 @@ impl CacheWatcher {
                 Err(Error::expired(format!("too old resource version: {seen} ({compact_revision})")))
             }
             Some(WatchItem::Closed(error)) => Err(error.into()),
-            None => Err(Error::internal("a watch has ended")),
+            None => Err(Error::internal("the storage watch was closed")),
         }
     }
 }

@@ -1,4 +1,6 @@
-//! Keeps a cache as the store is: a list, then one watch from there on.
+//! The cacher's list-and-watch loop, which keeps a watch cache in sync with storage.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/storage/cacher/cacher.go`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,14 +15,14 @@ use super::{Cache, Change};
 use crate::error::{Error, Result};
 use crate::storage::{ContinueToken, Stored, key_prefix, prefix_end};
 
-/// Pause before another attempt, after a store that did not answer.
+/// Delay before relisting after a storage error.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// Objects that are read at once.
+/// Page size of the initial list.
 const PAGE_SIZE: usize = 1000;
-/// Bytes of an object after which other tasks get their turn.
+/// After parsing an object of this size, the task yields.
 const YIELD_BYTES: usize = 64 << 10;
 
-/// Runs for as long as the cache is used.
+/// Lists and watches until the cache is dropped.
 pub(super) async fn run(cache: Arc<Cache>) {
     loop {
         let keys = cache.storage.watch_keys();
@@ -29,7 +31,12 @@ pub(super) async fn run(cache: Arc<Cache>) {
             Err(error) => Err(error),
         };
         if let Err(error) = terminated {
-            tracing::warn!(resource = cache.resource.qualified(), %error, "cannot follow a resource; it is tried again");
+            let resource = cache.resource.qualified();
+            if *cache.stop.borrow() {
+                tracing::debug!(resource, %error, "watch cache lost its storage watch during shutdown");
+            } else {
+                tracing::warn!(resource, %error, "watch cache failed to list and watch; retrying");
+            }
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
     }
@@ -74,7 +81,7 @@ async fn fill(cache: &Cache) -> Result<i64> {
 }
 
 fn report(cache: &Cache, error: &Error) {
-    tracing::error!(%error, "an object is left out of lists and watches until it is deleted or can be read");
+    tracing::error!(%error, "failed to decode an object; it is omitted from lists and watches until it is deleted or readable");
     if let Some(caches) = cache.caches.upgrade() {
         caches.met_unreadable.store(true, Ordering::Release);
     }
@@ -85,7 +92,7 @@ fn key_of(root: &str, key: &[u8]) -> String {
     key.strip_prefix(root).unwrap_or(&key).to_owned()
 }
 
-/// What to watch for a resource: all of it after a revision.
+/// The storage watch for the whole resource after a revision.
 pub(super) fn spec(cache: &Cache, after: i64, prev_kv: bool) -> WatchSpec {
     let root = key_prefix(prefix(cache));
     WatchSpec {
@@ -97,8 +104,7 @@ pub(super) fn spec(cache: &Cache, after: i64, prev_kv: bool) -> WatchSpec {
     }
 }
 
-/// Ends where the store has forgotten what comes next, or where new keys may open what is unreadable: then it is
-/// listed again.
+/// Returns `Ok` when a relist is needed: after a compaction, or when new keys may decrypt unreadable objects.
 async fn watch_from(cache: &Cache, revision: i64, mut keys: watch::Receiver<()>) -> Result<()> {
     let mut watcher = cache.storage.watch(spec(cache, revision, false));
     loop {
@@ -125,17 +131,17 @@ async fn watch_from(cache: &Cache, revision: i64, mut keys: watch::Receiver<()>)
             }
             Some(WatchItem::Compacted { .. }) => return Ok(()),
             Some(WatchItem::Closed(error)) => return Err(error.into()),
-            None => return Err(Error::internal("a watch has ended")),
+            None => return Err(Error::internal("the storage watch was closed")),
         }
     }
 }
 
-/// The objects in the store's events.
+/// The key-values in storage events.
 pub(super) fn pairs(events: &mut [Event]) -> impl Iterator<Item = &mut KeyValue> {
     events.iter_mut().flat_map(|event| event.kv.iter_mut().chain(&mut event.prev_kv))
 }
 
-/// The changes in the store's events. The objects before are in the cache, or in the same events.
+/// Decodes storage events. The previous objects come from the cache or from earlier events of the batch.
 fn read(cache: &Cache, events: &[Event]) -> Vec<(String, Change)> {
     let root = key_prefix(prefix(cache));
     let mut changes: Vec<(String, Change)> = Vec::with_capacity(events.len());

@@ -1,4 +1,6 @@
-//! A change of an object: what it was, what it is.
+//! A watch event, with the previous and the new object.
+//!
+//! Upstream: `watchCacheEvent`.
 
 use std::sync::Arc;
 
@@ -9,20 +11,20 @@ use crate::error::Error;
 use crate::resource::Resource;
 use crate::storage::Stored;
 
-/// A change of an object.
+/// A watch event.
 #[derive(Debug, Clone)]
 pub struct Change {
-    /// The revision it happened at.
+    /// The revision of the write.
     pub revision: i64,
-    /// The object before; none if it is new.
+    /// The previous object; `None` for a creation.
     pub before: Option<Arc<Stored>>,
-    /// The object after; none if it was deleted.
+    /// The new object; `None` for a deletion.
     pub after: Option<Arc<Stored>>,
 }
 
 impl Change {
-    /// From the store's event. The object before is in `before`, or else in the event. An object that cannot be
-    /// read counts as absent; the error is about the new one.
+    /// Decodes a storage event. The previous object is `before`, or else the event's `prev_kv`. An unreadable
+    /// object counts as absent; the returned error concerns the new one.
     pub(super) fn read(
         resource: &Resource,
         event: &Event,
@@ -43,7 +45,7 @@ impl Change {
         self.before.is_none() && self.after.is_none()
     }
 
-    /// Bytes it keeps in memory, about.
+    /// Approximate memory use, in bytes.
     pub(super) fn bytes(&self) -> usize {
         let one = |object: &Option<Arc<Stored>>| object.as_ref().map_or(0, |object| object.bytes());
         one(&self.before) + one(&self.after) + size_of::<Change>()

@@ -1,7 +1,7 @@
-//! Between the versions of resources that users define: an object is kept in one of them, and served in all.
+//! Converts custom resources between their storage version and the served versions, by `apiVersion` alone or by a
+//! CRD conversion webhook.
 //!
-//! Where versions differ in more than their names, a program of the user's converts between them: a
-//! `ConversionReview`, as upstream's.
+//! Upstream: `k8s.io/apiextensions-apiserver/pkg/apiserver/conversion`.
 
 use std::time::Duration;
 
@@ -16,9 +16,9 @@ use crate::error::{Error, Result};
 use crate::resource::{Conversion, Resource};
 use crate::{object, offload};
 
-/// How long a program may take for one request.
+/// Timeout of one call to a conversion webhook.
 const WEBHOOK_TIMEOUT: Duration = Duration::from_secs(30);
-/// Bytes of objects that it gets at once, about.
+/// Approximate maximum size of the objects in one ConversionReview.
 const MAX_BATCH_BYTES: usize = 1 << 20;
 
 /// Calls conversion webhooks. The webhook client resolves Services through the caches, so it sits above them.
@@ -35,11 +35,11 @@ pub(crate) trait ConversionClient: Send + Sync {
 }
 
 impl Caches {
-    /// Brings what was stored into the version of a resource. Every request does so before it parses what it has
-    /// read, so here it leaves its worker if that is much.
+    /// Converts stored values to the resource's served version. Every request calls this before parsing what it
+    /// read, so large requests are offloaded from the async worker here.
     ///
     /// # Errors
-    /// 500: who converts does not. 429: too many large requests.
+    /// 500 if the conversion webhook fails; 429 if there are too many large requests.
     pub(crate) async fn to_served_version<'a>(
         &self,
         resource: &Resource,
@@ -52,14 +52,14 @@ impl Caches {
             return Ok(());
         }
         let version = resource.api_version();
-        // As every object begins that was written here.
+        // The prefix of every object that this server wrote in this version.
         let begin = format!("{{\"kind\":{},\"apiVersion\":{}", json!(resource.kind), json!(version));
         let (mut others, mut objects) = (Vec::new(), Vec::new());
         for kv in pairs {
             if kv.value.is_empty() || kv.value.starts_with(begin.as_bytes()) {
                 continue;
             }
-            // What cannot be read is told by whoever reads it.
+            // The caller reports unreadable objects when it decodes them.
             let Ok(object) = serde_json::from_slice::<Value>(&kv.value) else { continue };
             if !object::text(&object, "metadata.name").is_empty() && object["apiVersion"] != version {
                 others.push(kv);
@@ -73,15 +73,18 @@ impl Caches {
         Ok(())
     }
 
-    /// An object in the version that is kept. Every write passes here last, after admission and conversion.
+    /// Converts an object to the storage version. This is the last step of every write, after admission.
     ///
     /// # Errors
-    /// As [`Caches::to_served_version`]. 400: it is beyond the limits, and might not read back.
+    /// As [`Caches::to_served_version`]; 400 if it exceeds the limits and might not be readable afterwards.
     pub(crate) async fn to_storage_version(&self, resource: &Resource, object: &Value) -> Result<Value> {
         let stored = match &resource.storage {
             Some(storage) if resource.custom.is_some() && object["apiVersion"] != storage.api_version => {
                 let converted = self.convert(resource, vec![object.clone()], &storage.api_version).await?;
-                converted.into_iter().next().ok_or_else(|| Error::internal("an object was lost"))?
+                converted
+                    .into_iter()
+                    .next()
+                    .ok_or_else(|| Error::internal("conversion returned no object"))?
             }
             _ => object.clone(),
         };
@@ -140,7 +143,7 @@ impl Caches {
         let mut response = self.0.conversion.send_review(self, endpoint, &review, WEBHOOK_TIMEOUT).await?;
         if response["result"]["status"] != "Success" {
             return Err(match object::text(&response, "result.message") {
-                "" => "it gives no reason".to_owned(),
+                "" => "no reason given".to_owned(),
                 why => why.to_owned(),
             });
         }
@@ -156,7 +159,8 @@ impl Caches {
     }
 }
 
-/// An answer, as far as it may be one: who converts an object says nothing about which object it is.
+/// Validates a converted object. A webhook may not change its identity, nor any metadata but labels and
+/// annotations.
 fn validate_converted(mut converted: Value, object: &Value, version: &str) -> Result<Value, String> {
     let name = object::text(object, "metadata.name");
     let wrong = |what: &str, is: &Value| Err(format!("{what} of {name:?} must not be {is}"));

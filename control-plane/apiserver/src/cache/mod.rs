@@ -1,11 +1,13 @@
-//! The newest state of each resource in memory, and its latest changes: fed by one watch of the
-//! store, shared by all clients that watch.
+//! The watch cache: each resource's current objects and recent events in memory, fed by one storage watch and
+//! shared by all clients.
 //!
-//! * [`Cache`]: of one resource.
-//! * [`Caches`]: those in use; one begins when somebody needs it first.
-//! * `convert`: between the versions of resources that users define.
-//! * [`CacheWatcher`]: a client's watch. Where it lags behind what is remembered, it reads the
-//!   store's own history, so that a slow client loses nothing until that is compacted.
+//! * [`Cache`]: the cache of one resource.
+//! * [`Caches`]: all of them, each started on first use.
+//! * [`CacheWatcher`]: a client's watch. If it falls behind the cache's history it reads the datastore's, so a slow
+//!   client loses nothing until that is compacted.
+//! * `conversion`: between the versions of a custom resource.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/storage/cacher`.
 
 mod cache_watcher;
 mod cacher;
@@ -37,43 +39,45 @@ use skiff_kube::recovery::supervise;
 #[doc(hidden)]
 pub use self::{CacheWatcher as Follower, WatchBatch as Followed};
 
-/// How long a request waits for a cache that has only begun.
+/// How long a request waits for a cache to sync.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a list waits for a cache to be as new as the store: no longer than it would take to read each
-/// object there, within these bounds.
+/// Bounds on how long a consistent list waits for the cache to catch up. Within them, it waits about as long as
+/// reading every object from storage would take.
 const LAG: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(3));
 const LAG_PER_OBJECT: Duration = Duration::from_micros(100);
-/// How often a cache is asked how far it is, if the store tells its watches later than its readers.
+/// Interval between progress requests, for datastores whose watches lag behind their reads.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The newest state of a resource.
+/// The watch cache of one resource.
 pub struct Cache {
     resource: Arc<Resource>,
     storage: Storage,
     caches: Weak<Shared>,
     state: Mutex<State>,
-    /// The revision up to which everything is known; 0 until it is filled.
+    /// The revision that the cache has reached; 0 until it has synced.
     revision: watch::Sender<i64>,
-    /// Somebody wants to know how far it is, without a change.
+    /// Requests a progress notification from the storage watch.
     progress_requested: Notify,
-    /// The resource is not served any more, or is another one now.
+    /// The resource is no longer served, or its CRD changed.
     terminated: AtomicBool,
+    /// True once the server is shutting down, when the datastore closes every watch.
+    stop: watch::Receiver<bool>,
 }
 
 impl Cache {
-    /// The objects of a namespace, or all where it has no name, and the revision they are of.
+    /// The objects of a namespace (all if it is empty) and their revision.
     ///
     /// # Errors
-    /// 504: it could not be filled in time.
+    /// 504 if the cache does not sync in time.
     pub async fn objects(&self, namespace: &str) -> Result<(Vec<Arc<Stored>>, i64)> {
         self.wait_for_revision(1).await?;
         let state = self.state.lock();
         Ok((state.within(namespace), state.revision))
     }
 
-    /// The same, as it is at a revision of the store or a newer one, whatever was written there.
-    /// Nothing where that takes too long, or where some object cannot be read.
+    /// As [`Cache::objects`], at storage revision `wanted` or later. `None` on timeout or if an object is
+    /// unreadable.
     pub(crate) async fn since(&self, wanted: i64, namespace: &str) -> Option<(Vec<Arc<Stored>>, i64)> {
         let mut revision = self.revision.subscribe();
         let reached = async {
@@ -98,7 +102,7 @@ impl Cache {
         self.state.lock().unreadable.iter().filter(is_within).cloned().collect()
     }
 
-    /// One object.
+    /// Gets an object once the cache has synced.
     ///
     /// # Errors
     /// As [`Cache::objects`].
@@ -107,87 +111,98 @@ impl Cache {
         Ok(self.state.lock().objects.get(key).cloned())
     }
 
-    /// One object, as far as that is known now.
+    /// Gets an object without waiting for the cache to sync.
     #[must_use]
     pub fn known(&self, key: &str) -> Option<Arc<Stored>> {
         self.state.lock().objects.get(key).cloned()
     }
 
-    /// All objects, as far as they are known now.
+    /// Lists all objects without waiting for the cache to sync.
     #[must_use]
     pub fn all(&self) -> Vec<Arc<Stored>> {
         self.state.lock().objects.values().cloned().collect()
     }
 
-    /// The objects of a namespace, or all where it has no name, as far as they are known now.
+    /// Lists a namespace (all if it is empty) without waiting for the cache to sync.
     #[must_use]
     pub fn within(&self, namespace: &str) -> Vec<Arc<Stored>> {
         self.state.lock().within(namespace)
     }
 
-    /// The objects that the one with this id looks after, as far as they are known now.
+    /// Lists the objects whose controller ownerReference has this UID, without waiting for the cache to sync.
     #[must_use]
     pub fn controlled(&self, uid: &str) -> Vec<Arc<Stored>> {
         self.state.lock().controlled(uid)
     }
 
-    /// Follows the changes after a revision.
+    /// Watches for changes after a revision.
     #[must_use]
     pub fn watch(self: &Arc<Self>, after: i64) -> CacheWatcher {
         CacheWatcher::new(self.clone(), after)
     }
 
-    /// The revision up to which everything is known; 0 until it is filled.
+    /// The revision that the cache has reached; 0 until it has synced.
     #[must_use]
     pub fn revision(&self) -> i64 {
         *self.revision.borrow()
     }
 
-    /// Waits until everything up to a revision is known, at which an object of the resource was
-    /// written.
+    /// Waits until the cache has reached a revision at which an object of this resource was written. Revision 1
+    /// waits for the initial sync.
     ///
     /// # Errors
-    /// 504: that takes too long.
+    /// 504 on timeout.
     pub async fn wait_for_revision(&self, wanted: i64) -> Result<()> {
         let mut revision = self.revision.subscribe();
         let reached = tokio::time::timeout(SYNC_TIMEOUT, revision.wait_for(|revision| *revision >= wanted));
         match reached.await {
             Ok(Ok(_)) => Ok(()),
-            _ => Err(Error::new(504, "Timeout", "the datastore did not answer in time").retry_after(1)),
+            _ => Err(Error::new(
+                504,
+                "Timeout",
+                "timed out waiting for the watch cache to sync with the datastore",
+            )
+            .retry_after(1)),
         }
     }
 }
 
-/// The caches in use.
+/// The running watch caches.
 #[derive(Clone)]
 pub struct Caches(Arc<Shared>);
 
 struct Shared {
     storage: Storage,
-    /// Asks who converts objects.
+    /// Calls conversion webhooks.
     conversion: Arc<dyn ConversionClient>,
     caches: Mutex<HashMap<String, (Arc<Cache>, AbortHandle)>>,
-    /// Some cache has met an object that cannot be read.
+    /// Some cache has seen an unreadable object.
     met_unreadable: AtomicBool,
+    stop: watch::Receiver<bool>,
 }
 
 impl Caches {
-    /// None yet.
+    /// Starts with no caches.
     #[must_use]
-    pub(crate) fn new(storage: Storage, conversion: Arc<dyn ConversionClient>) -> Caches {
+    pub(crate) fn new(
+        storage: Storage,
+        conversion: Arc<dyn ConversionClient>,
+        stop: watch::Receiver<bool>,
+    ) -> Caches {
         Caches(Arc::new(Shared {
             storage,
             conversion,
             caches: Mutex::default(),
             met_unreadable: AtomicBool::new(false),
+            stop,
         }))
     }
 
-    /// That of a resource; it begins to fill if nobody has asked for it before. Resources that
-    /// are kept in one place share it only if selectors know the same fields of them.
+    /// The cache of a resource, started on first use. Each group and version has its own, even if they share a
+    /// storage prefix, since their selectable fields may differ.
     ///
     /// # Errors
-    /// 405: nothing is kept of the resource.
+    /// 405 if the resource is not persisted.
     pub fn of(&self, resource: &Arc<Resource>) -> Result<Arc<Cache>> {
         if resource.storage.is_none() {
             return Err(Error::method_not_allowed());
@@ -202,6 +217,7 @@ impl Caches {
                 revision: watch::Sender::new(0),
                 progress_requested: Notify::new(),
                 terminated: AtomicBool::new(false),
+                stop: self.0.stop.clone(),
             });
             let task = {
                 let cache = cache.clone();
@@ -218,7 +234,7 @@ fn name(resource: &Resource) -> String {
 }
 
 impl Caches {
-    /// That of a resource, if somebody has needed it before and it is filled.
+    /// The cache of a resource, if it is running and has synced.
     pub(crate) fn filled(&self, resource: &Resource) -> Option<Arc<Cache>> {
         let running = self.0.caches.lock();
         running.get(&name(resource)).map(|(cache, _)| cache.clone()).filter(|cache| cache.revision() > 0)
@@ -229,7 +245,7 @@ impl Caches {
         self.0.met_unreadable.load(Ordering::Acquire)
     }
 
-    /// The resource and the key of an object that cannot be read, and is wanted.
+    /// The resource and key of the first unreadable object that `wanted` accepts.
     pub(crate) fn find_unreadable(
         &self,
         wanted: impl Fn(&Resource, &str) -> bool,
@@ -240,7 +256,7 @@ impl Caches {
         })
     }
 
-    /// How many objects there are, by resource, as far as that is known now.
+    /// The number of cached objects, by resource.
     pub(crate) fn counts(&self) -> Vec<(String, usize)> {
         let running = self.0.caches.lock();
         running
@@ -249,7 +265,7 @@ impl Caches {
             .collect()
     }
 
-    /// Waits until the cache of a resource knows that all its objects are gone, if there is one.
+    /// Waits until the resource's cache, if it is running, is empty.
     pub(crate) async fn drained(&self, resource: &Resource) {
         let Some(cache) = self.0.caches.lock().get(&name(resource)).map(|(cache, _)| cache.clone()) else {
             return;
@@ -259,12 +275,12 @@ impl Caches {
         let _ = tokio::time::timeout(SYNC_TIMEOUT, empty).await;
     }
 
-    /// Forgets the cache of a resource that is not served any more, or is another one now.
+    /// Stops the cache of a resource that is no longer served, or whose CRD changed.
     pub(crate) fn forget(&self, resource: &Resource) {
         if let Some((cache, task)) = self.0.caches.lock().remove(&name(resource)) {
             task.abort();
             cache.terminated.store(true, Ordering::Release);
-            // Whoever waits for a change looks again.
+            // Wakes the watchers, which then see `terminated`.
             cache.revision.send_modify(|_| {});
         }
     }

@@ -23,7 +23,7 @@ fn subject() -> Subject {
     let store = testing::store();
     let storage = Storage::new(store.clone());
     let webhook_client = Arc::new(WebhookClient::new(&Registry::builtin()).unwrap());
-    Subject { store, caches: Caches::new(storage.clone(), webhook_client), storage }
+    Subject { store, caches: Caches::new(storage.clone(), webhook_client, watch::channel(false).1), storage }
 }
 
 impl Subject {
@@ -88,7 +88,7 @@ async fn a_cache_is_as_new_as_the_store_or_does_not_answer() {
     for number in 0..100 {
         let name = format!("{}/{number}", ["a", "b"][number % 2]);
         put("configmaps", &name, r#"{"metadata": {"name": "x"}}"#).await;
-        // Others write too, of which this cache is told nothing.
+        // Writes to other resources produce no event in this cache.
         let revision = put("secrets", &name, "{}").await;
         // On a busy machine it may give up, and is never older.
         let (objects, known) = loop {

@@ -1,4 +1,6 @@
-//! What a cache holds.
+//! The contents of a watch cache: the current objects and the recent event history.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/storage/cacher/watch_cache.go`.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
@@ -6,28 +8,28 @@ use std::sync::Arc;
 use super::Change;
 use crate::storage::Stored;
 
-/// Changes that are remembered, at most, and their bytes.
+/// Limits on the event history, in events and in bytes.
 const MAX_CHANGES: usize = 4096;
 const MAX_BYTES: usize = 8 << 20;
 
-/// Objects by their keys, and the latest changes.
+/// Objects by key, and the recent event history.
 #[derive(Default)]
 pub(super) struct State {
     pub(super) objects: BTreeMap<String, Arc<Stored>>,
-    /// The keys of those that an object looks after, by its id.
+    /// Index from a controller's UID to the keys of the objects that it controls.
     controlled: HashMap<Box<str>, BTreeSet<String>>,
-    /// Everything is known up to here.
+    /// The revision that the cache has reached.
     pub(super) revision: i64,
     /// Every change after `oldest`, in order.
     changes: VecDeque<Arc<Change>>,
     pub(super) oldest: i64,
     bytes: usize,
-    /// The keys of those that cannot be read, and are not among the objects.
+    /// The keys of unreadable objects, which are not in `objects`.
     pub(super) unreadable: BTreeSet<String>,
 }
 
 impl State {
-    /// Begins anew with what there is at a revision.
+    /// Replaces the contents with a list at a revision.
     pub(super) fn fill(&mut self, objects: BTreeMap<String, Arc<Stored>>, revision: i64) {
         *self = State { revision, oldest: revision, ..State::default() };
         for (key, object) in objects {
@@ -35,7 +37,7 @@ impl State {
         }
     }
 
-    /// Puts an object in its place, or takes it away.
+    /// Inserts, replaces or removes an object.
     fn set(&mut self, key: String, object: Option<Arc<Stored>>) {
         let uid = |object: &Option<Arc<Stored>>| -> Option<Box<str>> {
             object.as_ref()?.controller().map(|controller| controller.uid.clone())
@@ -62,7 +64,7 @@ impl State {
         }
     }
 
-    /// The objects of a namespace, or all where it has no name.
+    /// The objects of a namespace; all if it is empty.
     pub(super) fn within(&self, namespace: &str) -> Vec<Arc<Stored>> {
         if namespace.is_empty() {
             return self.objects.values().cloned().collect();
@@ -71,13 +73,13 @@ impl State {
         self.objects.range(first..end).map(|(_, object)| object.clone()).collect()
     }
 
-    /// The objects that an object looks after.
+    /// The objects whose controller has this UID.
     pub(super) fn controlled(&self, uid: &str) -> Vec<Arc<Stored>> {
         let keys = self.controlled.get(uid).into_iter().flatten();
         keys.filter_map(|key| self.objects.get(key).cloned()).collect()
     }
 
-    /// Takes over changes up to a revision, and forgets the oldest ones.
+    /// Applies the changes up to a revision, and evicts the oldest history.
     pub(super) fn advance(&mut self, changes: Vec<(String, Change)>, revision: i64) {
         for (key, change) in changes {
             self.set(key, change.after.clone());
@@ -86,7 +88,7 @@ impl State {
         }
         self.revision = self.revision.max(revision);
         while self.changes.len() > MAX_CHANGES || self.bytes > MAX_BYTES {
-            // Those of one revision go together.
+            // The changes of one revision are evicted together.
             let Some(first) = self.changes.front().map(|change| change.revision) else { break };
             while let Some(gone) = self.changes.pop_front_if(|change| change.revision == first) {
                 self.bytes = self.bytes.saturating_sub(gone.bytes());
@@ -95,8 +97,8 @@ impl State {
         }
     }
 
-    /// The changes after a revision, whole revisions of about so many; and the revision up to
-    /// which that is all.
+    /// About `limit` changes after a revision, never splitting a revision; and the revision up to which they are
+    /// complete.
     pub(super) fn after(&self, revision: i64, about: usize) -> (Vec<Arc<Change>>, i64) {
         let start = self.changes.partition_point(|change| change.revision <= revision);
         let mut taken: Vec<Arc<Change>> = Vec::new();

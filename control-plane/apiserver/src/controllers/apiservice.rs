@@ -1,6 +1,9 @@
-//! Keeps an `APIService` for every group and version that this server serves, and learns of those that others do.
+//! The APIService controller: registers the local groups and versions, and checks the availability of aggregated
+//! APIs.
 //!
-//! Every server asks for itself whether a program answers: it may reach it where another one does not.
+//! Each server runs its own checks, since it may reach a backend that another cannot.
+//!
+//! Upstream: `k8s.io/kube-aggregator/pkg/controllers`.
 
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
@@ -23,33 +26,33 @@ use crate::storage::Stored;
 use crate::webhook::Unreachable;
 
 const GROUP: &str = "apiregistration.k8s.io";
-/// Pause after a fault.
+/// Delay before restarting after an error.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// Time until a program is asked again: one that answers, and one that does not.
+/// The interval between availability checks: of an available APIService, and of an unavailable one.
 const CHECK_INTERVAL: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(2));
-/// How long it may take to answer.
+/// Timeout of a discovery request.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(5);
-/// Programs that are asked at a time.
+/// Concurrent availability checks.
 const CONCURRENCY: usize = 16;
-/// Says who keeps an `APIService`: the server, as long as it is served (`true`), or from its start on.
+/// Marks an APIService as managed by the server: continuously (`true`), or only at startup (`onstart`).
 const AUTOMANAGED_LABEL: &str = "kube-aggregator.kubernetes.io/automanaged";
-/// What programs need to believe this server.
+/// The ConfigMap from which aggregated API servers configure request-header authentication.
 const AUTHENTICATION_CONFIG_MAP: &str = "extension-apiserver-authentication";
 
 static UNAVAILABLE: LazyLock<IntGaugeVec> = LazyLock::new(|| {
-    let help = "APIServices whose program does not answer (1), by name.";
+    let help = "Whether an APIService is unavailable (1) or available (0), by name.";
     register(IntGaugeVec::new(Opts::new("aggregator_unavailable_apiservice", help), &["name"]))
 });
 
-/// What is known of the programs, by the names of their `APIService`s, and when each is to be asked again.
+/// The time of the next check and the last result, by APIService name.
 type Availability = HashMap<String, (Instant, ApiService)>;
 
 impl ApiServer {
-    /// Looks after the APIs that are served, for as long as it is polled.
+    /// Runs the APIService controller until dropped.
     pub(crate) async fn run_apiservice_controller(&self) {
         loop {
             let Err(error) = self.watch_api_services().await else { return };
-            tracing::warn!(%error, "cannot look after the APIs that are served; it is tried again");
+            tracing::warn!(%error, "APIService controller failed; retrying");
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
@@ -63,13 +66,13 @@ impl ApiServer {
         let mut known = Availability::new();
         loop {
             let all = cache.all();
-            // What cannot be written keeps nobody from being served.
+            // A failed write must not block the availability checks.
             let registered = match self.publish_authentication_config().await {
                 Ok(()) => self.register_local(&of, &all).await,
                 error => error,
             };
             let again = registered.err().map(|error| {
-                tracing::warn!(%error, "cannot write yet which APIs there are; it is tried again");
+                tracing::warn!(%error, "failed to register local APIServices or publish extension-apiserver-authentication; retrying");
                 Instant::now() + CHECK_INTERVAL.1
             });
             self.check_availability(&of, &all, &mut known).await;
@@ -83,7 +86,7 @@ impl ApiServer {
         }
     }
 
-    /// Publishes what programs need to know this server as their proxy.
+    /// Publishes the `extension-apiserver-authentication` ConfigMap.
     async fn publish_authentication_config(&self) -> Result<()> {
         let Some(proxy) = self.proxy.borrow().clone() else { return Ok(()) };
         let map = json!({
@@ -101,7 +104,7 @@ impl ApiServer {
         self.ensure_config_map("kube-system", map).await
     }
 
-    /// Sees to it that what is served here has an `APIService`, and what is not has none of ours.
+    /// Creates an APIService for each locally served group and version, and deletes stale automanaged ones.
     async fn register_local(&self, of: &Arc<Resource>, all: &[Arc<Stored>]) -> Result<()> {
         let mut wanted = local_api_services(&self.registry());
         for stored in all {
@@ -132,7 +135,7 @@ impl ApiServer {
         Ok(())
     }
 
-    /// Asks the programs that it is time for, and serves what they serve.
+    /// Runs the checks that are due, and publishes the results for routing and discovery.
     async fn check_availability(&self, of: &Arc<Resource>, all: &[Arc<Stored>], known: &mut Availability) {
         let now = Instant::now();
         let services = all.iter().filter(|stored| !stored.is_deleting());
@@ -152,11 +155,11 @@ impl ApiServer {
         });
         let asked = services.into_values().filter_map(|(stored, mut api_service)| {
             if let Some((due, before)) = known.get(stored.name()) {
-                // What others say of it is no reason to ask again: two servers would never end.
+                // A status update by another server triggers no check: two servers would loop forever.
                 if *due > now && before.has_same_backend(&api_service) {
                     return None;
                 }
-                // What it said before counts until it says something else.
+                // Keep the last discovery document until a new one arrives.
                 (api_service.resources, api_service.document) =
                     (before.resources.clone(), before.document.clone());
             }
@@ -180,7 +183,7 @@ impl ApiServer {
         });
     }
 
-    /// Asks a program what it serves, and says in its `APIService` whether it did answer.
+    /// Fetches a backend's discovery document and updates its `Available` condition.
     async fn check_api_service(
         &self,
         of: &Arc<Resource>,
@@ -202,7 +205,7 @@ impl ApiServer {
             let document = documents
                 .ok()
                 .and_then(|all| all["paths"][&path[1..]]["serverRelativeURL"].as_str().map(str::to_owned));
-            // It leads back to here: no other path is this program's.
+            // The URL is served through this server, so it must stay within the APIService's own path.
             api_service.document = document.filter(|url| url.starts_with(&format!("/openapi/v3{path}")));
         }
         let state = match &discovery {
@@ -215,12 +218,12 @@ impl ApiServer {
             Err(error) => Err(error),
         };
         if let Err(error) = said {
-            tracing::warn!(%error, name = stored.name(), "cannot say whether an API is there");
+            tracing::warn!(%error, name = stored.name(), "failed to update the APIService's Available condition");
         }
         (stored.name().to_owned(), api_service)
     }
 
-    /// Says in an `APIService` whether it can be used, where it does not say so yet.
+    /// Sets the `Available` condition if it changed.
     async fn set_available_condition(
         &self,
         target: &Target,
@@ -259,10 +262,10 @@ impl ApiServer {
     }
 }
 
-/// The `APIService`s of what a server serves itself, by their names.
+/// The local APIServices, by name.
 fn local_api_services(registry: &crate::resource::Registry) -> HashMap<String, Value> {
     let mut own = HashMap::new();
-    for (place, (group, versions)) in (0_i64..).zip(registry.groups()) {
+    for (index, (group, versions)) in (0_i64..).zip(registry.groups()) {
         for (rank, version) in (1_i64..).zip(versions.iter().rev()) {
             let is_custom = registry.of(group, version).any(|resource| resource.custom.is_some());
             if group == GROUP {
@@ -271,7 +274,7 @@ fn local_api_services(registry: &crate::resource::Registry) -> HashMap<String, V
             let name = format!("{version}.{group}");
             let (managed, ahead, rank) = match is_custom {
                 true => ("true", 1_000, 100),
-                false => ("onstart", 18_000 - 100 * place, 15 * rank),
+                false => ("onstart", 18_000 - 100 * index, 15 * rank),
             };
             let mut spec =
                 json!({ "version": version, "groupPriorityMinimum": ahead, "versionPriority": rank });
@@ -285,7 +288,7 @@ fn local_api_services(registry: &crate::resource::Registry) -> HashMap<String, V
     own
 }
 
-/// Somebody else may be faster: with these codes nothing is left to do.
+/// Ignores the status codes that mean another server got there first.
 fn ignore<T>(codes: &[u16], done: Result<T>) -> Result<()> {
     match done {
         Err(error) if codes.contains(&error.code()) => Ok(()),

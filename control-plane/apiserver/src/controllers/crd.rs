@@ -1,7 +1,9 @@
-//! Serves what users define, and empties what they do not want any more.
+//! The CustomResourceDefinition (CRD) controller: serves and establishes CRDs, and deletes their objects when they
+//! are deleted.
 //!
-//! Every server does it for itself: what is served is in memory. What is written of it may be
-//! written by several.
+//! Every server runs it, since the served resources are held in memory; its writes are idempotent.
+//!
+//! Upstream: `k8s.io/apiextensions-apiserver/pkg/controller`.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -20,19 +22,19 @@ use crate::storage::Stored;
 use skiff_kube::recovery::{Panicked, recover, recover_sync};
 
 const GROUP: &str = "apiextensions.k8s.io";
-/// Pause after a fault, and while objects take their time to go.
+/// Delay after an error, and between checks while custom resources are being deleted.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Definitions that were read: their revisions, and what came of them.
+/// The revision and the resources of each parsed CRD, by name.
 type ParsedCrds = HashMap<String, (i64, Vec<Arc<Resource>>)>;
 
 impl ApiServer {
-    /// Serves all custom resources for as long as it is polled.
+    /// Runs the CRD controller until dropped.
     pub(crate) async fn run_crd_controller(&self) {
         let mut read = ParsedCrds::new();
         loop {
             let Err(error) = self.watch_crds(&mut read).await else { return };
-            tracing::warn!(%error, "cannot follow the definitions of resources; it is tried again");
+            tracing::warn!(%error, "failed to watch CustomResourceDefinitions; retrying");
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
@@ -47,10 +49,10 @@ impl ApiServer {
             self.update_registry(&all, read);
             let mut waits = false;
             for crd in &all {
-                // One that cannot be brought in order keeps no other waiting.
+                // One CRD that fails must not block the others.
                 waits |= !recover(self.reconcile_crd(&of, crd)).await.unwrap_or_else(|error| {
                     let name = crd.name();
-                    tracing::warn!(%error, name, "cannot look after a definition; it is tried again");
+                    tracing::warn!(%error, name, "failed to reconcile a CustomResourceDefinition; requeued");
                     false
                 });
             }
@@ -61,7 +63,7 @@ impl ApiServer {
         }
     }
 
-    /// Serves exactly what is defined. What has not changed stays as it is.
+    /// Updates the served resources to match the CRDs. Unchanged resources keep their caches.
     fn update_registry(&self, all: &[Arc<Stored>], read: &mut ParsedCrds) {
         let mut now = ParsedCrds::new();
         let mut changed = false;
@@ -74,11 +76,11 @@ impl ApiServer {
                     let value = crd.value().unwrap_or_default();
                     let resources = recover_sync::<_, Panicked>(|| Ok(custom_resources(&value)))
                         .unwrap_or_else(|error| {
-                            tracing::error!(%error, name = crd.name(), "a definition is not served");
+                            tracing::error!(%error, name = crd.name(), "failed to load a CustomResourceDefinition; it is not served");
                             Vec::new()
                         });
                     let resources: Vec<_> = resources.into_iter().map(Arc::new).collect();
-                    // Its status alone is no other resource.
+                    // A status change does not redefine the resource.
                     if is_same(&before, &resources) {
                         before
                     } else {
@@ -107,8 +109,7 @@ impl ApiServer {
         self.documents.clear();
     }
 
-    /// Says of a definition that it is served, or empties one that is to go; answers false where
-    /// that takes more time.
+    /// Establishes a CRD, or finalizes a terminating one. Returns false if it must be requeued.
     async fn reconcile_crd(&self, of: &Arc<Resource>, stored: &Stored) -> Result<bool> {
         let target = Target::new(of, "", stored.name());
         let crd = stored.value()?;
@@ -130,13 +131,13 @@ impl ApiServer {
         }
     }
 
-    /// Deletes all objects of a definition, and then lets it go.
+    /// Deletes all custom resources of a CRD, then removes its finalizer.
     async fn finalize_crd(&self, target: &Target, crd: &Value) -> Result<bool> {
         if !object::finalizers(crd).iter().any(|finalizer| finalizer == CLEANUP) {
             return Ok(true);
         }
         let served = custom_resources(crd);
-        // As they are kept: whoever converts them may be gone already.
+        // Use the storage version: the conversion webhook may already be gone.
         let storage_versions = served.iter().find(|one| one.is_storage_version()).cloned();
         if let Some(resource) = storage_versions.or_else(|| storage_version(crd)).map(Arc::new) {
             let all = ListQuery::newest(Selector::default());
@@ -152,7 +153,7 @@ impl ApiServer {
                 }
             }
         }
-        // Who watches them hears of their end before that of the resource.
+        // Watchers must get the DELETED events before their watch is terminated.
         for resource in &served {
             self.engine.caches.drained(resource).await;
         }
@@ -178,13 +179,13 @@ fn storage_version(crd: &Value) -> Option<Resource> {
     custom_resources(&crd).pop()
 }
 
-/// Whether two definitions make the same resources.
+/// Whether two CRDs define the same resources.
 fn is_same(one: &[Arc<Resource>], other: &[Arc<Resource>]) -> bool {
     one.len() == other.len()
         && one.iter().zip(other).all(|(one, other)| format!("{one:?}") == format!("{other:?}"))
 }
 
-/// Sorts versions as clients expect it, the ripest first: `v2`, `v1`, `v1beta1`, `v1alpha1`.
+/// The sort key for Kubernetes version priority: `v2`, `v1`, `v1beta1`, `v1alpha1`.
 fn version_priority(version: &str) -> impl Ord + use<> {
     let number = |text: &str| text.parse::<u32>().unwrap_or(0);
     let rest = version.strip_prefix('v').unwrap_or_default();
@@ -199,7 +200,7 @@ fn version_priority(version: &str) -> impl Ord + use<> {
     (stage, std::cmp::Reverse((number(major), minor)), version.to_owned())
 }
 
-/// What a definition that is served says of itself.
+/// The status of an established CRD.
 fn status(crd: &Value) -> Value {
     let spec = &crd["spec"];
     let mut status = crd["status"].clone();
@@ -220,16 +221,16 @@ fn status(crd: &Value) -> Value {
             "reason": "InitialNamesAccepted", "message": "the initial names have been accepted",
         }),
     ];
-    // Others may have something to say, too.
+    // Keep the conditions that other controllers set.
     let known = status["conditions"].as_array().into_iter().flatten();
     let others = known.filter(|known| conditions.iter().all(|own| own["type"] != known["type"]));
     let others: Vec<Value> = others.cloned().collect();
     conditions.extend(others);
     let versions = spec["versions"].as_array().into_iter().flatten();
-    let kept =
+    let storage_versions =
         versions.filter(|version| object::flag(version, "storage")).map(|version| version["name"].clone());
     let mut stored: Vec<Value> = status["storedVersions"].as_array().cloned().unwrap_or_default();
-    for version in kept {
+    for version in storage_versions {
         if !stored.contains(&version) {
             stored.push(version);
         }

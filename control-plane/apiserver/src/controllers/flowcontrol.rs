@@ -1,6 +1,10 @@
-//! Keeps priority and fairness as its objects say, and the objects as they should be.
+//! The configuration controller of API Priority and Fairness: applies FlowSchemas and PriorityLevelConfigurations,
+//! sets the `Dangling` condition, and maintains the default objects.
 //!
-//! Every server follows them for itself; what is written of them may be written by several.
+//! Every server runs it; its writes are idempotent.
+//!
+//! Upstream: `apf_controller.go` in `k8s.io/apiserver/pkg/util/flowcontrol`, and
+//! `pkg/registry/flowcontrol/ensurer`.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -18,24 +22,24 @@ use crate::object;
 use crate::request::RequestContext;
 use crate::server::ApiServer;
 
-/// Pause after a fault.
+/// Delay before restarting after an error.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// Pause between repairs: servers of two releases, which want different things, would hardly do anything
-/// else.
+/// Minimum interval between repairs, so that servers of two releases with different defaults do not fight in a
+/// tight loop.
 const ENSURE_INTERVAL: Duration = Duration::from_secs(60);
 
-/// What is wrong with an object that servers look after.
+/// How an object differs from the bootstrap configuration.
 #[derive(Debug, PartialEq)]
 enum Drift {
-    /// It is not there, and should be as this one.
+    /// This default object does not exist.
     Missing(Value),
-    /// It differs from this one.
+    /// The stored object differs from this default.
     Changed(Value),
-    /// This one says that servers look after it, and they know nothing of it.
+    /// This object is marked for auto-update, but is not among the defaults.
     Unknown(Value),
 }
 
-/// The objects, as far as they are known now.
+/// The caches and watchers of both resources.
 struct ConfigWatch {
     levels: (Arc<Cache>, CacheWatcher),
     schemas: (Arc<Cache>, CacheWatcher),
@@ -70,14 +74,14 @@ async fn list_and_watch(server: &ApiServer, plural: &str) -> Result<(Arc<Cache>,
 }
 
 async fn pause(error: Error) {
-    tracing::warn!(%error, "cannot follow priority levels and flow schemas; it is tried again");
+    tracing::warn!(%error, "failed to watch PriorityLevelConfigurations and FlowSchemas; retrying");
     tokio::time::sleep(RETRY_PAUSE).await;
 }
 
 impl ApiServer {
-    /// Looks after priority and fairness for as long as it is polled.
+    /// Runs the API Priority and Fairness controller until dropped.
     pub(crate) async fn run_flowcontrol_controller(&self) {
-        // What counts must not wait for what is written.
+        // Applying the configuration must not wait for writes.
         let follow = async {
             loop {
                 let Err(error) = self.apply_flowcontrol_config().await;
@@ -93,7 +97,7 @@ impl ApiServer {
         futures::join!(follow, keep);
     }
 
-    /// Lets requests in as the objects say.
+    /// Reconfigures flow control whenever the objects change.
     async fn apply_flowcontrol_config(&self) -> Result<Infallible> {
         let mut known = ConfigWatch::begin(self).await?;
         loop {
@@ -103,7 +107,7 @@ impl ApiServer {
         }
     }
 
-    /// Keeps the objects as they should be.
+    /// Maintains the default objects and the `Dangling` conditions.
     async fn ensure_flowcontrol_config(&self) -> Result<Infallible> {
         let mut known = ConfigWatch::begin(self).await?;
         let mut next_repair = Instant::now();
@@ -115,9 +119,9 @@ impl ApiServer {
             if !drifts.is_empty() && next_repair <= Instant::now() {
                 next_repair = Instant::now() + ENSURE_INTERVAL;
                 for (plural, drift) in drifts {
-                    // One that cannot be repaired keeps no other waiting.
+                    // One object that fails must not block the others.
                     if let Err(error) = self.repair(plural, drift).await {
-                        tracing::warn!(%error, plural, "cannot repair an object; it is tried again");
+                        tracing::warn!(%error, plural, "failed to restore a default flow-control object; retrying");
                     }
                 }
             }
@@ -149,7 +153,7 @@ impl ApiServer {
         }
     }
 
-    /// Says of every schema whether its level is there; answers false where that could not be written.
+    /// Updates the `Dangling` condition of every FlowSchema; returns false if a write failed.
     async fn update_dangling_conditions(&self, levels: &[Value], schemas: &[Value]) -> bool {
         let levels = levels.iter().map(|level| object::text(level, "metadata.name").to_owned());
         let levels: Arc<BTreeSet<String>> = Arc::new(levels.collect());
@@ -162,9 +166,9 @@ impl ApiServer {
             }
             let name = object::text(schema, "metadata.name");
             match self.update_dangling_condition(name, levels.clone()).await {
-                // What is gone needs no word about it.
+                // A deleted FlowSchema needs no condition.
                 Err(error) if error.code() != 404 => {
-                    tracing::warn!(%error, name, "cannot say of a flow schema whether it leads to a level");
+                    tracing::warn!(%error, name, "failed to update the FlowSchema's Dangling condition");
                     all_written = false;
                 }
                 _ => {}
@@ -183,7 +187,7 @@ impl ApiServer {
     }
 }
 
-/// Whether an object says that servers look after it; none where it says nothing of it.
+/// The value of the `autoupdate-spec` annotation; `None` if it is absent or invalid.
 fn autoupdate_spec(object: &Value) -> Option<bool> {
     let said = object.pointer("/metadata/annotations").and_then(|all| all.get(AUTOUPDATE))?.as_str()?;
     match said.to_lowercase().as_str() {
@@ -193,7 +197,7 @@ fn autoupdate_spec(object: &Value) -> Option<bool> {
     }
 }
 
-/// What is wrong with the objects of a resource.
+/// Compares the objects of a resource with the defaults.
 fn drifts<'a>(plural: &'a str, objects: &'a [Value]) -> impl Iterator<Item = (&'a str, Drift)> {
     let name = |object: &Value| object::text(object, "metadata.name").to_owned();
     let wanted = if plural == LEVELS { flows::levels() } else { flows::schemas() };
@@ -212,7 +216,7 @@ fn drifts<'a>(plural: &'a str, objects: &'a [Value]) -> impl Iterator<Item = (&'
     wrong.chain(unknown.cloned().map(Drift::Unknown)).map(move |drift| (plural, drift))
 }
 
-/// Makes an object as it should be, unless users have taken it over.
+/// Restores the default spec, unless users have taken the object over.
 fn restore(object: &mut Value, wanted: &Value) {
     let is_new = object::at(object, "metadata.generation").is_some_and(|generation| generation == 1);
     let said = autoupdate_spec(object);
@@ -222,7 +226,7 @@ fn restore(object: &mut Value, wanted: &Value) {
     }
     if autoupdate {
         let mut spec = wanted["spec"].clone();
-        // How many seats are laid by for exempt requests is for users to say.
+        // Users may set the shares of the exempt level.
         if let Some(own) = object["spec"].get("exempt") {
             spec["exempt"] = own.clone();
         }
@@ -230,7 +234,7 @@ fn restore(object: &mut Value, wanted: &Value) {
     }
 }
 
-/// Says of a schema whether its level is there.
+/// Sets `Dangling` by whether the FlowSchema's priority level exists.
 fn set_dangling_condition(schema: &mut Value, levels: &BTreeSet<String>) {
     let level = object::text(schema, "spec.priorityLevelConfiguration.name");
     let (status, reason, end) = match levels.contains(level) {
@@ -264,7 +268,7 @@ fn set_dangling_condition(schema: &mut Value, levels: &BTreeSet<String>) {
 mod tests {
     use super::*;
 
-    /// The levels of a new cluster, as they are kept.
+    /// The priority levels of a new cluster, as stored.
     fn autoupdate() -> Vec<Value> {
         let mut levels = flows::levels();
         levels.iter_mut().for_each(|level| level["metadata"]["generation"] = 1.into());
@@ -293,7 +297,7 @@ mod tests {
             level["spec"][own][field] = 99.into();
         }
         levels[2]["metadata"]["annotations"][AUTOUPDATE] = "false".into();
-        // Without a word about it, it is the users' if they have changed it.
+        // Without the annotation, an object that users have changed is theirs.
         levels[3]["metadata"]["annotations"] = json!({});
         levels[4]["metadata"] = json!({ "name": "leader-election", "generation": 2 });
         levels[5]["metadata"]["name"] = "own".into();

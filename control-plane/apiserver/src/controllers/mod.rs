@@ -23,15 +23,15 @@ use skiff_kube::recovery::{recover, supervise};
 
 use crate::server::ApiServer;
 
-/// Pause between two attempts to make what a cluster has from its beginning.
+/// Delay between bootstrap attempts.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 impl ApiServer {
-    /// Makes what a cluster has from its beginning. Ends when it is there.
+    /// Creates the cluster's bootstrap objects, retrying until it succeeds, and then marks the server ready.
     pub fn prepare(&self) -> BoxFuture<'_, ()> {
         async {
             while let Err(error) = recover(self.bootstrap()).await {
-                tracing::warn!(%error, "cannot make yet what a cluster has from its beginning; it is tried again");
+                tracing::warn!(%error, "failed to create the cluster's bootstrap objects; retrying");
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
             self.prepared.store(true, Ordering::Release);
@@ -40,8 +40,7 @@ impl ApiServer {
         .boxed()
     }
 
-    /// Does what a server does by itself, for as long as it is polled: looks after namespaces,
-    /// custom resources, the APIs of others and priority levels, and forgets old history.
+    /// Runs the built-in controllers, the reloading of authentication and the compactor until dropped.
     pub fn run(&self) -> BoxFuture<'_, ()> {
         async {
             futures::join!(

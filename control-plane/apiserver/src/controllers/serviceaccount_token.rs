@@ -81,7 +81,7 @@ impl ApiServer {
     /// Reconciles token Secrets for as long as it is polled.
     pub(crate) async fn run_tokens_controller(&self) {
         while let Err(error) = self.watch_token_secrets().await {
-            tracing::warn!(%error, "cannot watch token Secrets; trying again");
+            tracing::warn!(%error, "failed to watch token Secrets; retrying");
             tokio::time::sleep(RESTART_PAUSE).await;
         }
     }
@@ -101,11 +101,11 @@ impl ApiServer {
             for key in std::mem::take(&mut due) {
                 let (namespace, name) = &key;
                 match self.reconcile_token_secret(namespace, name).await {
-                    // It was deleted or replaced meanwhile, of which the watch tells.
+                    // It was deleted or replaced meanwhile; a watch event follows.
                     Err(error) if !matches!(error.code(), 404 | 409) => {
                         // An admission webhook's message may quote the Secret.
                         let (code, reason) = (error.code(), error.reason());
-                        tracing::warn!(namespace, name, code, reason, "cannot reconcile a token Secret");
+                        tracing::warn!(namespace, name, code, reason, "failed to reconcile a token Secret");
                         // What is invalid, as a change of an immutable Secret, stays so.
                         failed.extend((code != 422).then_some(key));
                     }
@@ -121,7 +121,7 @@ impl ApiServer {
                             && let Err(error) = self.remove_secret_reference(deleted).await
                             && error.code() != 404
                         {
-                            tracing::warn!(%error, "cannot remove a deleted Secret from its ServiceAccount");
+                            tracing::warn!(%error, "failed to remove a deleted Secret from its ServiceAccount");
                         }
                     }
                 }

@@ -1,4 +1,7 @@
-//! What an update makes of an object.
+//! Applies the body of a PUT or PATCH to an object: replacement, JSON patch, merge patch, strategic merge patch,
+//! server-side apply.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/endpoints/handlers/patch.go`.
 
 use std::sync::Arc;
 
@@ -13,29 +16,29 @@ use crate::error::{Cause, Error, Result};
 use crate::object;
 use crate::resource::SubresourceKind;
 
-/// What a client wants of an object.
+/// The body of an update: a replacement, a patch or an apply configuration.
 #[derive(Debug, Clone)]
 pub enum Change {
-    /// To be this one.
+    /// A full replacement (PUT).
     Replace(Value),
-    /// To be changed by a JSON patch.
+    /// A JSON patch.
     Json(Value),
-    /// To be changed by a merge patch.
+    /// A JSON merge patch.
     Merge(Value),
-    /// To be changed by a strategic merge patch.
+    /// A strategic merge patch.
     Strategic(Value),
-    /// To have these fields, as of server-side apply.
+    /// Server-side apply.
     Apply {
-        /// The fields.
+        /// The apply configuration.
         configuration: Value,
-        /// Take them from whoever manages them.
+        /// Take ownership of conflicting fields.
         force: bool,
     },
-    /// To be changed by the server itself.
+    /// An in-process mutation.
     Edit(Edit),
 }
 
-/// What the server itself does with an object.
+/// A function that mutates an object in place.
 #[derive(Clone)]
 pub struct Edit(Arc<Editor>);
 
@@ -48,12 +51,12 @@ impl std::fmt::Debug for Edit {
 }
 
 impl Change {
-    /// A change by the server itself, made anew where somebody else was faster.
+    /// An in-process mutation; `edit` runs again after each write conflict.
     pub fn edit(edit: impl Fn(&mut Value) -> Result<()> + Send + Sync + 'static) -> Change {
         Change::Edit(Edit(Arc::new(edit)))
     }
 
-    /// What a client would see after the change, of what it sees now.
+    /// Applies the change to the target's view of `live`.
     pub(super) fn of(
         &self,
         ctx: &RequestContext,
@@ -90,7 +93,7 @@ impl Change {
         Ok(new)
     }
 
-    /// A patch as messages show it.
+    /// The patch as quoted in error messages.
     fn text(&self) -> Value {
         match self {
             Change::Json(patch) | Change::Merge(patch) | Change::Strategic(patch) => {
@@ -101,7 +104,7 @@ impl Change {
     }
 }
 
-/// Applies a configuration to an object, or to none.
+/// Server-side applies a configuration to `live`, or creates the object from it.
 pub(super) fn applied(
     ctx: &RequestContext,
     target: &Target,
@@ -124,7 +127,7 @@ pub(super) fn applied(
     Ok(apply::apply(live, configuration, schema, &who, force)?)
 }
 
-/// Whoever replaces a custom resource must say which version he has seen.
+/// A PUT of a custom resource must carry a resourceVersion.
 fn check_versioned(target: &Target, new: &Value) -> Result<()> {
     let is_whole = target.part.as_ref().is_none_or(|part| part.part == SubresourceKind::Status);
     let is_versioned = !matches!(object::text(new, "metadata.resourceVersion"), "" | "0");
@@ -139,7 +142,7 @@ fn check_versioned(target: &Target, new: &Value) -> Result<()> {
     Err(Error::invalid(&target.resource, &target.name, &[cause]))
 }
 
-/// Checks that an object is the one, and in the version, that a body names.
+/// Checks the body's UID and resourceVersion against the live object.
 fn check_expected(target: &Target, live: &Value, body: &Value) -> Result<()> {
     let text = |field: &str| object::text(body, field);
     metadata::check_expected(&target.resource, live, text("metadata.uid"), text("metadata.resourceVersion"))
@@ -151,7 +154,11 @@ fn refusal(target: &Target, error: PatchError) -> Error {
         PatchError::TooLong(_) => Error::new(413, "RequestEntityTooLarge", error.to_string()),
         PatchError::Unfit(message) => {
             let what = target.resource.qualified();
-            Error::new(422, "Invalid", format!("the patch does not fit {what} {:?}: {message}", target.name))
+            Error::new(
+                422,
+                "Invalid",
+                format!("the patch cannot be applied to {what} {:?}: {message}", target.name),
+            )
         }
     }
 }

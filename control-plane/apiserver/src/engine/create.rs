@@ -1,10 +1,12 @@
-//! New objects.
+//! The verb `create`, and the calls into the admission chain.
+//!
+//! Upstream: `Store.Create` and `rest.BeforeCreate`.
 
 use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::{Engine, RequestContext, Target, metadata, place, storage_version, subresource};
+use super::{Engine, RequestContext, Target, metadata, storage_prefix, storage_version, subresource};
 use crate::admission::{Attributes, ConnectAttributes, MutableAttributes, Operation};
 use crate::error::{Error, Result};
 use crate::object;
@@ -12,14 +14,14 @@ use crate::resource::Resource;
 use crate::scheme::normalize;
 use crate::storage::Outcome;
 
-/// How many names are made up before a taken one is reported.
+/// Names tried for `generateName` before AlreadyExists is returned.
 const MAX_GENERATE_NAME_ATTEMPTS: usize = 8;
 
 impl Engine {
-    /// Creates an object; answers it as it is now.
+    /// Creates an object and returns it as stored.
     ///
     /// # Errors
-    /// 409: the name is taken. 422: it breaks rules. What admission says. The store's.
+    /// 409 if the name exists; 422 if invalid; admission and storage errors.
     pub async fn create(
         &self,
         ctx: &RequestContext,
@@ -42,8 +44,7 @@ impl Engine {
         }
     }
 
-    /// The same of an object that has its name. `applied` says that it knows who manages its
-    /// fields already.
+    /// Creates an object whose name is set. `applied` means that its managedFields are already computed.
     pub(super) async fn create_named(
         &self,
         ctx: &RequestContext,
@@ -70,8 +71,8 @@ impl Engine {
         let target = Target { resource: resource.clone(), namespace: namespace.to_owned(), name, part: None };
         self.admit(ctx, &target, Operation::Create, Some(&mut new), None).await?;
         if resource.builtin() == "Pod" {
-            // Admission has added to it, maybe resources that give it another QoS class. Left out of its normal form,
-            // its first update would count as a new generation.
+            // Admission may have added resources that change the QoS class. Unless it is normalized again, its
+            // first update would increment the generation.
             (resource.strategy.created)(&mut new);
             new = normalize(new, schema)?;
         }
@@ -81,7 +82,7 @@ impl Engine {
             return Err(error);
         }
         let made = self.insert(ctx, &target, new).await;
-        // After a time-out the object may be there, and have what was taken for it.
+        // After a timeout the Service may exist and use its allocations.
         if made.as_ref().is_err_and(|error| error.code() < 500) {
             self.roll_back(&allocated).await;
         }
@@ -99,7 +100,7 @@ impl Engine {
         self.admit_validating(ctx, target, Operation::Create, Some(new), None).await
     }
 
-    /// Writes an object that is complete and admitted.
+    /// Stores a defaulted, validated and admitted object.
     async fn insert(&self, ctx: &RequestContext, target: &Target, new: Value) -> Result<Value> {
         let resource = &target.resource;
         let stored = storage_version::stored(resource, new);

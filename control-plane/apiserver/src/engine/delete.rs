@@ -1,4 +1,6 @@
-//! Deletion: at once, after a time of grace, or when the last finalizer is gone.
+//! The verb `delete`: immediate, graceful, or deferred by finalizers.
+//!
+//! Upstream: `Store.Delete` and `rest.BeforeDelete`.
 
 use serde_json::{Value, json};
 pub use skiff_kubeapis::ownership::{FOREGROUND, ORPHAN, Propagation};
@@ -6,7 +8,7 @@ use skiff_store::pb::mvccpb::KeyValue;
 
 use super::update::has_spec_finalizers;
 use super::{
-    Engine, MAX_CONFLICT_RETRIES, RequestContext, Target, is_same, metadata, prefix, storage_version,
+    Engine, MAX_CONFLICT_RETRIES, RequestContext, Target, is_same, metadata, storage_prefix, storage_version,
     subresource,
 };
 use crate::admission::Operation;
@@ -14,41 +16,41 @@ use crate::error::{Error, Result};
 use crate::object;
 use crate::storage::Outcome;
 
-/// How something is to be deleted.
+/// `metav1.DeleteOptions`.
 #[derive(Debug, Clone, Default)]
 pub struct DeleteOptions {
-    /// Seconds until it is gone; the object's own time where nothing is said.
+    /// `gracePeriodSeconds`; `None` for the object's own grace period.
     pub grace: Option<i64>,
-    /// What happens to its dependents.
+    /// `propagationPolicy`.
     pub propagation: Option<Propagation>,
-    /// Which object it must be; empty for any.
+    /// The UID precondition; empty for none.
     pub uid: String,
-    /// Which version of it; empty for any.
+    /// The resourceVersion precondition; empty for none.
     pub version: String,
 }
 
-/// What a deletion is answered.
+/// The result of a deletion.
 #[derive(Debug, Clone)]
 pub struct Deleted {
     /// The object, or a `Status`.
     pub answer: Value,
-    /// It is gone already.
+    /// The object was removed from storage, not only marked for deletion.
     pub gone: bool,
-    /// The revision at which this was written.
+    /// The revision of the write.
     pub revision: i64,
 }
 
 impl DeleteOptions {
-    /// Whether a `DeleteOptions` object asks for nothing to be written.
+    /// Whether a `DeleteOptions` object requests a dry run.
     #[must_use]
     pub fn is_dry(options: &Value) -> bool {
         options.get("dryRun").and_then(Value::as_array).is_some_and(|parts| parts.contains(&"All".into()))
     }
 
-    /// From a `DeleteOptions` object.
+    /// Parses a `DeleteOptions` object.
     ///
     /// # Errors
-    /// 422: a value is none of those that are known.
+    /// 422 for an unsupported or contradictory propagation policy.
     pub fn from_object(options: &Value) -> Result<DeleteOptions> {
         let invalid = |cause| Error::invalid_kind("meta.k8s.io", "DeleteOptions", "", &[cause]);
         let orphans = options.get("orphanDependents").and_then(Value::as_bool);
@@ -80,11 +82,10 @@ impl DeleteOptions {
 }
 
 impl Engine {
-    /// Deletes an object, or begins to.
+    /// Deletes an object, or sets its deletionTimestamp.
     ///
     /// # Errors
-    /// 404: it is not there. 409: it is not the one that is meant. What admission says. The
-    /// store's.
+    /// 404 if it does not exist; 409 if a precondition fails; admission and storage errors.
     pub async fn delete(
         &self,
         ctx: &RequestContext,
@@ -106,7 +107,7 @@ impl Engine {
         Err(Error::modified(&target.resource, &target.name))
     }
 
-    /// One try; the inner error is the object as somebody else has made it meanwhile.
+    /// One attempt. On a write conflict the inner error holds the current key-value.
     async fn try_delete(
         &self,
         ctx: &RequestContext,
@@ -161,7 +162,7 @@ impl Engine {
     }
 }
 
-/// Seconds until the object may go. Only pods on a node have some: their containers must end.
+/// The grace period in seconds. Only scheduled pods have one: their containers must terminate.
 fn grace(live: &Value, target: &Target, options: &DeleteOptions) -> i64 {
     let is_over = matches!(object::text(live, "status.phase"), "Succeeded" | "Failed");
     if target.resource.builtin() != "Pod" || object::text(live, "spec.nodeName").is_empty() || is_over {
@@ -169,16 +170,16 @@ fn grace(live: &Value, target: &Target, options: &DeleteOptions) -> i64 {
     }
     let own = object::at(live, "spec.terminationGracePeriodSeconds").and_then(Value::as_i64).unwrap_or(30);
     let wanted = options.grace.unwrap_or(own).max(0);
-    // What has begun may be shortened, and not made longer.
+    // A running grace period can be shortened, never extended.
     let begun = object::at(live, "metadata.deletionGracePeriodSeconds").and_then(Value::as_i64);
     begun.map_or(wanted, |begun| if options.grace.is_some() { wanted.min(begun) } else { begun })
 }
 
-/// The finalizers it has from now on.
+/// The object's finalizers after applying the propagation policy.
 fn finalizers(live: &Value, target: &Target, options: &DeleteOptions) -> Vec<String> {
     let mut finalizers = object::finalizers(live);
     let has = |name: &str| finalizers.iter().any(|finalizer| finalizer == name);
-    // What was said before counts, and then the custom of the resource.
+    // Without an explicit policy, an existing finalizer decides, then the resource's default.
     let before = [(FOREGROUND, Propagation::Foreground), (ORPHAN, Propagation::Orphan)];
     let before = before.into_iter().find(|(name, _)| has(name)).map(|(_, propagation)| propagation);
     let custom = if target.resource.strategy.orphans { Propagation::Orphan } else { Propagation::Background };
@@ -192,7 +193,7 @@ fn finalizers(live: &Value, target: &Target, options: &DeleteOptions) -> Vec<Str
     finalizers
 }
 
-/// The object with a mark that it is to go.
+/// The object with its deletionTimestamp, grace period and finalizers set.
 fn marked(live: &Value, grace: i64, finalizers: &[String], target: &Target) -> Result<Value> {
     let mut object = live.clone();
     let begun = object::at(live, "metadata.deletionGracePeriodSeconds").and_then(Value::as_i64);

@@ -1,4 +1,6 @@
-//! Deletion of all objects that are selected.
+//! The verb `deletecollection`.
+//!
+//! Upstream: `Store.DeleteCollection`.
 
 use std::sync::Arc;
 
@@ -8,11 +10,11 @@ use crate::error::Result;
 use crate::resource::Resource;
 
 impl Engine {
-    /// Deletes what a list shows, one by one; answers that list. What others delete meanwhile
-    /// is no error. Objects that cannot be read go only where no selector narrows the collection.
+    /// Lists the objects, deletes them one by one and returns the list. Concurrent deletions are not errors.
+    /// Unreadable objects are deleted only if there is no selector.
     ///
     /// # Errors
-    /// As a list; as a deletion. Some may be gone by then.
+    /// Those of list and delete. Some objects may already have been deleted.
     pub async fn delete_collection(
         &self,
         ctx: &RequestContext,

@@ -1,5 +1,7 @@
-//! Events end by themselves: each is attached to a lease of the store. Many share one, so that
-//! a storm of events is no storm of leases.
+//! The TTL of Events, by datastore leases. Many events share a lease, so that a burst of events does not create a
+//! burst of leases.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/storage/etcd3/lease_manager.go`.
 
 use tokio::sync::Mutex;
 
@@ -7,14 +9,14 @@ use crate::error::Result;
 use crate::object;
 use crate::storage::Storage;
 
-/// How long an event is kept.
+/// The TTL of an event.
 const EVENT_SECONDS: i64 = 60 * 60;
-/// How long a lease is given out; events that come later live so much shorter.
+/// How long a lease is reused; later events expire that much earlier.
 const SHARED_SECONDS: i64 = 60;
 /// How many events share a lease.
 const MAX_SHARED: usize = 1000;
 
-/// The lease that is given out.
+/// The lease currently attached to new events.
 #[derive(Default)]
 pub(super) struct EventLeases(Mutex<Option<Shared>>);
 

@@ -1,4 +1,6 @@
-//! Metadata that the server alone sets, and what it checks of the rest.
+//! The system fields of ObjectMeta, `generateName`, and the validation of metadata.
+//!
+//! Upstream: `k8s.io/apimachinery/pkg/api/validation`.
 
 use rand::RngExt;
 use serde_json::{Map, Value, json};
@@ -7,16 +9,16 @@ use crate::error::{Cause, Error, Result};
 use crate::object;
 use crate::resource::Resource;
 
-/// Characters of names that are made: no vowels, so that no words come out.
+/// Characters of generated names: no vowels, so that they spell no words.
 const ALPHABET: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
-/// The random end of such a name.
+/// Length of the random suffix.
 const SUFFIX: usize = 5;
-/// What is left of the part that the client gave.
+/// Maximum length of the `generateName` prefix.
 const MAX_BASE: usize = 63 - SUFFIX;
-/// All annotations together.
+/// Maximum total size of annotations, in bytes.
 const MAX_ANNOTATIONS: usize = 256 << 10;
 
-/// Gives a new object its identity.
+/// Sets the UID, creationTimestamp, namespace and generation of a new object.
 pub(super) fn fill_system_fields(object: &mut Value, resource: &Resource, namespace: &str) -> Result<()> {
     let counted = resource.strategy.counted;
     let metadata = object::metadata(object)?;
@@ -38,7 +40,7 @@ pub(super) fn fill_system_fields(object: &mut Value, resource: &Resource, namesp
     Ok(())
 }
 
-/// Makes a name where the client gave only its beginning; answers whether it did.
+/// Sets the name from `generateName` if it is empty; returns whether it did.
 pub(super) fn generate_name(object: &mut Value) -> Result<bool> {
     let metadata = object::metadata(object)?;
     let text = |field: &str| metadata.get(field).and_then(Value::as_str).unwrap_or_default();
@@ -53,7 +55,7 @@ pub(super) fn generate_name(object: &mut Value) -> Result<bool> {
     Ok(true)
 }
 
-/// Keeps what an update must not change, and counts changes of what is wanted.
+/// Restores the immutable metadata from `old`, and increments the generation if the spec changed.
 pub(super) fn preserve_immutable(new: &mut Value, old: &Value, resource: &Resource) -> Result<()> {
     let before = old["metadata"].as_object();
     let immutable =
@@ -68,7 +70,7 @@ pub(super) fn preserve_immutable(new: &mut Value, old: &Value, resource: &Resour
     Ok(())
 }
 
-/// Counts one change.
+/// Increments `metadata.generation`.
 pub(super) fn increment_generation(object: &mut Value) -> Result<()> {
     let generation = object::at(object, "metadata.generation").and_then(Value::as_i64).unwrap_or(0);
     object::set(object, "generation", Some((generation + 1).into()))
@@ -84,7 +86,7 @@ fn desired_state(object: &Value) -> Map<String, Value> {
         .collect()
 }
 
-/// Checks name, labels, annotations and finalizers.
+/// Validates name, labels, annotations and finalizers.
 pub(super) fn validate(object: &Value, old: Option<&Value>, resource: &Resource) -> Vec<Cause> {
     let mut causes = Vec::new();
     let name = object::text(object, "metadata.name");
@@ -140,7 +142,7 @@ const VALUE: &str = "a valid label must be an empty string or consist of alphanu
                      and must start and end with an alphanumeric character (e.g. 'MyValue',  or 'my_value',  or \
                      '12345', regex used for validation is '(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?')";
 
-/// A name, with a domain before it or not: `example.com/name`.
+/// Whether a key is a qualified name, such as `example.com/name`.
 fn is_qualified(key: &str) -> bool {
     match key.split_once('/') {
         Some((domain, name)) => crate::resource::Names::Subdomain.problem(domain).is_none() && is_name(name),
@@ -154,7 +156,7 @@ fn is_name(text: &str) -> bool {
     text.len() <= 63 && text.chars().all(inner) && ends(text.chars().next()) && ends(text.chars().last())
 }
 
-/// Compares what a client expects of an object with what it is: 409 where that differs.
+/// Checks UID and resourceVersion preconditions; 409 if one fails.
 pub(super) fn check_expected(resource: &Resource, live: &Value, uid: &str, version: &str) -> Result<()> {
     let name = object::text(live, "metadata.name");
     let is = |field: &str| {
@@ -171,7 +173,7 @@ pub(super) fn check_expected(resource: &Resource, live: &Value, uid: &str, versi
     Ok(())
 }
 
-/// A status that tells of success, about an object.
+/// A `Success` Status for an object.
 pub(super) fn success(resource: &Resource, object: &Value) -> Value {
     let mut details = json!({ "name": object["metadata"]["name"] });
     if !resource.group.is_empty() {

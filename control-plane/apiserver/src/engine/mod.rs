@@ -1,18 +1,20 @@
-//! What is done with objects, the same way for all resources.
+//! The generic registry: one implementation of the verbs for all resources.
 //!
 //! * `read`: get and list.
-//! * `create`, `update`, `delete`, `collection`: writes. Each reads the object, decides on the
-//!   new one, and writes it only if the object is still the one that was read.
-//! * `change`: what an update makes of an object: a replacement, a patch, an application.
-//! * `part`: what of an object a subresource shows and writes.
-//! * `metadata`: what the server alone sets.
-//! * `form`: between the version that a client uses and the one that is kept.
-//! * `unreadable`: stored objects that cannot be read.
-//! * `leases`: how events end by themselves.
-//! * `services`: addresses and ports of services.
+//! * `create`, `update`, `delete`, `delete_collection`: writes, conditional on the revision that was read.
+//! * `change`: replacement, patches and server-side apply.
+//! * `subresource`: the fields that each subresource reads and writes.
+//! * `metadata`: the system fields of ObjectMeta.
+//! * `storage_version`: conversion between served and storage versions.
+//! * `unreadable`: stored objects that cannot be decoded.
+//! * `event_ttl`: the expiry of Events.
+//! * `service_allocator`: the ClusterIP allocator and the NodePort allocator.
+//! * `listers`: the engine as admission plugins and authenticators see it.
 //!
-//! Not here: who asks and whether he may (`auth`), and how an answer is written
-//! (`http`).
+//! A write passes mutating admission, then validation, then validating admission. Authorization is in `auth`, and
+//! encoding in `http`.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/registry/generic/registry`.
 
 mod change;
 mod create;
@@ -51,10 +53,10 @@ use event_ttl::EventLeases;
 #[doc(hidden)]
 pub use self::{RequestContext as Writer, ResourceVersionMatch as Version};
 
-/// How often a write is tried again because somebody else was faster.
+/// Attempts of a write that keeps conflicting.
 const MAX_CONFLICT_RETRIES: usize = 32;
 
-/// Works on objects.
+/// Implements the verbs of every stored resource. Upstream: `registry.Store`.
 pub struct Engine {
     pub(crate) storage: Storage,
     pub(crate) caches: Caches,
@@ -64,7 +66,7 @@ pub struct Engine {
 }
 
 impl Engine {
-    /// Over a store, with what every write has to pass.
+    /// An engine over `storage` whose writes pass `admission`.
     pub(crate) fn new(
         storage: Storage,
         caches: Caches,
@@ -74,7 +76,7 @@ impl Engine {
         Engine { storage, caches, admission, leases: EventLeases::default(), services }
     }
 
-    /// How long what is kept of a resource lives: events end by themselves.
+    /// The lease for a new value: events have a TTL, other objects get 0.
     async fn lease(&self, resource: &Resource) -> Result<i64> {
         match resource.builtin() {
             "Event" => self.leases.current(&self.storage).await,
@@ -83,13 +85,13 @@ impl Engine {
     }
 }
 
-/// Where the objects of a resource are kept.
+/// The storage prefix of a resource; 405 if it is not persisted.
 fn storage_prefix(resource: &Resource) -> Result<&str> {
     let storage = resource.storage.as_ref().ok_or_else(Error::method_not_allowed)?;
     Ok(&storage.prefix)
 }
 
-/// Whether two objects are the same to clients.
+/// Whether two objects are semantically equal.
 fn is_same(one: &Value, other: &Value) -> bool {
     crate::object::essence(one) == crate::object::essence(other)
 }

@@ -1,25 +1,27 @@
-//! Objects one by one, and in lists.
+//! The verbs `get` and `list`, from storage or from the watch cache.
+//!
+//! Upstream: `Store.Get` and `Store.List`.
 
 use std::sync::Arc;
 
 use skiff_store::pb::mvccpb::KeyValue;
 
-use super::{Engine, Target, place};
+use super::{Engine, Target, storage_prefix};
 use crate::error::{Cause, Error, Result};
 use crate::offload;
 use crate::resource::Resource;
 use crate::selector::Selector;
 use crate::storage::{ContinueToken, Stored, key_prefix};
 
-/// Objects that are looked at at once where a selector leaves most of them out.
+/// Page size for storage reads when a selector filters the results.
 const SCAN_PAGE_SIZE: usize = 500;
 
-/// Of when a list is to be.
+/// The combined meaning of `resourceVersion` and `resourceVersionMatch`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ResourceVersionMatch {
-    /// The newest state.
+    /// The most recent state: a consistent read.
     Newest,
-    /// Whatever this server has in memory.
+    /// Any state; served from the watch cache.
     Any,
     /// This revision or a newer one.
     NotOlderThan(i64),
@@ -27,43 +29,43 @@ pub enum ResourceVersionMatch {
     Exact(i64),
 }
 
-/// What a list is to hold.
+/// `metav1.ListOptions`.
 #[derive(Debug, Clone)]
 pub struct ListQuery {
-    /// Which objects.
+    /// Namespace, label and field selectors.
     pub selector: Selector,
-    /// At most so many; 0 for all.
+    /// Maximum number of items; 0 for no limit.
     pub limit: usize,
-    /// The token of the page before.
+    /// The continue token of the previous page.
     pub after: String,
-    /// Of when.
+    /// The required resourceVersion.
     pub version: ResourceVersionMatch,
 }
 
 /// A list, or a page of it.
 #[derive(Debug, Clone)]
 pub struct Listed {
-    /// The objects, by their keys.
+    /// The items, in key order.
     pub objects: Vec<Arc<Stored>>,
-    /// The revision it is of.
+    /// The list's resourceVersion.
     pub revision: i64,
-    /// The token of the next page; empty for none.
+    /// The continue token; empty on the last page.
     pub next: String,
-    /// How many are still to come, where that is known.
+    /// `remainingItemCount`, if known.
     pub remaining: Option<i64>,
 }
 
 impl ListQuery {
-    /// Everything that is selected, as it is now.
+    /// A consistent, unpaginated list.
     #[must_use]
     pub fn newest(selector: Selector) -> ListQuery {
         ListQuery { selector, limit: 0, after: String::new(), version: ResourceVersionMatch::Newest }
     }
 
-    /// Of when a request wants a list, by `resourceVersion` and `resourceVersionMatch`.
+    /// Parses `resourceVersion` and `resourceVersionMatch`.
     ///
     /// # Errors
-    /// 400: the version is none. 422: both do not go together.
+    /// 400 for a malformed version; 422 for a forbidden combination.
     pub fn version(version: &str, matching: &str, limit: usize, after: &str) -> Result<ResourceVersionMatch> {
         let invalid = |cause| Err(Error::invalid_kind("meta.k8s.io", "ListOptions", "", &[cause]));
         let forbidden = |why| invalid(Cause::forbidden("resourceVersionMatch", why));
@@ -80,7 +82,7 @@ impl ListQuery {
             },
             ("", None) => Ok(ResourceVersionMatch::Newest),
             ("", Some(0)) => Ok(ResourceVersionMatch::Any),
-            // Old clients mean that page by page they want one state.
+            // Legacy semantics: a resourceVersion with a limit means Exact.
             ("", Some(revision)) if limit > 0 => Ok(ResourceVersionMatch::Exact(revision)),
             ("", Some(revision)) => Ok(ResourceVersionMatch::NotOlderThan(revision)),
             (_, None) => forbidden("resourceVersionMatch is forbidden unless resourceVersion is provided"),
@@ -110,10 +112,10 @@ pub(crate) fn parse_version(text: &str) -> Result<i64> {
 }
 
 impl Engine {
-    /// Reads an object; `stale` allows one that this server has, without asking the others.
+    /// Reads an object; `stale` allows a serializable read.
     ///
     /// # Errors
-    /// 404: it is not there. The store's.
+    /// 404 if it does not exist; storage errors.
     pub async fn get(&self, target: &Target, stale: bool) -> Result<Stored> {
         let resource = &target.resource;
         let kv = self.storage.get(storage_prefix(resource)?, &target.key(), stale).await?;
@@ -122,21 +124,21 @@ impl Engine {
         Stored::read(resource, &kv)
     }
 
-    /// The memory that changing an object takes, about.
+    /// Estimates the memory needed to update an object.
     pub(crate) async fn weight(&self, target: &Target) -> Result<usize> {
         let kv = self.storage.get(storage_prefix(&target.resource)?, &target.key(), true).await?;
         offload::weigh(&kv.unwrap_or_default().value, offload::weight).await
     }
 
-    /// Lists objects, without those that cannot be read.
+    /// Lists objects, skipping unreadable ones.
     ///
     /// # Errors
-    /// 410: the revision is not kept any more. 504: it has not been yet. The store's.
+    /// 410 if the revision is compacted; 504 if it is in the future; storage errors.
     pub async fn list(&self, resource: &Arc<Resource>, query: &ListQuery) -> Result<Listed> {
         self.list_reporting_unreadable(resource, query, &mut Vec::new()).await
     }
 
-    /// The same; adds the keys of those that cannot be read to `unreadable`, whatever their labels and fields.
+    /// As [`Engine::list`], and appends the keys of unreadable objects to `unreadable`, whatever the selector.
     pub(crate) async fn list_reporting_unreadable(
         &self,
         resource: &Arc<Resource>,
@@ -211,7 +213,7 @@ impl Engine {
 }
 
 impl Engine {
-    /// What is in memory of all that a list is about, where it may answer.
+    /// The unfiltered items from the watch cache, if it can serve the query.
     async fn list_from_cache(
         &self,
         resource: &Arc<Resource>,
@@ -227,7 +229,7 @@ impl Engine {
             ResourceVersionMatch::Newest => None,
             ResourceVersionMatch::NotOlderThan(revision) => Some(revision),
         };
-        // Nothing is kept in memory for a single list.
+        // A single list does not start a watch cache.
         let Some(cache) = self.caches.filled(resource) else { return Ok(None) };
         let revision = match revision {
             Some(revision) => revision,
@@ -237,7 +239,7 @@ impl Engine {
     }
 }
 
-/// The part of a resource's folder that a selector can match in.
+/// The key prefix, within the resource, that a selector can match.
 fn part_of(resource: &Resource, selector: &Selector) -> String {
     match namespace(resource, selector) {
         "" => String::new(),
@@ -245,7 +247,7 @@ fn part_of(resource: &Resource, selector: &Selector) -> String {
     }
 }
 
-/// The namespace that a selector is about; empty for all.
+/// The namespace of a selector; empty for all.
 fn namespace<'a>(resource: &Resource, selector: &'a Selector) -> &'a str {
     if resource.namespaced { &selector.namespace } else { "" }
 }

@@ -1,4 +1,4 @@
-//! Between the version of an object that a client uses and the one that is kept.
+//! Converts objects between the served version and the storage version.
 
 use serde_json::Value;
 use skiff_store::pb::mvccpb::KeyValue;
@@ -8,7 +8,7 @@ use crate::object;
 use crate::resource::Resource;
 use crate::storage::Stored;
 
-/// A kept object as the resource serves it.
+/// Converts a stored object to the served version.
 #[must_use]
 pub fn served(resource: &Resource, mut stored: Value) -> Value {
     if let Some(custom) = resource.custom.as_ref().filter(|_| !resource.is_plain()) {
@@ -20,7 +20,7 @@ pub fn served(resource: &Resource, mut stored: Value) -> Value {
     object::ordered(stored, &resource.api_version(), &resource.kind)
 }
 
-/// An object as it is kept: without the revision, which the store knows.
+/// Converts an object to its storage version and removes the resourceVersion, which the datastore tracks.
 #[must_use]
 pub fn stored(resource: &Resource, mut served: Value) -> Value {
     if let Some(conversion) = resource.strategy.conversion {
@@ -31,14 +31,14 @@ pub fn stored(resource: &Resource, mut served: Value) -> Value {
         metadata.shift_remove("selfLink");
     }
     let version = match (&resource.custom, &resource.storage) {
-        // These are converted when they are written.
+        // Custom resources are converted later, possibly by a webhook.
         (None, Some(storage)) => storage.api_version.clone(),
         _ => resource.api_version(),
     };
     object::ordered(served, &version, &resource.kind)
 }
 
-/// What the store has, as the resource serves it.
+/// Decodes a key-value into the served version.
 pub(super) fn read(resource: &Resource, kv: &KeyValue) -> Result<Value> {
     Ok(served(resource, Stored::read(resource, kv)?.value()?))
 }

@@ -1,4 +1,7 @@
-//! What of an object a request shows and writes: all of it, or a subresource.
+//! The fields that each subresource (`status`, `scale`, `resize`, ...) reads and writes, and managedFields
+//! tracking.
+//!
+//! Upstream: the `StatusREST`, `ScaleREST` and similar types in `pkg/registry`.
 
 use serde_json::{Value, json};
 use skiff_schema::apply::{self, FieldSet};
@@ -11,7 +14,7 @@ use crate::resource::{Resource, Subresource, SubresourceKind};
 use crate::selector::LabelSelector;
 
 impl Target {
-    /// What clients see of an object here.
+    /// The object as this endpoint presents it: a Scale for `scale`, otherwise the object itself.
     #[must_use]
     pub fn view(&self, object: &Value) -> Value {
         match self.part.as_ref().map(|part| part.part) {
@@ -20,7 +23,7 @@ impl Target {
         }
     }
 
-    /// Puts what a client wrote here into the whole object.
+    /// Merges the fields that this endpoint may write from `new` into `live`.
     pub(super) fn merge_into(&self, new: Value, live: &Value) -> Value {
         let take = |paths: &[&str]| {
             let mut whole = live.clone();
@@ -37,7 +40,7 @@ impl Target {
                 }
                 new
             }
-            // What users define has nothing but its status there.
+            // The status subresource of a custom resource ignores metadata.
             Some(SubresourceKind::Status) if self.resource.custom.is_some() => take(&["/status"]),
             Some(SubresourceKind::Status) => take(&["/status", "/metadata"]),
             Some(SubresourceKind::Approval) => take(&["/status/conditions", "/metadata"]),
@@ -45,7 +48,7 @@ impl Target {
             Some(SubresourceKind::EphemeralContainers) => take(&["/spec/ephemeralContainers"]),
             Some(SubresourceKind::Scale) => {
                 let mut whole = live.clone();
-                // None at all is a number that is not written.
+                // Zero replicas is omitted when encoded.
                 let count = object::at(&new, "spec.replicas").filter(|count| !count.is_null()).cloned();
                 set_replicas(&self.resource, &mut whole, count.unwrap_or_else(|| 0.into()));
                 whole
@@ -59,7 +62,7 @@ impl Target {
     }
 }
 
-/// Makes what is at a path the same in another object, also where it is missing.
+/// Copies the value at a JSON pointer; removes it from `to` if `from` lacks it.
 fn copy(from: &Value, to: &mut Value, path: &str) {
     let (parent, field) = path.rsplit_once('/').unwrap_or(("", path));
     let Some(to) = to.pointer_mut(parent) else { return };
@@ -87,25 +90,25 @@ fn resized(new: &Value, live: &Value) -> Value {
     whole
 }
 
-/// Where a custom resource has its numbers of replicas.
+/// The scale paths of a custom resource.
 fn scale_of(resource: &Resource) -> Option<&crate::resource::Scale> {
     resource.custom.as_ref()?.scale.as_ref()
 }
 
-/// Sets how many replicas an object wants.
+/// Sets the desired replicas.
 fn set_replicas(resource: &Resource, object: &mut Value, count: Value) {
     let path = scale_of(resource).map_or("spec.replicas", |scale| &scale.wanted);
-    let mut place = object;
+    let mut current = object;
     for field in path.split('.') {
-        if !place.is_object() {
-            *place = json!({});
+        if !current.is_object() {
+            *current = json!({});
         }
-        place = &mut place[field];
+        current = &mut current[field];
     }
-    *place = count;
+    *current = count;
 }
 
-/// How many replicas an object wants and has.
+/// The `autoscaling/v1` Scale of an object.
 fn scale(resource: &Resource, object: &Value) -> Value {
     let mut metadata = json!({});
     for field in ["name", "namespace", "uid", "resourceVersion", "creationTimestamp"] {
@@ -117,7 +120,7 @@ fn scale(resource: &Resource, object: &Value) -> Value {
         ("ReplicationController", _) => {
             LabelSelector::text_of(&json!({ "matchLabels": object["spec"]["selector"] }))
         }
-        // Whoever defines a resource keeps its selector as text.
+        // A custom resource holds its selector as a string.
         (_, Some(scale)) => object::text(object, &scale.selector).to_owned(),
         _ => LabelSelector::text_of(&object["spec"]["selector"]),
     };
@@ -135,7 +138,7 @@ fn scale(resource: &Resource, object: &Value) -> Value {
     })
 }
 
-/// Fields that cannot be written here, and that nobody manages by writing here.
+/// The reset fields of an endpoint: it neither writes them nor records a manager for them.
 pub(super) fn reset(resource: &Resource, part: Option<SubresourceKind>) -> Result<FieldSet> {
     let fields = match part {
         None if resource.has_status() => json!({ "f:status": {} }),
@@ -146,7 +149,7 @@ pub(super) fn reset(resource: &Resource, part: Option<SubresourceKind>) -> Resul
     Ok(FieldSet::from_fields_v1(&fields)?)
 }
 
-/// Notes who manages which fields of a written object.
+/// Updates managedFields after a write other than an apply.
 pub(super) fn track(
     ctx: &RequestContext,
     resource: &Resource,
@@ -166,7 +169,7 @@ pub(super) fn track(
     Ok(apply::track(live, new, schema, &who)?)
 }
 
-/// A written object as the client gets it. Without a revision it was not written.
+/// A written object in the served version. `revision` is `None` for a dry run.
 pub(super) fn to_response(resource: &Resource, stored: Value, revision: Option<i64>) -> Result<Value> {
     let mut object = storage_version::served(resource, stored);
     if let Some(revision) = revision {
@@ -175,7 +178,7 @@ pub(super) fn to_response(resource: &Resource, stored: Value, revision: Option<i
     Ok(object)
 }
 
-/// Checks that a body is of the kind that its path says: 400 where it is not.
+/// Checks that a body's kind and apiVersion match the URL; 400 otherwise.
 pub(crate) fn check_kind(said: &Gvk, expected: &Gvk) -> Result<()> {
     if !said.kind.is_empty() && said.kind != expected.kind {
         let message = format!(

@@ -6,7 +6,7 @@
 
 use serde_json::json;
 
-use super::{DeleteOptions, Deleted, Engine, RequestContext, Target, metadata, place};
+use super::{DeleteOptions, Deleted, Engine, RequestContext, Target, metadata, storage_prefix};
 use crate::admission::Operation;
 use crate::error::{Error, Result};
 use crate::object;
@@ -38,7 +38,7 @@ impl Engine {
         if Stored::read(resource, &kv).is_ok() || !options.uid.is_empty() {
             return Err(error);
         }
-        // Admission sees all that is known of it.
+        // Admission gets a stub with the known metadata.
         let mut known = json!({ "name": target.name, "resourceVersion": kv.mod_revision.to_string() });
         if resource.namespaced {
             known["namespace"] = target.namespace.as_str().into();
@@ -53,7 +53,7 @@ impl Engine {
                 Outcome::Done(deleted) => revision = deleted,
                 Outcome::Changed(_) => return Err(Error::modified(resource, &target.name)),
             }
-            tracing::warn!(resource = resource.qualified(), key, "an unreadable object was deleted");
+            tracing::warn!(resource = resource.qualified(), key, "deleted an unreadable object");
         }
         ctx.warn(format!("deleted without regard to its finalizers: {error}"));
         Ok(Deleted { answer: metadata::success(resource, &known), gone: true, revision })

@@ -1,4 +1,6 @@
-//! Changes of objects that are there.
+//! The verbs `update` and `patch`.
+//!
+//! Upstream: `Store.Update` and `rest.BeforeUpdate`.
 
 use std::collections::HashSet;
 
@@ -6,7 +8,7 @@ use serde_json::Value;
 use skiff_store::pb::mvccpb::KeyValue;
 
 use super::{
-    Change, Engine, MAX_CONFLICT_RETRIES, RequestContext, Target, change, is_same, metadata, prefix,
+    Change, Engine, MAX_CONFLICT_RETRIES, RequestContext, Target, change, is_same, metadata, storage_prefix,
     storage_version, subresource,
 };
 use crate::admission::Operation;
@@ -29,20 +31,19 @@ const CREATED_ON_UPDATE: [&str; 9] = [
     "Service",
 ];
 
-/// What came of one try.
+/// The result of one update attempt.
 enum UpdateOutcome {
-    /// The object as the client gets it.
+    /// The response.
     Done(Value),
-    /// Somebody else was faster: the object as it is now.
+    /// A write conflict, with the current key-value.
     Again(Option<KeyValue>),
 }
 
 impl Engine {
-    /// Changes an object, or what is below it; answers it as it is now, and whether it is new.
+    /// Updates an object or a subresource; returns the result and whether it was created.
     ///
     /// # Errors
-    /// 404: it is not there. 409: it is not as the change expects it. 422: the result breaks
-    /// rules. What admission says. The store's.
+    /// 404 if it does not exist; 409 on a conflict; 422 if invalid; admission and storage errors.
     pub async fn update(
         &self,
         ctx: &RequestContext,
@@ -70,7 +71,7 @@ impl Engine {
         change: &Change,
     ) -> Result<(Value, bool)> {
         let resource = &target.resource;
-        // Whoever names the object that they have read learns that it is gone.
+        // A request with a UID or resourceVersion precondition gets 404 instead.
         let is_unconditional = |new: &Value| {
             ["metadata.uid", "metadata.resourceVersion"].iter().all(|path| object::text(new, path).is_empty())
         };
@@ -134,7 +135,7 @@ impl Engine {
             Some(SubresourceKind::Binding) => {
                 object::set(&mut new, "generation", object::at(&live, "metadata.generation").cloned())?;
             }
-            // Its schema is held against the status too.
+            // The CRD's schema applies to the status too.
             Some(_) if resource.custom.is_some() => resource.set_defaults(&mut new),
             Some(SubresourceKind::Status) => (resource.strategy.reported)(&mut new, &live),
             Some(_) => {}
@@ -166,7 +167,7 @@ impl Engine {
             false => self.write(ctx, target, new, kv).await,
         };
         match &tried {
-            // After a time-out the change may be there, and need what was taken for it.
+            // After a timeout the update may have been committed and use its allocations.
             Ok(UpdateOutcome::Again(_)) => self.roll_back(&allocated).await,
             Err(error) if error.code() < 500 => self.roll_back(&allocated).await,
             Ok(UpdateOutcome::Done(now)) if !ctx.dry_run => self.release(target, &live, Some(now)).await,
@@ -185,8 +186,8 @@ impl Engine {
     ) -> Result<()> {
         let resource = &target.resource;
         let mut causes = metadata::validate(new, Some(live), resource);
-        // The schema of what users define holds for all of it, whichever part is written; and what cannot be
-        // converted cannot be kept.
+        // A CRD's schema covers the whole object, whichever subresource is written; and an object that cannot be
+        // converted cannot be stored.
         if target.part.is_none() || resource.custom.is_some() || resource.strategy.conversion.is_some() {
             let mut found = resource.validate(new, Some(live));
             // What an earlier release accepted stays writable in its other fields, and so can lose its finalizers.
@@ -216,7 +217,7 @@ impl Engine {
         }
     }
 
-    /// Writes what was decided on; an object that only waited for its last finalizer goes.
+    /// Stores the new object, or deletes it if the update removed its last finalizer.
     async fn write(
         &self,
         ctx: &RequestContext,
@@ -252,7 +253,7 @@ impl Engine {
     }
 }
 
-/// Whether an object that is to be deleted waits for nothing any more.
+/// Whether a terminating object has no finalizers and no grace period left.
 pub(super) fn should_delete_during_update(object: &Value, target: &Target) -> bool {
     let grace = object::at(object, "metadata.deletionGracePeriodSeconds").and_then(Value::as_i64);
     object::at(object, "metadata.deletionTimestamp").is_some()
@@ -261,14 +262,14 @@ pub(super) fn should_delete_during_update(object: &Value, target: &Target) -> bo
         && !has_spec_finalizers(object, target)
 }
 
-/// Whether a namespace may still have something in it.
+/// Whether a Namespace still has `spec.finalizers`, and so may have content.
 pub(super) fn has_spec_finalizers(object: &Value, target: &Target) -> bool {
     let finalizes = target.resource.subresources.iter().any(|below| below.part == SubresourceKind::Finalize);
     let finalizers = object::at(object, "spec.finalizers").and_then(Value::as_array);
     finalizes && finalizers.is_some_and(|finalizers| !finalizers.is_empty())
 }
 
-/// A body must be of the object that its path names.
+/// Checks the body's name and namespace against the URL.
 fn check_name(target: &Target, new: &Value) -> Result<()> {
     let name = object::text(new, "metadata.name");
     if !name.is_empty() && name != target.name {
@@ -279,7 +280,7 @@ fn check_name(target: &Target, new: &Value) -> Result<()> {
     check_namespace(&target.namespace, new)
 }
 
-/// The same for its namespace.
+/// Checks the body's namespace against the URL.
 pub(crate) fn check_namespace(namespace: &str, new: &Value) -> Result<()> {
     let said = object::text(new, "metadata.namespace");
     if !said.is_empty() && said != namespace {

@@ -1,4 +1,6 @@
-//! What the objects of priority and fairness say together.
+//! Computes the concurrency limits and the matching order from the API objects.
+//!
+//! Upstream: `digestConfigObjects` in `k8s.io/apiserver/pkg/util/flowcontrol`.
 
 use std::sync::Arc;
 
@@ -9,17 +11,16 @@ use super::priority_level::Limits;
 use crate::bootstrap_policy::flowcontrol as flows;
 use crate::object;
 
-/// What counts for all requests.
+/// The effective priority levels and FlowSchemas.
 pub(super) struct Config {
-    /// Names, ids and limits of the levels.
+    /// The name, UID and limits of each level.
     pub(super) levels: Vec<(Arc<str>, String, Limits)>,
-    /// Those that lead to a level, in the order in which they are asked.
+    /// The FlowSchemas whose level exists, in matching order.
     pub(super) schemas: Vec<FlowSchema>,
 }
 
 impl Config {
-    /// Divides the seats of a server as the objects say. Those that must not be missing count as they are
-    /// built in where they are.
+    /// Divides the server's seats among the levels. Missing mandatory objects are replaced by their defaults.
     pub(super) fn of(levels: &[Value], schemas: &[Value], seats: usize) -> Config {
         let (levels, schemas) = (whole(levels, flows::levels()), whole(schemas, flows::schemas()));
         let shares = levels.iter().map(shares_of).fold(0, usize::saturating_add);
@@ -35,7 +36,7 @@ impl Config {
     }
 }
 
-/// The objects, and those built in that must not be missing and are.
+/// The objects, plus the mandatory defaults that are missing.
 fn whole(objects: &[Value], builtin: Vec<Value>) -> Vec<Value> {
     let name = |object: &Value| object::text(object, "metadata.name").to_owned();
     let is_missing = |wanted: &Value| {
@@ -49,7 +50,7 @@ fn is_exempt(level: &Value) -> bool {
     object::text(level, "spec.type") == "Exempt"
 }
 
-/// A number of a level's own settings.
+/// A numeric field of a level's spec.
 fn number(level: &Value, path: &str) -> Option<usize> {
     let own = level["spec"].get(if is_exempt(level) { "exempt" } else { "limited" })?;
     object::at(own, path)?.as_u64().and_then(|number| usize::try_from(number).ok())
@@ -92,11 +93,11 @@ mod tests {
     fn seats_are_divided_by_shares() {
         let settings = Config::of(&flows::levels(), &[], 600);
         let limits = |name: &str| settings.levels.iter().find(|(level, ..)| **level == *name).unwrap().2;
-        let matched = |name| (limits(name).nominal, limits(name).kept(), limits(name).most);
-        assert_eq!(matched("workload-low"), (245, 24, 845));
-        assert_eq!(matched("leader-election"), (25, 25, 625));
-        assert_eq!(matched("system"), (74, 50, 674));
-        assert_eq!(matched("catch-all"), (13, 13, 613));
+        let seats = |name| (limits(name).nominal, limits(name).reserved(), limits(name).most);
+        assert_eq!(seats("workload-low"), (245, 24, 845));
+        assert_eq!(seats("leader-election"), (25, 25, 625));
+        assert_eq!(seats("system"), (74, 50, 674));
+        assert_eq!(seats("catch-all"), (13, 13, 613));
         assert!(limits("exempt").exempt && limits("exempt").nominal == 0);
         assert_eq!((limits("catch-all").length, limits("system").length), (0, 50));
     }

@@ -1,4 +1,6 @@
-//! Who has seats and who waits just now, as tables for people: `/debug/api_priority_and_fairness/...`.
+//! The debug endpoints under `/debug/api_priority_and_fairness/`.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/util/flowcontrol/apf_controller_debug.go`.
 
 use super::FlowControl;
 use super::priority_level::{Counts, Level};
@@ -17,11 +19,11 @@ const LEVELS: [&str; 10] = [
 ];
 const QUEUES: [&str; 5] =
     ["PriorityLevelName", "Index", "PendingRequests", "ExecutingRequests", "SeatsInUse"];
-/// The narrowest column.
+/// The minimum column width.
 const MIN_WIDTH: usize = 8;
 
 impl FlowControl {
-    /// A table by its name; none where there is none of that name.
+    /// The dump of this name, if there is one.
     pub(crate) fn dump(&self, name: &str) -> Option<String> {
         let seats = self.seats.lock();
         let levels = seats.levels.iter();
@@ -45,7 +47,7 @@ fn level_row<W>(name: &str, level: &Level<W>) -> Vec<String> {
     [name.to_owned()].into_iter().chain(states).chain(requests).chain(counts).collect()
 }
 
-/// Those that somebody is in.
+/// The rows of the non-empty queues.
 fn queue_rows<W>(name: &str, level: &Level<W>) -> Vec<Vec<String>> {
     let rows = level.queues.iter().filter(|_| !level.limits.exempt).map(|(index, queue)| {
         let counts = [queue.waiting.len(), queue.working, queue.working].map(|count| count.to_string());
@@ -54,7 +56,7 @@ fn queue_rows<W>(name: &str, level: &Level<W>) -> Vec<Vec<String>> {
     rows.collect()
 }
 
-/// Lines of cells, one below the other.
+/// Aligns rows in columns.
 fn table(head: &[&str], rows: Vec<Vec<String>>) -> String {
     let head = head.iter().map(|cell| (*cell).to_owned()).collect();
     let rows: Vec<Vec<String>> = [head].into_iter().chain(rows).collect();

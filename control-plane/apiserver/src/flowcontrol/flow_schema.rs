@@ -1,5 +1,6 @@
-//! A flow schema in the form in which requests are asked for it: which are its own, and which of them are
-//! one flow.
+//! Matches requests against a FlowSchema, and computes their flow distinguisher.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/util/flowcontrol/rule.go`.
 
 use std::sync::Arc;
 
@@ -9,23 +10,23 @@ use crate::auth::{AuthorizerAttributes, User};
 use crate::object;
 use crate::rbac::PolicyRule;
 
-/// Everything of a kind.
+/// The wildcard.
 const ANY: &str = "*";
 
-/// A flow schema.
+/// A parsed FlowSchema.
 #[derive(Debug)]
 pub(super) struct FlowSchema {
     pub(super) name: String,
     pub(super) uid: String,
     /// The name of its priority level.
     pub(super) level: Arc<str>,
-    /// The lowest one that fits a request counts.
+    /// `matchingPrecedence`: the lowest matching one wins.
     pub(super) precedence: i64,
     flows: Distinguisher,
     policies: Vec<Policy>,
 }
 
-/// What tells its flows apart.
+/// `distinguisherMethod`.
 #[derive(Debug)]
 enum Distinguisher {
     One,
@@ -33,7 +34,7 @@ enum Distinguisher {
     ByNamespace,
 }
 
-/// Whose requests, and which of them.
+/// A `PolicyRulesWithSubjects`.
 #[derive(Debug)]
 struct Policy {
     subjects: Vec<Subject>,
@@ -43,13 +44,13 @@ struct Policy {
 
 #[derive(Debug)]
 enum Subject {
-    /// Those whose names begin so.
+    /// The users with this name prefix.
     Users(String),
     User(String),
     Group(String),
 }
 
-/// Requests for objects in some namespaces, or in none.
+/// A `ResourcePolicyRule`.
 #[derive(Debug)]
 struct Resources {
     rule: PolicyRule,
@@ -78,12 +79,12 @@ impl FlowSchema {
         }
     }
 
-    /// Whether a request is one of its own.
+    /// Whether a request matches.
     pub(super) fn matches(&self, authz: &AuthorizerAttributes<'_>) -> bool {
         self.policies.iter().any(|policy| policy.matches(authz))
     }
 
-    /// What a request has in common with the others of its flow.
+    /// The flow distinguisher of a request.
     pub(super) fn flow<'a>(&self, authz: &AuthorizerAttributes<'a>) -> &'a str {
         match self.flows {
             Distinguisher::One => "",

@@ -1,4 +1,6 @@
-//! What is counted, under upstream's names.
+//! The `apiserver_flowcontrol_*` metrics.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/util/flowcontrol/metrics`.
 
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -21,47 +23,68 @@ fn counters(name: &str, help: &str, more: &[&str]) -> IntCounterVec {
 }
 
 static DISPATCHED: LazyLock<IntCounterVec> = LazyLock::new(|| {
-    counters("apiserver_flowcontrol_dispatched_requests_total", "Requests that got a seat.", &[])
+    counters(
+        "apiserver_flowcontrol_dispatched_requests_total",
+        "Number of requests dispatched by API Priority and Fairness.",
+        &[],
+    )
 });
 static REJECTED: LazyLock<IntCounterVec> = LazyLock::new(|| {
-    let help = "Requests that got no seat, by why.";
+    let help = "Number of requests rejected by API Priority and Fairness, by reason.";
     counters("apiserver_flowcontrol_rejected_requests_total", help, &["reason"])
 });
 static WAITING: LazyLock<IntGaugeVec> = LazyLock::new(|| {
-    gauges("apiserver_flowcontrol_current_inqueue_requests", "Requests that wait for a seat.", &LABELS)
+    gauges("apiserver_flowcontrol_current_inqueue_requests", "Number of requests currently queued.", &LABELS)
 });
 static EXECUTING: LazyLock<IntGaugeVec> = LazyLock::new(|| {
-    gauges("apiserver_flowcontrol_current_executing_requests", "Requests that have a seat.", &LABELS)
+    gauges(
+        "apiserver_flowcontrol_current_executing_requests",
+        "Number of requests currently executing.",
+        &LABELS,
+    )
 });
 static SEATS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
-    gauges("apiserver_flowcontrol_current_executing_seats", "Seats that requests have.", &LABELS)
+    gauges(
+        "apiserver_flowcontrol_current_executing_seats",
+        "Number of seats occupied by executing requests.",
+        &LABELS,
+    )
 });
 static WAITED: LazyLock<HistogramVec> = LazyLock::new(|| {
-    let help = "Seconds that requests waited in a queue, by whether they got a seat.";
+    let help = "Time that requests spent queued, in seconds, by whether they were executed.";
     let options = HistogramOpts::new("apiserver_flowcontrol_request_wait_duration_seconds", help);
     register(HistogramVec::new(options.buckets(BUCKETS.into()), &[&LABELS[..], &["execute"]].concat()))
 });
 static NOMINAL: LazyLock<IntGaugeVec> = LazyLock::new(|| {
-    gauges("apiserver_flowcontrol_nominal_limit_seats", "Seats that are a level's own.", &LABELS[..1])
+    gauges(
+        "apiserver_flowcontrol_nominal_limit_seats",
+        "Nominal concurrency limit of a priority level, in seats.",
+        &LABELS[..1],
+    )
 });
 static LOWER: LazyLock<IntGaugeVec> = LazyLock::new(|| {
-    gauges("apiserver_flowcontrol_lower_limit_seats", "Seats that a level never lends.", &LABELS[..1])
+    gauges(
+        "apiserver_flowcontrol_lower_limit_seats",
+        "Lower concurrency limit of a priority level: the seats that it never lends.",
+        &LABELS[..1],
+    )
 });
 static UPPER: LazyLock<IntGaugeVec> = LazyLock::new(|| {
-    let help = "Seats that a level may have, with those of others.";
+    let help = "Upper concurrency limit of a priority level, including borrowed seats.";
     gauges("apiserver_flowcontrol_upper_limit_seats", help, &LABELS[..1])
 });
 
-/// Tells of the limits of all levels.
+/// Sets the limit gauges of all levels.
 pub(super) fn record_limits(levels: &[(Arc<str>, String, Limits)]) {
     for (name, _, limits) in levels {
-        for (gauge, seats) in [(&NOMINAL, limits.nominal), (&LOWER, limits.kept()), (&UPPER, limits.most)] {
+        for (gauge, seats) in [(&NOMINAL, limits.nominal), (&LOWER, limits.reserved()), (&UPPER, limits.most)]
+        {
             gauge.with_label_values(&[&**name]).set(i64::try_from(seats).unwrap_or(i64::MAX));
         }
     }
 }
 
-/// Counts the requests of one flow schema. What every request needs is found beforehand.
+/// The metrics of one FlowSchema. Those that every request uses are resolved in advance.
 pub(super) struct FlowMetrics {
     labels: [String; 2],
     dispatched: IntCounter,

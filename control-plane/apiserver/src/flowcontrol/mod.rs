@@ -1,22 +1,20 @@
-//! Priority and fairness: a server that has more to do than it can keeps working for everybody.
+//! API Priority and Fairness (flowcontrol): keeps an overloaded server responsive to every client.
 //!
-//! Every request belongs to a priority level, and there to a flow: all that one user asks for, for
-//! example. A level has a number of seats; whoever finds none waits for a while in one of its queues, or
-//! is told to come back.
+//! A FlowSchema assigns each request to a priority level and a flow, such as all requests of one user. A level has
+//! a number of seats; a request that finds none waits in one of the level's queues, or is rejected with 429.
 //!
-//! * `settings`, `schema`: what flow schemas and priority levels say, in the form in which requests are
-//!   asked for it.
-//! * `seats`, `level`, `hand`: who has a seat, who waits, who is next.
-//! * `upkeep`: follows the objects, repairs those that every cluster has, and says of schemas whether
-//!   they lead anywhere.
-//! * `metrics`, `dump`: what can be seen of it.
+//! * `config`, `flow_schema`: the parsed PriorityLevelConfigurations and FlowSchemas.
+//! * `seats`, `priority_level`, `shuffle_sharding`: queuing and dispatching.
+//! * `metrics`, `dump`: observability.
 //!
-//! A watch has a seat only while it begins. Programs in this process (the loopback client) need none.
+//! `controllers::flowcontrol` applies the API objects. A watch holds a seat only while it starts. Writes and
+//! single-object reads of the loopback client need none.
 //!
-//! Not here: requests that take more than one seat, as upstream's long lists do; flows are equal in the
-//! seats that they have, not in how long they have them; seats are lent and given back with every
-//! request, and not by what was wanted in the last seconds; and whoever is refused is always told to come
-//! back after a second.
+//! Differences from upstream: every request takes one seat, even a large list; fairness between flows counts seats
+//! held, not their duration; seats are lent and returned per request, not by recent demand; and `Retry-After` is
+//! always one second.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/util/flowcontrol`.
 
 mod config;
 mod dump;
@@ -46,18 +44,17 @@ use crate::auth::AuthorizerAttributes;
 use crate::bootstrap_policy::flowcontrol as flows;
 use crate::error::{Error, Result};
 
-/// Requests that a server works on at a time, where nothing speaks for another number. Those of
-/// administrators and probes are not among them.
+/// The default concurrency limit of a server. Exempt requests, from administrators and probes, do not count.
 pub const SEATS: usize = 600;
-/// How long a request takes at most, where it does not say.
+/// The timeout of a request that specifies none.
 const DEFAULT_REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
-/// The part of that time for which it waits.
+/// A request waits in a queue for at most its timeout divided by this.
 const QUEUE_WAIT_DIVISOR: u32 = 4;
 
-/// The requests of a flow schema, and how they are counted.
+/// A FlowSchema with its response headers and metrics.
 pub(crate) struct Flow {
     schema: FlowSchema,
-    /// The ids of the schema and of its level, as clients are told.
+    /// The headers with the UIDs of the FlowSchema and its priority level.
     ids: [(&'static str, HeaderValue); 2],
     meter: FlowMetrics,
 }
@@ -75,7 +72,7 @@ impl Flow {
         }
     }
 
-    /// Tells a client by which objects its request was judged.
+    /// Reports the matched FlowSchema and priority level to the client.
     pub(crate) fn set_response_headers(&self, headers: &mut HeaderMap) {
         for (name, id) in self.ids.iter().filter(|(_, id)| !id.is_empty()) {
             headers.insert(*name, id.clone());
@@ -83,19 +80,19 @@ impl Flow {
     }
 }
 
-/// Lets requests in, as many at a time as there are seats.
+/// Limits the concurrency of requests by API Priority and Fairness.
 pub(crate) struct FlowControl {
-    /// The seats of all levels together, but for exempt ones.
+    /// The seats of all non-exempt levels.
     total: usize,
-    /// In the order in which they are asked.
+    /// In matching order.
     flows: RwLock<Vec<Arc<Flow>>>,
     seats: Mutex<Seats<oneshot::Sender<()>>>,
-    /// Nobody outside can choose names that share their queues with those of others.
+    /// Randomly keyed, so that clients cannot choose names that collide with the queues of others.
     hashes: RandomState,
 }
 
 impl FlowControl {
-    /// Divides so many seats by what is built in, until the objects are known.
+    /// Starts with the bootstrap configuration, until the objects are read.
     pub(crate) fn new(total: usize) -> FlowControl {
         let flow_control = FlowControl {
             total,
@@ -107,7 +104,7 @@ impl FlowControl {
         flow_control
     }
 
-    /// Divides the seats as these objects say.
+    /// Applies PriorityLevelConfigurations and FlowSchemas.
     pub(crate) fn configure(&self, levels: &[Value], schemas: &[Value]) {
         let Config { levels, schemas } = Config::of(levels, schemas, self.total);
         metrics::record_limits(&levels);
@@ -130,19 +127,18 @@ impl FlowControl {
         found.or_else(|| flows.iter().find(|flow| flow.schema.name == seats::CATCH_ALL)).cloned()
     }
 
-    /// Waits until a request may be worked on; it may be for as long as the seat is kept. `timeout` is
-    /// how long the client waits for it, as it says. `told` gets what the client is told, also where it
-    /// is refused.
+    /// Waits for a seat; the request may execute while it holds it. `timeout` is the request's timeout parameter.
+    /// `matched` receives its flow, even if it is rejected.
     ///
     /// # Errors
-    /// 429: too many ask.
+    /// 429 if the request is rejected or times out in its queue.
     pub(crate) async fn enter(
         &self,
         authz: &AuthorizerAttributes<'_>,
         timeout: &str,
         matched: &mut Option<Arc<Flow>>,
     ) -> Result<Seat<'_>> {
-        // There is one for everybody.
+        // `catch-all` matches every request.
         let flow = self.flow_of(authz).ok_or_else(busy)?;
         *matched = Some(flow.clone());
         let id = self.hashes.hash_one((&flow.schema.name, flow.schema.flow(authz)));
@@ -175,20 +171,20 @@ fn busy() -> Error {
     Error::too_many_requests("Too many requests, please try again later.")
 }
 
-/// Lets those go on who have a seat now.
+/// Wakes the requests that got a seat.
 fn call(seated: Vec<oneshot::Sender<()>>) {
     for turn in seated {
-        // Whoever does not listen any more gives its seat back by itself.
+        // A cancelled request releases its seat on drop.
         let _ = turn.send(());
     }
 }
 
-/// The place of a request, until it is dropped: in a queue, then among those that are worked on.
+/// A request's position in a queue, and then its seat. Released on drop.
 pub(crate) struct Seat<'a> {
     flow_control: &'a FlowControl,
     flow: Arc<Flow>,
     ticket: Ticket,
-    /// It has waited for too long.
+    /// It timed out in the queue.
     late: bool,
 }
 

@@ -1,45 +1,47 @@
-//! One priority level: who has one of its seats, and who waits in which of its queues.
+//! One priority level: its executing requests and its queues.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/util/flowcontrol/fairqueuing/queueset`.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use super::shuffle_sharding;
 
-/// What a level may.
+/// The limits of a priority level.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Limits {
-    /// Everybody has a seat at once.
+    /// Requests are never queued or rejected.
     pub(super) exempt: bool,
-    /// The seats that are its own ...
+    /// The nominal concurrency limit.
     pub(super) nominal: usize,
-    /// ... of which others may have so many, while it does not need them.
+    /// The nominal seats that other levels may borrow while they are idle.
     pub(super) lendable: usize,
-    /// The seats that it may have, with those of others.
+    /// The upper limit, including borrowed seats.
     pub(super) most: usize,
-    /// Queues there are, and how many of them a flow has.
+    /// The number of queues, and the hand size.
     pub(super) queues: u32,
     pub(super) hand: usize,
-    /// Requests that wait in a queue; 0 where none do.
+    /// The queue length limit; 0 if requests are rejected instead of queued.
     pub(super) length: usize,
 }
 
 impl Limits {
-    /// The seats that nobody else ever has.
-    pub(super) fn kept(&self) -> usize {
+    /// The seats that are never lent.
+    pub(super) fn reserved(&self) -> usize {
         self.nominal.saturating_sub(self.lendable)
     }
 }
 
-/// Why a request is refused at once.
+/// Why a request is rejected at once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Refusal {
-    /// Nobody waits in this level.
+    /// No seat is free, and the level does not queue.
     NoSeat,
-    /// As many wait as may.
+    /// The queue is full.
     QueueFull,
 }
 
 impl Refusal {
-    /// As metrics name it.
+    /// The `reason` label of the metric.
     pub(super) fn reason(self) -> &'static str {
         match self {
             Refusal::NoSeat => "concurrency-limit",
@@ -48,35 +50,35 @@ impl Refusal {
     }
 }
 
-/// What became of all requests until now.
+/// Cumulative request counts.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Counts {
     pub(super) seated: u64,
     pub(super) refused: u64,
-    /// They waited too long.
+    /// Timed out in a queue.
     pub(super) late: u64,
-    /// They were given up while they waited.
+    /// Cancelled in a queue.
     pub(super) gone: u64,
 }
 
-/// The requests of a level. Those that wait are called by their `W`.
+/// The executing and queued requests of a level. `W` wakes a queued request.
 pub(super) struct Level<W> {
     pub(super) limits: Limits,
-    /// It is there for those that are still in it.
+    /// The level was deleted, and is draining (quiescing).
     pub(super) is_leaving: bool,
     pub(super) working: usize,
     pub(super) waiting: usize,
     pub(super) counts: Counts,
-    /// Those that somebody is in.
+    /// The non-empty queues.
     pub(super) queues: BTreeMap<u32, Queue<W>>,
 }
 
-/// Requests of the same few flows.
+/// One queue, shared by a few flows.
 pub(super) struct Queue<W> {
-    /// By their numbers, which rise.
+    /// In order of their sequence numbers.
     pub(super) waiting: VecDeque<(u64, W)>,
     pub(super) working: usize,
-    /// The step since which it waits for its next seat.
+    /// The step since which it has waited for its next seat.
     since: u64,
 }
 
@@ -102,20 +104,20 @@ impl<W> Level<W> {
         self.working == 0 && self.waiting == 0
     }
 
-    /// The lent seats that it uses: its own or others'.
+    /// The seats that it uses from the lendable pool, its own included.
     pub(super) fn taken(&self) -> usize {
-        let taken = self.working.saturating_sub(self.limits.kept());
+        let taken = self.working.saturating_sub(self.limits.reserved());
         if self.limits.exempt { taken.min(self.limits.lendable) } else { taken }
     }
 
-    /// Whether somebody may have a seat, of its own or of the spare ones.
+    /// Whether a seat is free, either a reserved or a spare one.
     pub(super) fn has_seat(&self, spare: usize) -> bool {
         self.limits.exempt
-            || self.working < self.limits.kept()
+            || self.working < self.limits.reserved()
             || self.working < self.limits.most && spare > 0
     }
 
-    /// How much of what is its own it uses, in millionths.
+    /// Its utilization of its nominal seats, in millionths.
     pub(super) fn part(&self) -> usize {
         self.working.saturating_mul(1_000_000).checked_div(self.limits.nominal).unwrap_or(usize::MAX)
     }
@@ -126,14 +128,14 @@ impl<W> Level<W> {
         shuffle_sharding::choose(flow, self.limits.queues, self.limits.hand, busy)
     }
 
-    /// Gives a request a seat.
+    /// Dispatches a request at once.
     pub(super) fn seat(&mut self, queue: u32) {
         self.queue(queue).working += 1;
         self.working += 1;
         self.counts.seated += 1;
     }
 
-    /// Lets a request wait.
+    /// Enqueues a request.
     pub(super) fn wait(&mut self, queue: u32, number: u64, call: impl FnOnce() -> W) -> Result<(), Refusal> {
         let waiting = self.queues.get(&queue).map_or(0, |queue| queue.waiting.len());
         if waiting >= self.limits.length {
@@ -149,7 +151,7 @@ impl<W> Level<W> {
         Ok(())
     }
 
-    /// The queue that is next: that with the fewest seats; of several, the one that waits for longest.
+    /// The next queue to serve: the one with the fewest seats, then the one that has waited longest.
     pub(super) fn next(&self) -> Option<(u64, u32)> {
         if self.waiting == 0 {
             return None;
@@ -159,7 +161,7 @@ impl<W> Level<W> {
         next.map(|(index, queue)| (queue.since, *index))
     }
 
-    /// Gives the first request of a queue a seat.
+    /// Dispatches the first request of a queue.
     pub(super) fn call(&mut self, index: u32, step: u64) -> Option<W> {
         let queue = self.queues.get_mut(&index)?;
         let (_, call) = queue.waiting.pop_front()?;
@@ -169,7 +171,7 @@ impl<W> Level<W> {
         Some(call)
     }
 
-    /// Takes a request out, wherever it is.
+    /// Removes a request, executing or queued.
     pub(super) fn leave(&mut self, index: u32, number: u64, late: bool) {
         let Some(queue) = self.queues.get_mut(&index) else { return };
         match queue.waiting.binary_search_by_key(&number, |(number, _)| *number) {

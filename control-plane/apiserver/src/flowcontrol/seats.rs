@@ -1,35 +1,35 @@
-//! Who has a seat, who waits, and who is next. Decisions alone: nothing here reads a clock, draws a
-//! number or waits.
+//! Dispatches requests to seats. Pure logic: no clock, no randomness, no waiting.
 //!
-//! The seats of a server are divided among its priority levels. A level always has those of its own that
-//! it does not lend. The others are one supply for all: whoever needs them has them, and where they are
-//! short, the level that has the smallest part of what is its own comes first. So a level gets back what
-//! it lent with the next requests that end.
+//! The server's seats are divided among its priority levels. A level always has its non-lendable seats. The
+//! lendable ones form a shared pool; when that runs short, the level that uses the smallest fraction of its nominal
+//! seats is served first. So a level regains what it lent as other requests finish.
 //!
-//! Within a level, flows have as many seats as each other where all want more.
+//! Within a level, flows that all want more get equal numbers of seats.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/util/flowcontrol/fairqueuing`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::priority_level::{Level, Limits, Refusal};
 
-/// The level of whoever has no other. It is always there.
+/// The fallback level, which always exists.
 pub(super) const CATCH_ALL: &str = "catch-all";
 
-/// Where a request is. Whoever has it must bring it back by [`Seats::leave`], once.
+/// A request's position. It must be passed to [`Seats::leave`] exactly once.
 #[derive(Debug)]
 pub(super) struct Ticket {
     level: Arc<str>,
     queue: u32,
     number: u64,
-    /// It waits; whoever has it notes the end of that.
+    /// The request is queued; the holder clears this when it is dispatched.
     pub(super) waits: bool,
 }
 
-/// All seats. Requests that wait are called by their `W`.
+/// The seats of all levels. `W` wakes a queued request.
 pub(super) struct Seats<W> {
     pub(super) levels: BTreeMap<Arc<str>, Level<W>>,
-    /// Counts what happens: it tells what was first.
+    /// A logical clock that orders events.
     step: u64,
 }
 
@@ -38,8 +38,8 @@ impl<W> Seats<W> {
         Seats { levels: BTreeMap::new(), step: 0 }
     }
 
-    /// Changes what the levels may, and whom there are; answers who has a seat now. A level that is gone
-    /// stays until nobody is in it any more.
+    /// Replaces the levels and their limits; returns the requests that this dispatches. A deleted level remains
+    /// until it has drained.
     pub(super) fn configure(&mut self, levels: &[(Arc<str>, Limits)]) -> Vec<W> {
         for level in self.levels.values_mut() {
             level.is_leaving = true;
@@ -52,10 +52,10 @@ impl<W> Seats<W> {
         self.seat_waiting()
     }
 
-    /// Gives a request of a flow a seat, or lets it wait for one; `call` makes what it is called by then.
+    /// Dispatches or enqueues a request of a flow; `call` creates its waker if it is enqueued.
     ///
     /// # Errors
-    /// It can have neither.
+    /// The request is rejected.
     pub(super) fn enter(
         &mut self,
         level: &Arc<str>,
@@ -64,7 +64,7 @@ impl<W> Seats<W> {
     ) -> Result<Ticket, Refusal> {
         self.step += 1;
         let spare = self.spare();
-        // The level may have gone since somebody was told of it.
+        // The level may have been deleted since the request was classified.
         let name = if self.levels.contains_key(level) { level.clone() } else { CATCH_ALL.into() };
         let level = self.levels.get_mut(&name).ok_or(Refusal::NoSeat)?;
         let queue = level.queue_of(flow);
@@ -76,8 +76,8 @@ impl<W> Seats<W> {
         Ok(Ticket { level: name, queue, number: self.step, waits })
     }
 
-    /// Takes a request out, whether it has a seat or waits; answers who has a seat now. `late` says that
-    /// it waited for too long.
+    /// Removes a request, executing or queued; returns the requests that this dispatches. `late` means that it
+    /// timed out.
     pub(super) fn leave(&mut self, ticket: &Ticket, late: bool) -> Vec<W> {
         if let Some(level) = self.levels.get_mut(&ticket.level) {
             level.leave(ticket.queue, ticket.number, late);
@@ -88,7 +88,7 @@ impl<W> Seats<W> {
         self.seat_waiting()
     }
 
-    /// The seats that are lent and that nobody has.
+    /// The lendable seats that are free.
     pub(super) fn spare(&self) -> usize {
         let (lent, taken) = self
             .levels
@@ -97,7 +97,7 @@ impl<W> Seats<W> {
         usize::saturating_sub(lent, taken)
     }
 
-    /// Gives seats to those who wait, for as long as there are any.
+    /// Dispatches queued requests while seats are free.
     fn seat_waiting(&mut self) -> Vec<W> {
         let mut seated = Vec::new();
         while let Some((name, queue)) = self.next() {
@@ -108,7 +108,7 @@ impl<W> Seats<W> {
         seated
     }
 
-    /// Who gets the next seat: the level, and its queue.
+    /// The level and queue that get the next seat.
     fn next(&self) -> Option<(Arc<str>, u32)> {
         let spare = self.spare();
         let waiting = self.levels.iter().filter(|(_, level)| level.waiting > 0 && level.has_seat(spare));

@@ -1,15 +1,17 @@
-//! Shuffle sharding: a flow has a few queues out of many, so that hardly any two flows share all of theirs.
+//! Shuffle sharding: each flow is dealt a small hand of queues, so that two flows rarely share all of theirs.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/util/shufflesharding`.
 
-/// The most queues that a flow has: a hash does not tell more of them apart.
+/// The largest hand that the bits of a hash can deal.
 const MAX_HAND_SIZE: usize = 16;
 
-/// The least busy of the queues that a flow is dealt; the first of them, where several are.
+/// The least loaded queue in a flow's hand; the first, on a tie.
 pub(super) fn choose(mut flow: u64, queues: u32, hand: usize, busy: impl Fn(u32) -> usize) -> u32 {
-    // Those that are dealt already, in order.
+    // The queues dealt so far, sorted.
     let mut dealt = [0; MAX_HAND_SIZE];
     let mut best = None;
     for (count, left) in (0..hand.min(MAX_HAND_SIZE)).zip((1..=u64::from(queues)).rev()) {
-        // Which one of those that are left: it comes after all dealt ones that are not above it.
+        // An index among the remaining queues: skip every dealt queue at or below it.
         let mut queue = (flow % left) as u32;
         flow /= left;
         let mut ticket = 0;

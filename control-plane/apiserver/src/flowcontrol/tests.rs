@@ -1,4 +1,4 @@
-//! Whatever happens, and in whatever order: nobody is lost, no seat is, and nobody has more than he may.
+//! Invariants under any order of events: no request or seat is lost, and no level exceeds its limit.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -5,13 +5,15 @@ use axum::http::Method;
 use super::request_info::RequestInfo;
 use crate::error::{Error, Result};
 
+/// Checks that a request is safe to forward.
+///
 /// # Errors
-/// 400: the program could read another path than this server does, and so do what nobody was asked about. 405:
-/// nothing does that.
+/// 400 if the backend could parse the path differently, and so serve something that was not authorized; 405 for a
+/// method that the path does not support.
 pub(super) fn check(method: &Method, info: &RequestInfo) -> Result<()> {
     let mut parts = info.path.trim_matches('/').split('/');
     if parts.any(|part| matches!(part, "" | "." | "..") || part.contains('\\')) {
-        return Err(Error::bad_request("a part of the path is empty, '.' or '..', or has a backslash"));
+        return Err(Error::bad_request("a path segment is empty, '.' or '..', or contains a backslash"));
     }
     let only_reads = info.parts.is_empty() || info.verb == "watch";
     if info.verb.is_empty() || only_reads && !matches!(*method, Method::GET | Method::HEAD) {

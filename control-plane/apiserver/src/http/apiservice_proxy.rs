@@ -1,4 +1,6 @@
-//! Sends requests on to the programs that answer them.
+//! Proxies requests to aggregated API servers.
+//!
+//! Upstream: `k8s.io/kube-aggregator/pkg/apiserver/handler_proxy.go`.
 
 use std::time::Duration;
 
@@ -20,11 +22,11 @@ use crate::auth::User;
 use crate::error::{Error, Result};
 use crate::server::ApiServer;
 
-/// How long an answer may take to begin.
+/// Timeout for the backend's response headers.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Prefixes of headers in which this server says who asks: nobody else may.
+/// Prefixes of the headers that carry the user's identity, which only this server may set.
 const IDENTITY_HEADER_PREFIXES: [&str; 2] = ["x-remote-", "impersonate-"];
-/// Headers that are a matter between two neighbours.
+/// Hop-by-hop headers.
 const HOP_BY_HOP: [HeaderName; 6] = [
     header::CONNECTION,
     header::TE,
@@ -33,14 +35,14 @@ const HOP_BY_HOP: [HeaderName; 6] = [
     header::UPGRADE,
     header::PROXY_AUTHORIZATION,
 ];
-/// What stays as it is in the name of a header.
+/// The characters that are not percent-encoded in a header name.
 const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
 impl ApiServer {
-    /// Has a request answered by who serves what it asks for. `goes_on` says that the answer has no end of its own.
+    /// Proxies a request to an aggregated API server. A long-running response is cut off at shutdown.
     ///
     /// # Errors
-    /// 503: nobody answers. 504: that takes too long.
+    /// 503 if the backend is unavailable; 504 on timeout.
     pub(crate) async fn forward(
         &self,
         api_service: &ApiService,
@@ -50,11 +52,15 @@ impl ApiServer {
         is_long_running: bool,
     ) -> Result<Response> {
         let unavailable = |why: &str| {
-            tracing::debug!(path = api_service.path(), why, "cannot send a request on");
+            tracing::debug!(
+                path = api_service.path(),
+                why,
+                "failed to proxy a request to an aggregated API server"
+            );
             Error::new(503, "ServiceUnavailable", "service unavailable")
         };
         if !api_service.is_available {
-            return Err(unavailable("it does not answer"));
+            return Err(unavailable("the APIService is unavailable"));
         }
         let client = self.webhook_client.transport(&self.engine.caches, &api_service.endpoint).await;
         let client = client.map_err(|why| unavailable(&why.message))?;
@@ -70,7 +76,7 @@ impl ApiServer {
         let request = client.send(parts.method, &url, parts.headers, super::body::read(body).await?);
         let answer = tokio::time::timeout(RESPONSE_TIMEOUT, request).await;
         let answer = answer
-            .map_err(|_| Error::new(504, "Timeout", "the API behind this server did not answer in time"))?;
+            .map_err(|_| Error::new(504, "Timeout", "timed out waiting for the aggregated API server"))?;
         let answer = answer.map_err(|error| {
             let why = format!("error trying to reach service: {error}");
             Error::new(503, "ServiceUnavailable", why)
@@ -85,9 +91,9 @@ impl ApiServer {
         Ok(if is_long_running { response.map(|body| until(self.stop.clone(), body)) } else { response })
     }
 
-    /// Connects a client with a program, as both have agreed to speak something else now.
+    /// Relays an upgraded connection between the client and the backend.
     fn connect(&self, client: Option<OnUpgrade>, answer: Response) -> Result<Response> {
-        let why = "the API behind this server changed the protocol, and nobody had asked for that";
+        let why = "the aggregated API server switched protocols without an upgrade request";
         let client = client.ok_or_else(|| Error::new(502, "InternalError", why))?;
         let mut response = Response::new(Body::empty());
         *response.status_mut() = answer.status();
@@ -107,7 +113,7 @@ impl ApiServer {
     }
 }
 
-/// Ends an answer when the server stops.
+/// Ends a response body at shutdown.
 fn until(stop: watch::Receiver<bool>, body: Body) -> Body {
     Body::new(StreamBody::new(BodyStream::new(body).take_until(Box::pin(ended(stop)))))
 }
@@ -116,7 +122,7 @@ async fn ended(mut stop: watch::Receiver<bool>) {
     let _ = stop.wait_for(|stops| *stops).await;
 }
 
-/// Says who asks, and takes away what he has shown to this server alone.
+/// Sets the `X-Remote-*` headers, and removes the client's credentials.
 fn set_identity_headers(headers: &mut HeaderMap, user: &User) -> Result<()> {
     let is_ours =
         |name: &&HeaderName| IDENTITY_HEADER_PREFIXES.iter().any(|prefix| name.as_str().starts_with(prefix));

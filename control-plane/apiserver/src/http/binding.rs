@@ -11,7 +11,7 @@ use crate::request::{RequestContext, Target};
 use crate::server::ApiServer;
 
 impl ApiServer {
-    /// Gives a pod to a node.
+    /// Admits a Binding and sets the pod's `spec.nodeName`.
     pub(crate) async fn bind(&self, target: &Target, ctx: &RequestContext, binding: &Value) -> Result<Value> {
         let mut binding = binding.clone();
         self.engine.admit_request(ctx, target, &mut binding).await?;
@@ -26,7 +26,7 @@ impl ApiServer {
             let name = object::text(pod, "metadata.name").to_owned();
             let refuse = |why: String| Err(Error::conflict(&resource, &name, why));
             if !uid.is_empty() && uid != object::text(pod, "metadata.uid") {
-                return refuse("the UID in the binding is not that of the pod".to_owned());
+                return refuse("the UID in the binding does not match the pod's UID".to_owned());
             }
             if object::at(pod, "metadata.deletionTimestamp").is_some() {
                 return refuse(format!("pod {name} is being deleted, cannot be assigned to a host"));

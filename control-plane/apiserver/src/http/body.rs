@@ -1,4 +1,4 @@
-//! Bodies of requests.
+//! Reads and decodes request bodies, within limits on size, time and memory.
 
 use std::time::Duration;
 
@@ -20,13 +20,13 @@ use crate::request::RequestContext;
 /// Bytes of a body that take no share of [`BUFFERED`].
 const UNMETERED: usize = 128 << 10;
 
-/// Bytes of the large bodies that the process holds, most of them while they wait for their turn.
+/// The process-wide budget, in bytes, for large bodies; most are buffered while they wait for their turn.
 static BUFFERED: Semaphore = Semaphore::const_new(192 << 20);
 
-/// How long a client may take to send one: it holds a place that others need.
+/// Timeout for reading a body, since the request holds a seat meanwhile.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A body, and its share of [`BUFFERED`], which goes when it does.
+/// A body and its share of [`BUFFERED`], which is released on drop.
 #[derive(Default)]
 struct Buffer {
     bytes: Vec<u8>,
@@ -40,7 +40,7 @@ impl AsRef<[u8]> for Buffer {
 }
 
 impl Buffer {
-    /// Does not wait for room: bodies that are half read would wait for each other.
+    /// Never waits for budget: partly read bodies would deadlock.
     fn push(&mut self, piece: &[u8]) -> Option<()> {
         if self.bytes.len() + piece.len() > UNMETERED {
             let more = BUFFERED.try_acquire_many(u32::try_from(piece.len()).ok()?).ok()?;
@@ -54,32 +54,32 @@ impl Buffer {
     }
 }
 
-/// Reads a body to its end.
+/// Reads a whole request body.
 ///
 /// # Errors
-/// 413: it is too long. 400: it broke off. 504: it does not come. 429: there are too many large ones.
+/// 413 if it is too large; 400 if the read fails; 504 on timeout; 429 if too many large bodies are buffered.
 pub(crate) async fn read(mut body: Body) -> Result<Bytes> {
     let read = async {
         let (mut buffer, mut length) = (Some(Buffer::default()), 0);
         while let Some(frame) = body.frame().await {
-            let frame =
-                frame.map_err(|error| Error::bad_request(format!("the body cannot be read: {error}")))?;
+            let frame = frame
+                .map_err(|error| Error::bad_request(format!("failed to read the request body: {error}")))?;
             let Some(piece) = frame.data_ref() else { continue };
             length += piece.len();
             if length > limits::BYTES {
                 return Err(Error::too_large(limits::BYTES));
             }
-            // Without room the rest is read and dropped, so that the client gets to see the answer.
+            // Without budget the rest is read and discarded, so that the client receives the response.
             buffer = buffer.and_then(|mut buffer| buffer.push(piece).map(|()| buffer));
         }
         let full = || Error::too_many_requests("too many large requests, please try again later");
         buffer.map(Bytes::from_owner).ok_or_else(full)
     };
     let read = tokio::time::timeout(READ_TIMEOUT, read).await;
-    read.map_err(|_| Error::new(504, "Timeout", "the body did not come in time"))?
+    read.map_err(|_| Error::new(504, "Timeout", "timed out reading the request body"))?
 }
 
-/// The memory that working on a body takes, about.
+/// Estimates the memory needed to process a body.
 pub(super) async fn weight(content: &str, body: &Bytes) -> Result<usize> {
     let (is_yaml, is_json_patch) = (content.ends_with("yaml"), content == super::handlers::JSON_PATCH);
     offload::weigh(body, move |body| estimate(body, is_yaml, is_json_patch)).await
@@ -96,7 +96,7 @@ fn estimate(body: &[u8], is_yaml: bool, is_json_patch: bool) -> usize {
     offload::weight(body).max(if has_aliases || copies { offload::EXPANDS } else { 0 })
 }
 
-/// An answer that was made here, to its end.
+/// Collects a response body that this server generated.
 ///
 /// # Errors
 /// None in practice.
@@ -104,10 +104,10 @@ pub(super) async fn whole(body: Body) -> Result<Bytes> {
     body.collect().await.map(|body| body.to_bytes()).map_err(Error::internal)
 }
 
-/// Reads an object of a kind; warnings go to the writer.
+/// Decodes an object of a kind, adding warnings to `ctx`.
 ///
 /// # Errors
-/// 400: it is none of that kind. 415: its form is not known.
+/// 400 if it is not a valid object of that kind; 415 for an unsupported media type.
 pub(super) fn decode(ctx: &RequestContext, content: &str, body: &[u8], schema: &Schema) -> Result<Value> {
     let gvk = &schema.gvk;
     let refuse = |error: &dyn std::fmt::Display| {
@@ -128,28 +128,27 @@ pub(super) fn decode(ctx: &RequestContext, content: &str, body: &[u8], schema: &
     Ok(object)
 }
 
-/// Reads protobuf of whatever kind it says it is; where it says nothing it is of this one.
+/// Decodes protobuf as the kind that it declares, or as the given kind if it declares none.
 ///
 /// # Errors
-/// 400: it is none.
+/// 400 if it is malformed.
 pub(super) fn binary(body: &[u8], default: &Gvk) -> Result<Value> {
     protobuf::decode(body, Schemas::builtin(), Some(default)).map_err(|e| Error::bad_request(e.to_string()))
 }
 
-/// Reads any JSON or YAML: patches, configurations to apply.
+/// Parses JSON or YAML without a schema, for patches and apply configurations.
 ///
 /// # Errors
-/// 400: it is none.
+/// 400 if it is malformed.
 pub(super) fn parse(body: &[u8], syntax: Syntax) -> Result<Value> {
     let document = Document::parse(body, syntax).map_err(|e| Error::bad_request(e.to_string()))?;
     Ok(document.into_value())
 }
 
-/// Reads a configuration to apply. It has the fields that were sent and no others: those are
-/// what its manager wants.
+/// Parses an apply configuration. No fields are added: those that were sent are what the manager owns.
 ///
 /// # Errors
-/// 400: it is no YAML, of another kind, or has a field twice where that is not allowed.
+/// 400 for invalid YAML, a wrong kind, or a duplicate field under strict validation.
 pub(super) fn configuration(ctx: &RequestContext, body: &[u8], schema: &Schema) -> Result<Value> {
     let document = Document::parse(body, Syntax::Yaml)
         .map_err(|error| Error::bad_request(format!("error decoding YAML: {error}")))?;

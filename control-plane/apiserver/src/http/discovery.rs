@@ -1,5 +1,6 @@
-//! What is served, as clients ask for it before anything else: in pieces (`/api`, `/apis`), or
-//! all at once.
+//! API discovery: legacy (`/api`, `/apis` and below) and aggregated.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/endpoints/discovery`.
 
 use axum::http::HeaderMap;
 use axum::http::header::ACCEPT;
@@ -11,7 +12,7 @@ use sha2::{Digest, Sha256};
 use crate::aggregation::ApiServices;
 use crate::resource::{Registry, Resource};
 
-/// What there is: of this server itself, and of other programs.
+/// The local and the aggregated APIs.
 #[derive(Clone, Copy)]
 pub(super) struct Served<'a> {
     pub(super) registry: &'a Registry,
@@ -33,7 +34,7 @@ impl<'a> Served<'a> {
     }
 }
 
-/// The version of the aggregated form that a client asks for; none where it wants pieces.
+/// The version of aggregated discovery that the client accepts; `None` for legacy discovery.
 pub(super) fn aggregated_version(headers: &HeaderMap) -> Option<&'static str> {
     let accepted = headers.get(ACCEPT)?.to_str().ok()?;
     accepted.split(',').find_map(|clause| {
@@ -68,8 +69,8 @@ pub(super) fn group(served: Served<'_>, name: &str) -> Option<Value> {
     let (name, versions) = groups.iter().find(|(group, _)| *group == name && !group.is_empty())?;
     let mut group =
         Map::from_iter([("kind".to_owned(), "APIGroup".into()), ("apiVersion".to_owned(), "v1".into())]);
-    if let Value::Object(told) = describe(name, versions) {
-        group.extend(told);
+    if let Value::Object(described) = describe(name, versions) {
+        group.extend(described);
     }
     Some(group.into())
 }
@@ -85,14 +86,14 @@ fn describe(name: &str, versions: &[&str]) -> Value {
 
 /// `/api/v1`, `/apis/apps/v1`: the resources of a group and version.
 pub(super) fn resources(registry: &Registry, group: &str, version: &str) -> Option<Value> {
-    let mut told = Vec::new();
+    let mut described = Vec::new();
     let mut served: Vec<_> = registry.of(group, version).collect();
     served.sort_by(|a, b| a.plural.cmp(&b.plural));
     for resource in served {
-        told.push(whole(resource));
-        told.extend(sorted(resource).into_iter().map(|part| below(resource, &part)));
+        described.push(whole(resource));
+        described.extend(sorted(resource).into_iter().map(|part| below(resource, &part)));
     }
-    if told.is_empty() {
+    if described.is_empty() {
         return None;
     }
     let group_version = if group.is_empty() { version.to_owned() } else { format!("{group}/{version}") };
@@ -101,7 +102,7 @@ pub(super) fn resources(registry: &Registry, group: &str, version: &str) -> Opti
         list["apiVersion"] = "v1".into();
     }
     list["groupVersion"] = group_version.into();
-    list["resources"] = told.into();
+    list["resources"] = described.into();
     Some(list)
 }
 
@@ -129,7 +130,7 @@ fn sorted(resource: &Resource) -> Vec<Subresource> {
 }
 
 fn whole(resource: &Resource) -> Value {
-    let mut told = json!({
+    let mut described = json!({
         "name": resource.plural,
         "singularName": resource.singular,
         "namespaced": resource.namespaced,
@@ -137,18 +138,18 @@ fn whole(resource: &Resource) -> Value {
         "verbs": resource.verbs,
     });
     if !resource.short_names.is_empty() {
-        told["shortNames"] = json!(resource.short_names);
+        described["shortNames"] = json!(resource.short_names);
     }
     if !resource.categories.is_empty() {
-        told["categories"] = json!(resource.categories);
+        described["categories"] = json!(resource.categories);
     }
     if let Some(storage) = &resource.storage {
-        told["storageVersionHash"] = version_hash(&storage.api_version, &resource.kind).into();
+        described["storageVersionHash"] = version_hash(&storage.api_version, &resource.kind).into();
     }
-    told
+    described
 }
 
-/// Changes when objects are kept in another version.
+/// The `storageVersionHash`, which changes with the storage version.
 fn version_hash(api_version: &str, kind: &str) -> String {
     let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
     let hash = Sha256::digest(format!("{group}/{version}/{kind}"));
@@ -156,25 +157,25 @@ fn version_hash(api_version: &str, kind: &str) -> String {
 }
 
 fn below(resource: &Resource, part: &Subresource) -> Value {
-    let mut told = json!({
+    let mut described = json!({
         "name": format!("{}/{}", resource.plural, part.name),
         "singularName": "",
         "namespaced": resource.namespaced,
     });
     if let Some((group, version, kind)) = part.kind {
         if !group.is_empty() {
-            told["group"] = group.into();
-            told["version"] = version.into();
+            described["group"] = group.into();
+            described["version"] = version.into();
         }
-        told["kind"] = kind.into();
+        described["kind"] = kind.into();
     } else {
-        told["kind"] = resource.kind.clone().into();
+        described["kind"] = resource.kind.clone().into();
     }
-    told["verbs"] = json!(part.verbs);
-    told
+    described["verbs"] = json!(part.verbs);
+    described
 }
 
-/// All at once: the core group below `/api`, or the others below `/apis`.
+/// Aggregated discovery: the core group for `/api`, or the others for `/apis`.
 pub(super) fn aggregated(served: Served<'_>, version: &str, core: bool) -> Value {
     let groups = served.groups();
     let groups = groups.iter().filter(|(group, _)| group.is_empty() == core);
@@ -217,7 +218,7 @@ fn entry(resource: &Resource) -> Value {
         |group: &str, version: &str, kind: &str| json!({ "group": group, "version": version, "kind": kind });
     let own = kind(&resource.group, &resource.version, &resource.kind);
     let scope = if resource.namespaced { "Namespaced" } else { "Cluster" };
-    let mut told = json!({
+    let mut described = json!({
         "resource": resource.plural,
         "responseKind": own,
         "scope": scope,
@@ -225,10 +226,10 @@ fn entry(resource: &Resource) -> Value {
         "verbs": resource.verbs,
     });
     if !resource.short_names.is_empty() {
-        told["shortNames"] = json!(resource.short_names);
+        described["shortNames"] = json!(resource.short_names);
     }
     if !resource.categories.is_empty() {
-        told["categories"] = json!(resource.categories);
+        described["categories"] = json!(resource.categories);
     }
     let parts: Vec<Value> = sorted(resource)
         .into_iter()
@@ -238,9 +239,9 @@ fn entry(resource: &Resource) -> Value {
         })
         .collect();
     if !parts.is_empty() {
-        told["subresources"] = parts.into();
+        described["subresources"] = parts.into();
     }
-    told
+    described
 }
 
 #[cfg(test)]
@@ -254,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn both_forms_tell_the_same_resources() {
+    fn legacy_and_aggregated_discovery_list_the_same_resources() {
         let registry = Registry::builtin();
         let all =
             aggregated(Served { registry: &registry, api_services: &ApiServices::default() }, "v2", false);
@@ -267,14 +268,14 @@ mod tests {
                 let names =
                     pieces["resources"].as_array().unwrap().iter().map(|r| r["name"].as_str().unwrap());
                 let names: Vec<&str> = names.filter(|name| !name.contains('/')).collect();
-                let told: Vec<&str> = version["resources"]
+                let described: Vec<&str> = version["resources"]
                     .as_array()
                     .unwrap()
                     .iter()
                     .map(|r| r["resource"].as_str().unwrap())
                     .collect();
-                assert_eq!(told, names);
-                count += told.len();
+                assert_eq!(described, names);
+                count += described.len();
             }
         }
         assert!(count > 50, "only {count} resources");

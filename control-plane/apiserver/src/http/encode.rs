@@ -1,5 +1,7 @@
-//! Objects and lists as clients get them. The common case, JSON of the version that is kept,
-//! copies text.
+//! Encodes objects, lists, Tables and watch events. The common case, JSON in the storage version, copies the stored
+//! text.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/endpoints/handlers/responsewriters`.
 
 use std::borrow::Cow;
 
@@ -14,7 +16,7 @@ use crate::resource::Resource;
 use crate::storage::Stored;
 use crate::{object, offload};
 
-/// Which part of an object the rows of a table bear.
+/// `includeObject`: what a Table row carries of its object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Included {
     Nothing,
@@ -33,7 +35,7 @@ impl Included {
     }
 }
 
-/// Writes what a resource's requests are answered.
+/// Encodes the responses of one request.
 #[derive(Debug, Clone)]
 pub(super) struct Encoder {
     pub(super) answer: ResponseFormat,
@@ -46,7 +48,7 @@ impl Encoder {
         &self.target.resource
     }
 
-    /// An object that was read.
+    /// Encodes a stored object.
     pub(super) fn stored(&self, stored: &Stored) -> Result<Vec<u8>> {
         match self.text(stored) {
             Some(text) => Ok(text.to_vec()),
@@ -54,7 +56,7 @@ impl Encoder {
         }
     }
 
-    /// The text of an object, where it is what the client wants.
+    /// The stored JSON, if it can be sent unchanged.
     fn text<'a>(&self, stored: &'a Stored) -> Option<&'a [u8]> {
         let whole = self.answer.media != Media::Protobuf && self.answer.form == Representation::Whole;
         let same = self.resource().is_plain() && self.target.part.is_none();
@@ -65,7 +67,7 @@ impl Encoder {
         Ok(self.target.view(&served(self.resource(), stored.value()?)))
     }
 
-    /// An object in the version that is served.
+    /// Encodes an object in the served version.
     pub(super) fn object(&self, object: &Value) -> Result<Vec<u8>> {
         if self.answer.media == Media::Protobuf {
             return binary(object);
@@ -73,7 +75,7 @@ impl Encoder {
         Ok(self.shown(object, true)?.to_string().into_bytes())
     }
 
-    /// What of an object the client wants. `columns` is for a table that describes itself.
+    /// The negotiated representation of an object. With `columns`, a Table includes its column definitions.
     fn shown<'a>(&self, object: &'a Value, columns: bool) -> Result<Cow<'a, Value>> {
         let is_status = object["kind"] == "Status" && object["apiVersion"] == "v1";
         Ok(match self.answer.form {
@@ -87,7 +89,7 @@ impl Encoder {
         })
     }
 
-    /// The memory that encoding a list takes, about.
+    /// Estimates the memory needed to encode a list.
     pub(super) fn weight(&self, listed: &Listed) -> usize {
         let per_byte = |object| if self.text(object).is_some() { 1 } else { offload::PER_BYTE };
         listed
@@ -97,7 +99,7 @@ impl Encoder {
             .fold(0, usize::saturating_add)
     }
 
-    /// A list.
+    /// Encodes a list.
     pub(super) fn list(&self, listed: &Listed) -> Result<Vec<u8>> {
         let mut meta = json!({ "resourceVersion": listed.revision.to_string() });
         if !listed.next.is_empty() {
@@ -138,7 +140,7 @@ impl Encoder {
             )
             .bytes(),
         );
-        // The items of a list are all of one kind: they do not say it again.
+        // List items omit `kind` and `apiVersion`.
         let said = format!(
             "{{\"kind\":{},\"apiVersion\":{},",
             Value::from(self.resource().kind.as_str()),
@@ -164,7 +166,8 @@ impl Encoder {
         Ok(text)
     }
 
-    /// A frame of a watch; empty where the object does not fit its schema. `first` says that a table must describe its columns.
+    /// Encodes a watch event; empty if the object does not fit its schema. If `first`, a Table includes its column
+    /// definitions.
     pub(super) fn event(&self, kind: &str, stored: &Stored, first: bool) -> Result<Vec<u8>> {
         let (before, after) = (format!("{{\"type\":\"{kind}\",\"object\":"), b"}\n");
         if let Some(text) = self.text(stored) {
@@ -175,7 +178,7 @@ impl Encoder {
             .or_else(|error| if is_unfit(&object) { Ok(Vec::new()) } else { Err(error) })
     }
 
-    /// The same of an object that is not kept: a bookmark, an error.
+    /// Encodes a watch event whose object is not stored: a bookmark or an error.
     pub(super) fn event_of(&self, kind: &str, object: &Value, first: bool) -> Result<Vec<u8>> {
         if self.answer.media == Media::Protobuf {
             let (schema, _) = schema_of(object)?;
@@ -226,8 +229,8 @@ fn schema_of(object: &Value) -> Result<(&'static skiff_schema::Schema, skiff_sch
     schema.map(|schema| (&**schema, gvk)).ok_or_else(|| Error::not_acceptable(SERVED))
 }
 
-/// Whether a stored object has no binary form because it does not fit its schema. It must not take a list or a
-/// watch with it.
+/// Whether a stored object cannot be encoded in protobuf because it does not fit its schema. That must not fail a
+/// whole list or watch.
 fn is_unfit(object: &Value) -> bool {
     let Ok((schema, _)) = schema_of(object) else { return false };
     let Err(error @ protobuf::ProtobufError::Unfit(..)) = protobuf::encode(object, schema) else {
@@ -235,11 +238,11 @@ fn is_unfit(object: &Value) -> bool {
     };
     let (namespace, name) =
         (object::text(object, "metadata.namespace"), object::text(object, "metadata.name"));
-    tracing::error!(namespace, name, %error, "an object is left out for clients that use protobuf");
+    tracing::error!(namespace, name, %error, "failed to encode an object in protobuf; it is omitted for protobuf clients");
     true
 }
 
-/// An object in protobuf, by its own kind.
+/// Encodes an object in protobuf, by its own kind.
 pub(super) fn binary(object: &Value) -> Result<Vec<u8>> {
     let (schema, _) = schema_of(object)?;
     protobuf::encode(object, schema).map_err(|e| Error::internal(e.to_string()))

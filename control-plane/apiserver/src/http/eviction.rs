@@ -22,7 +22,7 @@ impl ApiServer {
         eviction: &Value,
     ) -> Result<Value> {
         let options = eviction.get("deleteOptions").cloned().unwrap_or_else(|| json!({}));
-        // `kubectl drain` says so here, not in the query.
+        // `kubectl drain` sets dryRun here, not in the query.
         let dry = DeleteOptions::is_dry(&options).then(|| ctx.dry());
         let ctx = dry.as_ref().unwrap_or(ctx);
         let whole = Target { part: None, ..target.clone() };
@@ -109,7 +109,7 @@ impl ApiServer {
                 let why = "Cannot evict pod as it would violate the pod's disruption budget.";
                 Err(Error::new(429, "TooManyRequests", why).with_causes(&[cause]))
             };
-            // A pod that serves nobody is missed by nobody, as long as enough others serve.
+            // An unready pod may be evicted without using the budget, as long as enough others are healthy.
             let always = object::text(budget, "spec.unhealthyPodEvictionPolicy") == "AlwaysAllow";
             if !serves && (always || wanted > 0 && healthy >= wanted) {
                 return Ok(());

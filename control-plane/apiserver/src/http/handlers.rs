@@ -1,4 +1,6 @@
-//! Requests for objects: what each verb does, for all resources.
+//! The handlers of get, list, create, update, patch and delete, for all resources.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/endpoints/handlers`.
 
 use axum::body::Body;
 use axum::http::request::Parts;
@@ -24,7 +26,7 @@ const MERGE_PATCH: &str = "application/merge-patch+json";
 const STRATEGIC_PATCH: &str = "application/strategic-merge-patch+json";
 const APPLY: &str = "application/apply-patch+yaml";
 
-/// A request, with what was found out of it.
+/// A resource request with its parsed parameters and context.
 pub(super) struct ResourceRequest {
     pub(super) parts: Parts,
     pub(super) parameters: Parameters,
@@ -32,10 +34,10 @@ pub(super) struct ResourceRequest {
     pub(super) ctx: RequestContext,
 }
 
-/// Who writes, and how he wants it.
+/// Builds the context from the user and the query parameters.
 ///
 /// # Errors
-/// 422: a parameter has none of its values.
+/// 422 for an invalid parameter.
 pub(super) fn request_context(user: User, parts: &Parts, parameters: &Parameters) -> Result<RequestContext> {
     let invalid = |cause| Err(Error::invalid_kind("meta.k8s.io", "CreateOptions", "", &[cause]));
     let dry_run = match parameters.get("dryRun") {
@@ -57,7 +59,7 @@ pub(super) fn request_context(user: User, parts: &Parts, parameters: &Parameters
         "" => agent,
         manager => manager,
     };
-    // It is written into every object: no longer than others allow it.
+    // It is written into managedFields, so upstream's length limit applies.
     if manager.chars().count() > 128 {
         let why = "Too long: may not be more than 128 bytes".to_owned();
         return invalid(Cause {
@@ -76,7 +78,7 @@ pub(super) fn request_context(user: User, parts: &Parts, parameters: &Parameters
 }
 
 impl ApiServer {
-    /// Does what is asked with a resource.
+    /// Dispatches a resource request by verb.
     pub(super) async fn serve(&self, call: ResourceCall, asked: ResourceRequest) -> Result<Response> {
         let answer = ResponseFormat::about(&call.target.resource, &asked.parts.headers)?;
         let included = Included::read(asked.parameters.get("includeObject"))?;
@@ -116,7 +118,7 @@ impl ApiServer {
             |key: &&String| query.selector.name().is_none_or(|name| key.rsplit('/').next() == Some(name));
         for key in unreadable.iter().filter(is_asked_for) {
             ctx.warn(format!(
-                "{} {key} cannot be read from the datastore and is left out",
+                "{} {key} cannot be read from the datastore and is omitted",
                 resource.qualified()
             ));
         }
@@ -176,7 +178,7 @@ impl ApiServer {
     }
 }
 
-/// What a list or a watch is to hold.
+/// Parses the options of a list or watch.
 pub(super) fn query(target: &Target, parameters: &Parameters) -> Result<ListQuery> {
     let (labels, mut fields) = (parameters.get("labelSelector"), parameters.get("fieldSelector").to_owned());
     if !target.name.is_empty() {
@@ -231,10 +233,10 @@ pub(super) fn patch(
     }
 }
 
-/// How a deletion is meant: by the body, or else by the query.
+/// Parses DeleteOptions from the body, or else from the query.
 fn options(asked: &mut ResourceRequest, content: &str, text: &[u8]) -> Result<DeleteOptions> {
     if !text.is_empty() {
-        // Clients name the group whose object they delete: that is not looked at.
+        // Clients send the apiVersion of the deleted object, so it is ignored.
         let options = match content {
             negotiate::PROTOBUF => {
                 body::binary(text, &crate::scheme::schema("", "v1", "DeleteOptions")?.gvk)?

@@ -1,4 +1,6 @@
-//! Whether the server is well.
+//! `/healthz`, `/livez` and `/readyz`.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/server/healthz`.
 
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -60,7 +62,7 @@ impl ApiServer {
         let read = self.engine.storage.get("health", "-", false);
         match tokio::time::timeout(std::time::Duration::from_secs(2), read).await {
             Ok(Ok(_)) => Ok(()),
-            _ => Err("the datastore does not answer"),
+            _ => Err("the datastore is not responding"),
         }
     }
 }

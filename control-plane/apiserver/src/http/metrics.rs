@@ -1,4 +1,6 @@
-//! Which requests there were, under upstream's names, which dashboards know.
+//! Request metrics, under upstream's names so that existing dashboards work.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/endpoints/metrics`.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -32,28 +34,29 @@ const LABELS: [&str; 8] =
     ["verb", "dry_run", "group", "version", "resource", "subresource", "scope", "component"];
 
 static REQUESTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
-    let options = Opts::new("apiserver_request_total", "Counter of apiserver requests, by what they were.");
+    let options =
+        Opts::new("apiserver_request_total", "Number of API requests, by verb, resource and response code.");
     register(IntCounterVec::new(options, &[&LABELS[..], &["code"]].concat()))
 });
 static SECONDS: LazyLock<HistogramVec> = LazyLock::new(|| {
-    let help = "Response latency distribution in seconds, without requests that go on, as watches do.";
+    let help = "Response latency in seconds, excluding long-running requests such as watches.";
     let options = HistogramOpts::new("apiserver_request_duration_seconds", help).buckets(BUCKETS.into());
     register(HistogramVec::new(options, &LABELS))
 });
 static IN_FLIGHT: LazyLock<IntGaugeVec> = LazyLock::new(|| {
-    let help = "Requests that are worked on now, by kind; watches are not among them.";
+    let help = "Number of requests in flight, by kind, excluding watches.";
     register(IntGaugeVec::new(Opts::new("apiserver_current_inflight_requests", help), &["request_kind"]))
 });
 static LONG: LazyLock<IntGaugeVec> = LazyLock::new(|| {
-    let help = "Requests that go on, as watches do.";
+    let help = "Number of active long-running requests, such as watches.";
     register(IntGaugeVec::new(Opts::new("apiserver_longrunning_requests", help), &LABELS))
 });
 static OBJECTS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
-    let help = "Objects there are, by resource, of those that somebody has watched here.";
+    let help = "Number of stored objects, by resource, for the resources in this server's watch cache.";
     register(IntGaugeVec::new(Opts::new("apiserver_storage_objects", help), &["resource"]))
 });
 
-/// What a request asks for.
+/// The labels of a request's metrics.
 #[derive(Default)]
 pub(super) struct RequestLabels {
     verb: String,
@@ -67,9 +70,9 @@ pub(super) struct RequestLabels {
 }
 
 impl RequestLabels {
-    /// Something that is no resource.
+    /// A non-resource request.
     pub(super) fn path(method: &Method) -> RequestLabels {
-        // Anybody may send any word, and each that is counted is kept.
+        // Clients can send any method, so unknown ones share a label to bound the cardinality.
         let verb = if KNOWN.contains(method) { method.as_str() } else { "OTHER" };
         RequestLabels { verb: verb.to_owned(), ..RequestLabels::default() }
     }
@@ -95,7 +98,8 @@ impl RequestLabels {
         }
     }
 
-    /// Something that another program answers. Its group and version are known here, its resources are any words.
+    /// A request for an aggregated API. Its group and version are known; its resource is unbounded, and so is not a
+    /// label.
     pub(super) fn api_service(
         method: &Method,
         group: &str,
@@ -110,7 +114,7 @@ impl RequestLabels {
         }
     }
 
-    /// A request that a kubelet or a pod answers.
+    /// A CONNECT request, served by a kubelet or a pod.
     pub(super) fn connect(resource: &Resource, connector: Connector) -> RequestLabels {
         RequestLabels {
             verb: "CONNECT".to_owned(),
@@ -123,7 +127,7 @@ impl RequestLabels {
         }
     }
 
-    /// Whether the answer goes on, as that of a watch does.
+    /// Whether the request is long-running, like a watch.
     pub(super) fn is_long_running(&self) -> bool {
         self.is_long_running
     }
@@ -133,7 +137,7 @@ impl RequestLabels {
         [verb, dry_run, group, version, resource, subresource, scope, COMPONENT]
     }
 
-    /// Counts the answer. One that goes on is counted until its end too.
+    /// Records the response. A long-running request also counts in a gauge until it ends.
     pub(super) fn answered(&self, took: Duration, response: Response) -> Response {
         let labels = self.labels();
         REQUESTS.with_label_values(&[&labels[..], &[response.status().as_str()]].concat()).inc();
@@ -158,7 +162,7 @@ impl RequestLabels {
     }
 }
 
-/// One more, until it is dropped.
+/// Increments a gauge until dropped.
 pub(super) struct Counted(IntGauge);
 
 impl Counted {
@@ -167,7 +171,7 @@ impl Counted {
         Counted(gauge)
     }
 
-    /// A request that is worked on.
+    /// Counts a request in flight.
     pub(super) fn in_flight(writes: bool) -> Counted {
         Counted::new(IN_FLIGHT.with_label_values(&[if writes { "mutating" } else { "readOnly" }]))
     }
@@ -179,7 +183,7 @@ impl Drop for Counted {
     }
 }
 
-/// Everything that this process counts.
+/// `/metrics`: all metrics of this process.
 pub(super) fn page(caches: &Caches) -> Result<Response> {
     for (resource, objects) in caches.counts() {
         OBJECTS.with_label_values(&[&resource]).set(i64::try_from(objects).unwrap_or(i64::MAX));

@@ -1,11 +1,13 @@
-//! The API over HTTP: finds out who asks, whether he may, and what he wants.
+//! The HTTP filter chain (authentication, impersonation, audit, flow control, authorization) and the handlers.
 //!
-//! * `path`, `negotiate`, `body`, `encode`: requests and answers.
-//! * `objects`, `watch`: what is done with objects.
-//! * `special`: what is not kept: reviews, tokens, bindings, evictions.
+//! * `request_info`, `path`, `negotiate`, `body`, `encode`: parsing requests and encoding responses.
+//! * `handlers`, `watch`: the verbs of resources.
+//! * `non_persisted`, `binding`, `eviction`, `token_request`, `reviews`: POSTs whose body is not stored.
 //! * `connect`: logs, exec, attach, port-forward and the proxies.
-//! * `remote`: what another program answers.
-//! * `discovery`, `openapi`, `health`, `metrics`: what the server says of itself.
+//! * `apiservice_proxy`: aggregated APIs.
+//! * `discovery`, `openapi`, `health`, `metrics`: non-resource URLs.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/endpoints`.
 
 mod apiservice_path;
 mod apiservice_proxy;
@@ -64,11 +66,11 @@ use crate::server::ApiServer;
 use crate::{object, offload};
 use skiff_kube::recovery::recover;
 
-/// How long this server waits for an answer to a question of its own, and how long that may be.
+/// Timeout and size limit for the response to a loopback request.
 const LOOPBACK_TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_LOOPBACK_RESPONSE_BYTES: usize = 64 << 20;
 
-/// What is found out about a request while it is answered.
+/// What the filters record about a request, for metrics, audit and response headers.
 struct RequestState {
     metric_labels: RequestLabels,
     audit_event: Option<AuditEvent>,
@@ -76,16 +78,16 @@ struct RequestState {
 }
 
 impl ApiServer {
-    /// Everything it serves. Requests carry the client's certificate among their extensions,
-    /// where the port has checked one.
+    /// The router of the whole API. The listener adds a verified client certificate to a request's extensions as an
+    /// [`X509Identity`].
     pub fn router(self: &Arc<Self>) -> Router {
         Router::new().fallback(handle).with_state(self.clone())
     }
 
-    /// What the API answers this server itself, or a program in it.
+    /// Serves an in-process request through the whole filter chain, and parses the response.
     ///
     /// # Errors
-    /// What it refuses with. 500: the answer is no JSON.
+    /// The API's error; 500 if the response is not a JSON object.
     pub(crate) fn ask<'a>(
         &'a self,
         user: &'a User,
@@ -100,12 +102,12 @@ impl ApiServer {
             )
             .await;
             let document =
-                document.map_err(|_| Error::new(504, "Timeout", format!("{path} did not answer in time")))?;
+                document.map_err(|_| Error::new(504, "Timeout", format!("timed out waiting for {path}")))?;
             let document = document.map_err(Error::internal)?.to_bytes();
             let document = json::parse(&document, &Meter::envelope()).unwrap_or_default();
             match parts.status.as_u16() {
                 200..300 if document.is_object() => Ok(document),
-                200..300 => Err(Error::internal(format!("{path} answers with no JSON object"))),
+                200..300 => Err(Error::internal(format!("the response from {path} is not a JSON object"))),
                 code => Err(Error::from_code(code, object::text(&document, "message"))),
             }
         }
@@ -147,8 +149,8 @@ impl ApiServer {
         state.metric_labels.answered(began.elapsed(), answer)
     }
 
-    /// Lets pass who may when it is his turn, and begins to write down what he does. He is served for as long as
-    /// he has the seat.
+    /// Starts the audit event, waits for a flow-control seat, and authorizes. The request may run while it holds
+    /// the seat.
     async fn admit(
         &self,
         parts: &Parts,
@@ -166,7 +168,7 @@ impl ApiServer {
         Ok(seat)
     }
 
-    /// Answers what another program serves.
+    /// Serves a request for an aggregated API.
     async fn serve_aggregated(
         &self,
         api_service: &ApiService,
@@ -227,7 +229,7 @@ impl ApiServer {
             .admit(&parts, real, &info.authorizer_attributes(&user), &info.version, &parameters, state)
             .await?;
         let Some(call) = call? else { return self.serve_non_resource(&parts, &info.path, &parameters).await };
-        // Nothing further on has a use for it.
+        // No handler needs the extensions.
         parts.extensions.clear();
         let _counted = (call.verb != Verb::Watch).then(|| Counted::in_flight(call.verb.writes()));
         offload::authorized(call.verb.writes());
@@ -236,7 +238,7 @@ impl ApiServer {
         self.serve(call, ResourceRequest { parts, parameters, body, ctx }).await
     }
 
-    /// Answers what is no resource.
+    /// Serves a non-resource URL.
     async fn serve_non_resource(
         &self,
         parts: &Parts,
@@ -281,7 +283,7 @@ impl ApiServer {
             Some(document) => {
                 let answer = ResponseFormat::wanted(&parts.headers).unwrap_or(ResponseFormat::PLAIN);
                 let text = match answer.media {
-                    // Some of it has no binary form.
+                    // Some documents have no protobuf encoding.
                     Media::Protobuf => encode::binary(&document).map(|text| (answer, text)),
                     _ => Ok((answer, document.to_string().into_bytes())),
                 };
@@ -299,7 +301,7 @@ async fn handle(State(server): State<Arc<ApiServer>>, request: Request) -> Respo
     answer.await.unwrap_or_else(|error| error_response(&error, ResponseFormat::PLAIN))
 }
 
-/// Writes down what is sent, where that is wanted.
+/// Records the request body in the audit event, if its level requires that.
 async fn audit_request_body(body: Body, audit_event: &mut Option<AuditEvent>) -> Result<Body> {
     let Some(audit_event) = audit_event.as_mut().filter(|audit_event| audit_event.wants_request()) else {
         return Ok(body);
@@ -314,7 +316,7 @@ async fn audit_request_body(body: Body, audit_event: &mut Option<AuditEvent>) ->
     Ok(sent.into())
 }
 
-/// Writes down how a request was answered: now, or at the end of an answer that goes on.
+/// Completes the audit event: at once, or when a long-running response ends.
 async fn audit_response(
     mut audit_event: AuditEvent,
     is_long_running: bool,
@@ -352,10 +354,10 @@ async fn audit_response(
     }
 }
 
-/// Why a request failed, in the form that the client takes.
+/// Encodes an error as a Status in the negotiated format.
 fn error_response(error: &Error, wanted: ResponseFormat) -> Response {
     if error.code() >= 500 {
-        tracing::warn!(%error, code = error.code(), "a request to the API failed");
+        tracing::warn!(%error, code = error.code(), "API request failed");
     }
     let status = error.status();
     let (content_type, text) = match wanted.media {
@@ -373,7 +375,7 @@ fn error_response(error: &Error, wanted: ResponseFormat) -> Response {
     response
 }
 
-/// An answer about objects, with the warnings that came up.
+/// A response with the request's warnings.
 fn respond(
     code: u16,
     answer: ResponseFormat,
@@ -407,7 +409,7 @@ fn plain(code: StatusCode, content_type: &str, text: impl Into<Body>) -> Respons
     response
 }
 
-/// An answer that clients keep, and ask for again only if it has changed.
+/// A response with an ETag; 304 if it matches `If-None-Match`.
 fn with_etag(headers: &axum::http::HeaderMap, content_type: &str, text: Vec<u8>) -> Response {
     use axum::http::header::{ETAG, IF_NONE_MATCH, VARY};
     use sha2::{Digest, Sha256};
@@ -425,7 +427,7 @@ fn with_etag(headers: &axum::http::HeaderMap, content_type: &str, text: Vec<u8>)
     response
 }
 
-/// `/`: the paths there are.
+/// `/`: the list of paths.
 fn paths(served: Served<'_>) -> Value {
     let mut paths = vec!["/api".to_owned(), "/api/v1".to_owned(), "/apis".to_owned()];
     for (group, versions) in served.groups().iter().filter(|(group, _)| !group.is_empty()) {

@@ -1,4 +1,6 @@
-//! In which form a client wants its answer, and has sent its body.
+//! Content negotiation by `Accept` and `Content-Type`.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/endpoints/handlers/negotiation`.
 
 use axum::http::HeaderMap;
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
@@ -9,10 +11,10 @@ use crate::resource::Resource;
 pub(super) const JSON: &str = "application/json";
 pub(super) const YAML: &str = "application/yaml";
 pub(super) const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
-/// What there is, in messages.
+/// The supported media types, for error messages.
 pub(super) const SERVED: &str = "application/json, application/yaml, application/vnd.kubernetes.protobuf";
 
-/// How an answer is written.
+/// The media type of a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Media {
     Json,
@@ -20,18 +22,18 @@ pub(super) enum Media {
     Protobuf,
 }
 
-/// What of an object is shown.
+/// The representation of an object, by the `as` parameter of `Accept`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Representation {
-    /// All of it.
+    /// The object itself.
     Whole,
-    /// A row, for people; by this version of `meta.k8s.io`.
+    /// A Table, in this version of `meta.k8s.io`.
     Table(&'static str),
-    /// Its metadata.
+    /// PartialObjectMetadata.
     Metadata(&'static str),
 }
 
-/// The form of an answer.
+/// The negotiated media type and representation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct ResponseFormat {
     pub(super) media: Media,
@@ -43,19 +45,19 @@ impl ResponseFormat {
     pub(super) const PLAIN: ResponseFormat =
         ResponseFormat { media: Media::Json, form: Representation::Whole };
 
-    /// The first form among those a client takes that there is.
+    /// The first supported format in `Accept`.
     ///
     /// # Errors
-    /// 406: there is none.
+    /// 406 if there is none.
     pub(super) fn wanted(headers: &HeaderMap) -> Result<ResponseFormat> {
         ResponseFormat::first(headers, |_| true)
     }
 
-    /// The same among the forms that a resource has: custom ones have no protobuf, and what is
-    /// answered without being kept no rows.
+    /// The same among the formats of a resource: custom resources have no protobuf, and non-persisted ones no
+    /// Table.
     ///
     /// # Errors
-    /// 406: the client takes nothing else.
+    /// 406 if there is none.
     pub(super) fn about(resource: &Resource, headers: &HeaderMap) -> Result<ResponseFormat> {
         ResponseFormat::first(headers, |answer| match (answer.media, answer.form) {
             (Media::Protobuf, _) => resource.custom.is_none(),
@@ -73,7 +75,7 @@ impl ResponseFormat {
         clauses.find_map(|text| clause(text).filter(&is_served)).ok_or_else(|| Error::not_acceptable(SERVED))
     }
 
-    /// As a header says it.
+    /// The value of `Content-Type`.
     pub(super) fn content_type(self, watches: bool) -> &'static str {
         match (self.media, watches) {
             (Media::Protobuf, true) => "application/vnd.kubernetes.protobuf;stream=watch",
@@ -100,7 +102,7 @@ fn clause(clause: &str) -> Option<ResponseFormat> {
     };
     let form = match parameter("as") {
         "" => Representation::Whole,
-        // Tables have no binary form.
+        // Tables have no protobuf encoding.
         "Table" if media != Media::Protobuf => Representation::Table(version),
         "PartialObjectMetadata" | "PartialObjectMetadataList" if media != Media::Protobuf => {
             Representation::Metadata(version)
@@ -117,7 +119,7 @@ fn parts(text: &str) -> (&str, impl Iterator<Item = (&str, &str)> + Clone) {
     (media, parts.map(|part| part.split_once('=').unwrap_or((part, ""))))
 }
 
-/// The media type of a body, without parameters; JSON where nothing is said.
+/// The media type of a request body, without parameters; JSON by default.
 pub(super) fn content_type(headers: &HeaderMap) -> &str {
     let text = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or(JSON);
     match parts(text).0 {

@@ -1,4 +1,4 @@
-//! Bodies that are answered and not kept: reviews, and what is done to pods and accounts.
+//! Dispatches POSTs whose body is not stored: reviews, TokenRequests, Bindings and Evictions.
 
 use serde_json::{Value, json};
 
@@ -10,7 +10,7 @@ use crate::resource::SubresourceKind;
 use crate::server::ApiServer;
 
 impl ApiServer {
-    /// Answers a body.
+    /// Handles a POST whose body is acted on and not stored.
     pub(super) async fn create_non_persisted(
         &self,
         target: &Target,

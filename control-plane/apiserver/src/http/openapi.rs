@@ -1,4 +1,6 @@
-//! The documents that describe the API. Each is made when it is first asked for, and kept.
+//! Serves OpenAPI v2 and v3. Each document is built on first use and cached.
+//!
+//! Upstream: `k8s.io/kube-openapi/pkg/handler3`.
 
 use std::sync::Arc;
 
@@ -14,12 +16,12 @@ use crate::openapi_cache::Document;
 use crate::resource::Registry;
 use crate::server::ApiServer;
 
-/// The binary form of the OpenAPI v2 document, and what clients call it.
+/// The media types of OpenAPI v2 in protobuf: the current one and the deprecated one.
 const BINARY: &str = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf";
 const BINARY_BEFORE: &str = "application/com.github.proto-openapi.spec.v2@v1.0+protobuf";
 
 impl ApiServer {
-    /// `/openapi/v2`, `/openapi/v3`, and what that leads to.
+    /// `/openapi/v2`, `/openapi/v3`, and the documents that the latter links to.
     pub(super) fn openapi(&self, segments: &[&str], parts: &Parts) -> Result<Response> {
         let json = "application/json";
         match segments {
@@ -93,7 +95,7 @@ impl ApiServer {
         }
         let document = self.document(group, version);
         let mut response = with_etag(&parts.headers, "application/json", document.text.to_vec());
-        // Its address names its content: it can be kept for ever.
+        // The URL contains the hash of the content, so it can be cached forever.
         if parts.uri.query().is_some_and(|query| query.contains(&document.hash)) {
             let forever = HeaderValue::from_static("public, max-age=31536000");
             response.headers_mut().insert(header::CACHE_CONTROL, forever);
@@ -102,7 +104,7 @@ impl ApiServer {
     }
 }
 
-/// The resources of a group and version, and what is below them.
+/// The resources and subresources of a group and version.
 fn described(registry: &Registry, group: &str, version: &str) -> Vec<openapi::Resource> {
     let mut all = Vec::new();
     for resource in registry.of(group, version) {

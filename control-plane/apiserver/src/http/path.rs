@@ -1,4 +1,6 @@
-//! What a path and its query mean.
+//! Routes a request to its resource and verb, and parses its query.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/endpoints/installer.go`.
 
 use std::sync::Arc;
 
@@ -10,7 +12,7 @@ use crate::error::{Error, Result};
 use crate::request::Target;
 use crate::resource::{Names, Registry};
 
-/// What is to be done.
+/// A Kubernetes API verb.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verb {
     Get,
@@ -24,7 +26,7 @@ pub(super) enum Verb {
 }
 
 impl Verb {
-    /// As roles name it.
+    /// Its name in RBAC rules.
     pub(super) fn name(self) -> &'static str {
         match self {
             Verb::Get => "get",
@@ -38,7 +40,7 @@ impl Verb {
         }
     }
 
-    /// What a method does to one object that is named, or to all; none where there is no such thing.
+    /// The verb of an HTTP method on a named object or a collection; `None` if there is none.
     pub(super) fn of(method: &Method, is_named: bool, watches: bool) -> Option<Verb> {
         Some(match *method {
             Method::GET | Method::HEAD if watches => Verb::Watch,
@@ -65,7 +67,7 @@ pub(super) struct ResourceCall {
     pub(super) verb: Verb,
 }
 
-/// What follows the question mark.
+/// The query parameters.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Parameters(Vec<(String, String)>);
 
@@ -85,26 +87,26 @@ impl Parameters {
         self.0.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 
-    /// Whether a switch is on: named alone, it is.
+    /// Whether a boolean parameter is true; without a value it is.
     pub(super) fn is_on(&self, name: &str) -> bool {
         let given = self.0.iter().find(|(key, _)| key == name);
         given.is_some_and(|(_, value)| !matches!(value.to_lowercase().as_str(), "false" | "0"))
     }
 
-    /// A number; 0 where there is none.
+    /// A numeric parameter; 0 if absent.
     pub(super) fn number(&self, name: &str) -> Result<i64> {
         match self.get(name) {
             "" => Ok(0),
-            text => text.parse().map_err(|_| Error::bad_request(format!("{name}: {text:?} is no number"))),
+            text => text.parse().map_err(|_| Error::bad_request(format!("{name}: {text:?} is not a number"))),
         }
     }
 }
 
-/// Finds the resource of a request; `None` for a non-resource URL. It reads nothing but `info`, so what is
-/// served is what was authorized.
+/// Resolves the resource of a request; `None` for a non-resource URL. It reads only `info`, so what is served is
+/// what was authorized.
 ///
 /// # Errors
-/// 400: a name is no path segment. 404: there is no such resource. 405: it does not do that.
+/// 400 if a name is not a valid path segment; 404 for an unknown resource; 405 for an unsupported verb.
 pub(super) fn parse(
     registry: &Registry,
     method: &Method,
@@ -119,7 +121,7 @@ pub(super) fn parse(
     let part = rest.get(1).map(|part| resource.subresource(part).ok_or_else(Error::unknown_resource));
     let part = part.transpose()?;
     let namespace = if info.is_nested { info.namespace.as_str() } else { "" };
-    // What lies in namespaces is reached through one, unless all are meant.
+    // A namespaced resource needs a namespace in the path, except across all namespaces.
     if resource.namespaced == namespace.is_empty() && (!resource.namespaced || !name.is_empty()) {
         return Err(Error::unknown_resource());
     }
@@ -131,7 +133,7 @@ pub(super) fn parse(
     let verb = verb.ok_or_else(Error::method_not_allowed)?;
     let needs_namespace = resource.namespaced && verb.writes() && namespace.is_empty();
     if needs_namespace {
-        // Without a namespace there is a path only for lists.
+        // Across all namespaces, only lists have a path.
         let is_listed = resource.verbs.contains(&Verb::List.name());
         return Err(if is_listed { Error::method_not_allowed() } else { Error::unknown_resource() });
     }
@@ -167,7 +169,7 @@ pub(super) fn parse(
 mod tests {
     use super::*;
 
-    /// The resource, the namespace, the name, the subresource and what to do.
+    /// The resource, namespace, name, subresource and verb.
     type Read = (String, String, String, String, Verb);
 
     fn read(method: Method, path: &str) -> Result<Option<Read>, u16> {

@@ -34,7 +34,7 @@ impl RequestInfo {
     /// 400: the path is not UTF-8.
     pub(super) fn new(method: &Method, uri: &Uri) -> Result<RequestInfo> {
         let path = percent_decode_str(uri.path()).decode_utf8();
-        let path = path.map_err(|_| Error::bad_request("the path is no UTF-8"))?;
+        let path = path.map_err(|_| Error::bad_request("the path is not valid UTF-8"))?;
         let segments: Vec<&str> = path.trim_matches('/').split('/').collect();
         let mut info = RequestInfo { path: path.to_string(), ..RequestInfo::default() };
         let (group, version, rest) = match segments.as_slice() {

@@ -66,7 +66,7 @@ impl ApiServer {
         })
     }
 
-    /// A token for a service account.
+    /// Serves a TokenRequest.
     pub(super) async fn token(
         &self,
         target: &Target,
@@ -116,7 +116,7 @@ impl ApiServer {
         }
         let pods_node = wanted.pod.as_ref().and(wanted.node.as_ref()).map(|node| node.name.as_str());
         if ctx.user.node().is_some_and(|node| Some(node) != pods_node) {
-            let why = "a node gets tokens that are bound to its own pods alone";
+            let why = "a node may only request tokens bound to its own pods";
             return Err(Error::forbidden(&target.resource, &target.name, why));
         }
         if wanted.seconds < seconds {

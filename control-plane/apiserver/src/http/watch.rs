@@ -1,5 +1,7 @@
-//! Watches: what there is, if it is asked for, and every change after it, for as long as the
-//! client listens. Frames are made when they are taken: nothing queues up for a slow client.
+//! The verb `watch`: the initial events, if requested, then every change until the client disconnects. Events are
+//! encoded on demand, so nothing queues up for a slow client.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/endpoints/handlers/watch.go`.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,22 +26,21 @@ use crate::error::{Cause, Error, Result};
 use crate::selector::Selector;
 use crate::storage::Stored;
 
-/// How often a client that wants it learns how far it is.
+/// The interval between bookmarks, for clients that allow them.
 const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);
-/// How long a watch goes on where the client does not say; some more at random, so that not all
-/// come back at once.
+/// The default timeout of a watch. Jitter is added so that clients do not all reconnect at once.
 const DEFAULT_SECONDS: u64 = 30 * 60;
-/// The longest that a client may ask for.
+/// The maximum `timeoutSeconds`.
 const MAX_SECONDS: u64 = 24 * 60 * 60;
-/// Marks the bookmark after which only changes come.
+/// The annotation of the bookmark that ends the initial events.
 const INITIAL_END: &str = "k8s.io/initial-events-end";
 
-/// What a client wants to hear.
+/// The options of a watch.
 struct WatchOptions {
     selector: Selector,
-    /// After which revision; none for what there is, and all that comes.
+    /// The revision to start after; `None` to start with the current objects.
     after: Option<i64>,
-    /// What there is comes first, though a revision is named.
+    /// `sendInitialEvents`: send the current objects first, even with a resourceVersion.
     initial: bool,
     bookmarks: bool,
     timeout: Duration,
@@ -91,7 +92,7 @@ impl WatchOptions {
     }
 }
 
-/// Answers with a stream of events.
+/// Serves a watch as a stream of events.
 pub(super) async fn answer(
     server: &ApiServer,
     encoder: Encoder,
@@ -122,7 +123,7 @@ pub(super) async fn answer(
         selector: wanted.selector,
         watcher: cache.watch(after),
         waiting,
-        told: after,
+        last_sent: after,
         bookmark: wanted.bookmarks.then(|| now + BOOKMARK_INTERVAL),
         end: now + wanted.timeout,
         stop: server.stop.clone(),
@@ -136,26 +137,26 @@ pub(super) async fn answer(
     Ok(response)
 }
 
-/// What is still to be written.
+/// A pending event.
 enum Frame {
     Added(Arc<Stored>),
     InitialEnd(i64),
     Changed(Arc<Change>),
 }
 
-/// A watch under way.
+/// A running watch.
 struct Watch {
     encoder: Encoder,
     selector: Selector,
     watcher: CacheWatcher,
     waiting: VecDeque<Frame>,
-    /// The client knows everything up to here.
-    told: i64,
-    /// When it is told again how far it is.
+    /// The last revision sent to the client.
+    last_sent: i64,
+    /// When the next bookmark is due.
     bookmark: Option<Instant>,
     end: Instant,
     stop: watch::Receiver<bool>,
-    /// Nothing was written yet: a table must describe itself.
+    /// Nothing was sent yet, so a Table must include its column definitions.
     first: bool,
     ended: bool,
 }
@@ -189,9 +190,10 @@ impl Watch {
                 batch = self.watcher.next() => match batch {
                     Ok(batch) => {
                         self.waiting.extend(batch.changes.into_iter().map(Frame::Changed));
-                        // A client that listens only for what never changes must not grow old.
+                        // A watch whose objects never change needs bookmarks, or its resourceVersion would be
+                        // compacted.
                         let overdue = self.bookmark.is_some_and(|due| due <= Instant::now());
-                        if self.waiting.is_empty() && overdue && batch.revision > self.told {
+                        if self.waiting.is_empty() && overdue && batch.revision > self.last_sent {
                             return self.mark(batch.revision);
                         }
                     }
@@ -201,7 +203,7 @@ impl Watch {
                     if self.end <= Instant::now() {
                         return None;
                     }
-                    // The cache answers through the follower, where there is something new.
+                    // If the revision has advanced, the watcher returns an empty batch.
                     self.watcher.request_progress();
                     tokio::select! {
                         biased;
@@ -226,14 +228,14 @@ impl Watch {
 
     fn mark(&mut self, revision: i64) -> Option<Vec<u8>> {
         self.bookmark = Some(Instant::now() + BOOKMARK_INTERVAL);
-        self.told = revision;
+        self.last_sent = revision;
         match self.encoder.event_of("BOOKMARK", &self.bookmark_at(revision, false), self.first) {
             Ok(text) => Some(text),
             Err(error) => self.fail(&error),
         }
     }
 
-    /// An object that says nothing but how far the client is.
+    /// The object of a bookmark, which has only a resourceVersion.
     fn bookmark_at(&self, revision: i64, ends_initial: bool) -> Value {
         let resource = &self.encoder.target.resource;
         let mut metadata = json!({ "resourceVersion": revision.to_string(), "creationTimestamp": null });
@@ -243,7 +245,7 @@ impl Watch {
         json!({ "kind": resource.kind, "apiVersion": resource.api_version(), "metadata": metadata })
     }
 
-    /// A frame as the client gets it; `None` where it is none of its business.
+    /// Encodes a frame; `None` if the selector filters it out.
     fn write(&mut self, frame: &Frame) -> Result<Option<Vec<u8>>> {
         let (kind, object) = match frame {
             Frame::Added(object) => ("ADDED", object.clone()),
@@ -252,7 +254,7 @@ impl Watch {
                 return self.encoder.event_of("BOOKMARK", &bookmark, self.first).map(Some);
             }
             Frame::Changed(change) => {
-                self.told = change.revision;
+                self.last_sent = change.revision;
                 match seen(change, &self.selector)? {
                     Some(event) => event,
                     None => return Ok(None),
@@ -262,20 +264,20 @@ impl Watch {
         self.encoder.event(kind, &object, self.first).map(Some)
     }
 
-    /// The last frame: why it is over.
+    /// The final ERROR event.
     fn fail(&mut self, error: &Error) -> Option<Vec<u8>> {
         self.ended = true;
         self.encoder.event_of("ERROR", &error.status(), self.first).ok()
     }
 }
 
-/// Waits until the server is to end.
+/// Waits for shutdown.
 async fn stopped(stop: &mut watch::Receiver<bool>) {
     let _ = stop.wait_for(|stop| *stop).await;
 }
 
-/// What a change is to whoever sees only what is selected: an object that leaves the selection
-/// is deleted to him, as it was before and at the revision of the change.
+/// The event for a change under a selector. An object that stops matching is reported as DELETED, in its previous
+/// state and at the revision of the change.
 fn seen(change: &Change, selector: &Selector) -> Result<Option<(&'static str, Arc<Stored>)>> {
     let selected = |object: &Option<Arc<Stored>>| object.clone().filter(|object| selector.matches(object));
     Ok(match (selected(&change.before), selected(&change.after)) {

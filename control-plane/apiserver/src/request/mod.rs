@@ -12,23 +12,23 @@ use skiff_schema::FieldValidation;
 pub use target::Target;
 pub use user::User;
 
-/// Who writes, and how he wants it.
+/// The user, options and warnings of a request.
 #[derive(Debug)]
 pub struct RequestContext {
-    /// Who asks.
+    /// The requesting user.
     pub user: User,
-    /// Under which name his fields are managed.
+    /// The field manager.
     pub manager: String,
-    /// Everything is checked, and nothing written.
+    /// Admit and validate, but do not persist.
     pub dry_run: bool,
-    /// What is done about unknown fields.
+    /// `fieldValidation`: how unknown fields are handled.
     pub validation: FieldValidation,
-    /// What the client is to be told beside the answer.
+    /// Returned to the client in `Warning` headers.
     pub warnings: Mutex<Vec<String>>,
 }
 
 impl RequestContext {
-    /// The server itself.
+    /// The context of the API server's own writes.
     #[must_use]
     pub fn server() -> RequestContext {
         RequestContext {
@@ -40,7 +40,7 @@ impl RequestContext {
         }
     }
 
-    /// The same, who only wants to see what would come of it.
+    /// A copy for a dry run, with no warnings yet.
     #[must_use]
     pub fn dry(&self) -> RequestContext {
         RequestContext {
@@ -52,7 +52,7 @@ impl RequestContext {
         }
     }
 
-    /// Adds a warning; so many are enough.
+    /// Adds a warning; those beyond the first 50 are dropped.
     pub fn warn(&self, warning: impl Into<String>) {
         const MAX_WARNINGS: usize = 50;
         let mut warnings = self.warnings.lock();

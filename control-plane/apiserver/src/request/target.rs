@@ -8,21 +8,21 @@ use crate::error::{Error, Result};
 use crate::resource::{Registry, Resource, Subresource};
 use crate::scheme::schema;
 
-/// An object, or something below it.
+/// An object, one of its subresources, or a collection.
 #[derive(Debug, Clone)]
 pub struct Target {
-    /// Of which resource it is.
+    /// Its resource.
     pub resource: Arc<Resource>,
     /// Its namespace; empty for none.
     pub namespace: String,
-    /// Its name; empty where a collection is meant.
+    /// Its name; empty for a collection.
     pub name: String,
-    /// What there is below it.
+    /// The subresource, if any.
     pub part: Option<Subresource>,
 }
 
 impl Target {
-    /// An object; its namespace is empty where it has none.
+    /// An object; `namespace` is empty if it is cluster-scoped.
     #[must_use]
     pub fn new(resource: &Arc<Resource>, namespace: &str, name: &str) -> Target {
         Target {
@@ -45,17 +45,16 @@ impl Target {
         Ok(Target::new(resource, namespace, name))
     }
 
-    /// What there is below the object by this name; the object itself where the resource has no
-    /// such part.
+    /// The named subresource; the object itself if the resource has no such subresource.
     #[must_use]
     pub fn with_subresource(self, part: &str) -> Target {
         Target { part: self.resource.subresource(part).cloned(), ..self }
     }
 
-    /// What the body of a request is.
+    /// The schema of a request body.
     ///
     /// # Errors
-    /// 500: it has no schema.
+    /// 500 if there is none.
     pub fn schema(&self) -> Result<Arc<Schema>> {
         match self.part.as_ref().and_then(|part| part.part.kind()) {
             Some((group, version, kind)) => schema(group, version, kind).cloned(),
@@ -63,7 +62,7 @@ impl Target {
         }
     }
 
-    /// The key below the resource's place.
+    /// The key relative to the resource's storage prefix.
     #[must_use]
     pub fn key(&self) -> String {
         self.resource.key(&self.namespace, &self.name)

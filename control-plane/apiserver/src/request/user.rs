@@ -1,12 +1,14 @@
-//! Who asks.
+//! The identity of a requester.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/authentication/user`.
 
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-/// Whoever is in it may everything.
+/// The group that bypasses authorization.
 const MASTERS: &str = "system:masters";
-/// Everybody who is known is in it.
+/// The group of all authenticated users.
 pub(crate) const AUTHENTICATED: &str = "system:authenticated";
 
 const UNAUTHENTICATED: &str = "system:unauthenticated";
@@ -14,21 +16,21 @@ const ANONYMOUS: &str = "system:anonymous";
 /// The extra that tells one credential of a user from another.
 pub(crate) const CREDENTIAL_ID: &str = "authentication.kubernetes.io/credential-id";
 
-/// Who asks.
+/// The identity of a requester. Upstream: `user.Info`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct User {
-    /// His name.
+    /// The user name.
     pub name: String,
-    /// His id, where names may be given again.
+    /// The UID, which distinguishes users that reuse a name.
     pub uid: String,
-    /// The groups he is in.
+    /// The user's groups.
     pub groups: Vec<String>,
-    /// What else is known of him.
+    /// Extra attributes from the authenticator.
     pub extra: BTreeMap<String, Vec<String>>,
 }
 
 impl User {
-    /// Somebody who is known.
+    /// An authenticated user.
     #[must_use]
     pub fn known(name: &str, groups: Vec<String>) -> User {
         let mut user = User { name: name.to_owned(), groups, ..User::default() };
@@ -38,7 +40,7 @@ impl User {
         user
     }
 
-    /// Somebody who has shown nothing.
+    /// `system:anonymous`.
     #[must_use]
     pub fn anonymous() -> User {
         let groups = vec![UNAUTHENTICATED.to_owned()];
@@ -53,31 +55,31 @@ impl User {
         self
     }
 
-    /// This server itself.
+    /// The API server itself.
     #[must_use]
     pub fn server() -> User {
         User::known("system:apiserver", vec![MASTERS.to_owned()])
     }
 
-    /// Whether he is in a group.
+    /// Whether the user is in a group.
     #[must_use]
     pub fn is_in(&self, group: &str) -> bool {
         self.groups.iter().any(|known| known == group)
     }
 
-    /// The name of the node that he is.
+    /// The node's name, if the user is a node.
     #[must_use]
     pub fn node(&self) -> Option<&str> {
         self.name.strip_prefix("system:node:").filter(|name| !name.is_empty() && self.is_in("system:nodes"))
     }
 
-    /// Whether he may everything.
+    /// Whether the user is in `system:masters`.
     #[must_use]
     pub fn is_master(&self) -> bool {
         self.is_in(MASTERS)
     }
 
-    /// As reviews describe him.
+    /// The `UserInfo` of reviews and audit events.
     #[must_use]
     pub fn info(&self) -> Value {
         let mut info = json!({ "username": self.name });

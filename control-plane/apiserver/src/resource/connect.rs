@@ -2,7 +2,7 @@
 
 use super::Resource;
 
-/// A subresource whose requests a kubelet or a pod answers.
+/// A subresource whose requests a kubelet or a pod serves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Connector {
     /// `pods/attach`.

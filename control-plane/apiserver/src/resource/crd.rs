@@ -1,4 +1,6 @@
-//! Resources that users define: a `CustomResourceDefinition` becomes resources like all others.
+//! Validates a CustomResourceDefinition (CRD), and turns each served version into a [`Resource`].
+//!
+//! Upstream: `k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/validation`.
 
 use std::sync::Arc;
 
@@ -12,33 +14,33 @@ use crate::client_config::WebhookClientConfig;
 use crate::error::Cause;
 use crate::object;
 
-/// Most fields that selectors of one version may name.
+/// Maximum `selectableFields` of one version.
 const MAX_SELECTABLE_FIELDS: usize = 8;
 
-/// What a definition says of one version of its resource.
+/// One version of a CustomResourceDefinition.
 #[derive(Debug)]
 pub struct Custom {
-    /// What objects look like.
+    /// Its structural schema.
     pub schema: Arc<Schema>,
     rules: Rules,
     /// The rules of `x-kubernetes-validations`.
     expressions: Option<skiff_cel::Rules>,
-    /// What clients leave out is filled in, also in objects that are read.
+    /// The schema has defaults, which also apply on read.
     pub has_defaults: bool,
-    /// What `kubectl get` prints besides the name.
+    /// Its `additionalPrinterColumns`.
     pub columns: Vec<PrinterColumn>,
-    /// Where the numbers of replicas are.
+    /// Its scale subresource.
     pub scale: Option<Scale>,
-    /// What lies between its versions.
+    /// The CRD's conversion strategy.
     pub(crate) conversion: Conversion,
 }
 
-/// What lies between the versions of a custom resource.
+/// The conversion strategy of a CRD.
 #[derive(Debug)]
 pub(crate) enum Conversion {
-    /// Their names alone.
+    /// `None`: only `apiVersion` changes.
     Names,
-    /// A program converts objects.
+    /// `Webhook`.
     Webhook(WebhookClientConfig),
 }
 
@@ -51,7 +53,7 @@ impl Conversion {
         }
     }
 
-    /// What is wrong with how a definition has its objects converted.
+    /// Validates `spec.conversion`.
     fn problems(given: &Value) -> Vec<Cause> {
         let field = |name: &str| format!("spec.conversion.{name}");
         let webhook = &given["webhook"];
@@ -81,18 +83,18 @@ impl Conversion {
     }
 }
 
-/// Where a custom resource has its numbers of replicas: paths of fields.
+/// The field paths of a CRD's scale subresource.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Scale {
-    /// How many are wanted.
+    /// `specReplicasPath`.
     pub wanted: String,
-    /// How many there are.
+    /// `statusReplicasPath`.
     pub has: String,
-    /// How they are selected; empty for nowhere.
+    /// `labelSelectorPath`; empty if unset.
     pub selector: String,
 }
 
-/// A column of a custom resource.
+/// An entry of `additionalPrinterColumns`.
 #[derive(Debug, Clone)]
 pub struct PrinterColumn {
     name: String,
@@ -118,11 +120,11 @@ impl PrinterColumn {
 
     fn age() -> PrinterColumn {
         let column = json!({ "name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp" });
-        // The path is a good one.
+        // This constant path is valid.
         PrinterColumn::read(&column).unwrap_or_else(|| unreachable!("the path of an age"))
     }
 
-    /// As a table describes it.
+    /// Its `TableColumnDefinition`.
     #[must_use]
     pub fn definition(&self) -> Value {
         json!({
@@ -134,7 +136,7 @@ impl PrinterColumn {
         })
     }
 
-    /// The cell of an object, at a time in seconds since 1970.
+    /// The cell for an object; `now` is a Unix time.
     #[must_use]
     pub fn cell(&self, value: &Value, now: i64) -> Value {
         let found = self.path.find(value);
@@ -152,7 +154,7 @@ impl PrinterColumn {
 }
 
 impl Custom {
-    /// Finds what is wrong with an object; the one before is given where there was one.
+    /// Validates an object by the schema and the CEL rules; `old` is set for an update.
     #[must_use]
     pub fn validate(&self, object: &Value, old: Option<&Value>) -> Vec<Cause> {
         let wrong = self.rules.check(object, old).into_iter();
@@ -163,7 +165,7 @@ impl Custom {
                 field: wrong.field,
             })
             .collect();
-        // Expressions rely on what the schema says.
+        // CEL rules assume that the object conforms to the schema.
         let Some(rules) = self.expressions.as_ref().filter(|_| causes.is_empty()) else { return causes };
         let broken = rules.check(object, old).into_iter();
         broken
@@ -180,7 +182,7 @@ impl Custom {
             .collect()
     }
 
-    /// What a version of a definition says; or what is wrong with it.
+    /// Parses one version of a CRD.
     fn read(definition: &Value, version: &Value) -> Result<Custom, (String, String)> {
         let text = |path| object::text(definition, path);
         let gvk = Gvk::new(text("spec.group"), object::text(version, "name"), text("spec.names.kind"));
@@ -213,8 +215,8 @@ impl Custom {
     }
 }
 
-/// Why a custom resource must not have this place. What is kept of it lies below its group:
-/// without a dot in that, or in a group that is built in, it would be among other objects.
+/// Why a CRD may not use this group. The group is its storage prefix: without a dot, or with a built-in group, its
+/// keys would collide with those of other objects.
 fn misplaced(group: &str, plural: &str) -> Option<(&'static str, String)> {
     let builtin = || Schemas::builtin().iter().any(|schema| schema.gvk.group == group);
     match () {
@@ -226,8 +228,7 @@ fn misplaced(group: &str, plural: &str) -> Option<(&'static str, String)> {
     }
 }
 
-/// The resources of a definition: one for each version that is served. A version that cannot be
-/// read is left out.
+/// The resources of a CRD, one for each served version. Versions that fail to parse are skipped.
 #[must_use]
 pub(crate) fn resources(definition: &Value) -> Vec<Resource> {
     let spec = &definition["spec"];
@@ -277,7 +278,7 @@ fn resource(definition: &Value, version: &Value, kept: &str) -> Option<Resource>
     })
 }
 
-/// The paths by which a version lets clients select.
+/// The `selectableFields` of a version.
 fn selectable(version: &Value) -> impl Iterator<Item = &str> {
     let fields = version["selectableFields"].as_array().into_iter().flatten();
     fields.map(|field| object::text(field, "jsonPath"))
@@ -287,7 +288,7 @@ fn field(path: &str) -> SelectableField {
     SelectableField { name: path.to_owned().into(), path: path.to_owned().into(), default: "" }
 }
 
-/// What is wrong with the selectable fields of a version: they are single values that its schema knows.
+/// Validates `selectableFields`: each must be a scalar in the schema.
 fn check_selectable(version: &Value, place: &str) -> Vec<Cause> {
     let paths: Vec<&str> = selectable(version).collect();
     let mut causes = Vec::new();
@@ -300,7 +301,7 @@ fn check_selectable(version: &Value, place: &str) -> Vec<Cause> {
         let names = path.strip_prefix('.').unwrap_or_default().split('.');
         names.for_each(|name| schema = &schema["properties"][name]);
         let why = match object::text(schema, "type") {
-            _ if paths[..index].contains(path) => "is there twice",
+            _ if paths[..index].contains(path) => "is specified twice",
             "string" | "boolean" | "integer" => continue,
             "" => "is an invalid path: does not refer to a valid field",
             _ => "is an invalid path: must refer to a field of type string, boolean or integer",
@@ -310,7 +311,7 @@ fn check_selectable(version: &Value, place: &str) -> Vec<Cause> {
     causes
 }
 
-/// What is wrong with a definition.
+/// Validates a CRD.
 pub(super) fn check(definition: &Value, old: Option<&Value>) -> Vec<Cause> {
     let (spec, names) = (&definition["spec"], &definition["spec"]["names"]);
     let (group, plural) = (object::text(spec, "group"), object::text(names, "plural"));
@@ -356,7 +357,7 @@ pub(super) fn check(definition: &Value, old: Option<&Value>) -> Vec<Cause> {
         {
             if PrinterColumn::read(column).is_none() {
                 let field = format!("spec.versions[{index}].additionalPrinterColumns[{number}].jsonPath");
-                causes.push(Cause::invalid(field, &column["jsonPath"], "is no path of fields"));
+                causes.push(Cause::invalid(field, &column["jsonPath"], "is not a valid field path"));
             }
         }
         causes.extend(check_selectable(version, &format!("spec.versions[{index}].selectableFields")));
@@ -374,8 +375,7 @@ pub(super) fn check(definition: &Value, old: Option<&Value>) -> Vec<Cause> {
     causes
 }
 
-/// Completes a new definition: names that follow from others, and a finalizer, since its objects
-/// go before it.
+/// Prepares a new CRD: defaults its names and adds the finalizer that deletes its objects first.
 pub(super) fn prepare(definition: &mut Value) {
     let names = &mut definition["spec"]["names"];
     let kind = object::text(names, "kind").to_owned();
@@ -391,7 +391,7 @@ pub(super) fn prepare(definition: &mut Value) {
     definition["metadata"]["finalizers"] = json!(finalizers);
 }
 
-/// Holds a definition until its objects are gone.
+/// The finalizer that holds a CRD until its objects are deleted.
 pub(crate) const CLEANUP: &str = "customresourcecleanup.apiextensions.k8s.io";
 
 // Former names.
@@ -443,7 +443,7 @@ mod tests {
 
     /// Its objects would be the secrets of a namespace.
     #[test]
-    fn no_definition_reaches_the_place_of_other_objects() {
+    fn a_crd_cannot_use_the_storage_prefix_of_other_objects() {
         for (group, plural) in
             [("secrets", "kube-system"), ("services", "specs"), ("apiextensions.k8s.io", "x")]
         {

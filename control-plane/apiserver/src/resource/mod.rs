@@ -1,14 +1,16 @@
-//! Resources as data: what the server serves, and how they differ from each other.
+//! API resources as data: what is served, and how the resources differ.
 //!
 //! * [`Resource`]: one resource of one group and version.
-//! * `table`: the built-in ones.
-//! * [`Registry`]: finds them by path.
-//! * [`Connector`]: the subresources that lead to a node.
-//! * `custom`: those that users define.
-//! * `columns`: what `kubectl get` prints.
-//! * `strategy`: the few things that single resources do in their own way.
+//! * `table`: the built-in resources.
+//! * [`Registry`]: looks them up.
+//! * [`Connector`]: the subresources that connect to a node.
+//! * `crd`: custom resources.
+//! * `columns`: printer columns.
+//! * `strategy`: defaulting, validation and other resource-specific behaviour.
 //!
-//! A resource without rules of its own is one line of the table.
+//! A resource without behaviour of its own is one row of the table.
+//!
+//! Upstream: `pkg/registry`.
 
 pub mod columns;
 mod connect;
@@ -37,7 +39,7 @@ use crate::error::{Cause, Result};
 #[doc(hidden)]
 pub use self::SubresourceKind as Part;
 
-/// What can be done with a resource, in the order of discovery.
+/// The standard verbs, in discovery order.
 pub const ALL_VERBS: &[&str] =
     &["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"];
 
@@ -50,75 +52,75 @@ pub struct Resource {
     pub version: String,
     /// The kind of its objects.
     pub kind: String,
-    /// Its name in paths.
+    /// Its plural name, as in URLs.
     pub plural: String,
-    /// Its name for one.
+    /// Its singular name.
     pub singular: String,
-    /// Other names that kubectl takes.
+    /// Its short names.
     pub short_names: Vec<String>,
-    /// Groups of resources that it is in, as `all`.
+    /// Its categories, such as `all`.
     pub categories: Vec<String>,
-    /// Its objects lie in namespaces.
+    /// Whether it is namespace-scoped.
     pub namespaced: bool,
-    /// What can be done with it.
+    /// Its verbs.
     pub verbs: Vec<&'static str>,
-    /// What there is below its objects.
+    /// Its subresources.
     pub subresources: Vec<Subresource>,
-    /// Where its objects are kept; none where there are none to keep.
+    /// Where it is stored; `None` if it is not persisted.
     pub storage: Option<Storage>,
-    /// What else a field selector may name.
+    /// Its selectable fields besides name and namespace.
     pub fields: Vec<SelectableField>,
-    /// What `kubectl get` prints, the name excepted.
+    /// Its printer columns besides the name.
     pub columns: &'static [Column],
-    /// What it does in its own way.
+    /// Its REST strategy.
     pub strategy: Strategy,
-    /// What its definition says, where users have defined it.
+    /// Its CRD version, for a custom resource.
     pub custom: Option<Arc<Custom>>,
 }
 
-/// Where objects are kept. Resources of several versions, or groups, may share a place.
+/// Where a resource is stored. Several versions or groups may share a prefix.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Storage {
-    /// Below `/registry/`, as upstream has it.
+    /// The key prefix under `/registry/`, as upstream's.
     pub prefix: String,
-    /// The `apiVersion` that is written.
+    /// The storage version.
     pub api_version: String,
 }
 
-/// What there is below an object.
+/// A subresource, such as `status`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Subresource {
-    /// Its name in paths.
+    /// Its name in URLs.
     pub name: &'static str,
-    /// What it does.
+    /// Its semantics.
     pub part: SubresourceKind,
 }
 
-/// What a subresource shows or does.
+/// The semantics of a subresource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SubresourceKind {
-    /// The object, of which `status` alone is written.
+    /// `status`: writes only the object's status.
     Status,
-    /// Its number of replicas.
+    /// `scale`: the number of replicas.
     Scale,
-    /// The finalizers of a namespace.
+    /// `finalize`: a Namespace's `spec.finalizers`.
     Finalize,
-    /// The conditions by which a certificate is approved.
+    /// `approval`: the conditions of a CertificateSigningRequest.
     Approval,
-    /// Containers for a look into a running pod.
+    /// `ephemeralcontainers` of a pod.
     EphemeralContainers,
-    /// The resources of running containers.
+    /// `resize`: the resources of a running pod.
     Resize,
-    /// Gives a pod to a node.
+    /// `binding`: assigns a pod to a node.
     Binding,
-    /// Deletes a pod if that does not break a budget.
+    /// `eviction`: deletes a pod within its PodDisruptionBudget.
     Eviction,
-    /// Makes a token for a service account.
+    /// `token`: a TokenRequest for a ServiceAccount.
     Token,
 }
 
 impl SubresourceKind {
-    /// What can be done with it, in the order of discovery.
+    /// Its verbs, in discovery order.
     #[must_use]
     pub fn verbs(self) -> &'static [&'static str] {
         match self {
@@ -128,7 +130,7 @@ impl SubresourceKind {
         }
     }
 
-    /// The group, version and kind of what it takes, where that is not the resource's own.
+    /// The group, version and kind of its body, if not those of the resource.
     #[must_use]
     pub fn kind(self) -> Option<(&'static str, &'static str, &'static str)> {
         match self {
@@ -141,29 +143,28 @@ impl SubresourceKind {
     }
 }
 
-/// A field that selectors may name.
+/// A field that field selectors support.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SelectableField {
-    /// What selectors call it.
+    /// Its name in selectors.
     pub name: Cow<'static, str>,
-    /// Where it is; of several places, with `|` between them, the first that says something.
+    /// Its path in the object. With alternatives separated by `|`, the first non-empty one counts.
     pub path: Cow<'static, str>,
-    /// What counts where it is not there.
+    /// Its value when absent.
     pub default: &'static str,
 }
 
 impl Resource {
-    /// The kind of a built-in resource. Custom ones may be called the same and are something
-    /// else.
+    /// The kind of a built-in resource; empty for a custom resource, which may reuse a built-in kind's name.
     #[must_use]
     pub fn builtin(&self) -> &str {
         if self.custom.is_some() { "" } else { &self.kind }
     }
 
-    /// What its objects look like.
+    /// The schema of its objects.
     ///
     /// # Errors
-    /// 500: there is no schema.
+    /// 500 if there is none.
     pub fn schema(&self) -> Result<Arc<Schema>> {
         match &self.custom {
             Some(custom) => Ok(custom.schema.clone()),
@@ -171,7 +172,7 @@ impl Resource {
         }
     }
 
-    /// Fills in what a client left out of an object.
+    /// Sets the default values of omitted fields.
     pub fn set_defaults(&self, object: &mut Value) {
         match &self.custom {
             Some(custom) => custom.schema.fill_defaults(object),
@@ -179,14 +180,15 @@ impl Resource {
         }
     }
 
-    /// Finds what is wrong with an object; the one before is given where there was one.
+    /// Validates an object; `old` is set for an update.
     #[must_use]
     pub fn validate(&self, object: &Value, old: Option<&Value>) -> Vec<Cause> {
         let defaulted = old.filter(|_| strategy::has_pods(self.builtin())).map(|old| self.defaulted(old));
         let old = defaulted.as_ref().or(old);
         let mut causes = (self.strategy.validate)(object, old);
         if let Some(old) = old.filter(|_| !causes.is_empty()) {
-            // What was wrong before may stay: else nobody could take away its finalizers.
+            // Ratcheting: errors that the old object already had are allowed, or its finalizers could never be
+            // removed.
             let before = (self.strategy.validate)(old, None);
             let before: HashSet<_> = before.iter().map(|cause| (&cause.field, &cause.message)).collect();
             causes.retain(|cause| !before.contains(&(&cause.field, &cause.message)));
@@ -195,7 +197,7 @@ impl Resource {
         causes
     }
 
-    /// Finds what must not be written through a subresource.
+    /// Validates an update through a subresource.
     #[must_use]
     pub fn validate_subresource(&self, part: SubresourceKind, object: &Value, old: &Value) -> Vec<Cause> {
         match part {
@@ -208,7 +210,7 @@ impl Resource {
         }
     }
 
-    /// An object as it would be written now: when it was, less may have been filled in.
+    /// The old object with today's defaults, which may be more than when it was written.
     fn defaulted(&self, old: &Value) -> Value {
         let mut defaulted = old.clone();
         self.set_defaults(&mut defaulted);
@@ -216,7 +218,7 @@ impl Resource {
         normalize.unwrap_or(defaulted)
     }
 
-    /// Whether objects are served as they are kept.
+    /// Whether stored objects can be served without conversion or defaulting.
     #[must_use]
     pub fn is_plain(&self) -> bool {
         match &self.custom {
@@ -225,7 +227,7 @@ impl Resource {
         }
     }
 
-    /// `pods`, `deployments.apps`: as it is called in messages.
+    /// The group-qualified name used in messages: `pods`, `deployments.apps`.
     #[must_use]
     pub fn qualified(&self) -> String {
         match self.group.as_str() {
@@ -243,25 +245,25 @@ impl Resource {
         }
     }
 
-    /// Its subresource of a name.
+    /// Looks up a subresource by name.
     #[must_use]
     pub fn subresource(&self, name: &str) -> Option<&Subresource> {
         self.subresources.iter().find(|subresource| subresource.name == name)
     }
 
-    /// Whether it has a status of its own, which clients write apart from the rest.
+    /// Whether it has a `status` subresource.
     #[must_use]
     pub fn has_status(&self) -> bool {
         self.subresource("status").is_some()
     }
 
-    /// Whether its version is the one in which its objects are kept.
+    /// Whether this version is the storage version.
     #[must_use]
     pub fn is_storage_version(&self) -> bool {
         self.storage.as_ref().is_some_and(|storage| storage.api_version == self.api_version())
     }
 
-    /// The key of an object, below the prefix of its storage.
+    /// The key of an object, relative to the storage prefix.
     #[must_use]
     pub fn key(&self, namespace: &str, name: &str) -> String {
         match self.namespaced {

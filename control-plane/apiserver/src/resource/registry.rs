@@ -1,4 +1,6 @@
-//! Finds resources by their paths.
+//! Looks up the served resources by name or kind.
+//!
+//! Upstream: `meta.RESTMapper`.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,13 +17,13 @@ pub struct Registry {
 }
 
 impl Registry {
-    /// The built-in ones.
+    /// The built-in resources.
     #[must_use]
     pub fn builtin() -> Registry {
         Registry::new(table::all().into_iter().map(Arc::new).collect())
     }
 
-    /// The same with custom ones.
+    /// The built-in resources plus these custom resources.
     #[must_use]
     pub fn with(&self, custom: impl IntoIterator<Item = Arc<Resource>>) -> Registry {
         let builtin = self.resources.iter().filter(|resource| resource.custom.is_none()).cloned();
@@ -36,13 +38,13 @@ impl Registry {
         Registry { resources, by_name }
     }
 
-    /// The resource of a name in paths.
+    /// Looks up a resource by group, version and plural name.
     #[must_use]
     pub fn get(&self, group: &str, version: &str, plural: &str) -> Option<&Arc<Resource>> {
         self.by_name.get(&(group.to_owned(), version.to_owned(), plural.to_owned()))
     }
 
-    /// The resource whose objects are of a kind, where any are kept.
+    /// Looks up a persisted resource by apiVersion and kind.
     #[must_use]
     pub fn of_kind(&self, api_version: &str, kind: &str) -> Option<&Arc<Resource>> {
         self.resources.iter().find(|resource| {
@@ -60,12 +62,12 @@ impl Registry {
     pub fn groups(&self) -> Vec<(&str, Vec<&str>)> {
         let mut groups: Vec<(&str, Vec<&str>)> = Vec::new();
         for resource in &self.resources {
-            let place = groups.iter().position(|(group, _)| *group == resource.group);
-            let place = place.unwrap_or_else(|| {
+            let index = groups.iter().position(|(group, _)| *group == resource.group);
+            let index = index.unwrap_or_else(|| {
                 groups.push((&resource.group, Vec::new()));
                 groups.len() - 1
             });
-            let versions = &mut groups[place].1;
+            let versions = &mut groups[index].1;
             if !versions.contains(&resource.version.as_str()) {
                 versions.push(&resource.version);
             }
@@ -98,7 +100,7 @@ mod tests {
                 assert!(places.insert(storage.prefix.clone()), "{} is kept twice", storage.prefix);
             }
         }
-        // The core and 20 groups with a name.
+        // The core group and 20 named groups.
         assert_eq!(registry.groups().len(), 21, "a group was lost or came");
     }
 }

@@ -6,7 +6,7 @@ use super::columns::{self, Column};
 use super::strategy::{self, Strategy};
 use super::{ALL_VERBS, Resource, SelectableField, Storage, Subresource, SubresourceKind};
 
-/// A line of the table.
+/// A row of the table.
 #[derive(Clone, Copy)]
 struct Row {
     kind: &'static str,
@@ -29,7 +29,7 @@ const CREATE: &[&str] = &["create"];
 const API_EXTENSIONS: &[&str] = &["api-extensions"];
 const ALL: &[&str] = &["all"];
 
-/// A resource in namespaces.
+/// A namespaced resource.
 const fn row(kind: &'static str, plural: &'static str) -> Row {
     Row {
         kind,
@@ -47,12 +47,12 @@ const fn row(kind: &'static str, plural: &'static str) -> Row {
     }
 }
 
-/// A resource of the whole cluster.
+/// A cluster-scoped resource.
 const fn wide(kind: &'static str, plural: &'static str) -> Row {
     Row { namespaced: false, ..row(kind, plural) }
 }
 
-/// A question: it is answered, and nothing is kept.
+/// A review: a create-only resource that is not persisted.
 const fn review(kind: &'static str, plural: &'static str) -> Row {
     Row { verbs: CREATE, prefix: None, columns: &[], ..wide(kind, plural) }
 }
@@ -455,7 +455,7 @@ const GROUPS: &[(&str, &str, &[Row])] = &[
     ("resource.k8s.io", "v1", DEVICES),
 ];
 
-/// All built-in resources, those of a group and version beside each other.
+/// All built-in resources, ordered by group and version.
 pub(super) fn all() -> Vec<Resource> {
     let rows =
         GROUPS.iter().flat_map(|(group, version, rows)| rows.iter().map(move |row| (group, version, row)));

@@ -1,14 +1,16 @@
 //! Field selectors: `status.phase!=Running,spec.nodeName=a`.
+//!
+//! Upstream: `k8s.io/apimachinery/pkg/fields`.
 
 use skiff_apimachinery::selector::fields;
 
 use crate::error::{Error, Result};
 use crate::resource::Resource;
 
-/// The places of name and namespace among an object's selectable fields.
+/// The indexes of name and namespace among an object's selectable fields.
 const NAME: usize = 0;
 
-/// What fields must be, by their place among those that the resource offers.
+/// A parsed field selector; its terms refer to the resource's selectable fields by index.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FieldSelector(Vec<Term>);
 
@@ -20,10 +22,10 @@ struct Term {
 }
 
 impl FieldSelector {
-    /// Parses one for a resource.
+    /// Parses a field selector for a resource.
     ///
     /// # Errors
-    /// 400: it is none, or names a field that the resource does not offer.
+    /// 400 if it is malformed or names an unsupported field.
     pub fn parse(text: &str, resource: &Resource) -> Result<FieldSelector> {
         let mut terms = Vec::new();
         for fields::Term { field, value, equal } in fields::parse(text)? {
@@ -39,7 +41,7 @@ impl FieldSelector {
         Ok(FieldSelector(terms))
     }
 
-    /// Whether fields are as they must be.
+    /// Whether the values of the selectable fields match.
     #[must_use]
     pub fn matches(&self, fields: &[Box<str>]) -> bool {
         let value = |term: &Term| fields.get(term.field).map_or("", |value| value);
@@ -66,7 +68,7 @@ fn index_of(field: &str, resource: &Resource) -> Option<usize> {
     match field {
         "metadata.name" => Some(NAME),
         "metadata.namespace" if resource.namespaced => Some(NAME + 1),
-        _ => resource.fields.iter().position(|known| known.name == field).map(|place| place + 2),
+        _ => resource.fields.iter().position(|known| known.name == field).map(|index| index + 2),
     }
 }
 

@@ -1,4 +1,6 @@
-//! What a list or a watch is narrowed to: labels and fields.
+//! The namespace, label selector and field selector of a list or watch.
+//!
+//! Upstream: `storage.SelectionPredicate`.
 
 mod fields;
 
@@ -19,10 +21,10 @@ pub struct Selector {
 }
 
 impl Selector {
-    /// From what a request says.
+    /// Parses the selectors of a request.
     ///
     /// # Errors
-    /// 400: a selector is none, or names a field that cannot be selected by.
+    /// 400 if one is malformed or names an unsupported field.
     pub fn new(resource: &Resource, namespace: &str, labels: &str, fields: &str) -> Result<Selector> {
         Ok(Selector {
             namespace: namespace.to_owned(),
@@ -39,13 +41,13 @@ impl Selector {
             && self.labels.matches(|key| object.label(key))
     }
 
-    /// Whether nothing but the namespace narrows.
+    /// Whether both selectors are empty.
     #[must_use]
     pub fn is_everything(&self) -> bool {
         self.labels.is_everything() && self.fields.is_everything()
     }
 
-    /// The one name that can match, where fields say so.
+    /// The name that the field selector requires, if any.
     #[must_use]
     pub fn name(&self) -> Option<&str> {
         self.fields.name()

@@ -1,5 +1,7 @@
-//! Forgets history that nobody needs any more. API servers agree on who does it by the version
-//! of one key, in the way and at the place that is upstream's.
+//! Compacts the datastore's history. API servers agree on which one compacts by the version of `compact_rev_key`,
+//! as upstream's do.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/storage/etcd3/compact.go`.
 
 use std::time::Duration;
 
@@ -13,20 +15,20 @@ use pb::response_op::Response;
 use super::Storage;
 
 const KEY: &[u8] = b"compact_rev_key";
-/// History is kept for so long, and at most for twice that.
+/// History is retained for one to two intervals.
 const INTERVAL: Duration = Duration::from_secs(5 * 60);
 
-/// What is known since the last round.
+/// State carried over from the previous round.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 struct Round {
-    /// The version of the key: whoever changes it from there compacts.
+    /// The version of the compaction key. The server that increments it compacts.
     version: i64,
-    /// The revision of then, which is old by now.
+    /// The revision seen in the previous round, which is the next to compact to.
     revision: i64,
 }
 
 impl Storage {
-    /// Compacts for as long as it is polled.
+    /// Runs the compactor until dropped.
     pub(crate) async fn compact(&self) {
         let mut round = Round::default();
         loop {
@@ -34,7 +36,7 @@ impl Storage {
             match self.compact_once(round).await {
                 Ok(next) => round = next,
                 Err(error) => {
-                    tracing::warn!(%error, "cannot compact the datastore's history; it is tried again")
+                    tracing::warn!(%error, "failed to compact the datastore's history; retrying")
                 }
             }
         }
@@ -68,7 +70,7 @@ impl Storage {
         }
         if revision > 0 {
             match self.store.compact(pb::CompactionRequest { revision, physical: false }).await {
-                // Somebody asked for more.
+                // Already compacted further.
                 Ok(_) | Err(skiff_store::Error::Api(ApiError::Compacted)) => {}
                 Err(error) => return Err(error),
             }

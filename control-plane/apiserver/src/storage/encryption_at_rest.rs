@@ -1,7 +1,9 @@
-//! Encrypts what is written to the store and decrypts what is read: Secrets with the cluster's own keys
-//! (`--secrets-encryption`, as upstream's provider `aesgcm`), and any resource as an EncryptionConfiguration says.
+//! Encryption at rest: Secrets with the cluster's own keys (`--secrets-encryption`, in the format of upstream's
+//! `aesgcm` provider), and any resource as an EncryptionConfiguration says.
 //!
-//! Where both cover Secrets, the configuration's first provider writes unless it is `identity`; all keys read.
+//! Where both cover Secrets, the configuration's first provider encrypts unless it is `identity`; all keys decrypt.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/storage/value`.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -18,17 +20,17 @@ use super::encryption::{Cipher, EncryptionConfig, Providers, Transformer};
 use super::{Outcome, Storage, full, key_prefix, prefix_end};
 use crate::error::{Error, Result};
 
-/// The prefix of what the cluster's keys encrypt, and where its objects are.
+/// The storage prefix of Secrets, which the cluster's own keys encrypt.
 const SECRETS: &str = "secrets";
 const SECRETS_FOLDER: &[u8] = b"/registry/secrets/";
-/// What all API servers begin an encrypted object with.
+/// The prefix of every encrypted value.
 pub(super) const MARK: &[u8] = b"k8s:enc:";
-/// Objects that are looked at together.
+/// Page size for re-encryption.
 const PAGE: i64 = 500;
-/// Objects that are written at a time.
+/// Concurrent writes during re-encryption.
 const CONCURRENCY: usize = 32;
 
-/// The keys for what is encrypted.
+/// The AES-GCM keys for encrypting Secrets at rest.
 #[derive(Default)]
 pub struct Keys {
     keys: Vec<Transformer>,
@@ -36,11 +38,11 @@ pub struct Keys {
 }
 
 impl Keys {
-    /// Keys by their names. What any of them has encrypted is read; with `writes` the first one
-    /// encrypts what is written, without it that is plain.
+    /// Takes named keys. All of them decrypt. With `writes` the first one encrypts; otherwise new values are stored
+    /// in plaintext.
     ///
     /// # Errors
-    /// A sentence: a name cannot be used.
+    /// A key name is invalid, or `writes` is set without a key.
     pub fn new(
         keys: impl IntoIterator<Item = (String, [u8; 32])>,
         writes: bool,
@@ -48,11 +50,11 @@ impl Keys {
         let read = |(name, secret): (String, [u8; 32])| {
             let key = Transformer::new(Cipher::AesGcm, &name, secret.to_vec());
             key.filter(|_| !name.is_empty() && !name.contains(':'))
-                .ok_or_else(|| format!("{name:?} cannot be the name of a key"))
+                .ok_or_else(|| format!("invalid encryption key name {name:?}"))
         };
         let keys = keys.into_iter().map(read).collect::<std::result::Result<Vec<_>, String>>()?;
         match writes && keys.is_empty() {
-            true => Err("there is no key to encrypt with".to_owned()),
+            true => Err("no encryption key is configured".to_owned()),
             false => Ok(Keys { keys, writes }),
         }
     }
@@ -63,7 +65,7 @@ impl Keys {
 pub(super) struct Encryption {
     keys: Arc<Keys>,
     config: Arc<EncryptionConfig>,
-    /// An object was found unencrypted against the configuration, and the log says so.
+    /// The warning about unencrypted objects has been logged.
     warned: Arc<AtomicBool>,
 }
 
@@ -73,7 +75,7 @@ impl Encryption {
         self.config.providers(key).and_then(Providers::writer).or(own)
     }
 
-    /// Whether a value is as it would be written now.
+    /// Whether a value is encrypted the way a new write would be.
     fn is_current(&self, kv: &KeyValue) -> bool {
         self.writer(&kv.key).map_or(!kv.value.starts_with(MARK), |writer| writer.matches(&kv.value))
     }
@@ -85,7 +87,7 @@ impl Encryption {
         }
     }
 
-    /// The object; none where no key fits.
+    /// The plaintext; `None` if no key decrypts it.
     fn decrypt_value(&self, key: &[u8], value: &[u8]) -> Option<Vec<u8>> {
         let configured = self.config.providers(key).into_iter().flat_map(Providers::readers);
         configured.chain(&self.keys.keys).find_map(|reader| reader.decrypt(key, value))
@@ -106,13 +108,13 @@ impl Encryption {
 }
 
 impl Storage {
-    /// Uses these keys from now on.
+    /// Replaces the cluster's keys.
     pub(crate) fn use_keys(&self, keys: Keys) {
         self.encryption.write().keys = keys.into();
         self.key_changes.send_replace(());
     }
 
-    /// Uses this configuration from now on.
+    /// Replaces the EncryptionConfiguration.
     pub(crate) fn use_encryption_config(&self, config: EncryptionConfig) {
         self.encryption.write().config = config.into();
         self.key_changes.send_replace(());
@@ -127,12 +129,12 @@ impl Storage {
         self.encryption.read().clone()
     }
 
-    /// An object as it is written.
+    /// Encrypts a value for storage, if its resource has a provider.
     pub(super) fn encrypt_value(&self, key: &[u8], value: Vec<u8>) -> Result<Vec<u8>> {
         self.encryption().encrypt_value(key, value)
     }
 
-    /// Decrypts what was read. What no key fits stays as it is: who reads it as an object is told.
+    /// Decrypts a key-value in place. If no key fits it is left unchanged, and decoding it reports the error.
     pub(super) fn decrypt_value(&self, kv: &mut KeyValue) {
         if kv.value.starts_with(MARK) {
             if let Some(value) = self.encryption().decrypt_value(&kv.key, &kv.value) {
@@ -143,11 +145,11 @@ impl Storage {
         }
     }
 
-    /// Whether the configuration would store an object otherwise than it is. An update must then write it even
-    /// if it changes nothing: that is how `kubectl replace` moves objects to a new key.
+    /// Whether an object is stored differently from how the configuration would write it. An update must then write
+    /// it even if nothing changed: that is how `kubectl replace` moves objects to a new key.
     ///
     /// # Errors
-    /// The store's.
+    /// Storage errors.
     pub(crate) async fn is_stale(&self, prefix: &str, key: &str) -> Result<bool> {
         let (encryption, key) = (self.encryption(), full(prefix, key));
         if encryption.config.providers(&key).is_none() {
@@ -157,11 +159,11 @@ impl Storage {
         Ok(found.kvs.first().is_some_and(|kv| !encryption.is_current(kv)))
     }
 
-    /// Writes anew what is not encrypted as it would be now, until nothing is left; answers how many
-    /// objects that were. What is written meanwhile is not disturbed.
+    /// Re-encrypts stale values until none is left; returns how many it rewrote. Concurrent writes are not
+    /// overwritten.
     ///
     /// # Errors
-    /// The store's. 500: no key fits an object.
+    /// Storage errors; 500 if no key decrypts an object.
     pub(crate) async fn reencrypt(&self) -> Result<u64> {
         let mut all = 0;
         loop {
@@ -185,7 +187,7 @@ impl Storage {
         loop {
             let page = self.store.range(request.clone()).await?;
             let Some(last) = page.kvs.last().map(|kv| kv.key.clone()) else { return Ok(written) };
-            // The store writes together what comes together.
+            // The datastore batches concurrent writes.
             let sealed =
                 stream::iter(page.kvs).map(|kv| self.reencrypt_value(kv)).buffer_unordered(CONCURRENCY);
             written += sealed.try_fold(0, |sum, one| ready(Ok(sum + u64::from(one)))).await?;
@@ -196,7 +198,7 @@ impl Storage {
         }
     }
 
-    /// Answers whether there was something to do; then it is looked at again in the next round.
+    /// Returns whether the value was stale, in which case the next pass checks it again.
     async fn reencrypt_value(&self, mut kv: KeyValue) -> Result<bool> {
         let keys = self.encryption();
         if keys.is_current(&kv) {
@@ -205,7 +207,9 @@ impl Storage {
         self.decrypt_value(&mut kv);
         if kv.value.starts_with(MARK) {
             let key = String::from_utf8_lossy(&kv.key).into_owned();
-            return Err(Error::internal(format!("{key} is encrypted with a key that is not there")));
+            return Err(Error::internal(format!(
+                "{key} is encrypted with a key that this server does not have"
+            )));
         }
         let value = keys.encrypt_value(&kv.key, kv.value.into())?.into();
         let put = pb::PutRequest { key: kv.key.clone(), value, ignore_lease: true, ..Default::default() };
@@ -229,10 +233,11 @@ mod tests {
     }
 
     #[test]
-    fn an_object_is_read_with_its_key_and_at_its_place_alone() {
+    fn a_value_decrypts_only_with_its_key_and_storage_path() {
         let sealed = encryption(&["a"]).encrypt_value(b"/registry/secrets/x/y", b"text".to_vec()).unwrap();
         assert!(sealed.starts_with(b"k8s:enc:aesgcm:v1:a:") && !sealed.ends_with(b"text"));
-        let open = |names: &[&str], place: &[u8], value: &[u8]| encryption(names).decrypt_value(place, value);
+        let decrypt_value =
+            |names: &[&str], place: &[u8], value: &[u8]| encryption(names).decrypt_value(place, value);
         assert_eq!(decrypt_value(&["b", "a"], b"/registry/secrets/x/y", &sealed).unwrap(), b"text");
         assert_eq!(decrypt_value(&["b"], b"/registry/secrets/x/y", &sealed), None);
         assert_eq!(decrypt_value(&["a"], b"/registry/secrets/x/z", &sealed), None);
@@ -256,7 +261,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn everything_is_written_anew_with_the_key_of_now() {
+    async fn reencryption_rewrites_everything_with_the_current_key() {
         let storage = Storage::new(crate::testing::store());
         let count = PAGE as usize + 3;
         for number in 0..count {

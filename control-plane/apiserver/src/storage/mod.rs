@@ -1,9 +1,10 @@
-//! Objects in the store, as etcd's tools and other API servers know them: each below
-//! `/registry/` at a key of its own, and the revision of its last write is its
-//! `resourceVersion`.
+//! API objects in the datastore, in the layout that etcd's tools and other API servers expect: one key each under
+//! `/registry/`, whose mod revision is the `resourceVersion`.
 //!
-//! What is written is JSON. What another API server has written in protobuf is read. Secrets are
-//! encrypted where there are [`Keys`] for that, and any resource where an [`EncryptionConfig`] says so.
+//! Objects are written as JSON; protobuf written by another API server is read too. Secrets are encrypted at rest
+//! if there are [`Keys`], and any resource if an [`EncryptionConfig`] says so.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/storage/etcd3`.
 
 mod compactor;
 mod encryption;
@@ -37,19 +38,19 @@ pub use self::ContinueToken as Place;
 
 pub(crate) use self::{key_prefix as folder, prefix_end as end_of};
 
-/// Where everything is.
+/// The prefix of all keys.
 pub(crate) const ROOT: &str = "/registry/";
 
-/// What came of a write that expects a revision.
+/// The result of a conditional write.
 #[derive(Debug)]
 pub enum Outcome {
-    /// It was done, at this revision.
+    /// Committed at this revision.
     Done(i64),
-    /// The object is at another revision, or gone; nothing was done.
+    /// Not written: the key has another revision or was deleted. Holds its current key-value.
     Changed(Option<KeyValue>),
 }
 
-/// The objects in a store.
+/// Reads and writes API objects in the datastore.
 #[derive(Clone)]
 pub struct Storage {
     store: Arc<dyn Store>,
@@ -58,7 +59,7 @@ pub struct Storage {
 }
 
 impl Storage {
-    /// Those of this store.
+    /// Wraps a datastore.
     #[must_use]
     pub fn new(store: Arc<dyn Store>) -> Storage {
         Storage { store, encryption: Arc::default(), key_changes: Default::default() }
@@ -69,10 +70,10 @@ impl Storage {
         self.store.storage_fault()
     }
 
-    /// Reads one; `stale` allows one that this server has, without asking the others.
+    /// Reads a value; `stale` allows a serializable read.
     ///
     /// # Errors
-    /// The store's.
+    /// Datastore errors.
     pub async fn get(&self, prefix: &str, key: &str, stale: bool) -> Result<Option<KeyValue>> {
         let request = pb::RangeRequest { key: full(prefix, key), serializable: stale, ..Default::default() };
         let mut found = self.store.range(request).await?.kvs.pop();
@@ -80,20 +81,22 @@ impl Storage {
         Ok(found)
     }
 
-    /// The revision of the last write, which everybody sees.
+    /// The current revision, by a linearizable read.
     ///
     /// # Errors
-    /// The store's.
+    /// Datastore errors.
     pub async fn revision(&self) -> Result<i64> {
         let request = pb::RangeRequest { key: ROOT.into(), count_only: true, ..Default::default() };
         let header = self.store.range(request).await?.header;
-        header.map(|header| header.revision).ok_or_else(|| Error::internal("a read has no revision"))
+        header
+            .map(|header| header.revision)
+            .ok_or_else(|| Error::internal("the datastore's range response has no revision"))
     }
 
-    /// Writes one that must be at this revision; 0 for not there.
+    /// Writes a value if its mod revision is `at`; 0 means that the key must not exist.
     ///
     /// # Errors
-    /// The store's. After a time-out the outcome is unknown.
+    /// Datastore errors. After a timeout the outcome is unknown.
     pub async fn put(&self, prefix: &str, key: &str, at: i64, value: Vec<u8>, lease: i64) -> Result<Outcome> {
         let key = full(prefix, key);
         let value = self.encrypt_value(&key, value)?;
@@ -101,7 +104,7 @@ impl Storage {
         self.change(key, at, Request::RequestPut(put)).await
     }
 
-    /// Deletes one that must be at this revision.
+    /// Deletes a key if its mod revision is `at`.
     ///
     /// # Errors
     /// As [`Storage::put`].
@@ -129,7 +132,9 @@ impl Storage {
         let mut reply = reply.await?;
         if reply.succeeded {
             let revision = reply.header.map(|header| header.revision);
-            return revision.map(Outcome::Done).ok_or_else(|| Error::internal("a write has no revision"));
+            return revision
+                .map(Outcome::Done)
+                .ok_or_else(|| Error::internal("the datastore's transaction response has no revision"));
         }
         match reply.responses.pop().and_then(|response| response.response) {
             Some(Response::ResponseRange(mut found)) => {
@@ -137,21 +142,21 @@ impl Storage {
                 found.iter_mut().for_each(|kv| self.decrypt_value(kv));
                 Ok(Outcome::Changed(found))
             }
-            _ => Err(Error::internal("a transaction was answered by something else")),
+            _ => Err(Error::internal("unexpected response to a datastore transaction")),
         }
     }
 
-    /// A lease that ends what is attached to it after so many seconds.
+    /// Grants a lease with a TTL in seconds.
     ///
     /// # Errors
-    /// The store's.
+    /// Datastore errors.
     pub async fn lease(&self, seconds: i64) -> Result<i64> {
         let request = pb::LeaseGrantRequest { ttl: seconds, ..Default::default() };
         Ok(self.store.lease_grant(request).await?.id)
     }
 }
 
-/// The folder of a resource in the store.
+/// The key prefix of a resource: `/registry/<prefix>/`.
 pub(crate) fn key_prefix(prefix: &str) -> String {
     format!("{ROOT}{prefix}/")
 }
@@ -160,7 +165,7 @@ fn full(prefix: &str, key: &str) -> Bytes {
     format!("{ROOT}{prefix}/{key}").into()
 }
 
-/// The end of the range of all keys that begin so. They end in a slash, which has a successor.
+/// The range end for a key prefix. Prefixes end in a slash, so incrementing the last byte cannot overflow.
 pub(crate) fn prefix_end(key_prefix: &str) -> Bytes {
     let mut end = key_prefix.as_bytes().to_vec();
     if let Some(last) = end.last_mut() {

@@ -1,4 +1,6 @@
-//! Lists in pages, each from the same revision.
+//! Paginated lists and continue tokens; all pages are read at one revision.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/storage/continue.go`.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -10,33 +12,32 @@ use skiff_store::{ApiError, StoreExt};
 use super::{Storage, key_prefix, prefix_end};
 use crate::error::{Error, Result};
 
-/// What a continue token says. Its form is the one that other API servers use, so that a list
-/// can go on after a change of servers.
+/// The encoding of a continue token. It is upstream's, so that a list can continue on another API server.
 #[derive(Debug, Serialize, Deserialize)]
 struct EncodedToken {
     v: String,
     /// The revision, or -1 for the newest one.
     rv: i64,
-    /// The first key that is still to come, below the folder.
+    /// The next key, relative to the resource's prefix.
     start: String,
 }
 
 const VERSION: &str = "meta.k8s.io/v1";
 
-/// Where a list goes on, and at which revision.
+/// The position and revision at which a paginated list continues.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ContinueToken {
-    /// The first key, below the folder; empty for the beginning.
+    /// The next key, relative to the resource's prefix; empty for the first page.
     pub start: String,
     /// The revision; 0 for the newest one.
     pub revision: i64,
 }
 
 impl ContinueToken {
-    /// Reads a token.
+    /// Decodes a continue token.
     ///
     /// # Errors
-    /// 400: it is none.
+    /// 400 if it is invalid.
     pub fn from_token(token: &str) -> Result<ContinueToken> {
         let invalid = |_| Error::bad_request("continue key is not valid");
         let json = URL_SAFE_NO_PAD.decode(token.trim_end_matches('=')).map_err(|_| invalid(()))?;
@@ -47,7 +48,7 @@ impl ContinueToken {
         Ok(ContinueToken { start: token.start, revision: token.rv.max(0) })
     }
 
-    /// Writes a token.
+    /// Encodes the continue token.
     #[must_use]
     pub fn token(&self) -> String {
         let rv = if self.revision == 0 { -1 } else { self.revision };
@@ -56,24 +57,24 @@ impl ContinueToken {
     }
 }
 
-/// Some objects of a range, in the order of their keys.
+/// One page of a range, in key order.
 #[derive(Debug)]
 pub struct Page {
-    /// The objects.
+    /// The key-values.
     pub pairs: Vec<KeyValue>,
-    /// The revision they are of.
+    /// The revision of the read.
     pub revision: i64,
-    /// How many there are from the first one of this page on.
+    /// The number of keys from the start of this page to the end of the range.
     pub left: i64,
-    /// Where the next page begins.
+    /// The start of the next page; `None` on the last.
     pub next: Option<ContinueToken>,
 }
 
 impl Storage {
-    /// Reads a page of a folder, or of a part of it. `limit` 0 is for all.
+    /// Reads one page of a resource's keys that start with `part`. `limit` 0 means no limit.
     ///
     /// # Errors
-    /// The store's; 410 where the revision is not kept any more, with a token to go on by.
+    /// Datastore errors; 410 if the revision is compacted, with a token for an inconsistent continuation.
     pub async fn page(
         &self,
         prefix: &str,
@@ -95,9 +96,9 @@ impl Storage {
             skiff_store::Error::Api(ApiError::Compacted) if !position.start.is_empty() => {
                 let token = ContinueToken { revision: 0, ..position.clone() }.token();
                 Error::expired(
-                    "The provided continue parameter is too old to display a consistent list result: the revision it \
-                     is of is not kept any more. Begin the list anew, or go on with the token in this answer; the \
-                     rest is then of a newer state than what was listed before.",
+                    "The provided continue parameter is too old to display a consistent list result: its revision \
+                     has been compacted. Start a new list, or continue with the token in this response; the \
+                     remaining items are then from a newer revision than those already listed.",
                 )
                 .with_continue(token)
             }

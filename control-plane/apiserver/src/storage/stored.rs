@@ -1,5 +1,7 @@
-//! An object as it is in the store, ready to be served: the text that most clients get, and
-//! what selectors ask for beside it. Nothing is parsed again for a list or a watch.
+//! A stored object, ready to serve: its JSON text, plus the labels and fields that selectors need. Lists and
+//! watches never parse it again.
+//!
+//! Upstream: `cachingObject` in `k8s.io/apiserver/pkg/storage/cacher`.
 
 use bytes::Bytes;
 use serde_json::Value;
@@ -12,16 +14,16 @@ use crate::error::{Error, Result};
 use crate::object;
 use crate::resource::Resource;
 
-/// What protobuf begins with, in the store as on the wire.
+/// The magic prefix of Kubernetes protobuf, in storage and on the wire.
 const PROTOBUF: &[u8] = b"k8s\0";
 
 /// An object at a revision.
 #[derive(Debug, Clone)]
 pub struct Stored {
-    /// The revision it was written at, or deleted.
+    /// The revision of its last write or its deletion.
     pub revision: i64,
     json: Bytes,
-    /// Name, namespace, and what else the resource lets clients select by.
+    /// Name, namespace, and the resource's other selectable fields.
     fields: Box<[Box<str>]>,
     /// Sorted.
     labels: Box<[(Box<str>, Box<str>)]>,
@@ -29,14 +31,14 @@ pub struct Stored {
     deleting: bool,
 }
 
-/// The object that looks after another one.
+/// An object's controller ownerReference.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Controller {
-    /// Its kind.
+    /// The owner's kind.
     pub kind: Box<str>,
-    /// Its name, in the same namespace.
+    /// The owner's name, in the same namespace.
     pub name: Box<str>,
-    /// Its id.
+    /// The owner's UID.
     pub uid: Box<str>,
 }
 
@@ -50,14 +52,14 @@ impl Controller {
 }
 
 impl Stored {
-    /// Reads what the store has.
+    /// Decodes a key-value.
     ///
     /// # Errors
-    /// 500: it cannot be read. The text names the key.
+    /// 500, naming the key, if it is unreadable.
     pub fn read(resource: &Resource, kv: &KeyValue) -> Result<Stored> {
         let mut value = parse(&kv.value).map_err(|problem| Error::unreadable(&kv.key, problem))?;
         if object::text(&value, "metadata.name").is_empty() {
-            return Err(Error::unreadable(&kv.key, "it is no object with a name"));
+            return Err(Error::unreadable(&kv.key, "it is not an object with a name"));
         }
         if resource.custom.is_none() {
             drop_deep_managers(&mut value);
@@ -65,10 +67,10 @@ impl Stored {
         Stored::new(resource, value, kv.mod_revision)
     }
 
-    /// From an object in the version that is kept.
+    /// Builds one from an object in the storage version.
     ///
     /// # Errors
-    /// 500: it is no object.
+    /// 500 if the value is not an object.
     pub fn new(resource: &Resource, mut value: Value, revision: i64) -> Result<Stored> {
         object::set(&mut value, "resourceVersion", Some(revision.to_string().into()))?;
         let select = |field: &crate::resource::SelectableField| -> Box<str> {
@@ -112,7 +114,7 @@ impl Stored {
         &self.fields[1]
     }
 
-    /// What clients may select by.
+    /// The values of the selectable fields.
     #[must_use]
     pub fn fields(&self) -> &[Box<str>] {
         &self.fields
@@ -125,33 +127,33 @@ impl Stored {
         found.ok().map(|at| &*self.labels[at].1)
     }
 
-    /// The object that looks after it, where one does.
+    /// Its controller ownerReference, if any.
     #[must_use]
     pub fn controller(&self) -> Option<&Controller> {
         self.controller.as_deref()
     }
 
-    /// Whether it is on its way out.
+    /// Whether it has a deletionTimestamp.
     #[must_use]
     pub fn is_deleting(&self) -> bool {
         self.deleting
     }
 
-    /// The object as text, in the version that is kept.
+    /// The object as JSON text, in the storage version.
     #[must_use]
     pub fn json(&self) -> &Bytes {
         &self.json
     }
 
-    /// The object, in the version that is kept.
+    /// Parses the object, in the storage version.
     ///
     /// # Errors
-    /// None in practice: it was written here.
+    /// None in practice: the text was serialized here.
     pub fn value(&self) -> Result<Value> {
         serde_json::from_slice(&self.json).map_err(Error::internal)
     }
 
-    /// The same at another revision: that of its deletion.
+    /// A copy with another resourceVersion, for a deletion event.
     ///
     /// # Errors
     /// As [`Stored::value`].
@@ -161,7 +163,7 @@ impl Stored {
         Ok(Stored { revision, json: value.to_string().into(), ..self.clone() })
     }
 
-    /// Bytes it takes, about.
+    /// Approximate memory use, in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.json.len() + 32 * (self.fields.len() + 2 * self.labels.len())

@@ -1,17 +1,19 @@
-//! A watch of the store, whose objects are as they were given to it.
+//! A datastore watch that decrypts its events.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/storage/etcd3/watcher.go`.
 
 use skiff_store::watch::{WatchItem, WatchSpec, Watcher};
 
 use super::Storage;
 
-/// A watch of what is stored.
+/// A datastore watch that decrypts its events.
 pub(crate) struct Watch {
     storage: Storage,
     watcher: Watcher,
 }
 
 impl Storage {
-    /// Watches keys of the store.
+    /// Starts a watch on the datastore.
     pub(crate) fn watch(&self, spec: WatchSpec) -> Watch {
         Watch { storage: self.clone(), watcher: self.store.watch(spec) }
     }

@@ -1,21 +1,24 @@
-//! Who this server is to programs that serve APIs behind it.
+//! The front-proxy identity that this server presents to aggregated API servers.
+//!
+//! Upstream: `--proxy-client-cert-file` and the `--requestheader-*` flags.
 
-/// A certificate by which such programs believe what this server says of who asks, and what they need to check it.
+/// The client certificate with which this server authenticates to aggregated API servers, and the CAs that they
+/// need.
 #[derive(Clone, PartialEq, Eq)]
 pub struct FrontProxy {
     /// The certificate, as PEM.
     pub certificate: String,
     /// Its key, as PEM.
     pub key: String,
-    /// Whom it names.
+    /// The certificate's common name.
     pub name: String,
-    /// The authorities that have certified it, as PEM.
+    /// The request-header CA bundle (PEM), which signed the certificate.
     pub authorities: String,
-    /// The authorities of clients, as PEM: the same certificates count there.
+    /// The client CA bundle (PEM), so that aggregated API servers accept the same client certificates.
     pub clients: String,
 }
 
-/// Without the key.
+/// Omits the key.
 impl std::fmt::Debug for FrontProxy {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("FrontProxy").field("name", &self.name).finish_non_exhaustive()

@@ -1,4 +1,6 @@
-//! Other programs that the server asks over HTTPS.
+//! The HTTPS client for admission webhooks, conversion webhooks and aggregated API servers.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/util/webhook`.
 
 mod front_proxy;
 mod transport;
@@ -32,16 +34,16 @@ use crate::error::{Error, Result};
 use crate::object;
 use crate::resource::{Registry, Resource};
 
-/// Clients that are kept: one for each place and its authorities.
+/// Cached HTTP clients: one for each client config and set of endpoints.
 const MAX_CLIENTS: usize = 64;
-/// How long an answer may be, in bytes.
+/// Maximum size of a response, in bytes.
 const MAX_RESPONSE_BYTES: usize = limits::BYTES;
-/// Endpoints of a service that are tried.
+/// Maximum endpoints of a Service that are tried.
 const MAX_ENDPOINTS: usize = 8;
-/// How long a connection may take to come about.
+/// Timeout for establishing a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Asks programs, over connections that it keeps.
+/// Calls webhooks and aggregated API servers over pooled connections.
 pub(crate) struct WebhookClient {
     services: Arc<Resource>,
     slices: Arc<Resource>,
@@ -60,10 +62,10 @@ pub(crate) struct ReadyEndpoint {
     pub(crate) pod: Option<String>,
 }
 
-/// Why a program cannot be asked.
+/// Why a backend is unavailable.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Unreachable {
-    /// As conditions give it.
+    /// The reason of the `Available` condition.
     pub(crate) reason: &'static str,
     pub(crate) message: String,
 }
@@ -91,16 +93,16 @@ impl WebhookClient {
         self.dialer.lock().clone()
     }
 
-    /// Shows this certificate from now on, to those who know the proxy that this server is.
+    /// Replaces the front-proxy certificate presented to aggregated API servers.
     pub(crate) fn set_front_proxy(&self, proxy: Option<FrontProxy>) {
         *self.proxy.lock() = proxy;
         self.clients.lock().clear();
     }
 
-    /// The response to a review, which must bear its `request.uid`.
+    /// Posts a review and returns its response, which must echo `request.uid`.
     ///
     /// # Errors
-    /// A sentence: the program cannot be asked, or its answer is none.
+    /// The call failed, or the response is invalid.
     pub(crate) async fn review(
         &self,
         caches: &Caches,
@@ -126,10 +128,10 @@ impl WebhookClient {
         Ok(response)
     }
 
-    /// Asks a program that serves an API for what is at a path, as this server itself.
+    /// GETs a path from an aggregated API server, as `system:kube-aggregator`.
     ///
     /// # Errors
-    /// Why it cannot be asked, or that its answer is none.
+    /// The call failed, or the response is invalid.
     pub(crate) async fn get(
         &self,
         caches: &Caches,
@@ -148,10 +150,10 @@ impl WebhookClient {
         })
     }
 
-    /// A client for what is at the endpoint's URL: the same one for as long as that stays where it is.
+    /// The transport for a client config, reused while its endpoints stay the same.
     ///
     /// # Errors
-    /// The service is not there, or leads nowhere.
+    /// The Service does not exist, or has no ready endpoints.
     pub(crate) async fn transport(
         &self,
         caches: &Caches,
@@ -178,7 +180,7 @@ impl WebhookClient {
         Ok(client)
     }
 
-    /// Where a service leads: its ready endpoints, or the host that it stands for.
+    /// Resolves a Service to its ready endpoints, or to the addresses of its ExternalName.
     async fn addresses(
         &self,
         caches: &Caches,
@@ -200,7 +202,10 @@ impl WebhookClient {
                     .take(MAX_ENDPOINTS)
                     .map(|address| ReadyEndpoint { address, node: None, pod: None })
                     .collect()),
-                Err(error) => because("ServiceAccessError", format!("the host {host:?} of {name}: {error}")),
+                Err(error) => because(
+                    "ServiceAccessError",
+                    format!("failed to resolve host {host:?} of service {name}: {error}"),
+                ),
             };
         }
         let mut ports = service["spec"]["ports"].as_array().into_iter().flatten();
@@ -220,7 +225,7 @@ impl WebhookClient {
         Ok(found)
     }
 
-    /// The ready endpoints of a Service, at its port of a name.
+    /// The ready endpoints of a Service for a named port.
     pub(crate) async fn endpoints(
         &self,
         caches: &Caches,
@@ -250,7 +255,7 @@ impl ConversionClient for WebhookClient {
     }
 }
 
-/// The endpoints of a slice that are ready, at its port of a name.
+/// The ready endpoints of an EndpointSlice for a named port.
 fn ready(slice: &Json, wanted: &str) -> Vec<ReadyEndpoint> {
     let mut ports = slice["ports"].as_array().into_iter().flatten();
     let port = ports.find(|port| object::text(port, "name") == wanted).and_then(|port| port["port"].as_u64());
@@ -267,13 +272,13 @@ fn ready(slice: &Json, wanted: &str) -> Vec<ReadyEndpoint> {
     ready.filter_map(read).collect()
 }
 
-/// These headers, of a request for JSON.
+/// These headers, plus `Accept: application/json`.
 fn headers(pairs: &[(&'static str, &'static str)]) -> HeaderMap {
     let pairs = pairs.iter().chain(&[("accept", "application/json")]);
     pairs.map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value))).collect()
 }
 
-/// The JSON that a program answers with.
+/// Awaits a response and parses its JSON body.
 async fn read_response(
     call: impl Future<Output = Result<axum::response::Response, String>>,
     timeout: Duration,
@@ -281,14 +286,14 @@ async fn read_response(
     let read = async {
         let answer = call.await?;
         if !answer.status().is_success() {
-            return Err(format!("it answers with {}", answer.status()));
+            return Err(format!("unexpected response status {}", answer.status()));
         }
         let (mut pieces, mut body) = (answer.into_body().into_data_stream(), Vec::new());
         while let Some(piece) =
             pieces.next().await.transpose().map_err(|error| error_chain(&*error.into_inner()))?
         {
             if body.len() + piece.len() > MAX_RESPONSE_BYTES {
-                return Err(format!("the answer is longer than {MAX_RESPONSE_BYTES} bytes"));
+                return Err(format!("the response is larger than {MAX_RESPONSE_BYTES} bytes"));
             }
             body.extend_from_slice(&piece);
         }
@@ -299,7 +304,7 @@ async fn read_response(
     json::parse(&body, &Meter::envelope()).map_err(|error| error.to_string())
 }
 
-/// An error with what led to it.
+/// An error and its sources in one line.
 pub(crate) fn error_chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
@@ -318,7 +323,7 @@ fn client(
 ) -> Result<Transport, String> {
     let url = Url::parse(&endpoint.url()).map_err(|error| error.to_string())?;
     if url.scheme() != "https" {
-        return Err("other programs are asked over https alone".to_owned());
+        return Err("webhooks and aggregated API servers must use https".to_owned());
     }
     let identity = proxy.map(|proxy| (proxy.certificate.as_bytes(), proxy.key.as_bytes()));
     let tls = client_tls((!endpoint.insecure_skip_tls_verify).then_some(&endpoint.ca_bundle), identity)?;
@@ -351,7 +356,7 @@ pub(crate) fn client_tls(
         Some(ca) => config.with_root_certificates(roots(ca)?),
     };
     let Some((certificate, key)) = identity else { return Ok(config.with_no_client_auth()) };
-    let own = |error: &dyn std::fmt::Display| format!("this server's client certificate: {error}");
+    let own = |error: &dyn std::fmt::Display| format!("invalid client certificate of this server: {error}");
     let chain = CertificateDer::pem_slice_iter(certificate);
     let chain = chain.collect::<Result<Vec<_>, _>>().map_err(|error| own(&error))?;
     let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| own(&error))?;
@@ -364,8 +369,8 @@ fn roots(ca_bundle: &[u8]) -> Result<RootCertStore, String> {
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     }
     for certificate in CertificateDer::pem_slice_iter(ca_bundle) {
-        let certificate = certificate.map_err(|error| format!("its caBundle: {error}"))?;
-        roots.add(certificate).map_err(|error| format!("its caBundle: {error}"))?;
+        let certificate = certificate.map_err(|error| format!("invalid caBundle: {error}"))?;
+        roots.add(certificate).map_err(|error| format!("invalid caBundle: {error}"))?;
     }
     Ok(roots)
 }

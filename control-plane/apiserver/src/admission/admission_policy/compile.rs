@@ -1,4 +1,6 @@
-//! Policies and bindings, as users write them.
+//! Parses and compiles admission policies and their bindings.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/admission/plugin/policy/validating`.
 
 use serde_json::Value as Json;
 use skiff_cel::{Budget, Expression, Scope};
@@ -11,41 +13,41 @@ use crate::labels::LabelSelector;
 use crate::object;
 use crate::storage::Stored;
 
-/// Names that the expressions of a policy may use.
+/// The CEL variables available to a policy.
 fn names() -> Vec<&'static str> {
     NAMES.into_iter().chain(["params", "variables"]).collect()
 }
 
-/// What expressions may make that change an object: a part of it, or a patch.
+/// The CEL types that a mutation may construct: an apply configuration or a JSON patch.
 const MADE: [&str; 2] = ["Object{}", "JSONPatch{}"];
 
-/// What a policy wants.
+/// A compiled policy.
 #[derive(Debug)]
 pub(super) struct Policy {
     pub(super) match_resources: MatchResources,
-    /// It speaks only of requests for which all of these hold.
+    /// `matchConditions`.
     pub(super) conditions: MatchConditions,
     pub(super) variables: Vec<(String, Expression)>,
     pub(super) checks: Vec<Validation>,
     pub(super) mutations: Vec<Mutation>,
-    /// Version and kind of its parameters.
+    /// `paramKind`: apiVersion and kind.
     pub(super) parameters: Option<(String, String)>,
-    /// What cannot be decided is no reason to refuse.
+    /// `failurePolicy: Ignore`.
     ignores_failures: bool,
-    /// What cannot be understood of it.
+    /// Its compilation errors.
     pub(super) problems: Vec<Cause>,
 }
 
-/// How an object is changed.
+/// An entry of `mutations`.
 #[derive(Debug)]
 pub(super) enum Mutation {
-    /// By merging a part of it.
+    /// `applyConfiguration`.
     Merge(Expression),
-    /// By the operations of a JSON patch.
+    /// `jsonPatch`.
     Patch(Expression),
 }
 
-/// One thing that has to hold.
+/// An entry of `validations`.
 #[derive(Debug)]
 pub(super) struct Validation {
     pub(super) holds: Expression,
@@ -57,7 +59,7 @@ pub(super) struct Validation {
 const REASONS: [(u16, &str); 4] =
     [(422, "Invalid"), (403, "Forbidden"), (401, "Unauthorized"), (413, "RequestEntityTooLarge")];
 
-/// Reads expressions, and remembers what is wrong with them.
+/// Compiles expressions and collects their errors.
 struct Reader(Vec<Cause>);
 
 impl Reader {
@@ -70,7 +72,7 @@ impl Reader {
         read.map_err(|problem| self.0.push(problem)).ok()
     }
 
-    /// The values that several expressions use.
+    /// Compiles `variables`.
     fn variables(&mut self, policy: &Json) -> Vec<(String, Expression)> {
         let all = policy["spec"]["variables"].as_array().into_iter().flatten().enumerate();
         all.filter_map(|(at, one)| {
@@ -141,7 +143,7 @@ impl Policy {
         }
     }
 
-    /// What becomes of something that cannot be decided.
+    /// Applies the failure policy to an error.
     pub(super) fn failure(&self, why: &str) -> Vec<PolicyViolation> {
         if self.ignores_failures {
             return Vec::new();
@@ -159,7 +161,7 @@ impl Validation {
     }
 }
 
-/// What makes a policy count.
+/// A parsed policy binding.
 #[derive(Debug)]
 pub(super) struct Binding {
     pub(super) policy: String,
@@ -170,18 +172,18 @@ pub(super) struct Binding {
     pub(super) audits: bool,
 }
 
-/// Which objects a policy is given.
+/// `paramRef`.
 #[derive(Debug)]
 pub(super) struct Parameters {
     pub(super) namespace: String,
     name: String,
     selector: Option<LabelSelector>,
-    /// Without any nothing passes.
+    /// `parameterNotFoundAction: Deny`.
     pub(super) denies_without: bool,
 }
 
 impl Parameters {
-    /// Their name; empty for those that a selector chooses.
+    /// The name of the parameter; empty if a selector is used.
     pub(super) fn name(&self) -> &str {
         &self.name
     }

@@ -1,7 +1,9 @@
-//! Rules of users about any object, where a binding makes them count: `ValidatingAdmissionPolicy`, and
-//! `MutatingAdmissionPolicy`, which changes objects.
+//! The plugins `ValidatingAdmissionPolicy` and `MutatingAdmissionPolicy`: CEL policies that apply through their
+//! bindings.
 //!
-//! Not here: `reinvocationPolicy`. A policy is asked once, before any webhook.
+//! `reinvocationPolicy` is not implemented: a policy runs once, before any webhook.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/admission/plugin/policy`.
 
 mod compile;
 mod mutate;
@@ -27,21 +29,21 @@ use crate::request::{RequestContext, Target};
 use crate::resource::{Registry, Resource};
 use crate::storage::Stored;
 
-/// Asks the policies of users.
+/// The plugin `ValidatingAdmissionPolicy` or `MutatingAdmissionPolicy`.
 pub struct Policies {
-    /// They change objects.
+    /// Whether it is the mutating plugin.
     mutates: bool,
     policies: Arc<Resource>,
     bindings: Arc<Resource>,
     namespaces: Arc<Resource>,
-    /// Everything that is served: parameters are of any kind.
+    /// All served resources, since parameters may be of any kind.
     served: watch::Receiver<Arc<Registry>>,
     authorizer: Arc<Authorizer>,
     read: ParseCache<Policy>,
     read_bindings: ParseCache<Binding>,
 }
 
-/// Why a write must not be, or what its writer is told.
+/// A failed validation, which denies, warns or audits as the binding says.
 struct PolicyViolation {
     message: String,
     code: u16,
@@ -49,10 +51,10 @@ struct PolicyViolation {
 }
 
 impl Policies {
-    /// Looks at the policies of this registry that change objects, or at those that judge them.
+    /// The mutating or the validating plugin.
     ///
     /// # Errors
-    /// It has none.
+    /// The registry lacks its resources.
     pub fn new(
         registry: &Registry,
         served: watch::Receiver<Arc<Registry>>,
@@ -81,7 +83,7 @@ impl Policies {
         found.ok_or_else(|| Error::internal(format!("failed to find resource for {api_version}, {kind}")))
     }
 
-    /// Whoever gives objects to a policy must be able to read them: it can show them to others.
+    /// The author of a policy or binding must be able to read its parameters, since a policy can reveal them.
     async fn authorize_param_access(
         &self,
         writer: &RequestContext,
@@ -112,7 +114,7 @@ impl Policies {
         Err(Error::forbidden(&target.resource, &target.name, why))
     }
 
-    /// Judges a policy or a binding itself.
+    /// Validates a policy or a binding itself.
     async fn check(
         &self,
         listers: &dyn Listers,
@@ -147,7 +149,7 @@ impl Policies {
         }
     }
 
-    /// What a binding passes to its policy; one element of nothing where it takes nothing.
+    /// The parameters of a binding; a single null if the policy takes none.
     async fn parameters(
         &self,
         listers: &dyn Listers,
@@ -168,7 +170,7 @@ impl Policies {
         found.map(|stored| stored.value()).collect()
     }
 
-    /// The objections of a policy as one binding makes it count.
+    /// Evaluates a policy for one binding.
     async fn evaluate(
         &self,
         listers: &dyn Listers,
@@ -197,7 +199,7 @@ impl Policies {
     }
 }
 
-/// Asks about a subject with one parameter.
+/// Evaluates a policy with one parameter.
 fn evaluate_with_param(
     policy: &Policy,
     subject: &AdmissionRequest<'_>,
@@ -327,7 +329,7 @@ impl Policies {
 }
 
 impl Binding {
-    /// Refuses the write, or warns its writer.
+    /// Applies the binding's `validationActions`.
     fn enforce(&self, subject: &AdmissionRequest<'_>, name: &str, violation: PolicyViolation) -> Result<()> {
         let PolicyViolation { message, code, reason } = violation;
         if self.warns {

@@ -1,4 +1,6 @@
-//! What policies make of objects.
+//! Applies the mutations of a MutatingAdmissionPolicy.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/admission/plugin/policy/mutating`.
 
 use serde_json::Value as Json;
 use skiff_cel::{Budget, Expression, Value};
@@ -12,7 +14,7 @@ use crate::error::{Error, Result};
 use crate::lister::Listers;
 
 impl Policies {
-    /// Has a policy change an object, as one binding makes it count.
+    /// Applies a mutating policy for one binding.
     pub(super) async fn change(
         &self,
         listers: &dyn Listers,
@@ -45,7 +47,7 @@ impl Policies {
                 false => Ok(found),
             });
         let outcome = parameters.and_then(|parameters| {
-            // All of it or nothing.
+            // Either all mutations apply, or none.
             let mut changed = object.clone();
             for parameter in &parameters {
                 self.mutate_with_param(pending, &mut changed, policy, parameter)?;
@@ -60,7 +62,7 @@ impl Policies {
         Ok(())
     }
 
-    /// Changes an object with one parameter.
+    /// Applies the mutations with one parameter.
     fn mutate_with_param(
         &self,
         pending: &PendingRequest<'_>,
@@ -70,7 +72,7 @@ impl Policies {
     ) -> Result<(), String> {
         for (at, mutation) in policy.mutations.iter().enumerate() {
             let (Mutation::Merge(expression) | Mutation::Patch(expression)) = mutation;
-            // Conditions are about the object as the client has it.
+            // Match conditions see the object before this policy's mutations.
             let Some(made) =
                 self.evaluate_mutation(pending, object, policy, parameter, (at == 0, expression))?
             else {
@@ -95,7 +97,7 @@ impl Policies {
         Ok(())
     }
 
-    /// What an expression makes that is to change an object; nothing where the policy does not speak of that.
+    /// Evaluates a mutation's expression; `None` if the match conditions do not hold.
     fn evaluate_mutation(
         &self,
         pending: &PendingRequest<'_>,

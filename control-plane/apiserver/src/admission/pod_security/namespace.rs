@@ -1,4 +1,4 @@
-//! Pod Security for namespaces: their labels must be valid, and whoever tightens them learns which existing pods
+//! Pod Security for namespaces: their labels must be valid, and tightening them warns of the existing pods that
 //! would now be refused.
 //!
 //! Upstream: `ValidateNamespace` in `k8s.io/pod-security-admission/admission`.

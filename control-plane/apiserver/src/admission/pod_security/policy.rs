@@ -195,7 +195,7 @@ impl PodSecurityConfig {
         let enforce = standard("enforce", defaults.enforce, defaults.enforce_version, Level::Restricted);
         let audit = standard("audit", defaults.audit, defaults.audit_version, Level::Privileged);
         let mut warn = standard("warn", defaults.warn, defaults.warn_version, Level::Privileged);
-        // Whoever creates a Deployment is told that its pods will be refused.
+        // Creating a Deployment then warns that its pods will be refused.
         let enforces = get("enforce").is_some_and(|level| level.parse::<Level>().is_ok());
         if enforces && get("warn").is_none() && enforce.level > warn.level {
             warn.level = enforce.level;

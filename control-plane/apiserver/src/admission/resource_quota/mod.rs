@@ -43,10 +43,10 @@ struct Charge {
 }
 
 impl ResourceQuota {
-    /// Looks at the quotas of this registry.
+    /// Creates the plugin.
     ///
     /// # Errors
-    /// It has none.
+    /// The registry has no ResourceQuotas.
     pub fn new(registry: &Registry) -> Result<ResourceQuota> {
         let quotas = registry.get("", "v1", "resourcequotas").cloned().ok_or_else(Error::unknown_resource)?;
         Ok(ResourceQuota { quotas, config: ResourceQuotaConfig::default(), turns: Mutex::default() })

@@ -1,4 +1,6 @@
-//! Webhooks, as users write them.
+//! Parses and validates the webhooks of a Mutating- or ValidatingWebhookConfiguration.
+//!
+//! Upstream: `pkg/apis/admissionregistration/validation`.
 
 use std::time::Duration;
 
@@ -10,7 +12,7 @@ use crate::client_config::WebhookClientConfig;
 use crate::error::{Cause, Error};
 use crate::object;
 
-/// Another program that is asked.
+/// One webhook of a configuration.
 #[derive(Debug)]
 pub(super) struct Webhook {
     pub(super) name: String,
@@ -18,13 +20,13 @@ pub(super) struct Webhook {
     pub(super) match_resources: MatchResources,
     pub(super) conditions: MatchConditions,
     pub(super) timeout: Duration,
-    /// Where it cannot be asked the write goes on.
+    /// `failurePolicy: Ignore`.
     pub(super) ignores_failures: bool,
-    /// Asking it changes nothing that a trial run must not.
+    /// `sideEffects` is `None` or `NoneOnDryRun`.
     pub(super) may_run_dry: bool,
 }
 
-/// Kubernetes' own.
+/// Upstream's default.
 const TIMEOUT: i64 = 10;
 
 impl Webhook {
@@ -34,7 +36,7 @@ impl Webhook {
             name: object::text(webhook, "name").to_owned(),
             endpoint: WebhookClientConfig::read(&webhook["clientConfig"]),
             match_resources: MatchResources::read(webhook, false),
-            // One that cannot be read was refused when it was written; without it the webhook is asked.
+            // A condition that does not compile was rejected on write; without it the webhook is called.
             conditions: MatchConditions::read(&webhook["matchConditions"], "matchConditions", &NAMES).0,
             timeout: Duration::from_secs(seconds.unsigned_abs()),
             ignores_failures: webhook["failurePolicy"] == "Ignore",
@@ -42,7 +44,7 @@ impl Webhook {
         }
     }
 
-    /// What is wrong with the webhooks of a configuration.
+    /// Validates the webhooks of a configuration.
     pub(super) fn problems(configuration: &Json) -> Vec<Cause> {
         let mut problems = Vec::new();
         for (at, webhook) in configuration["webhooks"].as_array().into_iter().flatten().enumerate() {
@@ -68,7 +70,7 @@ impl Webhook {
         problems
     }
 
-    /// Its no, as the client gets it.
+    /// The error for a denial.
     pub(super) fn refusal(&self, status: &Json) -> Error {
         let denied = format!("admission webhook {:?} denied the request", self.name);
         let message = match (object::text(status, "message"), object::text(status, "reason")) {

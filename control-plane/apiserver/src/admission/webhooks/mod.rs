@@ -1,5 +1,6 @@
-//! Other programs that are asked about writes: `MutatingWebhookConfiguration`, whose answers change
-//! objects, and `ValidatingWebhookConfiguration`.
+//! The plugins `MutatingAdmissionWebhook` and `ValidatingAdmissionWebhook`.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/admission/plugin/webhook`.
 
 mod config;
 
@@ -29,22 +30,22 @@ use crate::request::{RequestContext, Target};
 use crate::resource::{Registry, Resource};
 use crate::webhook::WebhookClient;
 
-/// Asks other programs.
+/// The plugin `MutatingAdmissionWebhook` or `ValidatingAdmissionWebhook`.
 pub struct Webhooks {
     configurations: Arc<Resource>,
     namespaces: Arc<Resource>,
     authorizer: Arc<Authorizer>,
     webhook_client: Arc<WebhookClient>,
-    /// Their answers change objects.
+    /// Whether it is the mutating plugin.
     mutates: bool,
     read: ParseCache<Vec<Webhook>>,
 }
 
 impl Webhooks {
-    /// Asks those that a registry knows and that may change objects, or those that only judge them.
+    /// The mutating or the validating plugin.
     ///
     /// # Errors
-    /// It has none.
+    /// The registry lacks its resources.
     pub(crate) fn new(
         registry: &Registry,
         authorizer: Arc<Authorizer>,
@@ -65,7 +66,7 @@ impl Webhooks {
         })
     }
 
-    /// Whether a webhook is to be asked about a subject.
+    /// Whether a webhook matches a request.
     fn matches(&self, webhook: &Webhook, subject: &AdmissionRequest<'_>) -> Result<bool> {
         if !webhook.match_resources.include(subject) {
             return Ok(false);
@@ -78,7 +79,7 @@ impl Webhooks {
         }
     }
 
-    /// Asks a webhook; answers its patch, if it has one.
+    /// Calls a webhook; returns its patch, if any.
     async fn call(
         &self,
         listers: &dyn Listers,
@@ -99,10 +100,10 @@ impl Webhooks {
         let response = match calls.await {
             Ok(response) => response,
             Err(why) if webhook.ignores_failures => {
-                // The reason may quote the answer, and that the request.
+                // The error may quote the response, which may quote the request.
                 let is_secret = subject.target.resource.builtin() == "Secret";
                 let why = if is_secret { "hidden, since the object is a Secret" } else { why.as_str() };
-                tracing::warn!(webhook = webhook.name, %why, "a webhook cannot be asked; the write goes on without it");
+                tracing::warn!(webhook = webhook.name, %why, "failed calling webhook, failing open");
                 return Ok(None);
             }
             Err(why) => {
@@ -214,7 +215,7 @@ impl Dispatcher for Webhooks {
                 calls.push(self.call(listers, webhook, &subject));
             }
         }
-        // All at once: they cannot change anything.
+        // In parallel, since they cannot mutate.
         join_all(calls).await.into_iter().try_for_each(|answer| answer.map(drop))
     }
 }

@@ -122,7 +122,7 @@ impl Issuers {
         self.0.iter().for_each(|authenticator| authenticator.provider.refresh_if_stale());
     }
 
-    /// The token's user; none where its issuer is none of these.
+    /// The token's user; `None` if its issuer is not configured.
     pub(super) async fn authenticate(&self, jwt: &Jwt<'_>) -> Result<Option<User>, OidcError> {
         let issuer = match jwt.issuer() {
             // Google leaves out the scheme in some tokens.

@@ -72,7 +72,8 @@ pub(super) struct Provider {
 impl Provider {
     pub(super) fn new(issuer: &IssuerSpec) -> Result<Provider, ClientError> {
         let discovery_url = issuer.discovery();
-        let client = outbound::client(&discovery_url, Some(issuer.certificate_authority.as_bytes()), None)?;
+        let client =
+            http_client::client(&discovery_url, Some(issuer.certificate_authority.as_bytes()), None)?;
         Ok(Provider {
             url: issuer.url.clone(),
             discovery_url,
@@ -106,7 +107,7 @@ impl Provider {
         }
         let last = self.last_fetch.clone().lock_owned().await;
         if last.as_ref().is_none_or(|last| last.ended.elapsed() >= MIN_INTERVAL) {
-            // Whatever came of it, the keys tell.
+            // The outcome of the fetch shows in the keys.
             let _ = self.spawn_fetch(last).await;
         } else {
             drop(last);
@@ -134,19 +135,20 @@ impl Provider {
             match fetched {
                 Ok(keys) => *provider.keys.write() = Some(keys),
                 Err(error) => {
-                    tracing::warn!(%error, issuer = provider.url, "cannot fetch an OIDC issuer's keys")
+                    tracing::warn!(%error, issuer = provider.url, "failed to fetch the OIDC issuer's keys")
                 }
             }
         })
     }
 
     async fn fetch(&self) -> Result<Arc<[Jwk]>, ProviderError> {
-        let discovery = outbound::json(self.client.get(&self.discovery_url)).await;
+        let discovery = http_client::json(self.client.get(&self.discovery_url)).await;
         let Discovery { issuer, jwks_uri } = discovery.map_err(ProviderError::Discovery)?;
         if issuer != self.url {
             return Err(ProviderError::OtherIssuer(issuer.chars().take(256).collect()));
         }
-        let Jwks { keys } = outbound::json(self.client.get(jwks_uri)).await.map_err(ProviderError::Keys)?;
+        let Jwks { keys } =
+            http_client::json(self.client.get(jwks_uri)).await.map_err(ProviderError::Keys)?;
         if keys.len() > MAX_KEYS {
             return Err(ProviderError::TooManyKeys);
         }

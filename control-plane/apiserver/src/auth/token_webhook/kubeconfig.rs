@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 
 use crate::auth::config::files;
-use crate::auth::{AuthenticationConfigError as ConfigError, outbound};
+use crate::auth::{AuthenticationConfigError as ConfigError, http_client};
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
@@ -95,7 +95,8 @@ pub(super) fn load(path: &Path) -> Result<(Url, Client), ConfigError> {
     }
     let url = Url::parse(&cluster.server).ok().filter(|url| ["https", "http"].contains(&url.scheme()));
     let url = url.ok_or_else(|| malformed("server must be an https or http URL".to_owned()))?;
-    if !outbound::is_loopback(url.as_str()) && (url.scheme() == "http" || cluster.insecure_skip_tls_verify) {
+    if !http_client::is_loopback(url.as_str()) && (url.scheme() == "http" || cluster.insecure_skip_tls_verify)
+    {
         tracing::warn!(file = %path.display(), "tokens are sent to a webhook whose identity is not verified");
     }
 
@@ -132,8 +133,9 @@ pub(super) fn load(path: &Path) -> Result<(Url, Client), ConfigError> {
     };
     let mut headers = HeaderMap::new();
     if let Some(authorization) = authorization {
-        let mut value = HeaderValue::from_str(&authorization)
-            .map_err(|_| malformed("the token has characters that no HTTP header takes".to_owned()))?;
+        let mut value = HeaderValue::from_str(&authorization).map_err(|_| {
+            malformed("the token has characters that are invalid in an HTTP header".to_owned())
+        })?;
         value.set_sensitive(true);
         headers.insert(AUTHORIZATION, value);
     }
@@ -141,10 +143,10 @@ pub(super) fn load(path: &Path) -> Result<(Url, Client), ConfigError> {
     let ca = (!cluster.insecure_skip_tls_verify).then_some(ca.as_slice());
     let identity = (!key.is_empty()).then_some((certificate.as_slice(), key.as_slice()));
     let mut builder =
-        outbound::client(url.as_str(), ca, identity).map_err(|error| malformed(error.to_string()))?;
+        http_client::client(url.as_str(), ca, identity).map_err(|error| malformed(error.to_string()))?;
     if !cluster.proxy_url.is_empty() {
-        let proxy =
-            Proxy::all(&cluster.proxy_url).map_err(|_| malformed("proxy-url is no URL".to_owned()))?;
+        let proxy = Proxy::all(&cluster.proxy_url)
+            .map_err(|_| malformed("proxy-url is not a valid URL".to_owned()))?;
         builder = builder.proxy(proxy);
     }
     let client = builder.default_headers(headers).redirect(Policy::none()).build();

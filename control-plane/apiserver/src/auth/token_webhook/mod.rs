@@ -1,4 +1,6 @@
-//! Bearer tokens that another program reviews. Upstream: apiserver/plugin/pkg/authenticator/token/webhook.
+//! Webhook token authentication, by TokenReview.
+//!
+//! Upstream: `k8s.io/apiserver/plugin/pkg/authenticator/token/webhook`.
 
 mod cache;
 mod kubeconfig;

@@ -1,4 +1,4 @@
-//! Empties namespaces of what other programs keep in them.
+//! Deletes a terminating namespace's objects in aggregated APIs.
 
 use axum::http::Method;
 use serde_json::Value;
@@ -9,7 +9,7 @@ use crate::error::Result;
 use crate::server::ApiServer;
 
 impl ApiService {
-    /// The resources of which it has objects in namespaces that can be deleted.
+    /// Its namespaced resources that support list and deletecollection.
     fn deletable_resources(&self) -> impl Iterator<Item = &str> {
         let does = |resource: &Value, verb: &str| {
             resource["verbs"].as_array().is_some_and(|verbs| verbs.contains(&verb.into()))
@@ -22,10 +22,11 @@ impl ApiService {
 }
 
 impl ApiServer {
-    /// Deletes what other programs have in a namespace; answers how much is left, by resource.
+    /// Deletes a namespace's objects in aggregated APIs; returns the remaining counts by resource.
     ///
     /// # Errors
-    /// One that has told of such objects does not answer. Who never told of any is not waited for: metrics, say.
+    /// A backend that advertised such resources is unavailable. One that never did, such as the metrics API, does
+    /// not block the deletion.
     pub(crate) async fn delete_aggregated_content(&self, namespace: &str) -> Result<Vec<(String, i64)>> {
         let api_services = self.api_services.borrow().clone();
         let mut left = Vec::new();

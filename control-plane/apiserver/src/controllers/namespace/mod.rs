@@ -1,10 +1,9 @@
-//! Looks after namespaces: each has a service account and the cluster's authorities; one that is
-//! to go is emptied first, pods before everything else.
+//! The namespace controller: deletes the content of terminating namespaces, pods first. It also gives every
+//! namespace its `default` ServiceAccount and the `kube-root-ca.crt` ConfigMap.
 //!
-//! It learns of changes by following them. Several servers may do it at a time: each step is
-//! one that may be repeated.
+//! It is driven by watches. Several servers may run it at once, since every step is idempotent.
 //!
-//! * `remains`: what a namespace still waits for.
+//! Upstream: `namespace`, `serviceaccount` and `certificates/rootcacertpublisher` in `pkg/controller`.
 
 mod aggregated;
 mod remaining;
@@ -28,32 +27,32 @@ use crate::selector::Selector;
 use crate::server::ApiServer;
 use skiff_kube::recovery::recover;
 
-/// Pause after a fault.
+/// Delay before restarting after an error.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// Pauses between two looks at a namespace whose content takes its time to go.
+/// The minimum and maximum backoff for requeued namespaces.
 const REQUEUE_DELAY: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(5));
 /// The finalizer of a namespace whose content is to be deleted.
 const FINALIZER: &str = "kubernetes";
-/// Objects that are looked at to tell what is left of a resource.
+/// Maximum objects listed to report what remains of a resource.
 const MAX_LISTED: usize = 500;
-/// Where pods find the authorities.
+/// The ConfigMap that publishes the root CA.
 const ROOT_CA_CONFIG_MAP: &str = "kube-root-ca.crt";
 
-/// When namespaces that wait are looked at again.
+/// The backoff shared by all requeued namespaces.
 struct Requeue {
     pause: Duration,
     next: Instant,
 }
 
 impl Requeue {
-    /// One more waits: the next look is soon, and not put off for those that waited before.
+    /// A namespace was requeued: resets the backoff, without delaying those that were already waiting.
     fn reset(&mut self, is_first: bool) {
         let soon = Instant::now() + REQUEUE_DELAY.0;
         self.pause = REQUEUE_DELAY.0;
         self.next = if is_first { soon } else { soon.min(self.next) };
     }
 
-    /// All were looked at.
+    /// Doubles the backoff after a round.
     fn back_off(&mut self) {
         self.pause = (self.pause * 2).min(REQUEUE_DELAY.1);
         self.next = Instant::now() + self.pause;
@@ -61,12 +60,12 @@ impl Requeue {
 }
 
 impl ApiServer {
-    /// Looks after all namespaces for as long as it is polled.
+    /// Runs the namespace controller until dropped.
     pub(crate) async fn run_namespace_controller(&self) {
         let mut ca_bundle = self.ca_bundle.subscribe();
         loop {
             let Err(error) = self.watch_namespaces(&mut ca_bundle).await else { return };
-            tracing::warn!(%error, "cannot look after the namespaces; it is tried again");
+            tracing::warn!(%error, "namespace controller failed; retrying");
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
@@ -86,9 +85,9 @@ impl ApiServer {
         let mut requeue = Requeue { pause: REQUEUE_DELAY.0, next: Instant::now() };
         loop {
             for name in std::mem::take(&mut due) {
-                // One that cannot be looked after keeps no other waiting.
+                // One namespace that fails must not block the others.
                 let is_done = recover(self.reconcile_namespace(&name)).await.unwrap_or_else(|error| {
-                    tracing::warn!(%error, namespace = name, "cannot look after a namespace; it is tried again");
+                    tracing::warn!(%error, namespace = name, "failed to reconcile a namespace; requeued");
                     false
                 });
                 if is_done {
@@ -115,7 +114,7 @@ impl ApiServer {
         }
     }
 
-    /// Brings one in order; answers false where it has to be looked at again.
+    /// Reconciles a namespace; returns false if it must be requeued.
     async fn reconcile_namespace(&self, name: &str) -> Result<bool> {
         let namespace = self.target("", "namespaces", "", name)?;
         let found = match self.engine.get(&namespace, false).await {
@@ -127,8 +126,8 @@ impl ApiServer {
             None => self.ensure_namespace_defaults(name).await.map(|()| true),
         };
         match done {
-            // It is on its way out, or somebody else was faster: it comes up again. One that is to go is looked at
-            // until it is gone.
+            // It has begun terminating, or the write conflicted: a watch event follows. A terminating namespace is
+            // requeued until it is gone.
             Err(error) if matches!(error.code(), 403 | 404 | 409) => {
                 Ok(object::at(&found, "metadata.deletionTimestamp").is_none())
             }
@@ -136,7 +135,7 @@ impl ApiServer {
         }
     }
 
-    /// What every namespace has.
+    /// Ensures the `default` ServiceAccount and the root CA ConfigMap.
     async fn ensure_namespace_defaults(&self, namespace: &str) -> Result<()> {
         let account = json!({ "metadata": { "name": "default" } });
         self.ensure("", "serviceaccounts", namespace, account).await?;
@@ -153,7 +152,7 @@ impl ApiServer {
         self.ensure_config_map(namespace, map).await
     }
 
-    /// Deletes what is in a namespace; lets it go when nothing is left.
+    /// Deletes a namespace's content, and removes the finalizer once nothing is left.
     async fn delete_namespace_content(&self, namespace: &Target, found: &Value) -> Result<bool> {
         let finalizers = object::at(found, "spec.finalizers").and_then(Value::as_array);
         if finalizers.is_none_or(|finalizers| !finalizers.contains(&FINALIZER.into())) {
@@ -203,7 +202,7 @@ impl ApiServer {
         self.engine.update(&RequestContext::server(), &target, &change).await.map(|_| true)
     }
 
-    /// Tells users what a namespace waits for.
+    /// Reports the remaining content in the namespace's conditions.
     async fn update_namespace_conditions(
         &self,
         namespace: &Target,
@@ -219,7 +218,7 @@ impl ApiServer {
             .map(drop)
     }
 
-    /// Deletes all objects of a resource in a namespace; answers what is left of them.
+    /// Deletes all objects of a resource in a namespace; returns those that remain.
     async fn delete_all_in(&self, resource: &Arc<Resource>, namespace: &str) -> Result<Listed> {
         let query = ListQuery::newest(Selector::new(resource, namespace, "", "")?);
         let one = ListQuery { limit: 1, ..query.clone() };
@@ -235,14 +234,14 @@ impl ApiServer {
     }
 }
 
-/// The namespaces whose authorities somebody has changed or taken away.
+/// The namespaces whose root CA ConfigMap was changed or deleted.
 fn root_ca_changes(batch: &WatchBatch) -> Vec<String> {
     let changes = batch.changes.iter().filter(|change| change.before.is_some());
     let objects = changes.filter_map(|change| change.after.as_ref().or(change.before.as_ref()));
     objects.filter(|map| map.name() == ROOT_CA_CONFIG_MAP).map(|map| map.namespace().to_owned()).collect()
 }
 
-/// The namespaces that changed; or those in which something was lost.
+/// The names of the changed namespaces; with `losses`, the namespaces of deleted objects.
 fn changed(batch: &WatchBatch, losses: bool) -> Vec<String> {
     let changes = batch.changes.iter().filter(|change| !losses || change.after.is_none());
     let objects = changes.filter_map(|change| change.after.as_ref().or(change.before.as_ref()));

@@ -1,4 +1,6 @@
-//! What a namespace that is to go still waits for, as users are told of it.
+//! The status conditions that report what blocks a namespace's deletion.
+//!
+//! Upstream: `pkg/controller/namespace/deletion`.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +11,7 @@ use crate::error::Result;
 use crate::object;
 use crate::resource::Resource;
 
-/// Conditions that say that there is no fault: everything served is known here.
+/// The failure conditions that are always False, since discovery is local.
 const GOOD: [(&str, &str, &str); 3] = [
     ("NamespaceDeletionDiscoveryFailure", "ResourcesDiscovered", "All resources successfully discovered"),
     (
@@ -24,7 +26,7 @@ const GOOD: [(&str, &str, &str); 3] = [
     ),
 ];
 
-/// What is still there, by resource and by finalizer.
+/// The counts of remaining objects, by resource and by finalizer.
 #[derive(Debug, Default)]
 pub(super) struct RemainingContent {
     resources: BTreeMap<String, i64>,
@@ -36,12 +38,12 @@ impl RemainingContent {
         self.resources.is_empty()
     }
 
-    /// Adds so many objects of a resource, which is called `pods.` or `deployments.apps` here.
+    /// Adds a count for a resource, named like `pods.` or `deployments.apps`.
     pub(super) fn keep(&mut self, resource: String, count: i64) {
         self.resources.insert(resource, count);
     }
 
-    /// Adds what a list shows of a resource.
+    /// Adds the objects of a list.
     pub(super) fn add(&mut self, resource: &Resource, listed: &Listed) -> Result<()> {
         let count = i64::try_from(listed.objects.len()).unwrap_or(i64::MAX);
         if count == 0 {
@@ -57,19 +59,19 @@ impl RemainingContent {
         Ok(())
     }
 
-    /// The conditions of the namespace; those that stay as they are keep their times.
+    /// The namespace's conditions; unchanged ones keep their lastTransitionTime.
     pub(super) fn conditions(&self, before: &Value) -> Value {
-        let told = |lines: Vec<String>| lines.join(", ");
+        let join_lines = |lines: Vec<String>| lines.join(", ");
         let resources =
             self.resources.iter().map(|(name, count)| format!("{name} has {count} resource instances"));
         let finalizers =
             self.finalizers.iter().map(|(name, count)| format!("{name} in {count} resource instances"));
-        let (resources, finalizers) = (told(resources.collect()), told(finalizers.collect()));
+        let (resources, finalizers) = (join_lines(resources.collect()), join_lines(finalizers.collect()));
         let content = match resources.is_empty() {
             true => ("False", "ContentRemoved", "All content successfully removed".to_owned()),
             false => ("True", "SomeResourcesRemain", format!("Some resources are remaining: {resources}")),
         };
-        let kept = match finalizers.is_empty() {
+        let finalizing = match finalizers.is_empty() {
             true => {
                 ("False", "ContentHasNoFinalizers", "All content-preserving finalizers finished".to_owned())
             }
@@ -80,7 +82,7 @@ impl RemainingContent {
             ),
         };
         let good = GOOD.map(|(kind, reason, message)| (kind, ("False", reason, message.to_owned())));
-        let open = [("NamespaceContentRemaining", content), ("NamespaceFinalizersRemaining", kept)];
+        let open = [("NamespaceContentRemaining", content), ("NamespaceFinalizersRemaining", finalizing)];
         let all = good.into_iter().chain(open);
         all.map(|(kind, (status, reason, message))| {
             let mut known = before.as_array().into_iter().flatten();

@@ -1,11 +1,12 @@
-//! Addresses and ports of services. An address is an object of its own, whose name can be taken
-//! once; ports are bits of one map.
+//! The ClusterIP allocator and the NodePort allocator. A ClusterIP is allocated by creating the IPAddress object of
+//! that name; NodePorts are bits in one bitmap.
 //!
-//! What was taken for a write that fails is given back. Where the server ends in between, an
-//! address stays behind: it is passed over, and who asks for it by name gets it, since its
-//! service is not there.
+//! Allocations for a write that fails are rolled back. If the server crashes first, an IPAddress leaks: random
+//! allocation skips it, and a Service that requests it gets it, since its owner does not exist.
 //!
-//! Not here: two families of addresses for one service.
+//! Dual-stack Services are not implemented.
+//!
+//! Upstream: `pkg/registry/core/service/ipallocator`.
 
 mod node_port;
 mod service_cidr;
@@ -23,26 +24,26 @@ use crate::error::{Cause, Error, Result};
 use crate::object;
 use crate::resource::Resource;
 
-/// How many addresses are drawn before there seems to be none.
+/// Random addresses tried before the range counts as full.
 const MAX_RANDOM_ATTEMPTS: usize = 64;
 
-/// What services get theirs from.
+/// The ranges from which Services are allocated.
 #[derive(Debug, Clone)]
 pub struct Ranges {
-    /// Their addresses.
+    /// The Service CIDR.
     pub network: Network,
-    /// Their ports on nodes.
+    /// The NodePort range.
     pub ports: RangeInclusive<u16>,
 }
 
-/// The ranges, and how addresses are kept.
+/// Allocates ClusterIPs and NodePorts.
 pub(crate) struct ServiceAllocator {
     pub(crate) ranges: Ranges,
-    /// The resource of addresses.
+    /// The `ipaddresses` resource.
     pub(crate) addresses: Arc<Resource>,
 }
 
-/// What a service has.
+/// The ClusterIP and NodePorts of a Service.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub(super) struct Allocation {
     addresses: Vec<IpAddr>,
@@ -61,7 +62,7 @@ impl Allocation {
         }
     }
 
-    /// What is here and not there.
+    /// The set difference.
     fn without(mut self, other: &Allocation) -> Allocation {
         self.addresses.retain(|address| !other.addresses.contains(address));
         self.ports.retain(|port| !other.ports.contains(port));
@@ -70,10 +71,10 @@ impl Allocation {
 }
 
 impl Engine {
-    /// Gives a service what it needs and has not; answers what was taken for it.
+    /// Allocates the ClusterIP and NodePorts that a Service lacks; returns the new allocations.
     ///
     /// # Errors
-    /// 422: an address or a port that it asks for is taken, or none is left.
+    /// 422 if a requested address or port is in use, or a range is full.
     pub(super) async fn allocate(
         &self,
         ctx: &RequestContext,
@@ -125,7 +126,7 @@ impl Engine {
                 Err(_) => self.draw(services, target).await?,
             };
             let Some(address) = address else {
-                let why = "failed to allocate IP: provided IP is already allocated, or none is left";
+                let why = "failed to allocate IP: provided IP is already allocated, or the range is full";
                 return refuse("spec.clusterIPs", json!([wanted]), why);
             };
             if !had.addresses.contains(&address) {
@@ -177,7 +178,7 @@ impl Engine {
         Ok(None)
     }
 
-    /// Takes an address, if it is free or its service is gone.
+    /// Allocates an address if it is free or its Service no longer exists.
     async fn claim(&self, services: &ServiceAllocator, target: &Target, address: IpAddr) -> Result<bool> {
         let family = if address.is_ipv4() { "IPv4" } else { "IPv6" };
         let parent = json!({ "group": "", "resource": "services", "namespace": target.namespace, "name": target.name });
@@ -207,7 +208,7 @@ impl Engine {
             Ok(_) => Ok(false),
             Err(error) if error.code() != 404 => Err(error),
             Err(_) => {
-                // Whoever is faster has it: the version must be the one that was read.
+                // Conditional on the resourceVersion that was read, so that only one claimant wins.
                 let mut claim = claim;
                 claim["metadata"]["resourceVersion"] = held["metadata"]["resourceVersion"].clone();
                 let change = super::Change::Replace(claim);
@@ -229,7 +230,7 @@ impl Engine {
         }
     }
 
-    /// Gives back what a service had and has no more.
+    /// Releases the allocations that a Service no longer has.
     pub(super) async fn release(&self, target: &Target, old: &Value, new: Option<&Value>) {
         if target.resource.builtin() == "Service" && target.part.is_none() {
             let kept = new.map(Allocation::of).unwrap_or_default();
@@ -237,7 +238,7 @@ impl Engine {
         }
     }
 
-    /// Gives back what is not used. What cannot be given back now stays taken.
+    /// Releases unused allocations. One that fails to be released stays allocated.
     pub(super) async fn roll_back(&self, holdings: &Allocation) {
         let Some(services) = &self.services else { return };
         for address in &holdings.addresses {
@@ -245,14 +246,14 @@ impl Engine {
             let gone =
                 Box::pin(self.delete(&RequestContext::server(), &target, &DeleteOptions::default())).await;
             if let Err(error) = gone.map(drop).or_else(|e| if e.code() == 404 { Ok(()) } else { Err(e) }) {
-                tracing::warn!(%address, %error, "an address of a service stays taken");
+                tracing::warn!(%address, %error, "failed to release a ClusterIP; it stays allocated");
             }
         }
         for port in &holdings.ports {
             if let Err(error) =
                 node_port::change(&self.storage, &services.ranges.ports, PortRequest::Free(*port)).await
             {
-                tracing::warn!(port, %error, "a port of a service stays taken");
+                tracing::warn!(port, %error, "failed to release a NodePort; it stays allocated");
             }
         }
     }

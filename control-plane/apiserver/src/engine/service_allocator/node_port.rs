@@ -1,4 +1,6 @@
-//! Ports on all nodes, each for one service: a map of bits in the store, as upstream keeps it.
+//! The NodePort allocator: a bitmap in the datastore, in upstream's RangeAllocation format.
+//!
+//! Upstream: `pkg/registry/core/service/portallocator`.
 
 use std::ops::RangeInclusive;
 
@@ -13,47 +15,48 @@ use crate::storage::{Outcome, Storage};
 
 const PREFIX: &str = "ranges";
 const KEY: &str = "servicenodeports";
-/// How many ports are drawn before the free ones are counted through.
+/// Random ports tried before a linear scan.
 const MAX_RANDOM_ATTEMPTS: usize = 16;
 
-/// The ports that are taken, counted from the first one.
+/// The bitmap of allocated ports, indexed from the start of the range.
 struct RangeAllocation {
-    /// A number, its highest byte first; a port's bit is set where it is taken.
+    /// A big-endian number with one bit set for each allocated port.
     bytes: Vec<u8>,
 }
 
 impl RangeAllocation {
-    fn place(&self, port: usize) -> Option<usize> {
+    fn position(&self, port: usize) -> Option<usize> {
         self.bytes.len().checked_sub(port / 8 + 1)
     }
 
     fn has(&self, port: usize) -> bool {
-        self.place(port).is_some_and(|place| self.bytes[place] & (1 << (port % 8)) != 0)
+        self.position(port).is_some_and(|position| self.bytes[position] & (1 << (port % 8)) != 0)
     }
 
     fn set(&mut self, port: usize, taken: bool) {
-        while self.place(port).is_none() {
+        while self.position(port).is_none() {
             self.bytes.insert(0, 0);
         }
-        if let Some(place) = self.place(port) {
+        if let Some(position) = self.position(port) {
             let bit = 1 << (port % 8);
-            self.bytes[place] = if taken { self.bytes[place] | bit } else { self.bytes[place] & !bit };
+            self.bytes[position] =
+                if taken { self.bytes[position] | bit } else { self.bytes[position] & !bit };
         }
     }
 }
 
-/// What is wanted of the ports.
+/// An operation on the bitmap.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum PortRequest {
-    /// Any free one.
+    /// Allocate any free port.
     Any,
-    /// This one, if it is free.
+    /// Allocate this port if it is free.
     Take(u16),
-    /// To give this one back.
+    /// Release this port.
     Free(u16),
 }
 
-/// Changes the map; answers the port, or none where there is no free one.
+/// Updates the bitmap; returns the port, or `None` if it is unavailable.
 pub(super) async fn change(
     storage: &Storage,
     range: &RangeInclusive<u16>,
@@ -69,13 +72,13 @@ pub(super) async fn change(
         let bytes = STANDARD.decode(object::text(&map, "data")).map_err(Error::internal)?;
         let mut taken = RangeAllocation { bytes };
         let offset = |port: u16| port.checked_sub(*range.start()).map(usize::from).filter(|at| *at < count);
-        let (place, takes) = match wish {
+        let (position, takes) = match wish {
             PortRequest::Any => (draw(&taken, count), true),
             PortRequest::Take(port) => (offset(port).filter(|at| !taken.has(*at)), true),
             PortRequest::Free(port) => (offset(port).filter(|at| taken.has(*at)), false),
         };
-        let Some(place) = place else { return Ok(None) };
-        taken.set(place, takes);
+        let Some(position) = position else { return Ok(None) };
+        taken.set(position, takes);
         let map = json!({
             "kind": "RangeAllocation",
             "apiVersion": "v1",
@@ -85,18 +88,20 @@ pub(super) async fn change(
         });
         let at = kv.as_ref().map_or(0, |kv| kv.mod_revision);
         match storage.put(PREFIX, KEY, at, map.to_string().into_bytes(), 0).await? {
-            Outcome::Done(_) => return Ok(u16::try_from(place).ok().map(|place| range.start() + place)),
+            Outcome::Done(_) => {
+                return Ok(u16::try_from(position).ok().map(|position| range.start() + position));
+            }
             Outcome::Changed(now) => kv = now,
         }
     }
-    Err(Error::too_many_requests("too many services want ports at a time"))
+    Err(Error::too_many_requests("too many concurrent NodePort allocations"))
 }
 
 fn draw(taken: &RangeAllocation, count: usize) -> Option<usize> {
     let drawn = (0..MAX_RANDOM_ATTEMPTS)
         .map(|_| rand::random::<u32>() as usize % count)
-        .find(|place| !taken.has(*place));
-    drawn.or_else(|| (0..count).find(|place| !taken.has(*place)))
+        .find(|position| !taken.has(*position));
+    drawn.or_else(|| (0..count).find(|position| !taken.has(*position)))
 }
 
 #[cfg(test)]

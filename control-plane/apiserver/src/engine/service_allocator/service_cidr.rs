@@ -1,14 +1,14 @@
-//! The networks and ports that services get theirs from.
+//! The Service CIDR from which ClusterIPs are allocated.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
-/// A network: `10.43.0.0/16`.
+/// A Service CIDR, such as `10.43.0.0/16`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Network {
     base: u128,
-    /// Addresses in it, the first and the last one included.
+    /// The number of addresses, including the network and broadcast addresses.
     size: u128,
     is_v4: bool,
 }
@@ -17,19 +17,19 @@ impl Network {
     fn address(&self, offset: u128) -> IpAddr {
         let number = self.base + offset;
         match self.is_v4 {
-            // The number was made of one.
+            // An IPv4 network's numbers fit in 32 bits.
             true => Ipv4Addr::from(u32::try_from(number).unwrap_or(u32::MAX)).into(),
             false => Ipv6Addr::from(number).into(),
         }
     }
 
-    /// The first address that can be used: that of the API.
+    /// The first usable address: the ClusterIP of the `kubernetes` Service.
     #[must_use]
     pub fn first(&self) -> IpAddr {
         self.address(1)
     }
 
-    /// Any address but those at the beginning, which are for who asks for one by name.
+    /// A random address outside the lower band, which is reserved for static allocation.
     #[must_use]
     pub(super) fn any(&self) -> IpAddr {
         let kept = (self.size / 16).clamp(2, 256).min(self.size - 2);
@@ -37,7 +37,7 @@ impl Network {
         self.address(kept + rand::random::<u128>() % free)
     }
 
-    /// Whether an address can be used in it.
+    /// Whether an address is allocatable in this CIDR.
     #[must_use]
     pub(super) fn has(&self, address: IpAddr) -> bool {
         let number = match address {
@@ -52,16 +52,19 @@ impl FromStr for Network {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Network, String> {
-        let wrong = || format!("{text:?} is no network, as 10.43.0.0/16");
+        let wrong = || format!("{text:?} is not a valid CIDR, such as 10.43.0.0/16");
         let (base, length) = text.trim().split_once('/').ok_or_else(wrong)?;
         let length: u32 = length.parse().map_err(|_| wrong())?;
         let (number, bits, is_v4) = match base.parse().map_err(|_| wrong())? {
             IpAddr::V4(base) => (u128::from(u32::from(base)), 32, true),
             IpAddr::V6(base) => (u128::from(base), 128, false),
         };
-        // One address for the API, one for another service, and both ends.
+        // The minimum: the `kubernetes` Service, one other, and the network and broadcast addresses.
         if !(8..=bits - 2).contains(&length) {
-            return Err(format!("{text:?}: a network of services has a length from 8 to {}", bits - 2));
+            return Err(format!(
+                "{text:?}: the prefix length of a service CIDR must be between 8 and {}",
+                bits - 2
+            ));
         }
         let size = 1 << (bits - length);
         Ok(Network { base: number & !(size - 1), size, is_v4 })

@@ -198,7 +198,7 @@ impl<'a> ProxyName<'a> {
     }
 }
 
-/// Whoever writes a status chooses the address: it must not lead to a node's loopback or its link.
+/// The address comes from a client-written status, so it must not be loopback or link-local.
 fn is_global_unicast(ip: IpAddr) -> bool {
     let is_of_link = match ip {
         IpAddr::V4(ip) => ip.is_link_local() || ip.is_broadcast(),

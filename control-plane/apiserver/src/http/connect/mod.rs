@@ -1,4 +1,4 @@
-//! Requests that a kubelet or a pod answers: logs, exec, attach, port-forward and the proxies.
+//! Requests that a kubelet or a pod serves: logs, exec, attach, port-forward and the proxies.
 //! Upstream: `ConnectResource` in apiserver/pkg/endpoints/handlers, pkg/registry/core/{pod,node,service}/rest.
 //!
 //! * `route`: their paths. `options`: their queries.
@@ -71,7 +71,7 @@ impl ApiServer {
         }
         state.audit_event.iter_mut().for_each(AuditEvent::allow);
         // Nothing is written, and a proxy's query is the backend's: no `dryRun` here.
-        let ctx = handlers::ctx(user, &parts, &Parameters::default())?;
+        let ctx = handlers::request_context(user, &parts, &Parameters::default())?;
         let session = Session::new(self.stop.clone());
         let response = session.until_stop(self.connect_to(&route, &ctx, &session, parts, body)).await;
         let mut response = response.ok_or_else(session::stopping)??;
@@ -123,8 +123,9 @@ impl ApiServer {
             options: &mut object,
         };
         self.engine.admit_connect(attrs).await?;
-        let invalid =
-            |error| Error::internal(format!("admission made an invalid {}: {error}", route.connector.kind()));
+        let invalid = |error| {
+            Error::internal(format!("admission produced an invalid {}: {error}", route.connector.kind()))
+        };
         serde_json::from_value(object).map_err(invalid)
     }
 }

@@ -33,7 +33,7 @@ pub(super) struct LogOptions {
 
 impl LogOptions {
     /// # Errors
-    /// 400: a number or a time is none. 422: it is out of range.
+    /// 400: a number or a time is malformed. 422: it is out of range.
     pub(super) fn read(pod: &str, parameters: &Parameters) -> Result<LogOptions> {
         let switches = ["follow", "previous", "timestamps"].into_iter().filter(|name| parameters.is_on(name));
         let mut pairs: Vec<(&str, String)> = switches.map(|name| (name, "true".to_owned())).collect();
@@ -131,7 +131,7 @@ pub(super) struct PortForwardOptions {
 
 impl PortForwardOptions {
     /// # Errors
-    /// 400: a port is none.
+    /// 400: a port is malformed.
     pub(super) fn read(parameters: &Parameters) -> Result<PortForwardOptions> {
         let port = |text: &str| {
             text.parse().map_err(|_| Error::bad_request(format!("ports: {text:?} is not a port")))

@@ -64,7 +64,11 @@ impl ApiServer {
             return relay_upgrade(response, session, client).await;
         }
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-            return Err(Error::new(502, "InternalError", "the backend switched protocols unasked"));
+            return Err(Error::new(
+                502,
+                "InternalError",
+                "the backend switched protocols without an upgrade request",
+            ));
         }
         // The backend's HTTP version and reason phrase are not the client's business.
         *response.version_mut() = Default::default();

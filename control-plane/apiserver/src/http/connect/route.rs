@@ -51,7 +51,9 @@ impl Route {
             _ => return Err(Error::method_not_allowed()),
         };
         let decode = |segment| {
-            percent_decode_str(segment).decode_utf8().map_err(|_| Error::bad_request("the path is no UTF-8"))
+            percent_decode_str(segment)
+                .decode_utf8()
+                .map_err(|_| Error::bad_request("the path is not valid UTF-8"))
         };
         let (prefix, path) = path.split_at(path.len() - rest.map_or(0, |rest| rest.len() + 1));
         let target = Target::new(resource, &decode(namespace)?, &decode(name)?);

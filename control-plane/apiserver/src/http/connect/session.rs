@@ -58,7 +58,7 @@ impl Session {
             let work = async {
                 match client.await {
                     Ok(client) => serve(TokioIo::new(client)).await,
-                    Err(error) => tracing::debug!(%error, "the client left before the upgrade"),
+                    Err(error) => tracing::debug!(%error, "the client disconnected before the upgrade"),
                 }
             };
             session.until_stop(work).await;

@@ -128,7 +128,7 @@ impl ApiServer {
         }
         if response.headers().get(spdy::PROTOCOL_HEADER).is_none_or(|chosen| chosen != protocol) {
             return Err(bad_gateway(format!(
-                "unable to upgrade: the container runtime does not speak {protocol}"
+                "unable to upgrade: the container runtime does not support {protocol}"
             )));
         }
         hyper::upgrade::on(response).await.map(TokioIo::new).map_err(bad_gateway)
@@ -190,6 +190,6 @@ async fn kubelet_error(response: Response) -> Error {
         (500, text) => Error::internal(text),
         (404 | 503 | 504, text) => Error::from_code(code, text),
         // A 401 or 403 is about this server's credentials, not the client's.
-        (_, text) => bad_gateway(format!("the kubelet answered {code}: {text}")),
+        (_, text) => bad_gateway(format!("the kubelet returned {code}: {text}")),
     }
 }

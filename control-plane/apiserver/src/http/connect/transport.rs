@@ -36,7 +36,7 @@ const HOP_BY_HOP: [&str; 9] = [
 /// Prefixes of headers that carry a credential or an identity, and are for this server alone.
 const PRIVATE: [&str; 3] = ["authorization", "impersonate-", "x-remote-"];
 
-/// Who answers a request.
+/// The kubelet or pod that serves a request.
 pub(super) enum Backend {
     /// A kubelet, with mutual TLS.
     Kubelet { node: String, port: u16, is_verified: bool },

@@ -1,4 +1,4 @@
-//! Columns of everything else.
+//! Printer columns of the resources that are not workloads or Services.
 
 use serde_json::Value;
 
@@ -6,18 +6,18 @@ use super::text::{self, NONE};
 use super::{Cell, Column, NAME, OLD, made, number, text as path, wide};
 use crate::object;
 
-/// Of config maps.
+/// The columns of ConfigMaps.
 pub const CONFIG_MAP: &[Column] =
     &[NAME, made("Data", |v| (text::count(v, "data") + text::count(v, "binaryData")).to_string()), OLD];
-/// Of secrets.
+/// The columns of Secrets.
 pub const SECRET: &[Column] =
     &[NAME, Column::new("Type", Cell::Text("type", "")), Column::new("Data", Cell::Count("data")), OLD];
-/// Of service accounts.
+/// The columns of ServiceAccounts.
 pub const SERVICE_ACCOUNT: &[Column] = &[NAME, Column::new("Secrets", Cell::Count("secrets")), OLD];
-/// Of namespaces.
+/// The columns of Namespaces.
 pub const NAMESPACE: &[Column] = &[NAME, Column::new("Status", Cell::Text("status.phase", "")), OLD];
 
-/// Of events.
+/// The columns of Events.
 pub const EVENT: &[Column] = &[
     made("Last Seen", |v| {
         let times = ["series.lastObservedTime", "lastTimestamp", "eventTime", "firstTimestamp"];
@@ -42,7 +42,7 @@ pub const EVENT: &[Column] = &[
     Column::wide("Name", Cell::Name),
 ];
 
-/// Of nodes.
+/// The columns of Nodes.
 pub const NODE: &[Column] = &[
     NAME,
     made("Status", |v| {
@@ -80,7 +80,7 @@ fn address(node: &Value, kind: &str) -> String {
     found.map_or(NONE, |address| object::text(address, "address")).to_owned()
 }
 
-/// Of persistent volumes.
+/// The columns of PersistentVolumes.
 pub const VOLUME: &[Column] = &[
     NAME,
     Column::new("Capacity", Cell::Text("spec.capacity.storage", "")),
@@ -101,7 +101,7 @@ pub const VOLUME: &[Column] = &[
     Column::wide("VolumeMode", Cell::Text("spec.volumeMode", "<unset>")),
 ];
 
-/// Of claims.
+/// The columns of PersistentVolumeClaims.
 pub const CLAIM: &[Column] = &[
     NAME,
     made("Status", |v| match object::at(v, "metadata.deletionTimestamp") {
@@ -117,7 +117,7 @@ pub const CLAIM: &[Column] = &[
     Column::wide("VolumeMode", Cell::Text("spec.volumeMode", "<unset>")),
 ];
 
-/// Of quotas.
+/// The columns of ResourceQuotas.
 pub const QUOTA: &[Column] =
     &[NAME, made("Request", |v| quota(v, false)), made("Limit", |v| quota(v, true)), OLD];
 
@@ -137,7 +137,7 @@ fn quota(value: &Value, limits: bool) -> String {
     parts.join(", ")
 }
 
-/// Of revisions of controllers.
+/// The columns of ControllerRevisions.
 pub const REVISION: &[Column] = &[
     NAME,
     made("Controller", |v| {
@@ -153,10 +153,10 @@ pub const REVISION: &[Column] = &[
     OLD,
 ];
 
-/// Of webhook configurations.
+/// The columns of webhook configurations.
 pub const WEBHOOKS: &[Column] = &[NAME, Column::new("Webhooks", Cell::Count("webhooks")), OLD];
 
-/// Of requests for certificates.
+/// The columns of CertificateSigningRequests.
 pub const SIGNING_REQUEST: &[Column] = &[
     NAME,
     OLD,
@@ -179,7 +179,7 @@ pub const SIGNING_REQUEST: &[Column] = &[
     }),
 ];
 
-/// Of classes of ingresses.
+/// The columns of IngressClasses.
 pub const INGRESS_CLASS: &[Column] = &[
     NAME,
     Column::new("Controller", Cell::Text("spec.controller", "")),
@@ -193,7 +193,7 @@ pub const INGRESS_CLASS: &[Column] = &[
     }),
     OLD,
 ];
-/// Of addresses.
+/// The columns of IPAddresses.
 pub const IP_ADDRESS: &[Column] = &[
     NAME,
     made("ParentRef", |v| {
@@ -202,14 +202,14 @@ pub const IP_ADDRESS: &[Column] = &[
         texts.into_iter().filter(|text| !text.is_empty()).collect::<Vec<_>>().join("/")
     }),
 ];
-/// Of network policies.
+/// The columns of NetworkPolicies.
 pub const NETWORK_POLICY: &[Column] =
     &[NAME, made("Pod-Selector", |v| text::selector(v, "spec.podSelector")), OLD];
-/// Of ranges for services.
+/// The columns of ServiceCIDRs.
 pub const SERVICE_CIDR: &[Column] =
     &[NAME, made("CIDRs", |v| text::join(text::items(v, "spec.cidrs").iter().map(text::plain))), OLD];
 
-/// Of bindings of roles.
+/// The columns of RoleBindings and ClusterRoleBindings.
 pub const BINDING: &[Column] = &[
     NAME,
     made("Role", |v| format!("{}/{}", object::text(v, "roleRef.kind"), object::text(v, "roleRef.name"))),
@@ -230,7 +230,7 @@ fn subjects(binding: &Value, kind: &str) -> String {
     names.collect::<Vec<_>>().join(", ")
 }
 
-/// Of claims of devices.
+/// The columns of ResourceClaims.
 pub const DEVICE_CLAIM: &[Column] = &[
     NAME,
     made("State", |v| {
@@ -246,7 +246,7 @@ pub const DEVICE_CLAIM: &[Column] = &[
     }),
     OLD,
 ];
-/// Of slices of devices.
+/// The columns of ResourceSlices.
 pub const DEVICE_SLICE: &[Column] = &[
     NAME,
     Column::new("Node", Cell::Text("spec.nodeName", "")),
@@ -254,7 +254,7 @@ pub const DEVICE_SLICE: &[Column] = &[
     Column::new("Pool", Cell::Text("spec.pool.name", "")),
     OLD,
 ];
-/// Of CSI drivers.
+/// The columns of CSIDrivers.
 pub const CSI_DRIVER: &[Column] = &[
     NAME,
     Column::new("AttachRequired", Cell::Text("spec.attachRequired", "true")),
@@ -268,11 +268,11 @@ pub const CSI_DRIVER: &[Column] = &[
     made("Modes", |v| text::join(text::items(v, "spec.volumeLifecycleModes").iter().map(text::plain))),
     OLD,
 ];
-/// Of what CSI drivers there are on nodes.
+/// The columns of CSINodes.
 pub const CSI_NODE: &[Column] = &[NAME, Column::new("Drivers", Cell::Count("spec.drivers")), OLD];
-/// Of the room that storage has.
+/// The columns of CSIStorageCapacities.
 pub const CSI_CAPACITY: &[Column] = super::CREATED;
-/// Of classes of storage.
+/// The columns of StorageClasses.
 pub const STORAGE_CLASS: &[Column] = &[
     made("Name", |v| {
         let is_default = object::at(v, "metadata.annotations")
@@ -287,7 +287,7 @@ pub const STORAGE_CLASS: &[Column] = &[
     Column::new("AllowVolumeExpansion", Cell::Text("allowVolumeExpansion", "false")),
     OLD,
 ];
-/// Of attachments of volumes.
+/// The columns of VolumeAttachments.
 pub const ATTACHMENT: &[Column] = &[
     NAME,
     Column::new("Attacher", Cell::Text("spec.attacher", "")),
@@ -296,9 +296,9 @@ pub const ATTACHMENT: &[Column] = &[
     Column::new("Attached", Cell::Text("status.attached", "false")),
     OLD,
 ];
-/// Of classes of volumes' attributes.
+/// The columns of VolumeAttributesClasses.
 pub const VOLUME_CLASS: &[Column] = &[NAME, Column::new("DriverName", Cell::Text("driverName", "")), OLD];
-/// Of extension API servers.
+/// The columns of APIServices.
 pub const API_SERVICE: &[Column] = &[
     NAME,
     made("Service", |v| match object::text(v, "spec.service.name") {
@@ -311,7 +311,7 @@ pub const API_SERVICE: &[Column] = &[
     }),
     OLD,
 ];
-/// Of disruption budgets.
+/// The columns of PodDisruptionBudgets.
 pub const BUDGET: &[Column] = &[
     NAME,
     Column::new("Min Available", Cell::Text("spec.minAvailable", "N/A")),
@@ -319,7 +319,7 @@ pub const BUDGET: &[Column] = &[
     number("Allowed Disruptions", "status.disruptionsAllowed"),
     OLD,
 ];
-/// Of priorities.
+/// The columns of PriorityClasses.
 pub const PRIORITY: &[Column] = &[
     NAME,
     number("Value", "value"),
@@ -327,11 +327,11 @@ pub const PRIORITY: &[Column] = &[
     OLD,
     Column::new("PreemptionPolicy", Cell::Text("preemptionPolicy", "PreemptLowerPriority")),
 ];
-/// Of leases.
+/// The columns of Leases.
 pub const LEASE: &[Column] = &[NAME, Column::new("Holder", Cell::Text("spec.holderIdentity", "")), OLD];
-/// Of classes of container runtimes.
+/// The columns of RuntimeClasses.
 pub const RUNTIME: &[Column] = &[NAME, path("Handler", "handler"), OLD];
-/// Of flow schemas.
+/// The columns of FlowSchemas.
 pub const FLOW: &[Column] = &[
     NAME,
     path("PriorityLevel", "spec.priorityLevelConfiguration.name"),
@@ -343,7 +343,7 @@ pub const FLOW: &[Column] = &[
         status => status.to_owned(),
     }),
 ];
-/// Of priority levels.
+/// The columns of PriorityLevelConfigurations.
 pub const LEVEL: &[Column] = &[
     NAME,
     path("Type", "spec.type"),

@@ -1,15 +1,15 @@
-//! Columns of autoscalers.
+//! Printer columns of HorizontalPodAutoscalers.
 
 use serde_json::Value;
 
 use super::{Cell, Column, NAME, OLD, made, number, text};
 use crate::object;
 
-/// Metrics that are printed; of others only how many there are.
+/// Metrics shown; the rest are only counted.
 const PRINTED: usize = 2;
 const UNKNOWN: &str = "<unknown>";
 
-/// Of autoscalers.
+/// The columns of HorizontalPodAutoscalers.
 pub const SCALER: &[Column] = &[
     NAME,
     made("Reference", |v| {
@@ -30,17 +30,17 @@ fn targets(scaler: &Value) -> String {
         return text::NONE.to_owned();
     }
     let metrics = metrics.iter().enumerate();
-    let mut told: Vec<String> =
-        metrics.map(|(place, metric)| target(metric, known.get(place).unwrap_or(&Value::Null))).collect();
-    let more = told.len().saturating_sub(PRINTED);
-    told.truncate(PRINTED);
+    let mut described: Vec<String> =
+        metrics.map(|(index, metric)| target(metric, known.get(index).unwrap_or(&Value::Null))).collect();
+    let more = described.len().saturating_sub(PRINTED);
+    described.truncate(PRINTED);
     match more {
-        0 => told.join(", "),
-        more => format!("{} + {more} more...", told.join(", ")),
+        0 => described.join(", "),
+        more => format!("{} + {more} more...", described.join(", ")),
     }
 }
 
-/// What is, and what should be.
+/// A metric as `current/target`.
 fn target(metric: &Value, known: &Value) -> String {
     let kind = object::text(metric, "type");
     let (field, average) = match kind {
@@ -55,7 +55,7 @@ fn target(metric: &Value, known: &Value) -> String {
     let amount = |of: &Value, part: &str| of[part].as_str().unwrap_or(UNKNOWN).to_owned();
     let share = |of: &Value| of["averageUtilization"].as_i64().map(|share| format!("{share}%"));
     let is_resource = kind.ends_with("Resource");
-    let told = if !wanted["averageValue"].is_null() {
+    let described = if !wanted["averageValue"].is_null() {
         format!("{}/{}{average}", amount(now, "averageValue"), amount(wanted, "averageValue"))
     } else if is_resource {
         let (now, wanted) = (share(now), share(wanted));
@@ -63,7 +63,7 @@ fn target(metric: &Value, known: &Value) -> String {
     } else {
         format!("{}/{}", amount(now, "value"), amount(wanted, "value"))
     };
-    if is_resource { format!("{}: {told}", object::text(&metric[field], "name")) } else { told }
+    if is_resource { format!("{}: {described}", object::text(&metric[field], "name")) } else { described }
 }
 
 #[cfg(test)]
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_sort_of_target_is_told_in_its_way() {
+    fn each_metric_target_type_is_formatted() {
         let cpu = json!({ "type": "Resource", "resource": { "name": "cpu", "target": { "averageUtilization": 50 } } });
         let hits = |part: &str| json!({ "type": "External", "external": { "target": { part: "5" } } });
         let scaler = |metrics: Value, known: Value| {

@@ -1,4 +1,6 @@
-//! What `kubectl get` prints: the server makes the table.
+//! The printer columns of server-side Tables, which `kubectl get` prints.
+//!
+//! Upstream: `pkg/printers/internalversion`.
 
 mod cluster;
 mod duration;
@@ -18,35 +20,35 @@ pub(super) use self::path::shown;
 pub use self::workloads::*;
 use crate::object;
 
-/// A column.
+/// A column of a server-side Table.
 #[derive(Debug, Clone, Copy)]
 pub struct Column {
-    /// Its title.
+    /// Its header.
     pub name: &'static str,
-    /// What it holds.
+    /// How its cells are computed.
     pub cell: Cell,
-    /// It is printed only where more is asked for (`-o wide`).
+    /// Shown only with `-o wide`.
     pub wide: bool,
 }
 
-/// What a column holds.
+/// How a cell is computed from an object.
 #[derive(Debug, Clone, Copy)]
 pub enum Cell {
     /// The object's name.
     Name,
-    /// How old the object is.
+    /// The object's age.
     Age,
-    /// When it was made.
+    /// Its creationTimestamp.
     Created,
-    /// The text at a path; the other one where it is not there.
+    /// The string at a path, or the fallback.
     Text(&'static str, &'static str),
-    /// The number at a path, 0 where it is not there.
+    /// The number at a path, or 0.
     Number(&'static str),
-    /// How many items or entries there are at a path.
+    /// The length of the list or map at a path.
     Count(&'static str),
-    /// How long ago the time at a path was.
+    /// The time elapsed since the timestamp at a path.
     Since(&'static str),
-    /// Made from the object.
+    /// Computed by a function.
     Made(fn(&Value) -> String),
 }
 
@@ -59,7 +61,7 @@ impl Column {
         Column { name, cell, wide: true }
     }
 
-    /// As a table describes it.
+    /// Its `TableColumnDefinition`.
     #[must_use]
     pub fn definition(&self) -> Value {
         let kind = match self.cell {
@@ -79,7 +81,7 @@ impl Column {
 }
 
 impl Cell {
-    /// The cell of an object, at a time in seconds since 1970.
+    /// The cell for an object; `now` is a Unix time.
     #[must_use]
     pub fn of(&self, value: &Value, now: i64) -> Value {
         let since = |path| match object::time(value, path) {
@@ -124,11 +126,11 @@ const fn wide(name: &'static str, make: fn(&Value) -> String) -> Column {
     Column::wide(name, Cell::Made(make))
 }
 
-/// The name alone: custom resources say themselves what else is printed.
+/// Only the name: a CRD defines its other columns.
 pub(super) const NAMED: &[Column] = &[NAME];
 /// Name and age.
 pub const AGE: &[Column] = &[NAME, OLD];
-/// Name and time of creation: what is printed of kinds without columns of their own.
+/// Name and creation time: the default for kinds without columns of their own.
 pub const CREATED: &[Column] = &[NAME, Column::new("Created At", Cell::Created)];
 
 #[cfg(test)]

@@ -1,32 +1,33 @@
-//! Paths into objects, as printer columns of custom resources have them:
-//! `.status.conditions[?(@.type=="Ready")].status`.
+//! The JSONPath subset of a CRD's printer columns: `.status.conditions[?(@.type=="Ready")].status`.
 //!
-//! What kubectl's `-o jsonpath` knows beyond that (ranges, unions, formats) columns do not need.
+//! Ranges, unions and formats, which kubectl's `-o jsonpath` also has, are not needed for columns.
+//!
+//! Upstream: `k8s.io/client-go/util/jsonpath`.
 
 use serde_json::Value;
 
 /// The longest path, in bytes.
 const LONGEST: usize = 1024;
 
-/// A path.
+/// A parsed JSONPath.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Path(Vec<Step>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Step {
     Field(String),
-    /// From the end where it is less than 0.
+    /// A negative index counts from the end.
     Index(i64),
     All,
-    /// Items whose field has this text.
+    /// A filter: the items whose field equals this string.
     Where(Path, String),
 }
 
 impl Path {
-    /// Reads one; `None` where it is none.
+    /// Parses a path; `None` if it is invalid.
     #[must_use]
     pub fn parse(text: &str) -> Option<Path> {
-        // Conditions may hold conditions: a short text is no deep one.
+        // Filters nest, so the length limit also bounds the recursion.
         if text.len() > LONGEST {
             return None;
         }
@@ -50,7 +51,7 @@ impl Path {
         Some(Path(steps))
     }
 
-    /// What there is at the path.
+    /// The values that the path selects.
     #[must_use]
     pub fn find<'a>(&self, value: &'a Value) -> Vec<&'a Value> {
         let mut found = vec![value];
@@ -86,7 +87,7 @@ pub(in crate::resource) fn shown(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
-/// Where a bracket closes that is open, outside of quotes.
+/// The index of the matching closing bracket, ignoring quoted text.
 fn end_of(text: &str) -> Option<usize> {
     let (mut depth, mut quote) = (0, None);
     for (place, c) in text.char_indices() {

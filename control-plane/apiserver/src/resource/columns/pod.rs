@@ -1,4 +1,6 @@
-//! The state of a pod in one word, from the states of its containers.
+//! The READY, STATUS and RESTARTS columns of a pod.
+//!
+//! Upstream: `printPod`.
 
 use serde_json::Value;
 
@@ -18,14 +20,14 @@ pub(super) fn ready(pod: &Value) -> String {
     format!("{}/{all}", main.count() + beside.count())
 }
 
-/// Init containers that go on while the others run.
+/// Sidecars: init containers that keep running.
 fn sidecars(pod: &Value) -> Vec<&str> {
     let init = text::items(pod, "spec.initContainers").iter();
     let lasting = init.filter(|container| object::text(container, "restartPolicy") == "Always");
     lasting.map(|container| object::text(container, "name")).collect()
 }
 
-/// How often containers were started again, and when last.
+/// The restart count, and the time since the last restart.
 pub(super) fn restarts(pod: &Value) -> String {
     let statuses = ["status.containerStatuses", "status.initContainerStatuses"];
     let statuses = || statuses.iter().flat_map(|path| text::items(pod, path));
@@ -37,7 +39,7 @@ pub(super) fn restarts(pod: &Value) -> String {
     }
 }
 
-/// What a pod is doing.
+/// The STATUS column.
 pub(super) fn status(pod: &Value) -> String {
     let phase = object::text(pod, "status.phase");
     let reason = match object::text(pod, "status.reason") {
@@ -65,7 +67,7 @@ fn is_gated(pod: &Value) -> bool {
     })
 }
 
-/// What holds up the start: the first init container that is not through.
+/// The status of the first init container that has not finished.
 fn initialization(pod: &Value) -> Option<String> {
     let statuses = text::items(pod, "status.initContainerStatuses");
     let sidecars = sidecars(pod);
@@ -86,7 +88,7 @@ fn initialization(pod: &Value) -> Option<String> {
     None
 }
 
-/// Why a container ended.
+/// The reason why a container terminated.
 fn end(terminated: &Value) -> String {
     match (object::text(terminated, "reason"), terminated["signal"].as_i64().unwrap_or(0)) {
         ("", 0) => format!("ExitCode:{}", terminated["exitCode"]),
@@ -95,7 +97,7 @@ fn end(terminated: &Value) -> String {
     }
 }
 
-/// What is said of the containers; the first one that has a word to say decides.
+/// The status derived from the containers; the first with a reason decides.
 fn containers(pod: &Value) -> Option<String> {
     let statuses = text::items(pod, "status.containerStatuses");
     let mut said = None;

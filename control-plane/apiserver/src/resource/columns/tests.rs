@@ -1,11 +1,11 @@
-//! Spans of time, and the one word that a pod's state is told by.
+//! Durations, and the STATUS column of pods.
 
 use serde_json::json;
 
 use super::{POD, duration};
 
 #[test]
-fn spans_are_told_as_kubectl_tells_them() {
+fn durations_are_formatted_as_by_kubectl() {
     let told = [
         (-5, "<invalid>"),
         (0, "0s"),

@@ -1,13 +1,13 @@
-//! Parts of objects as text, as several columns need them.
+//! Formatting helpers shared by printer columns.
 
 use serde_json::Value;
 
 use crate::object;
 
-/// What stands for nothing.
+/// The placeholder for an empty cell.
 pub(super) const NONE: &str = "<none>";
 
-/// How many items or entries there are at a path.
+/// The length of the list or map at a path.
 pub(super) fn count(value: &Value, path: &str) -> usize {
     match object::at(value, path) {
         Some(Value::Array(items)) => items.len(),
@@ -30,7 +30,7 @@ pub(super) fn plain(value: &Value) -> String {
     }
 }
 
-/// Texts with commas in between, `<none>` for no text.
+/// Joins with commas; `<none>` if empty.
 pub(super) fn join(texts: impl IntoIterator<Item = String>) -> String {
     let texts: Vec<String> = texts.into_iter().filter(|text| !text.is_empty()).collect();
     if texts.is_empty() { NONE.to_owned() } else { texts.join(",") }
@@ -51,7 +51,7 @@ pub(super) fn labels(value: &Value, path: &str) -> String {
     join(texts)
 }
 
-/// A selector with labels and expressions, as selectors are written.
+/// Formats a LabelSelector in its string form.
 pub(super) fn selector(value: &Value, path: &str) -> String {
     let Some(selector) = object::at(value, path) else { return NONE.to_owned() };
     let labels = labels(selector, "matchLabels");
@@ -69,7 +69,7 @@ pub(super) fn selector(value: &Value, path: &str) -> String {
     join(std::iter::once(labels).filter(|labels| labels != NONE).chain(expressions))
 }
 
-/// Modes of access, each by its letters.
+/// Access modes, abbreviated.
 pub(super) fn access_modes(value: &Value, path: &str) -> String {
     let short = |mode: &Value| match mode.as_str().unwrap_or_default() {
         "ReadWriteOnce" => "RWO".to_owned(),
@@ -82,7 +82,7 @@ pub(super) fn access_modes(value: &Value, path: &str) -> String {
     modes.join(",")
 }
 
-/// The status of a condition; empty where it is not there.
+/// The status of a condition; empty if it is absent.
 pub(super) fn condition<'a>(value: &'a Value, kind: &str) -> &'a str {
     of_condition(value, kind, "status")
 }

@@ -1,4 +1,4 @@
-//! Columns of what runs containers, and of what leads to them.
+//! Printer columns of workloads, Services, Ingresses and endpoints.
 
 use serde_json::Value;
 
@@ -15,7 +15,7 @@ fn of(value: &Value, part: &str, all: &str) -> String {
     format!("{}/{}", number(part), number(all))
 }
 
-/// Of pods.
+/// The columns of Pods.
 pub const POD: &[Column] = &[
     NAME,
     made("Ready", pod::ready),
@@ -33,7 +33,7 @@ pub const POD: &[Column] = &[
     }),
 ];
 
-/// Of pod templates.
+/// The columns of PodTemplates.
 pub const POD_TEMPLATE: &[Column] = &[
     NAME,
     made("Containers", |v| text::each(v, "template.spec.containers", "name")),
@@ -41,7 +41,7 @@ pub const POD_TEMPLATE: &[Column] = &[
     made("Pod Labels", |v| text::labels(v, "template.metadata.labels")),
 ];
 
-/// Of replica sets and replication controllers.
+/// The columns of ReplicaSets and ReplicationControllers.
 pub const REPLICAS: &[Column] = &[
     NAME,
     number("Desired", "spec.replicas"),
@@ -56,7 +56,7 @@ pub const REPLICAS: &[Column] = &[
     }),
 ];
 
-/// Of deployments.
+/// The columns of Deployments.
 pub const DEPLOYMENT: &[Column] = &[
     NAME,
     made("Ready", |v| of(v, "status.readyReplicas", "spec.replicas")),
@@ -68,11 +68,11 @@ pub const DEPLOYMENT: &[Column] = &[
     SELECTOR,
 ];
 
-/// Of stateful sets.
+/// The columns of StatefulSets.
 pub const STATEFUL_SET: &[Column] =
     &[NAME, made("Ready", |v| of(v, "status.readyReplicas", "spec.replicas")), OLD, CONTAINERS, IMAGES];
 
-/// Of daemon sets.
+/// The columns of DaemonSets.
 pub const DAEMON_SET: &[Column] = &[
     NAME,
     number("Desired", "status.desiredNumberScheduled"),
@@ -87,7 +87,7 @@ pub const DAEMON_SET: &[Column] = &[
     SELECTOR,
 ];
 
-/// Of jobs.
+/// The columns of Jobs.
 pub const JOB: &[Column] = &[
     NAME,
     made("Status", |v| {
@@ -121,7 +121,7 @@ pub const JOB: &[Column] = &[
 
 const CRON_POD: &str = "spec.jobTemplate.spec.template.spec.containers";
 
-/// Of cron jobs.
+/// The columns of CronJobs.
 pub const CRON_JOB: &[Column] = &[
     NAME,
     Column::new("Schedule", Cell::Text("spec.schedule", "")),
@@ -135,7 +135,7 @@ pub const CRON_JOB: &[Column] = &[
     wide("Selector", |v| text::selector(v, "spec.jobTemplate.spec.selector")),
 ];
 
-/// Of services.
+/// The columns of Services.
 pub const SERVICE: &[Column] = &[
     NAME,
     Column::new("Type", Cell::Text("spec.type", "")),
@@ -172,7 +172,7 @@ fn external_addresses(service: &Value) -> String {
     }
 }
 
-/// Of ingresses.
+/// The columns of Ingresses.
 pub const INGRESS: &[Column] = &[
     NAME,
     Column::new("Class", Cell::Text("spec.ingressClassName", NONE)),
@@ -192,7 +192,7 @@ pub const INGRESS: &[Column] = &[
     OLD,
 ];
 
-/// Of endpoints.
+/// The columns of Endpoints.
 pub const ENDPOINTS: &[Column] = &[
     NAME,
     made("Endpoints", |v| {
@@ -217,7 +217,7 @@ fn few(mut texts: Vec<String>) -> String {
     }
 }
 
-/// Of endpoint slices.
+/// The columns of EndpointSlices.
 pub const SLICE: &[Column] = &[
     NAME,
     Column::new("AddressType", Cell::Text("addressType", "")),

@@ -1,4 +1,6 @@
-//! What config maps and secrets hold.
+//! Validation of ConfigMaps and Secrets.
+//!
+//! Upstream: `pkg/apis/core/validation`.
 
 use serde_json::Value;
 
@@ -6,7 +8,7 @@ use super::immutable;
 use crate::error::Cause;
 use crate::object;
 
-/// All values together, in bytes.
+/// Maximum total size of the values, in bytes.
 const MAX_BYTES: usize = 1 << 20;
 const KEY: &str = "a valid config key must consist of alphanumeric characters, '-', '_' or '.' (e.g. 'key.name',  or \
                    'KEY_NAME',  or 'key-name', regex used for validation is '[-._a-zA-Z0-9]+')";
@@ -18,7 +20,7 @@ const NEEDED: [(&str, &[&str]); 4] = [
     ("kubernetes.io/tls", &["tls.crt", "tls.key"]),
 ];
 
-/// A config map has good keys, and stays where it says so.
+/// Validates a ConfigMap: its keys, its size and `immutable`.
 pub(super) fn config_map(map: &Value, old: Option<&Value>) -> Vec<Cause> {
     let mut causes = keys(map, "data");
     causes.extend(keys(map, "binaryData"));
@@ -31,11 +33,11 @@ pub(super) fn config_map(map: &Value, old: Option<&Value>) -> Vec<Cause> {
     if size(&map["data"]) + size(&map["binaryData"]) / 4 * 3 > MAX_BYTES {
         causes.push(too_long(""));
     }
-    causes.extend(kept(map, old, &["immutable", "data", "binaryData"]));
+    causes.extend(validate_immutable(map, old, &["immutable", "data", "binaryData"]));
     causes
 }
 
-/// The same for a secret, whose type says more about its keys.
+/// Validates a Secret, including the keys that its type requires.
 pub(super) fn secret(secret: &Value, old: Option<&Value>) -> Vec<Cause> {
     let mut causes = keys(secret, "data");
     if size(&secret["data"]) / 4 * 3 > MAX_BYTES {
@@ -46,12 +48,12 @@ pub(super) fn secret(secret: &Value, old: Option<&Value>) -> Vec<Cause> {
     let needed = NEEDED.iter().filter(|(of, _)| *of == kind).flat_map(|(_, keys)| *keys);
     causes.extend(needed.filter(missing).map(|key| Cause::required(format!("data[{key}]"), "")));
     causes.extend(immutable::fixed(secret, old, &["type"]));
-    causes.extend(kept(secret, old, &["immutable", "data"]));
+    causes.extend(validate_immutable(secret, old, &["immutable", "data"]));
     causes
 }
 
-/// What was said to be immutable stays.
-fn kept(new: &Value, old: Option<&Value>, fields: &[&str]) -> Vec<Cause> {
+/// Rejects changes to an object with `immutable: true`.
+fn validate_immutable(new: &Value, old: Option<&Value>, fields: &[&str]) -> Vec<Cause> {
     let old = old.filter(|old| object::flag(old, "immutable"));
     let why = "field is immutable when `immutable` is set";
     let fields: Vec<(&str, &str)> = fields.iter().map(|field| (*field, why)).collect();
@@ -77,7 +79,7 @@ fn problem(key: &str) -> Option<&'static str> {
     }
 }
 
-/// How long all texts are; four letters of base64 are three bytes.
+/// The total size of the values; four base64 characters are three bytes.
 fn size(data: &Value) -> usize {
     data.as_object().into_iter().flatten().filter_map(|(_, value)| value.as_str()).map(str::len).sum()
 }

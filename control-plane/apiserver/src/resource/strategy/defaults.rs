@@ -1,13 +1,15 @@
-//! Values of fields that clients leave out, as data.
+//! Defaulting, as tables of paths and values.
 //!
-//! A path names fields; `[]` after one stands for every item of a list. What leads to the last
-//! field must be there, unless the path has a `!`: then everything after it is made.
+//! In a path, `[]` after a field stands for every item of a list. The parents of the last field must exist, unless
+//! the path has a `!`: the fields after it are created.
+//!
+//! Upstream: the `defaults.go` of each group in `pkg/apis`.
 
 mod derived;
 
 use serde_json::{Map, Value};
 
-/// A path and the JSON that stands there if nothing does.
+/// A path and its default value as JSON.
 type Default = (&'static str, &'static str);
 
 const POD_SPEC: &[Default] = &[
@@ -68,7 +70,7 @@ const PRIORITY_LEVEL: &[Default] = &[
     ("spec.limited.limitResponse.queuing.queueLengthLimit", "50"),
 ];
 
-/// The defaults of a kind, but for those of its pods.
+/// The defaults of a kind, apart from those of its pod spec.
 fn of(kind: &str) -> &'static [Default] {
     match kind {
         "Deployment" => DEPLOYMENT,
@@ -114,7 +116,7 @@ fn of(kind: &str) -> &'static [Default] {
     }
 }
 
-/// Where a kind has a pod's specification.
+/// The path of a kind's pod spec.
 fn pod_spec(kind: &str) -> Option<&'static str> {
     match kind {
         "Pod" => Some("/spec"),
@@ -127,13 +129,13 @@ fn pod_spec(kind: &str) -> Option<&'static str> {
     }
 }
 
-/// Whether objects of a kind are pods, or have a template of some.
+/// Whether a kind is Pod or has a pod template.
 #[must_use]
 pub(crate) fn has_pods(kind: &str) -> bool {
     pod_spec(kind).is_some()
 }
 
-/// Fills in what a client left out of an object of this kind.
+/// Sets the default values of an object of this kind.
 pub fn apply(kind: &str, object: &mut Value) {
     if let Some(spec) = pod_spec(kind).and_then(|path| object.pointer_mut(path)) {
         default_pod(spec);
@@ -171,7 +173,7 @@ pub fn apply(kind: &str, object: &mut Value) {
 fn default_pod(spec: &mut Value) {
     fill(spec, POD_SPEC);
     for volume in spec.get_mut("volumes").and_then(Value::as_array_mut).into_iter().flatten() {
-        // One without a source is an empty folder.
+        // A volume without a source is an emptyDir.
         if volume.as_object().is_some_and(|fields| fields.keys().all(|name| name == "name")) {
             put(volume, "emptyDir", Map::new().into());
         }
@@ -196,7 +198,7 @@ fn default_pod(spec: &mut Value) {
             }
         }
     }
-    // An old name that clients still read.
+    // The deprecated alias `serviceAccount`, which clients still read.
     match (spec["serviceAccountName"].clone(), spec["serviceAccount"].clone()) {
         (Value::String(name), _) if !name.is_empty() => spec["serviceAccount"] = name.into(),
         (_, Value::String(name)) if !name.is_empty() => spec["serviceAccountName"] = name.into(),
@@ -204,13 +206,13 @@ fn default_pod(spec: &mut Value) {
     }
 }
 
-/// An image without a tag, or with `latest`, may change behind its name.
+/// Whether an image has no tag or the tag `latest`, and so defaults to the pull policy `Always`.
 fn follows(image: &str) -> bool {
     let name = image.rsplit('/').next().unwrap_or(image);
     !image.contains('@') && name.split_once(':').is_none_or(|(_, tag)| tag == "latest")
 }
 
-/// What is limited and not asked for is asked for up to the limit.
+/// A resource with a limit and no request gets the limit as its request.
 fn default_requests(container: &mut Value) {
     let Some(Value::Object(limits)) = container["resources"].get("limits").cloned() else { return };
     for (resource, limit) in limits {
@@ -245,7 +247,7 @@ fn default_job(spec: &mut Value) {
         spec["completions"] = 1.into();
     }
     put(spec, "parallelism", 1.into());
-    // Where failures count by place, all together do not, unless that is wanted too.
+    // With `backoffLimitPerIndex`, `backoffLimit` defaults to unlimited.
     let by_place = spec.get("backoffLimitPerIndex").is_some_and(Value::is_number);
     put(spec, "backoffLimit", if by_place { i32::MAX } else { 6 }.into());
     if spec.get("podFailurePolicy").is_some_and(Value::is_object) {
@@ -289,7 +291,7 @@ fn default_binding(binding: &mut Value) {
     subjects.filter(|subject| subject["kind"] != "ServiceAccount").for_each(default_group);
 }
 
-/// Leaves out numbers that say nothing where they are 0, though they are always written.
+/// Removes non-optional numbers that are 0, which means unset, so that they get their defaults.
 fn forget_zeros(value: Option<&mut Value>) {
     if let Some(fields) = value.and_then(Value::as_object_mut) {
         fields.retain(|_, value| *value != 0);
@@ -305,10 +307,10 @@ fn put(value: &mut Value, field: &str, wanted: Value) {
     }
 }
 
-/// Fills in what is missing.
+/// Sets the defaults of missing fields.
 pub(super) fn fill(object: &mut Value, defaults: &[Default]) {
     for (path, text) in defaults {
-        // The texts stand in this file, and a test reads them all.
+        // The JSON is a constant of this file, and a test parses all of it.
         let Ok(value) = serde_json::from_str(text) else { continue };
         set(object, path, &value);
     }
@@ -324,7 +326,7 @@ fn set(value: &mut Value, path: &str, wanted: &Value) {
     }
     let Some(end) = path.find(['.', '!']) else { return put(value, path, wanted.clone()) };
     let (field, rest) = (&path[..end], &path[end..]);
-    // After a `!` all that follows is made.
+    // Every field after a `!` is created if missing.
     let rest = if makes { format!("!{}", &rest[1..]) } else { rest.trim_start_matches('.').to_owned() };
     let Some(fields) = value.as_object_mut() else { return };
     if let Some(list) = field.strip_suffix("[]") {

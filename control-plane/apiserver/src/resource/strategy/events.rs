@@ -1,10 +1,12 @@
-//! Kinds that are kept as another one.
+//! Converts `events.k8s.io` Events to and from the core Events that are stored.
+//!
+//! Upstream: `pkg/apis/events/v1/conversion.go`.
 
 use serde_json::Value;
 
 use super::Conversion;
 
-/// Names of an event's fields: in its own group, in the core group.
+/// The names of an Event's fields in `events.k8s.io` and in the core group.
 const EVENT_FIELDS: &[(&str, &str)] = &[
     ("regarding", "involvedObject"),
     ("note", "message"),
@@ -15,7 +17,7 @@ const EVENT_FIELDS: &[(&str, &str)] = &[
     ("deprecatedCount", "count"),
 ];
 
-/// Events of their own group.
+/// Converts `events.k8s.io` Events.
 pub(super) const EVENT: Conversion = Conversion {
     to_stored: |event| rename(event, EVENT_FIELDS.iter().copied()),
     to_served: |event| rename(event, EVENT_FIELDS.iter().map(|&(new, old)| (old, new))),

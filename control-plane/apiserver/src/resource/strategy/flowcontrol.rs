@@ -1,4 +1,6 @@
-//! What priority levels and flow schemas must be.
+//! Validation of FlowSchemas and PriorityLevelConfigurations.
+//!
+//! Upstream: `pkg/apis/flowcontrol/validation`.
 
 use serde_json::Value;
 
@@ -7,15 +9,15 @@ use crate::bootstrap_policy::flowcontrol as flows;
 use crate::error::Cause;
 use crate::object;
 
-/// Everything of a kind.
+/// The wildcard.
 const ANY: &str = "*";
 const MAX_PRECEDENCE: i64 = 10_000;
 const MAX_QUEUES: i64 = 10_000_000;
-/// What a flow's hash has to say which queues are its own.
+/// The hash bits available for shuffle sharding.
 const MAX_BITS: f64 = 60.0;
 const VERBS: &[&str] =
     &["create", "delete", "deletecollection", "get", "list", "patch", "proxy", "update", "watch"];
-/// Kinds of subjects, and the fields that say who is meant.
+/// The subject kinds, and the field of each.
 const SUBJECTS: [(&str, &str); 3] =
     [("Group", "group"), ("ServiceAccount", "serviceAccount"), ("User", "user")];
 
@@ -23,7 +25,7 @@ fn items<'a>(value: &'a Value, field: &str) -> &'a [Value] {
     value.get(field).and_then(Value::as_array).map_or(&[], Vec::as_slice)
 }
 
-/// A flow schema names a level, and says whose requests are meant.
+/// Validates a FlowSchema.
 pub(super) fn schema(schema: &Value, _: Option<&Value>) -> Vec<Cause> {
     let (spec, name) = (&schema["spec"], object::text(schema, "metadata.name"));
     let mut causes = Vec::new();
@@ -55,7 +57,7 @@ pub(super) fn schema(schema: &Value, _: Option<&Value>) -> Vec<Cause> {
     causes
 }
 
-/// Those that no cluster can be without stay as they are.
+/// The spec of a mandatory object is immutable.
 fn check_fixed(object: &Value, builtin: Vec<Value>) -> Option<Cause> {
     let name = object::text(object, "metadata.name");
     if !flows::is_mandatory(name) {
@@ -112,7 +114,7 @@ fn check_policy(policy: &Value, at: &str) -> Vec<Cause> {
     causes
 }
 
-/// A list has something in it, and nothing beside `*`.
+/// A list must not be empty, and `*` must be its only entry.
 fn check_list(rule: &Value, at: &str, field: &str, none: &str, what: &str) -> Option<Cause> {
     let (list, at) = (items(rule, field), format!("{at}.{field}"));
     if list.is_empty() {
@@ -201,7 +203,7 @@ fn check_subject(subject: &Value, at: &str) -> Vec<Cause> {
     causes
 }
 
-/// A priority level is exempt or has its share, and says what becomes of those who have to wait.
+/// Validates a PriorityLevelConfiguration.
 pub(super) fn level(level: &Value, _: Option<&Value>) -> Vec<Cause> {
     let (spec, name) = (&level["spec"], object::text(level, "metadata.name"));
     let kind = object::text(spec, "type");
@@ -235,7 +237,7 @@ pub(super) fn level(level: &Value, _: Option<&Value>) -> Vec<Cause> {
     causes
 }
 
-/// Finds a number that is not within these bounds.
+/// Validates that a number is within bounds.
 fn check_number(value: &Value, at: &str, bounds: std::ops::RangeInclusive<i64>, why: &str) -> Option<Cause> {
     let (_, field) = at.rsplit_once('.')?;
     let number = value.get(field)?.as_i64()?;

@@ -1,16 +1,18 @@
-//! Fields that stay as they were when their object was made.
+//! Validation of immutable fields.
+//!
+//! Upstream: `ValidateImmutableField` and its callers in `pkg/apis`.
 
 use serde_json::Value;
 
 use crate::error::Cause;
 use crate::object;
 
-/// Priorities that users may give, at most.
+/// The highest priority of a user-defined PriorityClass.
 const HIGHEST_USER_PRIORITY: i64 = 1_000_000_000;
-/// The classes of the system itself.
+/// The system PriorityClasses.
 const SYSTEM: [(&str, i64); 2] =
     [("system-cluster-critical", 2_000_000_000), ("system-node-critical", 2_000_001_000)];
-/// What may change about a stateful set.
+/// The mutable fields of a StatefulSet's spec.
 const STATEFUL_SET_MUTABLE_FIELDS: [&str; 7] = [
     "replicas",
     "ordinals",
@@ -25,7 +27,7 @@ fn differs(new: &Value, old: Option<&Value>, field: &str) -> bool {
     old.is_some_and(|old| object::at(old, field) != object::at(new, field))
 }
 
-/// Finds the fields that a change does not leave alone.
+/// Reports the immutable fields that an update changes.
 pub(super) fn fixed(new: &Value, old: Option<&Value>, fields: &[&str]) -> Vec<Cause> {
     let changed = fields.iter().filter(|field| differs(new, old, field));
     let invalid = |field: &&str| {
@@ -34,13 +36,13 @@ pub(super) fn fixed(new: &Value, old: Option<&Value>, fields: &[&str]) -> Vec<Ca
     changed.map(invalid).collect()
 }
 
-/// The same, where each has words of its own.
+/// As `fixed`, with a Forbidden message for each field.
 pub(super) fn forbidden(new: &Value, old: Option<&Value>, fields: &[(&str, &str)]) -> Vec<Cause> {
     let changed = fields.iter().filter(|(field, _)| differs(new, old, field));
     changed.map(|(field, why)| Cause::forbidden(*field, why)).collect()
 }
 
-/// A priority class keeps its number. Those of users stay below those of the system.
+/// A PriorityClass's value is immutable, and user-defined values stay below the system ones.
 pub(super) fn priority_class(new: &Value, old: Option<&Value>) -> Vec<Cause> {
     let mut causes = forbidden(new, old, &[("value", "may not be changed in an update.")]);
     causes.extend(fixed(new, old, &["preemptionPolicy"]));
@@ -59,7 +61,7 @@ pub(super) fn priority_class(new: &Value, old: Option<&Value>) -> Vec<Cause> {
     causes
 }
 
-/// A class of storage stays what it is for the volumes that it has made.
+/// A StorageClass's provisioning fields are immutable.
 pub(super) fn storage_class(new: &Value, old: Option<&Value>) -> Vec<Cause> {
     let fields = [
         ("parameters", "updates to parameters are forbidden."),
@@ -71,7 +73,7 @@ pub(super) fn storage_class(new: &Value, old: Option<&Value>) -> Vec<Cause> {
     causes
 }
 
-/// A claim may want more room, and nothing else. What it leaves open is found for it.
+/// A PersistentVolumeClaim's spec is immutable, apart from expansion and the unset fields that binding fills in.
 pub(super) fn claim(new: &Value, old: Option<&Value>) -> Vec<Cause> {
     let Some(old) = old else { return Vec::new() };
     let fields = |claim: &Value| claim["spec"].as_object().cloned().unwrap_or_default();
@@ -93,7 +95,7 @@ pub(super) fn claim(new: &Value, old: Option<&Value>) -> Vec<Cause> {
     vec![Cause::forbidden("spec", why)]
 }
 
-/// A stateful set stays what it is for the pods and claims that it has made.
+/// Only [`STATEFUL_SET_MUTABLE_FIELDS`] of a StatefulSet's spec may change.
 pub(super) fn stateful_set(new: &Value, old: Option<&Value>) -> Vec<Cause> {
     let kept = |set: &Value| {
         let mut fields = set["spec"].as_object().cloned().unwrap_or_default();

@@ -1,11 +1,13 @@
-//! What jobs must and must not be.
+//! Validation of Jobs.
+//!
+//! Upstream: `pkg/apis/batch/validation`.
 
 use serde_json::Value;
 
 use crate::error::Cause;
 use crate::object;
 
-/// Most pods at a time where places count.
+/// Maximum `parallelism` of an Indexed Job.
 const MAX_PARALLELISM: i64 = 100_000;
 /// Above so many completions, `backoffLimitPerIndex` needs tighter limits, or the status would not fit.
 const COMPLETIONS_SOFT_LIMIT: i64 = 100_000;
@@ -14,15 +16,15 @@ const MAX_FAILED_INDEXES: i64 = 100_000;
 const LIMIT_FOR_HIGH_COMPLETIONS: i64 = 10_000;
 /// Of `podFailurePolicy` and of `successPolicy`.
 const MAX_RULES: usize = 20;
-/// Only jobs whose places count have these.
+/// The fields that require `completionMode: Indexed`.
 const INDEXED_FIELDS: [&str; 3] = ["backoffLimitPerIndex", "maxFailedIndexes", "successPolicy"];
-/// What a job keeps from its beginning.
+/// The immutable fields of a Job's spec.
 const FROZEN: [&str; 6] =
     ["completionMode", "podFailurePolicy", "backoffLimitPerIndex", "managedBy", "successPolicy", "selector"];
-/// What may change in the pods of a job that has not begun.
+/// The pod template fields that may change until a Job has started.
 const MUTABLE_BEFORE_START: [&str; 4] = ["nodeSelector", "tolerations", "affinity", "schedulingGates"];
 
-/// Finds what is wrong with a job.
+/// Validates a Job.
 pub(super) fn validate(job: &Value, old: Option<&Value>) -> Vec<Cause> {
     let spec = &job["spec"];
     let mut causes = numbers(spec);
@@ -60,7 +62,7 @@ fn numbers(spec: &Value) -> Vec<Cause> {
     negative.map(|field| Cause::invalid(format!("spec.{field}"), &spec[*field], why)).collect()
 }
 
-/// What counts by place needs places.
+/// Validates the fields that depend on Indexed completion mode.
 fn validate_indexed(spec: &Value) -> Vec<Cause> {
     let mut causes = Vec::new();
     let mode = object::text(spec, "completionMode");
@@ -130,7 +132,7 @@ fn sizes(spec: &Value) -> Vec<Cause> {
     causes
 }
 
-/// The pods of a job end, and are not started again in place where their failures are looked at.
+/// A Job's pods must terminate, and may not restart in place if a policy inspects their failures.
 fn restarts(spec: &Value) -> Vec<Cause> {
     let field = "spec.template.spec.restartPolicy";
     let policy = object::text(spec, "template.spec.restartPolicy");
@@ -142,7 +144,7 @@ fn restarts(spec: &Value) -> Vec<Cause> {
     looks.filter(|_| policy != "Never").map(|rule| Cause::invalid(field, &policy.into(), why(rule))).collect()
 }
 
-/// What a job is stays; how many pods work on it may change.
+/// Validates an update: most of the spec is immutable; `parallelism` is not.
 fn changes(spec: &Value, old: &Value) -> Vec<Cause> {
     let before = &old["spec"];
     let invalid = |field: &str| Cause::invalid(format!("spec.{field}"), &spec[field], "field is immutable");
@@ -159,7 +161,7 @@ fn changes(spec: &Value, old: &Value) -> Vec<Cause> {
     causes
 }
 
-/// What stays of the template.
+/// The immutable part of the pod template.
 fn template(spec: &Value, not_begun: bool) -> Value {
     let mut template = spec["template"].clone();
     if !not_begun {
@@ -194,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn what_counts_by_place_needs_places() {
+    fn per_index_fields_require_indexed_completion() {
         let none = |spec: Value| validate(&job(spec), None).is_empty();
         let by_place =
             json!({ "backoffLimitPerIndex": 1, "maxFailedIndexes": 3, "completionMode": "Indexed" });

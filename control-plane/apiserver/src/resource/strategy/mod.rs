@@ -1,5 +1,7 @@
-//! The few things that single resources do in their own way: functions of the object alone,
-//! that read no store and no clock.
+//! REST strategies: resource-specific defaulting, preparation and validation. They are pure functions of the
+//! object, and read neither storage nor a clock.
+//!
+//! Upstream: the `strategy.go` of each resource in `pkg/registry`.
 
 mod configmap_secret;
 mod defaults;
@@ -27,38 +29,37 @@ pub use self::validate::Names;
 pub(crate) use self::workloads::replicas;
 use crate::error::Cause;
 
-/// What a resource does in its own way.
+/// The resource-specific parts of create, update and delete. Upstream: `RESTCreateStrategy`, `RESTUpdateStrategy`.
 #[derive(Clone, Copy)]
 pub struct Strategy {
-    /// What names are allowed.
+    /// The format of object names.
     pub names: Names,
-    /// `metadata.generation` counts changes of what is wanted.
+    /// `metadata.generation` is incremented on spec changes.
     pub counted: bool,
-    /// A new object keeps the status it comes with.
+    /// Create keeps the status in the request.
     pub keeps_status: bool,
-    /// A deletion answers the object, and not a `Status`.
+    /// Delete returns the object instead of a `Status`.
     pub returned: bool,
-    /// Who deletes it without a word about its dependents leaves them alone.
+    /// The default propagation policy is Orphan.
     pub orphans: bool,
-    /// Completes a new object.
+    /// Prepares a new object. Upstream: `PrepareForCreate`.
     pub created: fn(&mut Value),
-    /// Completes a change: the new object, and the one before.
+    /// Prepares an update, given the new and the old object. Upstream: `PrepareForUpdate`.
     pub updated: fn(&mut Value, &Value),
-    /// The same where only its status is to change.
+    /// Prepares a status update.
     pub reported: fn(&mut Value, &Value),
-    /// Finds what is wrong with an object; the one before is given where there was one.
+    /// Validates an object; the old one is given for an update.
     pub validate: fn(&Value, Option<&Value>) -> Vec<Cause>,
-    /// How it is kept, where that is another kind or version.
+    /// Set if the resource is stored as another kind or version.
     pub conversion: Option<Conversion>,
 }
 
-/// Between the version that is served and the one that is kept. `apiVersion` and `kind` are
-/// set by the caller.
+/// Converts between the served and the storage version. The caller sets `apiVersion` and `kind`.
 #[derive(Clone, Copy)]
 pub struct Conversion {
-    /// As it is kept.
+    /// To the storage version.
     pub to_stored: fn(&mut Value),
-    /// As it is served.
+    /// To the served version.
     pub to_served: fn(&mut Value),
 }
 
@@ -69,7 +70,7 @@ impl std::fmt::Debug for Strategy {
 }
 
 impl Strategy {
-    /// Nothing of its own.
+    /// The default strategy.
     pub const PLAIN: Strategy = Strategy {
         names: Names::Subdomain,
         counted: false,
@@ -82,26 +83,26 @@ impl Strategy {
         validate: |_, _| Vec::new(),
         conversion: None,
     };
-    /// Changes are counted.
+    /// Tracks `metadata.generation`.
     pub const COUNTED: Strategy = Strategy { counted: true, ..Strategy::PLAIN };
-    /// The deleted object is answered.
+    /// Delete returns the object.
     pub const RETURNED: Strategy = Strategy { returned: true, ..Strategy::PLAIN };
-    /// A new object has a status already.
+    /// Create keeps the status.
     pub const KEEPS_STATUS: Strategy = Strategy { keeps_status: true, ..Strategy::PLAIN };
 }
 
-/// Of events: they have no other version of themselves, but another group.
+/// For core Events, which are also served in `events.k8s.io`.
 pub const EVENT: Strategy = Strategy::PLAIN;
-/// Of events in their own group, which are kept as those of the core group.
+/// For `events.k8s.io` Events, which are stored as core Events.
 pub const REGARDING_EVENT: Strategy = Strategy { conversion: Some(events::EVENT), ..Strategy::PLAIN };
-/// Of autoscalers.
+/// For HorizontalPodAutoscalers.
 pub const SCALER: Strategy = Strategy {
     created: hpa::set_defaults,
     updated: |new, _| hpa::set_defaults(new),
     validate: hpa::validate,
     ..Strategy::COUNTED
 };
-/// Of autoscalers in version 1.
+/// For `autoscaling/v1` HorizontalPodAutoscalers.
 pub const SCALER_V1: Strategy = Strategy {
     created: |new| hpa::v1::keep_status(new, &Value::Null),
     updated: hpa::v1::keep_status,
@@ -110,16 +111,16 @@ pub const SCALER_V1: Strategy = Strategy {
     conversion: Some(hpa::v1::CONVERSION),
     ..Strategy::COUNTED
 };
-/// Of namespaces.
+/// For Namespaces.
 pub const NAMESPACE: Strategy = Strategy {
     names: Names::Label,
     created: prepare::namespace,
-    // Who changes it says nothing about what keeps it: that has a place of its own.
+    // `spec.finalizers` changes only through the `finalize` subresource.
     updated: |new, old| new["spec"] = old["spec"].clone(),
     returned: true,
     ..Strategy::PLAIN
 };
-/// Of pods.
+/// For Pods.
 pub const POD: Strategy = Strategy {
     counted: true,
     returned: true,
@@ -129,7 +130,7 @@ pub const POD: Strategy = Strategy {
     validate: pods::pod,
     ..Strategy::PLAIN
 };
-/// Of services.
+/// For Services.
 pub const SERVICE: Strategy = Strategy {
     names: Names::Label,
     returned: true,
@@ -137,20 +138,20 @@ pub const SERVICE: Strategy = Strategy {
     validate: services::validate,
     ..Strategy::PLAIN
 };
-/// Of config maps.
+/// For ConfigMaps.
 pub const CONFIG_MAP: Strategy = Strategy { validate: configmap_secret::config_map, ..Strategy::PLAIN };
-/// Of secrets.
+/// For Secrets.
 pub const SECRET: Strategy = Strategy {
     created: prepare::secret,
     updated: |new, _| prepare::secret(new),
     validate: configmap_secret::secret,
     ..Strategy::PLAIN
 };
-/// Of persistent volumes.
+/// For PersistentVolumes.
 pub const VOLUME: Strategy = Strategy { returned: true, created: prepare::pending, ..Strategy::PLAIN };
-/// Of claims.
+/// For PersistentVolumeClaims.
 pub const CLAIM: Strategy = Strategy { validate: immutable::claim, ..VOLUME };
-/// Of jobs.
+/// For Jobs.
 pub const JOB: Strategy = Strategy {
     counted: true,
     orphans: true,
@@ -158,52 +159,52 @@ pub const JOB: Strategy = Strategy {
     validate: workloads::job,
     ..Strategy::PLAIN
 };
-/// Of those who make pods and keep them.
+/// For workloads that keep pods running.
 pub const WORKLOAD: Strategy = Strategy { validate: workloads::workload, ..Strategy::COUNTED };
-/// Of stateful sets.
+/// For StatefulSets.
 pub const STATEFUL_SET: Strategy = Strategy { validate: workloads::stateful_set, ..Strategy::COUNTED };
-/// Of cron jobs.
+/// For CronJobs.
 pub const CRON_JOB: Strategy = Strategy { validate: workloads::cron_job, ..Strategy::COUNTED };
-/// Of replication controllers.
+/// For ReplicationControllers.
 pub const REPLICATION_CONTROLLER: Strategy =
     Strategy { orphans: true, validate: workloads::replication_controller, ..Strategy::COUNTED };
-/// Of revisions of those who make pods.
+/// For ControllerRevisions.
 pub const REVISION: Strategy =
     Strategy { validate: |new, old| immutable::fixed(new, old, &["data"]), ..Strategy::PLAIN };
-/// Of priority classes.
+/// For PriorityClasses.
 pub const PRIORITY_CLASS: Strategy = Strategy { validate: immutable::priority_class, ..Strategy::COUNTED };
-/// Of classes of storage.
+/// For StorageClasses.
 pub const STORAGE_CLASS: Strategy = Strategy { validate: immutable::storage_class, ..Strategy::PLAIN };
-/// Of classes of ingresses.
+/// For IngressClasses.
 pub const INGRESS_CLASS: Strategy =
     Strategy { validate: |new, old| immutable::fixed(new, old, &["spec.controller"]), ..Strategy::COUNTED };
-/// Of classes of what runs containers.
+/// For RuntimeClasses.
 pub const RUNTIME_CLASS: Strategy =
     Strategy { validate: |new, old| immutable::fixed(new, old, &["handler"]), ..Strategy::PLAIN };
-/// Of attachments, and claims of devices.
+/// For VolumeAttachments and ResourceClaims, whose spec is immutable.
 pub const SPEC_KEPT: Strategy =
     Strategy { validate: |new, old| immutable::fixed(new, old, &["spec"]), ..Strategy::PLAIN };
-/// Of endpoint slices.
+/// For EndpointSlices.
 pub const SLICE: Strategy =
     Strategy { validate: |new, old| immutable::fixed(new, old, &["addressType"]), ..Strategy::COUNTED };
-/// Of addresses.
+/// For IPAddresses.
 pub const ADDRESS: Strategy = Strategy { names: Names::Address, ..Strategy::PLAIN };
-/// Of definitions of resources.
+/// For CustomResourceDefinitions.
 pub const DEFINITION: Strategy =
     Strategy { counted: true, created: super::crd::prepare, validate: super::crd::check, ..Strategy::PLAIN };
-/// Of requests for certificates.
+/// For CertificateSigningRequests.
 pub const SIGNING_REQUEST: Strategy = Strategy {
     names: Names::Path,
     updated: |new, old| new["spec"] = old["spec"].clone(),
     validate: validate::signing_request,
     ..Strategy::PLAIN
 };
-/// Of flow schemas.
+/// For FlowSchemas.
 pub const FLOW_SCHEMA: Strategy = Strategy { validate: flowcontrol::schema, ..Strategy::COUNTED };
-/// Of priority levels.
+/// For PriorityLevelConfigurations.
 pub const PRIORITY_LEVEL: Strategy = Strategy { validate: flowcontrol::level, ..Strategy::COUNTED };
-/// Of roles and their bindings.
+/// For RBAC roles and bindings.
 pub const RBAC: Strategy = Strategy { names: Names::Path, validate: rbac::validate, ..Strategy::PLAIN };
-/// Of who serves a group and version.
+/// For APIServices.
 pub const API_SERVICE: Strategy =
     Strategy { names: Names::Path, validate: validate::api_service, ..Strategy::PLAIN };

@@ -1,4 +1,6 @@
-//! What pods must and must not be, and the templates of those who make them.
+//! Validation of pods and pod templates.
+//!
+//! Upstream: `pkg/apis/core/validation`.
 
 use std::collections::{HashMap, HashSet};
 
@@ -11,26 +13,26 @@ use crate::object;
 
 const CONTAINERS: [&str; 3] = ["containers", "initContainers", "ephemeralContainers"];
 const POLICIES: [&str; 3] = ["Always", "OnFailure", "Never"];
-/// What is said of a port that is none.
+/// The message for an invalid port.
 pub(super) const PORT: &str = "must be between 1 and 65535, inclusive";
 const SYSCTL_NAME: &str = "must have at most 253 characters and match regex \
                        ^([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\\./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?$";
 
-/// The items of a list, with their places.
+/// The items of a list, with their indexes.
 pub(super) fn items(list: &Value) -> impl Iterator<Item = (usize, &Value)> {
     list.as_array().into_iter().flatten().enumerate()
 }
 
-/// Whether a number is one of a port.
+/// Whether a number is a valid port.
 pub(super) fn is_port(number: &Value) -> bool {
     number.as_i64().is_some_and(|number| (1..=65_535).contains(&number))
 }
 
-/// Finds items of a list that have no good name, or one that is known already.
-pub(super) fn named<'a>(list: &'a Value, place: &str, known: &mut HashSet<&'a str>) -> Vec<Cause> {
+/// Reports the items of a list whose name is invalid or a duplicate.
+pub(super) fn named<'a>(list: &'a Value, field_path: &str, known: &mut HashSet<&'a str>) -> Vec<Cause> {
     let mut causes = Vec::new();
     for (index, item) in items(list) {
-        let (field, name) = (format!("{place}[{index}].name"), object::text(item, "name"));
+        let (field, name) = (format!("{field_path}[{index}].name"), object::text(item, "name"));
         match Names::Label.problem(name) {
             _ if name.is_empty() => causes.push(Cause::required(field, "")),
             Some(problem) => causes.push(Cause::invalid(field, &name.into(), problem)),
@@ -41,44 +43,44 @@ pub(super) fn named<'a>(list: &'a Value, place: &str, known: &mut HashSet<&'a st
     causes
 }
 
-/// A pod, which keeps its specification but for little.
+/// Validates a Pod. Its spec is mostly immutable.
 pub(super) fn pod(pod: &Value, old: Option<&Value>) -> Vec<Cause> {
     let mut causes = specification(&pod["spec"], "spec");
     causes.extend(old.into_iter().flat_map(|old| changes(&pod["spec"], &old["spec"])));
     causes
 }
 
-/// The specification of a pod, which is at a place in its object.
-pub(super) fn specification(spec: &Value, place: &str) -> Vec<Cause> {
+/// Validates a pod spec at a field path.
+pub(super) fn specification(spec: &Value, field_path: &str) -> Vec<Cause> {
     let (mut volumes, mut containers) = (HashSet::new(), HashSet::new());
-    let mut causes = named(&spec["volumes"], &format!("{place}.volumes"), &mut volumes);
+    let mut causes = named(&spec["volumes"], &format!("{field_path}.volumes"), &mut volumes);
     if items(&spec["containers"]).next().is_none() {
-        causes.push(Cause::required(format!("{place}.containers"), ""));
+        causes.push(Cause::required(format!("{field_path}.containers"), ""));
     }
     for list in CONTAINERS {
-        let place = format!("{place}.{list}");
-        causes.extend(named(&spec[list], &place, &mut containers));
+        let field_path = format!("{field_path}.{list}");
+        causes.extend(named(&spec[list], &field_path, &mut containers));
         for (index, container) in items(&spec[list]) {
-            causes.extend(self::container(container, &format!("{place}[{index}]"), &volumes));
+            causes.extend(self::container(container, &format!("{field_path}[{index}]"), &volumes));
         }
     }
-    causes.extend(negative(&spec["overhead"], &format!("{place}.overhead")));
-    causes.extend(beyond_limits(&spec["resources"], place));
+    causes.extend(negative(&spec["overhead"], &format!("{field_path}.overhead")));
+    causes.extend(beyond_limits(&spec["resources"], field_path));
     let policy = object::text(spec, "restartPolicy");
     if !policy.is_empty() && !POLICIES.contains(&policy) {
-        causes.push(Cause::unsupported(format!("{place}.restartPolicy"), policy, &POLICIES));
+        causes.push(Cause::unsupported(format!("{field_path}.restartPolicy"), policy, &POLICIES));
     }
     for (index, setting) in items(&spec["securityContext"]["sysctls"]) {
         let name = object::text(setting, "name");
         if !is_sysctl_name(name) {
-            let field = format!("{place}.securityContext.sysctls[{index}].name");
+            let field = format!("{field_path}.securityContext.sysctls[{index}].name");
             causes.push(Cause::invalid(field, &name.into(), SYSCTL_NAME));
         }
     }
     causes
 }
 
-/// Whether a name can be one of the kernel's settings: `net.ipv4.ip_forward`.
+/// Whether a name is a valid sysctl, such as `net.ipv4.ip_forward`.
 fn is_sysctl_name(name: &str) -> bool {
     let is_end = |c: Option<char>| c.is_some_and(|c| c.is_ascii_lowercase() || c.is_ascii_digit());
     let is_inner = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '-' | '_');
@@ -88,22 +90,22 @@ fn is_sysctl_name(name: &str) -> bool {
         })
 }
 
-fn container(container: &Value, place: &str, volumes: &HashSet<&str>) -> Vec<Cause> {
+fn container(container: &Value, field_path: &str, volumes: &HashSet<&str>) -> Vec<Cause> {
     let mut causes = Vec::new();
     if object::text(container, "image").is_empty() {
-        causes.push(Cause::required(format!("{place}.image"), ""));
+        causes.push(Cause::required(format!("{field_path}.image"), ""));
     }
     for (index, port) in items(&container["ports"]).filter(|(_, port)| !is_port(&port["containerPort"])) {
-        let field = format!("{place}.ports[{index}].containerPort");
+        let field = format!("{field_path}.ports[{index}].containerPort");
         causes.push(Cause::invalid(field, &port["containerPort"], PORT));
     }
     for (index, mount) in items(&container["volumeMounts"]) {
         let name = object::text(mount, "name");
         if !volumes.contains(name) {
-            causes.push(Cause::not_found(format!("{place}.volumeMounts[{index}].name"), name));
+            causes.push(Cause::not_found(format!("{field_path}.volumeMounts[{index}].name"), name));
         }
     }
-    causes.extend(beyond_limits(&container["resources"], place));
+    causes.extend(beyond_limits(&container["resources"], field_path));
     causes
 }
 
@@ -112,34 +114,34 @@ fn nanos(amount: &Value) -> Option<i128> {
 }
 
 /// A negative amount would offset the others in a quota.
-fn negative(amounts: &Value, place: &str) -> Vec<Cause> {
+fn negative(amounts: &Value, field_path: &str) -> Vec<Cause> {
     let amounts = amounts.as_object().into_iter().flatten();
     let negative = amounts.filter(|(_, amount)| nanos(amount).is_some_and(|nanos| nanos < 0));
     let why = "must be greater than or equal to 0";
-    negative.map(|(name, amount)| Cause::invalid(format!("{place}[{name}]"), amount, why)).collect()
+    negative.map(|(name, amount)| Cause::invalid(format!("{field_path}[{name}]"), amount, why)).collect()
 }
 
 /// No request or limit is negative, and no request exceeds its limit.
-fn beyond_limits(resources: &Value, place: &str) -> Vec<Cause> {
+fn beyond_limits(resources: &Value, field_path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
     for side in ["limits", "requests"] {
-        causes.extend(negative(&resources[side], &format!("{place}.resources.{side}")));
+        causes.extend(negative(&resources[side], &format!("{field_path}.resources.{side}")));
     }
     for (name, asked) in resources["requests"].as_object().into_iter().flatten() {
         let limit = &resources["limits"][name.as_str()];
         if nanos(asked).zip(nanos(limit)).is_some_and(|(asked, limit)| asked > limit) {
             let limit = limit.as_str().unwrap_or_default();
             let why = format!("must be less than or equal to {name} limit of {limit}");
-            causes.push(Cause::invalid(format!("{place}.resources.requests"), asked, why));
+            causes.push(Cause::invalid(format!("{field_path}.resources.requests"), asked, why));
         }
     }
     causes
 }
 
-/// What a change must leave alone.
+/// Validates an update of a pod's spec.
 fn changes(new: &Value, old: &Value) -> Vec<Cause> {
     let mut causes = Vec::new();
-    // A pod that may not be placed yet may become choosier.
+    // A pod with scheduling gates may narrow its node selection.
     let selected = |spec: &Value| spec["nodeSelector"].as_object().cloned().unwrap_or_default();
     let (wanted, before) = (selected(new), selected(old));
     let waits = items(&old["schedulingGates"]).next().is_some()
@@ -174,7 +176,7 @@ fn changes(new: &Value, old: &Value) -> Vec<Cause> {
     causes
 }
 
-/// A specification without what may change. Subresources change the rest.
+/// A pod spec without its mutable fields. The rest changes only through subresources.
 fn frozen(spec: &Value, waits: bool) -> Value {
     let mut spec = spec.clone();
     let Some(fields) = spec.as_object_mut() else { return spec };
@@ -189,7 +191,7 @@ fn frozen(spec: &Value, waits: bool) -> Value {
     spec
 }
 
-/// Containers for a look into a pod come, and stay as they are.
+/// Ephemeral containers may be added, never changed or removed.
 pub(crate) fn validate_ephemeral_containers(pod: &Value, old: &Value) -> Vec<Cause> {
     let field = "spec.ephemeralContainers";
     let now: HashMap<&str, &Value> = items(&pod["spec"]["ephemeralContainers"])
@@ -220,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_with_a_pod_is_told_at_once() {
+    fn all_errors_of_a_pod_are_reported_together() {
         let spec = json!({
             "restartPolicy": "Sometimes",
             "securityContext": { "sysctls": [{ "name": "net.core/a_b" }, { "name": "bar.." }] },

@@ -1,10 +1,12 @@
-//! What the server sets in new and changed objects.
+//! The fields that the server sets on create and update.
+//!
+//! Upstream: `PrepareForCreate` and `PrepareForUpdate` in `pkg/registry`.
 
 use serde_json::{Map, Value, json};
 
 use crate::object;
 
-/// A namespace goes only when everything in it is gone.
+/// Adds the finalizer that holds a Namespace until its content is deleted.
 pub(super) fn namespace(namespace: &mut Value) {
     namespace["status"] = json!({ "phase": "Active" });
     let kubernetes = json!("kubernetes");
@@ -16,17 +18,17 @@ pub(super) fn namespace(namespace: &mut Value) {
     }
 }
 
-/// A volume or claim waits for its other half.
+/// A new PersistentVolume or claim is Pending until it is bound.
 pub(super) fn pending(volume: &mut Value) {
     volume["status"] = json!({ "phase": "Pending" });
 }
 
-/// A pod waits, in the class of service that its requests and limits give it.
+/// A new pod is Pending, with the QoS class of its requests and limits.
 pub(super) fn pod(pod: &mut Value) {
     pod["status"] = json!({ "phase": "Pending", "qosClass": qos_class(pod) });
 }
 
-/// The class does not change.
+/// The QoS class is immutable.
 pub(super) fn pod_update(new: &mut Value, old: &Value) {
     if let (Some(status), Some(class)) = (new.get_mut("status"), object::at(old, "status.qosClass"))
         && status.is_object()
@@ -42,8 +44,8 @@ pub(super) fn pod_status(new: &mut Value, old: &Value) {
     let _ = object::set(new, "ownerReferences", object::at(old, "metadata.ownerReferences").cloned());
 }
 
-/// `Guaranteed` where every container may use exactly what it asks for, of both processor and
-/// memory; `BestEffort` where none asks for anything.
+/// The QoS class: `Guaranteed` if every container's CPU and memory requests equal its limits, `BestEffort` if none
+/// has any.
 pub(crate) fn qos_class(pod: &Value) -> &'static str {
     let lists = ["spec.containers", "spec.initContainers"];
     let containers = lists.iter().filter_map(|path| object::at(pod, path)?.as_array()).flatten();
@@ -68,7 +70,7 @@ fn is_zero(amount: &Value) -> bool {
     amount == "0" || amount == 0
 }
 
-/// Texts of `stringData` are written to `data`, and never shown.
+/// Merges `stringData`, which is write-only, into `data`.
 pub(super) fn secret(secret: &mut Value) {
     use base64::Engine;
     let Some(fields) = secret.as_object_mut() else { return };
@@ -83,7 +85,7 @@ pub(super) fn secret(secret: &mut Value) {
     }
 }
 
-/// A job finds its pods by its own id, unless it says how itself.
+/// Generates a Job's selector from its UID, unless `manualSelector` is set.
 pub(super) fn job(job: &mut Value) {
     if object::flag(job, "spec.manualSelector") {
         return;
@@ -99,7 +101,7 @@ pub(super) fn job(job: &mut Value) {
     ] {
         template[key] = value.clone();
     }
-    // Users look for jobs as for their pods.
+    // A Job's labels default to those of its pods.
     let labels = template.clone();
     let own = &mut job["metadata"]["labels"];
     if own.as_object().is_none_or(Map::is_empty) {

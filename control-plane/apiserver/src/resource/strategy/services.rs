@@ -1,4 +1,6 @@
-//! What services must and must not be, and what they keep from change to change.
+//! Validation of Services, and the allocated fields that an update preserves.
+//!
+//! Upstream: `pkg/registry/core/service`.
 
 use std::collections::HashSet;
 
@@ -9,7 +11,7 @@ use crate::error::Cause;
 use crate::object;
 
 const KINDS: [&str; 4] = ["ClusterIP", "ExternalName", "LoadBalancer", "NodePort"];
-/// What services have an address by.
+/// The fields that hold a Service's ClusterIP and its families.
 const ADDRESS: [&str; 4] = ["clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy"];
 
 fn kind(service: &Value) -> &str {
@@ -24,13 +26,12 @@ fn is_outside(service: &Value) -> bool {
     matches!(kind(service), "NodePort" | "LoadBalancer")
 }
 
-/// Whether its ports are open on nodes.
+/// Whether the Service has NodePorts.
 fn is_on_nodes(service: &Value) -> bool {
     is_outside(service) && service["spec"]["allocateLoadBalancerNodePorts"] != false
 }
 
-/// What was given to a service stays where a change does not speak of it, and goes where its new
-/// type has no use for it.
+/// Preserves allocated values that an update omits, and drops those that the new type does not use.
 pub(super) fn update(new: &mut Value, old: &Value) {
     match (has_address(old), has_address(new)) {
         (true, true) => {
@@ -57,7 +58,7 @@ pub(super) fn update(new: &mut Value, old: &Value) {
     }
 }
 
-/// Removes fields that are as they were.
+/// Removes the fields that are unchanged.
 fn forget(new: &mut Value, old: &Value, fields: &[&str]) {
     let Some(spec) = new["spec"].as_object_mut() else { return };
     for field in fields {
@@ -75,7 +76,7 @@ fn on_node(port: &Value) -> Option<i64> {
     port["nodePort"].as_i64().filter(|number| *number != 0)
 }
 
-/// A port that does not say where it is on nodes stays where the one of its name was.
+/// A port without a `nodePort` keeps that of the old port of the same name.
 fn keep_ports(new: &mut Value, old: &Value) {
     let used: Vec<i64> = items(&new["spec"]["ports"]).filter_map(|(_, port)| on_node(port)).collect();
     for port in ports(new).filter(|port| on_node(port).is_none()) {
@@ -95,7 +96,7 @@ fn forget_ports(new: &mut Value, old: &Value) {
     }
 }
 
-/// A service has ports, unless it needs none.
+/// Validates a Service, which needs ports unless it is headless or an ExternalName.
 pub(super) fn validate(service: &Value, old: Option<&Value>) -> Vec<Cause> {
     let mut causes = Vec::new();
     let (spec, kind) = (&service["spec"], kind(service));
@@ -125,7 +126,7 @@ pub(super) fn validate(service: &Value, old: Option<&Value>) -> Vec<Cause> {
 
 fn validate_ports(service: &Value) -> Vec<Cause> {
     let ports = &service["spec"]["ports"];
-    // One alone needs no name.
+    // A single port needs no name.
     let is_alone = items(ports).count() == 1 && object::text(&ports[0], "name").is_empty();
     let mut causes = if is_alone { Vec::new() } else { named(ports, "spec.ports", &mut HashSet::new()) };
     for (index, port) in items(ports) {

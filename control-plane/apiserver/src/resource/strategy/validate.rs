@@ -1,4 +1,4 @@
-//! What single kinds must and must not be. The schema has been checked before.
+//! Validation of object names, CertificateSigningRequests and APIServices, after the schema has been checked.
 
 use std::net::IpAddr;
 
@@ -8,16 +8,16 @@ use crate::error::Cause;
 use crate::object;
 use crate::signing::Requested;
 
-/// What names are allowed.
+/// The format of object names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Names {
-    /// DNS subdomains: labels with dots in between.
+    /// An RFC 1123 subdomain.
     Subdomain,
-    /// One DNS label.
+    /// An RFC 1123 label.
     Label,
-    /// Whatever can be a part of a path.
+    /// Any valid path segment.
     Path,
-    /// Addresses, in the form that is usual.
+    /// An IP address in canonical form.
     Address,
 }
 
@@ -30,7 +30,7 @@ const SUBDOMAIN: &str = "a lowercase RFC 1123 subdomain must consist of lower ca
                          '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')";
 
 impl Names {
-    /// Why a name is none; nothing where it is one.
+    /// Why a name is invalid; `None` if it is valid.
     #[must_use]
     pub fn problem(self, name: &str) -> Option<String> {
         match self {
@@ -56,9 +56,9 @@ fn is_label(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(inner) && !text.starts_with('-') && !text.ends_with('-')
 }
 
-/// A request for a certificate can be read, and says what for and by whom.
+/// Validates a CertificateSigningRequest: its request, usages and signer.
 pub(super) fn signing_request(request: &Value, old: Option<&Value>) -> Vec<Cause> {
-    // What was asked for stays as it was.
+    // The spec is immutable.
     if old.is_some() {
         return Vec::new();
     }
@@ -86,7 +86,7 @@ pub(super) fn signing_request(request: &Value, old: Option<&Value>) -> Vec<Cause
     causes
 }
 
-/// What an `APIService` is called says what it is for; and either this server serves it, or another program does.
+/// Validates an APIService: its name matches its group and version, and it is either local or backed by a Service.
 pub(super) fn api_service(service: &Value, _: Option<&Value>) -> Vec<Cause> {
     let (spec, mut causes) = (&service["spec"], Vec::new());
     let (group, version) = (object::text(spec, "group"), object::text(spec, "version"));

@@ -1,4 +1,6 @@
-//! Those who make pods: each finds its own again, and its template is a good one.
+//! Validation of workload controllers: their selectors and pod templates.
+//!
+//! Upstream: `pkg/apis/apps/validation`.
 
 use serde_json::Value;
 
@@ -8,17 +10,18 @@ use crate::labels::LabelSelector;
 use crate::object;
 
 const TEMPLATE: &str = "spec.template.spec";
-/// How pods that end may be started again.
+/// The restart policies allowed for pods that run to completion.
 const ENDING: [&str; 2] = ["OnFailure", "Never"];
 
-/// Whoever keeps pods finds them by a selector that stays.
+/// Validates a workload and its immutable selector.
 pub(super) fn workload(object: &Value, old: Option<&Value>) -> Vec<Cause> {
     let mut causes = selector(object, old);
     causes.extend(validate_controller(object));
     causes
 }
 
-/// Stateful sets change in less than others. Their pods may have volumes that no template names.
+/// Validates a StatefulSet. Fewer fields are mutable, and its pods may mount volumes that the pod template does not
+/// declare.
 pub(super) fn stateful_set(set: &Value, old: Option<&Value>) -> Vec<Cause> {
     let mut causes = selector(set, None);
     causes.extend(replicas(set));
@@ -26,7 +29,7 @@ pub(super) fn stateful_set(set: &Value, old: Option<&Value>) -> Vec<Cause> {
     causes
 }
 
-/// Replication controllers, whose selector is a map of labels.
+/// Validates a ReplicationController, whose selector is a label map.
 pub(super) fn replication_controller(controller: &Value, _: Option<&Value>) -> Vec<Cause> {
     let spec = &controller["spec"];
     if !spec["template"].is_object() {
@@ -43,14 +46,14 @@ pub(super) fn replication_controller(controller: &Value, _: Option<&Value>) -> V
     causes
 }
 
-/// Jobs.
+/// Validates a Job.
 pub(super) fn job(job: &Value, old: Option<&Value>) -> Vec<Cause> {
     let mut causes = jobs::validate(job, old);
     causes.extend(pods::specification(&job["spec"]["template"]["spec"], TEMPLATE));
     causes
 }
 
-/// Cron jobs.
+/// Validates a CronJob.
 pub(super) fn cron_job(job: &Value, _: Option<&Value>) -> Vec<Cause> {
     let mut causes = Vec::new();
     if object::text(job, "spec.schedule").is_empty() {
@@ -61,17 +64,17 @@ pub(super) fn cron_job(job: &Value, _: Option<&Value>) -> Vec<Cause> {
     if !known.contains(&policy) {
         causes.push(Cause::unsupported("spec.concurrencyPolicy", policy, &known));
     }
-    let place = "spec.jobTemplate.spec.template.spec";
+    let field_path = "spec.jobTemplate.spec.template.spec";
     let spec = &job["spec"]["jobTemplate"]["spec"]["template"]["spec"];
-    causes.extend(pods::specification(spec, place));
+    causes.extend(pods::specification(spec, field_path));
     let policy = object::text(spec, "restartPolicy");
     if !ENDING.contains(&policy) {
-        causes.push(Cause::unsupported(format!("{place}.restartPolicy"), policy, &ENDING));
+        causes.push(Cause::unsupported(format!("{field_path}.restartPolicy"), policy, &ENDING));
     }
     causes
 }
 
-/// Finds a number of replicas that is none.
+/// Validates that `replicas` is not negative.
 pub(crate) fn replicas(object: &Value) -> Vec<Cause> {
     let count = &object["spec"]["replicas"];
     let is_none = count.as_i64().is_some_and(|count| count < 0);
@@ -79,7 +82,7 @@ pub(crate) fn replicas(object: &Value) -> Vec<Cause> {
     is_none.then(|| Cause::invalid("spec.replicas", count, why)).into_iter().collect()
 }
 
-/// The pods of those who keep them never end by themselves.
+/// Validates a workload whose pods must have the restart policy `Always`.
 fn validate_controller(object: &Value) -> Vec<Cause> {
     let mut causes = replicas(object);
     let spec = &object["spec"]["template"]["spec"];

@@ -24,7 +24,7 @@ pub enum EncryptionConfigError {
     #[error("it is neither YAML nor JSON")]
     Syntax,
     /// A field is unknown, or of another type.
-    #[error("it is no {KIND}: {0}")]
+    #[error("invalid {KIND}: {0}")]
     Shape(String),
     /// A field has a value that cannot be used.
     #[error("{field}: {why}")]

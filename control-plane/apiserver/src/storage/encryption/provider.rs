@@ -76,7 +76,7 @@ impl Transformer {
         let mut nonce = vec![0; self.cipher.nonce_length()];
         SystemRandom::new()
             .fill(&mut nonce)
-            .map_err(|_| Error::internal("the system gives no random numbers"))?;
+            .map_err(|_| Error::internal("failed to generate a random nonce"))?;
         let secret = &self.secret[..];
         let encrypted = match (self.cipher, secret.len()) {
             (Cipher::AesCbc, 16) => cbc_encrypt::<Aes128>(secret, &nonce, &mut data),
@@ -85,7 +85,7 @@ impl Transformer {
             (Cipher::AesGcm, _) => gcm_encrypt(secret, &nonce, key, &mut data),
             (Cipher::Secretbox, _) => secretbox_encrypt(secret, &nonce, &mut data),
         };
-        encrypted.ok_or_else(|| Error::internal("the object cannot be encrypted"))?;
+        encrypted.ok_or_else(|| Error::internal("failed to encrypt the object"))?;
         Ok([self.prefix.as_bytes(), &nonce, &data].concat())
     }
 

@@ -1,4 +1,4 @@
-//! Defaults of kinds that seldom lack something, or whose defaults follow from what they say.
+//! The defaults of less common kinds, and those derived from other fields.
 
 use serde_json::{Map, Value, json};
 
@@ -54,7 +54,7 @@ pub(super) fn of(kind: &str) -> &'static [Default] {
     }
 }
 
-/// Fills in what follows from the rest of an object.
+/// Sets the defaults that depend on other fields.
 pub(super) fn set_defaults(kind: &str, object: &mut Value) {
     match kind {
         "LimitRange" => default_limits(object),
@@ -64,7 +64,7 @@ pub(super) fn set_defaults(kind: &str, object: &mut Value) {
     }
 }
 
-/// What containers are given follows from what they may have.
+/// A LimitRange's container defaults derive from its bounds.
 fn default_limits(range: &mut Value) {
     for limit in range["spec"]["limits"].as_array_mut().into_iter().flatten() {
         if limit["type"] != "Container" {
@@ -78,8 +78,7 @@ fn default_limits(range: &mut Value) {
     }
 }
 
-/// Whoever does not say what a policy is about speaks of what comes in, and of what goes out where
-/// he has rules for it.
+/// `policyTypes` defaults to Ingress, plus Egress if there are egress rules.
 fn default_policy(spec: &mut Value) {
     if spec["policyTypes"].as_array().is_some_and(|types| !types.is_empty()) || !spec.is_object() {
         return;

@@ -61,7 +61,7 @@ fn nothing_is_made_where_nothing_leads() {
 }
 
 #[test]
-fn what_containers_are_given_follows_from_what_they_may_have() {
+fn container_defaults_derive_from_limit_range_bounds() {
     let mut range = json!({"spec": {"limits": [{
         "type": "Container", "max": {"cpu": "2", "memory": "1Gi"}, "default": {"cpu": "1"}, "min": {"disk": "1"},
     }]}});

@@ -1,5 +1,6 @@
-//! Autoscalers: what clients leave out of them, what they must be (`validate`), and how version 1
-//! tells of them (`older`).
+//! HorizontalPodAutoscalers: defaulting, validation (`validate`) and conversion to `autoscaling/v1` (`v1`).
+//!
+//! Upstream: `pkg/apis/autoscaling`.
 
 pub(super) mod v1;
 mod validate;
@@ -9,7 +10,7 @@ use serde_json::{Value, json};
 use super::defaults::fill;
 pub(super) use validate::validate;
 
-/// Sorts of metrics, and the field that says more about each.
+/// The metric source types, and the field of each.
 const SOURCES: [(&str, &str); 5] = [
     ("ContainerResource", "containerResource"),
     ("External", "external"),
@@ -18,10 +19,10 @@ const SOURCES: [(&str, &str); 5] = [
     ("Resource", "resource"),
 ];
 
-/// The share of the requested processor that pods should use where nobody says anything else.
+/// The default target CPU utilization, in percent.
 const DEFAULT_CPU_UTILIZATION: i64 = 80;
 
-/// Who changes the behaviour in one point has the usual one in all others.
+/// If `behavior` is set at all, its other fields get these defaults.
 const BEHAVIOR: &[(&str, &str)] = &[
     ("!scaleUp.stabilizationWindowSeconds", "0"),
     ("!scaleUp.selectPolicy", "\"Max\""),
@@ -33,12 +34,12 @@ const BEHAVIOR: &[(&str, &str)] = &[
     ("!scaleDown.policies", r#"[{"type":"Percent","value":100,"periodSeconds":15}]"#),
 ];
 
-/// The field of a metric, or of what is known of one, that says more about it.
+/// The source field of a MetricSpec or MetricStatus.
 fn source(metric: &Value) -> Option<&'static str> {
     SOURCES.iter().find(|(kind, _)| metric["type"] == *kind).map(|(_, field)| *field)
 }
 
-/// The metric that the processor's share is.
+/// The Resource metric for a target CPU utilization.
 fn cpu_metric(share: Value) -> Value {
     json!({
         "type": "Resource",
@@ -46,7 +47,7 @@ fn cpu_metric(share: Value) -> Value {
     })
 }
 
-/// Fills in what a client left out.
+/// Sets the defaults of a HorizontalPodAutoscaler.
 pub(super) fn set_defaults(hpa: &mut Value) {
     let Some(spec) = hpa.get_mut("spec").filter(|spec| spec.is_object()) else { return };
     if spec["metrics"].as_array().is_none_or(Vec::is_empty) {

@@ -1,5 +1,7 @@
-//! Autoscalers in version 1, which know the share of the processor alone. Everything else stands
-//! in annotations there, in the words that upstream has for it.
+//! Conversion of `autoscaling/v1`, which has a field only for CPU utilization. Everything else round-trips through
+//! upstream's annotations.
+//!
+//! Upstream: `pkg/apis/autoscaling/v1/conversion.go`.
 
 use serde_json::{Map, Value, json};
 
@@ -15,10 +17,10 @@ const BEHAVIOR: &str = "autoscaling.alpha.kubernetes.io/behavior";
 const CURRENT: &str = "autoscaling.alpha.kubernetes.io/current-metrics";
 const CONDITIONS: &str = "autoscaling.alpha.kubernetes.io/conditions";
 
-/// Between version 1 and the one that is kept.
+/// Converts between `autoscaling/v1` and the storage version.
 pub(in super::super) const CONVERSION: Conversion = Conversion {
     to_stored: |hpa| {
-        // One that cannot be read was refused before.
+        // An object that fails to convert was already rejected by validation.
         if let Ok(newer) = newer(hpa.clone()) {
             *hpa = newer;
         }
@@ -26,14 +28,14 @@ pub(in super::super) const CONVERSION: Conversion = Conversion {
     to_served: to_v1,
 };
 
-/// The same autoscaler in version 2.
+/// Converts to `autoscaling/v2`.
 fn newer(mut hpa: Value) -> Result<Value> {
     to_v2(&mut hpa);
-    // What stood in annotations was not held against any schema yet.
+    // The content of the annotations has not been checked against a schema yet.
     normalize(hpa, schema("autoscaling", "v2", "HorizontalPodAutoscaler")?)
 }
 
-/// Finds what is wrong with one.
+/// Validates an `autoscaling/v1` HorizontalPodAutoscaler.
 pub(in super::super) fn validate(hpa: &Value, old: Option<&Value>) -> Vec<Cause> {
     let old = old.and_then(|old| newer(old.clone()).ok());
     match newer(hpa.clone()) {
@@ -44,12 +46,12 @@ pub(in super::super) fn validate(hpa: &Value, old: Option<&Value>) -> Vec<Cause>
     }
 }
 
-/// The part of the status that stands in annotations stays as it was, whatever a client writes.
+/// Preserves the annotations that hold status, whatever the client writes.
 pub(in super::super) fn keep_status(new: &mut Value, old: &Value) {
     keep([CURRENT, CONDITIONS], new, old);
 }
 
-/// What is wanted stays, where a client writes the status.
+/// Preserves the annotations that hold spec, on a status update.
 pub(in super::super) fn keep_spec(new: &mut Value, old: &Value) {
     keep([METRICS, BEHAVIOR], new, old);
 }
@@ -129,8 +131,7 @@ fn to_v1(hpa: &mut Value) {
     }
 }
 
-/// A metric, or what is known of one, with the names of the other version. `part` is where
-/// version 2 has its numbers.
+/// Converts a MetricSpec or MetricStatus to the other version. `part` is the v2 field that holds its values.
 fn renamed(metric: &Value, part: &str, older: bool) -> Value {
     let mut renamed = json!({ "type": metric["type"] });
     let Some(source) = source(metric) else { return renamed };
@@ -157,7 +158,7 @@ fn renamed(metric: &Value, part: &str, older: bool) -> Value {
     renamed
 }
 
-/// Where version 2 has what, and what version 1 calls it.
+/// The v2 path and the v1 name of each field.
 fn names(source: &str, part: &str) -> Vec<(String, String)> {
     let selector = if source == "external" { "metricSelector" } else { "selector" };
     let average = if source == "object" { "averageValue".to_owned() } else { format!("{part}AverageValue") };
@@ -177,7 +178,7 @@ fn names(source: &str, part: &str) -> Vec<(String, String)> {
     words.chain(numbers.into_iter().map(|(now, before)| (format!("{part}.{now}"), before))).collect()
 }
 
-/// A value whose fields all begin with another letter.
+/// Changes the case of the first letter of every key.
 fn begun(value: Value, letter: fn(char) -> char) -> Value {
     let name = |name: String| {
         let mut letters = name.chars();
@@ -192,7 +193,7 @@ fn begun(value: Value, letter: fn(char) -> char) -> Value {
     }
 }
 
-/// Takes what an annotation says.
+/// Removes an annotation and parses its JSON.
 fn noted(hpa: &mut Value, name: &str) -> Option<Value> {
     let metadata = hpa.get_mut("metadata")?.as_object_mut()?;
     let notes = metadata.get_mut("annotations")?.as_object_mut()?;

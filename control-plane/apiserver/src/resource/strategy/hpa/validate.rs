@@ -1,4 +1,6 @@
-//! What autoscalers must be.
+//! Validation of HorizontalPodAutoscalers.
+//!
+//! Upstream: `pkg/apis/autoscaling/validation`.
 
 use serde_json::Value;
 use skiff_schema::Quantity;
@@ -8,21 +10,21 @@ use crate::error::Cause;
 use crate::object;
 use crate::resource::Names;
 
-/// Seconds that a policy may look back, and a recommendation may wait.
+/// Maximum policy period and stabilization window, in seconds.
 const LONGEST: (i64, i64) = (1800, 3600);
 
-/// What an `apiVersion` has to be.
+/// How strictly an `apiVersion` is validated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Version {
-    /// It was like this before anybody asked.
+    /// Not at all: the stored object predates the check.
     Any,
-    /// One.
+    /// It must parse.
     Some,
-    /// One of a group with a name.
+    /// It must name an API group.
     Grouped,
 }
 
-/// Finds what is wrong with an autoscaler.
+/// Validates a HorizontalPodAutoscaler.
 pub(in super::super) fn validate(hpa: &Value, old: Option<&Value>) -> Vec<Cause> {
     let spec = &hpa["spec"];
     let (least, most) = (spec["minReplicas"].as_i64(), spec["maxReplicas"].as_i64().unwrap_or(0));
@@ -58,7 +60,7 @@ fn items(list: &Value) -> &[Value] {
     list.as_array().map_or(&[], Vec::as_slice)
 }
 
-/// Of the kinds without a group only one has a scale.
+/// ReplicationController is the only scalable kind in the core group.
 fn wanted(spec: &Value, old: Option<&Value>) -> Version {
     let target = &spec["scaleTargetRef"];
     let before = old.map(|old| &old["spec"]["scaleTargetRef"]);
@@ -90,7 +92,7 @@ fn reference(reference: &Value, field: &str, version: Version) -> Vec<Cause> {
     causes
 }
 
-/// What is wrong with a text that becomes a part of a path.
+/// Validates a value that is used as a path segment.
 fn segment(value: &Value, field: &str, part: &str, hint: &str) -> Option<Cause> {
     let (text, field) = (object::text(value, part), format!("{field}.{part}"));
     if text.is_empty() {
@@ -108,24 +110,24 @@ fn metric(metric: &Value, field: &str, version: Version) -> Vec<Cause> {
     } else if expected.is_none() {
         causes.push(Cause::unsupported(format!("{field}.type"), kind, &SOURCES.map(|(kind, _)| kind)));
     }
-    let told = ["object", "external", "pods", "resource", "containerResource"];
-    let told: Vec<&str> = told.into_iter().filter(|part| !metric[*part].is_null()).collect();
-    if let Some(part) = told.first() {
+    let populated = ["object", "external", "pods", "resource", "containerResource"];
+    let populated: Vec<&str> = populated.into_iter().filter(|part| !metric[*part].is_null()).collect();
+    if let Some(part) = populated.first() {
         causes.extend(validate_source(part, &metric[*part], &format!("{field}.{part}"), version));
     }
-    if let Some(expected) = expected.filter(|expected| !told.contains(expected)) {
+    if let Some(expected) = expected.filter(|expected| !populated.contains(expected)) {
         let why = "must populate information for the given metric source";
         causes.push(Cause::required(format!("{field}.{expected}"), why));
     }
-    if told.len() != 1 {
-        let others = told.iter().filter(|part| Some(**part) != expected);
+    if populated.len() != 1 {
+        let others = populated.iter().filter(|part| Some(**part) != expected);
         let why = "must populate the given metric source only";
         causes.extend(others.map(|part| Cause::forbidden(format!("{field}.{part}"), why)));
     }
     causes
 }
 
-/// What is wrong with what a metric says about its sort.
+/// Validates the source of a metric.
 fn validate_source(part: &str, source: &Value, field: &str, version: Version) -> Vec<Cause> {
     let mut causes = Vec::new();
     if part == "object" {
@@ -173,12 +175,12 @@ fn target(target: &Value, field: &str) -> Vec<Cause> {
     causes
 }
 
-/// An amount in billionths.
+/// A quantity in nano-units.
 fn nanos(amount: &Value) -> Option<i128> {
     Some(amount.as_str()?.parse::<Quantity>().ok()?.nanos())
 }
 
-/// What is wanted is said, and for most sorts in one way.
+/// A target value must be set, and for most source types only one.
 fn one_target(part: &str, target: &Value, field: &str) -> Option<Cause> {
     let has = |part: &str| !target[part].is_null();
     let average = has("averageValue");
@@ -205,7 +207,7 @@ fn one_target(part: &str, target: &Value, field: &str) -> Option<Cause> {
     }
 }
 
-/// What is wrong with how fast it may grow, or shrink.
+/// Validates the scale-up or scale-down rules.
 fn behavior(rules: &Value, field: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
     let window = &rules["stabilizationWindowSeconds"];
