@@ -5,6 +5,7 @@ mod install;
 mod layers;
 mod links;
 mod machine;
+mod released;
 mod runtime;
 mod shells;
 
