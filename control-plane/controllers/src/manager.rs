@@ -83,7 +83,6 @@ pub(crate) struct ControllerContext {
     pub(crate) options: Options,
     recorder: Recorder,
     tasks: JoinSet<()>,
-    pub(crate) legacy: crate::work::Tools,
 }
 
 impl ControllerContext {
@@ -99,10 +98,6 @@ impl ControllerContext {
     pub(crate) fn spawn_task(&mut self, task: impl Future<Output = ()> + Send + 'static) {
         self.tasks.spawn(task);
     }
-
-    pub(crate) fn spawn_legacy(&mut self, controller: impl crate::controller::Controller + 'static) {
-        self.spawn_task(crate::controller::run(Arc::new(controller), self.legacy.clone()));
-    }
 }
 
 /// Runs a component whenever this server is its leader.
@@ -111,7 +106,6 @@ pub struct Manager {
     client: Arc<dyn Loopback>,
     elector: LeaderElector,
     options: Options,
-    legacy: skiff_apiserver::Client,
 }
 
 impl Manager {
@@ -124,11 +118,6 @@ impl Manager {
         component: Component,
         identity: &str,
     ) -> skiff_status::Result<Manager> {
-        let legacy = skiff_apiserver::Client::new(
-            server.clone(),
-            &format!("system:{}", component.name()),
-            component.name(),
-        );
         let client = server.loopback(&format!("system:{}", component.name()), component.name());
         let elector = LeaderElector::new(&client, component.name(), identity)?;
         let options = Options {
@@ -137,7 +126,7 @@ impl Manager {
             cluster_cidrs: None,
             terminated_pod_gc_threshold: TERMINATED_POD_GC_THRESHOLD,
         };
-        Ok(Manager { component, client, elector, options, legacy })
+        Ok(Manager { component, client, elector, options })
     }
 
     /// Signs approved CSRs; without a signer they wait for an external one.
@@ -190,15 +179,12 @@ impl Manager {
     }
 
     fn start(&self) -> Result<JoinSet<()>, Error> {
-        let (events, scribe) = crate::events::Recorder::new(self.legacy.clone())?;
         let mut context = ControllerContext {
             client: self.client.clone(),
             options: self.options.clone(),
             recorder: Recorder::start(self.client.clone(), self.component.name(), ""),
             tasks: JoinSet::new(),
-            legacy: crate::work::Tools { client: self.legacy.clone(), events },
         };
-        context.spawn_task(scribe.run());
         match self.component {
             Component::Controllers => CONTROLLERS.iter().try_for_each(|start| start(&mut context))?,
             Component::Scheduler => {
