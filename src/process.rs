@@ -2,24 +2,24 @@
 
 use std::process::ExitCode;
 
-pub(crate) use skiff_net::process::*;
+pub(crate) use skiff_net::process::{join_all as all, *};
 use skiff_telemetry::process_metrics;
 
-/// The environment. Variables that are no text cannot be settings of ours.
+/// The environment, without variables that are not UTF-8: those cannot be our settings.
 pub(crate) fn environment() -> impl Iterator<Item = (String, String)> {
     std::env::vars_os().filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?)))
 }
 
-/// Runs the work of a tool to its end, and tells if it failed.
+/// Runs a tool to completion, and prints its error.
 pub(crate) fn run_tool(command: &str, work: impl Future<Output = Result<(), String>>) -> ExitCode {
-    let ended = build_runtime(Workers::EachCore)
-        .map_err(|error| format!("cannot start threads: {error}"))
+    let result = build_runtime(Workers::EachCore)
+        .map_err(|error| format!("failed to start the runtime: {error}"))
         .and_then(|runtime| {
-            let ended = runtime.block_on(work);
+            let result = runtime.block_on(work);
             shutdown_runtime(runtime);
-            ended
+            result
         });
-    match ended {
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(problem) => {
             eprintln!("{command}: {problem}");
@@ -28,29 +28,29 @@ pub(crate) fn run_tool(command: &str, work: impl Future<Output = Result<(), Stri
     }
 }
 
-/// Runs the work of a server to its end, and tells if it failed.
+/// Runs a server to completion, and logs and prints its error.
 pub(crate) fn run(
     command: &str,
     workers: Workers,
     work: impl Future<Output = Result<(), String>>,
 ) -> ExitCode {
     if let Err(error) = process_metrics::export() {
-        tracing::warn!(%error, "cannot export process metrics");
+        tracing::warn!(%error, "failed to export process metrics");
     }
     let runtime = match build_runtime(workers) {
         Ok(runtime) => runtime,
         Err(error) => {
-            tracing::error!(%error, "cannot start threads");
+            tracing::error!(%error, "failed to start the runtime");
             return ExitCode::FAILURE;
         }
     };
-    let ended = runtime.block_on(work);
+    let result = runtime.block_on(work);
     shutdown_runtime(runtime);
-    match ended {
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(problem) => {
-            // To the log for machines, and plainly for who sits before it.
-            tracing::error!(problem, "ended");
+            // Once to the log, and once in plain text for the terminal.
+            tracing::error!(problem, "exiting with an error");
             eprintln!("{command}: {problem}");
             ExitCode::FAILURE
         }

@@ -1,5 +1,5 @@
-//! `--auto-compaction-mode`: forgets history on its own, while this member
-//! leads.
+//! Auto-compaction (`--auto-compaction-mode`), run by the leader. Upstream: etcd's
+//! `server/etcdserver/api/v3compactor`.
 //!
 //! Decisions are in `Compactor`, which does no I/O; [`run`] feeds it.
 
@@ -12,9 +12,9 @@ use skiff_store::{ApiError, Error, Store, StoreExt};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 
-/// Interval of looking, where revisions are counted.
+/// Check interval in revision mode.
 const REVISION_INTERVAL: Duration = Duration::from_secs(5 * 60);
-/// Longest time between two compactions, where time is counted.
+/// Maximum time between compactions in periodic mode.
 const MAX_PERIOD: Duration = Duration::from_secs(60 * 60);
 /// Samples of the revision in one period.
 const SAMPLES: u32 = 10;
@@ -30,7 +30,7 @@ pub enum AutoCompaction {
     Revision(i64),
 }
 
-/// Decides what to compact, from the revisions it is shown.
+/// Decides which revision to compact, from samples of the current revision.
 struct Compactor {
     mode: AutoCompaction,
     /// Revisions seen, oldest first.
@@ -43,7 +43,7 @@ impl Compactor {
         Compactor { mode, seen: VecDeque::new(), last: None }
     }
 
-    /// Time between two looks.
+    /// The check interval.
     fn interval(&self) -> Duration {
         match self.mode {
             AutoCompaction::Periodic(keep) => {
@@ -53,9 +53,8 @@ impl Compactor {
         }
     }
 
-    /// The revision to compact at now, if any: again and again until it is
-    /// [`Compactor::done`].
-    fn look(&mut self, now: Instant, revision: i64) -> Option<i64> {
+    /// The revision to compact now, if any. It is returned until [`Compactor::done`] is called.
+    fn due(&mut self, now: Instant, revision: i64) -> Option<i64> {
         match self.mode {
             AutoCompaction::Off => None,
             AutoCompaction::Revision(keep) => self.fresh(revision.saturating_sub(keep)),
@@ -66,7 +65,7 @@ impl Compactor {
                     old = self.seen.pop_front();
                 }
                 let (at, target) = old?;
-                // It stays the newest that is old enough, until another one is.
+                // Keep it until a newer sample is old enough.
                 self.seen.push_front((at, target));
                 if self.last.is_some_and(|(last, _)| now.duration_since(last) < keep.min(MAX_PERIOD)) {
                     return None;
@@ -80,13 +79,13 @@ impl Compactor {
         (target > 0 && self.last.is_none_or(|(_, last)| target > last)).then_some(target)
     }
 
-    /// Notes that it was compacted at a revision, by whoever led.
+    /// Records a compaction, whichever member ran it.
     fn done(&mut self, now: Instant, target: i64) {
         self.last = Some((now, target));
     }
 }
 
-/// Compacts on its own until the word to stop.
+/// Runs auto-compaction until `stop`.
 pub async fn run(store: Arc<dyn Store>, mode: AutoCompaction, mut stop: watch::Receiver<bool>) {
     if mode == AutoCompaction::Off {
         return;
@@ -103,25 +102,25 @@ pub async fn run(store: Arc<dyn Store>, mode: AutoCompaction, mut stop: watch::R
     }
 }
 
-/// One look, and what comes of it.
+/// Checks once, and compacts if that is due.
 async fn step(compactor: &mut Compactor, store: &dyn Store, now: Instant) {
     let status = store.status();
-    let Some(revision) = compactor.look(now, status.revision) else { return };
+    let Some(revision) = compactor.due(now, status.revision) else { return };
     if status.compact_revision >= revision {
         return compactor.done(now, revision);
     }
     if status.leader != status.member_id {
-        // The leader does it for all; this member will, should it come to lead before that.
+        // The leader compacts for the cluster. It stays due here, in case this member is elected first.
         return;
     }
     match store.compact(CompactionRequest { revision, physical: false }).await {
         Ok(_) => {
-            tracing::info!(revision, "compacted on its own");
+            tracing::info!(revision, "completed auto-compaction");
             compactor.done(now, revision);
         }
         Err(Error::Api(ApiError::Compacted)) => compactor.done(now, revision),
         Err(error) => {
-            tracing::warn!(%error, revision, "cannot compact on its own; the next interval tries again");
+            tracing::warn!(%error, revision, "auto-compaction failed; retrying at the next interval");
         }
     }
 }
@@ -148,7 +147,7 @@ mod tests {
         for minute in 0..=35u64 {
             // Revision 100 a minute.
             let revision = i64::try_from(minute * 100).unwrap() + 1;
-            if let Some(target) = compactor.look(start + minutes(minute), revision) {
+            if let Some(target) = compactor.due(start + minutes(minute), revision) {
                 compactor.done(start + minutes(minute), target);
                 done.push((minute, target));
             }
@@ -163,7 +162,7 @@ mod tests {
         let mut done = Vec::new();
         for step in 0..=50u64 {
             let revision = i64::try_from(step).unwrap() + 1;
-            if let Some(target) = compactor.look(start + minutes(6 * step), revision) {
+            if let Some(target) = compactor.due(start + minutes(6 * step), revision) {
                 compactor.done(start + minutes(6 * step), target);
                 done.push((6 * step, target));
             }
@@ -175,28 +174,28 @@ mod tests {
     fn revision_mode_keeps_a_number_and_repeats_nothing() {
         let mut compactor = Compactor::new(AutoCompaction::Revision(1000));
         let now = Instant::now();
-        assert_eq!(compactor.look(now, 900), None);
-        assert_eq!(compactor.look(now, 1500), Some(500));
+        assert_eq!(compactor.due(now, 900), None);
+        assert_eq!(compactor.due(now, 1500), Some(500));
         compactor.done(now, 500);
-        assert_eq!(compactor.look(now, 1500), None);
-        assert_eq!(compactor.look(now, 1501), Some(501));
+        assert_eq!(compactor.due(now, 1500), None);
+        assert_eq!(compactor.due(now, 1501), Some(501));
     }
 
-    /// A member that did not lead when it was due once took it for done.
+    /// A compaction that falls due on a follower must stay due.
     #[test]
-    fn what_nobody_compacted_stays_due() {
+    fn a_compaction_stays_due_until_it_is_done() {
         let mut compactor = Compactor::new(AutoCompaction::Revision(1000));
         let now = Instant::now();
-        assert_eq!(compactor.look(now, 1500), Some(500));
-        assert_eq!(compactor.look(now, 1500), Some(500));
+        assert_eq!(compactor.due(now, 1500), Some(500));
+        assert_eq!(compactor.due(now, 1500), Some(500));
         let mut compactor = Compactor::new(AutoCompaction::Periodic(minutes(10)));
         for minute in 0..10 {
-            assert_eq!(compactor.look(now + minutes(minute), 100 * minute as i64 + 1), None);
+            assert_eq!(compactor.due(now + minutes(minute), 100 * minute as i64 + 1), None);
         }
-        assert_eq!(compactor.look(now + minutes(10), 1001), Some(1));
-        assert_eq!(compactor.look(now + minutes(11), 1101), Some(101));
+        assert_eq!(compactor.due(now + minutes(10), 1001), Some(1));
+        assert_eq!(compactor.due(now + minutes(11), 1101), Some(101));
         compactor.done(now + minutes(11), 101);
-        assert_eq!(compactor.look(now + minutes(12), 1201), None);
+        assert_eq!(compactor.due(now + minutes(12), 1201), None);
     }
 
     fn open(engine: &Arc<MemEngine>) -> Arc<dyn Store> {
@@ -213,8 +212,8 @@ mod tests {
         revision
     }
 
-    /// A new compactor, as after a restart, and so many of its looks.
-    async fn looks(store: &Arc<dyn Store>, mode: AutoCompaction, count: u32) {
+    /// Runs `count` checks of a new compactor, as after a restart.
+    async fn run_checks(store: &Arc<dyn Store>, mode: AutoCompaction, count: u32) {
         let mut compactor = Compactor::new(mode);
         let start = Instant::now();
         for number in 0..count {
@@ -228,20 +227,20 @@ mod tests {
         let engine = Arc::new(MemEngine::new());
         let store = open(&engine);
         assert_eq!(put(&store, 30).await, 31);
-        looks(&store, AutoCompaction::Revision(10), 2).await;
+        run_checks(&store, AutoCompaction::Revision(10), 2).await;
         assert_eq!(store.status().compact_revision, 21);
         drop(store);
         // The next process starts from what the store knows.
         let store = open(&engine);
-        looks(&store, AutoCompaction::Revision(10), 2).await;
+        run_checks(&store, AutoCompaction::Revision(10), 2).await;
         assert_eq!(store.status().compact_revision, 21);
         assert_eq!(put(&store, 5).await, 36);
-        looks(&store, AutoCompaction::Revision(10), 2).await;
+        run_checks(&store, AutoCompaction::Revision(10), 2).await;
         assert_eq!(store.status().compact_revision, 26);
-        // By time it needs a whole period of its own first: what was current when is not kept.
-        looks(&store, AutoCompaction::Periodic(minutes(10)), 10).await;
+        // Periodic mode first needs a full period, since samples are not persisted.
+        run_checks(&store, AutoCompaction::Periodic(minutes(10)), 10).await;
         assert_eq!(store.status().compact_revision, 26);
-        looks(&store, AutoCompaction::Periodic(minutes(10)), 11).await;
+        run_checks(&store, AutoCompaction::Periodic(minutes(10)), 11).await;
         assert_eq!(store.status().compact_revision, 36);
     }
 }

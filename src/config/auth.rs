@@ -9,17 +9,17 @@ use skiff_kine_api::{JwtKeys, JwtOptions, TokenKind};
 
 use crate::cli::{Settings, value};
 
-/// Time a simple token lives where none is given, as with etcd.
+/// Default TTL of simple tokens, as in etcd.
 const DEFAULT_TTL: Duration = Duration::from_secs(300);
-/// Time a signed token lives where none is given, as with etcd.
+/// Default TTL of JWTs, as in etcd.
 const DEFAULT_JWT_TTL: Duration = Duration::from_secs(300);
 
-/// How users are told apart.
+/// Authentication settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct AuthOptions {
     /// Kind of the tokens.
     pub(crate) tokens: TokenOptions,
-    /// Time a simple token lives after its last use.
+    /// TTL of a simple token since its last use.
     pub(crate) token_ttl: Duration,
     /// Cost of hashing passwords.
     pub(crate) bcrypt_cost: u32,
@@ -30,9 +30,9 @@ pub(crate) struct AuthOptions {
 /// Kind of the tokens.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum TokenOptions {
-    /// Random ones.
+    /// Simple tokens.
     Simple,
-    /// Signed ones.
+    /// JWTs.
     Jwt {
         /// Algorithm.
         sign_method: String,
@@ -40,21 +40,21 @@ pub(crate) enum TokenOptions {
         public_key: Option<PathBuf>,
         /// File with the private key.
         private_key: Option<PathBuf>,
-        /// Time a token lives.
+        /// TTL of a token.
         ttl: Duration,
     },
 }
 
 impl AuthOptions {
-    /// Reads the flags; what is strange but harmless becomes a warning.
+    /// Reads the flags; harmless mistakes become warnings.
     pub(crate) fn from_settings(settings: &Settings, warnings: &mut Vec<String>) -> Result<Self, String> {
         let ttl = u64::try_from(settings.int("auth-token-ttl"))
-            .map_err(|_| "--auth-token-ttl must not be below zero".to_owned())?;
+            .map_err(|_| "--auth-token-ttl must not be negative".to_owned())?;
         Ok(AuthOptions {
             tokens: TokenOptions::parse(settings.text("auth-token"), warnings)
                 .map_err(|problem| format!("--auth-token: {problem}"))?,
             token_ttl: if ttl == 0 { DEFAULT_TTL } else { Duration::from_secs(ttl) },
-            // Out of bounds stands for the default, with a warning, as with etcd.
+            // As in etcd, a cost out of range selects the default, with a warning.
             bcrypt_cost: u32::try_from(settings.int("bcrypt-cost")).unwrap_or_default(),
             by_certificate: settings.bool("client-cert-auth"),
         })
@@ -71,13 +71,13 @@ impl TokenOptions {
                 .filter(|(_, value)| !value.contains('='))
                 .ok_or_else(|| format!("{pair:?} does not have the form option=value"))?;
             if options.insert(key, value).is_some() {
-                return Err(format!("{key} is given twice"));
+                return Err(format!("{key} is specified twice"));
             }
         }
         match kind {
             "simple" => Ok(TokenOptions::Simple),
             "jwt" => Self::jwt(options, warnings),
-            other => Err(format!("{other:?} is no kind of token: simple and jwt are")),
+            other => Err(format!("{other:?} is not a token type: use simple or jwt")),
         }
     }
 
@@ -91,14 +91,14 @@ impl TokenOptions {
             private_key: take("priv-key").map(PathBuf::from),
             ttl: ttl.unwrap_or(DEFAULT_JWT_TTL),
         };
-        warnings.extend(options.keys().map(|key| format!("--auth-token: the option {key} is not known")));
+        warnings.extend(options.keys().map(|key| format!("--auth-token: unknown option {key}")));
         Ok(parsed)
     }
 
     /// Reads the keys.
     ///
     /// # Errors
-    /// A sentence with the file, or with what is wrong with the keys.
+    /// A key file cannot be read, or a key is invalid.
     pub(crate) fn load(&self) -> Result<TokenKind, String> {
         let TokenOptions::Jwt { sign_method, public_key, private_key, ttl } = self else {
             return Ok(TokenKind::Simple);

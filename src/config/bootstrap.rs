@@ -1,24 +1,24 @@
-//! The cluster a member starts with.
+//! The initial cluster: the `--initial-*` flags.
 
 use std::collections::BTreeMap;
 
 use super::Endpoint;
 use crate::cli::Settings;
 
-/// The cluster at the start.
+/// The initial cluster.
 #[derive(Debug, Clone)]
 pub(crate) struct Bootstrap {
     /// Peer URLs by member name.
     pub(crate) members: BTreeMap<String, Vec<Endpoint>>,
-    /// Tells clusters of equal members apart.
+    /// The cluster token, which distinguishes clusters with the same members.
     pub(crate) token: String,
-    /// Join instead of starting.
+    /// Join an existing cluster.
     pub(crate) existing: bool,
-    /// Go on alone, with this member's data.
+    /// Force a new one-member cluster from this member's data.
     pub(crate) force_new: bool,
 }
 
-/// What the flags for a start say.
+/// Reads the bootstrap flags.
 pub(super) fn bootstrap(
     settings: &Settings,
     name: &str,

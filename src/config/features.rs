@@ -1,4 +1,4 @@
-//! `--feature-gates`, and the flags that were gates' names before.
+//! `--feature-gates`, and the older flags that gates replaced.
 
 use std::time::Duration;
 
@@ -7,34 +7,34 @@ use crate::cli::{Settings, value};
 /// What a gate does here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Gate {
-    /// All gates of etcd's class alpha: here those that switch something.
+    /// `AllAlpha`: enables the alpha gates that have an effect here.
     AllAlpha,
     /// Compare hashes at compactions.
     CompactHashCheck,
     /// Compare hashes before serving.
     InitialCorruptCheck,
-    /// Something that is asked for by name: see [`enabled`].
+    /// Queried by name: see [`enabled`].
     Named,
-    /// Nothing: why.
-    Nothing(&'static str),
+    /// No effect, and the reason.
+    NoEffect(&'static str),
 }
 
 /// etcd's gates.
 const GATES: [(&str, Gate); 11] = [
     ("AllAlpha", Gate::AllAlpha),
-    ("AllBeta", Gate::Nothing("no feature here is beta")),
+    ("AllBeta", Gate::NoEffect("no feature here is beta")),
     ("CompactHashCheck", Gate::CompactHashCheck),
-    ("DistributedTracing", Gate::Nothing("--enable-distributed-tracing switches it")),
-    ("FastLeaseKeepAlive", Gate::Nothing("lease renewals never wait for the log")),
+    ("DistributedTracing", Gate::NoEffect("use --enable-distributed-tracing")),
+    ("FastLeaseKeepAlive", Gate::NoEffect("lease renewals never wait for the log")),
     ("InitialCorruptCheck", Gate::InitialCorruptCheck),
-    ("LeaseCheckpoint", Gate::Nothing("remaining times of leases are always replicated")),
-    ("LeaseCheckpointPersist", Gate::Nothing("remaining times of leases are always kept")),
+    ("LeaseCheckpoint", Gate::NoEffect("remaining lease TTLs are always replicated")),
+    ("LeaseCheckpointPersist", Gate::NoEffect("remaining lease TTLs are always persisted")),
     ("SetMemberLocalAddr", Gate::Named),
-    ("StopGRPCServiceOnDefrag", Gate::Nothing("defragmentation does not stop requests")),
-    ("TxnModeWriteWithSharedBuffer", Gate::Nothing("the state is kept in RocksDB, not in bbolt")),
+    ("StopGRPCServiceOnDefrag", Gate::NoEffect("defragmentation does not stop requests")),
+    ("TxnModeWriteWithSharedBuffer", Gate::NoEffect("the state is kept in RocksDB, not in bbolt")),
 ];
 
-/// When members' data are compared.
+/// When members' hashes are compared, to detect corruption.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct CorruptionChecks {
     /// Before serving.
@@ -68,7 +68,7 @@ pub(crate) fn corruption_checks(
             Gate::InitialCorruptCheck => initial = Some(on),
             Gate::CompactHashCheck => compact = Some(on),
             Gate::Named => {}
-            Gate::Nothing(why) => warnings.push(format!("feature gate {name} has no effect: {why}")),
+            Gate::NoEffect(why) => warnings.push(format!("feature gate {name} has no effect: {why}")),
         }
     }
     let compaction_interval = settings.duration("compact-hash-check-time");

@@ -1,4 +1,4 @@
-//! How much of everything, and what is kept.
+//! Size limits and auto-compaction flags.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ pub(crate) struct Limits {
     pub(crate) max_txn_ops: usize,
     /// Most learners.
     pub(crate) max_learners: usize,
-    /// Revisions a compaction step looks at.
+    /// Revisions per compaction batch.
     pub(crate) compaction_batch: usize,
     /// Pause between compaction steps.
     pub(crate) compaction_sleep: Duration,
@@ -28,7 +28,7 @@ pub(super) fn positive(settings: &Settings, flag: &str) -> Result<u64, String> {
     u64::try_from(settings.int(flag))
         .ok()
         .filter(|n| *n > 0)
-        .ok_or_else(|| format!("--{flag} must be above zero"))
+        .ok_or_else(|| format!("--{flag} must be positive"))
 }
 
 fn positive_size(settings: &Settings, flag: &str) -> Result<usize, String> {
@@ -39,13 +39,13 @@ fn positive_size(settings: &Settings, flag: &str) -> Result<usize, String> {
 /// request and is at most 16 MiB.
 const MAX_REQUEST_BYTES: usize = 12 << 20;
 
-/// What the flags for limits say.
+/// Reads the limit flags.
 pub(super) fn limits(settings: &Settings) -> Result<Limits, String> {
     let max_request_bytes = positive_size(settings, "max-request-bytes")?;
     if max_request_bytes > MAX_REQUEST_BYTES {
         return Err(format!(
-            "--max-request-bytes is {max_request_bytes}, above the {MAX_REQUEST_BYTES} that one entry of the \
-             log can hold"
+            "--max-request-bytes is {max_request_bytes}, above the limit of {MAX_REQUEST_BYTES} for one \
+                 Raft log entry"
         ));
     }
     Ok(Limits {
@@ -58,7 +58,7 @@ pub(super) fn limits(settings: &Settings) -> Result<Limits, String> {
     })
 }
 
-/// What the flags for compaction say.
+/// Reads the auto-compaction flags.
 pub(super) fn auto_compaction(settings: &Settings) -> Result<AutoCompaction, String> {
     let text = settings.text("auto-compaction-retention");
     let wrong = |problem: String| format!("--auto-compaction-retention={text}: {problem}");
@@ -75,7 +75,7 @@ pub(super) fn auto_compaction(settings: &Settings) -> Result<AutoCompaction, Str
             Ok(hours) if hours > 0 => {
                 Ok(AutoCompaction::Periodic(Duration::from_secs(hours.unsigned_abs().saturating_mul(3600))))
             }
-            Ok(_) => Err(wrong("below zero".to_owned())),
+            Ok(_) => Err(wrong("must not be negative".to_owned())),
             Err(_) => match crate::cli::value::duration(text).map_err(wrong)? {
                 Duration::ZERO => Ok(AutoCompaction::Off),
                 time => Ok(AutoCompaction::Periodic(time)),

@@ -1,4 +1,4 @@
-//! Where the member listens, and where it is reached.
+//! Listen and advertise URLs.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -10,10 +10,10 @@ use crate::tls::TlsOptions;
 /// What `--grpc-keepalive-min-time 0` leaves in force with etcd: gRPC's default.
 const GRPC_MIN_PING_INTERVAL: Duration = Duration::from_secs(5 * 60);
 
-/// Where the listeners are.
+/// The listeners.
 #[derive(Debug, Clone)]
 pub(crate) struct Listen {
-    /// For clients: gRPC, and HTTP unless `client_http` names other places.
+    /// For clients: gRPC, and HTTP unless `client_http` is set.
     pub(crate) client: Vec<Endpoint>,
     /// For HTTP alone.
     pub(crate) client_http: Vec<Endpoint>,
@@ -23,11 +23,11 @@ pub(crate) struct Listen {
     pub(crate) peer: Vec<Endpoint>,
     /// Set SO_REUSEPORT.
     pub(crate) reuse_port: bool,
-    /// Shortest time a client must leave between two pings.
+    /// Minimum interval between a client's pings.
     pub(crate) min_ping_interval: Duration,
-    /// Time between pings to silent clients; zero for none.
+    /// Interval of keepalive pings to idle clients; zero disables them.
     pub(crate) keepalive_interval: Duration,
-    /// Time a client has to answer one.
+    /// Timeout of a keepalive ping.
     pub(crate) keepalive_timeout: Duration,
     /// Most concurrent streams on a connection.
     pub(crate) max_concurrent_streams: u32,
@@ -53,7 +53,7 @@ fn bindable(settings: &Settings, flag: &str) -> Result<Vec<Endpoint>, String> {
     }
 }
 
-/// What the listening flags say.
+/// Reads the listen flags.
 pub(super) fn listen(settings: &Settings) -> Result<Listen, String> {
     let listen = Listen {
         client: bindable(settings, "listen-client-urls")?,
@@ -88,7 +88,7 @@ pub(super) fn listen(settings: &Settings) -> Result<Listen, String> {
     Ok(listen)
 }
 
-/// The URLs clients, and peers, reach this member by.
+/// The advertised client and peer URLs.
 pub(super) fn advertised(settings: &Settings) -> Result<(Vec<Endpoint>, Vec<Endpoint>), String> {
     if settings.given("listen-client-urls") && !settings.given("advertise-client-urls") {
         return Err(
@@ -103,8 +103,7 @@ pub(super) fn advertised(settings: &Settings) -> Result<(Vec<Endpoint>, Vec<Endp
     Ok((client, peer))
 }
 
-/// The address `--set-member-localaddr` asks for: the first one advertised that
-/// others can see.
+/// The address for `--set-member-localaddr`: the first advertised one that is not loopback.
 pub(super) fn local_address(
     settings: &Settings,
     advertise_peer: &[Endpoint],
@@ -116,12 +115,12 @@ pub(super) fn local_address(
     match advertise_peer.iter().filter_map(Endpoint::ip).find(usable) {
         Some(address) => Ok(Some(address)),
         None => Err("--set-member-localaddr: unable to set member local address: \
-                     --initial-advertise-peer-urls holds no address but the loopback's"
+                     --initial-advertise-peer-urls has no non-loopback IP address"
             .to_owned()),
     }
 }
 
-/// HTTPS needs a certificate; a certificate without HTTPS is worth a word.
+/// HTTPS requires a certificate; a certificate without HTTPS gets a warning.
 pub(super) fn check_tls(
     whose: &str,
     urls: &[Endpoint],
@@ -141,7 +140,7 @@ pub(super) fn check_tls(
     Ok(())
 }
 
-/// Metrics over HTTPS use the clients' certificate; the words are etcd's.
+/// Metrics over HTTPS use the client port's certificate; the message is etcd's.
 pub(super) fn check_metrics_tls(urls: &[Endpoint], tls: &TlsOptions) -> Result<(), String> {
     match urls.iter().find(|url| url.scheme.tls() && !tls.enabled()) {
         Some(url) => Err(format!(

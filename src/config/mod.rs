@@ -1,4 +1,4 @@
-//! What `skiff etcd` runs with: the settings, typed and checked.
+//! The validated configuration of `skiff etcd`. Upstream: etcd's `server/embed/config.go`.
 
 mod auth;
 mod bootstrap;
@@ -31,9 +31,9 @@ use listen::{advertised, check_metrics_tls, check_tls, listen, local_address};
 
 use crate::cli::Settings;
 
-/// Longest election time-out, in milliseconds, as with etcd.
+/// Maximum election timeout in milliseconds, as in etcd.
 const MAX_ELECTION_MS: i64 = 50_000;
-/// Shortest interval of progress reports, as with etcd.
+/// Minimum interval of watch progress notifications, as in etcd.
 pub(crate) const MIN_PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Everything `skiff etcd` runs with.
@@ -41,9 +41,9 @@ pub(crate) const MIN_PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) struct Config {
     /// This member's name.
     pub(crate) name: String,
-    /// Its data.
+    /// The data directory.
     pub(crate) data_dir: PathBuf,
-    /// Its log, if not with its data; absolute.
+    /// The WAL directory, if separate; absolute.
     pub(crate) wal_dir: Option<PathBuf>,
     /// Its listeners.
     pub(crate) listen: Listen,
@@ -51,37 +51,37 @@ pub(crate) struct Config {
     pub(crate) advertise_client: Vec<Endpoint>,
     /// Its peer URLs, as peers reach them.
     pub(crate) advertise_peer: Vec<Endpoint>,
-    /// The cluster at the start.
+    /// The initial cluster.
     pub(crate) bootstrap: Bootstrap,
     /// Heartbeat interval.
     pub(crate) heartbeat: Duration,
-    /// Election time-out.
+    /// Election timeout.
     pub(crate) election: Duration,
-    /// Ask before an election.
+    /// Use Raft's pre-vote.
     pub(crate) pre_vote: bool,
     /// Refuse membership changes that endanger the quorum.
     pub(crate) strict_reconfig: bool,
     /// Entries after which the state is made durable; 0 for any number.
     pub(crate) snapshot_entries: u64,
-    /// Entries kept for those who lag.
+    /// Log entries kept for slow followers.
     pub(crate) catchup_entries: u64,
     /// Limits.
     pub(crate) limits: Limits,
-    /// Compaction on its own.
+    /// Auto-compaction.
     pub(crate) auto_compaction: AutoCompaction,
-    /// Interval of progress reports.
+    /// Interval of watch progress notifications.
     pub(crate) progress_interval: Duration,
     /// Log requests that take longer.
     pub(crate) warn_request: Duration,
     /// Log applying that takes longer.
     pub(crate) warn_apply: Duration,
-    /// When members' data are compared.
+    /// Corruption checks.
     pub(crate) corruption_checks: CorruptionChecks,
     /// Histograms per call.
     pub(crate) extensive_metrics: bool,
     /// The form of the snapshots that clients get.
     pub(crate) snapshot_format: SnapshotFormat,
-    /// Serve profiles of the process.
+    /// Serve pprof.
     pub(crate) enable_pprof: bool,
     /// Address to connect to peers from.
     pub(crate) local_address: Option<IpAddr>,
@@ -97,19 +97,19 @@ pub(crate) struct Config {
     pub(crate) peer_tls: TlsOptions,
     /// Users and tokens.
     pub(crate) auth: AuthOptions,
-    /// Spans of requests, if they are sent anywhere.
+    /// Distributed tracing, if enabled.
     pub(crate) tracing: Option<TracingOptions>,
     /// Logs.
     pub(crate) log: LogOptions,
-    /// What to tell once there is a logger.
+    /// Warnings to log once logging has started.
     pub(crate) warnings: Vec<String>,
 }
 
 impl Config {
-    /// Types and checks the settings.
+    /// Parses and validates the flags.
     ///
     /// # Errors
-    /// A sentence for the user, naming the flag.
+    /// The message names the invalid flag.
     pub(crate) fn from_settings(settings: &Settings) -> Result<Config, String> {
         let mut warnings = settings.warnings.clone();
         let corruption_checks = features::corruption_checks(settings, &mut warnings)?;
@@ -128,8 +128,8 @@ impl Config {
         check_metrics_tls(&listen.metrics, &client_tls)?;
         if peer_tls.server.is_some() && peer_tls.ca.is_none() {
             warnings.push(
-                "--peer-trusted-ca-file is not given: whoever connects to the peer port is not authenticated, and \
-                 other members must have certificates of the system's CAs"
+                "--peer-trusted-ca-file is not set: clients of the peer port are not authenticated, and \
+                 other members' certificates must be signed by a system CA"
                     .to_owned(),
             );
         }
@@ -139,7 +139,7 @@ impl Config {
         Ok(Config {
             data_dir: match settings.text("data-dir") {
                 "" => {
-                    warnings.push(format!("--data-dir is not given: using {name}.etcd"));
+                    warnings.push(format!("--data-dir is not set: using {name}.etcd"));
                     PathBuf::from(format!("{name}.etcd"))
                 }
                 path => PathBuf::from(path),
@@ -186,7 +186,7 @@ impl Config {
     }
 }
 
-/// The log's directory, absolute, as it is written down.
+/// The WAL directory; absolute, since the path is stored.
 fn wal_dir(settings: &Settings) -> Result<Option<PathBuf>, String> {
     let text = settings.text("wal-dir");
     if text.is_empty() {
@@ -203,7 +203,7 @@ fn wal_dir(settings: &Settings) -> Result<Option<PathBuf>, String> {
     Ok(Some(dir))
 }
 
-/// A whole, where sampling rates are counted.
+/// The denominator of sampling rates.
 const MILLION: u32 = 1_000_000;
 
 fn tracing(settings: &Settings) -> Result<Option<TracingOptions>, String> {

@@ -111,10 +111,10 @@ fn wrong_combinations_are_refused_with_the_flag_named() {
         (&["--listen-client-http-urls=https://localhost:2379"], "cannot bind both"),
         (&["--tls-min-version=TLS1.3", "--tls-max-version=TLS1.2"], "--tls-m"),
         (&["--cipher-suites=TLS_NOPE"], "TLS_NOPE"),
-        (&["--auth-token=magic"], "\"magic\" is no kind of token"),
+        (&["--auth-token=magic"], "\"magic\" is not a token type"),
         (&["--auth-token=jwt"], "sign-method is missing"),
         (&["--auth-token=jwt,sign-method"], "option=value"),
-        (&["--auth-token=jwt,sign-method=RS256,sign-method=HS256"], "given twice"),
+        (&["--auth-token=jwt,sign-method=RS256,sign-method=HS256"], "specified twice"),
         (&["--auth-token=jwt,sign-method=RS256,ttl=soon"], "ttl: not a duration"),
         (&["--auth-token-ttl=-1"], "--auth-token-ttl"),
     ];

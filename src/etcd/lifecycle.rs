@@ -1,5 +1,4 @@
-//! From the first lock to the last byte: starts a member, reports it ready,
-//! waits for the word to stop, and stops it.
+//! Starts a member, reports it ready, and shuts it down on a signal. Upstream: etcd's `server/embed/etcd.go`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,14 +18,14 @@ use crate::process;
 use crate::serve::{Access, ConnectionOptions, Listener, Port, Serves, Stop, bind, serve, serve_either};
 use crate::tls::{PeerClientTls, ServerTls};
 
-/// Requests under way have this long to end.
+/// Timeout for in-flight requests at shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// Handing over leadership may take this long.
-const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
-/// The log and the state have this long to reach the disk.
+/// Timeout of the leadership transfer.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
+/// Timeout for flushing the log and the state.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Pause between two looks whether requests can be answered.
-const READY_PAUSE: Duration = Duration::from_millis(20);
+/// Interval of the readiness probe.
+const READY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Everything that is opened before the member starts, so that a used port or
 /// a bad certificate is reported before anything is written.
@@ -61,27 +60,28 @@ fn bind_shared(urls: &[Endpoint], reuse_port: bool) -> Result<Vec<Bound>, String
     Ok(all)
 }
 
-/// Runs a member until a signal, or until it cannot go on.
+/// Runs a member until a signal or a fatal error.
 pub(super) async fn run(config: Config) -> Result<(), String> {
     if config.enable_pprof {
         profiling::start();
     }
-    let mut signals = process::Signals::new().map_err(|e| format!("cannot handle signals: {e}"))?;
+    let mut signals =
+        process::Signals::new().map_err(|e| format!("failed to install signal handlers: {e}"))?;
     let mut running = tokio::select! {
         started = Running::start(config) => started?,
         name = signals.next() => {
-            tracing::info!(signal = name, "stopped before the member was up");
+            tracing::info!(signal = name, "received signal during startup; exiting");
             return Ok(());
         }
     };
     let ended = {
-        let watch = watch_over(&running.config, &running.member, &mut signals);
+        let watch = supervise(&running.config, &running.member, &mut signals);
         tokio::pin!(watch);
         watch.await
     };
     tokio::select! {
         () = running.stop() => {}
-        name = signals.next() => tracing::warn!(signal = name, "stopping at once: signalled again"),
+        name = signals.next() => tracing::warn!(signal = name, "received a second signal; exiting immediately"),
     }
     ended
 }
@@ -98,8 +98,8 @@ impl Running {
     /// Locks, opens and starts everything; a leader may not be known yet.
     ///
     /// # Errors
-    /// A sentence: a folder is in use, a port taken, a certificate unusable, the
-    /// data damaged, or this member does not belong to the cluster.
+    /// A directory or port is in use, a certificate is unusable, the data is corrupt, or this member does not
+    /// belong to the cluster.
     pub(crate) async fn start(mut config: Config) -> Result<Running, String> {
         skiff_raft::offline::refuse_etcd_data_dir(&config.data_dir).map_err(|error| error.to_string())?;
         let lock = process::lock_dir("data directory", &config.data_dir)?;
@@ -123,7 +123,7 @@ impl Running {
         self.member.node()
     }
 
-    /// Waits until the member has ended by itself.
+    /// Waits until the member stops on its own.
     ///
     /// # Errors
     /// Why, unless it was stopped.
@@ -131,7 +131,7 @@ impl Running {
         self.member.ended().await
     }
 
-    /// Hands over, lets requests end, closes.
+    /// Transfers leadership, drains requests, and closes the store.
     pub(crate) async fn stop(&mut self) {
         stop(&mut self.ports, &self.member).await;
     }
@@ -145,7 +145,7 @@ fn open(config: &mut Config) -> Result<Opened, String> {
     config.client_tls.prepare(&fixtures.join("client"), &hosts(&config.listen.client))?;
     config.peer_tls.prepare(&fixtures.join("peer"), &hosts(&config.listen.peer))?;
     if config.peer_tls.auto {
-        tracing::warn!("--peer-auto-tls encrypts, but does not check who the peers are");
+        tracing::warn!("--peer-auto-tls encrypts peer traffic, but does not authenticate peers");
     }
     let bind_all = |urls: &[Endpoint]| {
         urls.iter()
@@ -187,7 +187,7 @@ fn peer_options() -> ConnectionOptions {
     }
 }
 
-/// The ports of a running member and what ends them.
+/// The listeners of a running member, and their stop signals.
 struct Ports {
     clients: JoinSet<()>,
     stop_clients: tokio::sync::watch::Sender<bool>,
@@ -203,7 +203,7 @@ impl Ports {
         let slots = Arc::new(Semaphore::new(process::connection_slots()));
         let options = client_options(&config.listen);
         let mut api = member::api_config(config, opened.tokens);
-        // Told "no leader" after a start, clients would give up their watches.
+        // Clients would cancel their watches on a "no leader" error right after a start.
         let first_leader_wait = api.request_timeout;
         api.tracing = opened.tracing.take().map(|(tracing, exporter)| {
             clients.spawn(exporter.run(stop.receiver()));
@@ -278,8 +278,8 @@ impl Ports {
     }
 }
 
-/// Reports the member ready, then waits for a signal or its end.
-async fn watch_over(config: &Config, member: &Member, signals: &mut process::Signals) -> Result<(), String> {
+/// Reports the member ready, then waits for a signal or for the member to stop.
+async fn supervise(config: &Config, member: &Member, signals: &mut process::Signals) -> Result<(), String> {
     let ready = async {
         member.published().await;
         ready(member.store()).await;
@@ -304,7 +304,7 @@ async fn watch_over(config: &Config, member: &Member, signals: &mut process::Sig
     }
 }
 
-/// Waits until a leader is known and a read through it is answered.
+/// Waits until a leader is known and a linearizable read succeeds.
 async fn ready(store: Arc<dyn Store>) {
     let mut leader = store.leader();
     loop {
@@ -318,30 +318,30 @@ async fn ready(store: Arc<dyn Store>) {
             ..Default::default()
         };
         match store.range(probe).await {
-            // A learner answers no reads, and is as ready as it can be.
+            // A learner serves no reads, and is as ready as it can be.
             Ok(_) | Err(Error::Node(NodeError::NotSupportedForLearner)) => return,
             Err(error) => tracing::debug!(%error, "not ready yet"),
         }
-        tokio::time::sleep(READY_PAUSE).await;
+        tokio::time::sleep(READY_INTERVAL).await;
     }
 }
 
-/// Stops in the order that hurts least: another leads first, then clients are
-/// let go, then the log is closed, and peers hear of it until the end.
+/// Shuts down in the least disruptive order: transfer leadership, drain clients, close the log, and close the
+/// peer port last.
 async fn stop(ports: &mut Ports, member: &Member) {
-    if tokio::time::timeout(HANDOVER_TIMEOUT, member.hand_over()).await.is_err() {
-        tracing::warn!("handing over leadership took too long; the others will elect");
+    if tokio::time::timeout(TRANSFER_TIMEOUT, member.hand_over()).await.is_err() {
+        tracing::warn!("leadership transfer timed out; the other members will hold an election");
     }
     ports.stop_clients.send_replace(true);
-    if tokio::time::timeout(DRAIN_TIMEOUT, process::all(&mut ports.clients)).await.is_err() {
-        tracing::warn!("some requests did not end in time and are cut");
+    if tokio::time::timeout(DRAIN_TIMEOUT, process::join_all(&mut ports.clients)).await.is_err() {
+        tracing::warn!("timed out draining requests; cancelling the rest");
         ports.clients.shutdown().await;
     }
     if tokio::time::timeout(CLOSE_TIMEOUT, member.close()).await.is_err() {
-        tracing::warn!("closing the log took too long; the next start replays it");
+        tracing::warn!("timed out closing the log; it is replayed at the next start");
     }
     ports.stop_peers.send_replace(true);
-    if tokio::time::timeout(Duration::from_secs(1), process::all(&mut ports.peers)).await.is_err() {
+    if tokio::time::timeout(Duration::from_secs(1), process::join_all(&mut ports.peers)).await.is_err() {
         ports.peers.shutdown().await;
     }
     tracing::info!("stopped");

@@ -1,4 +1,4 @@
-//! Puts a member together: node, transport and API, from the settings.
+//! Assembles a member from its settings: Raft node, transport and API.
 
 use std::sync::Arc;
 
@@ -25,8 +25,7 @@ pub(super) struct Member {
 /// Starts a member and waits until it has recovered its own state.
 ///
 /// # Errors
-/// A sentence: the data is damaged or of another version, or this member does
-/// not belong to the cluster.
+/// The data is corrupt or of another version, or this member does not belong to the cluster.
 pub(super) async fn start(config: &Config, tls: Option<Arc<PeerClientTls>>) -> Result<Member, String> {
     let tls = tls.map(|tls| Arc::new(move || tls.config()) as Arc<dyn PeerTls>);
     let options = TransportOptions {
@@ -80,13 +79,13 @@ impl Member {
         self.node.published().await;
     }
 
-    /// Waits until the member has ended by itself.
+    /// Waits until the member stops on its own.
     pub(super) async fn ended(&self) -> Result<(), String> {
         let mut ended = self.node.ended();
         let end = ended.wait_for(Option::is_some).await;
         match end {
             Ok(Some(End::Removed)) => {
-                Err("this member was removed from the cluster; its data directory is of no more use"
+                Err("this member was removed from the cluster; its data directory can no longer be used"
                     .to_owned())
             }
             Ok(Some(End::Failed(why))) => Err(why),
@@ -94,12 +93,12 @@ impl Member {
         }
     }
 
-    /// Lets another member lead, if this one does and there is another.
+    /// Transfers leadership, if this member leads and another can take over.
     pub(super) async fn hand_over(&self) {
         self.node.hand_over().await;
     }
 
-    /// Stops replication and brings everything to the disk.
+    /// Stops replication and flushes everything to disk.
     pub(super) async fn close(&self) {
         self.node.stop().await;
     }

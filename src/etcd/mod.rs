@@ -1,4 +1,4 @@
-//! `skiff etcd`: parses, builds, runs, drains.
+//! `skiff etcd`: runs a member of an etcd-compatible cluster. Upstream: etcd's `server/etcdmain`.
 
 pub(crate) mod adapters;
 mod lifecycle;

@@ -1,4 +1,5 @@
-//! `--compact-interval`: forgets history on its own, for clients that do not.
+//! `--compact-interval`: periodic compaction, for clients that do not compact. Upstream: kine's
+//! `pkg/logstructured/sqllog`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use crate::serve::Stop;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Plan {
     interval: Duration,
-    /// Percent by which the interval varies.
+    /// Jitter of the interval, in percent.
     jitter: u32,
     /// Revisions to keep.
     retain: i64,
@@ -23,7 +24,7 @@ impl Plan {
     /// Reads the flags; `None` where compactions are left to the clients.
     ///
     /// # Errors
-    /// A sentence, naming the flag.
+    /// The message names the invalid flag.
     pub(super) fn from_settings(settings: &Settings) -> Result<Option<Plan>, String> {
         let jitter = u32::try_from(settings.int("compact-interval-jitter"))
             .ok()
@@ -31,7 +32,7 @@ impl Plan {
             .ok_or("--compact-interval-jitter must be 0 to 99")?;
         let retain = settings.int("compact-min-retain");
         if retain < 0 {
-            return Err("--compact-min-retain must not be below zero".to_owned());
+            return Err("--compact-min-retain must not be negative".to_owned());
         }
         let interval = settings.duration("compact-interval");
         Ok((!interval.is_zero()).then_some(Plan { interval, jitter, retain }))
@@ -44,7 +45,7 @@ impl Plan {
     }
 }
 
-/// Compacts by the plan until the word to stop.
+/// Compacts periodically until `stop`.
 pub(super) async fn run(store: Arc<dyn Store>, plan: Plan, mut stop: Stop) {
     loop {
         tokio::select! {
@@ -58,9 +59,9 @@ pub(super) async fn run(store: Arc<dyn Store>, plan: Plan, mut stop: Stop) {
         }
         match store.compact(CompactionRequest { revision: target, physical: false }).await {
             Ok(_) => tracing::info!(revision = target, "compacted"),
-            // Somebody else did it.
+            // Already compacted by another server or a client.
             Err(Error::Api(ApiError::Compacted)) => {}
-            Err(error) => tracing::warn!(revision = target, %error, "cannot compact; it is tried again"),
+            Err(error) => tracing::warn!(revision = target, %error, "compaction failed; will retry"),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What `skiff kine` runs with: the settings, typed and checked.
+//! The validated configuration of `skiff kine`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,13 +13,13 @@ use crate::config::{Endpoint, MIN_PROGRESS_INTERVAL, Scheme};
 use crate::logging::LogOptions;
 use crate::tls::TlsOptions;
 
-/// The socket where `unix://` names none.
+/// The socket path for a bare `unix://`.
 const DEFAULT_SOCKET: &str = "kine.sock";
 
 /// Smallest batch of a compaction, as with kine.
 const MIN_BATCH: i64 = 100;
 
-/// A store's tasks keep three connections, and others need one now and then.
+/// The store's background tasks hold three connections, and requests need one more.
 const LEAST_CONNECTIONS: usize = 8;
 
 /// Everything `skiff kine` runs with.
@@ -33,31 +33,31 @@ pub(super) struct Config {
     pub(super) profiling: bool,
     /// TLS of the ports.
     pub(super) tls: TlsOptions,
-    /// Where the data is.
+    /// The datastore.
     pub(super) datastore: Datastore,
-    /// Limits of the connections to it.
+    /// Limits of the connection pool.
     pub(super) pool: PoolOptions,
-    /// Repair an older table.
+    /// Migrate an older table's schema.
     pub(super) migrate_schema: bool,
     /// Where the replica is kept, if not in memory.
     pub(super) replica_dir: Option<PathBuf>,
-    /// Interval of progress reports.
+    /// Interval of watch progress notifications.
     pub(super) progress_interval: Duration,
-    /// Compactions of its own.
+    /// Periodic compaction, if enabled.
     pub(super) compaction: Option<Plan>,
-    /// Revisions a step of a compaction looks at.
+    /// Revisions per compaction batch.
     pub(super) compaction_batch: i64,
     /// Logs.
     pub(super) log: LogOptions,
-    /// What to tell once there is a logger.
+    /// Warnings to log once logging has started.
     pub(super) warnings: Vec<String>,
 }
 
 impl Config {
-    /// Types and checks the settings.
+    /// Parses and validates the flags.
     ///
     /// # Errors
-    /// A sentence for the user, naming the flag.
+    /// The message names the invalid flag.
     pub(super) fn from_settings(settings: &Settings) -> Result<Config, String> {
         let tls = crate::config::tls::for_kine(settings)?;
         let listen = address(settings, "listen-address", tls.enabled())?;
@@ -82,7 +82,7 @@ impl Config {
             || listen.ip().is_some_and(|ip| ip.is_loopback());
         if !is_local && tls.ca.is_none() {
             warnings.push(format!(
-                "everybody who reaches {listen} can read and write all data without authentication, unless etcdctl \
+                "anyone who can reach {listen} can read and write all data without authentication, unless etcdctl \
                  auth enable was run; require client certificates with --trusted-ca-file, or \
                  listen on loopback or a Unix socket"
             ));
@@ -126,8 +126,7 @@ fn database_tls(settings: &Settings) -> TlsFiles {
     }
 }
 
-/// An address as kine takes it: `host:port`, `tcp://host:port`, `unix://path`;
-/// and, as elsewhere here, with the scheme of a URL.
+/// Parses an address as kine does (`host:port`, `tcp://host:port`, `unix://path`), or a URL with a scheme.
 fn address(settings: &Settings, flag: &str, tls: bool) -> Result<Endpoint, String> {
     let text = settings.text(flag);
     let (scheme, rest) = text.split_once("://").unwrap_or(("tcp", text));
@@ -150,14 +149,16 @@ fn address(settings: &Settings, flag: &str, tls: bool) -> Result<Endpoint, Strin
     let endpoint = Endpoint::parse(&url).map_err(|problem| format!("--{flag}: {problem}"))?;
     match endpoint.bindable() {
         true => Ok(endpoint),
-        false => Err(format!("--{flag}: {text} is no address of this host; give an IP address and a port")),
+        false => {
+            Err(format!("--{flag}: {text} is not a valid listen address; specify an IP address and a port"))
+        }
     }
 }
 
-/// The connections to a database, as kine's flags bound them.
+/// The connection pool's limits, from kine's flags.
 ///
 /// # Errors
-/// A sentence, naming the flag.
+/// The message names the invalid flag.
 pub(crate) fn pool(settings: &Settings) -> Result<PoolOptions, String> {
     let count = |flag: &str| match settings.int(flag) {
         n if n <= 0 => Ok(0),
@@ -179,15 +180,15 @@ pub(crate) fn pool(settings: &Settings) -> Result<PoolOptions, String> {
     })
 }
 
-/// kine's variable holds the number of the first migration to run; what needs
-/// to run is found here, so that any number asks for it.
+/// kine's variable holds the number of the first migration to run. The needed migrations are detected here, so
+/// any number enables them.
 fn migration(settings: &Settings) -> Result<bool, String> {
     let text = settings.text("schema-migration");
     match (value::int(text), value::bool(text)) {
         _ if text.is_empty() => Ok(false),
         (_, Ok(false)) if text != "0" => Ok(false),
         (Ok(_), _) | (_, Ok(true)) => Ok(true),
-        _ => Err(format!("--schema-migration: {text:?} is neither true or false nor a number")),
+        _ => Err(format!("--schema-migration: {text:?} must be true, false or a number")),
     }
 }
 

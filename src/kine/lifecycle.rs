@@ -1,4 +1,4 @@
-//! From the first connection to the database to the last reply.
+//! Opens the datastore, serves it, and shuts down on a signal.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,11 +22,11 @@ use crate::process;
 use crate::serve::{Access, ConnectionOptions, Listener, Port, Stop, bind, bind_private, serve};
 use crate::tls::ServerTls;
 
-/// Requests under way have this long to end.
+/// Timeout for in-flight requests at shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// The store has this long to end its work.
+/// Timeout for closing the store.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Pause between two attempts to reach the database at the start.
+/// Retry interval for connecting to the database at startup.
 const CONNECT_PAUSE: Duration = Duration::from_secs(1);
 
 /// What is opened before the database is touched, so that a used port or a bad
@@ -37,9 +37,10 @@ struct Opened {
     tls: Option<Arc<ServerTls>>,
 }
 
-/// Serves until a signal, or until it cannot go on.
+/// Serves until a signal or a fatal error.
 pub(super) async fn run(config: Config) -> Result<(), String> {
-    let mut signals = process::Signals::new().map_err(|e| format!("cannot handle signals: {e}"))?;
+    let mut signals =
+        process::Signals::new().map_err(|e| format!("failed to install signal handlers: {e}"))?;
     let replica = config.replica_dir.as_ref();
     let _lock = replica.map(|dir| process::lock_dir("replica directory", dir)).transpose()?;
     let opened = Opened {
@@ -60,7 +61,7 @@ pub(super) async fn run(config: Config) -> Result<(), String> {
     let served = tokio::select! {
         served = open(&config, &stop) => served?,
         name = signals.next() => {
-            tracing::info!(signal = name, "stopped before the database was open");
+            tracing::info!(signal = name, "received signal while opening the database; exiting");
             return Ok(());
         }
     };
@@ -72,20 +73,20 @@ pub(super) async fn run(config: Config) -> Result<(), String> {
     process::notify("STOPPING=1");
     let ending = async {
         stop_clients.send_replace(true);
-        if tokio::time::timeout(DRAIN_TIMEOUT, process::all(&mut clients)).await.is_err() {
-            tracing::warn!("some requests did not end in time and are cut");
+        if tokio::time::timeout(DRAIN_TIMEOUT, process::join_all(&mut clients)).await.is_err() {
+            tracing::warn!("timed out draining requests; cancelling the rest");
             clients.shutdown().await;
         }
         if let Some(store) = &served.store
             && tokio::time::timeout(CLOSE_TIMEOUT, store.stop()).await.is_err()
         {
-            tracing::warn!("the store did not end its work in time");
+            tracing::warn!("timed out closing the store");
         }
         tracing::info!("stopped");
     };
     tokio::select! {
         () = ending => {}
-        name = signals.next() => tracing::warn!(signal = name, "stopping at once: signalled again"),
+        name = signals.next() => tracing::warn!(signal = name, "received a second signal; exiting immediately"),
     }
     Ok(())
 }
@@ -99,7 +100,7 @@ struct Served {
     store: Option<Arc<SqlStore>>,
 }
 
-/// Puts together what is served: a store in a database, or an etcd elsewhere.
+/// Builds the routers: for a store in an SQL database, or for an external etcd.
 async fn open(config: &Config, stop: &Stop) -> Result<Served, String> {
     if let Datastore::Etcd(etcd) = &config.datastore {
         let client = upstream::router(etcd, stop)?;
@@ -118,7 +119,7 @@ async fn open(config: &Config, stop: &Stop) -> Result<Served, String> {
     })
 }
 
-/// Opens the database, for which it waits, and the store in it.
+/// Waits for the database, and opens the store in it.
 async fn open_store(config: &Config) -> Result<Arc<SqlStore>, String> {
     let db = connect(&config.datastore, &config.pool).await?;
     let mut sql = SqlConfig {
@@ -127,7 +128,7 @@ async fn open_store(config: &Config) -> Result<Arc<SqlStore>, String> {
         compaction_batch: config.compaction_batch,
         ..SqlConfig::default()
     };
-    // As kine tells it: there are no peers, and clients expect some address.
+    // As kine reports it: there are no peers, but clients expect an address.
     sql.member.client_ur_ls = vec![config.listen.to_string()];
     sql.member.peer_ur_ls = sql.member.client_ur_ls.clone();
     SqlStore::open(db, sql, Arc::new(SystemClock::default())).await.map_err(|error| error.to_string())
@@ -139,7 +140,7 @@ pub(crate) async fn connect(datastore: &Datastore, pool: &PoolOptions) -> Result
         match db::connect(datastore, pool).await {
             Ok(db) => return Ok(db),
             Err(error) if error.kind() == DbErrorKind::Unreachable => {
-                tracing::warn!(%error, "the database is not there yet; it is tried again");
+                tracing::warn!(%error, "failed to connect to the database; will retry");
                 tokio::time::sleep(CONNECT_PAUSE).await;
             }
             Err(error) => return Err(error.to_string()),
@@ -147,7 +148,7 @@ pub(crate) async fn connect(datastore: &Datastore, pool: &PoolOptions) -> Result
     }
 }
 
-/// Starts what serves and what works in the background.
+/// Starts the listeners and background tasks.
 fn spawn(config: &Config, opened: Opened, served: &Served, stop: &Stop) -> JoinSet<()> {
     let slots = Arc::new(Semaphore::new(process::connection_slots()));
     let options = ConnectionOptions::for_kine();

@@ -14,15 +14,15 @@ use tokio::sync::watch;
 use crate::serve::Stop;
 use crate::tls::{KeyFiles, PeerClientTls, TlsOptions};
 
-/// Checks the addresses, and that TLS has what it needs.
+/// Validates the endpoints and their TLS settings.
 ///
 /// # Errors
-/// A sentence.
+/// An endpoint is invalid, or TLS has no CA.
 pub(crate) fn check(etcd: &EtcdEndpoint) -> Result<Vec<Endpoint>, String> {
     let endpoints = Endpoint::parse_list(&etcd.addresses.join(","))?;
     let trusts = etcd.tls.ca_file.is_some() || etcd.tls.skip_verify;
     if endpoints.iter().any(Endpoint::uses_tls) && !trusts {
-        return Err("an etcd over TLS needs --ca-file, the authorities to trust, or --skip-verify".to_owned());
+        return Err("an etcd endpoint with TLS requires --ca-file (a CA bundle) or --skip-verify".to_owned());
     }
     Ok(endpoints)
 }
@@ -30,7 +30,7 @@ pub(crate) fn check(etcd: &EtcdEndpoint) -> Result<Vec<Endpoint>, String> {
 /// The endpoints, and TLS where one needs it.
 ///
 /// # Errors
-/// A sentence, naming the file where one is at fault.
+/// The message names the invalid endpoint or file.
 pub(crate) fn endpoints(etcd: &EtcdEndpoint) -> Result<(Vec<Endpoint>, Option<TlsSource>), String> {
     let endpoints = check(etcd)?;
     let tls = match endpoints.iter().any(Endpoint::uses_tls) {
@@ -40,7 +40,7 @@ pub(crate) fn endpoints(etcd: &EtcdEndpoint) -> Result<(Vec<Endpoint>, Option<Tl
     Ok((endpoints, tls))
 }
 
-/// The router that passes everything on.
+/// The router that forwards every request.
 ///
 /// # Errors
 /// As [`endpoints`].
@@ -50,7 +50,7 @@ pub(crate) fn router(etcd: &EtcdEndpoint, stop: &Stop) -> Result<Router, String>
     pass_through::router(watch::channel(endpoints).1, options, stop.receiver())
 }
 
-/// What the port for metrics serves of that router: this server's own paths.
+/// Restricts that router to this server's own paths, for the metrics port.
 pub(super) fn metrics(router: &Router) -> Router {
     router.clone().layer(middleware::from_fn(async |request: Request, next: Next| {
         match request.uri().path() {

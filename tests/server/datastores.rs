@@ -242,7 +242,7 @@ fn two_servers_on_postgres_outlive_its_restarts() {
     hosts[0].stop();
     hosts[0].start(&flags);
     eventually("it waits for the database", || match hosts[0].log() {
-        log if log.contains("the database is not there yet") => Ok(()),
+        log if log.contains("failed to connect to the database; will retry") => Ok(()),
         log => Err(log),
     });
     home.inside(|| postgres.resume());

@@ -95,7 +95,7 @@ fn a_bootstrap_token_that_has_ended_lets_no_agent_in() {
         .expect("skiff runs");
     let said = String::from_utf8_lossy(&refused.stderr);
     assert!(
-        refused.status.code() == Some(1) && said.contains("token") && said.contains("ended"),
+        refused.status.code() == Some(1) && said.contains("token") && said.contains("exiting with an error"),
         "{:?}: {said}",
         refused.status
     );

@@ -170,7 +170,7 @@ async fn it_waits_for_a_database_that_starts_later() {
     let dir = tempfile::tempdir().expect("a folder");
     let address = format!("127.0.0.1:{}", free_port());
     let kine = Kine::launch(dir.path(), &address, &server.endpoint("kube"), &[]);
-    kine.wait_for("the database is not there yet");
+    kine.wait_for("failed to connect to the database; will retry");
     tokio::task::block_in_place(|| server.resume());
     kine.wait_for("ready to serve client requests");
     kine.ok("put a 1").await;

@@ -1,4 +1,4 @@
-//! A cluster's authorities, as `/cacerts` serves them.
+//! A cluster's CA bundle, as `/cacerts` serves it.
 
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
@@ -6,12 +6,12 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::hash::CaHash;
 
-/// The authorities of a cluster, with the hash that a token holds of them.
+/// A cluster's CA bundle, with the hash that tokens pin.
 ///
-/// One certificate is hashed as the bytes of the file. Of more, the root above the first
-/// one stands for all, so that what is between may be replaced while tokens stay good. A
-/// first one that certifies itself is hashed as if it stood alone: beside it are the
-/// authorities it replaces. Where there is no such root, all bytes are hashed.
+/// A single certificate is hashed as the bytes of the file. For a chain, the root above the first certificate
+/// is hashed, so intermediates can be replaced without invalidating tokens. A self-signed first certificate is
+/// hashed as if it were alone: the others are the CAs that it replaces. Without such a root, all bytes are
+/// hashed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CaBundle {
     pem: Vec<u8>,
@@ -19,21 +19,21 @@ pub struct CaBundle {
     certificates: Vec<CertificateDer<'static>>,
 }
 
-/// Why bytes are no bundle.
+/// Why a CA bundle is invalid.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BundleError {
-    /// More than any bundle holds.
+    /// Too large.
     #[error(
-        "the bundle of authorities is larger than {} bytes or {} certificates",
+        "the CA bundle is larger than {} bytes or {} certificates",
         CaBundle::MAX_BYTES,
         CaBundle::MAX_CERTIFICATES
     )]
     TooLarge,
     /// Not PEM, or a certificate in it cannot be read.
-    #[error("the bundle of authorities cannot be read: {0}")]
+    #[error("failed to parse the CA bundle: {0}")]
     Malformed(String),
     /// No certificate in it.
-    #[error("the bundle of authorities holds no certificate")]
+    #[error("the CA bundle contains no certificate")]
     Empty,
 }
 
@@ -43,7 +43,7 @@ impl CaBundle {
     /// The most certificates that are read.
     pub const MAX_CERTIFICATES: usize = 32;
 
-    /// Reads a bundle of certificates in PEM.
+    /// Parses a PEM bundle.
     ///
     /// # Errors
     /// It is too large, empty or malformed.
@@ -80,23 +80,23 @@ impl CaBundle {
         &self.pem
     }
 
-    /// What a new token holds of it.
+    /// The hash that a new token pins.
     #[must_use]
     pub fn hash(&self) -> CaHash {
         self.hash
     }
 
-    /// Every certificate: for who has the bundle from somebody he trusts.
+    /// All certificates: for a bundle from a trusted source.
     #[must_use]
     pub fn certificates(&self) -> &[CertificateDer<'static>] {
         &self.certificates
     }
 
-    /// The certificates that a token with this hash vouches for, and no others: for who has
-    /// the bundle from anybody. `None` where the token is for other authorities.
+    /// Only the certificates that a token with this hash vouches for: for a bundle from an untrusted source.
+    /// `None` if the token is for another CA.
     ///
-    /// Beside [`CaBundle::hash`] this is any authority that the hash is of, with those it
-    /// certified: while an authority is replaced, tokens for the old one are still good.
+    /// Besides [`CaBundle::hash`], the hash may be that of any CA in the bundle, which is then trusted with
+    /// those it signed: during a CA rotation, tokens for the old CA stay valid.
     #[must_use]
     pub fn vouched_by(&self, hash: CaHash) -> Option<Vec<CertificateDer<'static>>> {
         if hash == CaHash::of(&self.pem) {
@@ -109,7 +109,7 @@ impl CaBundle {
         Some(vouched_for(root, &parsed).into_iter().map(|index| self.certificates[index].clone()).collect())
     }
 
-    /// True if the first authority, which certifies others now, made this certificate.
+    /// Whether the first CA, the current issuer, signed this certificate.
     #[must_use]
     pub fn is_issuer_of(&self, certificate: &CertificateDer<'_>) -> bool {
         let first = X509Certificate::from_der(&self.certificates[0]);
@@ -161,7 +161,7 @@ fn vouched_for(root: usize, certificates: &[X509Certificate<'_>]) -> Vec<usize> 
     known
 }
 
-/// True if the one, an authority, signed the other.
+/// Whether the one is a CA and signed the other.
 fn issued(issuer: &X509Certificate<'_>, certificate: &X509Certificate<'_>) -> bool {
     issuer.is_ca()
         && certificate.issuer().as_raw() == issuer.subject().as_raw()
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stranger_beside_a_pinned_root_is_not_trusted() {
+    fn an_unrelated_ca_in_the_bundle_is_not_trusted() {
         let (root, stranger) = (root("root"), root("stranger"));
         let ca = below("ca", &root);
         let bundle = bundle(&[&ca, &root, &stranger]);
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn while_an_authority_is_replaced_tokens_for_both_are_good() {
+    fn tokens_for_both_cas_are_valid_during_a_rotation() {
         let (old, new, stranger) = (root("old"), root("new"), root("stranger"));
         let key = KeyPair::from_pem(&new.key().serialize_pem()).unwrap();
         let crossed = CertifiedIssuer::signed_by(params("new"), key, &old).unwrap();

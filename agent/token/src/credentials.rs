@@ -1,4 +1,4 @@
-//! Who asks to join, and by what right.
+//! The credentials in a join token.
 
 use std::fmt;
 
@@ -6,15 +6,15 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use sha2::{Digest, Sha256};
 
-/// Longest `Authorization` header that is looked at.
+/// Maximum length of an `Authorization` header.
 const MAX_HEADER: usize = 8192;
 
-/// By what right somebody joins. Its `Debug` form never shows a secret.
+/// The credentials of a joining node. `Debug` never shows a secret.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Credentials {
-    /// A user and the password of its kind of node.
+    /// A user and the password of its node role.
     Password(Password),
-    /// A token that a cluster gives out for a while.
+    /// A bootstrap token, which expires.
     Bootstrap(Bootstrap),
 }
 
@@ -37,7 +37,7 @@ pub struct Bootstrap {
 }
 
 impl Credentials {
-    /// The same, for this user where a password names none. A bootstrap token stays as it is.
+    /// Sets the user, if a password has none. A bootstrap token is unchanged.
     #[must_use]
     pub fn or_user(mut self, user: &str) -> Self {
         if let Credentials::Password(password) = &mut self
@@ -48,7 +48,7 @@ impl Credentials {
         self
     }
 
-    /// The value of the `Authorization` header that says this. Holds the secret.
+    /// The value of the `Authorization` header. It contains the secret.
     #[must_use]
     pub fn authorization(&self) -> String {
         match self {
@@ -59,7 +59,7 @@ impl Credentials {
         }
     }
 
-    /// Reads an `Authorization` header. `None` where it says neither of the two.
+    /// Parses an `Authorization` header; `None` if it holds neither kind of credentials.
     #[must_use]
     pub fn from_authorization(header: &str) -> Option<Self> {
         if header.len() > MAX_HEADER {
@@ -79,7 +79,7 @@ impl Credentials {
 }
 
 impl Password {
-    /// True if both secrets are the same. How long it takes tells nothing about where they differ.
+    /// Compares the secrets without leaking, through timing, where they differ.
     #[must_use]
     pub fn is(&self, secret: &str) -> bool {
         same(&self.password, secret)
@@ -90,7 +90,7 @@ impl Bootstrap {
     const ID: usize = 6;
     const SECRET: usize = 16;
 
-    /// Reads one; `None` where the text has another form.
+    /// Parses a bootstrap token; `None` if the text has another form.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (id, secret) = text.split_once('.')?;
@@ -101,14 +101,14 @@ impl Bootstrap {
             .then(|| Bootstrap { id: id.to_owned(), secret: secret.to_owned() })
     }
 
-    /// True if both secrets are the same. How long it takes tells nothing about where they differ.
+    /// Compares the secrets without leaking, through timing, where they differ.
     #[must_use]
     pub fn is(&self, secret: &str) -> bool {
         same(&self.secret, secret)
     }
 }
 
-/// Compares hashes: an early end of that comparison tells nothing about the texts.
+/// Compares hashes, so an early exit reveals nothing about the texts.
 fn same(left: &str, right: &str) -> bool {
     Sha256::digest(left) == Sha256::digest(right)
 }
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_says_what_was_put_into_it() {
+    fn the_authorization_header_round_trips() {
         let bootstrap = Credentials::Bootstrap(Bootstrap::parse("abcdef.0123456789abcdef").unwrap());
         for credentials in [password("node", "p:w ö"), password("", "x"), bootstrap] {
             assert_eq!(Credentials::from_authorization(&credentials.authorization()), Some(credentials));
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn other_headers_say_nothing() {
+    fn other_headers_are_rejected() {
         let long = format!("Basic {}", "A".repeat(MAX_HEADER));
         for header in ["", "Basic", "Basic !", "Basic YQ==", "Basic /w==", "Bearer x", "Negotiate a", &long] {
             assert_eq!(Credentials::from_authorization(header), None, "{header}");

@@ -1,11 +1,11 @@
-//! The hash of a bundle of authorities.
+//! The hash of a CA bundle.
 
 use std::fmt;
 use std::str::FromStr;
 
 use sha2::{Digest, Sha256};
 
-/// SHA-256 of what stands for a bundle of authorities, shown as 64 hexadecimal digits.
+/// The SHA-256 hash that identifies a CA bundle, displayed as 64 hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct CaHash([u8; 32]);
 

@@ -1,8 +1,7 @@
-//! What an agent and a server must agree on before they can talk: the token that lets
-//! an agent join, the hash of the authorities it pins, and the names of routes and
-//! headers, and how either trusts whoever answers before that. Used by both sides; opens no socket, reads no file.
+//! What agents and servers share for joining: the join token, the CA hash that it pins, and the names of routes
+//! and headers. Opens no socket and reads no file. Upstream: K3s's `pkg/clientaccess`.
 //!
-//! Not here: whether a token is right or expired. Only a server knows that.
+//! Only a server can check whether a token is valid or expired.
 
 mod bundle;
 mod certificate;

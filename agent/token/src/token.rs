@@ -10,35 +10,35 @@ const PREFIX: &str = "K10";
 
 /// A join token. Three forms are read:
 ///
-/// - `K10<hash>::<user>:<password>` or `K10<hash>::<bootstrap token>`: whoever holds it
-///   talks to the servers of these authorities only;
+/// - `K10<hash>::<user>:<password>` or `K10<hash>::<bootstrap token>`: its holder
+///   connects only to servers with this CA;
 /// - `<id>.<secret>`, a bootstrap token alone;
 /// - anything else is a password alone.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Token {
-    /// The authorities to trust; without it whoever answers is believed once.
+    /// The hash of the CA to trust; without it, the server's CA is trusted on first use.
     pub ca_hash: Option<CaHash>,
-    /// What is shown to the server.
+    /// The credentials sent to the server.
     pub credentials: Credentials,
 }
 
-/// Why a text is no token. Never holds the text.
+/// Why a token is invalid. Never contains the token.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum TokenError {
-    /// Nothing there.
+    /// Empty.
     #[error("the token is empty; copy it from the file server/token of a server")]
     Empty,
     /// Longer than any token.
     #[error("the token is longer than {} bytes", Token::MAX_LENGTH)]
     TooLong,
     /// It holds spaces or control characters.
-    #[error("the token holds white space or control characters; copy it as one line")]
+    #[error("the token contains white space or control characters; copy it as one line")]
     NotOneWord,
-    /// What comes before `::` is no hash.
-    #[error("the token is damaged: K10 must be followed by 64 hexadecimal digits and ::")]
+    /// The part before `::` is not a hash.
+    #[error("the token is malformed: K10 must be followed by 64 hexadecimal digits and ::")]
     Hash,
-    /// What comes after the hash is no user with a password.
-    #[error("the token is damaged: user:password or a bootstrap token must follow its hash")]
+    /// The part after the hash is not `user:password` or a bootstrap token.
+    #[error("the token is malformed: user:password or a bootstrap token must follow its hash")]
     Credentials,
 }
 
@@ -46,7 +46,7 @@ impl Token {
     /// The longest text that is read.
     pub const MAX_LENGTH: usize = 4096;
 
-    /// The whole text of a token, its secret too: for files and answers, never for logs.
+    /// The full token, including its secret: for files and responses, never for logs.
     #[must_use]
     pub fn reveal(&self) -> String {
         let credentials = match &self.credentials {
@@ -100,7 +100,7 @@ fn after_the_hash(text: &str) -> Result<Credentials, TokenError> {
     }
 }
 
-/// Shows what may be known: the hash and the user, or the id.
+/// Shows only the public parts: the hash and the user, or the ID.
 impl fmt::Display for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let who = match &self.credentials {
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_ones_are_refused_with_the_reason() {
+    fn malformed_tokens_are_rejected_with_the_reason() {
         assert_eq!(read(" \n"), Err(TokenError::Empty));
         assert_eq!(read(&"x".repeat(Token::MAX_LENGTH + 1)), Err(TokenError::TooLong));
         assert_eq!(read("two words"), Err(TokenError::NotOneWord));

@@ -1,53 +1,52 @@
 //! Names of routes and headers, and codes of errors, between agents and servers.
 
-/// Serves the bundle of authorities to anybody.
+/// Serves the CA bundle, without authentication.
 pub const CA_CERTS: &str = "/cacerts";
-/// Answers `pong` to anybody.
+/// Responds with `pong`, without authentication.
 pub const PING: &str = "/ping";
-/// Where the supervisor's routes begin.
+/// The prefix of the supervisor's routes.
 pub const PREFIX: &str = "/v1-skiff";
 /// The same routes under the name that K3s gives them.
 pub const K3S_PREFIX: &str = "/v1-k3s";
 /// Below [`PREFIX`]: the websocket of a tunnel.
 pub const CONNECT: &str = "/connect";
-/// Below [`PREFIX`]: a POST keeps a name for a node that has its certificates already.
+/// Below [`PREFIX`]: a POST reserves the name of a node that already has its certificates.
 pub const NODE_CLAIM: &str = "/node-name";
-/// Below [`PREFIX`]: the bundle of authorities that certify clients.
+/// Below [`PREFIX`]: the client CA bundle.
 pub const CLIENT_CA: &str = "/client-ca.crt";
 /// Below [`PREFIX`]: a JSON list of `host:port` of the API servers.
 pub const API_SERVERS: &str = "/apiservers";
 /// Below [`PREFIX`]: the server's version and the cluster's settings.
 pub const CONFIG: &str = "/config";
 
-/// The name a node wants to bear.
+/// The node name.
 pub const NODE_NAME: &str = "skiff-node-name";
-/// The password that keeps a node's name for it.
+/// The node password, which reserves the node name.
 pub const NODE_PASSWORD: &str = "skiff-node-password";
 /// The node's addresses, separated by commas.
 pub const NODE_IP: &str = "skiff-node-ip";
 
-/// The type of a request for a certificate: PKCS #10, in DER.
+/// The content type of a certificate signing request: PKCS #10, in DER.
 pub const CSR_TYPE: &str = "application/pkcs10";
-/// The largest answer an agent reads and the largest request a server should.
+/// The largest response that an agent reads, and the largest request that a server should read.
 pub const MAX_BODY: usize = 1 << 20;
 
-/// The type of an answer in lines of JSON, and what asks for one.
+/// The content type of a JSON Lines response, also used in `Accept`.
 pub const LINES: &str = "application/x-ndjson";
 /// Below the root, as with K3s, and below [`PREFIX`]: requests about snapshots.
 pub const SNAPSHOT: &str = "/db/snapshot";
 
-/// The header in which a server says why it refuses: one of [`Refused`]'s names.
+/// The header with the reason for a rejection: one of [`Refused`]'s names.
 pub const REFUSED: &str = "skiff-refused";
 
-/// Why a server refuses a node. Where there is no [`REFUSED`] header, status 401 says that
-/// the token is wrong.
+/// Why a server rejects a node. Without a [`REFUSED`] header, status 401 means an invalid token.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Refused {
     /// No such token, or a wrong password; status 401.
     Token,
-    /// A bootstrap token whose time is over; status 401.
+    /// An expired bootstrap token; status 401.
     TokenExpired,
-    /// Another node bears the name: its password is another one; status 403.
+    /// The name belongs to a node with a different password; status 403.
     NodePassword,
 }
 
@@ -74,7 +73,7 @@ impl Refused {
         }
     }
 
-    /// Reads an answer's status and header.
+    /// Parses a response's status and header.
     #[must_use]
     pub fn read(status: u16, header: Option<&str>) -> Option<Self> {
         let named = Self::ALL.into_iter().find(|reason| Some(reason.name()) == header);

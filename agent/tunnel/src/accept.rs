@@ -1,4 +1,4 @@
-//! What becomes of the streams that the other end opens.
+//! Handles the streams that the peer opens.
 
 use std::io;
 
@@ -8,12 +8,12 @@ use crate::refusal::{Refusal, RefusalCode};
 use crate::stream::TunnelStream;
 use crate::target::Target;
 
-/// Decides what becomes of the streams that the other end opens, and serves them.
+/// Accepts or refuses the streams that the peer opens, and serves them.
 #[async_trait]
 pub trait Acceptor: Send + Sync + 'static {
-    /// Accepts or refuses, and serves what was accepted. Runs as a task of its own, of which
-    /// there are as many as [`crate::Options::max_streams`] at most; it ends with the tunnel.
-    /// Dropping the stream unanswered gives it up.
+    /// Accepts or refuses a stream, and serves it. Each call runs in its own task, at most
+    /// [`crate::Options::max_streams`] at once, and is cancelled with the tunnel. Dropping the stream without a
+    /// response resets it.
     async fn accept(&self, incoming: Incoming);
 }
 
@@ -34,7 +34,7 @@ impl Incoming {
     /// Opens the stream.
     ///
     /// # Errors
-    /// The other end gave it up, or the tunnel is over.
+    /// The peer reset the stream, or the tunnel is closed.
     pub fn accept(self) -> io::Result<TunnelStream> {
         self.stream.shared.session(|session| session.answer(self.stream.id, Ok(())))?;
         Ok(self.stream)
@@ -42,7 +42,7 @@ impl Incoming {
 
     /// Refuses, with the reason.
     pub fn refuse(self, refusal: Refusal) {
-        // Where it was given up, nobody wants to know.
+        // If the stream was reset, the peer no longer needs the reason.
         let _ = self.stream.shared.session(|session| session.answer(self.stream.id, Err(refusal)));
     }
 }
@@ -54,6 +54,7 @@ pub struct RefuseAll;
 #[async_trait]
 impl Acceptor for RefuseAll {
     async fn accept(&self, incoming: Incoming) {
-        incoming.refuse(Refusal::new(RefusalCode::Forbidden, "this end of the tunnel opens no connections"));
+        incoming
+            .refuse(Refusal::new(RefusalCode::Forbidden, "this end of the tunnel does not accept streams"));
     }
 }

@@ -21,12 +21,12 @@ use crate::session::Session;
 use crate::shared::{Shared, State};
 use crate::stream::TunnelStream;
 
-/// Frames that are moved before other tasks get their turn.
+/// Frames to process before yielding.
 const FRAMES_PER_POLL: usize = 64;
-/// How long the last frame may take.
+/// Timeout for sending the final frame.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Moves frames until the tunnel is over; then tells why.
+/// Moves frames until the tunnel closes, then records the reason.
 pub(crate) struct Driver<S> {
     socket: WebSocketStream<S>,
     shared: Arc<Shared>,
@@ -35,12 +35,12 @@ pub(crate) struct Driver<S> {
     tasks: JoinSet<()>,
     timer: Pin<Box<Sleep>>,
     started: Instant,
-    /// When the other end was heard last, and when it was asked last.
+    /// When the peer was last heard from, and last pinged.
     heard: Instant,
     asked: Instant,
-    /// When streams that linger were looked at last.
+    /// When lingering streams were last checked.
     swept: Instant,
-    /// Since when the connection takes nothing though there is something to send.
+    /// Since when writes have been blocked.
     stuck: Option<Instant>,
     unflushed: bool,
     closing: Option<Instant>,
@@ -71,7 +71,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
         }
     }
 
-    /// Sends what waits. Ready once nothing does any more, or the budget is used up.
+    /// Sends the queued frames. Ready when the queue is empty or the budget is spent.
     fn send(&mut self, cx: &mut Context<'_>, budget: &mut usize) -> Poll<Result<(), TunnelError>> {
         while *budget > 0 {
             ready!(Pin::new(&mut self.socket).poll_ready(cx)).map_err(lost)?;
@@ -89,13 +89,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
         Poll::Ready(Ok(()))
     }
 
-    /// Takes what has come. Pending once nothing is there any more.
+    /// Receives frames. Pending when no more are available.
     fn receive(&mut self, cx: &mut Context<'_>, budget: &mut usize) -> Poll<TunnelError> {
         while *budget > 0 {
             let message = match ready!(Pin::new(&mut self.socket).poll_next(cx)) {
                 Some(Ok(message)) => message,
                 Some(Err(error)) => return Poll::Ready(lost(error)),
-                None => return Poll::Ready(TunnelError::Lost("it was closed".to_owned())),
+                None => return Poll::Ready(TunnelError::Lost("connection closed".to_owned())),
             };
             *budget -= 1;
             self.heard = Instant::now();
@@ -106,9 +106,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
                     }
                 }
                 Message::Ping(_) | Message::Pong(_) => self.unflushed = true,
-                Message::Close(_) => return Poll::Ready(TunnelError::Lost("it was closed".to_owned())),
+                Message::Close(_) => return Poll::Ready(TunnelError::Lost("connection closed".to_owned())),
                 Message::Text(_) | Message::Frame(_) => {
-                    return Poll::Ready(TunnelError::Violation("it sends text".to_owned()));
+                    return Poll::Ready(TunnelError::Violation("unexpected text message".to_owned()));
                 }
             }
         }
@@ -133,7 +133,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
         Ok(())
     }
 
-    /// What is due at this time, and when to look again.
+    /// Runs the timers that are due; returns the next deadline.
     fn tick(&mut self, now: Instant) -> Result<Instant, TunnelError> {
         let Options { keepalive_interval, keepalive_timeout, hello_timeout, .. } = self.options;
         let since = |at: Instant, wait: Duration| at.checked_add(wait);
@@ -151,13 +151,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
             return Err(TunnelError::Closed);
         }
         if over(hello) {
-            return Err(TunnelError::Silent("did not say hello in time"));
+            return Err(TunnelError::Silent("did not send its hello in time"));
         }
         if over(silent) {
-            return Err(TunnelError::Silent("was not heard of for too long"));
+            return Err(TunnelError::Silent("sent nothing within the keepalive timeout"));
         }
         if over(stuck) {
-            return Err(TunnelError::Silent("takes nothing any more"));
+            return Err(TunnelError::Silent("stopped reading"));
         }
         if over(since(self.heard.max(self.asked), keepalive_interval)) {
             self.asked = now;
@@ -181,7 +181,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
         }
         while let Poll::Ready(Some(_)) = self.tasks.poll_join_next(cx) {}
         let (mut sends, mut receives) = (FRAMES_PER_POLL, FRAMES_PER_POLL);
-        // What is received first may have an answer that is sent then.
+        // Receive first, since a frame may need a response.
         let mut received = self.receive(cx, &mut receives);
         if matches!(received, Poll::Ready(TunnelError::Lost(_))) && self.closing.is_some() {
             received = Poll::Ready(TunnelError::Closed);
@@ -221,9 +221,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Future for Driver<S> {
 
 fn lost(error: tungstenite::Error) -> TunnelError {
     match error {
-        tungstenite::Error::Capacity(_) => TunnelError::Violation("its message is too long".to_owned()),
+        tungstenite::Error::Capacity(_) => TunnelError::Violation("message too long".to_owned()),
         tungstenite::Error::Protocol(what) => TunnelError::Violation(what.to_string()),
-        tungstenite::Error::Utf8(_) => TunnelError::Violation("it sends text".to_owned()),
+        tungstenite::Error::Utf8(_) => TunnelError::Violation("unexpected text message".to_owned()),
         other => TunnelError::Lost(other.to_string()),
     }
 }

@@ -1,30 +1,30 @@
-//! What goes wrong with a tunnel, and with opening a stream.
+//! Errors of tunnels and of opening streams.
 
 use std::io;
 
 use crate::refusal::Refusal;
 
-/// Why a tunnel is over.
+/// Why a tunnel closed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum TunnelError {
     /// This end closed it.
     #[error("the tunnel was closed")]
     Closed,
     /// The other end closed it.
-    #[error("the other end closed the tunnel: {0:?}")]
+    #[error("the peer closed the tunnel: {0:?}")]
     ClosedByPeer(String),
-    /// The connection broke.
-    #[error("the tunnel's connection broke: {0}")]
+    /// The connection was lost.
+    #[error("tunnel connection lost: {0}")]
     Lost(String),
-    /// The other end was not heard of, or took nothing, for too long.
-    #[error("the other end of the tunnel {0}")]
+    /// The peer sent nothing, or read nothing, for too long.
+    #[error("the tunnel peer {0}")]
     Silent(&'static str),
-    /// The other end does not keep to the protocol.
-    #[error("the other end of the tunnel does not keep to its protocol: {0}")]
+    /// The peer violated the protocol.
+    #[error("tunnel protocol violation by the peer: {0}")]
     Violation(String),
-    /// There is no version that both ends speak.
+    /// The ends have no protocol version in common.
     #[error(
-        "the other end of the tunnel speaks versions {0} to {1}, this one {2} to {3}; update the older one"
+        "the tunnel peer supports protocol versions {0} to {1}, this end {2} to {3}; upgrade the older one"
     )]
     Version(u16, u16, u16, u16),
 }
@@ -42,15 +42,15 @@ pub enum OpenError {
     #[error("refused: {0}")]
     Refused(Refusal),
     /// As many streams are open as the other end allows.
-    #[error("{0} streams are open, which is all that the other end of the tunnel allows")]
+    #[error("{0} streams are open, which is the tunnel peer's limit")]
     TooMany(u32),
-    /// No answer in time.
-    #[error("the other end of the tunnel did not answer in time")]
+    /// The open timed out.
+    #[error("timed out waiting for the tunnel peer to accept the stream")]
     TimedOut,
-    /// The other end gave the stream up.
-    #[error("the other end of the tunnel gave the stream up")]
+    /// The peer reset the stream.
+    #[error("stream reset by the tunnel peer")]
     Reset,
-    /// The tunnel is over.
+    /// The tunnel is closed.
     #[error("{0}")]
     Ended(#[from] TunnelError),
 }

@@ -14,12 +14,12 @@ use crate::target::Target;
 
 const COPY_BYTES: usize = 16 << 10;
 
-/// Says where the other end may have us connect to.
+/// Decides which addresses the peer may connect to.
 pub trait Policy: Send + Sync + 'static {
     /// The address to connect to.
     ///
     /// # Errors
-    /// A refusal, which the other end is told.
+    /// A refusal, which is sent to the peer.
     fn resolve(&self, target: &Target) -> Result<SocketAddr, Refusal>;
 }
 
@@ -31,7 +31,7 @@ pub struct Forwarder<P> {
 }
 
 impl<P: Policy> Forwarder<P> {
-    /// A forwarder that gives an address this long to answer.
+    /// A forwarder with this connect timeout.
     pub fn new(policy: P, dial_timeout: Duration) -> Self {
         Forwarder { policy, dial_timeout }
     }
@@ -41,9 +41,9 @@ impl<P: Policy> Forwarder<P> {
         let unreachable = |what: String| Refusal::new(RefusalCode::Unreachable, format!("{address}: {what}"));
         let tcp = match timeout(self.dial_timeout, TcpStream::connect(address)).await {
             Ok(tcp) => tcp.map_err(|error| unreachable(error.to_string()))?,
-            Err(_) => return Err(unreachable("no answer in time".to_owned())),
+            Err(_) => return Err(unreachable("connection timed out".to_owned())),
         };
-        // A late acknowledgement is no reason to refuse.
+        // Failing to set TCP_NODELAY is no reason to refuse.
         let _ = tcp.set_nodelay(true);
         Ok(tcp)
     }
@@ -55,7 +55,7 @@ impl<P: Policy> Acceptor for Forwarder<P> {
         let mut tcp = match self.dial(incoming.target()).await {
             Ok(tcp) => tcp,
             Err(refusal) => {
-                tracing::debug!(target = %incoming.target(), %refusal, "refused a stream of the tunnel");
+                tracing::debug!(target = %incoming.target(), %refusal, "refused a tunnel stream");
                 return incoming.refuse(refusal);
             }
         };

@@ -1,5 +1,5 @@
-//! The bytes of a frame. One binary message of the websocket holds one frame: its kind (one
-//! byte), the stream (four), and what belongs to the kind. Numbers are big-endian.
+//! The wire format. Each binary WebSocket message holds one frame: its type (one byte), the stream ID (four
+//! bytes), and a payload that depends on the type. Integers are big-endian.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
@@ -7,7 +7,7 @@ use crate::hello::Hello;
 use crate::refusal::{Refusal, RefusalCode, shortened};
 use crate::target::Target;
 
-/// What the largest frame adds to its data.
+/// The largest overhead of a frame.
 pub(crate) const OVERHEAD: usize = 512;
 const HEADER: usize = 5;
 
@@ -27,33 +27,33 @@ const LEAVE: u8 = 11;
 /// One frame.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Frame {
-    /// The first one of each end.
+    /// The first frame from each end.
     Hello(Hello),
     /// Opens a stream.
     Open(u32, Target),
-    /// It is open.
+    /// Accepts a stream.
     Accept(u32),
-    /// It is not.
+    /// Refuses a stream.
     Refuse(u32, Refusal),
     /// Bytes of a stream, at least one.
     Data(u32, Bytes),
-    /// So many more bytes may be sent.
+    /// A window update: this many more bytes may be sent.
     Credit(u32, u32),
-    /// No more bytes come.
+    /// Half-closes a stream.
     Finish(u32),
-    /// The stream is given up.
+    /// Resets a stream.
     Reset(u32),
-    /// Asks for a sign of life.
+    /// A keepalive ping.
     Ping(u64),
-    /// The sign.
+    /// The response to a ping.
     Pong(u64),
-    /// The tunnel ends.
+    /// Closes the tunnel.
     Close(String),
-    /// Its sender will be gone soon: open no streams that are to last.
+    /// The sender is shutting down: open no long-lived streams.
     Leave,
 }
 
-/// Why bytes are no frame.
+/// Why a frame is invalid.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Malformed(pub(crate) &'static str);
 
@@ -84,11 +84,11 @@ impl Frame {
     }
 
     pub(crate) fn decode(mut bytes: Bytes) -> Result<Self, Malformed> {
-        let short = |_| Malformed("a frame is cut off");
+        let short = |_| Malformed("truncated frame");
         let kind = bytes.try_get_u8().map_err(short)?;
         let id = bytes.try_get_u32().map_err(short)?;
         if matches!(kind, HELLO | PING | PONG | CLOSE | LEAVE) != (id == 0) {
-            return Err(Malformed("a frame names a wrong stream"));
+            return Err(Malformed("invalid stream ID"));
         }
         let frame = match kind {
             HELLO => Frame::Hello(Hello::decode(&std::mem::take(&mut bytes))?),
@@ -98,10 +98,10 @@ impl Frame {
                 let code = RefusalCode::from_number(bytes.try_get_u16().map_err(short)?);
                 Frame::Refuse(id, Refusal::new(code, text(&mut bytes)?))
             }
-            DATA if bytes.is_empty() => return Err(Malformed("a frame of data holds none")),
+            DATA if bytes.is_empty() => return Err(Malformed("empty data frame")),
             DATA => Frame::Data(id, std::mem::take(&mut bytes)),
             CREDIT => match bytes.try_get_u32().map_err(short)? {
-                0 => return Err(Malformed("a credit of nothing")),
+                0 => return Err(Malformed("zero window update")),
                 credit => Frame::Credit(id, credit),
             },
             FINISH => Frame::Finish(id),
@@ -110,10 +110,10 @@ impl Frame {
             PONG => Frame::Pong(bytes.try_get_u64().map_err(short)?),
             CLOSE => Frame::Close(text(&mut bytes)?),
             LEAVE => Frame::Leave,
-            _ => return Err(Malformed("a frame of an unknown kind")),
+            _ => return Err(Malformed("unknown frame type")),
         };
         if bytes.has_remaining() {
-            return Err(Malformed("a frame is too long"));
+            return Err(Malformed("frame too long"));
         }
         Ok(frame)
     }
@@ -135,7 +135,7 @@ impl Frame {
         }
     }
 
-    /// The stream's number; 0 where the frame belongs to none.
+    /// The stream ID; 0 for frames of the tunnel itself.
     fn stream(&self) -> u32 {
         match *self {
             Frame::Open(id, _)
@@ -158,22 +158,22 @@ impl Frame {
 }
 
 fn target(bytes: &mut Bytes) -> Result<Target, Malformed> {
-    let length = usize::from(bytes.try_get_u8().map_err(|_| Malformed("a frame is cut off"))?);
+    let length = usize::from(bytes.try_get_u8().map_err(|_| Malformed("truncated frame"))?);
     if bytes.len() < length || bytes.len() - length > Target::MAX_ADDRESS {
-        return Err(Malformed("a target has a wrong length"));
+        return Err(Malformed("invalid target length"));
     }
     let protocol = bytes.split_to(length);
     let address = std::mem::take(bytes);
-    let utf8 = |_| Malformed("a target is not UTF-8");
+    let utf8 = |_| Malformed("target is not UTF-8");
     let protocol = std::str::from_utf8(&protocol).map_err(utf8)?;
     let address = std::str::from_utf8(&address).map_err(utf8)?;
-    Target::new(protocol, address).map_err(|_| Malformed("a target has a wrong length"))
+    Target::new(protocol, address).map_err(|_| Malformed("invalid target length"))
 }
 
 fn text(bytes: &mut Bytes) -> Result<String, Malformed> {
     let bytes = std::mem::take(bytes);
     if bytes.len() > Refusal::MAX_TEXT {
-        return Err(Malformed("a text is too long"));
+        return Err(Malformed("text too long"));
     }
     Ok(shortened(String::from_utf8_lossy(&bytes).into_owned()))
 }

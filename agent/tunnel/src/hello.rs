@@ -7,19 +7,19 @@ use crate::frame::Malformed;
 use crate::options::Options;
 
 const MAGIC: u32 = u32::from_be_bytes(*b"SKFT");
-/// The versions this end speaks, the oldest and the newest.
+/// The oldest and newest supported protocol versions.
 const VERSIONS: (u16, u16) = (1, 1);
 
-/// What an end says of itself. Later versions may say more at its end.
+/// An end's settings. Later versions may append fields.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Hello {
     oldest: u16,
     newest: u16,
     /// How many streams the other end may have open.
     pub(crate) max_streams: u32,
-    /// What may be sent on a new stream at first.
+    /// The initial window of a stream.
     pub(crate) window: u32,
-    /// The most bytes of a frame of data.
+    /// The largest payload of a data frame.
     pub(crate) frame: u32,
 }
 
@@ -47,11 +47,11 @@ impl Hello {
 
     pub(crate) fn decode(mut bytes: &[u8]) -> Result<Self, Malformed> {
         if bytes.len() > Self::MAX_BYTES {
-            return Err(Malformed("a hello is too long"));
+            return Err(Malformed("hello too long"));
         }
-        let short = |_| Malformed("a hello is cut off");
+        let short = |_| Malformed("truncated hello");
         if bytes.try_get_u32().map_err(short)? != MAGIC {
-            return Err(Malformed("the first frame is no hello of a tunnel"));
+            return Err(Malformed("the first frame is not a tunnel hello"));
         }
         let hello = Hello {
             oldest: bytes.try_get_u16().map_err(short)?,
@@ -61,7 +61,7 @@ impl Hello {
             frame: bytes.try_get_u32().map_err(short)?,
         };
         if hello.oldest > hello.newest || hello.frame == 0 {
-            return Err(Malformed("a hello contradicts itself"));
+            return Err(Malformed("inconsistent hello"));
         }
         Ok(hello)
     }
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn more_at_the_end_is_passed_over() {
+    fn trailing_fields_are_ignored() {
         let mut bytes = BytesMut::new();
         hello().encode(&mut bytes);
         bytes.put_slice(b"later");

@@ -1,25 +1,23 @@
-//! Many streams over one websocket, so that a server reaches what listens on an agent's
-//! node though nothing can connect to it.
+//! Multiplexes streams over one WebSocket, so that a server can reach ports on a node that accepts no inbound
+//! connections. Upstream: rancher/remotedialer, as K3s's agent tunnel uses it.
 //!
-//! Either end opens a stream by naming a [`Target`]; the other one's [`Acceptor`] decides
-//! and answers with a stream or a [`Refusal`]. A [`TunnelStream`] is what a TCP connection
-//! is: bytes both ways, each way ended on its own, or the whole reset.
+//! Either end opens a stream to a [`Target`]; the peer's [`Acceptor`] responds with a stream or a [`Refusal`].
+//! A [`TunnelStream`] behaves like a TCP connection: bidirectional, with half-close and reset.
 //!
 //! ```text
 //! driver.rs     owns the websocket: frames in, frames out, keepalive
-//! session/      who may send what: decides, does no I/O, never waits
+//! session/      the protocol's state machine: no I/O, never blocks
 //! frame.rs      the bytes of a frame; one binary message holds one
 //! stream.rs     what users read and write
 //! forward.rs    an acceptor that dials TCP where a Policy allows it
 //! upgrade.rs    the websocket's handshake, of both ends
 //! ```
 //!
-//! Memory: a sender may have no more bytes under way than the receiver granted it, and a
-//! receiver grants only what it has room for. [`Options::memory_bound`] says how much one
-//! tunnel may ever hold. A peer that sends more than it may ends the tunnel.
+//! Flow control: a sender may have only as many bytes in flight as the receiver granted, and a receiver grants
+//! only what it can buffer. [`Options::memory_bound`] is the most that one tunnel can hold. A peer that exceeds
+//! its window loses the tunnel.
 //!
-//! Not here: TLS (the caller's stream brings it), who may connect (the server's router
-//! knows), connecting again (`skiff-agent`).
+//! Elsewhere: TLS (the caller's stream), authentication (the server's router), reconnecting (`skiff-agent`).
 
 mod accept;
 mod driver;

@@ -1,4 +1,4 @@
-//! The bounds of a tunnel.
+//! Limits and timeouts of a tunnel.
 
 use std::time::Duration;
 
@@ -6,31 +6,30 @@ use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 
 use crate::frame::OVERHEAD;
 
-/// The bounds of one tunnel. The defaults suit a node with a few hundred pods.
+/// Limits and timeouts of one tunnel. The defaults suit a node with a few hundred pods.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
     /// How many streams the other end may have open at once.
     pub max_streams: u32,
-    /// What a stream's sender may send before the first byte is read.
+    /// The initial flow-control window of a stream.
     pub window_bytes: u32,
-    /// What that grows to where a reader is faster than the way is long.
+    /// The largest window, reached when a reader is limited by the round-trip time.
     pub max_window_bytes: u32,
-    /// What all windows together may grow by.
+    /// The total by which all windows may grow.
     pub growth_bytes: u32,
-    /// What a stream's writer may write before it waits.
+    /// The send buffer of a stream.
     pub send_buffer_bytes: u32,
-    /// The most bytes of one frame, so that no stream keeps the others waiting for long.
+    /// The largest frame, so that no stream delays the others for long.
     pub frame_bytes: u32,
-    /// How long nothing may be heard before the other end is asked for a sign of life.
+    /// Idle time before a keepalive ping.
     pub keepalive_interval: Duration,
-    /// How long nothing may be heard, or nothing sent though there is something to send,
-    /// before the tunnel is given up.
+    /// The tunnel is closed after this long without receiving, or with writes blocked.
     pub keepalive_timeout: Duration,
-    /// How long the other end has for its first frame.
+    /// Timeout for the peer's hello.
     pub hello_timeout: Duration,
-    /// How long an open may take to be answered.
+    /// Timeout for opening a stream.
     pub open_timeout: Duration,
-    /// How long a stream that nobody holds any more may take to send its last bytes.
+    /// How long a dropped stream may linger to send its remaining bytes.
     pub linger_timeout: Duration,
 }
 
@@ -53,8 +52,8 @@ impl Default for Options {
 }
 
 impl Options {
-    /// The most bytes of streams that one tunnel holds at a time, whatever its ends do:
-    /// those of `peer_streams` that we opened (the other end's bound) and of those it opened.
+    /// The most stream data that one tunnel can buffer, whatever either end does: for `peer_streams` streams
+    /// that we opened (the peer's limit) and for those that the peer opened.
     #[must_use]
     pub fn memory_bound(&self, peer_streams: u32) -> u64 {
         let streams = u64::from(self.max_streams) + u64::from(peer_streams);
@@ -62,7 +61,7 @@ impl Options {
             + u64::from(self.growth_bytes)
     }
 
-    /// The same, with no value that would make a tunnel useless.
+    /// These options, clamped to usable values.
     pub(crate) fn sane(mut self) -> Self {
         let max = i32::MAX as u32;
         self.max_streams = self.max_streams.clamp(1, 1 << 16);

@@ -14,7 +14,7 @@ pub struct Refusal {
 pub enum RefusalCode {
     /// The acceptor's policy forbids the target.
     Forbidden,
-    /// The target does not answer.
+    /// The target is unreachable.
     Unreachable,
     /// The acceptor does not know the protocol, or cannot read the address.
     Unsupported,
@@ -50,7 +50,7 @@ impl Refusal {
     /// The longest text; more is cut off.
     pub const MAX_TEXT: usize = 256;
 
-    /// A refusal with a reason for people.
+    /// A refusal with a human-readable reason.
     #[must_use]
     pub fn new(code: RefusalCode, text: impl Into<String>) -> Self {
         Refusal { code, text: shortened(text.into()) }
@@ -75,7 +75,7 @@ impl fmt::Display for Refusal {
     }
 }
 
-/// The text, cut to [`Refusal::MAX_TEXT`] bytes between two characters.
+/// The text, truncated to [`Refusal::MAX_TEXT`] bytes at a character boundary.
 pub(crate) fn shortened(mut text: String) -> String {
     let mut end = text.len().min(Refusal::MAX_TEXT);
     while !text.is_char_boundary(end) {

@@ -14,16 +14,16 @@ use crate::session::Session;
 pub(crate) struct Shared {
     session: Mutex<Session>,
     pub(crate) driver: AtomicWaker,
-    /// `None` until the other end said hello; then what became of it.
+    /// `None` until the peer's hello arrives; then the tunnel's state.
     pub(crate) state: watch::Sender<State>,
 }
 
-/// How far a tunnel is.
+/// The state of a tunnel.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum State {
     Greeting,
     Open,
-    /// The other end will be gone soon.
+    /// The peer is shutting down.
     Leaving,
     Ended(TunnelError),
 }
@@ -37,7 +37,7 @@ impl Shared {
         })
     }
 
-    /// Asks or changes the session, and wakes the driver if there is something to send.
+    /// Locks the session, and wakes the driver if there is something to send.
     pub(crate) fn session<T>(&self, change: impl FnOnce(&mut Session) -> T) -> T {
         let mut session = self.session.lock();
         let value = change(&mut session);

@@ -11,8 +11,8 @@ use tokio::time::Instant;
 
 use crate::shared::Shared;
 
-/// Bytes both ways over a tunnel. Shutting it down ends our way alone, after what was
-/// written; dropping it before resets both.
+/// A bidirectional byte stream over a tunnel. Shutdown half-closes it after the written bytes; dropping it
+/// without a shutdown resets it.
 pub struct TunnelStream {
     pub(crate) shared: Arc<Shared>,
     pub(crate) id: u32,
@@ -29,7 +29,7 @@ impl AsyncWrite for TunnelStream {
         self.shared.session(|session| session.poll_write(self.id, cx, bytes))
     }
 
-    /// What was written is on its way without being asked to.
+    /// Writes are sent without a flush.
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(Ok(()))
     }

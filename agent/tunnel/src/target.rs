@@ -1,4 +1,4 @@
-//! What a stream is opened to.
+//! The destination of a stream.
 
 use std::fmt;
 
@@ -9,14 +9,14 @@ pub struct Target {
     address: String,
 }
 
-/// Why there is no such target.
+/// Why a target is invalid.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum TargetError {
     /// The protocol is empty or too long.
-    #[error("a protocol's name has 1 to {} bytes", Target::MAX_PROTOCOL)]
+    #[error("the protocol name must have 1 to {} bytes", Target::MAX_PROTOCOL)]
     Protocol,
     /// The address is empty or too long.
-    #[error("an address has 1 to {} bytes", Target::MAX_ADDRESS)]
+    #[error("the address must have 1 to {} bytes", Target::MAX_ADDRESS)]
     Address,
 }
 

@@ -39,11 +39,11 @@ struct Owner {
 }
 
 impl Tunnel {
-    /// Begins a tunnel over a connection on which the websocket's handshake is done (see
-    /// [`crate::upgrade`]), and waits for the other end's hello.
+    /// Starts a tunnel on a connection that has completed the WebSocket handshake (see [`crate::upgrade`]), and
+    /// waits for the peer's hello.
     ///
     /// # Errors
-    /// The other end does not answer in time, or speaks something else.
+    /// The peer times out, or uses another protocol.
     pub async fn start<S>(
         io: S,
         end: End,
@@ -80,7 +80,7 @@ impl Tunnel {
             shared.quietly(|session| session.end(why.clone()));
             shared.state.send_replace(State::Ended(why));
         });
-        // The driver bounds the time: it is over when no hello comes.
+        // The driver enforces the hello timeout.
         let greeted = state.wait_for(|state| *state != State::Greeting).await;
         match greeted.as_deref() {
             Ok(State::Ended(why)) => Err(why.clone()),
@@ -92,7 +92,7 @@ impl Tunnel {
     /// Opens a stream, and waits until the other end accepts it.
     ///
     /// # Errors
-    /// It is refused or not answered, too many are open, or the tunnel is over.
+    /// The stream is refused or times out, too many are open, or the tunnel is closed.
     pub async fn open(&self, target: Target) -> Result<TunnelStream, OpenError> {
         let shared = self.owner.shared.clone();
         let id = shared.session(|session| session.open_stream(target))?;
@@ -104,25 +104,24 @@ impl Tunnel {
         }
     }
 
-    /// Closes the tunnel: the other end is told why, streams fail.
+    /// Closes the tunnel: the reason is sent to the peer, and all streams fail.
     pub fn close(&self, reason: &str) {
         self.owner.shared.session(|session| session.close(reason));
     }
 
-    /// Tells the other end that this one will be gone soon. The tunnel goes on as before.
+    /// Notifies the peer that this end is shutting down. The tunnel keeps working.
     pub fn leave(&self) {
         self.owner.shared.session(|session| session.leave());
     }
 
-    /// Waits until the other end says that it will be gone soon; false where the tunnel is over
-    /// without that.
+    /// Waits for the peer's shutdown notice; false if the tunnel closes without one.
     pub async fn leaving(&self) -> bool {
         let mut state = self.owner.shared.state.subscribe();
         let said = state.wait_for(|state| matches!(state, State::Leaving | State::Ended(_))).await;
         said.is_ok_and(|state| *state == State::Leaving)
     }
 
-    /// Waits until the tunnel is over, and says why it is.
+    /// Waits until the tunnel closes; returns the reason.
     pub async fn ended(&self) -> TunnelError {
         let mut state = self.owner.shared.state.subscribe();
         match state.wait_for(|state| matches!(state, State::Ended(_))).await.as_deref() {
@@ -131,13 +130,13 @@ impl Tunnel {
         }
     }
 
-    /// Why the tunnel is over, if it is.
+    /// Why the tunnel closed, if it has.
     #[must_use]
     pub fn end(&self) -> Option<TunnelError> {
         self.owner.shared.quietly(|session| session.ended().cloned())
     }
 
-    /// What it holds.
+    /// The tunnel's statistics.
     #[must_use]
     pub fn status(&self) -> Status {
         self.owner.shared.quietly(|session| session.status())
@@ -146,7 +145,7 @@ impl Tunnel {
 
 impl Drop for Owner {
     fn drop(&mut self) {
-        self.shared.session(|session| session.close("nobody uses the tunnel any more"));
+        self.shared.session(|session| session.close("the tunnel is no longer in use"));
     }
 }
 

@@ -24,28 +24,27 @@ use crate::tunnel::{End, Tunnel};
 /// The websocket's subprotocol.
 pub const PROTOCOL: &str = "skiff-tunnel";
 
-/// Why there is no tunnel.
+/// Why a tunnel could not be established.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
-    /// The URL or a header is no good.
-    #[error("the tunnel's request is no good: {0}")]
+    /// The URL or a header is invalid.
+    #[error("invalid tunnel request: {0}")]
     Request(String),
     /// The server answered with another status.
-    #[error("the server refuses the tunnel with status {0}: {1:?}")]
+    #[error("the server rejected the tunnel with status {0}: {1:?}")]
     Status(StatusCode, String),
     /// The handshake failed.
-    #[error("the tunnel's handshake failed: {0}")]
+    #[error("tunnel handshake failed: {0}")]
     Handshake(String),
-    /// The tunnel was over before it began.
+    /// The tunnel closed during its own handshake.
     #[error(transparent)]
     Tunnel(#[from] TunnelError),
 }
 
-/// Asks for a tunnel at `url` (`wss://host/path`) over a connection to there. The caller
-/// bounds the time.
+/// Requests a tunnel at `url` (`wss://host/path`) on an existing connection. The caller sets the timeout.
 ///
 /// # Errors
-/// The server does not answer as it should.
+/// The server rejects the request, or the handshake fails.
 pub async fn connect<S>(
     io: S,
     url: &str,
@@ -76,10 +75,10 @@ fn handshake(error: tungstenite::Error) -> ConnectError {
     }
 }
 
-/// The answer to a request for a tunnel, which must be a GET: status 101, or what is wrong.
+/// The response to a tunnel request, which must be a GET: status 101, or an error.
 ///
 /// # Errors
-/// An answer of status 400 or 426 with a text.
+/// Status 400 or 426, with a message.
 pub fn respond(headers: &HeaderMap) -> Result<Response<()>, (StatusCode, &'static str)> {
     let names = |name: &HeaderName, word: &str| {
         headers
@@ -89,19 +88,19 @@ pub fn respond(headers: &HeaderMap) -> Result<Response<()>, (StatusCode, &'stati
             .any(|value| value.split(',').any(|part| part.trim().eq_ignore_ascii_case(word)))
     };
     if !names(&CONNECTION, "upgrade") || !names(&UPGRADE, "websocket") {
-        return Err((StatusCode::UPGRADE_REQUIRED, "this is the path of a websocket"));
+        return Err((StatusCode::UPGRADE_REQUIRED, "this path requires a WebSocket upgrade"));
     }
     if !names(&SEC_WEBSOCKET_VERSION, "13") {
-        return Err((StatusCode::UPGRADE_REQUIRED, "only version 13 of websockets is spoken"));
+        return Err((StatusCode::UPGRADE_REQUIRED, "only WebSocket version 13 is supported"));
     }
     if !names(&SEC_WEBSOCKET_PROTOCOL, PROTOCOL) {
-        return Err((StatusCode::BAD_REQUEST, "the websocket's subprotocol must be skiff-tunnel"));
+        return Err((StatusCode::BAD_REQUEST, "the WebSocket subprotocol must be skiff-tunnel"));
     }
     let Some(key) = headers.get(SEC_WEBSOCKET_KEY) else {
-        return Err((StatusCode::BAD_REQUEST, "the websocket's key is missing"));
+        return Err((StatusCode::BAD_REQUEST, "missing Sec-WebSocket-Key"));
     };
     let accept = HeaderValue::from_str(&derive_accept_key(key.as_bytes()))
-        .map_err(|_| (StatusCode::BAD_REQUEST, "the websocket's key is no good"))?;
+        .map_err(|_| (StatusCode::BAD_REQUEST, "invalid Sec-WebSocket-Key"))?;
     let mut response = Response::new(());
     *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
     response.headers_mut().extend([

@@ -1,9 +1,9 @@
-//! URLs of listeners and members, with etcd's rules for them.
+//! Listen and advertise URLs. Upstream: etcd's `client/pkg/types/urls.go`.
 
 use std::fmt;
 use std::net::IpAddr;
 
-/// How a URL is reached.
+/// The scheme of a URL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Scheme {
     /// TCP.
@@ -17,7 +17,7 @@ pub enum Scheme {
 }
 
 impl Scheme {
-    /// True where TLS is spoken.
+    /// Whether the scheme uses TLS.
     pub fn tls(self) -> bool {
         matches!(self, Scheme::Https | Scheme::Unixs)
     }
@@ -35,7 +35,7 @@ impl Scheme {
 /// A URL.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Endpoint {
-    /// How it is reached.
+    /// The scheme.
     pub scheme: Scheme,
     /// Name or address without brackets; for a Unix socket its path.
     pub host: String,
@@ -44,7 +44,7 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// Reads a URL.
+    /// Parses a URL.
     pub fn parse(text: &str) -> Result<Endpoint, String> {
         let text = text.trim();
         let (scheme, rest) =
@@ -58,7 +58,7 @@ impl Endpoint {
         };
         if matches!(scheme, Scheme::Unix | Scheme::Unixs) {
             if rest.is_empty() {
-                return Err(format!("URL {text} names no socket"));
+                return Err(format!("URL {text} has no socket path"));
             }
             return Ok(Endpoint { scheme, host: rest.to_owned(), port: 0 });
         }
@@ -80,7 +80,7 @@ impl Endpoint {
         Ok(Endpoint { scheme, host: host.to_owned(), port })
     }
 
-    /// The name a client of TLS expects of it.
+    /// The server name that a TLS client expects.
     pub fn tls_name(&self) -> String {
         match self.scheme {
             Scheme::Unix | Scheme::Unixs => "localhost".to_owned(),
@@ -88,7 +88,7 @@ impl Endpoint {
         }
     }
 
-    /// True where both name one socket, with TLS or without.
+    /// Whether both URLs name the same socket, with or without TLS.
     pub fn same_socket(&self, other: &Endpoint) -> bool {
         let is_unix = |url: &Endpoint| matches!(url.scheme, Scheme::Unix | Scheme::Unixs);
         (is_unix(self), &self.host, self.port) == (is_unix(other), &other.host, other.port)
@@ -99,8 +99,8 @@ impl Endpoint {
         self.host.parse().ok()
     }
 
-    /// True if a socket can be bound to it: an address, `localhost`, nothing,
-    /// or a Unix socket. A name may resolve elsewhere tomorrow.
+    /// Whether a listener can bind to it: an IP address, `localhost`, an empty host or a Unix socket. Other
+    /// host names are refused, since their address may change.
     pub fn bindable(&self) -> bool {
         matches!(self.scheme, Scheme::Unix | Scheme::Unixs)
             || self.host.is_empty()
@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn good_urls_come_back_as_written() {
+    fn valid_urls_round_trip() {
         for text in [
             "http://localhost:2379",
             "https://10.0.0.1:2379",
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_urls_are_refused() {
+    fn invalid_urls_are_rejected() {
         for text in [
             "",
             "localhost:2379",

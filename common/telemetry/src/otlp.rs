@@ -1,8 +1,8 @@
-//! Sends spans to a collector of OpenTelemetry (`--enable-distributed-tracing`),
-//! by OTLP over gRPC, in the clear as etcd does.
+//! Exports spans to an OpenTelemetry collector (`--enable-distributed-tracing`) by OTLP over gRPC, without TLS
+//! as etcd does. Upstream: etcd's `server/embed/config_tracing.go`.
 //!
-//! Requests put their spans into a bounded queue and never wait: what does not
-//! fit is dropped and counted, and so is what the collector does not take.
+//! Requests push their spans to a bounded queue and never block. Spans that do not fit, or that the collector
+//! rejects, are dropped and counted.
 
 use std::net::SocketAddr;
 use std::sync::LazyLock;
@@ -22,16 +22,16 @@ pub mod pb {
     tonic::include_proto!("opentelemetry.proto.collector.trace.v1");
 }
 
-/// Spans that may wait.
+/// Capacity of the queue.
 const QUEUE: usize = 2048;
-/// Spans in one message.
+/// Maximum number of spans per export.
 const BATCH: usize = 512;
-/// Time a span may wait for others to be sent with.
+/// How long a span waits for its batch to fill.
 const LINGER: Duration = Duration::from_secs(1);
-/// Time the collector may take for one message.
+/// Timeout of one export.
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time for what is left when the member stops.
-const LAST_TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout of the final export at shutdown.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,24 +40,24 @@ pub struct TracingOptions {
     pub address: String,
     /// Name of the service in the traces.
     pub service_name: String,
-    /// Tells members apart; may be empty.
+    /// The `service.instance.id` attribute; may be empty.
     pub instance_id: String,
-    /// Of a million requests without a trace, so many begin one.
+    /// Samples per million requests that arrive without a trace.
     pub per_million: u32,
 }
 
 static DROPPED: LazyLock<IntCounter> = LazyLock::new(|| {
     counter(
         "skiff_tracing_dropped_spans_total",
-        "Spans that were dropped: too many, or not taken by the collector.",
+        "Spans dropped because the queue was full or the collector did not accept them.",
     )
 });
 static EXPORTED: LazyLock<IntCounter> =
-    LazyLock::new(|| counter("skiff_tracing_exported_spans_total", "Spans that the collector took."));
+    LazyLock::new(|| counter("skiff_tracing_exported_spans_total", "Spans accepted by the collector."));
 
 fn counter(name: &str, help: &str) -> IntCounter {
     register_int_counter!(name, help).unwrap_or_else(|error| {
-        tracing::warn!(name, %error, "a metric is not exported");
+        tracing::warn!(name, %error, "failed to register a metric");
         IntCounter::new("unregistered", "not exported").expect("a constant name")
     })
 }
@@ -97,20 +97,19 @@ impl Queue {
     }
 }
 
-/// Sends what is in the queue, batch by batch.
+/// Exports the queued spans in batches.
 pub struct Exporter {
     spans: mpsc::Receiver<Span>,
     client: TraceServiceClient<Channel>,
     resource: pb::Resource,
-    /// The last attempt failed: said once, until one succeeds.
+    /// The last export failed; logged once until one succeeds.
     failing: bool,
 }
 
-/// Where requests leave their spans, and what sends them on. Connects when
-/// there is something to send, and again when the connection is lost.
+/// Creates the queue and its exporter. The exporter connects lazily, and reconnects as needed.
 ///
 /// # Errors
-/// The address is not one.
+/// The address is invalid.
 pub fn start(options: &TracingOptions) -> Result<(Queue, Exporter), String> {
     let endpoint = Endpoint::from_shared(format!("http://{}", options.address))
         .map_err(|error| format!("--distributed-tracing-address {:?}: {error}", options.address))?
@@ -133,7 +132,7 @@ pub fn start(options: &TracingOptions) -> Result<(Queue, Exporter), String> {
 }
 
 impl Exporter {
-    /// Runs until the word to stop, and sends what is left then.
+    /// Runs until `stop`, then exports the remaining spans.
     pub async fn run(mut self, mut stop: watch::Receiver<bool>) {
         loop {
             let first = tokio::select! {
@@ -162,8 +161,8 @@ impl Exporter {
         while let Ok(span) = self.spans.try_recv() {
             rest.push(span);
         }
-        if !rest.is_empty() && tokio::time::timeout(LAST_TIMEOUT, self.send(rest)).await.is_err() {
-            tracing::warn!("the tracing collector did not take the last spans in time");
+        if !rest.is_empty() && tokio::time::timeout(SHUTDOWN_TIMEOUT, self.send(rest)).await.is_err() {
+            tracing::warn!("timed out exporting the remaining spans to the tracing collector");
         }
     }
 
@@ -178,18 +177,19 @@ impl Exporter {
             }],
         };
         match self.client.export(request).await {
-            Ok(answer) => {
-                let refused = answer.into_inner().partial_success.map_or(0, |partial| partial.rejected_spans);
-                let refused = u64::try_from(refused).unwrap_or(0).min(count);
-                DROPPED.inc_by(refused);
-                EXPORTED.inc_by(count - refused);
+            Ok(response) => {
+                let rejected =
+                    response.into_inner().partial_success.map_or(0, |partial| partial.rejected_spans);
+                let rejected = u64::try_from(rejected).unwrap_or(0).min(count);
+                DROPPED.inc_by(rejected);
+                EXPORTED.inc_by(count - rejected);
                 self.failing = false;
             }
             Err(status) => {
                 DROPPED.inc_by(count);
                 if !std::mem::replace(&mut self.failing, true) {
                     let error = status.message();
-                    tracing::warn!(error, "the tracing collector does not take spans; they are dropped");
+                    tracing::warn!(error, "failed to export spans to the tracing collector; dropping them");
                 }
             }
         }
@@ -225,7 +225,7 @@ fn encode(span: Span) -> pb::Span {
         attributes.push(text("client.address", &remote.ip().to_string()));
         attributes.push(attribute("client.port", pb::value::Value::IntValue(remote.port().into())));
     }
-    // What is the client's fault is no error of the server.
+    // Client errors do not mark the span as failed.
     let failed = matches!(
         span.code,
         Code::Unknown

@@ -36,7 +36,7 @@ pub(crate) fn for_kine(settings: &Settings) -> Result<TlsOptions, String> {
     if options.ca.is_some() && options.server.is_none() {
         return Err(
             "--trusted-ca-file needs --server-cert-file and --server-key-file: without TLS no client \
-                        shows a certificate"
+                        presents a certificate"
                 .to_owned(),
         );
     }
@@ -47,7 +47,7 @@ fn read(settings: &Settings, prefix: &str, auth: &str) -> Result<TlsOptions, Str
     let flag = |name: &str| format!("{prefix}{name}");
     let ca = path(settings, &flag("trusted-ca-file"));
     if settings.bool(auth) && ca.is_none() {
-        return Err(format!("--{auth} needs --{prefix}trusted-ca-file: the authorities to trust"));
+        return Err(format!("--{auth} needs --{prefix}trusted-ca-file: the CA bundle to trust"));
     }
     Ok(TlsOptions {
         server: key_files(settings, &flag("cert-file"), &flag("key-file"))?,
@@ -101,10 +101,10 @@ fn key_files(settings: &Settings, cert_flag: &str, key_flag: &str) -> Result<Opt
 
 fn versions(settings: &Settings) -> Result<Vec<&'static SupportedProtocolVersion>, String> {
     let order = ["TLS1.2", "TLS1.3"];
-    let place = |flag: &str, otherwise: usize| {
+    let index = |flag: &str, otherwise: usize| {
         order.iter().position(|version| *version == settings.text(flag)).unwrap_or(otherwise)
     };
-    let (low, high) = (place("tls-min-version", 0), place("tls-max-version", 1));
+    let (low, high) = (index("tls-min-version", 0), index("tls-max-version", 1));
     if low > high {
         return Err(format!(
             "min version ({}) is greater than max version ({}): --tls-min-version is above --tls-max-version",

@@ -23,7 +23,7 @@ fn from_flags(files: &KeyFiles, flags: &[&str]) -> Result<TlsOptions, String> {
 }
 
 /// What a client that can do everything, or these versions alone, agrees on with the server.
-async fn agreed(
+async fn negotiated(
     server: &TlsOptions,
     ca: &Path,
     versions: &[&'static rustls::SupportedProtocolVersion],
@@ -60,7 +60,7 @@ async fn versions_and_suites_are_those_of_the_flags() {
                    offered: &'static [&'static rustls::SupportedProtocolVersion]| {
         let options = from_flags(&files, flags).unwrap();
         let ca = ca.clone();
-        async move { agreed(&options, &ca, offered).await.map(|(version, _)| version) }
+        async move { negotiated(&options, &ca, offered).await.map(|(version, _)| version) }
     };
     let (v12, v13) = (Some(ProtocolVersion::TLSv1_2), Some(ProtocolVersion::TLSv1_3));
     const BOTH: &[&rustls::SupportedProtocolVersion] = &[&rustls::version::TLS12, &rustls::version::TLS13];
@@ -73,21 +73,21 @@ async fn versions_and_suites_are_those_of_the_flags() {
 
     let suite = "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384";
     let options = from_flags(&files, &[&format!("--cipher-suites={suite}")]).unwrap();
-    let (_, chosen) = agreed(&options, &ca, &only12).await.unwrap();
+    let (_, chosen) = negotiated(&options, &ca, &only12).await.unwrap();
     assert_eq!(chosen.as_str(), Some(suite));
     // The list is about TLS 1.2: 1.3 has its own suites.
-    assert_eq!(agreed(&options, &ca, &both).await.unwrap().0, ProtocolVersion::TLSv1_3);
+    assert_eq!(negotiated(&options, &ca, &both).await.unwrap().0, ProtocolVersion::TLSv1_3);
     // One that the certificate's key cannot serve.
     let options = from_flags(&files, &["--cipher-suites=TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"]).unwrap();
-    assert_eq!(agreed(&options, &ca, &only12).await, None);
+    assert_eq!(negotiated(&options, &ca, &only12).await, None);
     // Names of TLS 1.3 leave nothing for 1.2.
     let options = from_flags(&files, &["--cipher-suites=TLS_AES_128_GCM_SHA256"]).unwrap();
-    assert_eq!(agreed(&options, &ca, &only12).await, None);
-    assert!(agreed(&options, &ca, &only13).await.is_some());
+    assert_eq!(negotiated(&options, &ca, &only12).await, None);
+    assert!(negotiated(&options, &ca, &only13).await.is_some());
 }
 
 #[test]
-fn what_cannot_be_is_refused_in_the_words_of_etcd() {
+fn invalid_settings_are_rejected_with_etcds_messages() {
     let files = KeyFiles { cert: "/c".into(), key: "/k".into() };
     for (flags, want) in [
         (&["--cipher-suites=TLS_NOPE"][..], "unexpected TLS cipher suite \"TLS_NOPE\""),
@@ -99,7 +99,7 @@ fn what_cannot_be_is_refused_in_the_words_of_etcd() {
             &["--tls-min-version=TLS1.3", "--cipher-suites=TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"],
             "cipher suites cannot be configured when only TLS1.3 is enabled",
         ),
-        (&["--cipher-suites=TLS_RSA_WITH_AES_128_CBC_SHA"], "none of the suites is offered"),
+        (&["--cipher-suites=TLS_RSA_WITH_AES_128_CBC_SHA"], "none of the cipher suites is supported"),
     ] {
         let error = from_flags(&files, flags).unwrap_err();
         assert!(error.contains(want), "{flags:?}: {error}");

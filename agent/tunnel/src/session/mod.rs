@@ -1,9 +1,8 @@
-//! Who may send what: every stream of one tunnel, and what waits to be sent. Nothing here
-//! does I/O or waits: the driver brings frames and takes frames, streams bring bytes and
-//! take bytes, and whoever could not go on is woken.
+//! The protocol's state machine: the streams of one tunnel and their send queue. It does no I/O and never
+//! blocks: the driver passes frames in and out, streams pass bytes in and out, and blocked tasks are woken.
 //!
-//! Every frame that waits belongs to a stream, of which there is a bounded number, or is one
-//! of a few that replace an older one of their kind. So what waits is bounded too.
+//! The queue is bounded: each queued frame belongs to one of a bounded number of streams, or is a control frame
+//! that replaces an older one of its type.
 
 mod receive;
 mod send;
@@ -31,7 +30,7 @@ pub(crate) struct Session {
     next_id: u32,
     last_peer_id: u32,
     slots: HashMap<u32, Slot>,
-    /// Streams that have something to send, each once, in turn.
+    /// Streams with something to send, each once, in round-robin order.
     turns: VecDeque<u32>,
     ours: u32,
     peers: u32,
@@ -44,7 +43,7 @@ pub(crate) struct Session {
     ping: Option<u64>,
     pong: Option<u64>,
     leave: bool,
-    /// Opens beyond the bound, that are to be refused.
+    /// Opens above the limit, to be refused.
     too_many: VecDeque<u32>,
     closing: Option<String>,
     close_sent: bool,
@@ -78,27 +77,27 @@ impl Session {
         }
     }
 
-    /// True once the other end said who it is.
+    /// Whether the peer's hello has arrived.
     pub(crate) fn greeted(&self) -> bool {
         self.peer.is_some()
     }
 
-    /// Why it is over, if it is.
+    /// Why the tunnel closed, if it has.
     pub(crate) fn ended(&self) -> Option<&TunnelError> {
         self.ended.as_ref()
     }
 
-    /// Asks the other end for a sign of life.
+    /// Queues a keepalive ping.
     pub(crate) fn ping(&mut self, number: u64) {
         self.ping = Some(number);
     }
 
-    /// Tells the other end that this one will be gone soon.
+    /// Notifies the peer that this end is shutting down.
     pub(crate) fn leave(&mut self) {
         self.leave = true;
     }
 
-    /// Ends the tunnel once what is to be said was said.
+    /// Closes the tunnel after the queued frames.
     pub(crate) fn close(&mut self, reason: &str) {
         self.closing.get_or_insert_with(|| crate::refusal::shortened(reason.to_owned()));
     }
@@ -108,12 +107,12 @@ impl Session {
         self.closing.is_some()
     }
 
-    /// True once the other end was told that we close.
+    /// Whether the close frame has been sent.
     pub(crate) fn close_sent(&self) -> bool {
         self.close_sent
     }
 
-    /// The tunnel is over: every stream fails, but for what was received already.
+    /// Fails every stream; data that was already received stays readable.
     pub(crate) fn end(&mut self, why: TunnelError) {
         if self.ended.is_some() {
             return;
@@ -131,7 +130,7 @@ impl Session {
         }
     }
 
-    /// Gives up streams that nobody holds and that cannot get rid of their last bytes.
+    /// Resets dropped streams that have not sent their remaining bytes in time.
     pub(crate) fn expire(&mut self, now: Instant) {
         let over: Vec<u32> = self
             .slots
@@ -157,8 +156,7 @@ impl Session {
         }
     }
 
-    /// Changes a stream, puts it in the queue if it has something to send, and lets go of it
-    /// if it is over.
+    /// Updates a stream, queues it if it has something to send, and removes it if it is finished.
     fn with<T>(&mut self, id: u32, change: impl FnOnce(&mut Slot) -> T) -> Option<T> {
         let slot = self.slots.get_mut(&id)?;
         let value = change(slot);
@@ -177,7 +175,7 @@ impl Session {
         self.with(id, |_| ());
     }
 
-    /// Lets go of a stream that nobody holds and of which nothing is left to say.
+    /// Removes a stream that is dropped and has nothing left to send.
     fn remove_if_over(&mut self, id: u32) {
         let over = self.slots.get(&id).is_some_and(|slot| {
             slot.dropped.is_some() && (self.ended.is_some() || slot.over() && !slot.has_step())
@@ -191,7 +189,7 @@ impl Session {
         self.growth_left += slot.window - self.options.window_bytes;
     }
 
-    /// Forgets what a stream was to send.
+    /// Discards a stream's send buffer.
     fn discard_out(&mut self, id: u32) {
         if let Some(slot) = self.slots.get_mut(&id) {
             self.buffered -= slot.out.len() as u64;
@@ -199,7 +197,7 @@ impl Session {
         }
     }
 
-    /// Forgets what nobody will read; how much it was.
+    /// Discards a stream's receive buffer; returns its size.
     fn discard_inbox(&mut self, id: u32) -> u32 {
         let Some(slot) = self.slots.get_mut(&id) else { return 0 };
         let unread = std::mem::take(&mut slot.inbox).len();

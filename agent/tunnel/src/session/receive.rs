@@ -1,4 +1,4 @@
-//! What a frame of the other end changes.
+//! Handles received frames.
 
 use bytes::Bytes;
 
@@ -17,16 +17,16 @@ fn violation(what: &'static str) -> TunnelError {
 }
 
 impl Session {
-    /// Takes a frame. Tells of the stream that the other end wants to open, if it does.
+    /// Handles a frame. Returns the stream that the peer wants to open, if any.
     ///
     /// # Errors
-    /// The tunnel is over: the other end closed it, or does not keep to the protocol.
+    /// The peer closed the tunnel, or violated the protocol.
     pub(crate) fn receive(&mut self, frame: Frame) -> Result<Option<(u32, Target)>> {
         if let Some(why) = &self.ended {
             return Err(why.clone());
         }
         if self.peer.is_none() && !matches!(frame, Frame::Hello(_) | Frame::Close(_)) {
-            return Err(violation("its first frame is no hello"));
+            return Err(violation("the first frame is not a hello"));
         }
         match frame {
             Frame::Hello(hello) => self.hello_received(hello)?,
@@ -38,7 +38,7 @@ impl Session {
             Frame::Finish(id) => self.finish_received(id)?,
             Frame::Reset(id) => self.reset_received(id)?,
             Frame::Ping(number) => self.pong = Some(number),
-            // The driver tells of it.
+            // The driver reports it.
             Frame::Pong(_) | Frame::Leave => {}
             Frame::Close(reason) => return Err(TunnelError::ClosedByPeer(reason)),
         }
@@ -47,7 +47,7 @@ impl Session {
 
     fn hello_received(&mut self, hello: Hello) -> Result {
         if self.peer.is_some() {
-            return Err(violation("it says hello twice"));
+            return Err(violation("duplicate hello"));
         }
         hello.version()?;
         self.peer = Some(hello);
@@ -56,13 +56,13 @@ impl Session {
 
     fn open_received(&mut self, id: u32, target: Target) -> Result<Option<(u32, Target)>> {
         if self.is_ours(id) || id <= self.last_peer_id {
-            return Err(violation("it opens a stream with a number that is not its turn"));
+            return Err(violation("stream opened with an unexpected ID"));
         }
         self.last_peer_id = id;
         let most = self.options.max_streams;
         if self.peers >= most {
             if self.too_many.len() >= most as usize {
-                return Err(violation("it opens streams without end"));
+                return Err(violation("too many streams opened above the limit"));
             }
             self.too_many.push_back(id);
             return Ok(None);
@@ -74,11 +74,11 @@ impl Session {
 
     fn answered(&mut self, id: u32, refusal: Option<Refusal>) -> Result {
         if !self.is_ours(id) {
-            return Err(violation("it answers a stream that it opened itself"));
+            return Err(violation("response to a stream that the peer opened"));
         }
         let Some(slot) = self.known(id)? else { return Ok(()) };
         if !matches!(slot.opening, Opening::Asked(None)) {
-            return Err(violation("it answers a stream twice"));
+            return Err(violation("duplicate response to an open"));
         }
         self.with(id, |slot| {
             slot.opening = refusal.map_or(Opening::Done, Opening::Refused);
@@ -90,10 +90,10 @@ impl Session {
     fn data_received(&mut self, id: u32, data: &Bytes) -> Result {
         let Some(slot) = self.open(id)? else { return Ok(()) };
         if slot.finish_received {
-            return Err(violation("it sends data after the end of a stream"));
+            return Err(violation("data after the end of a stream"));
         }
         let Some(left) = slot.receive_credit.checked_sub(data.len() as u32) else {
-            return Err(violation("it sends more than it was granted"));
+            return Err(violation("flow-control window exceeded"));
         };
         slot.receive_credit = left;
         if slot.dropped.is_some() {
@@ -111,7 +111,7 @@ impl Session {
     fn credit_received(&mut self, id: u32, bytes: u32) -> Result {
         let Some(slot) = self.open(id)? else { return Ok(()) };
         let Some(credit) = slot.send_credit.checked_add(bytes) else {
-            return Err(violation("it grants more than a window may ever be"));
+            return Err(violation("window update above the maximum"));
         };
         self.with(id, |slot| slot.send_credit = credit);
         Ok(())
@@ -120,7 +120,7 @@ impl Session {
     fn finish_received(&mut self, id: u32) -> Result {
         let Some(slot) = self.open(id)? else { return Ok(()) };
         if slot.finish_received {
-            return Err(violation("it ends a stream twice"));
+            return Err(violation("stream ended twice"));
         }
         self.with(id, |slot| {
             slot.finish_received = true;
@@ -149,11 +149,11 @@ impl Session {
         id % 2 == self.next_id % 2
     }
 
-    /// A stream by its number. `None` if it was there once: its last frames crossed ours.
+    /// Looks up a stream. `None` if it is already removed: its last frames crossed ours.
     fn known(&mut self, id: u32) -> Result<Option<&mut Slot>> {
         let ever = if self.is_ours(id) { id < self.next_id } else { id <= self.last_peer_id };
         if !ever {
-            return Err(violation("it names a stream that never was"));
+            return Err(violation("unknown stream ID"));
         }
         Ok(self.slots.get_mut(&id).filter(|slot| !slot.reset_received))
     }
@@ -162,14 +162,14 @@ impl Session {
     fn open(&mut self, id: u32) -> Result<Option<&mut Slot>> {
         let ours = self.is_ours(id);
         let Some(slot) = self.known(id)? else { return Ok(None) };
-        // We accepted, or we are told: where the answer is still to be sent it cannot know.
+        // The peer cannot know that a stream is open before our response is sent.
         let may = match slot.opening {
             Opening::Done => true,
             Opening::Declined(None) => ours,
             _ => false,
         };
         if !may {
-            return Err(violation("it uses a stream that is not open"));
+            return Err(violation("frame on a stream that is not open"));
         }
         Ok(Some(slot))
     }

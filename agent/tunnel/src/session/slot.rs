@@ -9,7 +9,7 @@ use crate::frame::Frame;
 use crate::refusal::Refusal;
 use crate::target::Target;
 
-/// How far the opening is.
+/// The state of opening a stream.
 pub(super) enum Opening {
     /// Open.
     Done,
@@ -29,13 +29,13 @@ pub(super) enum Opening {
 pub(super) struct Slot {
     pub(super) ours: bool,
     pub(super) opening: Opening,
-    /// Bytes that are to be sent, and how many the other end takes.
+    /// The send buffer and the send window.
     pub(super) out: VecDeque<u8>,
     pub(super) send_credit: u32,
-    /// Bytes that are to be read, and how many more the other end may send.
+    /// The receive buffer, and the rest of the peer's window.
     pub(super) inbox: VecDeque<u8>,
     pub(super) receive_credit: u32,
-    /// What `inbox` may ever hold.
+    /// The capacity of `inbox`.
     pub(super) window: u32,
     /// Bytes read since the last grant, and the grant that is to be sent.
     pub(super) consumed: u32,
@@ -48,9 +48,9 @@ pub(super) struct Slot {
     pub(super) reset: bool,
     pub(super) reset_sent: bool,
     pub(super) reset_received: bool,
-    /// Since when nobody holds it any more.
+    /// When the stream's handle was dropped.
     pub(super) dropped: Option<Instant>,
-    /// It stands in the list of those that have something to send.
+    /// It is in the send queue.
     pub(super) queued: bool,
     pub(super) reader: Option<Waker>,
     pub(super) writer: Option<Waker>,
@@ -132,7 +132,7 @@ impl Slot {
         answer || alive && (self.reset || open && (self.grant > 0 || data || finish))
     }
 
-    /// True if neither end has anything left to say.
+    /// Whether both ends have finished.
     pub(super) fn over(&self) -> bool {
         self.reset_sent
             || self.reset_received
@@ -140,7 +140,7 @@ impl Slot {
             || matches!(self.opening, Opening::Refused(_) | Opening::Declined(None))
     }
 
-    /// Gives the stream up from our side. What the other end never heard of needs no word.
+    /// Resets the stream. No frame is needed if the peer never learned of it.
     pub(super) fn give_up(&mut self) {
         if matches!(self.opening, Opening::Asked(Some(_))) {
             self.opening = Opening::Declined(None);
@@ -150,7 +150,7 @@ impl Slot {
         self.grant = 0;
     }
 
-    /// Grants anew what nobody will read, so that the other end gets to its end.
+    /// Returns the window of discarded data, so that the peer can finish sending.
     pub(super) fn pass_over(&mut self, bytes: u32) {
         if !self.reset && !self.reset_received {
             self.receive_credit += bytes;

@@ -1,4 +1,4 @@
-//! What the users of streams ask for.
+//! The operations behind streams: open, read, write, shutdown.
 
 use std::io;
 use std::task::{Context, Poll};
@@ -16,7 +16,7 @@ impl Session {
     /// Begins to open a stream.
     ///
     /// # Errors
-    /// The tunnel is over, or there are as many streams as the other end allows.
+    /// The tunnel is closed, or the peer's stream limit is reached.
     pub(crate) fn open_stream(&mut self, target: Target) -> Result<u32, OpenError> {
         if let Some(why) = &self.ended {
             return Err(why.clone().into());
@@ -30,8 +30,8 @@ impl Session {
         }
         let id = self.next_id;
         let Some(next) = id.checked_add(2) else {
-            // Two thousand millions of streams: whoever keeps the tunnel makes a new one.
-            self.close("every number of a stream is used up");
+            // After two billion streams the tunnel's owner reconnects.
+            self.close("stream IDs are exhausted");
             return Err(TunnelError::Closed.into());
         };
         self.next_id = next;
@@ -60,7 +60,7 @@ impl Session {
     /// The acceptor's answer.
     ///
     /// # Errors
-    /// The other end gave the stream up, or the tunnel is over.
+    /// The peer reset the stream, or the tunnel is closed.
     pub(crate) fn answer(&mut self, id: u32, answer: Result<(), Refusal>) -> io::Result<()> {
         if let Some(why) = &self.ended {
             return Err(why.to_io());
@@ -111,8 +111,8 @@ impl Session {
         Poll::Ready(Ok(()))
     }
 
-    /// Grants anew what was read, once it is half a window; more where the reader is faster
-    /// than the grants travel.
+    /// Sends a window update once half a window is read, and grows the window if the reader is limited by the
+    /// round-trip time.
     fn grant(&mut self, id: u32) {
         let Some(slot) = self.slots.get_mut(&id) else { return };
         if slot.consumed < slot.window.div_ceil(2) || slot.finish_received || slot.reset_received {
@@ -154,13 +154,12 @@ impl Session {
         Poll::Ready(Ok(length))
     }
 
-    /// No more bytes come from us, after those that wait.
+    /// Half-closes the stream after the buffered bytes.
     pub(crate) fn finish(&mut self, id: u32) {
         self.with(id, |slot| slot.finish = true);
     }
 
-    /// Nobody holds the stream any more. What was finished is sent to its end; what was not
-    /// is given up.
+    /// The stream's handle was dropped. A finished stream sends its remaining bytes; any other is reset.
     pub(crate) fn drop_stream(&mut self, id: u32, now: Instant) {
         let unread = self.discard_inbox(id);
         let Some(slot) = self.slots.get_mut(&id) else { return };
@@ -180,5 +179,5 @@ impl Session {
 }
 
 fn reset() -> io::Error {
-    io::Error::new(io::ErrorKind::ConnectionReset, "the other end of the tunnel gave the stream up")
+    io::Error::new(io::ErrorKind::ConnectionReset, "stream reset by the tunnel peer")
 }

@@ -175,7 +175,7 @@ async fn verdict(bytes: &[u8]) -> TunnelError {
 async fn a_length_beyond_the_bound_ends_the_tunnel_before_its_bytes_come() {
     for length in [1 << 20, 1 << 40, u64::MAX >> 1] {
         let why = verdict(&message(2, length, b"")).await;
-        assert_eq!(why, TunnelError::Violation("its message is too long".to_owned()), "{length}");
+        assert_eq!(why, TunnelError::Violation("message too long".to_owned()), "{length}");
     }
 }
 

@@ -37,7 +37,7 @@ async fn an_end_that_falls_silent_is_given_up() {
     let (a, b) = tunnels_over(a, b, Options::default(), Echo, Echo).await;
     let mut stream = a.open(target()).await.unwrap();
     stop.send_replace(true);
-    let silent = TunnelError::Silent("was not heard of for too long");
+    let silent = TunnelError::Silent("sent nothing within the keepalive timeout");
     assert_eq!((a.ended().await, b.ended().await), (silent.clone(), silent));
     assert!(stream.read_u8().await.is_err());
 }
@@ -46,7 +46,7 @@ async fn an_end_that_falls_silent_is_given_up() {
 async fn whoever_never_says_hello_is_given_up() {
     let (a, _b) = duplex(4096);
     let started = Tunnel::start(a, End::Server, Options::default(), Arc::new(RefuseAll)).await;
-    assert_eq!(started.unwrap_err(), TunnelError::Silent("did not say hello in time"));
+    assert_eq!(started.unwrap_err(), TunnelError::Silent("did not send its hello in time"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -64,7 +64,7 @@ async fn an_end_that_talks_but_takes_nothing_is_given_up() {
         std::future::pending::<()>().await;
     };
     tokio::select! {
-        why = tunnel.ended() => assert_eq!(why, TunnelError::Silent("takes nothing any more")),
+        why = tunnel.ended() => assert_eq!(why, TunnelError::Silent("stopped reading")),
         () = talk => {}
     }
 }

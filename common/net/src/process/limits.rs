@@ -2,17 +2,16 @@
 
 use rustix::process::{Resource, Rlimit};
 
-/// Descriptors kept for files, as against connections.
+/// File descriptors reserved for files rather than connections.
 const RESERVED_DESCRIPTORS: u64 = 512;
 
-/// Raises the limit of open files as far as allowed; answers how many
-/// connections fit.
+/// Raises the limit on open files as far as allowed; returns how many connections fit.
 pub fn connection_slots() -> usize {
     let got = raise_open_files();
     usize::try_from(got.saturating_sub(RESERVED_DESCRIPTORS).max(got / 2)).unwrap_or(1024)
 }
 
-/// Raises the limit of open files as far as allowed; answers what it is then.
+/// Raises the limit on open files as far as allowed; returns the new limit.
 pub fn raise_open_files() -> u64 {
     let limit = rustix::process::getrlimit(Resource::Nofile);
     let most = limit.maximum.unwrap_or(1 << 20).min(1 << 20);

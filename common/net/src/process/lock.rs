@@ -7,29 +7,27 @@ use std::path::Path;
 
 use rustix::fs::FlockOperation;
 
-/// The lock of a directory: held until dropped, and gone with the process
-/// however it ends.
+/// A lock on a directory, released on drop or when the process exits.
 pub struct DirLock {
     _file: File,
 }
 
-/// Makes a directory if it is not there (for its owner alone) and locks it.
-/// `what` it is called in errors.
+/// Creates a directory with mode 0700 if it is missing, and locks it. `what` names it in errors.
 ///
 /// # Errors
-/// A sentence with the path: it cannot be made, or another process has it.
+/// The directory cannot be created, or another process holds the lock.
 pub fn lock_dir(what: &str, dir: &Path) -> Result<DirLock, String> {
     let shown = dir.display();
     fs::DirBuilder::new()
         .recursive(true)
         .mode(0o700)
         .create(dir)
-        .map_err(|e| format!("cannot make the {what} {shown}: {e}"))?;
-    let meta = fs::metadata(dir).map_err(|e| format!("cannot look at the {what} {shown}: {e}"))?;
+        .map_err(|e| format!("failed to create the {what} {shown}: {e}"))?;
+    let meta = fs::metadata(dir).map_err(|e| format!("failed to stat the {what} {shown}: {e}"))?;
     if meta.mode() & 0o077 != 0 {
-        // etcd insists on 0700 as well; a directory made by hand is put right.
+        // etcd requires 0700 too; a directory created by hand is corrected.
         fs::set_permissions(dir, fs::Permissions::from_mode(0o700))
-            .map_err(|e| format!("the {what} {shown} is open to others and that cannot be changed: {e}"))?;
+            .map_err(|e| format!("failed to restrict the {what} {shown} to mode 0700: {e}"))?;
     }
     let path = dir.join("LOCK");
     let mut file = OpenOptions::new()
@@ -38,38 +36,36 @@ pub fn lock_dir(what: &str, dir: &Path) -> Result<DirLock, String> {
         .write(true)
         .mode(0o600)
         .open(&path)
-        .map_err(|e| format!("cannot open {}: {e}", path.display()))?;
+        .map_err(|e| format!("failed to open {}: {e}", path.display()))?;
     rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive).map_err(|e| match e {
         rustix::io::Errno::WOULDBLOCK => {
             format!("the {what} {shown} is in use by another process{}", owner(&path))
         }
-        e => format!("cannot lock {}: {e}", path.display()),
+        e => format!("failed to lock {}: {e}", path.display()),
     })?;
-    // For whoever finds it locked; not needed for the lock itself.
+    // The PID is for error messages only; the lock does not depend on it.
     let _ = file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()));
     Ok(DirLock { _file: file })
 }
 
-/// Locks a data directory for those who only read it: none may run in it, but
-/// several may read. Changes nothing; without a `LOCK` file, as in a copy of a
-/// data directory, there is nothing to lock.
+/// Takes a shared lock on a data directory: no server may run in it, but several tools may read it. Writes
+/// nothing; without a `LOCK` file, as in a copy of a data directory, there is nothing to lock.
 ///
 /// # Errors
-/// A sentence with the path and what to do: a process has it, or it cannot be
-/// opened.
+/// A server holds the lock, or the file cannot be opened.
 pub fn lock_for_reading(dir: &Path) -> Result<Option<DirLock>, String> {
     let path = dir.join("LOCK");
     let file = match File::open(&path) {
         Ok(file) => file,
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(e) => return Err(format!("cannot open {}: {e}", path.display())),
+        Err(e) => return Err(format!("failed to open {}: {e}", path.display())),
     };
     match rustix::fs::flock(&file, FlockOperation::NonBlockingLockShared) {
         Ok(()) => Ok(Some(DirLock { _file: file })),
         Err(rustix::io::Errno::WOULDBLOCK) => {
             Err(format!("the data directory {} is in use by another process{}", dir.display(), owner(&path)))
         }
-        Err(e) => Err(format!("cannot lock {}: {e}", path.display())),
+        Err(e) => Err(format!("failed to lock {}: {e}", path.display())),
     }
 }
 

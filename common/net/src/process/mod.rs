@@ -9,6 +9,6 @@ mod systemd;
 
 pub use limits::{connection_slots, raise_open_files};
 pub use lock::{DirLock, lock_dir, lock_for_reading};
-pub use runtime::{Workers, all, build_runtime, shutdown_runtime};
+pub use runtime::{Workers, build_runtime, join_all, shutdown_runtime};
 pub use signals::Signals;
 pub use systemd::notify;

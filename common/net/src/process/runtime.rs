@@ -6,22 +6,22 @@ use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 
-/// Names another number of [`Workers`], as with other programs on tokio.
+/// Overrides the number of [`Workers`], as in other tokio programs.
 const WORKERS_VARIABLE: &str = "TOKIO_WORKER_THREADS";
 const MAX_WORKERS: usize = 1024;
-/// What still runs at the end has this long.
-const LAST_TIMEOUT: Duration = Duration::from_millis(100);
+/// How long shutdown waits for the remaining tasks.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// How many threads there are for requests, replication and their timers. The log's writer, the applier, large reads
-/// and RocksDB have their own.
+/// The number of worker threads for requests, replication and timers. The log writer, the applier, large reads
+/// and RocksDB have their own threads.
 #[derive(Debug, Clone, Copy)]
 pub enum Workers {
-    /// One for each core, and at least two: some tasks compute for long.
+    /// One per core, and at least two, since some tasks are CPU-heavy.
     EachCore,
-    /// One core is left to those other threads. Where no task computes for long, workers that compete with them lose
-    /// more by waking each other than they gain.
+    /// Leaves one core to those other threads. Without CPU-heavy tasks, extra workers lose more by waking each
+    /// other than they gain.
     AllButOne,
-    /// Two, however many cores there are: for a process that mostly waits, and is to stay small.
+    /// Two, whatever the number of cores: for a mostly idle process that should stay small.
     Two,
 }
 
@@ -41,28 +41,28 @@ impl Workers {
     }
 }
 
-/// The threads of the process: the one place that decides on them.
+/// Builds the runtime. Fails if `TOKIO_WORKER_THREADS` is invalid or threads cannot be started.
 pub fn build_runtime(workers: Workers) -> io::Result<Runtime> {
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let named = std::env::var(WORKERS_VARIABLE).ok();
     let count = workers.count(cores, named.as_deref()).map_err(io::Error::other)?;
     let mut builder = match count {
-        // Nobody to share work with; and tasks run in the order in which they were woken.
+        // No work stealing is needed, and tasks run in the order in which they were woken.
         1 => Builder::new_current_thread(),
         _ => Builder::new_multi_thread(),
     };
     builder.worker_threads(count).thread_name("skiff").enable_all().build()
 }
 
-/// Whatever still runs has had its time. On a thread of its own: a task may wait for the disk while it is dropped.
+/// Drops the runtime on another thread and waits briefly: a task may block on the disk while it is dropped.
 pub fn shutdown_runtime(runtime: Runtime) {
     let (alive, ended) = std::sync::mpsc::channel::<()>();
     let _ = std::thread::Builder::new().spawn(move || drop((runtime, alive)));
-    let _ = ended.recv_timeout(LAST_TIMEOUT);
+    let _ = ended.recv_timeout(SHUTDOWN_TIMEOUT);
 }
 
 /// Waits for all tasks.
-pub async fn all(tasks: &mut JoinSet<()>) {
+pub async fn join_all(tasks: &mut JoinSet<()>) {
     while tasks.join_next().await.is_some() {}
 }
 

@@ -11,10 +11,10 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// Starts to listen for them.
+    /// Installs the handlers.
     ///
     /// # Errors
-    /// The system refuses handlers.
+    /// A handler cannot be installed.
     pub fn new() -> io::Result<Signals> {
         Ok(Signals {
             interrupt: signal(SignalKind::interrupt())?,
@@ -22,7 +22,7 @@ impl Signals {
         })
     }
 
-    /// Waits for the next; answers its name.
+    /// Waits for the next signal; returns its name.
     pub async fn next(&mut self) -> &'static str {
         tokio::select! {
             _ = self.interrupt.recv() => "interrupt",

@@ -4,11 +4,11 @@ use std::io;
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 
-/// Tells the service manager (systemd's `Type=notify`) a state, if there is one.
+/// Sends a state to the service manager (systemd's `Type=notify`), if there is one.
 pub fn notify(state: &str) {
     let Some(path) = std::env::var_os("NOTIFY_SOCKET") else { return };
     if let Err(error) = send_notification(Path::new(&path), state) {
-        tracing::warn!(%error, "cannot notify the service manager");
+        tracing::warn!(%error, "failed to notify systemd");
     }
 }
 
@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_service_manager_hears_of_it() {
+    fn the_state_is_sent_to_the_socket() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("notify");
         let receiver = UnixDatagram::bind(&path).unwrap();

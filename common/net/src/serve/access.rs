@@ -1,10 +1,9 @@
-//! What a client port lets in: which names HTTP clients may address this
-//! server by (`--host-whitelist`), which origins browsers may call from
-//! (`--cors`), and gRPC or HTTP alone (`--listen-client-http-urls`).
+//! Access control of a client port: allowed `Host` headers (`--host-whitelist`), CORS origins (`--cors`), and
+//! gRPC-only or HTTP-only ports (`--listen-client-http-urls`). Upstream: `accessController` in etcd's
+//! `server/embed/serve.go`.
 //!
-//! The names guard browsers against DNS rebinding. gRPC clients are let
-//! through, since a browser cannot speak HTTP/2 without TLS; so are clients on
-//! TLS, whose name was checked.
+//! The host check protects browsers from DNS rebinding. It skips gRPC clients, since browsers have no HTTP/2
+//! without TLS, and TLS clients, which have verified the name.
 
 use axum::Router;
 use axum::body::Body;
@@ -23,21 +22,21 @@ use hyper::{Method, StatusCode, Version};
 pub enum Serves {
     /// Both.
     All,
-    /// gRPC alone; HTTP has URLs of its own.
+    /// gRPC only; HTTP has its own URLs.
     Grpc,
-    /// HTTP alone.
+    /// HTTP only.
     Http,
 }
 
-/// Texts that are allowed.
+/// An allowlist.
 #[derive(Debug, Clone)]
-struct Allowed(Option<Vec<String>>);
+struct Allowlist(Option<Vec<String>>);
 
-impl Allowed {
-    /// None given, or a `*` among them, allows everything.
-    fn new(texts: &[String]) -> Allowed {
+impl Allowlist {
+    /// An empty list, or one with `*`, allows everything.
+    fn new(texts: &[String]) -> Allowlist {
         let any = texts.is_empty() || texts.iter().any(|text| text == "*");
-        Allowed((!any).then(|| texts.to_vec()))
+        Allowlist((!any).then(|| texts.to_vec()))
     }
 
     fn any(&self) -> bool {
@@ -53,30 +52,29 @@ impl Allowed {
 #[derive(Debug, Clone)]
 pub struct Access {
     serves: Serves,
-    hosts: Allowed,
-    /// `None` where browsers' questions are not answered at all.
-    origins: Option<Allowed>,
+    hosts: Allowlist,
+    /// `None` disables CORS.
+    origins: Option<Allowlist>,
 }
 
 impl Access {
-    /// The rules for these host names. A port with TLS has none: its name is
-    /// in its certificate.
+    /// Allows these host names. A TLS port allows any: its name is in its certificate.
     pub fn new(hosts: &[String], tls: bool) -> Access {
-        let hosts = if tls { Allowed(None) } else { Allowed::new(hosts) };
+        let hosts = if tls { Allowlist(None) } else { Allowlist::new(hosts) };
         Access { serves: Serves::All, hosts, origins: None }
     }
 
-    /// The same with origins that browsers may call from.
+    /// Enables CORS for these origins.
     pub fn with_origins(self, origins: &[String]) -> Access {
-        Access { origins: Some(Allowed::new(origins)), ..self }
+        Access { origins: Some(Allowlist::new(origins)), ..self }
     }
 
-    /// The same for some protocols alone.
+    /// Restricts the protocols.
     pub fn serving(self, serves: Serves) -> Access {
         Access { serves, ..self }
     }
 
-    /// Puts the rules before a router.
+    /// Wraps a router in these checks.
     pub fn guard(self, router: Router) -> Router {
         if self.serves == Serves::All && self.hosts.any() && self.origins.is_none() {
             return router; // nothing to check, and layering is not free
@@ -87,16 +85,16 @@ impl Access {
         }))
     }
 
-    /// Passes a request on, or answers it.
+    /// Forwards or rejects a request.
     async fn check(self, request: Request, next: Next) -> Response {
         match (is_grpc(&request), self.serves) {
             (true, Serves::Http) => {
-                let text = "this URL serves HTTP alone; gRPC is at --listen-client-urls";
+                let text = "this URL serves only HTTP; gRPC is at --listen-client-urls";
                 return tonic::Status::unimplemented(text).into_http::<Body>();
             }
             (true, _) => return next.run(request).await,
             (false, Serves::Grpc) => {
-                let text = "this URL serves gRPC alone; HTTP is at --listen-client-http-urls\n";
+                let text = "this URL serves only gRPC; HTTP is at --listen-client-http-urls\n";
                 return plain(StatusCode::UNSUPPORTED_MEDIA_TYPE, text.to_owned());
             }
             (false, _) => {}
@@ -118,7 +116,7 @@ impl Access {
         response
     }
 
-    /// The origin to tell a browser.
+    /// The value of `Access-Control-Allow-Origin`.
     fn origin(&self, request: &Request) -> Option<HeaderValue> {
         let origins = self.origins.as_ref()?;
         if origins.any() {
@@ -129,7 +127,7 @@ impl Access {
     }
 }
 
-/// Tells a browser that pages of this origin may call.
+/// Adds the CORS headers.
 fn allow(response: &mut Response, origin: HeaderValue) {
     let headers = response.headers_mut();
     let methods = HeaderValue::from_static("POST, GET, OPTIONS, PUT, DELETE");
@@ -157,7 +155,7 @@ fn host(request: &Request) -> String {
     }
 }
 
-/// etcd's words, which people search for.
+/// etcd's message, which people search for.
 fn misdirected(host: &str) -> String {
     format!(
         "\netcd received your request, but the Host header was unrecognized.\n\n\
@@ -181,7 +179,7 @@ mod tests {
 
     use super::*;
 
-    async fn ask(
+    async fn request_with(
         access: &Access,
         build: impl FnOnce(hyper::http::request::Builder) -> hyper::http::request::Builder,
     ) -> Response {
@@ -195,45 +193,52 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_strange_host_is_misdirected_whatever_it_claims_to_be() {
+    async fn an_unknown_host_is_misdirected_whatever_the_content_type() {
         let access = Access::new(&texts(&["good", "::1"]), false);
         for host in ["good", "good:2379", "[::1]:2379"] {
-            assert_eq!(ask(&access, |r| r.header(HOST, host)).await.status(), StatusCode::OK, "{host}");
+            assert_eq!(
+                request_with(&access, |r| r.header(HOST, host)).await.status(),
+                StatusCode::OK,
+                "{host}"
+            );
         }
         for host in ["evil", "evil:2379", "good.evil", ""] {
-            let response = ask(&access, |r| r.header(HOST, host)).await;
+            let response = request_with(&access, |r| r.header(HOST, host)).await;
             assert_eq!(response.status(), StatusCode::MISDIRECTED_REQUEST, "{host}");
         }
         // A page of a rebound name may set any content type.
         let grpc = |r: hyper::http::request::Builder| {
             r.header(HOST, "evil").header(CONTENT_TYPE, "application/grpc")
         };
-        assert_eq!(ask(&access, grpc).await.status(), StatusCode::MISDIRECTED_REQUEST);
-        assert_eq!(ask(&access, |r| grpc(r).version(Version::HTTP_2)).await.status(), StatusCode::OK);
+        assert_eq!(request_with(&access, grpc).await.status(), StatusCode::MISDIRECTED_REQUEST);
+        assert_eq!(
+            request_with(&access, |r| grpc(r).version(Version::HTTP_2)).await.status(),
+            StatusCode::OK
+        );
         let tls = Access::new(&texts(&["good"]), true);
-        assert_eq!(ask(&tls, |r| r.header(HOST, "evil")).await.status(), StatusCode::OK);
+        assert_eq!(request_with(&tls, |r| r.header(HOST, "evil")).await.status(), StatusCode::OK);
     }
 
     #[tokio::test]
-    async fn origins_are_told_to_those_that_are_allowed() {
+    async fn cors_headers_are_sent_to_allowed_origins() {
         let allowed = |response: &Response| {
             response.headers().get(ACCESS_CONTROL_ALLOW_ORIGIN).map(|v| v.to_str().unwrap().to_owned())
         };
         let all = Access::new(&[], false).with_origins(&texts(&["*"]));
-        assert_eq!(allowed(&ask(&all, |r| r).await).as_deref(), Some("*"));
+        assert_eq!(allowed(&request_with(&all, |r| r).await).as_deref(), Some("*"));
         let some = Access::new(&[], false).with_origins(&texts(&["http://a:1", "http://b:1"]));
         assert_eq!(
-            allowed(&ask(&some, |r| r.header(ORIGIN, "http://b:1")).await).as_deref(),
+            allowed(&request_with(&some, |r| r.header(ORIGIN, "http://b:1")).await).as_deref(),
             Some("http://b:1")
         );
-        assert_eq!(allowed(&ask(&some, |r| r.header(ORIGIN, "http://c:1")).await), None);
-        assert_eq!(allowed(&ask(&some, |r| r).await), None);
-        let preflight = ask(&some, |r| r.method(Method::OPTIONS).header(ORIGIN, "http://a:1")).await;
+        assert_eq!(allowed(&request_with(&some, |r| r.header(ORIGIN, "http://c:1")).await), None);
+        assert_eq!(allowed(&request_with(&some, |r| r).await), None);
+        let preflight = request_with(&some, |r| r.method(Method::OPTIONS).header(ORIGIN, "http://a:1")).await;
         assert_eq!(
             (preflight.status(), allowed(&preflight).as_deref()),
             (StatusCode::OK, Some("http://a:1"))
         );
-        assert_eq!(allowed(&ask(&Access::new(&[], false), |r| r).await), None);
+        assert_eq!(allowed(&request_with(&Access::new(&[], false), |r| r).await), None);
     }
 
     #[tokio::test]
@@ -242,9 +247,12 @@ mod tests {
         let grpc = |r: hyper::http::request::Builder| {
             r.version(Version::HTTP_2).header(CONTENT_TYPE, "application/grpc")
         };
-        assert_eq!(ask(&access(Serves::Grpc), |r| r).await.status(), StatusCode::UNSUPPORTED_MEDIA_TYPE);
-        assert_eq!(ask(&access(Serves::Http), |r| r).await.status(), StatusCode::OK);
-        assert!(!ask(&access(Serves::Grpc), grpc).await.headers().contains_key("grpc-status"));
-        assert_eq!(ask(&access(Serves::Http), grpc).await.headers()["grpc-status"], "12");
+        assert_eq!(
+            request_with(&access(Serves::Grpc), |r| r).await.status(),
+            StatusCode::UNSUPPORTED_MEDIA_TYPE
+        );
+        assert_eq!(request_with(&access(Serves::Http), |r| r).await.status(), StatusCode::OK);
+        assert!(!request_with(&access(Serves::Grpc), grpc).await.headers().contains_key("grpc-status"));
+        assert_eq!(request_with(&access(Serves::Http), grpc).await.headers()["grpc-status"], "12");
     }
 }

@@ -1,17 +1,16 @@
-//! Accepts what etcd's clients send as `:authority`.
+//! Repairs the invalid `:authority` pseudo-header that etcd's clients send.
 //!
-//! Older clients put a whole URL there (`http://10.0.0.1:2379`) or a list
-//! (`#initially=[...]`). gRPC in Go does not look at it; the HTTP/2 library
-//! here resets the stream. So the bytes are put right before it sees them:
-//! what cannot stand in an authority becomes `-`.
+//! Older clients put a whole URL there (`http://10.0.0.1:2379`) or a list (`#initially=[...]`). grpc-go ignores
+//! it, but the HTTP/2 library here resets the stream. So the bytes are rewritten before it sees them:
+//! characters that are invalid in an authority become `-`.
 //!
 //! Only literals are changed, each to one of the same length, so that the
 //! compression tables of both ends keep the same size and stay in step. A
 //! client sends the literal once a connection; after that a request costs a
 //! walk over its few fields.
 //!
-//! Not handled: an authority of no length, and one that does not stand in the
-//! first frame of a header block (pseudo-header fields come first, so it does).
+//! Not handled: an empty `:authority`, and one outside the first frame of a header block (pseudo-headers come
+//! first, so it is there).
 
 use std::io;
 use std::pin::{Pin, pin};
@@ -34,17 +33,17 @@ enum State {
     Preface,
     /// Between two frames.
     Frame,
-    /// Within a frame that is passed on, with so many bytes to come.
+    /// Inside a forwarded frame, with this many bytes left.
     Payload(usize),
     /// Not HTTP/2: passed on.
     Other,
 }
 
-/// A stream whose HTTP/2 requests carry authorities that can be read.
+/// A stream whose HTTP/2 requests have a valid `:authority`.
 pub(super) struct AuthorityRepair<S> {
     inner: S,
     state: State,
-    /// Bytes read and not yet looked at.
+    /// Bytes read and not yet parsed.
     raw: Vec<u8>,
     /// Bytes to be passed on.
     done: Vec<u8>,
@@ -60,7 +59,7 @@ impl<S> AuthorityRepair<S> {
 
     /// Moves whatever is complete from `raw` to `done`.
     fn advance(&mut self) {
-        // From where on nothing was changed.
+        // Start of the bytes that are unchanged.
         let (mut at, mut from) = (0, 0);
         while at < self.raw.len() {
             let rest = &self.raw[at..];
@@ -84,9 +83,9 @@ impl<S> AuthorityRepair<S> {
                     let Some(head) = rest.first_chunk::<HEAD_BYTES>().map(Head::read) else { break };
                     if head.kind == kind::HEADERS && head.length <= MAX_FRAME_BYTES {
                         let Some(frame) = rest.get(..HEAD_BYTES + head.length) else { break };
-                        if let Some(better) = rewrite(frame) {
+                        if let Some(repaired) = rewrite(frame) {
                             self.done.extend_from_slice(&self.raw[from..at]);
-                            self.done.extend_from_slice(&better);
+                            self.done.extend_from_slice(&repaired);
                             at += frame.len();
                             from = at;
                             continue;
@@ -111,18 +110,18 @@ impl<S> AuthorityRepair<S> {
         self.raw.drain(..at);
     }
 
-    /// Reads some more into `raw`; answers how much.
+    /// Reads more into `raw`; returns the number of bytes.
     fn poll_more(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>>
     where
         S: AsyncRead + Unpin,
     {
         self.raw.reserve(READ_BYTES);
-        // Into memory that nobody has to fill with zeros first. It begins anew each time: nothing is lost with it.
+        // Reads into uninitialized memory. `read_buf` is cancel-safe, so a new future each time loses nothing.
         pin!(self.inner.read_buf(&mut self.raw)).poll(cx)
     }
 }
 
-/// A HEADERS frame with an authority that can be read, if its own cannot.
+/// The HEADERS frame with its `:authority` repaired; `None` if it needs no repair or cannot have one.
 fn rewrite(frame: &[u8]) -> Option<Vec<u8>> {
     let flags = frame[4];
     let (head, payload) = frame.split_at(HEAD_BYTES);
@@ -146,18 +145,18 @@ fn rewrite(frame: &[u8]) -> Option<Vec<u8>> {
             *byte = b'-';
         }
     }
-    let mut better = Vec::with_capacity(frame.len() + text.len());
-    better.extend_from_slice(head);
-    better.extend_from_slice(&payload[..from]);
-    better.extend_from_slice(&block[..found.start]);
-    hpack::put_string(&mut better, &text);
-    better.extend_from_slice(&payload[from + found.end..]);
-    let length = better.len() - HEAD_BYTES;
+    let mut repaired = Vec::with_capacity(frame.len() + text.len());
+    repaired.extend_from_slice(head);
+    repaired.extend_from_slice(&payload[..from]);
+    repaired.extend_from_slice(&block[..found.start]);
+    hpack::put_string(&mut repaired, &text);
+    repaired.extend_from_slice(&payload[from + found.end..]);
+    let length = repaired.len() - HEAD_BYTES;
     if length > MAX_FRAME_BYTES {
         return None;
     }
-    better[..3].copy_from_slice(&u32::try_from(length).ok()?.to_be_bytes()[1..]);
-    Some(better)
+    repaired[..3].copy_from_slice(&u32::try_from(length).ok()?.to_be_bytes()[1..]);
+    Some(repaired)
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for AuthorityRepair<S> {
@@ -193,7 +192,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for AuthorityRepair<S> {
                 _ => {}
             }
             if ready!(this.poll_more(cx))? == 0 {
-                // The end; what is incomplete is passed on as it is.
+                // End of input: forward the incomplete frame unchanged.
                 if this.raw.is_empty() {
                     return Poll::Ready(Ok(()));
                 }
@@ -265,7 +264,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_authorities_that_cannot_be_read_are_changed() {
+    async fn only_an_invalid_authority_is_rewritten() {
         let mut sent = PREFACE.to_vec();
         let mut want = PREFACE.to_vec();
         let data = frame(0, 0, &[7; 9000]);
@@ -292,7 +291,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_not_http2_or_not_whole_passes_as_it_is() {
+    async fn http1_and_truncated_input_pass_through() {
         let mut cut = PREFACE.to_vec();
         cut.extend_from_slice(&headers(4, &[], b"http://a:1", &[])[..15]);
         let mut wrong = PREFACE.to_vec();

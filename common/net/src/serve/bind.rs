@@ -1,4 +1,4 @@
-//! Opens listeners.
+//! TCP and Unix listeners. Upstream: etcd's `client/pkg/transport/listener.go`.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -14,10 +14,9 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream};
 
 use crate::endpoint::{Endpoint, Scheme};
 
-/// Silence after which the kernel asks whether a client is still there, and how often then:
-/// etcd's value.
+/// TCP keepalive idle time and probe interval, as in etcd.
 const KEEPALIVE: Duration = Duration::from_secs(30);
-/// Connections the kernel may hold for us.
+/// The listen backlog.
 const BACKLOG: u32 = 1024;
 
 /// An open listener.
@@ -28,8 +27,7 @@ pub enum Listener {
     Unix(UnixSocket),
 }
 
-/// A Unix socket whose file is removed when it closes, unless another's is
-/// there by then.
+/// A Unix socket whose file is removed on drop, unless another socket has replaced it.
 pub struct UnixSocket {
     listener: UnixListener,
     path: PathBuf,
@@ -39,7 +37,7 @@ pub struct UnixSocket {
 impl Drop for UnixSocket {
     fn drop(&mut self) {
         if std::fs::symlink_metadata(&self.path).is_ok_and(|meta| meta.ino() == self.inode) {
-            // One that stays is replaced at the next start.
+            // A stale file is replaced at the next start.
             let _ = std::fs::remove_file(&self.path);
         }
     }
@@ -54,7 +52,7 @@ pub(super) enum Socket {
 }
 
 impl Socket {
-    /// Waits for the first byte and leaves it to be read; `None` where the client has closed.
+    /// Waits for the first byte without consuming it; `None` if the client has closed.
     pub(super) async fn peek(&self) -> io::Result<Option<u8>> {
         let peek = |fd: BorrowedFd<'_>| {
             let mut first = [0];
@@ -74,9 +72,9 @@ impl Listener {
         match self {
             Listener::Tcp(listener) => {
                 let (stream, _) = listener.accept().await?;
-                // Replies are small and waited for.
+                // Responses are small and latency matters.
                 let _ = stream.set_nodelay(true);
-                let _ = notice_death(&stream);
+                let _ = enable_keepalive(&stream);
                 Ok(Socket::Tcp(stream))
             }
             Listener::Unix(socket) => Ok(Socket::Unix(socket.listener.accept().await?.0)),
@@ -93,9 +91,8 @@ impl Listener {
     }
 }
 
-/// A client that is gone without a word is noticed in the end, also where a connection has
-/// become one of another protocol and nobody speaks.
-fn notice_death(stream: &TcpStream) -> rustix::io::Result<()> {
+/// Detects dead clients, also on idle connections that were upgraded to another protocol.
+fn enable_keepalive(stream: &TcpStream) -> rustix::io::Result<()> {
     sockopt::set_socket_keepalive(stream, true)?;
     sockopt::set_tcp_keepidle(stream, KEEPALIVE)?;
     sockopt::set_tcp_keepintvl(stream, KEEPALIVE)
@@ -104,7 +101,7 @@ fn notice_death(stream: &TcpStream) -> rustix::io::Result<()> {
 /// Opens a listener.
 ///
 /// # Errors
-/// A sentence naming the URL, and what to do where it is in use.
+/// The message names the URL, and a remedy if the address is in use.
 pub fn bind(url: &Endpoint, reuse_port: bool) -> Result<Listener, String> {
     let opened = match url.scheme {
         Scheme::Unix | Scheme::Unixs => bind_unix(&url.host).map(Listener::Unix),
@@ -112,15 +109,14 @@ pub fn bind(url: &Endpoint, reuse_port: bool) -> Result<Listener, String> {
     };
     opened.map_err(|error| match error.kind() {
         io::ErrorKind::AddrInUse => format!(
-            "cannot listen on {url}: the address is already in use; stop what listens there, or choose another URL"
+            "failed to listen on {url}: the address is already in use; stop the process that uses it, or choose another URL"
         ),
-        _ => format!("cannot listen on {url}: {error}"),
+        _ => format!("failed to listen on {url}: {error}"),
     })
 }
 
-/// The same, where a Unix socket is for this user alone from the first moment.
-/// Changes the process's mask for new files meanwhile: only before there are
-/// other threads that make some.
+/// Like [`bind`], but a Unix socket is created with mode 0600. This changes the process's umask briefly, so
+/// call it only before other threads create files.
 ///
 /// # Errors
 /// As [`bind`].
@@ -134,7 +130,7 @@ pub fn bind_private(url: &Endpoint) -> Result<Listener, String> {
 fn bind_tcp(url: &Endpoint, reuse_port: bool) -> io::Result<TcpListener> {
     let address = SocketAddr::new(address(url)?, url.port);
     let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-    // Old connections in TIME_WAIT must not keep a restarted member down.
+    // Connections in TIME_WAIT must not block a restart.
     socket.set_reuseaddr(true)?;
     socket.set_reuseport(reuse_port)?;
     socket.bind(address)?;
@@ -147,13 +143,12 @@ fn address(url: &Endpoint) -> io::Result<IpAddr> {
         // As Go does: all addresses, IPv4 included.
         ("", _) => Ok(IpAddr::V6(Ipv6Addr::UNSPECIFIED)),
         ("localhost", _) => Ok(IpAddr::V4(Ipv4Addr::LOCALHOST)),
-        _ => Err(io::Error::new(io::ErrorKind::InvalidInput, "the host is not an address")),
+        _ => Err(io::Error::new(io::ErrorKind::InvalidInput, "the host is not an IP address")),
     }
 }
 
 fn bind_unix(path: &str) -> io::Result<UnixSocket> {
-    // The socket a killed process left behind is in the way; one that answers
-    // belongs to someone.
+    // Remove the stale socket of a killed process, but never one that accepts connections.
     if std::fs::symlink_metadata(path).is_ok_and(|meta| meta.file_type().is_socket()) {
         if std::os::unix::net::UnixStream::connect(path).is_ok() {
             return Err(io::ErrorKind::AddrInUse.into());

@@ -1,11 +1,10 @@
-//! Answers leave together.
+//! Write coalescing for HTTP/2 responses. Upstream: the batching of grpc-go's `loopyWriter`.
 //!
-//! The HTTP/2 library has the socket take each DATA frame that is not small before it goes on with
-//! the trailers behind it: two system calls, and twice a client that wakes, for one answer. Here
-//! they wait until the connection has done all that it can for now, however many answers that are;
-//! then [`drive`] sends them.
+//! The HTTP/2 library flushes each larger DATA frame before it writes the trailers: two system calls and two
+//! client wakeups per response. Here writes are buffered until the connection can make no more progress,
+//! however many responses that covers; then [`drive`] sends them.
 //!
-//! Other protocols pass as they are: what they upgrade to has nobody who drives it.
+//! Other protocols are not buffered: nothing would drive an upgraded connection.
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -18,22 +17,22 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::frames::PREFACE;
 
-/// Bytes that wait, at most; more pass by. Several of the frames of 16 KiB that a large answer is cut into.
-const MOST: usize = 128 << 10;
-/// Room that is kept while nothing waits.
-const KEPT: usize = 4 << 10;
+/// Size of the buffer; larger writes bypass it. It holds several of a large response's 16 KiB frames.
+const MAX_BUFFERED: usize = 128 << 10;
+/// Capacity retained while the buffer is empty.
+const IDLE_CAPACITY: usize = 4 << 10;
 
-/// A stream whose writes wait; its clones are the same one.
+/// A stream that buffers its writes. Clones share the stream.
 pub(super) struct CoalescingWriter<S>(Arc<Mutex<Inner<S>>>);
 
 struct Inner<S> {
     stream: S,
-    /// The client speaks HTTP/2; unknown until its first bytes are there.
-    gathers: Option<bool>,
-    waiting: Vec<u8>,
+    /// Whether the client speaks HTTP/2; `None` until its first bytes arrive.
+    is_http2: Option<bool>,
+    buffer: Vec<u8>,
     /// How many of these bytes were sent.
     sent: usize,
-    /// The stream below was not told yet to send what it has.
+    /// False while the inner stream needs a flush.
     is_flushed: bool,
 }
 
@@ -45,7 +44,7 @@ impl<S> Clone for CoalescingWriter<S> {
 
 impl<S> CoalescingWriter<S> {
     pub(super) fn new(stream: S) -> Self {
-        let inner = Inner { stream, gathers: None, waiting: Vec::new(), sent: 0, is_flushed: true };
+        let inner = Inner { stream, is_http2: None, buffer: Vec::new(), sent: 0, is_flushed: true };
         CoalescingWriter(Arc::new(Mutex::new(inner)))
     }
 }
@@ -60,13 +59,13 @@ where
     poll_fn(|cx| {
         let ended = connection.as_mut().poll(cx);
         let mut stream = stream.0.lock();
-        if stream.gathers != Some(true) {
+        if stream.is_http2 != Some(true) {
             return ended;
         }
-        // One that fails may have written why.
+        // A failing connection may have written a GOAWAY.
         let sent = stream.send(cx);
         if sent.is_ready() {
-            stream.waiting.shrink_to(KEPT);
+            stream.buffer.shrink_to(IDLE_CAPACITY);
         }
         match sent {
             Poll::Ready(Err(error)) if ended.is_pending() => Poll::Ready(Err(error.into())),
@@ -77,10 +76,10 @@ where
 }
 
 impl<S: AsyncWrite + Unpin> Inner<S> {
-    /// Sends all that waits.
+    /// Writes and flushes the buffer.
     fn send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        while self.sent < self.waiting.len() {
-            let sent = ready!(Pin::new(&mut self.stream).poll_write(cx, &self.waiting[self.sent..]))?;
+        while self.sent < self.buffer.len() {
+            let sent = ready!(Pin::new(&mut self.stream).poll_write(cx, &self.buffer[self.sent..]))?;
             if sent == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
@@ -88,7 +87,7 @@ impl<S: AsyncWrite + Unpin> Inner<S> {
             self.is_flushed = false;
         }
         self.sent = 0;
-        self.waiting.clear();
+        self.buffer.clear();
         if !self.is_flushed {
             ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
             self.is_flushed = true;
@@ -103,8 +102,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for CoalescingWriter<S> {
         let before = out.filled().len();
         ready!(Pin::new(&mut inner.stream).poll_read(cx, out))?;
         let first = &out.filled()[before..];
-        // No method of HTTP/1 begins so.
-        inner.gathers.get_or_insert_with(|| first.starts_with(&PREFACE[..3]));
+        // No HTTP/1 method starts like this.
+        inner.is_http2.get_or_insert_with(|| first.starts_with(&PREFACE[..3]));
         Poll::Ready(Ok(()))
     }
 }
@@ -120,15 +119,15 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for CoalescingWriter<S> {
         bytes: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let mut inner = self.0.lock();
-        if inner.gathers != Some(true) {
+        if inner.is_http2 != Some(true) {
             return Pin::new(&mut inner.stream).poll_write_vectored(cx, bytes);
         }
         let length = bytes.iter().map(|part| part.len()).sum::<usize>();
-        if length <= MOST {
-            if inner.waiting.len() + length > MOST {
+        if length <= MAX_BUFFERED {
+            if inner.buffer.len() + length > MAX_BUFFERED {
                 ready!(inner.send(cx))?;
             }
-            bytes.iter().for_each(|part| inner.waiting.extend_from_slice(part));
+            bytes.iter().for_each(|part| inner.buffer.extend_from_slice(part));
             return Poll::Ready(Ok(length));
         }
         ready!(inner.send(cx))?;
@@ -142,7 +141,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for CoalescingWriter<S> {
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut inner = self.0.lock();
-        match inner.gathers {
+        match inner.is_http2 {
             Some(true) => Poll::Ready(Ok(())),
             _ => Pin::new(&mut inner.stream).poll_flush(cx),
         }
@@ -197,7 +196,7 @@ mod tests {
         (0..length).map(|at| (at % 251) as u8).collect()
     }
 
-    /// Reads the first bytes, writes in parts, and ends without a shutdown, as long as somebody reads.
+    /// Reads the first bytes, writes in parts, and finishes without a shutdown while the peer reads.
     async fn exchange(first: &[u8], parts: &[usize], room: usize) -> (Vec<u8>, usize) {
         let (mut client, server) = duplex(room);
         let total = parts.iter().sum();
@@ -230,7 +229,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_written_at_once_leaves_at_once() {
+    async fn consecutive_writes_are_coalesced() {
         let (came, writes) = exchange(PREFACE, &[300, 10, 5000], 1 << 20).await;
         assert_eq!((came, writes), (text(5310), 1));
         let (came, writes) = exchange(b"GET / HTTP/1.1\r\n\r\n", &[300, 10, 5000], 1 << 20).await;
@@ -239,15 +238,15 @@ mod tests {
 
     #[tokio::test]
     async fn a_slow_client_gets_everything_in_order() {
-        for room in [7, 100, 5000, MOST + 5000] {
-            let parts = [1, MOST, 7, MOST + 1, MOST - 1, 3 * MOST, 5];
+        for room in [7, 100, 5000, MAX_BUFFERED + 5000] {
+            let parts = [1, MAX_BUFFERED, 7, MAX_BUFFERED + 1, MAX_BUFFERED - 1, 3 * MAX_BUFFERED, 5];
             let (came, _) = exchange(PREFACE, &parts, room).await;
             assert!(came == text(parts.iter().sum()), "room for {room} bytes");
         }
     }
 
     #[tokio::test]
-    async fn an_end_sends_what_waits() {
+    async fn shutdown_flushes_the_buffer() {
         let (mut client, server) = duplex(10);
         let mut stream = CoalescingWriter::new(server);
         client.write_all(&PREFACE[..3]).await.unwrap();

@@ -1,4 +1,4 @@
-//! One connection.
+//! Serves one connection: TLS handshake, HTTP/1.1 or HTTP/2, graceful shutdown.
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -26,18 +26,17 @@ use super::authority::AuthorityRepair;
 use super::bind::Socket;
 use super::coalesce::{CoalescingWriter, drive};
 use super::keepalive::KeepaliveEnforcer;
-use super::requests::{Intake, Requests};
+use super::requests::{RequestExecutor, Requests};
 use super::{Port, Stop, is_grpc};
 use crate::tls;
 
-/// An HTTP/1 client that has not sent its request's head by then is let go.
-const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
-/// The first byte of a TLS connection, with which no HTTP request begins.
+/// Timeout for the request headers of an HTTP/1 client.
+const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
+/// The first byte of a TLS connection; no HTTP request starts with it.
 const TLS_HANDSHAKE: u8 = 0x16;
-/// Bytes of replies buffered for one stream.
+/// Response bytes buffered per stream.
 const SEND_BUFFER: usize = 1 << 20;
-/// Windows of a client's stream and connection: room for the largest request
-/// without waiting for an update.
+/// Flow-control windows of client ports: the largest request fits without a WINDOW_UPDATE.
 const CLIENT_STREAM_WINDOW: u32 = 2 << 20;
 const CLIENT_CONNECTION_WINDOW: u32 = 4 << 20;
 
@@ -65,19 +64,19 @@ pub struct ClientIdentity {
 /// Settings of connections.
 #[derive(Debug, Clone)]
 pub struct ConnectionOptions {
-    /// Most concurrent streams.
+    /// Maximum number of concurrent streams.
     pub max_concurrent_streams: u32,
-    /// Time between pings to a silent client; zero for none.
+    /// Interval of keepalive pings to an idle client; zero disables them.
     pub keepalive_interval: Duration,
-    /// Time a client has to answer one.
+    /// Timeout of a keepalive ping.
     pub keepalive_timeout: Duration,
-    /// Shortest time a client must leave between two pings; `None` for any.
+    /// Minimum interval between a client's pings; `None` for no limit.
     pub min_ping_interval: Option<Duration>,
     /// Flow-control window of a stream, in bytes.
     pub stream_window: u32,
     /// Flow-control window of a connection, in bytes.
     pub connection_window: u32,
-    /// Run requests in the task that reads them: for ports where none computes for long.
+    /// Run requests in the connection's task. Only for ports without CPU-heavy handlers.
     pub inline: bool,
 }
 
@@ -107,13 +106,12 @@ impl ConnectionOptions {
     }
 }
 
-/// Serves a connection until it ends, or until requests under way have ended
-/// after the word to stop.
+/// Serves a connection until it closes, or until its in-flight requests finish after `stop`.
 pub(super) async fn run(socket: Socket, mut port: Port, other: Option<Port>, mut stop: Stop) {
     if let Some(other) = other {
         let first = tokio::select! {
             () = stop.wait() => return,
-            first = tokio::time::timeout(HEAD_TIMEOUT, socket.peek()) => first,
+            first = tokio::time::timeout(HEADER_TIMEOUT, socket.peek()) => first,
         };
         let Ok(Ok(Some(first))) = first else { return };
         if (first == TLS_HANDSHAKE) == other.tls.is_some() {
@@ -172,29 +170,32 @@ async fn serve<S>(
         identify: port.identify,
     };
     let mut requests = Requests::default();
-    let builder = builder(&port.options, if port.options.inline { requests.intake() } else { Intake::Tasks });
+    let builder = builder(
+        &port.options,
+        if port.options.inline { requests.executor() } else { RequestExecutor::Tasks },
+    );
     let stream = CoalescingWriter::new(AuthorityRepair::new(KeepaliveEnforcer::new(
         stream,
         port.options.min_ping_interval,
     )));
-    // With upgrades: the gateway speaks WebSocket too.
+    // With upgrades, for the gateway's WebSockets.
     let connection = builder
         .serve_connection_with_upgrades::<_, _, axum::body::Body>(TokioIo::new(stream.clone()), service);
     tokio::pin!(connection);
     let result = tokio::select! {
-        result = requests.beside(drive(connection.as_mut(), &stream)) => result,
+        result = requests.run_with(drive(connection.as_mut(), &stream)) => result,
         () = stop.wait() => {
             connection.as_mut().graceful_shutdown();
-            requests.beside(drive(connection.as_mut(), &stream)).await
+            requests.run_with(drive(connection.as_mut(), &stream)).await
         }
     };
     if let Err(error) = result {
-        // Clients come and go; that is worth a word only to who asks.
-        tracing::debug!(%error, port = port.name, "a connection ended early");
+        // Clients disconnect routinely, so this is logged at debug level only.
+        tracing::debug!(%error, port = port.name, "connection closed with an error");
     }
 }
 
-/// Tells every request where it comes from, and sends it on its way.
+/// Adds the client's address and identity to each request, and passes it to the fast path or the router.
 struct Dispatcher {
     router: TowerToHyperService<Router>,
     direct: Option<Arc<dyn FastPath>>,
@@ -223,26 +224,26 @@ impl Service<Request<Incoming>> for Dispatcher {
         }
         match is_grpc(&request) {
             true => Box::pin(self.router.call(request)),
-            false => Box::pin(self.router.call(request).map_ok(dated)),
+            false => Box::pin(self.router.call(request).map_ok(with_date)),
         }
     }
 }
 
-/// As RFC 9110, 6.6.1 asks. Servers of gRPC send no date, and its clients would only have to decode it.
-fn dated(mut response: Response<Body>) -> Response<Body> {
+/// Adds the `Date` header (RFC 9110, 6.6.1). gRPC responses omit it, as with other gRPC servers.
+fn with_date(mut response: Response<Body>) -> Response<Body> {
     if let Ok(now) = httpdate::fmt_http_date(SystemTime::now()).try_into() {
         response.headers_mut().entry(DATE).or_insert(now);
     }
     response
 }
 
-fn builder(options: &ConnectionOptions, intake: Intake) -> auto::Builder<Intake> {
-    let mut builder = auto::Builder::new(intake);
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
+fn builder(options: &ConnectionOptions, executor: RequestExecutor) -> auto::Builder<RequestExecutor> {
+    let mut builder = auto::Builder::new(executor);
+    builder.http1().timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
     let keepalive = Some(options.keepalive_interval).filter(|interval| !interval.is_zero());
     builder
         .http2()
-        // `Dispatcher` dates what is no gRPC.
+        // `Dispatcher` adds it to responses other than gRPC.
         .auto_date_header(false)
         .timer(TokioTimer::new())
         .max_concurrent_streams(options.max_concurrent_streams)

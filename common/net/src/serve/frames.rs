@@ -1,11 +1,11 @@
-//! As much of HTTP/2 framing (RFC 9113) as following its frames takes.
+//! Minimal HTTP/2 framing (RFC 9113): tracks frame boundaries.
 
-/// What every HTTP/2 connection of a client begins with.
+/// The client connection preface.
 pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Bytes before a frame's payload.
 pub(super) const HEAD_BYTES: usize = 9;
 
-/// Kinds of frames.
+/// Frame types.
 pub(super) mod kind {
     pub(in super::super) const DATA: u8 = 0;
     pub(in super::super) const HEADERS: u8 = 1;
@@ -25,7 +25,7 @@ pub(super) mod flag {
     pub(in super::super) const PRIORITY: u8 = 0x20;
 }
 
-/// The head of a frame.
+/// A frame header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Head {
     /// Bytes of the payload.
@@ -39,7 +39,7 @@ pub(super) struct Head {
 }
 
 impl Head {
-    /// Reads a head.
+    /// Parses a header.
     pub(super) fn read(bytes: &[u8; HEAD_BYTES]) -> Head {
         let [a, b, c, kind, flags, s0, s1, s2, s3] = *bytes;
         Head {
@@ -56,11 +56,11 @@ impl Head {
     }
 }
 
-/// Follows the frames of one direction, whatever pieces they come in.
+/// Tracks the frames of one direction, however the bytes are split.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Frames {
     head: [u8; HEAD_BYTES],
-    /// Bytes of the head that are there.
+    /// Header bytes received so far.
     have: usize,
     /// Bytes of the payload still to come.
     payload: usize,
@@ -69,7 +69,7 @@ pub(super) struct Frames {
 }
 
 impl Frames {
-    /// Takes the next bytes and shows the heads that are complete with them.
+    /// Consumes bytes, and calls `seen` with each header that they complete.
     pub(super) fn feed(&mut self, mut bytes: &[u8], mut seen: impl FnMut(Head)) {
         while !bytes.is_empty() {
             let (taken, head) = self.step(bytes);
@@ -78,12 +78,12 @@ impl Frames {
         }
     }
 
-    /// True where a frame of one's own may be put in.
+    /// Whether a frame may be inserted here.
     pub(super) fn between(&self) -> bool {
         self.have == 0 && self.payload == 0 && !self.in_block
     }
 
-    /// How many of the next bytes belong to what is under way.
+    /// How many of `bytes` belong to the current frame or header block.
     pub(super) fn rest(mut self, bytes: &[u8]) -> usize {
         let mut at = 0;
         while at < bytes.len() && !self.between() {
@@ -92,7 +92,7 @@ impl Frames {
         at
     }
 
-    /// Takes bytes up to the end of a head or a payload.
+    /// Consumes bytes up to the end of a header or payload.
     fn step(&mut self, bytes: &[u8]) -> (usize, Option<Head>) {
         if self.payload > 0 {
             let taken = self.payload.min(bytes.len());
@@ -117,7 +117,7 @@ impl Frames {
 
 /// A frame.
 pub(super) fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
-    // Own frames are short; a length above 24 bits cannot come up.
+    // Our frames are short, so the length fits in 24 bits.
     let length = u32::try_from(payload.len()).unwrap_or(u32::MAX).to_be_bytes();
     let mut bytes = length[1..].to_vec();
     bytes.extend_from_slice(&[kind, flags]);

@@ -1,4 +1,4 @@
-//! As much of HPACK (RFC 7541) as finding one field takes.
+//! Minimal HPACK (RFC 7541): finds the `:authority` field.
 
 /// Symbols of the Huffman code by the length of their codes, in the order of
 /// the codes: the code is canonical, so this says all. Symbols with longer
@@ -31,8 +31,8 @@ pub(super) struct Literal {
     pub(super) coded: bool,
 }
 
-/// Finds the literal value of the first `:authority` in a header block. `None`
-/// where there is none, or where the block is cut short or wrong.
+/// Finds the literal value of the first `:authority` in a header block. `None` if there is none, or if the
+/// block is truncated or malformed.
 pub(super) fn authority(block: &[u8]) -> Option<Literal> {
     let mut at = 0;
     while at < block.len() {
@@ -60,7 +60,7 @@ pub(super) fn authority(block: &[u8]) -> Option<Literal> {
     None
 }
 
-/// Reads an integer with a prefix of `bits` bits; answers it and where it ends.
+/// Decodes an integer with a prefix of `bits` bits; returns it and its end offset.
 fn integer(block: &[u8], at: usize, bits: u32) -> Option<(u64, usize)> {
     let mask = (1u64 << bits) - 1;
     let mut value = u64::from(*block.get(at)?) & mask;
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn steps_over_other_fields_and_gives_up_on_what_is_cut() {
+    fn skips_other_fields_and_rejects_truncated_blocks() {
         let mut block = vec![0x3f, 0xe1, 0x1f, 0x83, 0x00]; // a table size, a field, a literal with a name
         put_string(&mut block, b"te");
         put_string(&mut block, &[b'x'; 300]);

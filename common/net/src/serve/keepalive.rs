@@ -1,13 +1,12 @@
-//! Lets go of clients that ping too often, as `--grpc-keepalive-min-time` says.
+//! gRPC keepalive enforcement (`--grpc-keepalive-min-time`): disconnects clients that ping too often. Upstream:
+//! grpc-go's `keepalive.EnforcementPolicy`.
 //!
-//! The HTTP/2 library answers pings and tells nobody. So this sits between it
-//! and the socket and looks at the heads of the frames that pass; the bytes
-//! pass unchanged. When [`Pings`] says that it is enough, the next frame to the
-//! client is ours: GOAWAY with ENHANCE_YOUR_CALM and "too_many_pings", which
-//! makes gRPC clients double their interval. It is written between two frames,
-//! never in one; then the connection ends.
+//! The HTTP/2 library acknowledges pings without reporting them, so this sits between it and the socket and
+//! inspects frame headers, leaving the bytes unchanged. When [`Pings`] reports too many, it inserts a GOAWAY
+//! with ENHANCE_YOUR_CALM and "too_many_pings", which makes gRPC clients double their interval. The GOAWAY goes
+//! between two frames, never inside one; then the connection is closed.
 //!
-//! Not policed: what is not HTTP/2.
+//! Protocols other than HTTP/2 are not checked.
 
 use std::io;
 use std::pin::Pin;
@@ -22,38 +21,37 @@ use super::pings::Pings;
 
 const ENHANCE_YOUR_CALM: u32 = 11;
 const REASON: &[u8] = b"too_many_pings";
-/// Time the end may take: the frame under way, the GOAWAY, and the client's
-/// reading of it. What a client still sends is read meanwhile: to close a
-/// socket with unread bytes would destroy the GOAWAY on its way.
-const END_TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout for finishing the current frame, writing the GOAWAY and letting the client read it. Input is drained
+/// meanwhile: closing a socket with unread bytes sends a reset, which would discard the GOAWAY.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A stream whose client is let go when it pings too often.
+/// A stream that disconnects a client that pings too often.
 pub(super) struct KeepaliveEnforcer<S> {
     inner: S,
-    /// `None` where nothing is policed.
-    watch: Option<Watch>,
+    /// `None` if enforcement is off.
+    enforcement: Option<Enforcement>,
 }
 
-struct Watch {
-    /// Bytes of the preface that came.
+struct Enforcement {
+    /// Bytes of the preface received so far.
     preface: usize,
     received: Frames,
     sent: Frames,
     pings: Pings,
-    end: Option<End>,
+    end: Option<Closing>,
 }
 
-/// The end of a connection.
-struct End {
+/// The state of closing a connection.
+struct Closing {
     step: Step,
     goaway: Vec<u8>,
     deadline: Pin<Box<Sleep>>,
 }
 
 enum Step {
-    /// The frame under way must be written first.
+    /// The current frame must be finished first.
     Frame,
-    /// So many bytes of the GOAWAY are written.
+    /// This many bytes of the GOAWAY are written.
     Write(usize),
     Flush,
     Shutdown,
@@ -64,63 +62,67 @@ enum Step {
 impl<S> KeepaliveEnforcer<S> {
     /// Wraps a stream; a client must leave `min_interval` between two pings.
     pub(super) fn new(inner: S, min_interval: Option<Duration>) -> Self {
-        let watch = min_interval.map(|least| Watch {
+        let enforcement = min_interval.map(|interval| Enforcement {
             preface: 0,
             received: Frames::default(),
             sent: Frames::default(),
-            pings: Pings::new(least),
+            pings: Pings::new(interval),
             end: None,
         });
-        KeepaliveEnforcer { inner, watch }
+        KeepaliveEnforcer { inner, enforcement }
     }
 
     fn saw_received(&mut self, bytes: &[u8]) {
-        let Some(watch) = &mut self.watch else { return };
-        let expected = &PREFACE[watch.preface..];
+        let Some(enforcement) = &mut self.enforcement else { return };
+        let expected = &PREFACE[enforcement.preface..];
         let begin = expected.len().min(bytes.len());
         if bytes[..begin] != expected[..begin] {
-            self.watch = None;
+            self.enforcement = None;
             return;
         }
-        watch.preface += begin;
-        let mut enough = false;
-        watch.received.feed(&bytes[begin..], |head| enough |= watch.pings.received(head, Instant::now));
-        if enough && watch.end.is_none() {
+        enforcement.preface += begin;
+        let mut exceeded = false;
+        enforcement
+            .received
+            .feed(&bytes[begin..], |head| exceeded |= enforcement.pings.received(head, Instant::now));
+        if exceeded && enforcement.end.is_none() {
             tracing::warn!(
-                "a client pings more often than --grpc-keepalive-min-time allows; its connection ends"
+                "a client pings more often than --grpc-keepalive-min-time allows; closing its connection"
             );
-            watch.end = Some(End::new(watch.pings.newest_stream()));
+            enforcement.end = Some(Closing::new(enforcement.pings.newest_stream()));
         }
     }
 
     fn saw_sent(&mut self, bytes: &[u8]) {
-        if let Some(watch) = &mut self.watch {
-            watch.sent.feed(bytes, |head| watch.pings.sent(head));
+        if let Some(enforcement) = &mut self.enforcement {
+            enforcement.sent.feed(bytes, |head| enforcement.pings.sent(head));
         }
     }
 
-    /// True when nothing but the end may be written.
+    /// Whether only the GOAWAY may be written now.
     fn must_end(&self) -> bool {
-        self.watch.as_ref().is_some_and(|watch| watch.end.is_some() && watch.sent.between())
+        self.enforcement
+            .as_ref()
+            .is_some_and(|enforcement| enforcement.end.is_some() && enforcement.sent.between())
     }
 
     fn ending(&self) -> bool {
-        self.watch.as_ref().is_some_and(|watch| watch.end.is_some())
+        self.enforcement.as_ref().is_some_and(|enforcement| enforcement.end.is_some())
     }
 }
 
-impl End {
-    fn new(newest_stream: u32) -> End {
+impl Closing {
+    fn new(newest_stream: u32) -> Closing {
         let payload =
             [&newest_stream.to_be_bytes()[..], &ENHANCE_YOUR_CALM.to_be_bytes()[..], REASON].concat();
-        End {
+        Closing {
             step: Step::Frame,
             goaway: frame(kind::GOAWAY, 0, 0, &payload),
-            deadline: Box::pin(tokio::time::sleep(END_TIMEOUT)),
+            deadline: Box::pin(tokio::time::sleep(CLOSE_TIMEOUT)),
         }
     }
 
-    /// Goes on with the end; the answer is the error to end the connection with.
+    /// Continues closing; returns the error to fail the connection with.
     fn poll<S>(&mut self, stream: &mut S, between: bool, cx: &mut Context<'_>) -> Poll<io::Error>
     where
         S: AsyncRead + AsyncWrite + Unpin,
@@ -141,7 +143,7 @@ impl End {
         let mut stream = Pin::new(stream);
         loop {
             self.step = match self.step {
-                // Whoever has the rest of the frame wakes this task by it.
+                // Writing the rest of the frame wakes this task.
                 Step::Frame if !between => return Poll::Pending,
                 Step::Frame => Step::Write(0),
                 Step::Write(done) if done == self.goaway.len() => Step::Flush,
@@ -176,11 +178,11 @@ fn ended() -> io::Error {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> KeepaliveEnforcer<S> {
-    /// Goes on with the end, if it has come.
+    /// Continues closing, if that has begun.
     fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<io::Error> {
-        let Some(watch) = &mut self.watch else { return Poll::Pending };
-        let between = watch.sent.between();
-        match &mut watch.end {
+        let Some(enforcement) = &mut self.enforcement else { return Poll::Pending };
+        let between = enforcement.sent.between();
+        match &mut enforcement.end {
             Some(end) => end.poll(&mut self.inner, between, cx),
             None => Poll::Pending,
         }
@@ -210,8 +212,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for KeepaliveEnforcer<S> {
         if this.must_end() {
             return this.poll_end(cx).map(Err);
         }
-        let most = match &this.watch {
-            Some(watch) if watch.end.is_some() => watch.sent.rest(bytes),
+        let most = match &this.enforcement {
+            Some(enforcement) if enforcement.end.is_some() => enforcement.sent.rest(bytes),
             _ => bytes.len(),
         };
         let written = ready!(Pin::new(&mut this.inner).poll_write(cx, &bytes[..most]))?;
@@ -262,20 +264,20 @@ mod tests {
     use super::super::frames::flag;
     use super::*;
 
-    const LEAST: Duration = Duration::from_secs(5);
+    const MIN_INTERVAL: Duration = Duration::from_secs(5);
 
     fn pings(count: usize) -> Vec<u8> {
         frame(kind::PING, 0, 0, &[3; 8]).repeat(count)
     }
 
     fn goaway(newest_stream: u32) -> Vec<u8> {
-        End::new(newest_stream).goaway
+        Closing::new(newest_stream).goaway
     }
 
     /// Both ends; the pipe to the client holds `room` bytes.
     fn pair(room: usize) -> (DuplexStream, KeepaliveEnforcer<DuplexStream>) {
         let (client, server) = tokio::io::duplex(room);
-        (client, KeepaliveEnforcer::new(server, Some(LEAST)))
+        (client, KeepaliveEnforcer::new(server, Some(MIN_INTERVAL)))
     }
 
     /// Reads as the library does, until the end.
@@ -291,7 +293,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_fourth_ping_in_a_row_ends_the_connection_with_a_word() {
+    async fn the_fourth_ping_in_a_row_gets_a_goaway() {
         let (mut client, mut server) = pair(1 << 10);
         let talk = async {
             client.write_all(&[PREFACE, &frame(4, 0, 0, &[]), &pings(4)].concat()).await.unwrap();
@@ -307,7 +309,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_frame_under_way_is_finished_first() {
+    async fn the_current_frame_is_finished_first() {
         // A header block in two frames and some data, cut everywhere.
         let whole =
             [frame(kind::HEADERS, 0, 7, b"abcdef"), frame(kind::CONTINUATION, flag::END_HEADERS, 7, b"gh")]
@@ -321,7 +323,7 @@ mod tests {
             server.read_exact(&mut taken).await.unwrap();
             assert_eq!(taken, first);
             server.write_all(&whole[..cut]).await.unwrap();
-            // The headers sent forgive one ping.
+            // Sending the headers exempts one ping.
             client.write_all(&pings(6)).await.unwrap();
             let mut buffer = [0; 1 << 10];
             let got = server.read(&mut buffer).await.unwrap();
@@ -357,20 +359,20 @@ mod tests {
         server.write_all(&fill).await.unwrap();
         let (_client, error) = tokio::join!(talk, read_on(&mut server));
         assert_eq!(error.kind(), io::ErrorKind::ConnectionAborted);
-        assert!(before.elapsed() >= END_TIMEOUT);
+        assert!(before.elapsed() >= CLOSE_TIMEOUT);
     }
 
     #[tokio::test]
-    async fn what_is_not_http2_and_what_is_not_policed_passes() {
+    async fn http1_and_unenforced_connections_pass_through() {
         let ping = pings(20);
         let cases = [
-            (Some(LEAST), [b"GET / HTTP/1.1\r\n\r\n", &ping[..]].concat()),
-            (Some(LEAST), [b"PRI * HTTP/2.1\r\n\r\nSM\r\n\r\n", &ping[..]].concat()),
+            (Some(MIN_INTERVAL), [b"GET / HTTP/1.1\r\n\r\n", &ping[..]].concat()),
+            (Some(MIN_INTERVAL), [b"PRI * HTTP/2.1\r\n\r\nSM\r\n\r\n", &ping[..]].concat()),
             (None, [PREFACE, &ping].concat()),
         ];
-        for (least, bytes) in cases {
+        for (interval, bytes) in cases {
             let (mut client, server) = tokio::io::duplex(1 << 10);
-            let mut server = KeepaliveEnforcer::new(server, least);
+            let mut server = KeepaliveEnforcer::new(server, interval);
             client.write_all(&bytes).await.unwrap();
             client.shutdown().await.unwrap();
             let mut seen = Vec::new();

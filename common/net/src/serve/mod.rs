@@ -1,5 +1,5 @@
-//! Listeners and connections: HTTP/1.1 and HTTP/2 on one port, over TCP or a
-//! Unix socket, with TLS or without.
+//! Listeners and connections: HTTP/1.1 and HTTP/2 on one port, over TCP or a Unix socket, with or without TLS.
+//! Upstream: etcd's `server/embed/serve.go`.
 
 mod access;
 mod authority;
@@ -28,27 +28,26 @@ pub use connection::{ClientIdentity, ConnectionOptions, FastPath, ResponseFuture
 
 use crate::tls::ServerTls;
 
-/// Pause after an accept failed, so that a process without free descriptors
-/// does not spin.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// Delay after a failed accept, so that a process that is out of file descriptors does not spin.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// The word to stop, for any number of listeners and streams.
+/// A shutdown signal, shared by any number of listeners and streams.
 #[derive(Debug, Clone)]
 pub struct Stop(watch::Receiver<bool>);
 
 impl Stop {
-    /// A stop signal and its trigger: send `true`.
+    /// Creates the signal and its trigger: send `true` to stop.
     pub fn new() -> (watch::Sender<bool>, Stop) {
         let (sender, receiver) = watch::channel(false);
         (sender, Stop(receiver))
     }
 
-    /// The signal as other crates take it: true means stop.
+    /// The underlying channel: `true` means stop.
     pub fn receiver(&self) -> watch::Receiver<bool> {
         self.0.clone()
     }
 
-    /// Waits for the word, or for its sender to be gone.
+    /// Waits until the signal is sent or its sender is dropped.
     pub async fn wait(&mut self) {
         let _ = self.0.wait_for(|stop| *stop).await;
     }
@@ -57,32 +56,31 @@ impl Stop {
 /// What a port serves.
 #[derive(Clone)]
 pub struct Port {
-    /// Called "client" or "peer" in logs.
+    /// The name in logs, such as "client" or "peer".
     pub name: &'static str,
-    /// Answers the requests.
+    /// Handles the requests.
     pub router: Router,
-    /// Answers some of gRPC's calls in its place, where the port has them.
+    /// Handles some gRPC calls instead of the router.
     pub direct: Option<Arc<dyn FastPath>>,
-    /// TLS, if the port speaks it.
+    /// The TLS configuration; `None` for plain text.
     pub tls: Option<Arc<ServerTls>>,
     /// Called for each request of a client that presented a certificate, to add what the handlers
     /// need of it to the request's extensions.
     pub identify: fn(&ClientIdentity, &mut Extensions),
     /// Settings of its connections.
     pub options: ConnectionOptions,
-    /// Bounds the connections of the process.
+    /// Limits the number of connections of the whole process.
     pub slots: Arc<Semaphore>,
 }
 
-/// Accepts connections until the word to stop; then lets requests under way
-/// end and returns when all connections are closed. The caller sets the
-/// deadline: connections end when the future is dropped.
+/// Accepts connections until `stop`, then drains in-flight requests and returns when all connections are
+/// closed. The caller sets the deadline: dropping the future closes the connections.
 pub fn serve(listener: Listener, port: Port, stop: Stop) -> impl Future<Output = ()> + Send {
     serve_either(listener, port, None, stop)
 }
 
-/// As [`serve`], where `other` may share the listener: of two ports one has TLS and the other none, and a
-/// connection's first byte tells which it is for.
+/// Like [`serve`], but `other` may share the listener: one port has TLS, the other does not, and the first byte
+/// of a connection selects between them.
 pub fn serve_either(
     listener: Listener,
     port: Port,
@@ -93,7 +91,7 @@ pub fn serve_either(
     async move {
         let mut connections = JoinSet::new();
         loop {
-            // A connection waits in the kernel's queue until there is room.
+            // A connection waits in the listen backlog until a slot is free.
             let slot = tokio::select! {
                 () = stopping.wait() => break,
                 slot = port.slots.clone().acquire_owned() => match slot {
@@ -112,8 +110,8 @@ pub fn serve_either(
                         });
                     }
                     Err(error) => {
-                        tracing::warn!(%error, port = port.name, "cannot accept a connection");
-                        tokio::time::sleep(ACCEPT_PAUSE).await;
+                        tracing::warn!(%error, port = port.name, "failed to accept a connection");
+                        tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                     }
                 },
             }

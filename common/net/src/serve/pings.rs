@@ -1,11 +1,10 @@
-//! Which pings of a client are too many: the rule of grpc-go's servers, which
-//! clients are made for.
+//! The keepalive enforcement policy of grpc-go's servers, which clients are written for. Upstream: `handlePing`
+//! in grpc-go's `http2_server.go`.
 //!
-//! A ping that comes sooner after the one before than it may is a strike; one
-//! more than [`STRIKES`] ends the connection. Without a stream under way pings
-//! may come every two hours only. Whatever the server sends on a stream
-//! forgives all, and the next ping with it: clients measure the line by pings
-//! while they receive.
+//! A ping that comes too soon after the previous one is a strike; more than [`MAX_STRIKES`] close the connection.
+//! Without an active stream the minimum interval is two hours. Any frame that the server sends on a stream
+//! resets the strikes and exempts the next ping, because clients use pings to estimate the bandwidth-delay
+//! product.
 
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
@@ -13,8 +12,8 @@ use std::time::{Duration, Instant};
 use super::frames::{Head, flag, kind};
 
 /// Strikes that are tolerated.
-const STRIKES: u32 = 2;
-/// Time between two pings on a connection without a stream.
+const MAX_STRIKES: u32 = 2;
+/// Minimum ping interval on a connection without streams.
 const IDLE_INTERVAL: Duration = Duration::from_secs(2 * 60 * 60);
 
 /// Counts the pings of one connection.
@@ -23,18 +22,18 @@ pub(super) struct Pings {
     min_interval: Duration,
     last: Option<Instant>,
     strikes: u32,
-    /// The next ping is not looked at.
-    forgiven: bool,
-    /// Streams under way. As many as the HTTP/2 library lets there be.
+    /// The next ping is exempt.
+    reset_strikes: bool,
+    /// Active streams; the HTTP/2 library bounds their number.
     open: HashSet<u32>,
     /// The newest stream of the client.
     newest: u32,
 }
 
 impl Pings {
-    /// Lets pings come this often on a connection with a stream.
+    /// Allows one ping per `min_interval` while a stream is active.
     pub(super) fn new(min_interval: Duration) -> Pings {
-        Pings { min_interval, last: None, strikes: 0, forgiven: false, open: HashSet::new(), newest: 0 }
+        Pings { min_interval, last: None, strikes: 0, reset_strikes: false, open: HashSet::new(), newest: 0 }
     }
 
     /// The newest stream of the client.
@@ -42,7 +41,7 @@ impl Pings {
         self.newest
     }
 
-    /// Takes note of a frame of the client; true if it was a ping too many.
+    /// Records a received frame; returns true if the ping limit is exceeded.
     pub(super) fn received(&mut self, head: Head, now: impl FnOnce() -> Instant) -> bool {
         match head.kind {
             kind::HEADERS if head.stream > self.newest => {
@@ -58,10 +57,10 @@ impl Pings {
         false
     }
 
-    /// Takes note of a frame to the client.
+    /// Records a sent frame.
     pub(super) fn sent(&mut self, head: Head) {
         let on_stream = matches!(head.kind, kind::HEADERS | kind::DATA);
-        self.forgiven |= on_stream;
+        self.reset_strikes |= on_stream;
         if head.kind == kind::RST_STREAM || (on_stream && head.has(flag::END_STREAM)) {
             self.open.remove(&head.stream);
         }
@@ -69,15 +68,15 @@ impl Pings {
 
     fn ping(&mut self, now: Instant) -> bool {
         let last = self.last.replace(now);
-        if std::mem::take(&mut self.forgiven) {
+        if std::mem::take(&mut self.reset_strikes) {
             self.strikes = 0;
             return false;
         }
-        let least = if self.open.is_empty() { IDLE_INTERVAL } else { self.min_interval };
-        if last.is_some_and(|last| now.duration_since(last) < least) {
+        let minimum = if self.open.is_empty() { IDLE_INTERVAL } else { self.min_interval };
+        if last.is_some_and(|last| now.duration_since(last) < minimum) {
             self.strikes += 1;
         }
-        self.strikes > STRIKES
+        self.strikes > MAX_STRIKES
     }
 }
 
@@ -85,9 +84,9 @@ impl Pings {
 mod tests {
     use super::*;
 
-    const LEAST: Duration = Duration::from_secs(5);
+    const MIN_INTERVAL: Duration = Duration::from_secs(5);
 
-    /// A client whose time passes when it is told to.
+    /// A client with a manual clock.
     struct Client {
         pings: Pings,
         now: Instant,
@@ -95,7 +94,7 @@ mod tests {
 
     impl Client {
         fn new() -> Client {
-            Client { pings: Pings::new(LEAST), now: Instant::now() }
+            Client { pings: Pings::new(MIN_INTERVAL), now: Instant::now() }
         }
 
         fn sends(&mut self, kind: u8, flags: u8, stream: u32) -> bool {
@@ -135,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn with_a_stream_the_flag_rules_until_it_ends() {
+    fn the_minimum_interval_applies_while_a_stream_is_open() {
         let ends: [fn(&mut Client); 4] = [
             |c| c.gets(kind::HEADERS, flag::END_STREAM, 1),
             |c| c.gets(kind::DATA, flag::END_STREAM, 1),
@@ -147,14 +146,14 @@ mod tests {
             assert!(!client.sends(kind::HEADERS, 0, 1));
             for round in 0..40 {
                 assert!(!client.pings());
-                client.waits(LEAST);
+                client.waits(MIN_INTERVAL);
                 if round == 20 {
-                    // The client's own end and its trailers do not end the stream.
+                    // The client's half-close does not close the stream.
                     assert!(!client.sends(kind::HEADERS, flag::END_STREAM, 1));
                 }
             }
             end(&mut client);
-            client.pings.forgiven = false;
+            client.pings.reset_strikes = false;
             let tolerated = (0..10).take_while(|_| !client.pings()).count();
             assert_eq!(tolerated, 2, "case {case}");
             assert_eq!(client.pings.newest_stream(), 1);
@@ -162,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_sent_on_a_stream_forgives() {
+    fn sending_on_a_stream_resets_the_strikes() {
         let mut client = Client::new();
         assert!(!client.sends(kind::HEADERS, 0, 1));
         for round in 0..20 {
@@ -171,8 +170,8 @@ mod tests {
                 client.gets(kind::DATA, 0, 1);
             }
         }
-        // What is sent for the connection alone does not.
-        client.pings.forgiven = false;
+        // Connection-level frames do not reset the strikes.
+        client.pings.reset_strikes = false;
         client.gets(kind::PING, flag::ACK, 0);
         assert!((0..4).any(|_| client.pings()));
     }

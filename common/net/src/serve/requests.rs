@@ -1,9 +1,9 @@
 //! Requests run in the task of their connection.
 //!
-//! A task for each request has to be woken to begin, and wakes the connection to be sent; each time the scheduler may
-//! rouse another worker with a system call, which costs more than a small request. Here both take turns until neither
-//! can go on, and the scheduler hears nothing of it. What takes long in the store does not take it here: large reads
-//! have threads of their own.
+//! With a task per request, each request costs two wakeups, and each may wake another worker with a system
+//! call, which costs more than a small request. Here the connection and its requests are polled in turn until
+//! neither can progress, without involving the scheduler. Slow store operations do not block this: large reads
+//! run on their own threads.
 
 use std::future::poll_fn;
 use std::panic::AssertUnwindSafe;
@@ -20,63 +20,63 @@ use hyper::rt::Executor;
 use parking_lot::Mutex;
 use tokio::task::coop::unconstrained;
 
-/// Turns of a connection and its requests before other tasks have theirs.
-const TURNS: usize = 4;
-/// Requests that end in one turn, at most.
-const ENDS: usize = 64;
+/// Rounds of polling the connection and its requests before yielding.
+const MAX_ROUNDS: usize = 4;
+/// Maximum number of requests that complete in one round.
+const MAX_COMPLETIONS: usize = 64;
 
 type Request = BoxFuture<'static, ()>;
 
-/// The requests of one connection; they end when this is dropped.
+/// The requests of one connection; dropping this cancels them.
 #[derive(Default)]
 pub(super) struct Requests {
     new: Arc<Mutex<Vec<Request>>>,
     running: FuturesUnordered<Request>,
 }
 
-/// Where a connection puts its requests.
+/// The executor on which hyper spawns a connection's requests.
 #[derive(Clone)]
-pub(super) enum Intake {
-    /// Among the [`Requests`] that run beside it.
+pub(super) enum RequestExecutor {
+    /// In the connection's [`Requests`].
     Inline(Arc<Mutex<Vec<Request>>>),
-    /// Each in a task of its own: for requests that compute for long.
+    /// Each in its own task: for CPU-heavy requests.
     Tasks,
 }
 
-impl<F> Executor<F> for Intake
+impl<F> Executor<F> for RequestExecutor
 where
     F: Future<Output: Send> + Send + 'static,
 {
     fn execute(&self, request: F) {
         match self {
-            // What would end a task must not end the connection, with all its other requests.
-            Intake::Inline(new) => {
+            // A panic in one request must not close the connection with all its other requests.
+            RequestExecutor::Inline(new) => {
                 new.lock().push(AssertUnwindSafe(request).catch_unwind().map(drop).boxed())
             }
-            Intake::Tasks => drop(tokio::spawn(request)),
+            RequestExecutor::Tasks => drop(tokio::spawn(request)),
         }
     }
 }
 
 impl Requests {
-    /// For the connection, and its requests, to use while they are polled.
-    pub(super) fn intake(&self) -> Intake {
-        Intake::Inline(self.new.clone())
+    /// The executor for the connection and its requests to use while they are polled.
+    pub(super) fn executor(&self) -> RequestExecutor {
+        RequestExecutor::Inline(self.new.clone())
     }
 
-    /// Runs a connection to its end, and its requests meanwhile.
-    pub(super) async fn beside<T>(&mut self, connection: impl Future<Output = T>) -> T {
+    /// Runs a connection to completion, together with its requests.
+    pub(super) async fn run_with<T>(&mut self, connection: impl Future<Output = T>) -> T {
         let mut connection = pin!(connection);
         let task = Arc::new(AtomicWaker::new());
-        let [(own, own_waker), (theirs, their_waker)] = [(); 2].map(|()| Bell::new(&task));
+        let [(own, own_waker), (theirs, their_waker)] = [(); 2].map(|()| WakeFlag::new(&task));
         poll_fn(|cx| {
-            // Whoever rings from here on wakes nobody, and is noticed below.
+            // From here on a wakeup only sets its flag, which is checked below.
             task.take();
-            for _ in 0..TURNS {
-                if theirs.answer() {
+            for _ in 0..MAX_ROUNDS {
+                if theirs.take() {
                     self.advance(&mut Context::from_waker(&their_waker));
                 }
-                if own.answer()
+                if own.take()
                     && let Poll::Ready(ended) = connection.as_mut().poll(&mut Context::from_waker(&own_waker))
                 {
                     return Poll::Ready(ended);
@@ -84,12 +84,12 @@ impl Requests {
                 if self.admit() {
                     their_waker.wake_by_ref();
                 }
-                if !own.has_rung() && !theirs.has_rung() {
+                if !own.is_set() && !theirs.is_set() {
                     break;
                 }
             }
             task.register(cx.waker());
-            if own.has_rung() || theirs.has_rung() {
+            if own.is_set() || theirs.is_set() {
                 task.wake();
             }
             Poll::Pending
@@ -97,59 +97,61 @@ impl Requests {
         .await
     }
 
-    /// Takes in the new ones; answers whether there were any.
+    /// Adds the new requests; returns whether there were any.
     fn admit(&mut self) -> bool {
         let before = self.running.len();
         self.running.extend(self.new.lock().drain(..));
         self.running.len() > before
     }
 
-    /// Polls those that were woken. They do not count against the task's budget, or the socket would find it spent:
-    /// flow control bounds what one of them does in a turn, and [`ENDS`] how many do.
+    /// Polls the woken requests outside tokio's coop budget, which the socket would otherwise find spent. Flow
+    /// control bounds the work of each, and [`MAX_COMPLETIONS`] their number.
     fn advance(&mut self, cx: &mut Context<'_>) {
-        if (0..ENDS).all(|_| unconstrained(self.running.next()).poll_unpin(cx) == Poll::Ready(Some(()))) {
+        if (0..MAX_COMPLETIONS)
+            .all(|_| unconstrained(self.running.next()).poll_unpin(cx) == Poll::Ready(Some(())))
+        {
             cx.waker().wake_by_ref();
         }
     }
 }
 
 impl Drop for Requests {
-    /// A request holds the intake, and would keep itself alive there.
+    /// A request holds the executor, so a queued one would form a reference cycle.
     fn drop(&mut self) {
         self.admit();
     }
 }
 
-/// Notes that one side can go on, and wakes the task unless that is running.
-struct Bell {
-    rung: AtomicBool,
+/// Records that one side can progress, and wakes the task unless it is running.
+struct WakeFlag {
+    woken: AtomicBool,
     task: Arc<AtomicWaker>,
 }
 
-impl Bell {
-    /// One that has rung, and what rings it again.
-    fn new(task: &Arc<AtomicWaker>) -> (Arc<Bell>, Waker) {
-        let bell = Arc::new(Bell { rung: AtomicBool::new(true), task: task.clone() });
-        (bell.clone(), bell.into())
+impl WakeFlag {
+    /// Creates a flag that is set, and the waker that sets it.
+    fn new(task: &Arc<AtomicWaker>) -> (Arc<WakeFlag>, Waker) {
+        let flag = Arc::new(WakeFlag { woken: AtomicBool::new(true), task: task.clone() });
+        (flag.clone(), flag.into())
     }
 
-    fn has_rung(&self) -> bool {
-        self.rung.load(Ordering::Acquire)
+    fn is_set(&self) -> bool {
+        self.woken.load(Ordering::Acquire)
     }
 
-    /// Whether it has rung since this was last asked.
-    fn answer(&self) -> bool {
-        self.rung.swap(false, Ordering::AcqRel)
+    /// Clears the flag; returns whether it was set.
+    fn take(&self) -> bool {
+        self.woken.swap(false, Ordering::AcqRel)
     }
 }
 
-impl Wake for Bell {
+impl Wake for WakeFlag {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        self.rung.store(true, Ordering::Release);
+        self.woken.store(true, Ordering::Release);
         self.task.wake();
     }
 }
@@ -161,39 +163,42 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_is_answered_in_one_poll_whatever_becomes_of_others() {
+    fn a_request_completes_in_one_poll_despite_pending_and_panicking_ones() {
         let mut requests = Requests::default();
-        let intake = requests.intake();
+        let executor = requests.executor();
         let connection = async {
             let (answer, answered) = oneshot::channel();
-            intake.execute(std::future::pending::<()>());
-            intake.execute(async { assert_eq!("a request", "that panics") });
-            intake.execute(async { answer.send(7) });
+            executor.execute(std::future::pending::<()>());
+            executor.execute(async { assert_eq!("a request", "that panics") });
+            executor.execute(async { answer.send(7) });
             answered.await
         };
-        assert_eq!(requests.beside(connection).now_or_never(), Some(Ok(7)));
+        assert_eq!(requests.run_with(connection).now_or_never(), Some(Ok(7)));
     }
 
     #[test]
-    fn a_request_that_is_never_done_lets_other_tasks_run() {
+    fn a_busy_request_yields() {
         let mut requests = Requests::default();
-        requests.intake().execute(poll_fn(|cx| {
+        requests.executor().execute(poll_fn(|cx| {
             cx.waker().wake_by_ref();
             Poll::<()>::Pending
         }));
-        let (task, waker) = Bell::new(&Arc::default());
-        task.answer();
-        let connection = pin!(requests.beside(std::future::pending::<()>()));
+        let (task, waker) = WakeFlag::new(&Arc::default());
+        task.take();
+        let connection = pin!(requests.run_with(std::future::pending::<()>()));
         assert!(connection.poll(&mut Context::from_waker(&waker)).is_pending());
-        assert!(task.has_rung(), "it must have its turn again");
+        assert!(task.is_set(), "it must have its turn again");
     }
 
     #[test]
-    fn a_crowd_lets_other_tasks_run() {
+    fn many_requests_yield() {
         let mut requests = Requests::default();
-        (0..2 * TURNS * ENDS).for_each(|_| requests.intake().execute(async {}));
-        assert_eq!(requests.beside(std::future::pending::<()>()).now_or_never(), None);
-        assert!((TURNS * ENDS..2 * TURNS * ENDS).contains(&requests.running.len()));
+        (0..2 * MAX_ROUNDS * MAX_COMPLETIONS).for_each(|_| requests.executor().execute(async {}));
+        assert_eq!(requests.run_with(std::future::pending::<()>()).now_or_never(), None);
+        assert!(
+            (MAX_ROUNDS * MAX_COMPLETIONS..2 * MAX_ROUNDS * MAX_COMPLETIONS)
+                .contains(&requests.running.len())
+        );
     }
 
     #[tokio::test]
@@ -201,23 +206,23 @@ mod tests {
         let (ask, asked) = std::sync::mpsc::channel::<oneshot::Sender<()>>();
         std::thread::spawn(move || asked.into_iter().try_for_each(|answer| answer.send(())));
         let mut requests = Requests::default();
-        let (intake, (done, mut ended)) = (requests.intake(), mpsc::unbounded_channel());
+        let (executor, (done, mut ended)) = (requests.executor(), mpsc::unbounded_channel());
         let connection = async {
             for _ in 0..5000 {
                 let ((answer, answered), done) = (oneshot::channel(), done.clone());
                 ask.send(answer).unwrap();
-                intake.execute(async move { done.send(answered.await) });
+                executor.execute(async move { done.send(answered.await) });
                 assert_eq!(ended.recv().await, Some(Ok(())));
             }
         };
-        requests.beside(connection).await;
+        requests.run_with(connection).await;
     }
 
     #[test]
-    fn requests_end_with_their_connection() {
+    fn requests_are_cancelled_with_their_connection() {
         let requests = Requests::default();
-        let (intake, (held, ended)) = (requests.intake(), oneshot::channel::<()>());
-        intake.clone().execute(async move { drop((intake, held)) });
+        let (executor, (held, ended)) = (requests.executor(), oneshot::channel::<()>());
+        executor.clone().execute(async move { drop((executor, held)) });
         drop(requests);
         assert!(ended.now_or_never().is_some());
     }

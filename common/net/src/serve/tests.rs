@@ -57,7 +57,7 @@ async fn one_port_speaks_http1_and_http2() {
 }
 
 #[tokio::test]
-async fn a_request_under_way_ends_before_the_port_does() {
+async fn shutdown_drains_in_flight_requests() {
     let (entered, mut inside) = tokio::sync::mpsc::channel::<()>(1);
     let (release, released) = watch::channel(false);
     let slow = move || {
@@ -83,7 +83,7 @@ async fn a_request_under_way_ends_before_the_port_does() {
 }
 
 #[tokio::test]
-async fn a_used_address_is_named() {
+async fn an_address_in_use_is_reported() {
     let listener = bind(&Endpoint::parse("http://127.0.0.1:0").unwrap(), false).unwrap();
     let url = format!("http://{}", listener.tcp_address().unwrap());
     let error = bind(&Endpoint::parse(&url).unwrap(), false).err().unwrap();
@@ -111,7 +111,7 @@ async fn a_left_over_unix_socket_is_replaced_and_a_live_one_is_not() {
 }
 
 #[tokio::test]
-async fn a_port_is_shared_only_when_all_agree() {
+async fn a_port_is_shared_only_if_all_set_reuseport() {
     let any = Endpoint::parse("http://127.0.0.1:0").unwrap();
     let open = |url: &Endpoint, reuse_port| bind(url, reuse_port);
     let shared = open(&any, true).unwrap();
@@ -125,7 +125,7 @@ async fn a_port_with_lingering_connections_is_bound_again() {
     let listener = bind(&Endpoint::parse("http://127.0.0.1:0").unwrap(), false).unwrap();
     let address = listener.tcp_address().unwrap();
     let mut client = TcpStream::connect(address).await.unwrap();
-    // Who closes first keeps the port in TIME_WAIT.
+    // The side that closes first keeps the port in TIME_WAIT.
     drop(listener.accept().await.unwrap());
     assert_eq!(client.read(&mut [0]).await.unwrap(), 0);
     drop((client, listener));

@@ -1,9 +1,8 @@
-//! Whether a peer comes from where its certificate says
-//! (`--peer-skip-client-san-verification` turns it off).
+//! Verifies a peer's address against the SANs of its client certificate (`--peer-skip-client-san-verification`
+//! disables this). Upstream: `checkCertSAN` in etcd's `client/pkg/transport/listener_tls.go`.
 //!
-//! As with etcd: a certificate with addresses must bear the one the peer comes
-//! from; one with host names must bear one that the address resolves to, or
-//! that resolves to the address. One without either may come from anywhere.
+//! The address must be one of the IP SANs, or match a DNS SAN by reverse or forward lookup. A certificate
+//! without either kind of SAN is accepted from any address.
 
 use std::net::IpAddr;
 
@@ -11,43 +10,43 @@ use rustls::pki_types::CertificateDer;
 
 use super::names::{self, AlternativeNames};
 
-/// Checks a certificate against the address of the connection it came by.
+/// Checks a certificate against the remote address of its connection.
 ///
 /// # Errors
-/// Why it does not fit.
+/// The reason for the mismatch.
 pub(super) async fn check(certificate: &CertificateDer<'_>, remote: Option<IpAddr>) -> Result<(), String> {
-    let borne = names::alternative_names(certificate).ok_or("client certificate cannot be read")?;
-    if !borne.addresses && borne.hosts.is_empty() {
+    let sans = names::alternative_names(certificate).ok_or("failed to parse the client certificate")?;
+    if !sans.addresses && sans.hosts.is_empty() {
         return Ok(());
     }
     let remote = remote
-        .ok_or("client certificate bears addresses or host names, and this connection has no address")?
+        .ok_or("client certificate has IP or DNS SANs, but the connection has no remote address")?
         .to_canonical();
-    if borne.addresses && names::is_for_host(certificate, &remote.to_string()) {
+    if sans.addresses && names::is_for_host(certificate, &remote.to_string()) {
         return Ok(());
     }
-    if resolves(&borne, remote).await {
+    if resolves(&sans, remote).await {
         return Ok(());
     }
     Err(format!(
-        "tls: {remote} is no address of the client certificate and does not match any of its DNS names {:?} \
-         (--peer-skip-client-san-verification would not ask)",
-        borne.hosts
+        "tls: {remote} is not an IP SAN of the client certificate and does not match any of its DNS names {:?} \
+         (--peer-skip-client-san-verification disables this check)",
+        sans.hosts
     ))
 }
 
-async fn resolves(borne: &AlternativeNames, remote: IpAddr) -> bool {
-    if borne.hosts.is_empty() {
+async fn resolves(sans: &AlternativeNames, remote: IpAddr) -> bool {
+    if sans.hosts.is_empty() {
         return false;
     }
-    // Without a name for the address the names are still looked up.
-    let back = tokio::task::spawn_blocking(move || dns_lookup::lookup_addr(&remote)).await;
-    if let Ok(Ok(name)) = back
-        && bears(&borne.hosts, name.trim_end_matches('.'))
+    // If the reverse lookup fails, the forward lookups are still tried.
+    let reverse = tokio::task::spawn_blocking(move || dns_lookup::lookup_addr(&remote)).await;
+    if let Ok(Ok(name)) = reverse
+        && matches_any(&sans.hosts, name.trim_end_matches('.'))
     {
         return true;
     }
-    for host in borne.hosts.iter().filter(|host| !host.starts_with("*.")) {
+    for host in sans.hosts.iter().filter(|host| !host.starts_with("*.")) {
         if let Ok(mut found) = tokio::net::lookup_host((host.as_str(), 0)).await
             && found.any(|found| found.ip().to_canonical() == remote)
         {
@@ -57,8 +56,8 @@ async fn resolves(borne: &AlternativeNames, remote: IpAddr) -> bool {
     false
 }
 
-/// True if one of the names, `*.` for any part, is this one.
-fn bears(hosts: &[String], name: &str) -> bool {
+/// Whether `name` matches one of `hosts`, where `*.` matches any number of labels.
+fn matches_any(hosts: &[String], name: &str) -> bool {
     hosts.iter().any(|host| match host.strip_prefix('*') {
         Some(rest) if rest.starts_with('.') => name.ends_with(rest),
         _ => host == name,
@@ -96,13 +95,17 @@ mod tests {
     }
 
     #[test]
-    fn a_star_stands_for_any_part_of_a_resolved_name() {
+    fn a_wildcard_matches_any_number_of_labels() {
         let hosts = ["*.example.com".to_owned(), "other.org".to_owned()];
         assert!(
-            bears(&hosts, "a.example.com") && bears(&hosts, "a.b.example.com") && bears(&hosts, "other.org")
+            matches_any(&hosts, "a.example.com")
+                && matches_any(&hosts, "a.b.example.com")
+                && matches_any(&hosts, "other.org")
         );
         assert!(
-            !bears(&hosts, "example.com") && !bears(&hosts, "a.other.org") && !bears(&hosts, "xexample.com")
+            !matches_any(&hosts, "example.com")
+                && !matches_any(&hosts, "a.other.org")
+                && !matches_any(&hosts, "xexample.com")
         );
     }
 }

@@ -6,10 +6,10 @@ use rustls::ClientConfig;
 use skiff_tls::{HostCheck, Roots, ServerVerifier};
 
 use super::options::TlsOptions;
-use super::verify::{Conditions, Restricted};
+use super::verify::{Restricted, Restrictions};
 use super::{load, reload::Reload};
 
-/// TLS of connections to peers; its files are read again when they change.
+/// TLS of connections to peers; its files are reloaded when they change.
 pub struct PeerClientTls {
     config: Reload<Arc<ClientConfig>>,
 }
@@ -18,7 +18,7 @@ impl PeerClientTls {
     /// Loads the files; `None` if TLS between peers is not configured.
     ///
     /// # Errors
-    /// A sentence with the path.
+    /// The message names the file.
     pub fn new(options: &TlsOptions) -> Result<Option<Arc<PeerClientTls>>, String> {
         if !options.enabled() {
             return Ok(None);
@@ -30,7 +30,7 @@ impl PeerClientTls {
     /// Loads the files of connections to an external etcd.
     ///
     /// # Errors
-    /// A sentence with the path.
+    /// The message names the file.
     pub fn load(options: &TlsOptions) -> Result<Arc<PeerClientTls>, String> {
         Self::trusting(options, None)
     }
@@ -61,7 +61,7 @@ fn build(options: &TlsOptions, fallback: Option<Roots>) -> Result<Arc<ClientConf
     let builder = match options.ca.as_deref().map(load::roots).transpose()?.or(fallback) {
         Some(roots) => {
             let inner = Arc::new(ServerVerifier::new(roots, HostCheck::SubjectAltName, &provider));
-            let verifier = Restricted { conditions: Conditions::new(options)?, inner };
+            let verifier = Restricted { restrictions: Restrictions::new(options)?, inner };
             builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
         }
         None => builder

@@ -10,7 +10,7 @@ use rustls::sign::SingleCertAndKey;
 use skiff_tls::{ClientVerifier, Roots};
 
 use super::options::{KeyFiles, TlsOptions};
-use super::verify::{Conditions, Restricted};
+use super::verify::{Restricted, Restrictions};
 
 /// A chain and its key.
 pub type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
@@ -41,10 +41,10 @@ pub(crate) fn roots(path: &Path) -> Result<Roots, String> {
     Roots::read(path).map_err(|e| e.to_string())
 }
 
-/// The check of the other end's certificate, if one is asked for.
+/// The verifier of client certificates, if a CA is configured.
 pub(crate) fn client_verifier(options: &TlsOptions) -> Result<Option<Arc<dyn ClientCertVerifier>>, String> {
     let Some(ca) = &options.ca else { return Ok(None) };
     let verifier = ClientVerifier::new(roots(ca)?, !options.ca_optional, super::provider(&options.suites));
     let inner = Arc::new(verifier.map_err(|e| at(ca, e))?);
-    Ok(Some(Arc::new(Restricted { conditions: Conditions::new(options)?, inner })))
+    Ok(Some(Arc::new(Restricted { restrictions: Restrictions::new(options)?, inner })))
 }

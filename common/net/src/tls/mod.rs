@@ -1,8 +1,7 @@
-//! TLS by rustls (with ring): certificates from files, read again when they
-//! change, so that a renewed certificate needs no restart.
+//! TLS on rustls (with ring). Certificate files are reloaded when they change, so a renewed certificate needs
+//! no restart. Upstream: `TLSInfo` in etcd's `client/pkg/transport`.
 //!
-//! What is not here: certificate checks by OCSP, and session tickets shared
-//! between processes; etcd has neither.
+//! As in etcd, there is no OCSP, and session tickets are not shared between processes.
 
 mod accept;
 mod address;
@@ -25,11 +24,11 @@ pub use load::{Identity, identity as load_identity};
 pub use options::{KeyFiles, TlsOptions};
 pub use server::ServerTls;
 
-/// The cryptography used, cut down to the named cipher suites if any are.
+/// The crypto provider, restricted to `suites` unless that is empty.
 fn provider(suites: &[rustls::CipherSuite]) -> Arc<CryptoProvider> {
     let mut provider = rustls::crypto::ring::default_provider();
     if !suites.is_empty() {
-        // As with Go, the names pick among the suites of TLS 1.2 alone.
+        // As in Go, the list applies to TLS 1.2 only.
         provider.cipher_suites.retain(|suite| suite.tls13().is_some() || suites.contains(&suite.suite()));
     }
     Arc::new(provider)

@@ -5,12 +5,12 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::ParsedCertificate;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
-/// Who a certificate is for, beside the name of its subject.
+/// The subject alternative names (SANs) of a certificate.
 #[derive(Debug, Default)]
 pub(super) struct AlternativeNames {
-    /// It bears addresses.
+    /// Whether it has IP SANs.
     pub(super) addresses: bool,
-    /// The host names it bears.
+    /// Its DNS SANs.
     pub(super) hosts: Vec<String>,
 }
 
@@ -18,8 +18,8 @@ pub(super) struct AlternativeNames {
 pub(super) fn alternative_names(certificate: &CertificateDer<'_>) -> Option<AlternativeNames> {
     let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
     let mut names = AlternativeNames::default();
-    let borne = parsed.subject_alternative_name().ok()?;
-    for name in borne.iter().flat_map(|extension| &extension.value.general_names) {
+    let sans = parsed.subject_alternative_name().ok()?;
+    for name in sans.iter().flat_map(|extension| &extension.value.general_names) {
         match name {
             GeneralName::DNSName(host) => names.hosts.push((*host).to_owned()),
             GeneralName::IPAddress(_) => names.addresses = true,

@@ -1,4 +1,4 @@
-//! The TLS flags of one port.
+//! The TLS settings of one port.
 
 use std::path::{Path, PathBuf};
 
@@ -6,9 +6,8 @@ use rustls::{CipherSuite, SupportedProtocolVersion};
 
 use super::self_signed;
 
-/// Suites Go knows and rustls does not offer: named in a list they are passed
-/// over, as long as one of the list is offered.
-const KNOWN_BUT_NOT_OFFERED: [&str; 16] = [
+/// Suites that Go supports and rustls does not. They are ignored in a list that also names a supported one.
+const UNSUPPORTED_SUITES: [&str; 16] = [
     "TLS_ECDHE_RSA_WITH_RC4_128_SHA",
     "TLS_ECDHE_ECDSA_WITH_RC4_128_SHA",
     "TLS_ECDHE_RSA_WITH_3DES_EDE_CBC_SHA",
@@ -39,23 +38,23 @@ pub struct KeyFiles {
 /// The TLS settings of the client port, or of the traffic between peers.
 #[derive(Debug, Clone)]
 pub struct TlsOptions {
-    /// What the port shows.
+    /// The server certificate.
     pub server: Option<KeyFiles>,
-    /// What to show when connecting; the above if not given.
+    /// The client certificate; defaults to the server certificate.
     pub client: Option<KeyFiles>,
-    /// Authorities the other end must be certified by.
+    /// The CA bundle that verifies the peer.
     pub ca: Option<PathBuf>,
-    /// The other end may show no certificate at all.
+    /// A client may connect without a certificate.
     pub ca_optional: bool,
-    /// Revoked certificates.
+    /// The certificate revocation list (CRL).
     pub crl: Option<PathBuf>,
-    /// Common names one of which the other end must bear; empty for any.
+    /// Allowed common names of the peer; empty for any.
     pub allowed_names: Vec<String>,
-    /// Host names one of which the other end must bear; empty for any.
+    /// Allowed host names of the peer; empty for any.
     pub allowed_hosts: Vec<String>,
-    /// Whoever shows a certificate must come from where it says.
+    /// A client's address must match the SANs of its certificate.
     pub check_address: bool,
-    /// Make a self-signed certificate.
+    /// Generate a self-signed certificate.
     pub auto: bool,
     /// Years a self-signed certificate is valid.
     pub auto_years: u32,
@@ -66,7 +65,7 @@ pub struct TlsOptions {
 }
 
 impl TlsOptions {
-    /// The cipher suites of Go's names, which `flag` has given.
+    /// Parses Go's names of cipher suites. `flag` names their source in errors.
     pub fn suites_named(names: &[String], flag: &str) -> Result<Vec<CipherSuite>, String> {
         suites(names, flag)
     }
@@ -89,15 +88,15 @@ impl TlsOptions {
         }
     }
 
-    /// True if the port can speak TLS.
+    /// Whether TLS is configured.
     pub fn enabled(&self) -> bool {
         self.auto || self.server.is_some()
     }
 
-    /// Makes the self-signed certificate if one is asked for and none is there.
+    /// Generates the self-signed certificate, if `auto` is set and `dir` has none.
     ///
     /// # Errors
-    /// A sentence with the path.
+    /// The message names the file.
     pub fn prepare(&mut self, dir: &Path, hosts: &[String]) -> Result<(), String> {
         if self.auto && self.server.is_none() {
             self.server = Some(self_signed::ensure(dir, hosts, self.auto_years)?);
@@ -107,24 +106,24 @@ impl TlsOptions {
 }
 
 fn suites(names: &[String], flag: &str) -> Result<Vec<CipherSuite>, String> {
-    let offered = rustls::crypto::ring::default_provider().cipher_suites;
+    let supported = rustls::crypto::ring::default_provider().cipher_suites;
     let mut suites = Vec::new();
     for name in names {
         // Go knows the ChaCha suites by a shorter name too.
         let full = if name.ends_with("_CHACHA20_POLY1305") { format!("{name}_SHA256") } else { name.clone() };
-        // Those of TLS 1.3 lack a part of the name here.
+        // rustls prefixes TLS 1.3 suites with `TLS13_`, Go with `TLS_`.
         let is_named = |suite: &CipherSuite| {
             suite.as_str().is_some_and(|known| known == full || known.replacen("TLS13_", "TLS_", 1) == full)
         };
-        match offered.iter().map(|suite| suite.suite()).find(is_named) {
+        match supported.iter().map(|suite| suite.suite()).find(is_named) {
             Some(suite) => suites.push(suite),
-            None if KNOWN_BUT_NOT_OFFERED.contains(&full.as_str()) => {}
+            None if UNSUPPORTED_SUITES.contains(&full.as_str()) => {}
             None => return Err(format!("unexpected TLS cipher suite {name:?} ({flag})")),
         }
     }
     if suites.is_empty() && !names.is_empty() {
         return Err(format!(
-            "{flag}: none of the suites is offered; offered are the ECDHE suites with AES-GCM or ChaCha20"
+            "{flag}: none of the cipher suites is supported; use ECDHE suites with AES-GCM or ChaCha20"
         ));
     }
     Ok(suites)

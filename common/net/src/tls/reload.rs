@@ -1,4 +1,4 @@
-//! A value made from files, made again when they change.
+//! A value that is loaded from files, and reloaded when they change.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -6,10 +6,10 @@ use std::time::{Duration, Instant, SystemTime};
 
 use parking_lot::Mutex;
 
-/// Files are looked at no more often than this.
+/// Minimum interval between checks of the files.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What tells two versions of a file apart.
+/// Identifies a version of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Version {
     inode: u64,
@@ -17,13 +17,13 @@ struct Version {
     modified: Option<SystemTime>,
 }
 
-/// A value made from files.
+/// A value loaded from files.
 ///
-/// While new files cannot be used (half written, a key that does not fit), the
-/// old value stays in use and the trouble is logged once a version.
+/// While the new files are unusable (partly written, a mismatched key), the old value stays in use, and the
+/// error is logged once per version.
 pub(crate) struct Reload<T> {
     files: Vec<PathBuf>,
-    make: Box<dyn Fn() -> Result<T, String> + Send + Sync>,
+    load: Box<dyn Fn() -> Result<T, String> + Send + Sync>,
     check_interval: Duration,
     state: Mutex<State<T>>,
 }
@@ -35,27 +35,27 @@ struct State<T> {
 }
 
 impl<T> Reload<T> {
-    /// Makes the value for the first time.
+    /// Loads the initial value.
     ///
     /// # Errors
-    /// What `make` says.
+    /// The error of `load`.
     pub(crate) fn new(
         files: Vec<PathBuf>,
-        make: impl Fn() -> Result<T, String> + Send + Sync + 'static,
+        load: impl Fn() -> Result<T, String> + Send + Sync + 'static,
     ) -> Result<Self, String> {
-        Self::with_interval(files, CHECK_INTERVAL, make)
+        Self::with_interval(files, CHECK_INTERVAL, load)
     }
 
     pub(super) fn with_interval(
         files: Vec<PathBuf>,
         check_interval: Duration,
-        make: impl Fn() -> Result<T, String> + Send + Sync + 'static,
+        load: impl Fn() -> Result<T, String> + Send + Sync + 'static,
     ) -> Result<Self, String> {
         // Versions first: a change while the files are read is seen next time.
         let versions = versions(&files);
-        let value = Arc::new(make()?);
+        let value = Arc::new(load()?);
         let state = Mutex::new(State { value, versions, checked: Instant::now() });
-        Ok(Reload { files, make: Box::new(make), check_interval, state })
+        Ok(Reload { files, load: Box::new(load), check_interval, state })
     }
 
     /// The value of the newest usable files.
@@ -68,13 +68,13 @@ impl<T> Reload<T> {
         let versions = versions(&self.files);
         if versions != state.versions {
             state.versions = versions;
-            match (self.make)() {
+            match (self.load)() {
                 Ok(value) => {
                     state.value = Arc::new(value);
-                    tracing::info!(files = ?self.files, "loaded changed certificate files");
+                    tracing::info!(files = ?self.files, "reloaded changed certificate files");
                 }
                 Err(problem) => {
-                    tracing::warn!(problem, "cannot use changed certificate files; the old ones stay in use");
+                    tracing::warn!(problem, "failed to reload certificate files; keeping the previous ones");
                 }
             }
         }

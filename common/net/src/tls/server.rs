@@ -7,10 +7,10 @@ use rustls::ServerConfig;
 use super::options::TlsOptions;
 use super::{load, reload::Reload};
 
-/// TLS of a listening port; its files are read again when they change.
+/// TLS of a listening port; its files are reloaded when they change.
 pub struct ServerTls {
     config: Reload<Arc<ServerConfig>>,
-    /// A client's certificate must be for the address it comes from.
+    /// A client's address must match the SANs of its certificate.
     pub(super) check_address: bool,
 }
 
@@ -18,7 +18,7 @@ impl ServerTls {
     /// Loads the files; `None` if TLS is not configured.
     ///
     /// # Errors
-    /// A sentence with the path.
+    /// The message names the file.
     pub fn new(options: &TlsOptions) -> Result<Option<Arc<ServerTls>>, String> {
         let Some(server) = &options.server else { return Ok(None) };
         let mut files = vec![server.cert.clone(), server.key.clone()];

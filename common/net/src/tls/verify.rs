@@ -1,6 +1,5 @@
-//! What a certificate must fulfil beside being signed by an authority: not
-//! revoked, and bearing a name that is allowed. Holds for both ends of a
-//! connection between peers, as with etcd.
+//! Checks on top of CA verification: the CRL, and the allowed common names and host names. As in etcd, they
+//! apply to both ends of a peer connection.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -19,13 +18,12 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 use super::names;
 use super::options::TlsOptions;
 
-/// Serial numbers of revoked certificates. As with etcd they count by
-/// themselves: whoever issued the list.
+/// Serial numbers of revoked certificates. As in etcd, the CRL's issuer is ignored.
 #[derive(Debug, Default)]
 struct Revoked(HashSet<Vec<u8>>);
 
 impl Revoked {
-    /// Reads lists, PEM or DER.
+    /// Reads CRLs, in PEM or DER.
     fn read(path: &Path) -> Result<Revoked, String> {
         let mut lists = Crls::default();
         lists.add_file(path).map_err(|e| e.to_string())?;
@@ -45,20 +43,20 @@ impl Revoked {
     }
 }
 
-/// What certificates must fulfil.
+/// Restrictions on certificates that the CA has signed.
 #[derive(Debug)]
-pub(super) struct Conditions {
+pub(super) struct Restrictions {
     revoked: Revoked,
-    /// Common names one of which must be borne; empty for any.
+    /// Allowed common names; empty for any.
     names: Vec<String>,
-    /// Host names one of which must be borne; empty for any.
+    /// Allowed host names; empty for any.
     hosts: Vec<String>,
 }
 
-impl Conditions {
-    /// Reads the lists the options name.
-    pub(super) fn new(options: &TlsOptions) -> Result<Conditions, String> {
-        Ok(Conditions {
+impl Restrictions {
+    /// Loads the CRL that the options name.
+    pub(super) fn new(options: &TlsOptions) -> Result<Restrictions, String> {
+        Ok(Restrictions {
             revoked: options.crl.as_deref().map(Revoked::read).transpose()?.unwrap_or_default(),
             names: options.allowed_names.clone(),
             hosts: options.allowed_hosts.clone(),
@@ -69,22 +67,22 @@ impl Conditions {
         std::iter::once(end).chain(others).try_for_each(|certificate| self.revoked.check(certificate))?;
         let name_fits = || names::common_name(end).is_some_and(|name| self.names.contains(&name));
         if !self.names.is_empty() && !name_fits() {
-            return Err(not_allowed("bears no allowed common name"));
+            return Err(not_allowed("its common name is not allowed"));
         }
         if !self.hosts.is_empty() && !self.hosts.iter().any(|host| names::is_for_host(end, host)) {
-            return Err(not_allowed("bears no allowed host name"));
+            return Err(not_allowed("none of its host names is allowed"));
         }
         Ok(())
     }
 }
 
-/// Why a certificate is refused that is valid.
+/// Why a valid certificate is rejected.
 #[derive(Debug)]
 struct NotAllowed(&'static str);
 
 impl fmt::Display for NotAllowed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "client certificate authentication failed: it {}", self.0)
+        write!(f, "client certificate authentication failed: {}", self.0)
     }
 }
 
@@ -94,8 +92,7 @@ fn not_allowed(why: &'static str) -> Error {
     Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(NotAllowed(why)))))
 }
 
-/// What both kinds of verifiers have under the same names: signatures are the
-/// inner one's affair.
+/// Delegates the signature methods of both verifier traits to `inner`.
 macro_rules! inner_signatures {
     () => {
         fn verify_tls12_signature(
@@ -122,10 +119,10 @@ macro_rules! inner_signatures {
     };
 }
 
-/// Checks the conditions after all that `inner` checks.
+/// Applies the restrictions after `inner` has verified the certificate.
 #[derive(Debug)]
 pub(super) struct Restricted<V: ?Sized> {
-    pub(super) conditions: Conditions,
+    pub(super) restrictions: Restrictions,
     pub(super) inner: Arc<V>,
 }
 
@@ -140,7 +137,7 @@ impl<V: ServerCertVerifier + ?Sized> ServerCertVerifier for Restricted<V> {
     ) -> Result<ServerCertVerified, Error> {
         let verified =
             self.inner.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)?;
-        self.conditions.check(end_entity, intermediates)?;
+        self.restrictions.check(end_entity, intermediates)?;
         Ok(verified)
     }
 
@@ -167,7 +164,7 @@ impl<V: ClientCertVerifier + ?Sized> ClientCertVerifier for Restricted<V> {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let verified = self.inner.verify_client_cert(end_entity, intermediates, now)?;
-        self.conditions.check(end_entity, intermediates)?;
+        self.restrictions.check(end_entity, intermediates)?;
         Ok(verified)
     }
 

@@ -1,4 +1,4 @@
-//! Log lines to systemd's journal, by its own protocol: a datagram of fields.
+//! Logging to the systemd journal over its native datagram protocol.
 
 use std::io::{self, Write};
 use std::os::unix::net::UnixDatagram;
@@ -14,11 +14,11 @@ impl Journal {
     /// Connects to the journal.
     ///
     /// # Errors
-    /// There is none.
+    /// The journal's socket cannot be reached.
     pub(super) fn connect(socket: &Path) -> io::Result<Journal> {
         let datagrams = UnixDatagram::unbound()?;
         datagrams.connect(socket)?;
-        // A journal that does not keep up costs lines, not time.
+        // If the journal falls behind, drop lines rather than block.
         datagrams.set_nonblocking(true)?;
         Ok(Journal(datagrams))
     }
@@ -39,7 +39,7 @@ impl Write for Journal {
     }
 }
 
-/// The syslog number of a line's level, in either format.
+/// The syslog priority of a line, in either format.
 fn priority(line: &str) -> u8 {
     let is = |level: &str| {
         let shown = line.split('\t').nth(1);

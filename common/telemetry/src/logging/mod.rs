@@ -1,8 +1,7 @@
-//! Log lines in the shape of etcd's.
+//! Logging in the format of etcd's zap logger.
 //!
-//! JSON: one object a line with `level`, `ts`, `caller`, `msg` and the fields.
-//! Console: the same in words. An output that cannot be written to never stops
-//! the process.
+//! JSON: one object per line with `level`, `ts`, `caller`, `msg` and the fields. Console: the same, separated
+//! by tabs. A failing output never stops the process.
 
 mod journal;
 mod rotate;
@@ -32,28 +31,27 @@ pub const JOURNAL: &str = "systemd/journal";
 const STDERR: [&str; 2] = ["stderr", "/dev/stderr"];
 const STDOUT: [&str; 2] = ["stdout", "/dev/stdout"];
 
-/// The logging flags.
+/// Logging settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogOptions {
     /// Least severe level.
     pub level: LevelFilter,
-    /// JSON rather than words.
+    /// JSON rather than the console format.
     pub json: bool,
     /// `stderr`, `stdout`, or files.
     pub outputs: Vec<String>,
-    /// How files are replaced when they grow, if they are.
+    /// Log rotation, if enabled.
     pub rotation: Option<Rotation>,
 }
 
 impl LogOptions {
-    /// Warnings alone, unless more was asked for: for a tool that tells its
-    /// progress itself.
+    /// Only warnings and errors, unless the level is debug: for tools that report their own progress.
     pub fn quiet(self) -> LogOptions {
         let level = if self.level == LevelFilter::DEBUG { self.level } else { LevelFilter::WARN };
         LogOptions { level, ..self }
     }
 
-    /// The flags of `skiff kine`, which has few.
+    /// The settings of `skiff kine`: stderr, at info or debug level.
     pub fn for_kine(json: bool, debug: bool) -> LogOptions {
         LogOptions {
             level: if debug { LevelFilter::DEBUG } else { LevelFilter::INFO },
@@ -63,7 +61,7 @@ impl LogOptions {
         }
     }
 
-    /// The flags of `skiff server`: words on stderr, or in a file.
+    /// The settings of `skiff server` and `skiff agent`: console format, to stderr or a file.
     pub fn for_server(debug: bool, file: &str, also_stderr: bool) -> LogOptions {
         let outputs = match (file, also_stderr) {
             ("", _) => vec![DEFAULT.to_owned()],
@@ -98,22 +96,21 @@ fn open(output: &str, rotation: Option<&Rotation>) -> Result<Box<dyn Write + Sen
             .open(output)
             .map(|file| Box::new(file) as Box<dyn Write + Send>),
     };
-    opened.map_err(|e| format!("--log-outputs: cannot open {output}: {e}"))
+    opened.map_err(|e| format!("--log-outputs: failed to open {output}: {e}"))
 }
 
 /// Starts logging.
 ///
 /// # Errors
-/// A sentence with the output that cannot be opened.
+/// The message names the output that cannot be opened.
 pub fn start(options: &LogOptions) -> Result<(), String> {
     let mut outputs: Vec<Box<dyn Write + Send>> = Vec::new();
     for output in &options.outputs {
         outputs.push(open(output, options.rotation.as_ref())?);
     }
-    // The libraries below speak of every frame and every vote at these levels.
+    // Dependencies log every frame and every vote at info and debug level.
     let libraries = options.level.min(LevelFilter::WARN);
-    // What ends a member is reported by the node; what openraft calls an error
-    // beside that is a request that came while it stopped.
+    // The node reports fatal errors itself; openraft's other errors are requests that arrived during shutdown.
     let openraft = if options.level >= LevelFilter::DEBUG { LevelFilter::INFO } else { LevelFilter::OFF };
     let filter = Targets::new()
         .with_default(libraries)
@@ -261,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn console_lines_are_words() {
+    fn console_lines_are_tab_separated() {
         let text = logged(false);
         assert!(text.contains("\tWARN\tlogging/mod.rs:"), "{text}");
         assert!(text.trim_end().ends_with(r#"{"member-id":"8e9e05c52164694d","count":3}"#), "{text}");

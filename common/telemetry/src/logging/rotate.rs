@@ -1,9 +1,7 @@
-//! Log files that are replaced when they have grown: `--enable-log-rotation`,
-//! with the names and rules of lumberjack, which etcd uses.
+//! Log rotation (`--enable-log-rotation`), with the file names and rules of lumberjack, which etcd uses.
 //!
-//! `etcd.log` becomes `etcd-2026-01-31T13-05-59.000.log` and a new `etcd.log`
-//! begins. A thread of its own removes what is too old or too much, and
-//! compresses the rest, so that no log line waits for it.
+//! `etcd.log` is renamed to `etcd-2026-01-31T13-05-59.000.log` and a new `etcd.log` is created. A background
+//! thread deletes and compresses the backups, so logging never waits for that.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -19,30 +17,29 @@ use flate2::write::GzEncoder;
 use serde_json::Value;
 
 const MEGABYTE: u64 = 1 << 20;
-/// Size of a file where none is configured, in megabytes.
+/// Default maximum file size, in megabytes.
 const DEFAULT_MEGABYTES: u64 = 100;
-/// How the time of a rotation stands in a name.
+/// The timestamp format in backup names.
 const TIME: &str = "%Y-%m-%dT%H-%M-%S%.3f";
 const COMPRESSED: &str = ".gz";
 
 /// The settings of `--log-rotation-config-json`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rotation {
-    /// Size at which a file is replaced, in bytes.
+    /// Size at which a file is rotated, in bytes.
     max_bytes: u64,
-    /// Days after which a replaced file is removed; 0 for never.
+    /// Days after which a backup is deleted; 0 for never.
     max_days: u32,
-    /// Replaced files that are kept; 0 for all.
+    /// Number of backups to keep; 0 for all.
     max_backups: usize,
-    /// The time in names is the machine's own, not UTC.
+    /// Use local time in backup names instead of UTC.
     local_time: bool,
-    /// Replaced files are compressed.
+    /// Compress backups with gzip.
     compress: bool,
 }
 
 impl Rotation {
-    /// Of the size in megabytes, the days that replaced files stay, and their number; 0 as with
-    /// lumberjack.
+    /// Takes lumberjack's `MaxSize`, `MaxAge` and `MaxBackups`; 0 selects its default.
     pub fn new(megabytes: u32, max_days: u32, max_backups: u32) -> Rotation {
         let megabytes = if megabytes == 0 { DEFAULT_MEGABYTES } else { u64::from(megabytes) };
         Rotation {
@@ -54,13 +51,13 @@ impl Rotation {
         }
     }
 
-    /// Reads the settings.
+    /// Parses lumberjack's JSON configuration.
     pub fn parse(json: &str) -> Result<Rotation, String> {
-        let wrong = |problem: String| format!("invalid log rotation config: {problem}");
+        let invalid = |problem: String| format!("invalid log rotation config: {problem}");
         let value: Value = serde_json::from_str(json)
             .map_err(|e| format!("improperly formatted log rotation config: {e}"))?;
-        let fields = value.as_object().ok_or_else(|| wrong("it is not an object".to_owned()))?;
-        // As Go's JSON: the case of names does not matter, unknown ones neither.
+        let fields = value.as_object().ok_or_else(|| invalid("expected a JSON object".to_owned()))?;
+        // As in Go's `encoding/json`: names are case-insensitive, and unknown ones are ignored.
         let field =
             |name: &str| fields.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, v)| v);
         let number = |name: &str| match field(name) {
@@ -68,16 +65,16 @@ impl Rotation {
             Some(value) => value
                 .as_u64()
                 .and_then(|number| u32::try_from(number).ok())
-                .ok_or_else(|| wrong(format!("{name} must be a number that is not negative, not {value}"))),
+                .ok_or_else(|| invalid(format!("{name} must be a non-negative integer, not {value}"))),
         };
-        let truth = |name: &str| match field(name) {
+        let boolean = |name: &str| match field(name) {
             None | Some(Value::Null) => Ok(false),
             Some(value) => {
-                value.as_bool().ok_or_else(|| wrong(format!("{name} must be true or false, not {value}")))
+                value.as_bool().ok_or_else(|| invalid(format!("{name} must be true or false, not {value}")))
             }
         };
         let rotation = Rotation::new(number("maxsize")?, number("maxage")?, number("maxbackups")?);
-        Ok(Rotation { local_time: truth("localtime")?, compress: truth("compress")?, ..rotation })
+        Ok(Rotation { local_time: boolean("localtime")?, compress: boolean("compress")?, ..rotation })
     }
 
     fn now(&self) -> NaiveDateTime {
@@ -85,7 +82,7 @@ impl Rotation {
     }
 }
 
-/// A file that is replaced when it has grown.
+/// A log file that is rotated by size.
 pub struct Rotated {
     files: Files,
     /// `None` after a failure: opened again by the next line.
@@ -123,14 +120,14 @@ impl Rotated {
 
     fn rotate(&mut self) -> io::Result<()> {
         self.open = None;
-        self.files.set_aside(self.files.rotation.now())?;
+        self.files.rename_to_backup(self.files.rotation.now())?;
         self.reopen()?;
         self.clean();
         Ok(())
     }
 
     fn clean(&self) {
-        // One that waits will see this one's work too.
+        // A cleanup that is already queued covers this one.
         let _ = self.cleaner.try_send(());
     }
 }
@@ -151,11 +148,11 @@ impl Write for Rotated {
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        Ok(()) // nothing is kept back
+        Ok(()) // nothing is buffered
     }
 }
 
-/// A log file and those that it replaced.
+/// A log file and its backups.
 #[derive(Debug, Clone)]
 struct Files {
     path: PathBuf,
@@ -172,17 +169,17 @@ impl Files {
         self.path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
     }
 
-    /// What the names of replaced files begin and end with.
-    fn ends(&self) -> (String, String) {
+    /// The prefix and suffix of backup names.
+    fn name_parts(&self) -> (String, String) {
         let text = |part: Option<&OsStr>| part.map(|part| part.to_string_lossy().into_owned());
         let extension = text(self.path.extension()).map(|extension| format!(".{extension}"));
         let stem = text(self.path.file_stem()).unwrap_or_default();
         (format!("{stem}-"), extension.unwrap_or_default())
     }
 
-    /// Gives the file the name of the moment.
-    fn set_aside(&self, mut now: NaiveDateTime) -> io::Result<()> {
-        let (prefix, suffix) = self.ends();
+    /// Renames the file to a backup with the timestamp `now`.
+    fn rename_to_backup(&self, mut now: NaiveDateTime) -> io::Result<()> {
+        let (prefix, suffix) = self.name_parts();
         loop {
             let name = self.dir().join(format!("{prefix}{}{suffix}", now.format(TIME)));
             let compressed = PathBuf::from(format!("{}{COMPRESSED}", name.display()));
@@ -197,15 +194,15 @@ impl Files {
         }
     }
 
-    /// The time of a replaced file, by its name.
+    /// The timestamp in a backup's name.
     fn time_of(&self, name: &str) -> Option<NaiveDateTime> {
-        let (prefix, suffix) = self.ends();
+        let (prefix, suffix) = self.name_parts();
         let name = name.strip_suffix(COMPRESSED).unwrap_or(name);
         let time = name.strip_prefix(&prefix)?.strip_suffix(&suffix)?;
         NaiveDateTime::parse_from_str(time, TIME).ok()
     }
 
-    /// Removes and compresses what the settings say.
+    /// Deletes and compresses backups according to the settings.
     fn clean(&self, now: NaiveDateTime) -> io::Result<()> {
         let Rotation { max_days, max_backups, compress, .. } = self.rotation;
         if max_days == 0 && max_backups == 0 && !compress {
@@ -232,7 +229,7 @@ impl Files {
     }
 }
 
-/// Replaces a file by itself, compressed.
+/// Replaces a file with its gzipped copy.
 fn compress_file(path: &Path) -> io::Result<()> {
     let target = PathBuf::from(format!("{}{COMPRESSED}", path.display()));
     let copy = || {
@@ -245,7 +242,7 @@ fn compress_file(path: &Path) -> io::Result<()> {
     match copy() {
         Ok(()) => fs::remove_file(path),
         Err(error) => {
-            // Half a file is worse than none: the whole one is still there.
+            // Remove the partial copy; the original still exists.
             let _ = fs::remove_file(&target);
             Err(error)
         }
@@ -340,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_old_or_too_much_goes_and_the_rest_is_compressed() {
+    fn expired_and_excess_backups_are_deleted_and_the_rest_compressed() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("etcd.log");
         let write = |name: &str| fs::write(dir.path().join(name), name).unwrap();
@@ -390,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_that_is_gone_costs_lines_and_no_more() {
+    fn logging_recovers_after_its_directory_is_deleted() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("logs/etcd.log");
         let mut log = Rotated::open(&path, rotation()).unwrap();

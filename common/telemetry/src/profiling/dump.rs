@@ -1,22 +1,21 @@
-//! The text jemalloc writes of what it has sampled.
+//! Parses jemalloc's heap dumps (`heap_v2`).
 //!
-//! Its first line tells the mean distance of two samples in bytes. Then come
-//! stacks: a line of addresses, and below it what was allocated there, in all
-//! threads together (`t*`) and in each. Numbers are of samples, not of what
-//! they stand for; what [`Amount::scaled`] makes of them is.
+//! The first line gives the mean sampling interval in bytes. Each stack is a line of addresses, followed by its
+//! allocations in all threads (`t*`) and in each. The numbers count samples; [`Amount::scaled`] estimates the
+//! real totals.
 
 /// What was sampled.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Dump {
-    /// Mean distance of two samples, in allocated bytes.
+    /// Mean sampling interval, in allocated bytes.
     pub(super) interval: u64,
     pub(super) stacks: Vec<Stack>,
 }
 
-/// A place that allocates.
+/// An allocation site.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Stack {
-    /// Where each call returns to, the innermost first.
+    /// Return addresses, innermost first.
     pub(super) addresses: Vec<u64>,
     /// What is still allocated.
     pub(super) now: Amount,
@@ -48,12 +47,12 @@ impl Amount {
 /// Reads the text.
 ///
 /// # Errors
-/// It is not of the version known here, or of another form.
+/// The dump has an unknown version or is malformed.
 pub(super) fn parse(text: &str) -> Result<Dump, String> {
     let mut lines = text.lines();
     let first = lines.next().unwrap_or_default();
     let interval = first.strip_prefix("heap_v2/").and_then(|number| number.parse().ok());
-    let interval = interval.ok_or("the allocator's profile is of an unknown version")?;
+    let interval = interval.ok_or("jemalloc's profile has an unknown version")?;
     let mut stacks = Vec::new();
     while let Some(line) = lines.next() {
         if line.starts_with("MAPPED_LIBRARIES") {
@@ -63,7 +62,7 @@ pub(super) fn parse(text: &str) -> Result<Dump, String> {
         let stack = addresses.split_whitespace().map(address).collect::<Option<Vec<u64>>>();
         let amounts = lines.next().and_then(amounts);
         let (Some(addresses), Some((now, ever))) = (stack, amounts) else {
-            return Err(format!("the allocator's profile has a stack that cannot be read: {line}"));
+            return Err(format!("invalid stack in jemalloc's profile: {line}"));
         };
         stacks.push(Stack { addresses, now, ever });
     }
@@ -74,7 +73,7 @@ fn address(text: &str) -> Option<u64> {
     u64::from_str_radix(text.strip_prefix("0x")?, 16).ok()
 }
 
-/// Reads `t*: 1: 160 [2: 320]`: what is there, and what ever was.
+/// Parses `t*: 1: 160 [2: 320]`: live and cumulative allocations.
 fn amounts(line: &str) -> Option<(Amount, Amount)> {
     let (now, ever) = line.trim().strip_prefix("t*:")?.split_once('[')?;
     Some((amount(now)?, amount(ever.strip_suffix(']')?)?))
@@ -107,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_another_form_is_refused() {
+    fn malformed_dumps_are_rejected() {
         for wrong in ["", "heap_v3/1\n", "heap_v2/x\n", "heap profile: 1: 2 [3: 4] @ heapprofile\n"] {
             assert!(parse(wrong).unwrap_err().contains("version"), "{wrong}");
         }

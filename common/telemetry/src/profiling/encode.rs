@@ -1,4 +1,4 @@
-//! The format of Go's profiles: a protobuf message, compressed.
+//! The pprof format: a gzipped `profile.proto` message.
 
 use std::collections::HashMap;
 use std::io::{self, Write};
@@ -91,7 +91,7 @@ mod pb {
     }
 }
 
-/// A place in a stack.
+/// A stack frame.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Frame {
     pub(super) function: String,
@@ -99,7 +99,7 @@ pub(super) struct Frame {
     pub(super) line: u32,
 }
 
-/// What a number of a profile counts, and its unit.
+/// The type and unit of a sample value.
 pub(super) type ValueType = (&'static str, &'static str);
 
 /// A profile under construction.
@@ -111,7 +111,7 @@ pub(super) struct Profile {
 }
 
 impl Profile {
-    /// An empty profile: what its samples count, and how often one is taken.
+    /// An empty profile with these sample types and this period.
     pub(super) fn new(
         begun: SystemTime,
         time: Duration,
@@ -136,19 +136,17 @@ impl Profile {
         profile
     }
 
-    /// Lets readers leave out the functions whose whole name a pattern fits,
-    /// and what they call.
-    pub(super) fn leave_out(&mut self, pattern: &str) {
+    /// Sets `drop_frames`: pprof hides functions whose whole name matches, and their callees.
+    pub(super) fn drop_frames(&mut self, pattern: &str) {
         self.message.drop_frames = self.text(pattern);
     }
 
-    /// Lets readers show this of what is counted, if they are not told.
-    pub(super) fn look_first_at(&mut self, kind: &str) {
+    /// Sets the sample type that pprof shows by default.
+    pub(super) fn default_sample_type(&mut self, kind: &str) {
         self.message.default_sample_type = self.text(kind);
     }
 
-    /// Adds a stack, the innermost function first, with a number of each kind;
-    /// and the thread, if it is of one.
+    /// Adds a sample: its stack, innermost first, one value per sample type, and its thread if known.
     pub(super) fn add(&mut self, stack: impl Iterator<Item = Frame>, value: Vec<i64>, thread: Option<&str>) {
         let location_id = stack.map(|frame| self.location(frame)).collect();
         let label = thread.map(|name| pb::Label { key: self.text("thread"), text: self.text(name) });
@@ -181,8 +179,7 @@ impl Profile {
         let next = self.functions.len() as u64 + 1;
         let id = *self.functions.entry((frame.function, frame.file)).or_insert(next);
         if id == next {
-            // No name of the linker's: readers would take an equal one for a C++ name
-            // and cut what stands in angle brackets.
+            // No system name: pprof would demangle an identical one as C++ and strip the angle brackets.
             self.message.function.push(pb::Function { id, name, system_name: 0, filename });
         }
         id
@@ -218,13 +215,13 @@ mod tests {
     }
 
     #[test]
-    fn equal_places_are_told_once() {
+    fn locations_are_deduplicated() {
         let kinds = [("samples", "count"), ("cpu", "nanoseconds")];
         let period = (("cpu", "nanoseconds"), 10_000_000);
         let mut profile = Profile::new(SystemTime::UNIX_EPOCH, Duration::from_secs(2), &kinds, period);
         profile.add([frame("inner", 1), frame("outer", 2)].into_iter(), vec![3, 30_000_000], Some("t"));
         profile.add([frame("inner", 5), frame("outer", 2)].into_iter(), vec![1, 10_000_000], None);
-        profile.look_first_at("cpu");
+        profile.default_sample_type("cpu");
         let read = decoded(profile);
         let text = |index: i64| read.string_table[index as usize].as_str();
         assert_eq!(text(0), "");

@@ -1,9 +1,7 @@
-//! Profiles of the heap, sampled by the allocator.
+//! Heap profiles, sampled by jemalloc.
 //!
-//! jemalloc notes the stack of about one allocation in half a MiB, from the
-//! moment it is told to. It writes what it noted as text into a file, here one
-//! that lies in memory alone; `dump` reads the text, and the addresses in it get
-//! their names from the program's own symbols.
+//! Once activated, jemalloc records the stack of about one allocation per 512 KiB. It dumps them as text to a
+//! file, here a memfd; `dump` parses the text, and the addresses are resolved with the program's symbols.
 //!
 //! What RocksDB allocates is not seen: C++ has its own allocator.
 
@@ -22,11 +20,10 @@ use tikv_jemalloc_ctl::{Access, AsName};
 use super::dump::{self, Dump};
 use super::encode::{Frame, Profile, ValueType};
 
-/// Most bytes of the allocator's text that are read; a stack takes some hundred.
+/// Maximum size of a dump that is read; a stack takes a few hundred bytes.
 const MAX_DUMP: u64 = 256 << 20;
 
-/// What the names of the allocator's own functions look like; readers leave
-/// them out, and what they call.
+/// The profile's `drop_frames`: pprof hides these allocator functions and their callees.
 const OWN_FRAMES: &str =
     r"_rjem_.*|.*__rust_(alloc|realloc|alloc_zeroed)|.*tikv_jemallocator.*|<?alloc::(alloc|raw_vec)::.*";
 
@@ -37,58 +34,58 @@ const SAMPLE_TYPES: [ValueType; 4] = [
     ("inuse_space", "bytes"),
 ];
 
-/// Where the allocator writes to; made by [`start`].
+/// The dump file; created by [`start`].
 static TARGET: OnceLock<Result<Target, String>> = OnceLock::new();
 
 /// A file in memory, and the path under which the allocator opens it.
 struct Target {
     file: Mutex<File>,
-    /// Ends with a zero byte. The allocator's interface wants one that lives for ever.
+    /// NUL-terminated; jemalloc's interface requires a static lifetime.
     path: &'static str,
-    begun: SystemTime,
+    started: SystemTime,
 }
 
-/// Which of a profile's values is looked at first.
+/// The profile's `default_sample_type`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum First {
-    /// What is allocated now.
+pub(super) enum DefaultSample {
+    /// Live allocations.
     InUse,
-    /// What was ever allocated since the start.
+    /// All allocations since startup.
     Allocated,
 }
 
-/// Begins to sample, once for the process.
+/// Activates sampling, once per process.
 pub(super) fn start() {
     if let Err(problem) = TARGET.get_or_init(begin) {
-        tracing::warn!(problem, "profiles of the heap are not served");
+        tracing::warn!(problem, "heap profiling is unavailable");
     }
 }
 
 fn begin() -> Result<Target, String> {
     let error = |what: &str, error: &dyn std::fmt::Display| format!("{what}: {error}");
-    let able: bool =
-        "opt.prof\0".name().read().map_err(|e| error("this build's allocator keeps no profiles", &e))?;
-    if !able {
-        return Err("the allocator was built without its settings (.cargo/config.toml in the sources); \
+    let enabled: bool =
+        "opt.prof\0".name().read().map_err(|e| error("jemalloc was built without profiling", &e))?;
+    if !enabled {
+        return Err("jemalloc was built without its profiling options (.cargo/config.toml in the sources); \
                     start with the environment variable _RJEM_MALLOC_CONF=prof:true,prof_accum:true"
             .to_owned());
     }
     let file = memfd_create("heap-profile", MemfdFlags::CLOEXEC)
-        .map_err(|e| error("no file in memory can be made", &e))?;
+        .map_err(|e| error("failed to create a memfd", &e))?;
     let path = format!("/proc/self/fd/{}\0", file.as_raw_fd());
-    "prof.active\0".name().write(true).map_err(|e| error("the allocator does not begin to sample", &e))?;
-    Ok(Target { file: Mutex::new(File::from(file)), path: path.leak(), begun: SystemTime::now() })
+    "prof.active\0".name().write(true).map_err(|e| error("failed to activate jemalloc's sampling", &e))?;
+    Ok(Target { file: Mutex::new(File::from(file)), path: path.leak(), started: SystemTime::now() })
 }
 
-/// The profile of this moment, compressed.
+/// The current heap profile, gzipped.
 ///
 /// # Errors
-/// The allocator keeps none, or what it wrote cannot be read.
-pub(super) fn profile(first: First) -> Result<Vec<u8>, String> {
-    let target = TARGET.get().ok_or("profiles of the heap were not begun")?.as_ref().map_err(Clone::clone)?;
+/// Sampling is not active, or the dump cannot be parsed.
+pub(super) fn profile(default_sample: DefaultSample) -> Result<Vec<u8>, String> {
+    let target = TARGET.get().ok_or("heap profiling was not started")?.as_ref().map_err(Clone::clone)?;
     let text = target.dump()?;
-    let encoded = encode(&dump::parse(&text)?, first, target.begun);
-    // It would be the largest thing on the next profile.
+    let encoded = encode(&dump::parse(&text)?, default_sample, target.started);
+    // The cache would dominate the next profile.
     backtrace::clear_symbol_cache();
     encoded.map_err(|error| error.to_string())
 }
@@ -96,25 +93,28 @@ pub(super) fn profile(first: First) -> Result<Vec<u8>, String> {
 impl Target {
     fn dump(&self) -> Result<String, String> {
         let mut file = self.file.lock();
-        "prof.dump\0".name().write(self.path).map_err(|e| format!("the allocator writes no profile: {e}"))?;
+        "prof.dump\0"
+            .name()
+            .write(self.path)
+            .map_err(|e| format!("jemalloc failed to dump the profile: {e}"))?;
         let mut text = Vec::new();
         file.seek(SeekFrom::Start(0))
             .and_then(|_| Read::by_ref(&mut *file).take(MAX_DUMP).read_to_end(&mut text))
             .and_then(|_| file.set_len(0))
-            .map_err(|e| format!("the allocator's profile cannot be read: {e}"))?;
-        // Only the paths of mapped files may be no text.
+            .map_err(|e| format!("failed to read jemalloc's profile: {e}"))?;
+        // Only the paths of mapped files can be invalid UTF-8.
         Ok(String::from_utf8_lossy(&text).into_owned())
     }
 }
 
-fn encode(dump: &Dump, first: First, begun: SystemTime) -> std::io::Result<Vec<u8>> {
-    let time = begun.elapsed().unwrap_or(Duration::ZERO);
+fn encode(dump: &Dump, default_sample: DefaultSample, started: SystemTime) -> std::io::Result<Vec<u8>> {
+    let time = started.elapsed().unwrap_or(Duration::ZERO);
     let period = i64::try_from(dump.interval).unwrap_or(i64::MAX);
     let mut profile = Profile::new(SystemTime::now(), time, &SAMPLE_TYPES, (("space", "bytes"), period));
-    profile.leave_out(OWN_FRAMES);
-    profile.look_first_at(match first {
-        First::InUse => "inuse_space",
-        First::Allocated => "alloc_space",
+    profile.drop_frames(OWN_FRAMES);
+    profile.default_sample_type(match default_sample {
+        DefaultSample::InUse => "inuse_space",
+        DefaultSample::Allocated => "alloc_space",
     });
     let mut names: HashMap<u64, Vec<Frame>> = HashMap::new();
     for stack in &dump.stacks {
@@ -128,10 +128,10 @@ fn encode(dump: &Dump, first: First, begun: SystemTime) -> std::io::Result<Vec<u
     profile.finish()
 }
 
-/// The functions at an address that a call returns to, the innermost first.
+/// The frames at a return address, innermost first.
 fn frames(address: u64) -> Vec<Frame> {
     let mut frames = Vec::new();
-    // The call lies before where it returns to.
+    // The call instruction precedes the return address.
     let at = address.saturating_sub(1) as usize as *mut c_void;
     backtrace::resolve(at, |symbol| {
         let file = symbol.filename().map(|path| path.display().to_string());

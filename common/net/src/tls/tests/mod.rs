@@ -16,19 +16,19 @@ use super::*;
 mod openssl_defaults;
 mod restrictions;
 
-struct Authority {
+struct TestCa {
     issuer: CertifiedIssuer<'static, KeyPair>,
     dir: PathBuf,
 }
 
-impl Authority {
-    fn new(dir: &Path) -> Authority {
+impl TestCa {
+    fn new(dir: &Path) -> TestCa {
         let mut params = CertificateParams::new(Vec::<String>::new()).unwrap();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.distinguished_name.push(DnType::CommonName, "test authority");
+        params.distinguished_name.push(DnType::CommonName, "test ca");
         let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
         fs::write(dir.join("ca.pem"), issuer.pem()).unwrap();
-        Authority { issuer, dir: dir.to_owned() }
+        TestCa { issuer, dir: dir.to_owned() }
     }
 
     fn ca(&self) -> PathBuf {
@@ -61,16 +61,16 @@ fn options() -> TlsOptions {
     TlsOptions::none()
 }
 
-/// Shakes hands; answers the server's certificate and the client's name.
-async fn meet(
+/// Performs a handshake; returns the server's certificate and the client's common name.
+async fn handshake(
     server: &ServerTls,
     client: Arc<rustls::ClientConfig>,
 ) -> std::io::Result<(CertificateDer<'static>, Option<String>)> {
-    meet_from(server, client, None).await
+    handshake_from(server, client, None).await
 }
 
 /// The same with a client at an address.
-async fn meet_from(
+async fn handshake_from(
     server: &ServerTls,
     client: Arc<rustls::ClientConfig>,
     remote: Option<&str>,
@@ -95,24 +95,24 @@ async fn meet_from(
 }
 
 #[tokio::test]
-async fn clients_are_asked_for_a_certificate_of_the_authority() {
+async fn clients_need_a_certificate_signed_by_the_ca() {
     let dir = tempfile::tempdir().unwrap();
-    let authority = Authority::new(dir.path());
+    let ca = TestCa::new(dir.path());
     let mut served = options();
-    served.server = Some(authority.issue("server", "server"));
-    served.ca = Some(authority.ca());
+    served.server = Some(ca.issue("server", "server"));
+    served.ca = Some(ca.ca());
     let server = ServerTls::new(&served).unwrap().unwrap();
 
     let mut asking = options();
-    asking.server = Some(authority.issue("alice", "alice"));
-    asking.ca = Some(authority.ca());
+    asking.server = Some(ca.issue("alice", "alice"));
+    asking.ca = Some(ca.ca());
     let known = PeerClientTls::new(&asking).unwrap().unwrap();
-    assert_eq!(meet(&server, known.config()).await.unwrap().1.as_deref(), Some("alice"));
+    assert_eq!(handshake(&server, known.config()).await.unwrap().1.as_deref(), Some("alice"));
 
     let elsewhere = tempfile::tempdir().unwrap();
-    asking.server = Some(Authority::new(elsewhere.path()).issue("mallory", "alice"));
+    asking.server = Some(TestCa::new(elsewhere.path()).issue("mallory", "alice"));
     let unknown = PeerClientTls::new(&asking).unwrap().unwrap();
-    assert!(meet(&server, unknown.config()).await.is_err());
+    assert!(handshake(&server, unknown.config()).await.is_err());
 }
 
 #[tokio::test]
@@ -136,7 +136,7 @@ async fn a_self_signed_certificate_is_made_once_and_kept_private() {
     assert!(parsed.validity().not_before.timestamp() < now);
     let server = ServerTls::new(&tls).unwrap().unwrap();
     let client = PeerClientTls::new(&tls).unwrap().unwrap();
-    meet(&server, client.config()).await.unwrap();
+    handshake(&server, client.config()).await.unwrap();
 
     let mut again = options();
     again.auto = true;
@@ -147,20 +147,20 @@ async fn a_self_signed_certificate_is_made_once_and_kept_private() {
 #[tokio::test]
 async fn a_renewed_certificate_is_served_without_a_restart() {
     let dir = tempfile::tempdir().unwrap();
-    let authority = Authority::new(dir.path());
+    let ca = TestCa::new(dir.path());
     let mut served = options();
-    served.server = Some(authority.issue("server", "old"));
+    served.server = Some(ca.issue("server", "old"));
     let server = ServerTls::new(&served).unwrap().unwrap();
     let mut asking = options();
-    asking.server = Some(authority.issue("client", "client"));
-    asking.ca = Some(authority.ca());
+    asking.server = Some(ca.issue("client", "client"));
+    asking.ca = Some(ca.ca());
     let client = PeerClientTls::new(&asking).unwrap().unwrap();
-    let before = meet(&server, client.config()).await.unwrap().0;
+    let before = handshake(&server, client.config()).await.unwrap().0;
 
-    authority.issue("server", "new");
+    ca.issue("server", "new");
     let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
     loop {
-        let now = meet(&server, client.config()).await.unwrap().0;
+        let now = handshake(&server, client.config()).await.unwrap().0;
         if now != before {
             assert_eq!(names::common_name(&now).as_deref(), Some("new"));
             break;
@@ -190,7 +190,7 @@ fn unusable_new_files_leave_the_old_value_in_use() {
 }
 
 #[test]
-fn what_is_missing_is_named() {
+fn errors_name_the_missing_file() {
     let mut tls = options();
     tls.server = Some(KeyFiles { cert: "/no/cert.pem".into(), key: "/no/key.pem".into() });
     let error = ServerTls::new(&tls).err().unwrap();

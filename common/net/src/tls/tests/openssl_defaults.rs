@@ -24,14 +24,14 @@ async fn version_1_and_self_signed_certificates_work_as_with_etcd() {
     let server = |options: TlsOptions| ServerTls::new(&options).unwrap().unwrap();
 
     let member = server(as_("own"));
-    assert_eq!(meet(&member, client("alice")).await.unwrap().1.as_deref(), Some("alice"));
-    assert!(meet(&member, client("stranger")).await.is_err());
+    assert_eq!(handshake(&member, client("alice")).await.unwrap().1.as_deref(), Some("alice"));
+    assert!(handshake(&member, client("stranger")).await.is_err());
     let with_crl = server(TlsOptions { crl: Some(pki.crl("own.crl", "own", &["alice"])), ..as_("own") });
-    assert!(meet(&with_crl, client("alice")).await.is_err());
-    assert_eq!(meet(&with_crl, client("own")).await.unwrap().1.as_deref(), Some("member"));
+    assert!(handshake(&with_crl, client("alice")).await.is_err());
+    assert_eq!(handshake(&with_crl, client("own")).await.unwrap().1.as_deref(), Some("member"));
 
     // As with Go, a server without alternative names is for no host.
     let nameless = server(TlsOptions { ca: None, ..as_("alice") });
-    assert!(meet(&nameless, client("own")).await.is_err());
-    meet(&nameless, PeerClientTls::load(&options()).unwrap().config()).await.unwrap();
+    assert!(handshake(&nameless, client("own")).await.is_err());
+    handshake(&nameless, PeerClientTls::load(&options()).unwrap().config()).await.unwrap();
 }

@@ -1,10 +1,10 @@
-//! Who may connect, of those that the authority signed.
+//! Restrictions on certificates that the CA has signed.
 
 use rcgen::{CertificateRevocationListParams, KeyIdMethod, RevokedCertParams, date_time_ymd};
 
 use super::*;
 
-impl Authority {
+impl TestCa {
     /// Writes a list of revoked serial numbers.
     fn revoke(&self, path: &Path, serials: &[u64], pem: bool) {
         let revoked = |serial: &u64| RevokedCertParams {
@@ -38,8 +38,8 @@ impl Authority {
 #[tokio::test]
 async fn only_allowed_names_may_connect_in_either_direction() {
     let dir = tempfile::tempdir().unwrap();
-    let authority = Authority::new(dir.path());
-    let plain = authority.options(authority.issue("alice", "alice"));
+    let ca = TestCa::new(dir.path());
+    let plain = ca.options(ca.issue("alice", "alice"));
     for (names, hosts, welcome) in [
         (vec!["bob"], vec![], false),
         (vec!["bob", "alice"], vec![], true),
@@ -52,7 +52,7 @@ async fn only_allowed_names_may_connect_in_either_direction() {
         for (server, client) in [(&choosy, &plain), (&plain, &choosy)] {
             let server = ServerTls::new(server).unwrap().unwrap();
             let client = PeerClientTls::new(client).unwrap().unwrap();
-            assert_eq!(meet(&server, client.config()).await.is_ok(), welcome, "{choosy:?}");
+            assert_eq!(handshake(&server, client.config()).await.is_ok(), welcome, "{choosy:?}");
         }
     }
 }
@@ -61,42 +61,42 @@ async fn only_allowed_names_may_connect_in_either_direction() {
 async fn revoked_certificates_are_refused_as_soon_as_the_list_says_so() {
     for pem in [true, false] {
         let dir = tempfile::tempdir().unwrap();
-        let authority = Authority::new(dir.path());
+        let ca = TestCa::new(dir.path());
         let list = dir.path().join("revoked");
-        authority.revoke(&list, &[41], pem);
+        ca.revoke(&list, &[41], pem);
         // A serial number whose first bit is set is written with a zero before it.
         let serial = 0xf000_0000_0000_0001;
-        let mut served = authority.options(authority.issue_for("server", "server", &["localhost"], Some(7)));
+        let mut served = ca.options(ca.issue_for("server", "server", &["localhost"], Some(7)));
         served.crl = Some(list.clone());
         let server = ServerTls::new(&served).unwrap().unwrap();
-        let asking = authority.options(authority.issue_for("alice", "alice", &["localhost"], Some(serial)));
+        let asking = ca.options(ca.issue_for("alice", "alice", &["localhost"], Some(serial)));
         let client = PeerClientTls::new(&asking).unwrap().unwrap();
-        meet(&server, client.config()).await.unwrap();
+        handshake(&server, client.config()).await.unwrap();
 
-        authority.revoke(&list, &[41, serial], pem);
+        ca.revoke(&list, &[41, serial], pem);
         let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
-        while let Ok(met) = meet(&server, client.config()).await {
+        while let Ok(met) = handshake(&server, client.config()).await {
             assert!(tokio::time::Instant::now() < deadline, "{met:?} is still welcome");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
 
-        // Who connects looks at the list as well.
-        let plain = ServerTls::new(&authority.options(served.server.clone().unwrap())).unwrap().unwrap();
+        // The connecting side checks the CRL too.
+        let plain = ServerTls::new(&ca.options(served.server.clone().unwrap())).unwrap().unwrap();
         let mut wary = asking.clone();
         wary.crl = Some(list.clone());
         let other = PeerClientTls::new(&wary).unwrap().unwrap();
-        meet(&plain, other.config()).await.unwrap();
-        authority.revoke(&list, &[7], pem);
+        handshake(&plain, other.config()).await.unwrap();
+        ca.revoke(&list, &[7], pem);
         let wary = PeerClientTls::new(&wary).unwrap().unwrap();
-        assert!(meet(&plain, wary.config()).await.is_err());
+        assert!(handshake(&plain, wary.config()).await.is_err());
     }
 }
 
 #[test]
 fn a_list_that_cannot_be_read_is_named() {
     let dir = tempfile::tempdir().unwrap();
-    let authority = Authority::new(dir.path());
-    let mut served = authority.options(authority.issue("server", "server"));
+    let ca = TestCa::new(dir.path());
+    let mut served = ca.options(ca.issue("server", "server"));
     let list = dir.path().join("list");
     served.crl = Some(list.clone());
     assert!(ServerTls::new(&served).err().unwrap().contains("list"));
@@ -105,18 +105,18 @@ fn a_list_that_cannot_be_read_is_named() {
 }
 
 #[tokio::test]
-async fn peers_must_come_from_where_their_certificates_say() {
+async fn a_peer_address_must_match_its_sans() {
     let dir = tempfile::tempdir().unwrap();
-    let authority = Authority::new(dir.path());
-    let mut served = authority.options(authority.issue("server", "server"));
-    let asking = authority.options(authority.issue_for("peer", "peer", &["192.0.2.7"], None));
+    let ca = TestCa::new(dir.path());
+    let mut served = ca.options(ca.issue("server", "server"));
+    let asking = ca.options(ca.issue_for("peer", "peer", &["192.0.2.7"], None));
     let client = PeerClientTls::new(&asking).unwrap().unwrap();
     for (check, remote, welcome) in
         [(true, "192.0.2.7", true), (true, "192.0.2.8", false), (false, "192.0.2.8", true)]
     {
         served.check_address = check;
         let server = ServerTls::new(&served).unwrap().unwrap();
-        let met = meet_from(&server, client.config(), Some(remote)).await;
+        let met = handshake_from(&server, client.config(), Some(remote)).await;
         assert_eq!(met.is_ok(), welcome, "{check} {remote}: {met:?}");
     }
 }
