@@ -5,16 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
-use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
+use http::header::{AUTHORIZATION, CONTENT_TYPE};
+use http::{HeaderMap, HeaderValue, StatusCode};
+use reqwest::RequestBuilder;
 use rustls::ClientConfig;
+use skiff_tls::https;
 use skiff_token::wire;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
 
 use super::JoinError;
 use crate::address::ServerAddress;
@@ -52,62 +49,51 @@ impl Client<'_> {
     /// The server does not answer, or is none of the cluster's.
     pub(super) async fn ask(&self, path: &str, ask: Ask) -> Result<Answer, JoinError> {
         let request = self.request(path, ask)?;
+        let exchange = async {
+            let response = request.send().await.map_err(|error| self.explain(&error))?;
+            let (status, headers) = (response.status(), response.headers().clone());
+            let body = https::read_body(response, wire::MAX_BODY).await;
+            let body = body.map_err(|error| self.unreachable(io::Error::other(error)))?;
+            Ok(Answer { path: path.to_owned(), status, headers, body: body.into() })
+        };
         let late = || io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {:?}", self.timeout));
-        let answered = timeout(self.timeout, self.send(request)).await.unwrap_or_else(|_| Err(late()));
-        let (head, body) = answered.map_err(|error| self.explain(error))?;
-        Ok(Answer { path: path.to_owned(), status: head.status, headers: head.headers, body })
+        timeout(self.timeout, exchange).await.unwrap_or_else(|_| Err(self.unreachable(late())))
     }
 
-    fn request(&self, path: &str, ask: Ask) -> Result<Request<Full<Bytes>>, JoinError> {
-        let invalid =
-            |error: http::Error| JoinError::File(io::Error::new(io::ErrorKind::InvalidInput, error));
-        let method = if ask.csr.is_some() { Method::POST } else { Method::GET };
-        let mut builder = Request::builder().method(method).uri(path).header(HOST, self.server.to_string());
+    fn request(&self, path: &str, ask: Ask) -> Result<RequestBuilder, JoinError> {
+        let client = https::unpooled(ClientConfig::clone(&self.tls)).build();
+        let client = client.map_err(|error| self.explain(&error))?;
+        let url = format!("https://{}{path}", self.server);
+        let mut request = match ask.csr {
+            Some(csr) => client.post(url).header(CONTENT_TYPE, wire::CSR_TYPE).body(csr),
+            None => client.get(url),
+        };
+        let header = |text: String| {
+            HeaderValue::try_from(text)
+                .map_err(|error| JoinError::File(io::Error::new(io::ErrorKind::InvalidInput, error)))
+        };
         if let Some(authorization) = ask.authorization {
-            let mut value = HeaderValue::try_from(authorization).map_err(|error| invalid(error.into()))?;
+            let mut value = header(authorization)?;
             value.set_sensitive(true);
-            builder = builder.header(AUTHORIZATION, value);
+            request = request.header(AUTHORIZATION, value);
         }
         for (name, value) in ask.headers {
-            builder = builder.header(name, value);
+            request = request.header(name, header(value)?);
         }
-        if ask.csr.is_some() {
-            builder = builder.header(CONTENT_TYPE, wire::CSR_TYPE);
-        }
-        builder.body(Full::from(ask.csr.unwrap_or_default())).map_err(invalid)
+        Ok(request)
     }
 
-    async fn send(&self, request: Request<Full<Bytes>>) -> io::Result<(http::response::Parts, Bytes)> {
-        let tcp = TcpStream::connect(self.server.dial()).await?;
-        let tls = TlsConnector::from(self.tls.clone()).connect(self.server.name()?, tcp).await?;
-        let (mut sender, connection) = http1::handshake(TokioIo::new(tls)).await.map_err(io::Error::other)?;
-        let exchange = async {
-            let response = sender.send_request(request).await.map_err(io::Error::other)?;
-            let (head, body) = response.into_parts();
-            let body = Limited::new(body, wire::MAX_BODY).collect().await.map_err(io::Error::other)?;
-            Ok((head, body.to_bytes()))
-        };
-        let connection = async {
-            // Its errors reach the exchange.
-            let _ = connection.await;
-            std::future::pending().await
-        };
-        tokio::select! {
-            biased;
-            exchanged = exchange => exchanged,
-            never = connection => never,
+    fn explain(&self, error: &reqwest::Error) -> JoinError {
+        let cause = https::root_cause(error);
+        if let Some(tls @ rustls::Error::InvalidCertificate(_)) = cause.downcast_ref() {
+            return JoinError::Untrusted { server: self.server.to_string(), error: tls.clone() };
         }
+        let kind = cause.downcast_ref().map_or(io::ErrorKind::Other, io::Error::kind);
+        self.unreachable(io::Error::new(kind, cause.to_string()))
     }
 
-    fn explain(&self, error: io::Error) -> JoinError {
-        let server = self.server.to_string();
-        let tls = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
-        match tls {
-            Some(tls @ rustls::Error::InvalidCertificate(_)) => {
-                JoinError::Untrusted { server, error: tls.clone() }
-            }
-            _ => JoinError::Unreachable { server, error },
-        }
+    fn unreachable(&self, error: io::Error) -> JoinError {
+        JoinError::Unreachable { server: self.server.to_string(), error }
     }
 }
 

@@ -4,14 +4,13 @@
 //! Only a server can check whether a token is valid or expired.
 
 mod bundle;
-mod certificate;
 mod credentials;
 mod hash;
 mod token;
 pub mod wire;
 
 pub use bundle::{BundleError, CaBundle};
-pub use certificate::AnyCertificate;
 pub use credentials::{Bootstrap, Credentials, Password};
 pub use hash::CaHash;
+pub use skiff_tls::AnyCertificate;
 pub use token::{Token, TokenError};

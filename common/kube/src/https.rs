@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use reqwest::header::{ACCEPT, CONTENT_TYPE};
 use reqwest::{RequestBuilder, Response, StatusCode};
 use rustls::ClientConfig;
+use skiff_tls::https::{self, BodyError};
 
 use crate::{ByteStream, Client, Error, Request};
 
@@ -68,11 +69,8 @@ impl HttpsClient {
         tls.alpn_protocols = vec![b"h2".to_vec()];
         // A resumed session would stand for the certificate of the first one.
         tls.resumption = rustls::client::Resumption::disabled();
-        let connection = reqwest::Client::builder()
-            .tls_backend_preconfigured(tls)
+        let connection = https::direct(tls)
             .user_agent(&self.user_agent)
-            .no_proxy()
-            .redirect(reqwest::redirect::Policy::none())
             .connect_timeout(CONNECT_TIMEOUT)
             .pool_idle_timeout(None)
             .http2_prior_knowledge()
@@ -128,21 +126,13 @@ async fn in_time<T>(request: impl Future<Output = Result<T, Error>>) -> Result<T
     tokio::time::timeout(REQUEST_TIMEOUT, request).await.map_err(late)?
 }
 
-async fn read(mut response: Response) -> Result<Bytes, Error> {
-    let mut body = Vec::new();
-    while let Some(piece) = response.chunk().await.map_err(transport)? {
-        if body.len() + piece.len() > MAX_BODY {
-            return Err(Error::Decode(format!("it has more than {MAX_BODY} bytes")));
-        }
-        body.extend_from_slice(&piece);
-    }
-    Ok(body.into())
+async fn read(response: Response) -> Result<Bytes, Error> {
+    https::read_body(response, MAX_BODY).await.map(Bytes::from).map_err(|error| match error {
+        BodyError::TooLarge(limit) => Error::Decode(format!("it has more than {limit} bytes")),
+        BodyError::Transport(error) => transport(error),
+    })
 }
 
 fn transport(error: reqwest::Error) -> Error {
-    let mut cause: &dyn std::error::Error = &error;
-    while let Some(deeper) = cause.source() {
-        cause = deeper;
-    }
-    Error::Transport(cause.to_string())
+    Error::Transport(https::root_cause(&error).to_string())
 }

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
+use rustls::crypto::{
+    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
+};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ParsedCertificate, VerifierBuilderError, WebPkiClientVerifier};
@@ -16,13 +18,16 @@ use crate::{Crls, HostCheck, Roots, name, signature};
 /// The methods that both traits have.
 macro_rules! handshake_signatures {
     () => {
+        handshake_signatures!(signature::verify_tls12, signature::verify_tls13);
+    };
+    ($tls12:path, $tls13:path) => {
         fn verify_tls12_signature(
             &self,
             message: &[u8],
             cert: &CertificateDer<'_>,
             dss: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            signature::verify_tls12(message, cert, dss, &self.algorithms)
+            $tls12(message, cert, dss, &self.algorithms)
         }
 
         fn verify_tls13_signature(
@@ -31,7 +36,7 @@ macro_rules! handshake_signatures {
             cert: &CertificateDer<'_>,
             dss: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            signature::verify_tls13(message, cert, dss, &self.algorithms)
+            $tls13(message, cert, dss, &self.algorithms)
         }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -170,4 +175,70 @@ impl ClientCertVerifier for ClientVerifier {
     }
 
     handshake_signatures!();
+}
+
+/// Accepts any X.509 version 3 certificate whose key the server holds. The connection is encrypted, but the
+/// server is not authenticated.
+#[derive(Debug)]
+pub struct AnyCertificate {
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl AnyCertificate {
+    /// Verifies handshake signatures with the algorithms of `provider`.
+    #[must_use]
+    pub fn new(provider: Arc<CryptoProvider>) -> Arc<Self> {
+        Arc::new(Self { algorithms: provider.signature_verification_algorithms })
+    }
+}
+
+impl ServerCertVerifier for AnyCertificate {
+    fn verify_server_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    handshake_signatures!(verify_tls12_signature, verify_tls13_signature);
+}
+
+/// Asks for a client certificate and checks only that the client holds its key (Go's `RequestClientCert`).
+/// The server must verify the certificate before it trusts it.
+#[derive(Debug)]
+pub struct RequestClientCert {
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl RequestClientCert {
+    /// Verifies handshake signatures with the algorithms of `provider`.
+    #[must_use]
+    pub fn new(provider: &CryptoProvider) -> Self {
+        Self { algorithms: provider.signature_verification_algorithms }
+    }
+}
+
+impl ClientCertVerifier for RequestClientCert {
+    fn client_auth_mandatory(&self) -> bool {
+        false
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &[]
+    }
+
+    fn verify_client_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        Ok(ClientCertVerified::assertion())
+    }
+
+    handshake_signatures!(verify_tls12_signature, verify_tls13_signature);
 }

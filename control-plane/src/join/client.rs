@@ -5,17 +5,12 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::body::Incoming;
-use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, DATE, HOST, HeaderValue};
-use hyper::{Method, Request, Response, StatusCode};
-use hyper_util::rt::TokioIo;
+use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, DATE, HeaderValue};
+use reqwest::{Method, Response, StatusCode};
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
+use skiff_tls::https;
 use skiff_token::{AnyCertificate, CaBundle, Credentials, wire};
-use tokio::net::TcpStream;
-use tokio::task::JoinSet;
-use tokio_rustls::TlsConnector;
 
 /// How long a call may take, connecting included. A server may wait for its
 /// datastore.
@@ -131,7 +126,7 @@ impl Reply {
 #[derive(Clone)]
 pub struct Client {
     server: ServerUrl,
-    tls: TlsConnector,
+    http: reqwest::Client,
     authorization: Option<HeaderValue>,
 }
 
@@ -153,11 +148,7 @@ impl Client {
         let mut authorization = HeaderValue::from_str(&credentials.authorization())
             .map_err(|_| "the token holds characters that cannot be sent".to_owned())?;
         authorization.set_sensitive(true);
-        Ok(Client {
-            server: server.clone(),
-            tls: TlsConnector::from(Arc::new(config)),
-            authorization: Some(authorization),
-        })
+        Ok(Client { server: server.clone(), http: http_client(config)?, authorization: Some(authorization) })
     }
 
     /// Makes a call.
@@ -187,15 +178,17 @@ impl Client {
         let silent = |_| unreachable(format!("nothing was heard for {} s", TIMEOUT.as_secs()));
         let sent =
             tokio::time::timeout(TIMEOUT, self.send(Method::POST, path, Some(body), Some(wire::LINES)));
-        let (response, _driver) = sent.await.map_err(silent)??;
+        let mut response = sent.await.map_err(silent)??;
         if response.status() != StatusCode::OK {
             return self.whole(response).await.map(Some);
         }
-        let mut body = response.into_body();
         let mut line = Vec::new();
-        while let Some(frame) = tokio::time::timeout(TIMEOUT, body.frame()).await.map_err(silent)? {
-            let frame = frame.map_err(|e| unreachable(e.to_string()))?;
-            for byte in frame.data_ref().into_iter().flatten() {
+        while let Some(chunk) = tokio::time::timeout(TIMEOUT, response.chunk())
+            .await
+            .map_err(silent)?
+            .map_err(|e| self.request_failed(&e))?
+        {
+            for byte in &chunk {
                 match byte {
                     b'\n' => told(&std::mem::take(&mut line)),
                     _ if line.len() >= MAX_LINE => return Err(unreachable("a line has no end".to_owned())),
@@ -207,69 +200,48 @@ impl Client {
     }
 
     async fn exchange(&self, method: Method, path: &str, body: Option<Vec<u8>>) -> Result<Reply, CallError> {
-        let (response, _driver) = self.send(method, path, body, None).await?;
+        let response = self.send(method, path, body, None).await?;
         self.whole(response).await
     }
 
     /// Reads an answer to its end.
-    async fn whole(&self, response: Response<Incoming>) -> Result<Reply, CallError> {
+    async fn whole(&self, response: Response) -> Result<Reply, CallError> {
         let status = response.status();
         let date = response.headers().get(DATE).and_then(|date| date.to_str().ok());
         let date = date.and_then(|date| httpdate::parse_http_date(date).ok());
-        let body = Limited::new(response.into_body(), wire::MAX_BODY).collect().await;
+        let body = https::read_body(response, wire::MAX_BODY).await;
         let body = body.map_err(|e| CallError::Unreachable(format!("{}: {e}", self.server)))?;
-        Ok(Reply { status, date, body: body.to_bytes() })
+        Ok(Reply { status, date, body: body.into() })
     }
 
-    /// Sends a request; answers with the task that moves the connection, which ends with it.
+    /// Sends a request on a connection of its own.
     async fn send(
         &self,
         method: Method,
         path: &str,
         body: Option<Vec<u8>>,
         accept: Option<&str>,
-    ) -> Result<(Response<Incoming>, JoinSet<()>), CallError> {
-        let unreachable = |problem: String| CallError::Unreachable(format!("{}: {problem}", self.server));
-        let connecting = TcpStream::connect((self.server.host.as_str(), self.server.port));
-        let stream = match tokio::time::timeout(CONNECT_TIMEOUT, connecting).await {
-            Ok(connected) => connected.map_err(|e| unreachable(e.to_string()))?,
-            Err(_) => {
-                return Err(unreachable(format!("cannot connect within {} s", CONNECT_TIMEOUT.as_secs())));
-            }
-        };
-        let name = ServerName::try_from(self.server.host.clone())
-            .map_err(|_| unreachable("the host is no name".to_owned()))?;
-        let stream = self.tls.connect(name, stream).await.map_err(|e| self.handshake_failed(&e))?;
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
-            .await
-            .map_err(|e| unreachable(e.to_string()))?;
-        let mut driver = JoinSet::new();
-        // What becomes of the connection is seen by who waits for the answer.
-        driver.spawn(async move { drop(connection.await) });
-        let mut request = Request::builder().method(method).uri(path).header(HOST, self.host_header());
+    ) -> Result<Response, CallError> {
+        // URL parsing would resolve them, and send the request to another route.
+        if path.split(['/', '\\']).any(|segment| matches!(segment, "." | "..")) {
+            return Err(CallError::Unreachable(format!("{}: invalid path {path:?}", self.server)));
+        }
+        let mut request = self.http.request(method, format!("{}{path}", self.server));
         if let Some(authorization) = &self.authorization {
             request = request.header(AUTHORIZATION, authorization);
         }
         if let Some(accept) = accept {
             request = request.header(ACCEPT, accept);
         }
-        if body.is_some() {
-            request = request.header(CONTENT_TYPE, "application/json");
+        if let Some(body) = body {
+            request = request.header(CONTENT_TYPE, "application/json").body(body);
         }
-        let request = request
-            .body(Full::new(Bytes::from(body.unwrap_or_default())))
-            .map_err(|e| unreachable(e.to_string()))?;
-        let response = sender.send_request(request).await.map_err(|e| unreachable(e.to_string()))?;
-        Ok((response, driver))
+        request.send().await.map_err(|e| self.request_failed(&e))
     }
 
-    fn host_header(&self) -> String {
-        self.server.to_string().trim_start_matches("https://").to_owned()
-    }
-
-    fn handshake_failed(&self, error: &std::io::Error) -> CallError {
-        let tls = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
-        match tls {
+    fn request_failed(&self, error: &reqwest::Error) -> CallError {
+        let error = https::root_cause(error);
+        match error.downcast_ref() {
             Some(rustls::Error::InvalidCertificate(problem)) => CallError::Untrusted(format!(
                 "{}: its certificate is not good for this cluster and this address ({problem:?}); use an address of \
                  the server, or give it the name with --tls-san",
@@ -309,8 +281,16 @@ pub(crate) async fn ask_anybody(server: &ServerUrl, path: &str) -> Result<Reply,
         .with_custom_certificate_verifier(AnyCertificate::new(provider))
         .with_no_client_auth();
     let client =
-        Client { server: server.clone(), tls: TlsConnector::from(Arc::new(config)), authorization: None };
+        Client { server: server.clone(), http: http_client(config).map_err(untrusted)?, authorization: None };
     client.call(Method::GET, path, None).await
+}
+
+fn http_client(tls: ClientConfig) -> Result<reqwest::Client, String> {
+    // `connect_timeout` would include the TLS handshake, which waits while a server is starting.
+    https::unpooled(tls)
+        .tcp_user_timeout(CONNECT_TIMEOUT)
+        .build()
+        .map_err(|e| https::root_cause(&e).to_string())
 }
 
 fn builder() -> Result<rustls::ConfigBuilder<ClientConfig, rustls::WantsVerifier>, String> {

@@ -7,6 +7,7 @@
 //! * [`http`] and [`gateway`]: plain HTTP, and the same calls through the JSON gateway.
 //! * [`locks`]: calls of the lock and election services.
 //! * [`certificates`]: an authority and certificates for tests with TLS.
+//! * [`openssl`][]: certificates and CRLs as the `openssl` program creates them.
 //! * [`tools`]: the real etcd and etcdctl the tests compare with.
 //! * [`s3`], [`databases`]: a real S3 server, and real database servers.
 //! * [`docs`]: the commands in the documentation.
@@ -34,6 +35,7 @@ pub mod load;
 pub mod locks;
 pub mod member;
 pub mod network;
+pub mod openssl;
 pub mod ports;
 pub mod power;
 pub mod programs;

@@ -7,7 +7,7 @@ use reqwest::Client;
 use reqwest::header::{ACCEPT, HeaderMap, HeaderName, HeaderValue, USER_AGENT};
 use reqwest::redirect::Policy;
 use skiff_kube::core::HTTPGetAction;
-use skiff_token::AnyCertificate;
+use skiff_tls::{AnyCertificate, https};
 use tokio::time::timeout;
 
 use super::action::{Outcome, Target};
@@ -32,9 +32,8 @@ static CLIENT: LazyLock<Option<Client>> = LazyLock::new(|| {
         previous if previous.len() >= MAX_REDIRECTS => attempt.error("stopped after 10 redirects"),
         _ => attempt.follow(),
     });
-    let builder =
-        Client::builder().tls_backend_preconfigured(tls).no_proxy().redirect(redirects).referer(false);
-    builder.pool_max_idle_per_host(0).http1_title_case_headers().build().ok()
+    let builder = https::unpooled(tls).redirect(redirects).referer(false);
+    builder.http1_title_case_headers().build().ok()
 });
 
 #[derive(Debug, thiserror::Error)]
@@ -59,11 +58,7 @@ fn url(target: &Target, action: &HTTPGetAction) -> Result<String, HttpError> {
 }
 
 fn failed(url: &str, error: &reqwest::Error) -> HttpError {
-    let mut cause: &dyn std::error::Error = error;
-    while let Some(deeper) = cause.source() {
-        cause = deeper;
-    }
-    HttpError::Failed { url: url.to_owned(), cause: cause.to_string() }
+    HttpError::Failed { url: url.to_owned(), cause: https::root_cause(error).to_string() }
 }
 
 /// Gives the status and the beginning of the body.

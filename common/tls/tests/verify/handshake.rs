@@ -11,8 +11,8 @@ use rustls::{
 };
 use skiff_tls::{ClientVerifier, HostCheck, ServerVerifier, read_private_key};
 
-use super::openssl::Openssl;
 use super::{certificate, roots};
+use skiff_test_support::openssl::Openssl;
 
 /// Presents the certificate `own` and signs with `key`.
 fn identity(pki: &Openssl, key: &str) -> Arc<SingleCertAndKey> {

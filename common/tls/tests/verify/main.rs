@@ -1,7 +1,7 @@
 //! Certificates made by `openssl`: those that OpenSSL and Go accept, and one refusal for each check.
 
 mod handshake;
-mod openssl;
+mod https;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::{CertificateError, Error};
 use skiff_tls::{ClientVerifier, Crls, HostCheck, Roots, ServerVerifier, read_certificates, read_identity};
 
-use self::openssl::{CA, Openssl};
+use skiff_test_support::openssl::{CA, Openssl};
 
 const HOUR: i64 = 3600;
 const SAN: &str = "subjectAltName=DNS:db.example";

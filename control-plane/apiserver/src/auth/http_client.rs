@@ -7,6 +7,7 @@ use reqwest::{ClientBuilder, RequestBuilder, StatusCode, Url};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 use serde::de::DeserializeOwned;
+use skiff_tls::https::{self, BodyError};
 
 use crate::webhook::{client_tls, error_chain};
 
@@ -64,22 +65,19 @@ pub(super) fn client(
         return Err(ClientError::NoCertificate);
     }
     let tls = client_tls(ca, identity).map_err(ClientError::Tls)?;
-    let builder = reqwest::Client::builder().tls_backend_preconfigured(tls).timeout(TIMEOUT);
+    let builder = https::external(tls).timeout(TIMEOUT);
     Ok(if is_loopback(url) { builder.no_proxy() } else { builder })
 }
 
 pub(super) async fn json<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, FetchError> {
-    let mut response = request.header(reqwest::header::ACCEPT, "application/json, */*").send().await?;
+    let response = request.header(reqwest::header::ACCEPT, "application/json, */*").send().await?;
     if !response.status().is_success() {
         return Err(FetchError::Status(response.status()));
     }
-    let mut body = Vec::new();
-    while let Some(chunk) = response.chunk().await? {
-        if body.len() + chunk.len() > MAX_RESPONSE_BYTES {
-            return Err(FetchError::TooLarge);
-        }
-        body.extend_from_slice(&chunk);
-    }
+    let body = https::read_body(response, MAX_RESPONSE_BYTES).await.map_err(|error| match error {
+        BodyError::TooLarge(_) => FetchError::TooLarge,
+        BodyError::Transport(error) => error.into(),
+    })?;
     serde_json::from_slice(&body)
         .map_err(|error| FetchError::Json { line: error.line(), column: error.column() })
 }

@@ -15,7 +15,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method};
 use bytes::Bytes;
 use futures::StreamExt;
 use parking_lot::Mutex;
-use reqwest::{Client, Url};
+use reqwest::Url;
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
@@ -331,11 +331,7 @@ fn client(
         return Ok(Transport::tunnelled(dialer, ready, tls));
     }
     let addresses: Vec<SocketAddr> = ready.iter().map(|ready| ready.address).collect();
-    let mut builder = Client::builder()
-        .tls_backend_preconfigured(tls)
-        .redirect(reqwest::redirect::Policy::none())
-        .no_proxy()
-        .connect_timeout(CONNECT_TIMEOUT);
+    let mut builder = skiff_tls::https::direct(tls).connect_timeout(CONNECT_TIMEOUT);
     if let (Some(host), false) = (url.host_str(), addresses.is_empty()) {
         builder = builder.resolve_to_addrs(host, &addresses);
     }

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::net::IpAddr;
 
+use ipnet::IpNet;
+
 use super::{Function, method, plain, text};
 use crate::budget::Budget;
 use crate::fault::Fault;
@@ -35,60 +37,30 @@ pub(super) const FUNCTIONS: &[Function] = &[
     plain("isCIDR", 1, |values, _| Ok(Value::Bool(Cidr::parse(text(values, 0)?).is_some()))),
     method("containsIP", 1, contains_ip),
     method("containsCIDR", 1, contains_cidr),
-    method("ip", 0, |values, _| network(values, 0).map(|network| Value::Ip(network.address))),
-    method("masked", 0, |values, _| network(values, 0).map(|network| Value::Cidr(network.masked()))),
+    method("ip", 0, |values, _| network(values, 0).map(|network| Value::Ip(network.0.addr()))),
+    method("masked", 0, |values, _| network(values, 0).map(|network| Value::Cidr(Cidr(network.0.trunc())))),
     method("prefixLength", 0, |values, _| {
-        network(values, 0).map(|network| Value::Int(network.length.into()))
+        network(values, 0).map(|network| Value::Int(network.0.prefix_len().into()))
     }),
 ];
 
-/// A network: an address in it, and how many of its bits are the network's.
+/// A CIDR as written: its address may have host bits set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Cidr {
-    address: IpAddr,
-    length: u8,
-}
+pub struct Cidr(IpNet);
 
 impl Cidr {
     fn parse(text: &str) -> Option<Cidr> {
         let (address_text, length) = text.split_once('/')?;
         let address = address(address_text)?;
         let length = Some(length).filter(|length| length.len() == 1 || !length.starts_with(['0', '+']))?;
-        let length: u8 = length.parse().ok()?;
-        (length <= width(address)).then_some(Cidr { address, length })
-    }
-
-    fn masked(self) -> Cidr {
-        let rest = u32::from(width(self.address) - self.length);
-        // A shift by all bits is none.
-        let address = match self.address {
-            IpAddr::V4(address) => {
-                IpAddr::V4((u32::from(address) & u32::MAX.checked_shl(rest).unwrap_or(0)).into())
-            }
-            IpAddr::V6(address) => {
-                IpAddr::V6((u128::from(address) & u128::MAX.checked_shl(rest).unwrap_or(0)).into())
-            }
-        };
-        Cidr { address, length: self.length }
-    }
-
-    fn contains(self, other: Cidr) -> bool {
-        let within = Cidr { address: other.address, length: self.length };
-        self.address.is_ipv4() == other.address.is_ipv4()
-            && other.length >= self.length
-            && within.masked() == self.masked()
+        IpNet::new(address, length.parse().ok()?).ok().map(Cidr)
     }
 }
 
 impl fmt::Display for Cidr {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.address, self.length)
+        write!(f, "{}", self.0)
     }
-}
-
-/// Bits of an address.
-fn width(address: IpAddr) -> u8 {
-    if address.is_ipv4() { 32 } else { 128 }
 }
 
 /// An address; none of IPv4 in the clothes of IPv6, and none with a zone.
@@ -143,10 +115,10 @@ fn is_global_unicast(address: IpAddr) -> bool {
 /// The second argument as a network; texts are read.
 fn other(values: &[Value<'_>]) -> Result<Option<Cidr>, Fault> {
     Ok(match values.get(1) {
-        Some(Value::Ip(address)) => Some(Cidr { address: *address, length: width(*address) }),
+        Some(Value::Ip(address)) => Some(Cidr((*address).into())),
         Some(Value::Cidr(network)) => Some(*network),
         Some(Value::Text(text)) => match address(text) {
-            Some(address) => Some(Cidr { address, length: width(address) }),
+            Some(address) => Some(Cidr(address.into())),
             None => Cidr::parse(text),
         },
         _ => return Err(Fault::no_overload()),
@@ -154,12 +126,12 @@ fn other(values: &[Value<'_>]) -> Result<Option<Cidr>, Fault> {
 }
 
 fn contains_ip<'a>(values: &[Value<'a>], _: &Budget) -> Result<Value<'a>, Fault> {
-    let other = other(values)?.filter(|other| other.length == width(other.address));
+    let other = other(values)?.filter(|other| other.0.prefix_len() == other.0.max_prefix_len());
     let other = other.ok_or_else(|| Fault::new("IP Address parse error during conversion"))?;
-    Ok(Value::Bool(network(values, 0)?.contains(other)))
+    Ok(Value::Bool(network(values, 0)?.0.contains(&other.0)))
 }
 
 fn contains_cidr<'a>(values: &[Value<'a>], _: &Budget) -> Result<Value<'a>, Fault> {
     let other = other(values)?.ok_or_else(|| Fault::new("network address parse error during conversion"))?;
-    Ok(Value::Bool(network(values, 0)?.contains(other)))
+    Ok(Value::Bool(network(values, 0)?.0.contains(&other.0)))
 }

@@ -3,9 +3,6 @@
 
 use skiff_test_support::databases as support;
 
-#[path = "../../../../common/tls/tests/verify/openssl.rs"]
-mod openssl;
-
 mod base;
 mod beside;
 mod conformance;

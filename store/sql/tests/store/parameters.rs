@@ -5,8 +5,8 @@ use std::sync::Arc;
 use skiff_sql::db::{self, Database, DbError, DbErrorKind, PoolOptions, Value};
 use skiff_sql::endpoint::{Endpoint, Environment, TlsFiles};
 
-use crate::openssl::{CA, Openssl};
 use crate::support::{Disk, MariadbServer, MysqlServer, PostgresServer, give};
+use skiff_test_support::openssl::{CA, Openssl};
 
 /// A CA, and by it certificates of version 1 for the server `localhost` and the user `app`; and another CA.
 fn pki() -> Openssl {

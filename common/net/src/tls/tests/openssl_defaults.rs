@@ -1,9 +1,7 @@
 //! Certificates as `openssl` makes them by default, between clients and peers.
 
-#[path = "../../../../tls/tests/verify/openssl.rs"]
-mod openssl;
+use skiff_test_support::openssl::{CA, Openssl};
 
-use self::openssl::{CA, Openssl};
 use super::*;
 
 #[tokio::test]

@@ -1,25 +1,25 @@
 //! The Service CIDR from which ClusterIPs are allocated.
 
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
 use std::str::FromStr;
 
-/// A Service CIDR, such as `10.43.0.0/16`.
+use ipnet::{IpAdd, IpNet};
+
+/// A service CIDR, such as `10.43.0.0/16`, without host bits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Network {
-    base: u128,
-    /// The number of addresses, including the network and broadcast addresses.
-    size: u128,
-    is_v4: bool,
-}
+pub struct Network(IpNet);
 
 impl Network {
+    /// The number of addresses, the first and the last included.
+    fn size(&self) -> u128 {
+        1 << (self.0.max_prefix_len() - self.0.prefix_len())
+    }
+
     fn address(&self, offset: u128) -> IpAddr {
-        let number = self.base + offset;
-        match self.is_v4 {
-            // An IPv4 network's numbers fit in 32 bits.
-            true => Ipv4Addr::from(u32::try_from(number).unwrap_or(u32::MAX)).into(),
-            false => Ipv6Addr::from(number).into(),
+        match self.0.network() {
+            IpAddr::V4(base) => base.saturating_add(u32::try_from(offset).unwrap_or(u32::MAX)).into(),
+            IpAddr::V6(base) => base.saturating_add(offset).into(),
         }
     }
 
@@ -32,19 +32,15 @@ impl Network {
     /// A random address outside the lower band, which is reserved for static allocation.
     #[must_use]
     pub(super) fn any(&self) -> IpAddr {
-        let kept = (self.size / 16).clamp(2, 256).min(self.size - 2);
-        let free = self.size - 1 - kept;
+        let kept = (self.size() / 16).clamp(2, 256).min(self.size() - 2);
+        let free = self.size() - 1 - kept;
         self.address(kept + rand::random::<u128>() % free)
     }
 
     /// Whether an address is allocatable in this CIDR.
     #[must_use]
     pub(super) fn has(&self, address: IpAddr) -> bool {
-        let number = match address {
-            IpAddr::V4(address) => u128::from(u32::from(address)),
-            IpAddr::V6(address) => u128::from(address),
-        };
-        address.is_ipv4() == self.is_v4 && number > self.base && number < self.base + self.size - 1
+        self.0.contains(&address) && address != self.0.network() && address != self.0.broadcast()
     }
 }
 
@@ -55,26 +51,23 @@ impl FromStr for Network {
         let wrong = || format!("{text:?} is not a valid CIDR, such as 10.43.0.0/16");
         let (base, length) = text.trim().split_once('/').ok_or_else(wrong)?;
         let length: u32 = length.parse().map_err(|_| wrong())?;
-        let (number, bits, is_v4) = match base.parse().map_err(|_| wrong())? {
-            IpAddr::V4(base) => (u128::from(u32::from(base)), 32, true),
-            IpAddr::V6(base) => (u128::from(base), 128, false),
-        };
-        // The minimum: the `kubernetes` Service, one other, and the network and broadcast addresses.
+        let base: IpAddr = base.parse().map_err(|_| wrong())?;
+        let bits = u32::from(IpNet::from(base).max_prefix_len());
+        // One address for the API, one for another service, and both ends.
         if !(8..=bits - 2).contains(&length) {
             return Err(format!(
                 "{text:?}: the prefix length of a service CIDR must be between 8 and {}",
                 bits - 2
             ));
         }
-        let size = 1 << (bits - length);
-        Ok(Network { base: number & !(size - 1), size, is_v4 })
+        let network = u8::try_from(length).ok().and_then(|length| IpNet::new(base, length).ok());
+        network.map(|network| Network(network.trunc())).ok_or_else(wrong)
     }
 }
 
 impl fmt::Display for Network {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let bits = if self.is_v4 { 32 } else { 128 };
-        write!(f, "{}/{}", self.address(0), bits - self.size.trailing_zeros())
+        write!(f, "{}", self.0)
     }
 }
 

@@ -19,13 +19,11 @@ const SAID: usize = 64 << 10;
 
 /// Makes the client of a bucket.
 pub(super) fn client(config: &BucketConfig) -> Result<HttpClient> {
-    let mut builder = reqwest::Client::builder()
-        .tls_backend_preconfigured(tls::config(config)?)
+    // It follows no redirect: the signature would not be valid for another host.
+    let mut builder = skiff_tls::https::external(tls::config(config)?)
         .http1_only()
         .connect_timeout(CONNECT.min(config.timeout))
-        .read_timeout(config.timeout)
-        // S3's own redirects are not to be followed with a signature for another host.
-        .redirect(reqwest::redirect::Policy::none());
+        .read_timeout(config.timeout);
     builder = match config.proxy.as_str() {
         "" => builder,
         "none" => builder.no_proxy(),

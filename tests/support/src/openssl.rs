@@ -1,26 +1,33 @@
-//! Certificates and CRLs made by the `openssl` program. Other crates' tests take this module by `#[path]`.
-
-#![allow(dead_code)]
+//! Certificates and CRLs made by the `openssl` program.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 /// The extension of a CA, which `openssl req -x509` adds by default.
-pub(crate) const CA: &str = "basicConstraints=critical,CA:TRUE";
+pub const CA: &str = "basicConstraints=critical,CA:TRUE";
 
 /// A directory of `NAME.pem` and `NAME.key`.
-pub(crate) struct Openssl(tempfile::TempDir);
+pub struct Openssl(tempfile::TempDir);
+
+impl Default for Openssl {
+    fn default() -> Self {
+        Self::new()
+    }
+}
 
 impl Openssl {
-    pub(crate) fn new() -> Self {
+    /// Creates an empty temporary directory.
+    pub fn new() -> Self {
         Self(tempfile::tempdir().expect("a directory"))
     }
 
-    pub(crate) fn dir(&self) -> &Path {
+    /// The directory.
+    pub fn dir(&self) -> &Path {
         self.0.path()
     }
 
-    pub(crate) fn file(&self, name: &str) -> PathBuf {
+    /// The path of a file in the directory.
+    pub fn file(&self, name: &str) -> PathBuf {
         self.dir().join(name)
     }
 
@@ -30,7 +37,7 @@ impl Openssl {
     }
 
     /// Runs `openssl` with the words of `line`, and returns what it prints.
-    pub(crate) fn run(&self, line: &str) -> String {
+    pub fn run(&self, line: &str) -> String {
         let output = self.output(line);
         assert!(output.status.success(), "openssl {line}: {}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8_lossy(&output.stdout).into_owned()
@@ -38,7 +45,7 @@ impl Openssl {
 
     /// Makes a certificate for two days: self-signed without `issuer`, of version 1 without `extensions`.
     /// An existing `NAME.key` is used.
-    pub(crate) fn issue(&self, name: &str, common_name: &str, issuer: Option<&str>, extensions: &[&str]) {
+    pub fn issue(&self, name: &str, common_name: &str, issuer: Option<&str>, extensions: &[&str]) {
         if !self.file(&format!("{name}.key")).exists() {
             self.run(&format!("genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out {name}.key"));
         }
@@ -57,7 +64,7 @@ impl Openssl {
     }
 
     /// Makes a CRL of `issuer`, valid for a day, that lists `revoked`.
-    pub(crate) fn crl(&self, file: &str, issuer: &str, revoked: &[&str]) -> PathBuf {
+    pub fn crl(&self, file: &str, issuer: &str, revoked: &[&str]) -> PathBuf {
         std::fs::write(self.file("index"), "").expect("a file");
         let config = "[ca]\ndefault_ca=own\n[own]\ndatabase=index\ndefault_md=sha256\n";
         std::fs::write(self.file("ca.cnf"), config).expect("a file");
