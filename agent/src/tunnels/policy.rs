@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
+use ipnet::IpNet;
 use parking_lot::RwLock;
 use skiff_tunnel::{Policy, Refusal, RefusalCode, Target};
 
@@ -17,8 +18,7 @@ pub struct NodePolicy {
 /// Addresses, and the ports on them that may be connected to.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Rule {
-    network: IpAddr,
-    prefix: u8,
+    network: IpNet,
     ports: Ports,
 }
 
@@ -35,15 +35,13 @@ impl Rule {
     /// One address.
     #[must_use]
     pub fn address(address: IpAddr, ports: Ports) -> Self {
-        let address = address.to_canonical();
-        Rule { network: address, prefix: if address.is_ipv4() { 32 } else { 128 }, ports }
+        Rule { network: address.to_canonical().into(), ports }
     }
 
     /// Every address that begins with these bits of another. `None` where it has fewer.
     #[must_use]
     pub fn network(network: IpAddr, prefix: u8, ports: Ports) -> Option<Self> {
-        let most = if network.is_ipv4() { 32 } else { 128 };
-        (prefix <= most).then_some(Rule { network, prefix, ports })
+        IpNet::new(network, prefix).ok().map(|network| Rule { network, ports })
     }
 
     fn allows(&self, address: SocketAddr) -> bool {
@@ -51,19 +49,7 @@ impl Rule {
             Ports::All => true,
             Ports::Only(ports) => ports.contains(&address.port()),
         };
-        ports && self.contains(address.ip().to_canonical())
-    }
-
-    fn contains(&self, address: IpAddr) -> bool {
-        let same = |a: u128, b: u128, bits: u32| {
-            let rest = bits - u32::from(self.prefix);
-            a.checked_shr(rest).unwrap_or(0) == b.checked_shr(rest).unwrap_or(0)
-        };
-        match (self.network, address) {
-            (IpAddr::V4(a), IpAddr::V4(b)) => same(a.to_bits().into(), b.to_bits().into(), 32),
-            (IpAddr::V6(a), IpAddr::V6(b)) => same(a.to_bits(), b.to_bits(), 128),
-            _ => false,
-        }
+        ports && self.network.contains(&address.ip().to_canonical())
     }
 }
 
