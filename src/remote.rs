@@ -55,7 +55,7 @@ pub(crate) fn main(
 /// Waits for what is asked of a server.
 pub(crate) fn wait_for(asked: impl Future<Output = Result<String, String>>) -> Result<String, String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.map_err(|e| format!("cannot start: {e}"))?.block_on(asked)
+    runtime.map_err(|e| format!("failed to start the async runtime: {e}"))?.block_on(asked)
 }
 
 /// Asks the server of the settings, at a path below the supervisor's; what it refuses is an
@@ -104,7 +104,7 @@ pub(crate) async fn client(
     let text = match settings.text(token_flag) {
         "" => files::read_line(&layout.token())?.ok_or_else(|| {
             format!(
-                "{} is not there: give --data-dir of a server, or --{token_flag}",
+                "{} not found: set --data-dir to a server's data directory, or pass --{token_flag}",
                 layout.token().display()
             )
         })?,

@@ -44,8 +44,8 @@ async fn run(settings: &Settings, words: &[String]) -> Result<String, String> {
         ["reencrypt"] => cluster.encrypt_again().await?,
         _ => {
             return Err(format!(
-                "{:?} is none of status, enable, disable, rotate-keys, prepare, rotate, reencrypt; see skiff \
-                 secrets-encrypt --help",
+                "unknown subcommand {:?}; expected status, enable, disable, rotate-keys, prepare, rotate or \
+                 reencrypt; see skiff secrets-encrypt --help",
                 words.join(" ")
             ));
         }
@@ -92,8 +92,8 @@ impl Cluster {
         }
         match now.stage {
             Stage::ReencryptFinished => Ok(()),
-            _ => Err("some secrets could not be written anew, and nothing is lost: the log of the server tells why; \
-                      skiff secrets-encrypt reencrypt tries it again"
+            _ => Err("failed to re-encrypt some Secrets; no data was lost. See the server log for the cause, and retry \
+                 with skiff secrets-encrypt reencrypt"
                 .to_owned()),
         }
     }
@@ -127,7 +127,7 @@ impl Cluster {
 }
 
 fn read(text: &str) -> Result<EncryptionStatus, String> {
-    serde_json::from_str(text).map_err(|e| format!("the server's answer is not understood: {e}"))
+    serde_json::from_str(text).map_err(|e| format!("invalid response from the server: {e}"))
 }
 
 /// As K3s shows it.

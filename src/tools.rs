@@ -37,24 +37,22 @@ pub(crate) struct Tool {
 pub(crate) static TOOLS: [Tool; 3] = [
     Tool {
         name: "kubectl",
-        summary: "Runs kubectl as the cluster's administrator.",
-        given: "KUBECONFIG is server/cred/admin.kubeconfig of the data folder, unless it is set or\n\
-                --kubeconfig is given.",
+        summary: "Runs kubectl as the cluster admin.",
+        given: "KUBECONFIG defaults to <data-dir>/server/cred/admin.kubeconfig, unless --kubeconfig\nis given.",
         install: "get it from https://kubernetes.io/docs/tasks/tools/",
         configure: kubectl,
     },
     Tool {
         name: "crictl",
-        summary: "Runs crictl on this node's container runtime.",
-        given: "CRI_CONFIG_FILE is agent/etc/crictl.yaml of the data folder, unless it is set.",
+        summary: "Runs crictl against this node's container runtime.",
+        given: "CRI_CONFIG_FILE defaults to <data-dir>/agent/etc/crictl.yaml.",
         install: "get it from https://github.com/kubernetes-sigs/cri-tools/releases",
         configure: crictl,
     },
     Tool {
         name: "ctr",
-        summary: "Runs ctr on this node's containerd.",
-        given: "CONTAINERD_ADDRESS is the node's socket and CONTAINERD_NAMESPACE is k8s.io, unless they\n\
-                are set.",
+        summary: "Runs ctr against this node's containerd.",
+        given: "CONTAINERD_ADDRESS defaults to the node's socket, and CONTAINERD_NAMESPACE to k8s.io.",
         install: "install the package containerd, or get it from https://containerd.io/downloads/",
         configure: ctr,
     },
@@ -79,9 +77,9 @@ impl Tool {
     pub(crate) fn help(&self) -> String {
         let Tool { name, summary, given, install, .. } = self;
         format!(
-            "{summary}\n\nUsage:\n  skiff {name} [--data-dir DIR] [arguments of {name}]\n\n{given}\n\n\
-             The data folder is that of --data-dir, of SKIFF_DATA_DIR or of the config file.\n\
-             {name} is looked for beside skiff and on PATH; where it is missing,\n{install}\n"
+            "{summary}\n\nUsage:\n  skiff {name} [--data-dir DIR] [{name} arguments]\n\n{given}\n\nThe data \
+             directory comes from --data-dir, SKIFF_DATA_DIR or the config file.\n{name} is searched for next to \
+             skiff and on PATH. If it is missing,\n{install}\n"
         )
     }
 
@@ -106,7 +104,7 @@ impl Tool {
         let mut command = Command::new(&program);
         command.args(arguments);
         (self.configure)(&mut command, &Place::find(name, data_dir.map(PathBuf::from)));
-        eprintln!("skiff {name}: cannot run {}: {}", program.display(), command.exec());
+        eprintln!("skiff {name}: failed to run {}: {}", program.display(), command.exec());
         ExitCode::from(CANNOT_RUN)
     }
 }
@@ -119,7 +117,7 @@ impl Place {
         let settings = match Settings::parse_layers(&SERVER, [], environment) {
             Ok(Request::Run(settings)) => Some(settings),
             Err(problem) if given.is_none() && variable("KUBECONFIG").is_none() => {
-                eprintln!("skiff {tool}: the default data folder is assumed: {problem}");
+                eprintln!("skiff {tool}: using the default data directory: {problem}");
                 None
             }
             _ => None,
@@ -163,11 +161,11 @@ fn kubectl(command: &mut Command, place: &Place) {
             // No server here, so the user's own cannot be mistaken for it.
             (ErrorKind::NotFound, _) if place.is_default && has_own => return,
             (ErrorKind::NotFound, _) => eprintln!(
-                "skiff kubectl: {shown} is not there: start skiff server, give its folder with --data-dir, or set \
-                 KUBECONFIG"
+                "skiff kubectl: {shown} not found: start skiff server, pass its data directory with --data-dir, or \
+                 set KUBECONFIG"
             ),
             _ => eprintln!(
-                "skiff kubectl: cannot read {shown}: {error}; use sudo, set KUBECONFIG, or start the server with \
+                "skiff kubectl: failed to read {shown}: {error}; use sudo, set KUBECONFIG, or start the server with \
                  --write-kubeconfig FILE --write-kubeconfig-mode 644"
             ),
         }

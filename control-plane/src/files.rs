@@ -19,7 +19,7 @@ pub fn folder_of(file: &Path) -> &Path {
 /// A sentence with the path.
 pub fn make_dir(dir: &Path) -> Result<(), String> {
     let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
-    made.map_err(|e| format!("cannot make {}: {e}", dir.display()))
+    made.map_err(|e| format!("failed to create {}: {e}", dir.display()))
 }
 
 /// Writes a file with mode 0600 that is there whole or not at all, and makes its
@@ -38,7 +38,7 @@ pub fn write(path: &Path, bytes: &[u8]) -> Result<(), String> {
 /// # Errors
 /// As [`write()`].
 pub fn write_together(files: &[(&Path, &[u8])]) -> Result<(), String> {
-    let failed = |path: &Path, e: io::Error| format!("cannot write {}: {e}", path.display());
+    let failed = |path: &Path, e: io::Error| format!("failed to write {}: {e}", path.display());
     for (path, bytes) in files {
         make_dir(folder_of(path))?;
         prepare(path, bytes).map_err(|e| failed(path, e))?;
@@ -76,7 +76,7 @@ fn prepare(path: &Path, bytes: &[u8]) -> io::Result<()> {
 /// # Errors
 /// A sentence with the path: it cannot be read, or is larger than [`MAX_BYTES`].
 pub fn read(path: &Path) -> Result<Option<Vec<u8>>, String> {
-    let failed = |e: io::Error| format!("cannot read {}: {e}", path.display());
+    let failed = |e: io::Error| format!("failed to read {}: {e}", path.display());
     let file = match File::open(path) {
         Ok(file) => file,
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -96,7 +96,7 @@ pub fn read(path: &Path) -> Result<Option<Vec<u8>>, String> {
 /// As [`read`], or it is no text.
 pub fn read_line(path: &Path) -> Result<Option<String>, String> {
     let Some(bytes) = read(path)? else { return Ok(None) };
-    let text = String::from_utf8(bytes).map_err(|_| format!("{} is no text", path.display()))?;
+    let text = String::from_utf8(bytes).map_err(|_| format!("{} is not valid UTF-8", path.display()))?;
     Ok(Some(text.trim().to_owned()))
 }
 

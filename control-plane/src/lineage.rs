@@ -109,7 +109,7 @@ fn proof_key(pki: &Pki) -> Result<hmac::Key, String> {
 async fn read(records: &Records) -> Result<(Lineage, i64), Error> {
     let Some(record) = records.get(KEY).await? else { return Ok((Lineage::default(), 0)) };
     let lineage = serde_json::from_slice(&record.value)
-        .map_err(|e| Error::Other(format!("the record {KEY} is damaged: {e}")))?;
+        .map_err(|e| Error::Other(format!("the record {KEY} is corrupt: {e}")))?;
     Ok((lineage, record.revision))
 }
 

@@ -86,7 +86,7 @@ impl Records {
         };
         let reply = self.store.range(request).await?;
         if reply.more {
-            return Err(Error::Other(format!("more than {MAX_LISTED} records below {prefix}")));
+            return Err(Error::Other(format!("more than {MAX_LISTED} records under {prefix}")));
         }
         let named = reply.kvs.into_iter().map(|kv| {
             let key = String::from_utf8_lossy(&kv.key);

@@ -47,7 +47,7 @@ impl Config {
             return Err("--server is missing: the URL of a server, such as https://server:6443".to_owned());
         }
         let token = secret(settings, "token")?.ok_or(
-            "--token or --token-file is missing: the token stands in server/token or server/agent-token of a server",
+            "--token or --token-file is missing: the token is in server/token or server/agent-token on a server",
         )?;
         let data_dir =
             std::path::absolute(settings.text("data-dir")).map_err(|e| format!("--data-dir: {e}"))?;

@@ -23,7 +23,7 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// # Errors
 /// A sentence: the port cannot be bound.
 pub(crate) async fn balancer(port: u16, options: BalancerOptions) -> Result<Balancer, String> {
-    let failed = |e: std::io::Error| format!("cannot listen on 127.0.0.1:{port}: {e}");
+    let failed = |e: std::io::Error| format!("failed to listen on 127.0.0.1:{port}: {e}");
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await.map_err(failed)?;
     Balancer::start(listener, options).map_err(failed)
 }
@@ -33,7 +33,7 @@ pub(crate) async fn balancer(port: u16, options: BalancerOptions) -> Result<Bala
 /// # Errors
 /// A sentence.
 pub(crate) fn join_address(balancer: &Balancer) -> Result<ServerAddress, String> {
-    balancer.local_addr().to_string().parse().map_err(|e| format!("the balancer's address: {e}"))
+    balancer.local_addr().to_string().parse().map_err(|e| format!("invalid load balancer address: {e}"))
 }
 
 /// Keeps a tunnel to each server of the balancer's list.

@@ -20,11 +20,14 @@ const SERVERS_FILE: &str = "etc/skiff-agent-load-balancer.json";
 
 /// Runs an agent until a signal, or until it cannot go on.
 pub(super) async fn run(config: Config) -> Result<(), String> {
-    let mut signals = process::Signals::new().map_err(|e| format!("cannot handle signals: {e}"))?;
+    let mut signals =
+        process::Signals::new().map_err(|e| format!("failed to install signal handlers: {e}"))?;
     let dir = &config.options.dir;
-    let _lock = process::lock_dir("agent's folder", dir).map_err(|problem| {
+    let _lock = process::lock_dir("agent directory", dir).map_err(|problem| {
         match dir.join(EMBEDDED_MARK).exists() {
-            true => format!("{problem}: the server here is a node itself, unless it has --disable-agent"),
+            true => format!(
+                "{problem}: a server on this host already runs a node, unless started with --disable-agent"
+            ),
             false => problem,
         }
     })?;
@@ -72,7 +75,7 @@ pub(super) async fn run(config: Config) -> Result<(), String> {
     };
     tokio::select! {
         () = ending => {}
-        name = signals.next() => tracing::warn!(signal = name, "stopping at once: signalled again"),
+        name = signals.next() => tracing::warn!(signal = name, "received a second signal; stopping immediately"),
     }
     Ok(())
 }

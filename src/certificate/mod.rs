@@ -67,7 +67,7 @@ fn pki(settings: &Settings) -> Result<Pki, String> {
     let pki = Pki::new(tls, Names::default());
     if !pki.has_authorities() {
         return Err(format!(
-            "there are no authorities in {}: give --data-dir of a server that has started once",
+            "no CA certificates found in {}: set --data-dir to the data directory of a server that has started once",
             pki.dir().display()
         ));
     }
@@ -81,7 +81,7 @@ fn services(settings: &Settings) -> Result<Vec<String>, String> {
         Some(wrong) => {
             let mut known: Vec<&str> = LEAVES.iter().map(|leaf| leaf.service).collect();
             known.dedup();
-            Err(format!("--service: there is no {wrong:?}; there are {}", known.join(", ")))
+            Err(format!("--service: unknown service {wrong:?}; expected one of {}", known.join(", ")))
         }
         None => Ok(asked),
     }
@@ -92,9 +92,9 @@ fn rotate(settings: &Settings) -> Result<String, String> {
     let renewed = pki.rotate_keeping_names(SystemTime::now(), &services(settings)?)?;
     let mut page = String::new();
     for path in renewed {
-        page.push_str(&format!("{path}: made anew\n"));
+        page.push_str(&format!("{path}: rotated\n"));
     }
-    page.push_str("A running server takes them up for new connections.\n");
+    page.push_str("A running server uses the new certificates for new connections.\n");
     Ok(page)
 }
 
@@ -120,7 +120,7 @@ fn check(settings: &Settings) -> Result<String, String> {
         .collect();
     match ending.is_empty() {
         true => Ok(page),
-        false => Err(format!("these end within {days} days: {}\n{page}", ending.join(", "))),
+        false => Err(format!("certificates expire within {days} days: {}\n{page}", ending.join(", "))),
     }
 }
 
@@ -151,7 +151,7 @@ fn text(checked: &[Checked], now: SystemTime) -> String {
     each(checked)
         .map(|(file, facts)| {
             format!(
-                "{file}: certificate {} ({}) is {}: it ends at {}, in {} days\n",
+                "{file}: certificate {} ({}) is {}: expires at {}, in {} days\n",
                 facts.subject,
                 facts.usage_text(),
                 status(facts, now),

@@ -50,7 +50,9 @@ async fn run(settings: &Settings) -> Result<String, String> {
     let placed = match path {
         "" => BTreeMap::new(),
         _ if drop_old => {
-            return Err("--path and --drop-old do not go together: first the one, then the other".into());
+            return Err(
+                "--path and --drop-old cannot be used together: rotate first, then drop the old CAs".into()
+            );
         }
         path => placed(Path::new(path))?,
     };
@@ -58,14 +60,14 @@ async fn run(settings: &Settings) -> Result<String, String> {
     let body = serde_json::to_vec(&wanted).map_err(|e| e.to_string())?;
     let token = ask(settings, Method::PUT, "/cert/cacerts", Some(body)).await?;
     Ok(match drop_old {
-        true => "The replaced authorities are trusted no more. Tokens of before let nobody join now; those of now stand \
-                 in server/token and server/agent-token.\n"
+        true => "The old CAs are no longer trusted, and old tokens can no longer be used to join. The current tokens are \
+             in server/token and server/agent-token.\n"
             .to_owned(),
         false => format!(
-            "{token}\nThe servers take the new authorities over within seconds, the agents within minutes; nothing has \
-             to be restarted, and who is away follows when it is back. The token above goes with the new ones; until \
-             the old ones are dropped the old token is good too. Drop them when everybody has followed:\n    skiff \
-             certificate rotate-ca --drop-old\n"
+            "{token}\nServers switch to the new CAs within seconds and agents within minutes, without a restart; \
+             offline nodes switch when they reconnect. The token above matches the new CAs; the old token stays \
+             valid until the old CAs are dropped. Once all nodes have switched, drop them:\n    skiff certificate \
+             rotate-ca --drop-old\n"
         ),
     })
 }
@@ -81,7 +83,7 @@ fn placed(dir: &Path) -> Result<BTreeMap<String, String>, String> {
     }
     match placed.is_empty() {
         true => Err(format!(
-            "--path: there is no authority in {}: server-ca.crt with server-ca.key, and so on, as in server/tls",
+            "--path: no CA found in {}: expected server-ca.crt with server-ca.key, and so on, as in server/tls",
             tls.display()
         )),
         false => Ok(placed),

@@ -16,9 +16,9 @@ const MAX_UNPACKED: u64 = 16 << 20;
 /// Options of which one will do, without `CONFIG_`, and what they are for.
 type Wanted = (&'static str, &'static str);
 
-const CONTAINERS: &str = "containers are made of it";
-const LIMITS: &str = "processor and memory of pods are limited and counted by it";
-const SERVICES: &str = "services are rules of the packet filter";
+const CONTAINERS: &str = "required for container isolation";
+const LIMITS: &str = "required for pod CPU and memory limits and accounting";
+const SERVICES: &str = "required for Service routing";
 
 /// What nodes do not work without. Kernels from 6.17 on may have no filter but nftables.
 const NECESSARY: &[Wanted] = &[
@@ -29,8 +29,8 @@ const NECESSARY: &[Wanted] = &[
     ("UTS_NS", CONTAINERS),
     ("POSIX_MQUEUE", CONTAINERS),
     ("KEYS", CONTAINERS),
-    ("SECCOMP", "containers are kept from system calls by it"),
-    ("OVERLAY_FS", "images are layers of it"),
+    ("SECCOMP", "required for filtering container system calls"),
+    ("OVERLAY_FS", "required for image layers"),
     ("CGROUPS", LIMITS),
     ("CGROUP_PIDS", LIMITS),
     ("CGROUP_CPUACCT", LIMITS),
@@ -39,14 +39,17 @@ const NECESSARY: &[Wanted] = &[
     ("CGROUP_SCHED", LIMITS),
     ("CPUSETS", LIMITS),
     ("MEMCG", LIMITS),
-    ("VETH", "a pod's network begins with it"),
-    ("BRIDGE", "the pods of a node are joined by it"),
-    ("BRIDGE_NETFILTER", "services are reached from pods of the same node by it"),
+    ("VETH", "required for pod network interfaces"),
+    ("BRIDGE", "required for the node's pod bridge"),
+    ("BRIDGE_NETFILTER", "required for pods to reach Services backed by the same node"),
     ("NF_CONNTRACK", SERVICES),
     ("NF_NAT", SERVICES),
     ("IP_NF_FILTER NF_TABLES", SERVICES),
     ("IP_NF_NAT NFT_NAT", SERVICES),
-    ("IP_NF_TARGET_MASQUERADE NETFILTER_XT_TARGET_MASQUERADE NFT_MASQ", "pods reach the outside by it"),
+    (
+        "IP_NF_TARGET_MASQUERADE NETFILTER_XT_TARGET_MASQUERADE NFT_MASQ",
+        "required for masquerading outbound pod traffic",
+    ),
     ("IP_NF_TARGET_REJECT NFT_REJECT", SERVICES),
     ("NETFILTER_XT_MATCH_ADDRTYPE", SERVICES),
     ("NETFILTER_XT_MATCH_COMMENT", SERVICES),
@@ -58,21 +61,21 @@ const NECESSARY: &[Wanted] = &[
 
 /// What some things need.
 const OPTIONAL: &[Wanted] = &[
-    ("VXLAN", "pods of different nodes reach each other through it, unless another backend is chosen"),
-    ("WIREGUARD", "the backend wireguard-native"),
-    ("CFS_BANDWIDTH", "limits of processor time"),
-    ("FAIR_GROUP_SCHED", "shares of processor time"),
-    ("CGROUP_BPF", "access to devices, with cgroups v2"),
-    ("BLK_CGROUP", "counting what pods read and write"),
-    ("BLK_DEV_THROTTLING", "limits of what pods read and write"),
-    ("CGROUP_HUGETLB", "limits of huge pages"),
-    ("CGROUP_PERF", "profiles of single pods"),
-    ("USER_NS", "users of their own in pods, and running without root"),
+    ("VXLAN", "cross-node pod traffic, unless another flannel backend is used"),
+    ("WIREGUARD", "the wireguard-native backend"),
+    ("CFS_BANDWIDTH", "CPU limits"),
+    ("FAIR_GROUP_SCHED", "CPU shares"),
+    ("CGROUP_BPF", "device access control with cgroup v2"),
+    ("BLK_CGROUP", "pod I/O accounting"),
+    ("BLK_DEV_THROTTLING", "pod I/O limits"),
+    ("CGROUP_HUGETLB", "huge page limits"),
+    ("CGROUP_PERF", "per-pod profiling"),
+    ("USER_NS", "user namespaces in pods, and rootless mode"),
     ("IP_SET", "network policies"),
-    ("IP_NF_TARGET_REDIRECT NETFILTER_XT_TARGET_REDIRECT NFT_REDIR", "ports of the host that lead to pods"),
-    ("NETFILTER_XT_MATCH_RECENT", "services that keep a client at the same pod"),
-    ("IP_VS", "kube-proxy in the mode ipvs"),
-    ("IP_VS_RR", "kube-proxy in the mode ipvs"),
+    ("IP_NF_TARGET_REDIRECT NETFILTER_XT_TARGET_REDIRECT NFT_REDIR", "host ports"),
+    ("NETFILTER_XT_MATCH_RECENT", "Service session affinity"),
+    ("IP_VS", "kube-proxy in IPVS mode"),
+    ("IP_VS_RR", "kube-proxy in IPVS mode"),
 ];
 
 /// The configuration of the kernel that runs, and where it was read.
@@ -90,7 +93,7 @@ pub(super) fn of_machine(machine: &Machine) -> (String, Config) {
             return (place, config);
         }
     }
-    ("not found; if you have it, give its path".to_owned(), None)
+    ("not found; pass its path as an argument if you have it".to_owned(), None)
 }
 
 /// Reads a configuration, packed or not.
@@ -107,9 +110,7 @@ pub(super) fn read(path: &Path) -> std::io::Result<Config> {
     let options: BTreeMap<String, String> =
         options.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     match options.is_empty() {
-        true => {
-            Err(std::io::Error::new(std::io::ErrorKind::InvalidData, "it is no configuration of a kernel"))
-        }
+        true => Err(std::io::Error::new(std::io::ErrorKind::InvalidData, "not a kernel config file")),
         false => Ok(Some(options)),
     }
 }
@@ -135,7 +136,7 @@ fn finding(config: &Config, need: Need, (options, purpose): &Wanted) -> Finding 
             let all: Vec<String> = options.iter().map(|option| format!("CONFIG_{option}")).collect();
             match config {
                 Some(_) => (State::Missing, all.join(" or "), "missing"),
-                None => (State::Unknown, all.join(" or "), "cannot be told"),
+                None => (State::Unknown, all.join(" or "), "unknown"),
             }
         }
     };

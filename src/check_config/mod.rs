@@ -30,21 +30,21 @@ pub(crate) static FLAGS: &[&Flag] = &[&Flag {
     short: Some("o"),
     kind: Kind::Choice(&["text", "json"]),
     default: "text",
-    help: "The form.",
+    help: "Output format.",
 }];
 
 /// What `--help` prints.
 pub(crate) fn help() -> String {
     let usage = "\
-Tells whether this machine has what a node of a cluster needs: kernel, cgroups,
-networks, limits, programs.
+Checks that this host meets the requirements for a node: kernel options, cgroups,
+routes, limits and programs.
 
 Usage:
-  skiff check-config            Look at this machine.
-  skiff check-config <file>     Look at another configuration of a kernel.
+  skiff check-config            Check this host.
+  skiff check-config <file>     Check the given kernel config instead of the running kernel's.
 
-Ends with 1 if something is missing that is generally necessary. What is optional
-says what it is for.
+Exits with status 1 if a generally necessary feature is missing. A missing optional
+feature is listed with its purpose.
 ";
     format!("{usage}\nFlags:\n{}", util::help::flags(FLAGS))
 }
@@ -63,8 +63,8 @@ fn run(given: &[String]) -> Result<(), Problem> {
     let (source, config) = match arguments.no_words() {
         Ok(()) => kernel::of_machine(&machine),
         Err(_) => {
-            let path = arguments.word("the configuration of a kernel")?;
-            let config = kernel::read(Path::new(path)).map_err(|e| format!("cannot read {path}: {e}"))?;
+            let path = arguments.word("a kernel config file")?;
+            let config = kernel::read(Path::new(path)).map_err(|e| format!("failed to read {path}: {e}"))?;
             (path.to_owned(), config)
         }
     };
@@ -78,7 +78,7 @@ fn run(given: &[String]) -> Result<(), Problem> {
     })?;
     match report.missing() {
         0 => Ok(()),
-        1 => Err(Problem::Failed("one thing is missing that is generally necessary".to_owned())),
-        count => Err(Problem::Failed(format!("{count} things are missing that are generally necessary"))),
+        1 => Err(Problem::Failed("1 generally necessary feature is missing".to_owned())),
+        count => Err(Problem::Failed(format!("{count} generally necessary features are missing"))),
     }
 }

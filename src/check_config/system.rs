@@ -64,9 +64,9 @@ fn cgroups(machine: &Machine) -> Finding {
     };
     let advice = match missing.contains(&"memory") && !versions.is_empty() {
         true => {
-            "add cgroup_enable=memory to the kernel's command line (on a Raspberry Pi in cmdline.txt) and restart"
+            "add cgroup_enable=memory to the kernel command line (cmdline.txt on a Raspberry Pi) and reboot"
         }
-        false => "the system's init mounts them at /sys/fs/cgroup",
+        false => "the init system should mount them at /sys/fs/cgroup",
     };
     Finding::new(Necessary, "cgroups", missing.is_empty(), found, advice)
 }
@@ -81,7 +81,7 @@ fn mount(machine: &Machine) -> Finding {
     let missing: Vec<&str> =
         ["mount", "umount"].into_iter().filter(|name| machine.program(name).is_none()).collect();
     let found =
-        if missing.is_empty() { "there".to_owned() } else { format!("missing {}", missing.join(", ")) };
+        if missing.is_empty() { "found".to_owned() } else { format!("missing {}", missing.join(", ")) };
     Finding::new(Necessary, "mount and umount", missing.is_empty(), found, "install the package util-linux")
 }
 
@@ -89,7 +89,7 @@ fn swap(machine: &Machine) -> Finding {
     // The first line is a heading.
     let off = machine.text("/proc/swaps").lines().count() <= 1;
     let advice =
-        "memory limits of pods do not hold while it is on; swapoff -a, and remove it from /etc/fstab";
+        "pod memory limits are not enforced while swap is on; run swapoff -a and remove it from /etc/fstab";
     Finding::new(Optional, "swap", off, if off { "off" } else { "on" }, advice)
 }
 
@@ -110,12 +110,12 @@ fn routes(machine: &Machine) -> Finding {
         for (flag, address, own_mask) in &networks {
             if (to ^ u32::from(*address)) & mask & own_mask == 0 {
                 let to = Ipv4Addr::from(to);
-                taken.push(format!("{to}/{} by {interface} (--{flag})", mask.count_ones()));
+                taken.push(format!("{to}/{} via {interface} (--{flag})", mask.count_ones()));
             }
         }
     }
-    let found = if taken.is_empty() { "free".to_owned() } else { format!("taken: {}", taken.join(", ")) };
-    let advice = "choose other networks by these flags, the same on every server";
+    let found = if taken.is_empty() { "free".to_owned() } else { format!("in use: {}", taken.join(", ")) };
+    let advice = "choose other CIDRs with these flags, identical on all servers";
     Finding::new(Optional, "networks of pods and services", taken.is_empty(), found, advice)
 }
 
@@ -128,7 +128,7 @@ fn network(flag: &'static str) -> Option<(&'static str, Ipv4Addr, u32)> {
 
 /// A number that must not be too small.
 fn at_least(name: &str, number: Option<u64>, min: u64, advice: &str) -> Finding {
-    let found = number.map_or("cannot be told".to_owned(), |number| number.to_string());
+    let found = number.map_or("unknown".to_owned(), |number| number.to_string());
     Finding::new(Optional, name, number.is_none_or(|number| number >= min), found, advice)
 }
 
@@ -138,13 +138,13 @@ fn keys(machine: &Machine) -> Finding {
         "kernel.keys.root_maxkeys",
         keys,
         MIN_KEYS,
-        "each pod takes some; sysctl kernel.keys.root_maxkeys=1000000",
+        "each pod uses several keys; run sysctl kernel.keys.root_maxkeys=1000000",
     )
 }
 
 fn watchers(machine: &Machine) -> Finding {
     let instances = machine.number("/proc/sys/fs/inotify/max_user_instances");
-    let advice = "with many pods there will be too few; sysctl fs.inotify.max_user_instances=1024";
+    let advice = "too low for a node with many pods; run sysctl fs.inotify.max_user_instances=1024";
     at_least("fs.inotify.max_user_instances", instances, MIN_WATCHERS, advice)
 }
 
@@ -154,16 +154,15 @@ fn files(machine: &Machine) -> Finding {
         "fs.nr_open",
         machine.number("/proc/sys/fs/nr_open"),
         MIN_FILES,
-        "files that a process may open; sysctl fs.nr_open=1048576",
+        "limit on open files per process; run sysctl fs.nr_open=1048576",
     )
 }
 
 fn clock(machine: &Machine) -> Finding {
     let keeper = machine.processes().into_iter().find(|name| CLOCKS.contains(&name.as_str()));
     let good = keeper.is_some();
-    let found = keeper.map_or("no program seen".to_owned(), |name| format!("kept by {name}"));
-    let advice =
-        "certificates and tokens need clocks that agree; install chrony, unless the host keeps this clock";
+    let found = keeper.map_or("no time daemon found".to_owned(), |name| format!("synchronized by {name}"));
+    let advice = "certificates and tokens require synchronized clocks; install chrony, unless the host synchronizes this clock";
     Finding::new(Optional, "clock", good, found, advice)
 }
 
@@ -172,15 +171,15 @@ fn apparmor(machine: &Machine) -> Finding {
     let tool = machine.program("apparmor_parser").is_some();
     let found = match (on, tool) {
         (false, _) => "off",
-        (true, true) => "on, with its tools",
-        (true, false) => "on, without its tools",
+        (true, true) => "on, apparmor_parser found",
+        (true, false) => "on, apparmor_parser not found",
     };
     Finding::new(
         Optional,
         "apparmor",
         !on || tool,
         found,
-        "pods' profiles cannot be loaded; install the package apparmor",
+        "pod profiles cannot be loaded; install the package apparmor",
     )
 }
 
@@ -232,13 +231,13 @@ mod tests {
                 "proc/net/route",
                 "Iface\neth0 00002B0A 0 1 0 0 0 00F0FFFF 0 0 0\n",
                 "networks of pods and services",
-                "10.43.0.0/20 by eth0 (--service-cidr)",
+                "10.43.0.0/20 via eth0 (--service-cidr)",
             ),
             ("proc/sys/kernel/keys/root_maxkeys", "200\n", "kernel.keys.root_maxkeys", "200"),
             ("proc/sys/fs/inotify/max_user_instances", "128\n", "fs.inotify.max_user_instances", "128"),
             ("proc/sys/fs/nr_open", "1024\n", "fs.nr_open", "1024"),
-            ("proc/7/comm", "sh\n", "clock", "no program"),
-            ("sys/module/apparmor/parameters/enabled", "Y\n", "apparmor", "without its tools"),
+            ("proc/7/comm", "sh\n", "clock", "no time daemon"),
+            ("sys/module/apparmor/parameters/enabled", "Y\n", "apparmor", "apparmor_parser not found"),
         ] {
             let dir = good();
             let missing = |machine: &Machine| -> Vec<Finding> {

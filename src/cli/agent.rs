@@ -16,23 +16,23 @@ static FLAGS: [Flag; OWN.len() + node::FLAGS.len()] = node::after(OWN);
 
 #[rustfmt::skip] // one line a flag reads better than eight
 const OWN: &[Flag] = &[
-    on(Logging, "config", Text, CONFIG_FILE, "YAML file with settings, and beside it the folder <file>.d with more of them, read in the order of their names.")
+    on(Logging, "config", Text, CONFIG_FILE, "YAML config file. Drop-in files in <file>.d are read after it, in name order.")
         .or(&["c", "config-file"]),
-    on(Logging, "debug", Bool, "false", "Log more."),
-    on(Logging, "v", Int, "0", "Verbosity; from 4 on as --debug."),
-    on(Logging, "log", Text, "", "File to write the log to, instead of stderr.").or(&["l"]),
-    on(Logging, "alsologtostderr", Bool, "false", "With --log: write to stderr too."),
-    off("vmodule", Text, "", "verbosity is not set by source file"),
+    on(Logging, "debug", Bool, "false", "Enable debug logging."),
+    on(Logging, "v", Int, "0", "Log verbosity; 4 or higher is the same as --debug."),
+    on(Logging, "log", Text, "", "Log to this file instead of stderr.").or(&["l"]),
+    on(Logging, "alsologtostderr", Bool, "false", "With --log, also log to stderr."),
+    off("vmodule", Text, "", "per-file log verbosity is not supported"),
 
-    on(Cluster, "server", Text, "", "URL of a server of the cluster; the others are learned from it.").or(&["s", "url"]),
-    on(Cluster, "token", Text, "", "Secret to join with. Better in a file: arguments can be seen by others.").or(&["t"]),
-    on(Cluster, "token-file", Text, "", "File with that secret."),
-    on(Cluster, "data-dir", Text, "/var/lib/skiff", "Folder of everything that is kept. With the default one the node's password and id are in /etc/skiff/node, with another in the folder node below it.").or(&["d"]),
-    on(Cluster, "lb-server-port", Int, "6444", "Port on 127.0.0.1 that leads to whichever server is well."),
+    on(Cluster, "server", Text, "", "URL of a server to join; the other servers are discovered from it.").or(&["s", "url"]),
+    on(Cluster, "token", Text, "", "Token for joining the cluster. Prefer --token-file: other users can see command-line arguments.").or(&["t"]),
+    on(Cluster, "token-file", Text, "", "File containing the token."),
+    on(Cluster, "data-dir", Text, "/var/lib/skiff", "Data directory. The node password and ID are stored in /etc/skiff/node with the default directory, otherwise in <data-dir>/node.").or(&["d"]),
+    on(Cluster, "lb-server-port", Int, "6444", "Port on 127.0.0.1 of the client-side load balancer, which forwards to a healthy server."),
 
-    on(Node, "node-name", Text, "", "Name of this node, in lower case; the host's if not given."),
-    on(Node, "with-node-id", Bool, "false", "Append a fixed random id to the node's name."),
-    on(Node, "node-ip", List, "", "Addresses of this node; the one towards the server if not given."),
-    on(Node, "bind-address", Text, "0.0.0.0", "Address that the kubelet listens on. Servers reach it through the tunnel, so 127.0.0.1 is enough for them."),
-    off("rootless", Bool, "false", "running pods needs root"),
+    on(Node, "node-name", Text, "", "Node name, in lower case. Defaults to the hostname."),
+    on(Node, "with-node-id", Bool, "false", "Append a persistent random ID to the node name."),
+    on(Node, "node-ip", List, "", "IP addresses of this node. Defaults to the source address of the route to the server."),
+    on(Node, "bind-address", Text, "0.0.0.0", "Address the kubelet listens on. Servers connect through the agent tunnel, so 127.0.0.1 is enough for them."),
+    off("rootless", Bool, "false", "running pods requires root"),
 ];

@@ -16,7 +16,7 @@ const MAX_DEPTH: usize = 16;
 
 /// The text of a file, which may be anything, a device without end too.
 pub(crate) fn read(path: &str) -> Result<String, String> {
-    let failed = |e: std::io::Error| format!("cannot read: {e}");
+    let failed = |e: std::io::Error| format!("failed to read: {e}");
     let file = std::fs::File::open(path).map_err(failed)?;
     let mut text = String::new();
     file.take(MAX_FILE_BYTES as u64 + 1).read_to_string(&mut text).map_err(failed)?;
@@ -35,18 +35,18 @@ pub(crate) fn lists(text: &str) -> Result<Vec<(String, Vec<String>)>, String> {
         return Err(format!("larger than {MAX_FILE_BYTES} bytes"));
     }
     check_shape(text)?;
-    let documents = YamlLoader::load_from_str(text).map_err(|e| format!("not YAML: {e}"))?;
+    let documents = YamlLoader::load_from_str(text).map_err(|e| format!("invalid YAML: {e}"))?;
     let Some(root) = documents.into_iter().next() else { return Ok(Vec::new()) };
     let mut entries = Vec::new();
     match root {
         Yaml::Null => {}
         Yaml::Hash(map) => {
             for (key, value) in map {
-                let key = scalar(&key).ok_or("a key is not a text")?;
+                let key = scalar(&key).ok_or("keys must be strings")?;
                 match value {
                     Yaml::Hash(section) => {
                         for (inner, value) in section {
-                            let inner = scalar(&inner).ok_or("a key is not a text")?;
+                            let inner = scalar(&inner).ok_or("keys must be strings")?;
                             push(&mut entries, format!("{key}.{inner}"), &value)?;
                         }
                     }
@@ -54,7 +54,7 @@ pub(crate) fn lists(text: &str) -> Result<Vec<(String, Vec<String>)>, String> {
                 }
             }
         }
-        _ => return Err("not a map of settings".to_owned()),
+        _ => return Err("expected a YAML mapping".to_owned()),
     }
     Ok(entries)
 }
@@ -65,7 +65,7 @@ fn check_shape(text: &str) -> Result<(), String> {
     let mut depth = 0_usize;
     for token in Scanner::new(text.chars()) {
         match token.1 {
-            TokenType::Alias(_) => return Err("aliases (*name) are not taken".to_owned()),
+            TokenType::Alias(_) => return Err("YAML aliases (*name) are not supported".to_owned()),
             TokenType::BlockSequenceStart
             | TokenType::BlockMappingStart
             | TokenType::FlowSequenceStart
@@ -87,9 +87,9 @@ fn push(entries: &mut Vec<(String, Vec<String>)>, key: String, value: &Yaml) -> 
         Yaml::Null => return Ok(()), // as if it were not there
         Yaml::Array(items) => {
             let items: Option<Vec<String>> = items.iter().map(scalar).collect();
-            items.ok_or_else(|| format!("key {key}: a list of lists"))?
+            items.ok_or_else(|| format!("key {key}: nested lists are not supported"))?
         }
-        other => vec![scalar(other).ok_or_else(|| format!("key {key}: not a plain value"))?],
+        other => vec![scalar(other).ok_or_else(|| format!("key {key}: expected a scalar value"))?],
     };
     entries.push((key, values));
     Ok(())

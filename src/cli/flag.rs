@@ -118,12 +118,12 @@ impl Group {
             Group::Node => "Node",
             Group::Limits => "Limits and compaction",
             Group::Security => "Security",
-            Group::Auth => "Users and tokens",
-            Group::Logging => "Logs and metrics",
-            Group::Features => "Checks and features",
+            Group::Auth => "Authentication",
+            Group::Logging => "Logging and metrics",
+            Group::Features => "Feature gates and corruption checks",
             Group::Unsafe => "Unsafe",
-            Group::Compatibility => "Accepted for compatibility (no effect here)",
-            Group::Refused => "Known, and refused when given",
+            Group::Compatibility => "Accepted for compatibility (no effect)",
+            Group::Refused => "Unsupported (refused if set)",
         }
     }
 }

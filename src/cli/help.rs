@@ -11,61 +11,62 @@ use crate::etcd_snapshot::SUBCOMMANDS;
 
 /// The help of `skiff` itself.
 pub(crate) const SKIFF: &str = "\
-Skiff: a lightweight Kubernetes in one binary. It has the control plane (API server,
-controllers, scheduler), the kubelet, and a datastore that is a drop-in etcd.
+Skiff: a lightweight Kubernetes in one binary. It includes the control plane (API server,
+controllers, scheduler), the kubelet, and an etcd-compatible datastore.
 
 Usage:
-  skiff server [flags]   Run a server of a cluster; --help lists its flags.
-  skiff agent [flags]    Run a node of a cluster; --help lists its flags.
-  skiff kubectl          Run kubectl as the cluster's administrator.
-  skiff crictl           Run crictl on this node's container runtime.
-  skiff ctr              Run ctr on this node's containerd.
-  skiff node             Nodes of a cluster: list, delete.
-  skiff token            Tokens to join with: create, list, delete, generate, rotate.
-  skiff certificate      Certificates: check, rotate, rotate-ca.
-  skiff etcd-snapshot    Snapshots of a cluster's data: save, ls, restore, delete, prune, verify.
-  skiff secrets-encrypt  Encryption of secrets in a cluster's data: status, enable, rotate-keys.
-  skiff check-config     Tell whether this machine has what a node needs.
-  skiff etcd [flags]     Run a member of an etcd-compatible store.
-  skiff etcd --help      All its flags.
-  skiff etcd util        Tools for the files of a member that does not run.
-  skiff kine [flags]     Run the same API on Postgres, MySQL, MariaDB or SQLite.
-  skiff kine --help      All its flags.
-  skiff datastore migrate --help
-                         Moves a store between databases, etcd and files.
-  skiff bench            Load for any server of the etcd API, with latencies.
-  skiff completion bash  Completion for a shell: bash, zsh, fish.
-  skiff man <folder>     Write the manual pages.
-  skiff help <command>   What a command does, as its --help.
-  skiff --version        The versions.
+  skiff server [flags]   Run a server: datastore, control plane and a node.
+  skiff agent [flags]    Run a worker node.
+  skiff kubectl          Run kubectl as the cluster admin.
+  skiff crictl           Run crictl against this node's container runtime.
+  skiff ctr              Run ctr against this node's containerd.
+  skiff node             Manage nodes: list, delete.
+  skiff token            Manage join tokens: create, list, delete, generate, rotate.
+  skiff certificate      Manage certificates: check, rotate, rotate-ca.
+  skiff etcd-snapshot    Manage datastore snapshots: save, ls, restore, delete, prune, verify.
+  skiff secrets-encrypt  Manage encryption of Secrets at rest: status, enable, rotate-keys.
+  skiff check-config     Check that this host meets the requirements for a node.
+  skiff etcd [flags]     Run a standalone etcd-compatible member.
+  skiff etcd util        Inspect and restore the files of a stopped member, like etcdutl.
+  skiff kine [flags]     Serve the etcd API on Postgres, MySQL, MariaDB or SQLite.
+  skiff datastore migrate
+                         Migrate data between SQL databases, etcd and snapshot files.
+  skiff bench            Benchmark any server of the etcd API.
+  skiff completion bash  Print a shell completion script: bash, zsh, fish.
+  skiff man <dir>        Write the man pages.
+  skiff help <command>   Show a command's help and flags, like its --help.
+  skiff --version        Show version information.
 
-Start a cluster of one node, as root, and talk to it:
+Start a single-node cluster, as root, and query it:
   skiff server
   skiff kubectl get nodes
 
-Start a member of the store alone and talk to it:
+Save a snapshot, and restore it with the server stopped:
+  skiff etcd-snapshot save
+  skiff etcd-snapshot restore newest
+
+Start a standalone etcd member and write a key:
   skiff etcd --data-dir /tmp/m1
   etcdctl put greeting hello
 
-Called by the name `etcd` (a link), skiff behaves as `skiff etcd`; by the name
-`etcdutl`, as `skiff etcd util`; by the name `kine`, as `skiff kine`; and so
-by the names `kubectl`, `crictl` and `ctr`.
+Invoked through a symlink named `etcd`, `etcdutl`, `kine`, `kubectl`, `crictl` or `ctr`,
+skiff runs the matching command (`etcdutl` is `skiff etcd util`).
 ";
 
 /// The help of `skiff etcd`.
 pub(crate) fn etcd() -> String {
     let mut page = String::from(
         "\
-A member of an etcd-compatible store: the etcd v3 API on a Raft-replicated store.
+Runs an etcd-compatible member: the etcd v3 API on a Raft-replicated store.
 
 Usage:
   skiff etcd [flags]                       Start a member.
-  skiff etcd --config-file /etc/etcd.yaml  Start it with a file's settings alone.
+  skiff etcd --config-file /etc/etcd.yaml  Start a member from a config file only.
   skiff etcd --version                     Show the version.
-  skiff etcd util --help                   Tools for the files of a stopped member.
+  skiff etcd util --help                   Offline tools for a stopped member's files.
 
-A flag is written --flag=value or --flag value. Each is also an environment
-variable (--data-dir is ETCD_DATA_DIR; a flag wins) and a key of the file.
+Flags take the form --flag=value or --flag value. Each is also an environment
+variable (--data-dir is ETCD_DATA_DIR; the flag takes precedence) and a config file key.
 ",
     );
     page.push_str(&listed(&ETCD));
@@ -76,18 +77,18 @@ variable (--data-dir is ETCD_DATA_DIR; a flag wins) and a key of the file.
 pub(crate) fn kine() -> String {
     let mut page = String::from(
         "\
-The etcd v3 API on an SQL database; takes kine's flags and kine's databases.
+Serves the etcd v3 API on an SQL database; compatible with kine's flags and databases.
 
 Usage:
-  skiff kine                                         On SQLite, ./db/state.db.
-  skiff kine --endpoint postgres://user:pw@host/db   On Postgres.
+  skiff kine                                         Use SQLite at ./db/state.db.
+  skiff kine --endpoint postgres://user:pw@host/db   Use Postgres.
   skiff kine --endpoint 'mysql://user:pw@tcp(host:3306)/db'
-                                                     On MySQL or MariaDB.
+                                                     Use MySQL or MariaDB.
   skiff kine --version                               Show the version.
 
-A flag is written --flag=value or --flag value. Each is also an environment
-variable (--endpoint is KINE_ENDPOINT; a flag wins). A password is better kept
-in the variable than among the arguments, which others on the host can see.
+Flags take the form --flag=value or --flag value. Each is also an environment
+variable (--endpoint is KINE_ENDPOINT; the flag takes precedence). Pass passwords in
+the variable: other users on the host can see command-line arguments.
 ",
     );
     page.push_str(&listed(&KINE));
@@ -98,21 +99,21 @@ in the variable than among the arguments, which others on the host can see.
 pub(crate) fn server() -> String {
     let mut page = String::from(
         "\
-A server of a cluster: the datastore, the Kubernetes API, controllers, the scheduler,
-and the supervisor that others join by. Unless --disable-agent is given it is a node
-too, and runs pods; that needs root, containerd, runc and the CNI plugins. Without
-them the control plane serves all the same.
+Runs a server: the datastore, the Kubernetes API server, the controllers, the scheduler,
+and the supervisor that other nodes join through. Unless --disable-agent is set, it is also
+a node and runs pods, which requires root, containerd, runc and the CNI plugins. The
+control plane runs even without them.
 
 Usage:
   skiff server                                   Start the first server.
   skiff server --server https://first:6443 --token-file T
-                                                 Join it, with its token.
+                                                 Join it, using its token.
   skiff server --version                         Show the version.
 
-A flag is written --flag=value or --flag value. Each is also an environment
-variable (--node-ip is SKIFF_NODE_IP; --server is SKIFF_URL too) and a key of the
-config file; key+ adds to a list. The command line wins over the environment, and
-that over the files.
+Flags take the form --flag=value or --flag value. Each is also an environment
+variable (--node-ip is SKIFF_NODE_IP; --server is also SKIFF_URL) and a config file
+key; key+ appends to a list. The command line overrides the environment, which
+overrides the config files.
 ",
     );
     page.push_str(&listed(&SERVER));
@@ -123,19 +124,19 @@ that over the files.
 pub(crate) fn agent() -> String {
     let mut page = String::from(
         "\
-A node of a cluster: joins it, keeps a tunnel to each server, and runs containerd and
-the kubelet. Running pods needs root, containerd, runc and the CNI plugins. Without
-them the node stays joined all the same.
+Runs a worker node: joins the cluster, keeps a tunnel to each server, and runs containerd
+and the kubelet. Running pods requires root, containerd, runc and the CNI plugins. The node
+stays joined even without them.
 
 Usage:
   skiff agent --server https://server:6443 --token-file T
-                                                 Join, with a server's token.
+                                                 Join a cluster, using its token.
   skiff agent --version                          Show the version.
 
-A flag is written --flag=value or --flag value. Each is also an environment
-variable (--node-ip is SKIFF_NODE_IP; --server is SKIFF_URL too) and a key of the
-config file; key+ adds to a list. The command line wins over the environment, and
-that over the files.
+Flags take the form --flag=value or --flag value. Each is also an environment
+variable (--node-ip is SKIFF_NODE_IP; --server is also SKIFF_URL) and a config file
+key; key+ appends to a list. The command line overrides the environment, which
+overrides the config files.
 ",
     );
     page.push_str(&listed(&AGENT));
@@ -145,12 +146,12 @@ that over the files.
 /// The help of `skiff node`.
 pub(crate) fn node() -> String {
     let usage = "\
-Nodes of a cluster. Asks a running server.
+Manages the nodes of a cluster. Requires a running server.
 
 Usage:
-  skiff node list                  List those that ever joined, and who is connected to the server.
-  skiff node delete <name>...      Free the names of some: another machine may join by them. Stop
-                                   the agents there before.
+  skiff node list                  List all nodes that have joined, and their tunnel status.
+  skiff node delete <name>...      Release node names so that other hosts can join with them.
+                                   Stop their agents first.
 ";
     format!("{usage}{}", listed(&NODE))
 }
@@ -158,14 +159,14 @@ Usage:
 /// The help of `skiff token`.
 pub(crate) fn token() -> String {
     let usage = "\
-Tokens to join with. All but generate ask a running server.
+Manages join tokens. All subcommands except generate require a running server.
 
 Usage:
-  skiff token create [id.secret]   Make a token that lets agents join for a while.
-  skiff token list                 List those, without their secrets.
-  skiff token delete <id>...       Delete some.
-  skiff token generate             Print one that could be created.
-  skiff token rotate               Replace the servers' token, on all servers.
+  skiff token create [id.secret]   Create a bootstrap token that agents can join with.
+  skiff token list                 List bootstrap tokens, without their secrets.
+  skiff token delete <id>...       Delete bootstrap tokens.
+  skiff token generate             Print a random bootstrap token without creating it.
+  skiff token rotate               Rotate the server token on all servers.
 ";
     format!("{usage}{}", listed(&TOKEN))
 }
@@ -173,13 +174,13 @@ Usage:
 /// The help of `skiff certificate`.
 pub(crate) fn certificate() -> String {
     let usage = "\
-Certificates of a server, on its disk. A running server takes up what changes.
+Manages a server's certificates on disk. A running server reloads them when they change.
 
 Usage:
-  skiff certificate check          Tell when each ends.
-  skiff certificate rotate         Make certificates anew, by the same authorities.
+  skiff certificate check          Show when each certificate expires.
+  skiff certificate rotate         Reissue certificates from the same CAs.
   skiff certificate rotate-ca --help
-                                   Replace the authorities, on all servers.
+                                   Rotate the CAs on all servers.
 ";
     format!("{usage}{}", listed(&CERTIFICATE))
 }
@@ -187,13 +188,13 @@ Usage:
 /// The help of `skiff certificate rotate-ca`.
 pub(crate) fn rotate_ca() -> String {
     let usage = "\
-Replaces the authorities of a running cluster. Old and new are trusted side by side until
-the old ones are dropped; nothing has to be restarted.
+Rotates the CAs of a running cluster, without restarts. Both the old and the new CAs are
+trusted until the old ones are dropped.
 
 Usage:
-  skiff certificate rotate-ca              Have all of them made anew.
-  skiff certificate rotate-ca --path DIR   Use those in DIR/tls.
-  skiff certificate rotate-ca --drop-old   Trust the old ones no more.
+  skiff certificate rotate-ca              Generate new CAs.
+  skiff certificate rotate-ca --path DIR   Use the CAs in DIR/tls.
+  skiff certificate rotate-ca --drop-old   Stop trusting the old CAs.
 ";
     format!("{usage}{}", listed(&ROTATE_CA))
 }
@@ -201,22 +202,22 @@ Usage:
 /// The help of `skiff secrets-encrypt`.
 pub(crate) fn secrets_encrypt() -> String {
     let usage = "\
-Encryption of Kubernetes' secrets in the datastore. Asks a running server; none has to be
-restarted.
+Manages encryption of Secrets at rest. Requires a running server; no server needs a
+restart.
 
 Usage:
-  skiff secrets-encrypt status       Tell whether secrets are encrypted, and with which keys.
-  skiff secrets-encrypt enable       Encrypt all secrets, those that are there too.
-  skiff secrets-encrypt disable      Decrypt them all.
-  skiff secrets-encrypt rotate-keys  Encrypt them all with a new key; goes on where it was interrupted.
+  skiff secrets-encrypt status       Show whether Secrets are encrypted, and with which keys.
+  skiff secrets-encrypt enable       Encrypt all Secrets, including existing ones.
+  skiff secrets-encrypt disable      Decrypt all Secrets.
+  skiff secrets-encrypt rotate-keys  Re-encrypt all Secrets with a new key; resumes if interrupted.
 
-The same in steps, as K3s has them:
-  skiff secrets-encrypt prepare      Make a new key, which all servers learn.
-  skiff secrets-encrypt rotate       Encrypt with it what is written from now on.
-  skiff secrets-encrypt reencrypt    Write all secrets anew, and forget old keys.
+Key rotation in stages, as in K3s:
+  skiff secrets-encrypt prepare      Generate a new key and distribute it to all servers.
+  skiff secrets-encrypt rotate       Use the new key for future writes.
+  skiff secrets-encrypt reencrypt    Rewrite all Secrets and delete the old keys.
 
-The keys stand in the datastore, sealed with the servers' token: a snapshot holds them, and is
-opened by the token of its time.
+The keys are stored in the datastore, encrypted with the server token. A snapshot includes them,
+and restoring it requires the token that was current when it was taken.
 ";
     format!("{usage}{}", listed(&SECRETS_ENCRYPT))
 }
@@ -225,8 +226,8 @@ opened by the token of its time.
 pub(crate) fn etcd_snapshot() -> String {
     let mut page = String::from(
         "\
-Snapshots of a cluster's data, whatever keeps it: its own store, a database, an etcd.
-etcd's own tools read them, and K3s restores them.
+Manages snapshots of the cluster's datastore, whether embedded, SQL or external etcd.
+etcd's own tools can read them, and K3s can restore them.
 
 Usage:
 ",
@@ -237,14 +238,14 @@ Usage:
     }
     page.push_str(
         "
-Take one, see it, check it:
+Save, list and verify a snapshot:
   skiff etcd-snapshot save
   skiff etcd-snapshot ls
   skiff etcd-snapshot verify on-demand-NODE-SECONDS
 
-A running server takes and deletes them; with --etcd-server it may be another one. It also
-takes some by itself: see --etcd-snapshot-schedule-cron of skiff server. Flags are read from
-the server's config file too, so that both mean the same folder and bucket.
+Snapshots are saved and deleted by a running server; select it with --etcd-server. Servers also
+take scheduled snapshots: see --etcd-snapshot-schedule-cron in skiff server --help. Flags are also
+read from the server's config file, so that both use the same directory and bucket.
 ",
     );
     page.push_str(&listed(&ETCD_SNAPSHOT));
@@ -297,7 +298,7 @@ pub(crate) fn sentence(flag: &Flag) -> String {
 #[cfg(test)]
 fn markdown(table: &Table, source: &str, variables: &str) -> String {
     let mut page = format!(
-        "# Flags of `{}`\n\nMade from the table in `{source}`; a test keeps the two equal \
+        "# Flags of `{}`\n\nGenerated from the table in `{source}`; a test keeps the two equal \
          (`UPDATE_DOCS=1 cargo test` rewrites this page).\n\nEach flag is also an environment variable \
          {variables}.\n",
         table.command
@@ -340,7 +341,7 @@ mod tests {
     fn the_documented_flags_are_the_flags() {
         let etcd = "(`--data-dir` is `ETCD_DATA_DIR`) and a key of `--config-file` (the flag's name, or the key \
                     given here)";
-        let server = "(`--node-ip` is `SKIFF_NODE_IP`) and a key of the config file";
+        let server = "(`--node-ip` is `SKIFF_NODE_IP`) and a config file key";
         let pages = [
             ("etcd-flags.md", markdown(&ETCD, "src/cli/table.rs", etcd)),
             ("kine-flags.md", markdown(&KINE, "src/cli/kine.rs", "(`--endpoint` is `KINE_ENDPOINT`)")),

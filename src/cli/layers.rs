@@ -165,7 +165,7 @@ fn files(
     }
     let drop_ins = drop_ins(path)?;
     if required && drop_ins.is_empty() && !path.exists() {
-        let problem = "is not there".to_owned();
+        let problem = "not found".to_owned();
         return Err(UsageError::File { path: path.display().to_string(), problem });
     }
     for path in drop_ins {
@@ -185,16 +185,16 @@ fn drop_ins(path: &Path) -> Result<Vec<PathBuf>, UsageError> {
         Err(e) if matches!(e.kind(), std::io::ErrorKind::NotFound | std::io::ErrorKind::NotADirectory) => {
             return Ok(Vec::new());
         }
-        Err(e) => return Err(failed(format!("cannot read: {e}"))),
+        Err(e) => return Err(failed(format!("failed to read: {e}"))),
     };
     let mut found = Vec::new();
     for entry in entries {
-        let path = entry.map_err(|e| failed(format!("cannot read: {e}")))?.path();
+        let path = entry.map_err(|e| failed(format!("failed to read: {e}")))?.path();
         if path.extension().is_some_and(|end| end == "yaml" || end == "yml") && path.is_file() {
             found.push(path);
         }
         if found.len() > MAX_DROP_INS {
-            return Err(failed(format!("holds more than {MAX_DROP_INS} files")));
+            return Err(failed(format!("contains more than {MAX_DROP_INS} files")));
         }
     }
     found.sort();
@@ -240,7 +240,7 @@ fn join(flag: &Flag, given: &Given) -> Result<String, UsageError> {
             Some(value) => Err(UsageError::InvalidValue {
                 place: given.place.clone(),
                 value: value.clone(),
-                problem: "holds a line break".to_owned(),
+                problem: "must not contain a line break".to_owned(),
             }),
             None => Ok(given.values.join(SEPARATOR)),
         },

@@ -86,10 +86,10 @@ fn a_file_that_cannot_be_used_is_named() {
     let (dir, config) = folder("- a list\n", &[]);
     assert!(parse(&[&config], &[]).unwrap_err().to_string().contains("config.yaml"));
     let missing = format!("--config={}", dir.path().join("none.yaml").display());
-    assert!(parse(&[&missing], &[]).unwrap_err().to_string().contains("is not there"));
+    assert!(parse(&[&missing], &[]).unwrap_err().to_string().contains("not found"));
     let (_dir, config) = folder("https-listen-port: many\n", &[]);
     let error = parse(&[&config], &[]).unwrap_err().to_string();
-    assert!(error.contains("key https-listen-port") && error.contains("not a whole number"), "{error}");
+    assert!(error.contains("key https-listen-port") && error.contains("not an integer"), "{error}");
 }
 
 #[test]

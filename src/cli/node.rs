@@ -5,43 +5,43 @@ use super::flag::Group::Node;
 use super::flag::Kind::{Bool, List, Strings, Text};
 use super::table::{off, on};
 
-const NO_OVERLAY: &str = "pods of different nodes are not connected yet";
+const NO_OVERLAY: &str = "cross-node pod networking is not implemented yet";
 const NO_CREDENTIAL_PROVIDERS: &str =
-    "image credential providers are not run; use --private-registry or pull secrets";
+    "image credential providers are not supported; use --private-registry or imagePullSecrets";
 
 #[rustfmt::skip] // one line a flag reads better than eight
 pub(super) const FLAGS: &[Flag] = &[
-    on(Node, "node-external-ip", List, "", "Addresses of this node for others outside of its network: the Node's ExternalIP, and in a server's certificates."),
-    on(Node, "node-internal-dns", Strings, "", "A name of this node inside of its network, the Node's InternalDNS; may be given several times."),
-    on(Node, "node-external-dns", Strings, "", "A name of this node outside of its network, the Node's ExternalDNS; may be given several times."),
-    on(Node, "node-label", Strings, "", "A label that the Node is registered with, as key=value; may be given several times."),
-    on(Node, "node-taint", Strings, "", "A taint that the Node is registered with, as key=value:NoSchedule; may be given several times."),
-    on(Node, "kubelet-arg", Strings, "", "A flag of the kubelet, as flag=value; may be given several times. One that is not honoured is refused where that would weaken safety, and else named in a warning."),
-    on(Node, "resolv-conf", Text, "", "The resolv.conf that pods' DNS settings start from; the host's if not given."),
-    on(Node, "flannel-iface", Text, "", "The network interface whose MTU pods get; that of the node's address if not given."),
-    on(Node, "protect-kernel-defaults", Bool, "false", "Run no pods while the kernel's tunables differ from what the kubelet expects."),
-    on(Node, "container-runtime-endpoint", Text, "", "The CRI socket of a container runtime that runs already; containerd is not started then. The runtime must read its CNI configuration from agent/etc/cni/net.d of the data folder, unless --flannel-backend is none."),
-    on(Node, "image-service-endpoint", Text, "", "The CRI socket of the image service, if that is not the runtime's."),
-    on(Node, "default-runtime", Text, "", "containerd's runtime for pods without a RuntimeClass; runc if not given."),
-    on(Node, "snapshotter", Text, "overlayfs", "containerd's snapshotter; if not given, native where the data folder cannot carry overlayfs."),
-    on(Node, "pause-image", Text, "", "The image of pods' sandboxes; one that is built in, and needs no registry, if not given."),
-    on(Node, "private-registry", Text, "/etc/skiff/registries.yaml", "YAML file with registries' mirrors, credentials and TLS settings."),
-    on(Node, "disable-default-registry-endpoint", Bool, "false", "Never fall back to a registry itself when it has mirrors."),
-    on(Node, "system-default-registry", Text, "", "A registry that is put before --pause-image, and under which imported images are tagged too. Agents take the servers' if not given."),
-    on(Node, "airgap-extra-registry", Strings, "", "A registry under which imported images are tagged too; may be given several times."),
-    on(Node, "nonroot-devices", Bool, "false", "Give a container's devices to the user and group of its security context."),
-    on(Node, "selinux", Bool, "false", "Have containerd label containers for SELinux."),
+    on(Node, "node-external-ip", List, "", "External IP addresses of this node: the Node's ExternalIP. A server also adds them to its certificates."),
+    on(Node, "node-internal-dns", Strings, "", "Internal DNS name of this node: the Node's InternalDNS. Repeatable."),
+    on(Node, "node-external-dns", Strings, "", "External DNS name of this node: the Node's ExternalDNS. Repeatable."),
+    on(Node, "node-label", Strings, "", "Label to register the Node with, as key=value. Repeatable."),
+    on(Node, "node-taint", Strings, "", "Taint to register the Node with, as key=value:NoSchedule. Repeatable."),
+    on(Node, "kubelet-arg", Strings, "", "Extra kubelet flag, as flag=value. Repeatable. An unsupported flag is refused if ignoring it would weaken security, and otherwise logged as a warning."),
+    on(Node, "resolv-conf", Text, "", "resolv.conf that pod DNS settings are based on. Defaults to the host's."),
+    on(Node, "flannel-iface", Text, "", "Network interface that determines the pod MTU. Defaults to the interface with the node IP."),
+    on(Node, "protect-kernel-defaults", Bool, "false", "Do not run pods while kernel tunables differ from the kubelet's defaults."),
+    on(Node, "container-runtime-endpoint", Text, "", "CRI socket of an external container runtime; containerd is then not started. The runtime must read its CNI configuration from <data-dir>/agent/etc/cni/net.d, unless --flannel-backend is none."),
+    on(Node, "image-service-endpoint", Text, "", "CRI socket of the image service, if different from the runtime's."),
+    on(Node, "default-runtime", Text, "", "containerd runtime for pods without a RuntimeClass. Defaults to runc."),
+    on(Node, "snapshotter", Text, "overlayfs", "containerd snapshotter. If unset, falls back to native when the data directory does not support overlayfs."),
+    on(Node, "pause-image", Text, "", "Pod sandbox (pause) image. Defaults to a built-in image that needs no registry."),
+    on(Node, "private-registry", Text, "/etc/skiff/registries.yaml", "YAML file with registry mirrors, credentials and TLS settings."),
+    on(Node, "disable-default-registry-endpoint", Bool, "false", "Never fall back to a registry's default endpoint when it has mirrors."),
+    on(Node, "system-default-registry", Text, "", "Registry to prefix --pause-image with; imported images are also tagged under it. Agents default to the servers' value."),
+    on(Node, "airgap-extra-registry", Strings, "", "Additional registry to tag imported images under. Repeatable."),
+    on(Node, "nonroot-devices", Bool, "false", "Set the owner of a container's devices from the user and group in its securityContext."),
+    on(Node, "selinux", Bool, "false", "Enable SELinux labelling in containerd."),
     off("image-credential-provider-bin-dir", Text, "", NO_CREDENTIAL_PROVIDERS),
     off("image-credential-provider-config", Text, "", NO_CREDENTIAL_PROVIDERS),
-    off("docker", Bool, "false", "cri-dockerd is not built in; run it, and name its socket with --container-runtime-endpoint"),
+    off("docker", Bool, "false", "cri-dockerd is not built in; run it separately and pass its socket to --container-runtime-endpoint"),
     off("flannel-conf", Text, "", NO_OVERLAY),
-    off("flannel-cni-conf", Text, "", "the CNI configuration is Skiff's own; for another use --flannel-backend=none"),
+    off("flannel-cni-conf", Text, "", "Skiff generates the CNI configuration; to supply your own, use --flannel-backend=none"),
     off("vpn-auth", Text, "", NO_OVERLAY),
     off("vpn-auth-file", Text, "", NO_OVERLAY),
-    off("kube-proxy-arg", Strings, "", "there is no kube-proxy yet: the addresses of Services are not routed"),
-    off("disable-apiserver-lb", Bool, "false", "the balancer is always there"),
-    off("enable-pprof", Bool, "false", "profiles are served by skiff etcd alone so far"),
-    off("prefer-bundled-bin", Bool, "false", "programs beside the binary are always preferred to those on PATH"),
+    off("kube-proxy-arg", Strings, "", "kube-proxy is not implemented yet, so Service IPs are not routed"),
+    off("disable-apiserver-lb", Bool, "false", "the client-side load balancer is always enabled"),
+    off("enable-pprof", Bool, "false", "pprof is only served by skiff etcd and skiff kine"),
+    off("prefer-bundled-bin", Bool, "false", "programs next to the skiff binary are always preferred to those on PATH"),
 ];
 
 /// A command's own flags, then those of a node. `N` is the number of both together.

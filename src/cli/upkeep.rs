@@ -25,24 +25,19 @@ pub(crate) static ROTATE_CA: Table =
     Table { command: "skiff certificate rotate-ca", prefix: "SKIFF_", flags: ROTATE_CA_FLAGS };
 
 const DATA_DIR: Flag =
-    on(Cluster, "data-dir", Text, "/var/lib/skiff", "Folder of the server's data.").or(&["d"]);
-const SERVER: Flag =
-    on(Server, "server", Text, "https://127.0.0.1:6443", "The server to ask.").or(&["s", "url"]);
-const TOKEN_OF_SERVERS: Flag = on(
-    Cluster,
-    "token",
-    Text,
-    "",
-    "The servers' token; the one in server/token of the data folder if not given.",
-)
-.or(&["t"]);
+    on(Cluster, "data-dir", Text, "/var/lib/skiff", "The server's data directory.").or(&["d"]);
+const SERVER: Flag = on(Server, "server", Text, "https://127.0.0.1:6443", "URL of the server to connect to.")
+    .or(&["s", "url"]);
+const TOKEN_OF_SERVERS: Flag =
+    on(Cluster, "token", Text, "", "Server token. Defaults to the contents of <data-dir>/server/token.")
+        .or(&["t"]);
 
 #[rustfmt::skip] // one line a flag reads better than eight
 const NODE_FLAGS: &[Flag] = &[
     DATA_DIR,
     SERVER,
     TOKEN_OF_SERVERS,
-    on(Cluster, "output", Choice(&["text", "json"]), "text", "With list: the form.").or(&["o"]),
+    on(Cluster, "output", Choice(&["text", "json"]), "text", "For list: output format.").or(&["o"]),
 ];
 
 #[rustfmt::skip] // one line a flag reads better than eight
@@ -50,12 +45,12 @@ const TOKEN_FLAGS: &[Flag] = &[
     DATA_DIR,
     SERVER,
     TOKEN_OF_SERVERS,
-    on(Cluster, "new-token", Text, "", "With rotate: the new one; made if not given."),
-    on(Cluster, "ttl", Duration, "24h0m0s", "With create: the time the token lasts; 0 for ever."),
-    on(Cluster, "usages", List, "", "With create: what it may be used for, of authentication and signing; both if not given."),
-    on(Cluster, "groups", List, "", "With create: the groups of who shows it."),
-    on(Cluster, "description", Text, "", "With create: what it is for."),
-    on(Cluster, "output", Choice(&["text", "json"]), "text", "With list: the form.").or(&["o"]),
+    on(Cluster, "new-token", Text, "", "For rotate: the new server token. Generated if unset."),
+    on(Cluster, "ttl", Duration, "24h0m0s", "For create: token lifetime; 0 never expires."),
+    on(Cluster, "usages", List, "", "For create: allowed usages, authentication and signing. Defaults to both."),
+    on(Cluster, "groups", List, "", "For create: extra groups that the token authenticates as."),
+    on(Cluster, "description", Text, "", "For create: description of the token's purpose."),
+    on(Cluster, "output", Choice(&["text", "json"]), "text", "For list: output format.").or(&["o"]),
 ];
 
 #[rustfmt::skip] // one line a flag reads better than eight
@@ -63,18 +58,18 @@ const SECRETS_ENCRYPT_FLAGS: &[Flag] = &[
     DATA_DIR,
     SERVER,
     TOKEN_OF_SERVERS,
-    on(Cluster, "force", Bool, "false", "Do it out of order, and though a server does not know the keys of now.").or(&["f"]),
-    on(Cluster, "skip", Bool, "false", "With reencrypt: write nothing anew, and keep all keys."),
-    on(Cluster, "output", Choice(&["text", "json"]), "text", "With status: the form.").or(&["o"]),
+    on(Cluster, "force", Bool, "false", "Run a stage out of order, or although a server does not have the current keys.").or(&["f"]),
+    on(Cluster, "skip", Bool, "false", "For reencrypt: skip re-encryption and keep all keys."),
+    on(Cluster, "output", Choice(&["text", "json"]), "text", "For status: output format.").or(&["o"]),
 ];
 
 #[rustfmt::skip] // one line a flag reads better than eight
 const CERTIFICATE_FLAGS: &[Flag] = &[
     DATA_DIR,
-    on(Cluster, "output", Choice(&["text", "table", "json", "yaml"]), "text", "With check: the form.").or(&["o"]),
-    on(Cluster, "service", List, "", "With check and rotate: these alone, such as admin, api-server, etcd, scheduler, supervisor; all if not given.").or(&["s"]),
-    on(Cluster, "days", Int, "0", "With check: fail if one ends within so many days."),
-    on(Cluster, "certificate-lifetime", Duration, "8760h0m0s", "With rotate: how long the new ones are good."),
+    on(Cluster, "output", Choice(&["text", "table", "json", "yaml"]), "text", "For check: output format.").or(&["o"]),
+    on(Cluster, "service", List, "", "For check and rotate: only these services, such as admin, api-server, etcd, scheduler, supervisor. Defaults to all.").or(&["s"]),
+    on(Cluster, "days", Int, "0", "For check: fail if a certificate expires within this many days."),
+    on(Cluster, "certificate-lifetime", Duration, "8760h0m0s", "For rotate: validity period of the new certificates."),
 ];
 
 #[rustfmt::skip] // one line a flag reads better than eight
@@ -82,7 +77,7 @@ const ROTATE_CA_FLAGS: &[Flag] = &[
     DATA_DIR,
     SERVER,
     TOKEN_OF_SERVERS,
-    on(Cluster, "path", Text, "", "Folder with new authorities, in tls/ below it as in server/tls of a server: each with its key, and with those above it in the same file; those that are not there stay. All are made anew if not given."),
-    on(Cluster, "force", Bool, "false", "Do it though somebody would be cut off by it."),
-    on(Cluster, "drop-old", Bool, "false", "Trust the replaced authorities no more, once everybody has taken over the new ones."),
+    on(Cluster, "path", Text, "", "Directory with the new CAs in tls/, laid out like a server's server/tls: each with its key, and with its chain in the certificate file. CAs that are absent stay unchanged. If unset, all CAs are regenerated."),
+    on(Cluster, "force", Bool, "false", "Proceed even if servers or agents would lose access."),
+    on(Cluster, "drop-old", Bool, "false", "Stop trusting the old CAs, once all servers and agents use the new ones."),
 ];

@@ -12,7 +12,7 @@ pub(crate) fn check(kind: Kind, text: &str) -> Result<(), String> {
         Kind::Int => int(text).map(drop),
         Kind::Duration => duration(text).map(drop),
         Kind::Choice(words) if words.contains(&text) => Ok(()),
-        Kind::Choice(words) => Err(format!("not one of {}", quoted(words))),
+        Kind::Choice(words) => Err(format!("must be one of {}", quoted(words))),
     }
 }
 
@@ -44,7 +44,7 @@ pub(crate) fn int(text: &str) -> Result<i64, String> {
         .ok()
         .map(|n| if negative { -n } else { n })
         .and_then(|n| i64::try_from(n).ok())
-        .ok_or_else(|| "not a whole number".to_owned())
+        .ok_or_else(|| "not an integer".to_owned())
 }
 
 /// Reads a Go duration, such as `1h30m`, `1.5s`, `100ms` or `0`.
@@ -55,7 +55,7 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
         return Ok(Duration::ZERO);
     }
     if rest.starts_with('-') {
-        return Err("a duration below zero makes no sense here".to_owned());
+        return Err("a duration must not be negative".to_owned());
     }
     if rest.is_empty() {
         return Err(wrong());

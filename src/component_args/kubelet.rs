@@ -107,7 +107,7 @@ fn check_config_files(arg: &Arg) -> Result<(), ArgError> {
                 Event::Scalar(field, ..) if SAFETY_FIELDS.contains(&field.as_str()) => {
                     let file = file.display();
                     return Err(arg.refused(format!(
-                        "{file} sets {field}, but is not applied; use the kubelet's flag"
+                        "{file} sets {field}, but the file is not applied; use the kubelet flag instead"
                     )));
                 }
                 Event::StreamEnd => break,

@@ -58,7 +58,7 @@ impl Arg {
     }
 
     pub(crate) fn number<T: std::str::FromStr>(&self) -> Result<T, ArgError> {
-        self.value.parse().map_err(|_| self.invalid(format!("{:?} is no number", self.value)))
+        self.value.parse().map_err(|_| self.invalid(format!("{:?} is not a number", self.value)))
     }
 
     /// Whether its value is this boolean or list, however it is spelled or ordered.
@@ -128,7 +128,7 @@ impl Component {
             }
             Some(Rule::Refused(why)) => return Err(arg.refused(why)),
             Some(Rule::Switches(disables)) if disables(&arg.value) => {
-                return Err(arg.refused("what it turns off would stay on"));
+                return Err(arg.refused("what it disables would stay enabled"));
             }
             Some(Rule::Harmless | Rule::Stricter(_) | Rule::Switches(_)) => {}
             None => {
@@ -138,11 +138,11 @@ impl Component {
                     .flat_map(|(names, _)| names.split_whitespace())
                     .chain(self.honoured.iter().copied());
                 if let Some(meant) = nearest(&arg.name, names).filter(|meant| is_slip(&arg.name, meant)) {
-                    return Err(arg.refused(format!("there is no such flag; is it {meant}?")));
+                    return Err(arg.refused(format!("unknown flag; did you mean {meant}?")));
                 }
             }
         }
-        warnings.push(format!("--{} {} has no effect: Skiff does not honour it", arg.flag, arg.name));
+        warnings.push(format!("--{} {} has no effect: Skiff does not support it", arg.flag, arg.name));
         Ok(())
     }
 }

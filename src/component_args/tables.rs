@@ -89,29 +89,28 @@ pub(crate) static APISERVER: Component = Component {
         ("admission-control", Refused("use enable-admission-plugins and disable-admission-plugins")),
         (
             "allow-privileged",
-            Only("true", "privileged containers are forbidden by Pod Security admission alone"),
+            Only("true", "privileged containers can only be forbidden through Pod Security admission"),
         ),
-        ("audit-webhook-config-file", Refused("audit events go to audit-log-path alone")),
+        ("audit-webhook-config-file", Refused("audit events can only be written to audit-log-path")),
         ("audit-log-mode", Switches(|mode| mode == "blocking-strict")),
-        ("bind-address", Only("0.0.0.0", "the API listens where --bind-address says")),
+        ("bind-address", Only("0.0.0.0", "the API server listens on --bind-address")),
         (
             "client-ca-file kubelet-certificate-authority kubelet-client-certificate kubelet-client-key \
              proxy-client-cert-file proxy-client-key-file requestheader-client-ca-file tls-cert-file \
              tls-private-key-file tls-sni-cert-key",
             Refused(OWN_CA),
         ),
-        ("requestheader-allowed-names", Only("system:auth-proxy", "the front proxy has one name")),
+        ("requestheader-allowed-names", Only("system:auth-proxy", "the front proxy's common name is fixed")),
         ("disable-http2-serving", Only("false", "HTTP/2 is always served")),
-        (
-            "egress-selector-config-file",
-            Refused("kubelets and pods are reached through their nodes' tunnels"),
-        ),
+        ("egress-selector-config-file", Refused("kubelets and pods are reached through the agent tunnels")),
         ("enable-bootstrap-token-auth", Only("true", "bootstrap tokens are always accepted")),
         (
             "etcd-cafile etcd-certfile etcd-keyfile etcd-servers etcd-servers-overrides",
-            Refused("the datastore is set by --datastore-endpoint and the flags beside it"),
+            Refused(
+                "the datastore is configured with --datastore-endpoint and the other --datastore-* flags",
+            ),
         ),
-        ("etcd-prefix", Only("/registry", "objects have one place in the datastore")),
+        ("etcd-prefix", Only("/registry", "the key prefix is fixed")),
         (
             "service-account-key-file service-account-signing-endpoint service-account-signing-key-file",
             Refused(OWN_KEYS),
@@ -146,7 +145,7 @@ pub(crate) static CONTROLLER_MANAGER: Component = Component {
     rules: &[
         (
             "cluster-signing-duration",
-            Refused("certificates last as long as their request or --certificate-lifetime says"),
+            Refused("certificate lifetimes come from the CSR or from --certificate-lifetime"),
         ),
         ("cluster-signing-* root-ca-file", Refused(OWN_CA)),
         ("service-account-private-key-file", Refused(OWN_KEYS)),

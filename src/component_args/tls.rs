@@ -29,7 +29,7 @@ impl TlsArgs {
             ("tls-min-version", "" | "VersionTLS10" | "VersionTLS11" | "VersionTLS12") => {
                 self.only_tls13 = false
             }
-            ("tls-min-version", _) => return Err(arg.invalid("give VersionTLS12 or VersionTLS13")),
+            ("tls-min-version", _) => return Err(arg.invalid("expected VersionTLS12 or VersionTLS13")),
             ("tls-cipher-suites", names) => {
                 let suites = TlsOptions::suites_named(&value::list(names), "tls-cipher-suites");
                 self.suites.extend(suites.map_err(|problem| arg.invalid(problem))?);

@@ -19,9 +19,9 @@ async fn run(settings: &Settings, words: &[String]) -> Result<String, String> {
     match (words[0].as_str(), &words[1..]) {
         ("list", []) => list(settings).await,
         ("delete", names @ [_, ..]) => delete(settings, names).await,
-        ("delete", []) => Err("give the names of the nodes; skiff node list tells them".to_owned()),
+        ("delete", []) => Err("specify the nodes to delete; see skiff node list".to_owned()),
         (word, _) => Err(format!(
-            "{word:?} is none of list, delete, or has too many words after it; see skiff node --help"
+            "unknown subcommand or too many arguments: {word:?}; expected list or delete; see skiff node --help"
         )),
     }
 }
@@ -32,7 +32,7 @@ async fn list(settings: &Settings) -> Result<String, String> {
         return Ok(format!("{text}\n"));
     }
     let nodes: Vec<NodeEntry> =
-        serde_json::from_str(&text).map_err(|e| format!("the answer is no list: {e}"))?;
+        serde_json::from_str(&text).map_err(|e| format!("invalid response from the server: {e}"))?;
     let mut page = format!("{:<32} {:<12} {}\n", "NAME", "CONNECTED", "ADDRESSES");
     for node in nodes {
         let connected =

@@ -18,7 +18,7 @@ const FAR_AWAY: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 pub(crate) fn node_name(given: &str) -> Result<String, String> {
     let name = match given {
         "" => std::fs::read_to_string(Path::new("/proc/sys/kernel/hostname"))
-            .map_err(|e| format!("cannot read the host's name ({e}): give --node-name"))?,
+            .map_err(|e| format!("failed to read the hostname ({e}): set --node-name"))?,
         given => given.to_owned(),
     };
     let name = name.trim().to_ascii_lowercase();
@@ -50,9 +50,8 @@ pub(super) fn with_node_id(name: &str, layout: &Layout) -> Result<String, String
 /// A sentence: there is no such route.
 pub(crate) fn own_address(server: Option<&ServerUrl>) -> Result<IpAddr, String> {
     let resolved = server.and_then(|server| (server.host(), server.port()).to_socket_addrs().ok()?.next());
-    source_towards(resolved.unwrap_or_else(|| SocketAddr::from((FAR_AWAY, 9)))).ok_or_else(|| {
-        "cannot tell which address of this host the others reach it by: give --node-ip".to_owned()
-    })
+    source_towards(resolved.unwrap_or_else(|| SocketAddr::from((FAR_AWAY, 9))))
+        .ok_or_else(|| "failed to determine the node IP: set --node-ip".to_owned())
 }
 
 /// The address that this host would send from, if it has a route. Nothing is sent.

@@ -40,7 +40,7 @@ pub(super) fn start(
     if config.role == Role::Store {
         return Ok(None);
     }
-    let server: SocketAddr = address.parse().map_err(|e| format!("this server's address {address}: {e}"))?;
+    let server: SocketAddr = address.parse().map_err(|e| format!("invalid server address {address}: {e}"))?;
     let options = Options {
         store,
         keys: keys(pki)?,
@@ -84,19 +84,21 @@ pub(super) fn encrypt_again(api: &Arc<ApiServer>) -> EncryptAgain {
     Box::new(move || {
         let api = api.upgrade();
         Box::pin(async move {
-            let api = api.ok_or("the server is about to end")?;
+            let api = api.ok_or("the server is shutting down")?;
             api.encrypt_again().await.map_err(|error| error.to_string())
         })
     })
 }
 
 fn authorities(pki: &Pki) -> Result<String, String> {
-    String::from_utf8(pki.bundle(Ca::Server)?).map_err(|e| format!("the authorities are no text: {e}"))
+    String::from_utf8(pki.bundle(Ca::Server)?).map_err(|e| format!("the CA bundle is not valid UTF-8: {e}"))
 }
 
 /// Who this server is to programs that serve APIs behind it.
 fn proxy(pki: &Pki) -> Result<FrontProxy, String> {
-    let text = |bytes| String::from_utf8(bytes).map_err(|error| format!("a certificate is no text: {error}"));
+    let text = |bytes| {
+        String::from_utf8(bytes).map_err(|error| format!("a certificate is not valid UTF-8: {error}"))
+    };
     let read = |ending| {
         let path = pki.file("client-auth-proxy", ending);
         text(files::read(&path)?.ok_or_else(|| format!("{} is missing", path.display()))?)
@@ -159,7 +161,10 @@ fn ranges(config: &Config) -> Result<Ranges, String> {
         (!range.is_empty() && *range.start() > 0).then_some(range)
     });
     let ports = ports.ok_or_else(|| {
-        format!("--service-node-port-range: {:?} is no range of ports, as 30000-32767", config.node_ports)
+        format!(
+            "--service-node-port-range: invalid port range {:?}; expected a range such as 30000-32767",
+            config.node_ports
+        )
     })?;
     Ok(Ranges { network, ports })
 }
@@ -196,7 +201,7 @@ pub(super) fn write_kubeconfig(config: &Config, pki: &Pki) -> Result<(), String>
     if let Some((copy, mode)) = &config.kubeconfig {
         files::write(copy, text.as_bytes())?;
         let opened = std::fs::set_permissions(copy, Permissions::from_mode(*mode));
-        opened.map_err(|e| format!("cannot set the mode of {}: {e}", copy.display()))?;
+        opened.map_err(|e| format!("failed to set the mode of {}: {e}", copy.display()))?;
     }
     tracing::info!(file = %path.display(), "use kubectl with --kubeconfig={}", path.display());
     Ok(())

@@ -120,9 +120,11 @@ async fn reload_encryption_config(api: &ApiServer, path: &Path) {
             match parse_encryption_config(path, read) {
                 Ok(config) => {
                     api.set_encryption_config(config);
-                    tracing::info!(file = %path.display(), "the encryption configuration is loaded");
+                    tracing::info!(file = %path.display(), "loaded the encryption configuration");
                 }
-                Err(error) => tracing::error!(%error, "the encryption configuration stays as it was"),
+                Err(error) => {
+                    tracing::error!(%error, "failed to reload the encryption configuration; keeping the previous one")
+                }
             }
         }
         tokio::time::sleep(RELOAD_PERIOD).await;

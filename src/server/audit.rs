@@ -49,8 +49,9 @@ impl AuditArgs {
     /// The log that they ask for; a warning where they ask for half of one.
     pub(super) fn log(self, warnings: &mut Vec<String>) -> Option<AuditLog> {
         if self.path.is_empty() != self.policy.is_empty() {
-            warnings
-                .push("no audit log is written: it needs audit-log-path and audit-policy-file".to_owned());
+            warnings.push(
+                "audit logging is disabled: it requires both audit-log-path and audit-policy-file".to_owned(),
+            );
         }
         let rotation = Rotation::new(self.megabytes, self.days, self.backups);
         (!self.path.is_empty() && !self.policy.is_empty()).then(|| AuditLog {
@@ -116,7 +117,7 @@ mod tests {
             "{warnings:?}"
         );
         assert!(
-            read(&["audit-log-maxage=x"]).0.unwrap_err().contains("audit-log-maxage: \"x\" is no number")
+            read(&["audit-log-maxage=x"]).0.unwrap_err().contains("audit-log-maxage: \"x\" is not a number")
         );
     }
 }

@@ -87,8 +87,8 @@ pub(super) async fn join(
     let layout = &config.layout;
     if layout.has_member() {
         return Err(
-            "--disable-etcd: this server has a store of its own, a member of the cluster's: remove it with \
-             `etcdctl member remove` and delete server/db/etcd in the data folder first"
+            "--disable-etcd: this server is still an etcd member: remove it with `etcdctl member remove` and delete \
+             server/db/etcd in the data directory first"
                 .to_owned(),
         );
     }
@@ -119,8 +119,8 @@ pub(super) fn check_none(layout: &Layout) -> Result<(), String> {
     match kept(layout)?.is_empty() {
         true => Ok(()),
         false => Err(
-            "this server used the store of others: give --server, and --disable-etcd to go on like that; to \
-             begin a cluster of its own, delete server in the data folder"
+            "this server previously ran with --disable-etcd: pass --server and --disable-etcd to continue that way, \
+             or delete server in the data directory to start a new cluster"
                 .to_owned(),
         ),
     }
@@ -171,13 +171,13 @@ impl Follow {
             let endpoints = match Endpoint::parse_list(&urls.join(",")) {
                 Ok(endpoints) => endpoints,
                 Err(problem) => {
-                    tracing::warn!(problem, "the store's members tell addresses that cannot be used");
+                    tracing::warn!(problem, "etcd members advertise invalid client URLs");
                     continue;
                 }
             };
-            tracing::info!(members = urls.join(","), "the members of the store are others now");
+            tracing::info!(members = urls.join(","), "etcd endpoints changed");
             if let Err(problem) = keep(&self.layout.endpoints(), &urls) {
-                tracing::warn!(problem, "cannot write the store's members down for the next start");
+                tracing::warn!(problem, "failed to save the etcd endpoints for the next start");
             }
             self.told.send_replace(endpoints);
             self.kept.send_replace(urls);
@@ -192,7 +192,7 @@ impl Follow {
                 sorted(voters.flat_map(|member| member.client_ur_ls).collect())
             }
             Err(error) => {
-                tracing::debug!(%error, server = %self.server, "no member of the store answers; asking a server");
+                tracing::debug!(%error, server = %self.server, "no etcd member responded; fetching the member list from the server");
                 // The one on the disk is right where tokens were rotated since.
                 let kept = files::read_line(&self.layout.token()).ok().flatten();
                 let token = kept.and_then(|text| text.parse().ok()).unwrap_or_else(|| self.token.clone());

@@ -179,7 +179,7 @@ impl Config {
         let token = token(settings)?;
         if server.is_some() && token.is_none() && !layout.token().exists() {
             return Err(
-                "--server needs --token or --token-file: the token stands in server/token of that server"
+                "--server needs --token or --token-file: the token is in server/token on that server"
                     .to_owned(),
             );
         }
@@ -189,8 +189,8 @@ impl Config {
         let (snapshots, snapshot_zone) = snapshots::snapshots(settings, &layout)?;
         if matches!(datastore, Some(Datastore::Etcd(_))) && snapshots.archive.is_some() {
             return Err(
-                "--etcd-snapshot-archive-interval cannot be used with an etcd elsewhere, which gives whole \
-                        snapshots alone"
+                "--etcd-snapshot-archive-interval cannot be used with an external etcd, which only provides full \
+                 snapshots"
                     .to_owned(),
             );
         }
@@ -200,11 +200,12 @@ impl Config {
             controller_args(settings, &mut warnings).map_err(|error| error.to_string())?;
         if (datastore.is_some() || settings.bool("disable-etcd")) && !settings.strings("etcd-arg").is_empty()
         {
-            warnings.push("--etcd-arg has no effect: this server runs no store of its own".to_owned());
+            warnings
+                .push("--etcd-arg has no effect: this server does not run the embedded datastore".to_owned());
         }
         if let mode @ ("cluster" | "disabled") = settings.text("egress-selector-mode") {
             warnings.push(format!(
-                "--egress-selector-mode={mode} has no effect: kubelets and pods are reached through their nodes' tunnels"
+                "--egress-selector-mode={mode} has no effect: kubelets and pods are reached through the agent tunnels"
             ));
         }
         let agent = (!settings.bool("disable-agent"))
@@ -268,7 +269,9 @@ impl Config {
 fn kubeconfig(settings: &Settings) -> Result<Option<(PathBuf, u32)>, String> {
     let mode = settings.text("write-kubeconfig-mode");
     let parsed = u32::from_str_radix(mode, 8).ok().filter(|mode| *mode <= 0o777);
-    let parsed = parsed.ok_or_else(|| format!("--write-kubeconfig-mode: {mode:?} is no mode, as 644"))?;
+    let parsed = parsed.ok_or_else(|| {
+        format!("--write-kubeconfig-mode: invalid mode {mode:?}; expected an octal mode such as 644")
+    })?;
     Ok(Some(settings.text("write-kubeconfig"))
         .filter(|path| !path.is_empty())
         .map(|path| (path.into(), parsed)))
@@ -282,17 +285,19 @@ fn contradictions(settings: &Settings) -> Result<(), String> {
         );
     }
     if settings.bool("disable-etcd") && settings.text("server").is_empty() {
-        return Err("--disable-etcd needs --server: a server whose cluster keeps the data".to_owned());
+        return Err(
+            "--disable-etcd needs --server: a server of the cluster that runs the datastore".to_owned()
+        );
     }
     if settings.bool("disable-etcd") && settings.bool("disable-apiserver") {
         return Err("--disable-etcd and --disable-apiserver leave a server nothing to do".to_owned());
     }
     if endpoint && !settings.text("server").is_empty() {
-        return Err("--server cannot be used with --datastore-endpoint: servers of one database find each other by it"
+        return Err("--server cannot be used with --datastore-endpoint: servers discover each other through the datastore"
             .to_owned());
     }
     if endpoint && settings.bool("cluster-init") {
-        return Err("--cluster-init cannot be used with --datastore-endpoint: the database is the cluster's"
+        return Err("--cluster-init cannot be used with --datastore-endpoint: the external datastore defines the cluster"
             .to_owned());
     }
     Ok(())
@@ -307,8 +312,8 @@ pub(crate) fn secret(settings: &Settings, flag: &str) -> Result<Option<Token>, S
         (_, "") => inline.to_owned(),
         ("", path) => files::read_line(Path::new(path))
             .map_err(|e| format!("--{file_flag}: {e}"))?
-            .ok_or_else(|| format!("--{file_flag}: {path} is not there"))?,
-        _ => return Err(format!("give either --{flag} or --{file_flag}")),
+            .ok_or_else(|| format!("--{file_flag}: {path} not found"))?,
+        _ => return Err(format!("set either --{flag} or --{file_flag}, not both")),
     };
     text.parse().map(Some).map_err(|problem| format!("--{flag}: {problem}"))
 }
@@ -317,8 +322,8 @@ fn token(settings: &Settings) -> Result<Option<Token>, String> {
     let token = secret(settings, "token")?;
     match &token {
         Some(Token { credentials: Credentials::Bootstrap(_), .. }) => Err(
-            "--token has the form of a bootstrap token, which lets agents join for a while: servers need the one in \
-             server/token of a server, or one of another form to begin with"
+            "--token has the format of a bootstrap token, which only agents can join with: use the token in \
+             server/token on an existing server, or a different format for a new cluster"
                 .to_owned(),
         ),
         _ => Ok(token),
@@ -347,7 +352,7 @@ pub(crate) fn certificate_lifetime(settings: &Settings) -> Result<Duration, Stri
 }
 
 pub(crate) fn addresses(settings: &Settings, flag: &str) -> Result<Vec<IpAddr>, String> {
-    let parse = |text: &String| text.parse().map_err(|_| format!("--{flag}: {text:?} is no IP address"));
+    let parse = |text: &String| text.parse().map_err(|_| format!("--{flag}: invalid IP address {text:?}"));
     settings.list(flag).iter().map(parse).collect()
 }
 
@@ -355,7 +360,7 @@ pub(crate) fn port(settings: &Settings, flag: &str) -> Result<u16, String> {
     u16::try_from(settings.int(flag))
         .ok()
         .filter(|port| *port > 0)
-        .ok_or_else(|| format!("--{flag} is no port"))
+        .ok_or_else(|| format!("--{flag} is not a valid port"))
 }
 
 fn learner_timeout(settings: &Settings) -> Result<Duration, String> {
@@ -367,7 +372,7 @@ fn learner_timeout(settings: &Settings) -> Result<Duration, String> {
 
 fn listen(settings: &Settings, port: u16) -> Result<Endpoint, String> {
     let text = settings.text("bind-address");
-    let address: IpAddr = text.parse().map_err(|_| format!("--bind-address: {text:?} is no IP address"))?;
+    let address: IpAddr = text.parse().map_err(|_| format!("--bind-address: invalid IP address {text:?}"))?;
     let shown = std::net::SocketAddr::new(address, port);
     Endpoint::parse(&format!("https://{shown}")).map_err(|problem| format!("--bind-address: {problem}"))
 }
@@ -376,7 +381,7 @@ fn critical(settings: &Settings, agent_token: Option<&str>) -> Result<critical::
     let disabled = settings.list("disable");
     if let Some(unknown) = disabled.iter().find(|name| !PACKAGED.contains(&name.as_str())) {
         return Err(format!(
-            "--disable: there is no component {unknown:?}; there are {}",
+            "--disable: unknown component {unknown:?}; expected one of {}",
             PACKAGED.join(", ")
         ));
     }
@@ -429,8 +434,7 @@ fn datastore(
         let encrypted = |address: &String| address.starts_with("https") || address.starts_with("unixs");
         if etcd.tls.ca_file.is_none() && etcd.addresses.iter().any(encrypted) {
             return Err(
-                "--datastore-endpoint: an etcd over TLS needs --datastore-cafile, the authorities to trust"
-                    .to_owned(),
+                "--datastore-endpoint: etcd over TLS requires a CA bundle in --datastore-cafile".to_owned()
             );
         }
         upstream::check(etcd).map_err(named)?;
@@ -468,7 +472,7 @@ mod tests {
             (vec!["--cluster-reset-restore-path=x"], "needs --cluster-reset"),
             (vec!["--bump-revision=5"], "needs --cluster-reset"),
             (vec!["--cluster-reset", "--to-revision=5"], "--cluster-reset-restore-path"),
-            (vec!["--cluster-reset", "--bump-revision=-5"], "below 0"),
+            (vec!["--cluster-reset", "--bump-revision=-5"], "must not be negative"),
             (
                 vec!["--cluster-reset", "--disable-etcd", "--server=https://a", "--token=x"],
                 "cannot be used with --disable-etcd",
@@ -514,7 +518,7 @@ mod tests {
             ),
             (
                 vec!["--datastore-endpoint=http://a:1", "--etcd-snapshot-archive-interval=5s"],
-                "whole snapshots alone",
+                "only provides full snapshots",
             ),
             (vec!["--etcd-snapshot-schedule-cron=* * *"], "five fields"),
             (vec!["--etcd-snapshot-name=a/b"], "--etcd-snapshot-name"),
@@ -523,7 +527,7 @@ mod tests {
             (vec!["--etcd-snapshot-key-file=/nonexistent"], "/nonexistent"),
             (vec!["--etcd-s3", "--etcd-s3-secret-key=hunter2"], "--etcd-s3-bucket"),
             (vec!["--etcd-s3", "--etcd-s3-bucket=b", "--etcd-s3-secret-key=hunter2"], "access key"),
-            (vec!["--etcd-s3-config-secret=s"], "no API server yet"),
+            (vec!["--etcd-s3-config-secret=s"], "from a Secret is not supported"),
             (vec!["--datastore-endpoint=http://a:port"], "host:port"),
             (vec!["--datastore-endpoint=https://a:2379"], "--datastore-cafile"),
             (vec!["--datastore-endpoint=http://a:2379", "--datastore-keyfile=k"], "certificate file"),

@@ -61,7 +61,7 @@ pub(crate) async fn drill(
 ) -> Result<Value, String> {
     let begun = Instant::now();
     let dir = layout.db().join(FOLDER);
-    let _lock = process::lock_dir("folder of drills", &dir)?;
+    let _lock = process::lock_dir("restore drill directory", &dir)?;
     clear(&dir)?;
     let _scratch = Scratch::new(dir.clone());
     let sockets = scratch::Scratch::new(&Arguments::default())?;
@@ -83,10 +83,10 @@ pub(crate) async fn drill(
         _ => Ok(None),
     };
     member.stop().await;
-    let found = served.map_err(|_| "the restored member does not answer".to_owned())?;
+    let found = served.map_err(|_| "timed out waiting for the restored member".to_owned())?;
     if found != expected {
         return Err(format!(
-            "{}: the restored member serves {found:?}, the snapshot holds {expected:?}",
+            "{}: the restored member serves {found:?}, but the snapshot contains {expected:?}",
             source.name()
         ));
     }
@@ -111,7 +111,7 @@ fn clear(dir: &Path) -> Result<(), String> {
     for name in ["fetched", "etcd", "etcd.restoring", "look"] {
         match std::fs::remove_dir_all(dir.join(name)) {
             Err(e) if e.kind() != std::io::ErrorKind::NotFound => {
-                return Err(format!("cannot delete {}: {e}", dir.join(name).display()));
+                return Err(format!("failed to delete {}: {e}", dir.join(name).display()));
             }
             _ => {}
         }
@@ -130,7 +130,7 @@ fn settings(data_dir: &Path, sockets: &Path) -> Result<EtcdConfig, String> {
     ];
     match Settings::parse(flags, []) {
         Ok(Request::Run(settings)) => EtcdConfig::from_settings(&settings),
-        _ => Err("the settings of the member cannot be read".to_owned()),
+        _ => Err("invalid configuration for the restored member".to_owned()),
     }
 }
 
@@ -143,7 +143,7 @@ fn at_rest(data_dir: &Path) -> Result<Holding, skiff_store::Error> {
     let engine = Arc::new(RocksEngine::open(look.path(), &options)?);
     let mvcc = MemberState::of_member(&files, engine)?.mvcc;
     let ReadReply::HashKv(hash) = mvcc.read(None, &Read::HashKv(pb::HashKvRequest::default()))? else {
-        return Err(skiff_store::Error::Other("it does not tell its hash".to_owned()));
+        return Err(skiff_store::Error::Other("unexpected response to HashKV".to_owned()));
     };
     Ok(Holding {
         revision: hash.hash_revision,
@@ -158,7 +158,7 @@ async fn serving(store: &dyn Store, revision: i64) -> Holding {
     loop {
         match holding(store, revision).await {
             Ok(holding) => return holding,
-            Err(error) => tracing::debug!(%error, "the restored member does not answer yet"),
+            Err(error) => tracing::debug!(%error, "waiting for the restored member"),
         }
         tokio::time::sleep(PAUSE).await;
     }
@@ -193,8 +193,9 @@ async fn compare(layout: &Layout, member: &dyn Store, expected: Holding) -> Resu
     match restored == live {
         true => Ok(Some(())),
         false => Err(format!(
-            "the running cluster holds something else at that revision: {live:?}, restored: {restored:?}. That is so \
-             after a restore of an older snapshot; else compare the members with `etcdctl endpoint hashkv --cluster`"
+            "the running cluster has different data at that revision: {live:?}, restored: {restored:?}. This is \
+             expected after restoring an older snapshot; otherwise compare the members with `etcdctl endpoint hashkv \
+             --cluster`"
         )),
     }
 }

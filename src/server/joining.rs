@@ -32,7 +32,7 @@ pub(super) async fn run(
     member: MemberRequest,
 ) -> Result<Joined, String> {
     if config.layout.joining().exists() {
-        tracing::info!("an earlier attempt to join came to nothing; others that wait go first");
+        tracing::info!("the previous join attempt failed; letting other waiting servers join first");
         tokio::time::sleep(OTHERS_FIRST).await;
     }
     tracing::info!(%server, "joining a cluster");
@@ -45,7 +45,7 @@ pub(super) async fn run(
 /// # Errors
 /// As [`run`].
 pub(super) async fn restore(server: &ServerUrl, token: &Token, pki: &Pki) -> Result<(), String> {
-    tracing::warn!(%server, "the authorities are missing here and are fetched from another server");
+    tracing::warn!(%server, "CA files are missing; fetching them from another server");
     let bundle = until_decided(async || fetch_bundle(server, token).await).await?;
     bundle.write(pki).map(drop)
 }
@@ -72,7 +72,7 @@ pub(super) fn unfinished(layout: &Layout) -> Result<Option<Vec<JoinedMember>>, S
 pub(super) fn took_part(layout: &Layout) {
     match std::fs::remove_file(layout.joining()) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            tracing::warn!(%error, "cannot write down that this server has joined");
+            tracing::warn!(%error, "failed to remove the join marker");
         }
         _ => {}
     }
@@ -84,10 +84,10 @@ pub(super) fn begin_anew(layout: &Layout) -> bool {
         return false;
     }
     match std::fs::remove_dir_all(layout.member()) {
-        Ok(()) => tracing::warn!(
-            "this server was removed before it had joined, as it made no progress; joining anew"
-        ),
-        Err(error) => tracing::warn!(%error, "cannot delete the data of an attempt to join"),
+        Ok(()) => {
+            tracing::warn!("this server was removed as a learner because it made no progress; rejoining")
+        }
+        Err(error) => tracing::warn!(%error, "failed to delete the data of a failed join attempt"),
     }
     !layout.has_member()
 }
@@ -99,7 +99,11 @@ async fn until_decided<T>(attempt: impl AsyncFn() -> Result<T, JoinError>) -> Re
             Ok(done) => return Ok(done),
             Err(JoinError::Refused(problem)) => return Err(problem),
             Err(JoinError::Later(problem)) => {
-                tracing::warn!(problem, retry_ms = pause.as_millis() as u64, "cannot join yet; trying again");
+                tracing::warn!(
+                    problem,
+                    retry_ms = pause.as_millis() as u64,
+                    "failed to join the cluster; retrying"
+                );
             }
         }
         // Some chance in it, so that many that join together spread.

@@ -44,7 +44,7 @@ pub(super) async fn check_state_db(layout: &Layout, founds_cluster: bool) -> Res
         checked.map_err(remedy)?;
     }
     tracing::warn!(
-        "{} is not used: without --datastore-endpoint the data is in the embedded store",
+        "{} is not used: without --datastore-endpoint the embedded datastore is used",
         path.display()
     );
     Ok(())

@@ -77,8 +77,9 @@ pub(super) async fn run(mut config: Config) -> Result<(), String> {
 }
 
 async fn run_once(config: &Config) -> Result<(), Ended> {
-    let mut signals = process::Signals::new().map_err(|e| format!("cannot handle signals: {e}"))?;
-    let _lock = process::lock_dir("server's folder", config.layout.server())?;
+    let mut signals =
+        process::Signals::new().map_err(|e| format!("failed to install signal handlers: {e}"))?;
+    let _lock = process::lock_dir("server directory", config.layout.server())?;
     reset::before_start(&config.layout)?;
     let listener = bind(&config.listen, false)?;
     let identity = identity(config)?;
@@ -97,7 +98,7 @@ async fn run_once(config: &Config) -> Result<(), Ended> {
     let mut data = tokio::select! {
         opened = open(config, &identity, &pki) => opened?,
         name = signals.next() => {
-            tracing::info!(signal = name, "stopped before the datastore was open");
+            tracing::info!(signal = name, "stopped before the datastore was opened");
             return Ok(());
         }
     };
@@ -131,7 +132,7 @@ async fn run_once(config: &Config) -> Result<(), Ended> {
     let ending = async {
         stop_ports.send_replace(true);
         if tokio::time::timeout(DRAIN_TIMEOUT, process::all(&mut ports)).await.is_err() {
-            tracing::warn!("some requests did not end in time and are cut");
+            tracing::warn!("timed out draining requests; closing the remaining connections");
             ports.shutdown().await;
         }
         background.shutdown().await;
@@ -140,7 +141,7 @@ async fn run_once(config: &Config) -> Result<(), Ended> {
     tokio::select! {
         () = ending => {}
         name = signals.next() => {
-            tracing::warn!(signal = name, "stopping at once: signalled again");
+            tracing::warn!(signal = name, "received a second signal; stopping immediately");
             // Whoever wants it to end does not want it to join anew.
             if matches!(ended, Err(Ended::Replaced(_) | Ended::Offline(_))) {
                 return Ok(());
@@ -164,8 +165,8 @@ fn with_remedy(problem: String) -> String {
 /// What to do with a server whose store was removed.
 fn removed(problem: &str) -> String {
     format!(
-        "{problem}; to join again as a new member, delete server/db/etcd in the data folder and start with --server \
-         and --token"
+        "{problem}; to join again as a new member, delete server/db/etcd in the data directory and start with \
+         --server and --token"
     )
 }
 
@@ -219,7 +220,7 @@ async fn open(config: &Config, identity: &Identity, pki: &Arc<Pki>) -> Result<Da
         Some((server, token)) if has_member && pki.has_authorities() => {
             check_same_cluster(server, &token, &pki.bundle(Ca::Server)?).await?;
             succession::check(&config.layout, server, pki).await?;
-            tracing::info!("--server has no effect: this server's store is there already");
+            tracing::info!("--server has no effect: this server is already an etcd member");
         }
         Some((server, token)) if has_member => joining::restore(server, &token, pki).await?,
         Some((server, token)) => {
@@ -236,8 +237,8 @@ async fn open(config: &Config, identity: &Identity, pki: &Arc<Pki>) -> Result<Da
             members = Some(joined.members);
         }
         None if has_member && !pki.has_authorities() => tracing::warn!(
-            "the authorities are missing beside the store's data: a server that is the only one gets them back from \
-             there; among several give --server and --token to fetch them from another"
+            "CA files are missing although the datastore exists: a single server recovers them from the datastore; \
+             with several servers, pass --server and --token to fetch them from another"
         ),
         None if !has_member => borrowed::check_none(&config.layout)?,
         None => {}
@@ -281,7 +282,7 @@ pub(super) async fn make_certificates(pki: &Arc<Pki>) -> Result<(), String> {
     });
     let made = made.await.map_err(|e| e.to_string())??;
     if !made.is_empty() {
-        tracing::info!(made = made.join(","), "certificates were made");
+        tracing::info!(made = made.join(","), "generated certificates");
     }
     Ok(())
 }
@@ -290,7 +291,7 @@ pub(super) fn warn_replaced(replaced: &[String]) {
     if !replaced.is_empty() {
         tracing::warn!(
             files = replaced.join(","),
-            "these files were not the cluster's; they were moved aside, below server/tls/replaced-*"
+            "these files did not match the cluster's and were moved aside to server/tls/replaced-*"
         );
     }
 }
@@ -387,7 +388,7 @@ async fn serve_cluster(
     while let Err(error) =
         announce(&records, &identity.node, &instance, id, &identity.supervisor, config.role).await
     {
-        tracing::warn!(%error, "cannot write down yet that this server is there");
+        tracing::warn!(%error, "failed to register this server in the datastore; retrying");
         tokio::time::sleep(ESTABLISH_PAUSE).await;
     }
     let snapshots = Keeper::new(
@@ -460,12 +461,12 @@ async fn note_lineage(layout: &Layout, records: &Records, own: u64) -> Result<()
     let before = files::read_line(&path)?.unwrap_or_default();
     let before: Vec<u64> = before.split(',').filter_map(|id| id.parse().ok()).collect();
     while let Err(error) = lineage::settle(records, own, &before).await {
-        tracing::warn!(%error, "cannot write down yet which cluster this is");
+        tracing::warn!(%error, "failed to record the cluster ID; retrying");
         tokio::time::sleep(ESTABLISH_PAUSE).await;
     }
     match std::fs::remove_file(&path) {
         Err(e) if e.kind() != std::io::ErrorKind::NotFound => {
-            Err(format!("cannot delete {}: {e}", path.display()))
+            Err(format!("failed to delete {}: {e}", path.display()))
         }
         _ => Ok(()),
     }
@@ -478,7 +479,7 @@ async fn follow_address(node: Arc<Node>, url: String) {
         tracing::warn!(
             before = before.join(","),
             now = url,
-            "this server's address has changed; the others know"
+            "this server's address changed; updated its peer URL"
         );
     }
 }
@@ -499,10 +500,7 @@ async fn established(config: &Config, pki: &Pki, records: &Records) -> Result<Es
             Err(EstablishError::Later(problem))
                 if attempts.is_multiple_of(ESTABLISH_LOGGED) && attempts > 0 =>
             {
-                tracing::warn!(
-                    problem,
-                    "waiting for the datastore: a majority of those that keep the data must be up"
-                );
+                tracing::warn!(problem, "waiting for the datastore: a quorum of etcd members must be up");
             }
             Err(EstablishError::Later(problem)) => tracing::debug!(problem, "waiting for the datastore"),
         }

@@ -111,11 +111,11 @@ pub(super) fn settings(
     let more = more.iter().map(|text| format!("--{}", text.trim_start_matches('-')));
     let wrong = |problem: String| match more.len() {
         0 => problem,
-        _ => format!("the store's settings, --etcd-arg among them: {problem}"),
+        _ => format!("invalid embedded datastore configuration (check --etcd-arg): {problem}"),
     };
     match Settings::parse(own.chain(more.clone()), []) {
         Ok(Request::Run(settings)) => EtcdConfig::from_settings(&settings).map_err(wrong),
-        Ok(_) => Err("--etcd-arg must not ask for help or the version".to_owned()),
+        Ok(_) => Err("--etcd-arg must not be help or version".to_owned()),
         Err(error) => Err(wrong(error.to_string())),
     }
 }

@@ -136,9 +136,9 @@ impl ServerNode {
         tokio::select! {
             never = pods => Ok(never),
             never = self.keep_certificates(&identity, credentials) => Ok(never),
-            () = labels => Err(Fault::temporary("the Node is no longer watched")),
+            () = labels => Err(Fault::temporary("the Node watch ended")),
             () = follow_servers_as(identity.clone(), balancer.handle(), FOLLOW_INTERVAL, route) => {
-                Err(Fault::temporary("the list of servers is no longer watched"))
+                Err(Fault::temporary("the server list watch ended"))
             }
         }
     }
@@ -185,7 +185,9 @@ impl ServerNode {
             };
             match identity.rejoin(current.token.clone()).await {
                 Ok(()) => joined_by = current,
-                Err(error) => tracing::warn!(%error, "the node cannot follow a rotation yet; trying again"),
+                Err(error) => {
+                    tracing::warn!(%error, "failed to rejoin after a token or CA rotation; retrying")
+                }
             }
         }
     }
@@ -196,14 +198,14 @@ fn claim_folder(dir: &Path) -> Result<DirLock, String> {
     let (mark, joined) = (dir.join(EMBEDDED_MARK), dir.join("joined.json"));
     if joined.exists() && !mark.exists() {
         return Err(format!(
-            "{} is the folder of a separate skiff agent; start the server with --disable-agent, or, if that agent \
-             is gone for good, delete {}",
+            "{} belongs to a separate skiff agent; start the server with --disable-agent or, if that agent is \
+             permanently gone, delete {}",
             dir.display(),
             joined.display()
         ));
     }
-    let lock = process::lock_dir("agent's folder", dir)
-        .map_err(|problem| format!("{problem}; beside a separate skiff agent, give --disable-agent"))?;
+    let lock = process::lock_dir("agent directory", dir)
+        .map_err(|problem| format!("{problem}; next to a separate skiff agent, pass --disable-agent"))?;
     files::write(&mark, b"")?;
     Ok(lock)
 }
@@ -216,7 +218,7 @@ mod tests {
     fn the_folder_of_a_separate_agent_is_left_to_it_even_while_it_is_stopped() {
         let dir = tempfile::tempdir().unwrap();
         let (dir, joined) = (dir.path(), dir.path().join("joined.json"));
-        let running = process::lock_dir("agent's folder", dir).unwrap();
+        let running = process::lock_dir("agent directory", dir).unwrap();
         assert!(claim_folder(dir).err().unwrap().contains("in use by another process"));
         std::fs::write(&joined, "{}").unwrap();
         drop(running);

@@ -48,7 +48,7 @@ impl NodeRoles {
                 if !changes.is_empty()
                     && let Err(problem) = self.patch(node.name(), changes).await
                 {
-                    tracing::warn!(problem, "cannot label the Node with this server's roles; trying again");
+                    tracing::warn!(problem, "failed to set the node-role labels; retrying");
                     tokio::time::sleep(backoff.delay()).await;
                     continue;
                 }

@@ -103,8 +103,8 @@ pub(super) async fn check_servers(config: &Config, identity: &Identity, data: &D
         }
     }
     tracing::warn!(
-        "this host has no default route, so the server uses {}; for other hosts to join, give --node-ip with an \
-         address that they reach",
+        "this host has no default route, so the server uses {}; for other hosts to join, set --node-ip to an address \
+         they can reach",
         identity.address
     );
     Ok(())
@@ -132,7 +132,8 @@ pub(super) async fn better_address(config: &Config, identity: &Identity) {
 /// # Errors
 /// A sentence: signals cannot be handled.
 pub(super) async fn wait_for(needed: Needed, config: &mut Config) -> Result<bool, String> {
-    let mut signals = process::Signals::new().map_err(|e| format!("cannot handle signals: {e}"))?;
+    let mut signals =
+        process::Signals::new().map_err(|e| format!("failed to install signal handlers: {e}"))?;
     let mut logged = false;
     loop {
         let server = config.server.clone();
@@ -144,20 +145,20 @@ pub(super) async fn wait_for(needed: Needed, config: &mut Config) -> Result<bool
         };
         if let Ok(Some(address)) = tokio::task::spawn_blocking(look).await {
             tracing::warn!(
-                "this host had no default route; the server uses {address}, by which others reach it"
+                "this host had no default route; the server uses {address}, which other hosts can reach"
             );
             config.node_ips = vec![address];
             return Ok(true);
         }
         if !std::mem::replace(&mut logged, true) {
             let missing = match needed {
-                Needed::Known(known) => format!("the address {known}, by which the other servers know it"),
-                Needed::TowardsServer => "a route to the server of --server".to_owned(),
-                Needed::Any => "an address that the other servers could reach".to_owned(),
+                Needed::Known(known) => format!("the address {known} that the other servers have for it"),
+                Needed::TowardsServer => "a route to the --server address".to_owned(),
+                Needed::Any => "an address that the other servers can reach".to_owned(),
             };
             tracing::warn!(
-                "this host has neither a default route nor {missing}; waiting for the network. If it has another \
-                 address for good, give --node-ip"
+                "this host has neither a default route nor {missing}; waiting for the network. If its address has \
+                 changed permanently, set --node-ip"
             );
         }
         tokio::select! {

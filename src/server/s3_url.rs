@@ -11,7 +11,7 @@ pub(crate) struct S3Url<'a> {
 /// An `s3://` URL that lacks a part.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "{0} does not name a snapshot: it is s3://BUCKET/NAME or s3://BUCKET/FOLDER/NAME, where NAME may be newest"
+    "{0} does not name a snapshot: expected s3://BUCKET/NAME or s3://BUCKET/FOLDER/NAME, where NAME may be newest"
 )]
 pub(crate) struct Incomplete(String);
 

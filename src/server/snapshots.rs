@@ -148,7 +148,7 @@ fn s3_at(settings: &Settings, url: Option<S3Url<'_>>) -> Result<Option<S3>, Stri
         None => (text("etcd-s3-bucket"), text("etcd-s3-folder")),
     };
     if bucket.is_empty() {
-        return Err("--etcd-s3 needs --etcd-s3-bucket: the name of the bucket".to_owned());
+        return Err("--etcd-s3 needs --etcd-s3-bucket".to_owned());
     }
     Ok(Some(S3 {
         endpoint: text("etcd-s3-endpoint"),
@@ -173,7 +173,7 @@ fn s3_at(settings: &Settings, url: Option<S3Url<'_>>) -> Result<Option<S3>, Stri
 
 /// The value of a flag that counts from 0.
 pub(crate) fn count(settings: &Settings, flag: &str) -> Result<usize, String> {
-    usize::try_from(settings.int(flag)).map_err(|_| format!("--{flag} must not be below 0"))
+    usize::try_from(settings.int(flag)).map_err(|_| format!("--{flag} must not be negative"))
 }
 
 #[cfg(test)]

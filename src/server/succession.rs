@@ -64,8 +64,8 @@ pub(super) async fn check(layout: &Layout, server: &ServerUrl, pki: &Pki) -> Res
         Some(lineage) if lineage.has_replaced(own) => Err(Ended::Replaced(server.clone())),
         // Both would go on beside each other, and nodes would meet either.
         Some(lineage) if lineage.current != 0 && lineage.current != own => Err(Ended::Failed(format!(
-            "{server} is of another cluster than the data here, with the same authorities. To join it, move {} away; to \
-             go on with the data here, stop that cluster and start this server without --server",
+            "{server} has the same CAs but belongs to a different cluster than the local data. To join it, move {} \
+             away; to keep the local data, stop that cluster and start this server without --server",
             layout.etcd().display()
         ))),
         _ => Ok(()),
@@ -164,24 +164,23 @@ impl Asking<'_> {
 /// # Errors
 /// A sentence: it is not told to join, or would not be let in; nothing was changed then.
 pub(super) async fn leave(config: &mut Config, successor: ServerUrl) -> Result<(), String> {
-    let told = format!(
-        "the cluster that the data of this server is of was reset or restored, and goes on without it at {successor}"
-    );
+    let told =
+        format!("this server's cluster was reset or restored, and continues without it at {successor}");
     let token = join_token(config)?.filter(|_| config.server.is_some());
     let Some(token) = token else {
         return Err(format!(
-            "{told}. Start this server with --server {successor} to join it: the data here is moved aside then. \
+            "{told}. Start this server with --server {successor} to join it; the local data is then moved aside. \
              Nothing was changed"
         ));
     };
     if let Err(problem) = members(&successor, &token).await {
-        return Err(format!("{told}, but does not let this server in: {problem}. Nothing was changed"));
+        return Err(format!("{told}, but refused to let this server join: {problem}. Nothing was changed"));
     }
-    let _lock = process::lock_dir("server's folder", config.layout.server())?;
+    let _lock = process::lock_dir("server directory", config.layout.server())?;
     if let Ok(Some(Metadata { log_dir: Some(log), .. })) = Metadata::load(&config.layout.member()) {
         return Err(format!(
-            "{told}. To join it, name another, empty folder with --etcd-arg=wal-dir=..., or none: {} has the log of the \
-             data here, and is moved aside by hand. Nothing was changed",
+            "{told}. To join it, set --etcd-arg=wal-dir=... to a different, empty directory, or remove it: {} \
+             contains the WAL of the local data and must be moved aside manually. Nothing was changed",
             log.display()
         ));
     }
@@ -189,7 +188,7 @@ pub(super) async fn leave(config: &mut Config, successor: ServerUrl) -> Result<(
     tracing::warn!(
         old_data = %aside.display(),
         server = %successor,
-        "{told}: the old data was moved aside, and this server joins anew"
+        "{told}: the old data was moved aside, and this server is rejoining"
     );
     config.server = Some(successor);
     Ok(())

@@ -67,14 +67,11 @@ pub(super) async fn shared(
             followed => followed.map(drop),
         };
         if let Err(problem) = followed {
-            tracing::debug!(problem, "cannot look at the cluster's authorities, or not take them over yet");
+            tracing::debug!(problem, "failed to sync the cluster CAs; retrying");
         }
         secrets(&supervisor).await;
         if let Err(problem) = encryption(&supervisor, api.as_ref(), &node, &mut keys).await {
-            tracing::warn!(
-                problem,
-                "cannot take over the keys that secrets are encrypted with; it is tried again"
-            );
+            tracing::warn!(problem, "failed to load the secrets encryption keys; retrying");
         }
         tokio::select! {
             () = stop.wait() => return,
@@ -113,13 +110,13 @@ async fn secrets(supervisor: &Supervisor) {
             if (&before.server, before.agent()) == (&current.server, current.agent()) {
                 return;
             }
-            tracing::info!("the servers' token was replaced by another server; server/token is renewed");
+            tracing::info!("the server token was rotated on another server; updating server/token");
             if let Err(problem) = write_files(&supervisor.layout, &supervisor.pki, &current) {
-                tracing::warn!(problem, "cannot write the new token down");
+                tracing::warn!(problem, "failed to write the new token");
             }
         }
         Ok(false) => {}
-        Err(problem) => tracing::debug!(problem, "cannot look at the servers' secrets"),
+        Err(problem) => tracing::debug!(problem, "failed to refresh the cluster secrets"),
     }
 }
 
@@ -140,7 +137,7 @@ pub(super) async fn kubeconfig(config: &Config, pki: &Pki) -> Infallible {
             // This is the main thread, and none of the workers.
             match super::api::write_kubeconfig(config, pki) {
                 Ok(()) => written = current,
-                Err(problem) => tracing::warn!(problem, "cannot update the kubeconfig; trying again"),
+                Err(problem) => tracing::warn!(problem, "failed to update the kubeconfig; retrying"),
             }
         }
     }
@@ -172,23 +169,23 @@ pub(super) async fn renewal(supervisor: Arc<Supervisor>, mut stop: Stop) {
                 match renewed {
                     Ok(renewed) if renewed.is_empty() => {}
                     Ok(renewed) => {
-                        tracing::info!(renewed = renewed.join(","), "certificates were renewed")
+                        tracing::info!(renewed = renewed.join(","), "renewed certificates")
                     }
-                    Err(problem) => tracing::warn!(problem, "cannot renew certificates; it is tried again"),
+                    Err(problem) => tracing::warn!(problem, "failed to renew certificates; retrying"),
                 }
                 if let Err(problem) = told {
-                    tracing::warn!(problem, "cannot tell when certificates end");
+                    tracing::warn!(problem, "failed to check certificate expiry");
                 }
             }
             Err(error) => {
-                tracing::warn!(%error, "cannot renew certificates");
+                tracing::warn!(%error, "failed to renew certificates");
                 expiry = Expiry::default();
             }
         }
         match bootstrap::sweep(&supervisor.records, now).await {
             Ok(0) => {}
-            Ok(deleted) => tracing::info!(deleted, "tokens have ended and were deleted"),
-            Err(problem) => tracing::debug!(problem, "cannot delete ended tokens"),
+            Ok(deleted) => tracing::info!(deleted, "deleted expired bootstrap tokens"),
+            Err(problem) => tracing::debug!(problem, "failed to delete expired bootstrap tokens"),
         }
         tokio::select! {
             () = stop.wait() => return,

@@ -25,10 +25,10 @@ async fn run(settings: &Settings, words: &[String]) -> Result<String, String> {
         ("list", []) => list(settings).await,
         ("delete", ids @ [_, ..]) => delete(settings, ids).await,
         ("rotate", []) => rotate(settings).await,
-        ("delete", []) => Err("give the ids of the tokens to delete; skiff token list tells them".to_owned()),
+        ("delete", []) => Err("specify the IDs of the tokens to delete; see skiff token list".to_owned()),
         (word, _) => Err(format!(
-            "{word:?} is none of create, list, delete, generate, rotate, or has too many words \
-                                  after it; see skiff token --help"
+            "unknown subcommand or too many arguments: {word:?}; expected create, list, delete, generate or rotate; \
+             see skiff token --help"
         )),
     }
 }
@@ -52,7 +52,7 @@ async fn list(settings: &Settings) -> Result<String, String> {
         return Ok(format!("{text}\n"));
     }
     let tokens: Vec<BootstrapToken> =
-        serde_json::from_str(&text).map_err(|e| format!("the answer is no list: {e}"))?;
+        serde_json::from_str(&text).map_err(|e| format!("invalid response from the server: {e}"))?;
     let mut page = format!("{:<8} {:<10} {:<24} {}\n", "TOKEN", "TTL", "USAGES", "DESCRIPTION");
     for token in tokens {
         page.push_str(&format!(
@@ -84,7 +84,7 @@ async fn delete(settings: &Settings, ids: &[String]) -> Result<String, String> {
         // The whole token does too; the secret is not sent.
         let id = text.split('.').next().unwrap_or(text);
         if id.is_empty() || !id.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
-            return Err(format!("{id:?} is no id of a token"));
+            return Err(format!("invalid token ID {id:?}"));
         }
         ask(settings, Method::DELETE, &format!("/tokens/{id}"), None).await?;
         done.push_str(&format!("token {id} deleted\n"));
@@ -97,7 +97,7 @@ async fn rotate(settings: &Settings) -> Result<String, String> {
     let body = serde_json::to_vec(&Rotation { new_token }).map_err(|e| e.to_string())?;
     let token = ask(settings, Method::PUT, "/token", Some(body)).await?;
     Ok(format!(
-        "{token}\nThe other servers take it over within seconds. Change --token where it is set; agents that join \
-         from now on need it.\n"
+        "{token}\nThe other servers switch to the new token within seconds. Update --token wherever it is set; \
+         agents that join from now on need the new token.\n"
     ))
 }

@@ -160,7 +160,7 @@ fn mistakes_are_explained_and_have_the_exit_codes_of_etcd() {
     let table: &[(&[&str], i32, &str)] = &[
         (&["etdc"], 2, "did you mean `skiff etcd`"),
         (&["etcd", "--nmae", "x"], 2, "did you mean --name?"),
-        (&["etcd", "--heartbeat-interval", "soon"], 2, "not a whole number"),
+        (&["etcd", "--heartbeat-interval", "soon"], 2, "not an integer"),
         (&["etcd", "start"], 2, "is not a flag"),
         (&["etcd", "--config-file", "/does/not/exist"], 2, "/does/not/exist"),
         (&["etcd", "--listen-client-urls", "http://127.0.0.1:0"], 1, "--advertise-client-urls is required"),

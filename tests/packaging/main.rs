@@ -70,7 +70,7 @@ fn manual_pages_are_made_for_every_command_and_are_well_formed() {
         };
         page
     });
-    for part in ["skiff-server - A server of a cluster", "--node-ip LIST", "SKIFF_NODE_IP", "skiff(1)"] {
+    for part in ["skiff-server - Runs a server", "--node-ip LIST", "SKIFF_NODE_IP", "skiff(1)"] {
         assert!(page.contains(part), "{part}: {page}");
     }
 }

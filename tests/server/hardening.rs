@@ -236,6 +236,6 @@ fn the_kubelet_is_hardened_by_its_flags() {
     node.end("TERM");
     let before = node.log().len();
     node.start_with(&["--protect-kernel-defaults"]);
-    let expected = if tuned.is_ok() { "starting the kubelet" } else { "needs other tunables" };
+    let expected = if tuned.is_ok() { "starting the kubelet" } else { "requires different kernel tunables" };
     eventually(expected, || require(node.log()[before..].contains(expected), node.log()));
 }

@@ -133,16 +133,22 @@ fn who_may_not_join_is_told_why_and_changes_nothing() {
     let mut stranger = lab.host(9);
     let join = ["--server", FIRST];
     for (flags, parts) in [
-        (vec!["--token", &wrong], vec!["not one of this cluster's", "server/token"]),
-        (vec!["--token", "wrong-password"], vec!["not one of this cluster's"]),
-        (vec!["--token", &agent], vec!["not one of this cluster's"]),
-        (vec!["--token", &other_hash], vec!["not of the cluster that the token is for", &hash]),
+        (vec!["--token", &wrong], vec!["not valid for this cluster", "server/token"]),
+        (vec!["--token", "wrong-password"], vec!["not valid for this cluster"]),
+        (vec!["--token", &agent], vec!["not valid for this cluster"]),
+        (vec!["--token", &other_hash], vec!["token CA hash does not match", &hash]),
         (
             vec!["--token", &token, "--cluster-cidr=10.99.0.0/16", "--flannel-backend=host-gw"],
             vec!["--cluster-cidr is \"10.99.0.0/16\" here and \"10.42.0.0/16\"", "--flannel-backend"],
         ),
-        (vec!["--token", &token, "--agent-token=another"], vec!["--agent-token is not the cluster's"]),
-        (vec!["--token", &token, "--node-name=s1"], vec!["the name s1 is another server's", "member remove"]),
+        (
+            vec!["--token", &token, "--agent-token=another"],
+            vec!["--agent-token does not match the cluster's"],
+        ),
+        (
+            vec!["--token", &token, "--node-name=s1"],
+            vec!["the name s1 is in use by another server", "member remove"],
+        ),
     ] {
         stranger.start(&[&join[..], &flags].concat());
         let (code, log) = stranger.ended();
@@ -210,7 +216,7 @@ fn a_rotated_token_is_the_token_of_all() {
     let mut third = lab.host(3);
     third.start(&["--server", FIRST, "--token", &old]);
     let (code, log) = third.ended();
-    assert!(code == Some(1) && log.contains("not one of this cluster's"), "{log}");
+    assert!(code == Some(1) && log.contains("not valid for this cluster"), "{log}");
 }
 
 #[test]

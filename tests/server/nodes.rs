@@ -168,9 +168,9 @@ async fn a_server_reaches_its_nodes_and_much_data_needs_little_memory() {
     until("by its name", async || door.reach("n1:10250").await).await;
     door.reach("10.77.1.1:10250").await.expect("by its address");
     for (target, status, part) in [
-        ("n1:22", "403", "allows servers no connection to its port 22"),
-        ("n1:10010", "403", "allows servers no connection"),
-        ("n2:10250", "404", "there is no node n2"),
+        ("n1:22", "403", "does not allow tunnel connections to port 22"),
+        ("n1:10010", "403", "does not allow tunnel connections"),
+        ("n2:10250", "404", "node n2 not found"),
         ("10.77.1.2:10250", "404", "has the address 10.77.1.2"),
         ("n1", "400", "a port"),
     ] {

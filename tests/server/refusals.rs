@@ -47,7 +47,10 @@ fn data_of_another_cluster_is_left_alone() {
     for token in [full, short] {
         other.start(&["--server", FIRST, "--token", &token]);
         let (code, log) = other.ended();
-        assert!(code == Some(1) && log.contains("of another cluster than https://10.77.0.1:6443"), "{log}");
+        assert!(
+            code == Some(1) && log.contains("belongs to a different cluster than https://10.77.0.1:6443"),
+            "{log}"
+        );
         assert_eq!(files(&other.server_dir()), before);
         assert_eq!(first.members().expect("members"), ["s1 started"]);
     }

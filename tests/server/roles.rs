@@ -103,7 +103,7 @@ fn who_cannot_be_without_a_store_is_told_why() {
         assert!(code == Some(1) && log.contains(part), "{flags:?}: no {part:?} in\n{log}");
     };
     let named = [&JOIN[..], &["--node-name=s1"]].concat();
-    refused(&mut host, &named, "the name s1 is another server's");
+    refused(&mut host, &named, "the name s1 is in use by another server");
     refused(&mut host, &[&JOIN[..], &["--cluster-domain=other"]].concat(), "--cluster-domain");
     assert!(!host.server_dir().join("tls").exists(), "a refused server left files");
     host.start(&JOIN);
@@ -114,7 +114,7 @@ fn who_cannot_be_without_a_store_is_told_why() {
     refused(&mut other, &[&JOIN[..], &["--node-name=s2"]].concat(), "etcdctl del /skiff/server/s2");
     refused(&mut other, &["--server", FIRST, "--node-name=s2"], "etcdctl del /skiff/server/s2");
     host.stop();
-    refused(&mut host, &[], "this server used the store of others");
+    refused(&mut host, &[], "this server previously ran with --disable-etcd");
     first.stop();
-    refused(&mut first, &[&JOIN[..], &["--token=x"]].concat(), "this server has a store of its own");
+    refused(&mut first, &[&JOIN[..], &["--token=x"]].concat(), "this server is still an etcd member");
 }

@@ -84,7 +84,7 @@ fn three_servers_follow_the_schedule_and_tell_of_each_other() {
     let report = snapshot(&hosts[1], &["verify", &asked[0]]).expect("it is good");
     assert!(report.contains("is good: revision"), "{report}");
     let elsewhere = snapshot(&hosts[0], &["delete", &asked[0]]).expect_err("it is not there");
-    assert!(elsewhere.contains("in a folder of s2"), "{elsewhere}");
+    assert!(elsewhere.contains("stored locally on s2"), "{elsewhere}");
     let pruned = snapshot(&hosts[1], &["prune", "--name=mine", "--snapshot-retention=1"]).expect("two go");
     assert_eq!(pruned.lines().count(), 2, "{pruned}");
     let left =
@@ -117,7 +117,7 @@ fn a_full_disk_is_told_and_does_not_stop_the_server() {
     host.start(&[]);
     host.ready();
     eventually("the failure is in the list", || match snapshot(&host, &["ls"])? {
-        page if page.contains("FAILED on s1") && page.contains("too little room") => Ok(()),
+        page if page.contains("FAILED on s1") && page.contains("not enough disk space") => Ok(()),
         page => Err(page),
     });
     let refused = snapshot(&host, &["save"]).expect_err("there is no room");

@@ -85,7 +85,7 @@ fn kubectl_gets_the_kubeconfig_unless_the_user_gave_one() {
 fn a_kubeconfig_that_cannot_be_read_is_explained() {
     let setup = Setup::new();
     let (_, _, said) = run(setup.command(SKIFF).args(["kubectl", "get", "pods"]));
-    assert!(said.contains("admin.kubeconfig is not there") && said.contains("--data-dir"), "{said}");
+    assert!(said.contains("admin.kubeconfig not found") && said.contains("--data-dir"), "{said}");
 
     let admin = setup.write("data/server/cred/admin.kubeconfig", "");
     std::fs::set_permissions(admin, std::fs::Permissions::from_mode(0o000)).unwrap();

@@ -83,13 +83,13 @@ pub async fn replace(
 ) -> Result<Files, String> {
     let standing = Standing::read(records, pki, shared).await?;
     if standing.current.as_ref().is_some_and(|current| !current.own.is_empty()) {
-        return Err("authorities that were replaced before are trusted still: drop them first, with skiff certificate \
-                    rotate-ca --drop-old; nothing was changed"
+        return Err("CAs from a previous rotation are still trusted: drop them first with skiff certificate rotate-ca \
+             --drop-old; nothing was changed"
             .to_owned());
     }
     let succession = pki.succession(placed, force, SystemTime::now())?;
     if succession.files == standing.files {
-        return Err("these are the authorities in use; nothing was changed".to_owned());
+        return Err("these CAs are already in use; nothing was changed".to_owned());
     }
     let new_key = succession.files.get(&format!("{}.key", Ca::Server.path())).cloned().unwrap_or_default();
     let forward = Change::Put(FORWARD.to_owned(), seal_with(&shared.key(), FORWARD, &new_key)?.into());
@@ -106,7 +106,7 @@ pub async fn drop_old(records: &Records, pki: &Pki, shared: &SharedSecrets) -> R
     let standing = Standing::read(records, pki, shared).await?;
     let own = standing.current.as_ref().map(|current| current.own.clone()).unwrap_or_default();
     if own.is_empty() {
-        return Err("no replaced authorities are trusted; nothing was changed".to_owned());
+        return Err("there are no old CAs to drop; nothing was changed".to_owned());
     }
     let files = Pki::without_old(&standing.files, &own);
     let forward = Change::Delete(FORWARD.to_owned());
@@ -163,7 +163,11 @@ pub async fn note_moved(records: &Records, pki: &Pki, who: Mover, name: &str) ->
         return Ok(());
     }
     let note = Change::Put(who.key(name), Bytes::from(current.digest));
-    records.change(&[note]).await.map(drop).map_err(|error| format!("cannot note who has moved: {error}"))
+    records
+        .change(&[note])
+        .await
+        .map(drop)
+        .map_err(|error| format!("failed to record CA rotation progress: {error}"))
 }
 
 /// Whether somebody has the files of now; who does not is cut off when old authorities are

@@ -56,7 +56,7 @@ impl Bundle {
         struct Version {
             version: u32,
         }
-        let damaged = |_| OpenError::Damaged("the bundle is not what it should be");
+        let damaged = |_| OpenError::Damaged("malformed bootstrap bundle");
         let Version { version } = serde_json::from_slice(text).map_err(damaged)?;
         if version != VERSION {
             return Err(OpenError::Version(version.to_string()));
@@ -64,7 +64,7 @@ impl Bundle {
         let bundle: Bundle = serde_json::from_slice(text).map_err(damaged)?;
         match shared_files().all(|name| bundle.file(&name).is_some()) {
             true => Ok(bundle),
-            false => Err(OpenError::Damaged("a file is missing in the bundle")),
+            false => Err(OpenError::Damaged("a file is missing from the bootstrap bundle")),
         }
     }
 
@@ -89,6 +89,6 @@ impl Bundle {
     pub fn files(&self) -> Result<Files, String> {
         let files: Option<Files> =
             shared_files().map(|name| Some((name.clone(), self.file(&name)?))).collect();
-        files.ok_or_else(|| "a file is missing in the bundle".to_owned())
+        files.ok_or_else(|| "a file is missing from the bootstrap bundle".to_owned())
     }
 }

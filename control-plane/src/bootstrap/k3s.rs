@@ -1,9 +1,8 @@
 //! K3s's own bootstrap data, which stands under the same keys as ours (its `pkg/cluster/encrypt.go`).
 
 /// Why a datastore of K3s is refused, and the way to move.
-pub const K3S_DATASTORE: &str = "this is a datastore of K3s, which skiff server does not take over in place; its data \
-     is unchanged. To move, stop K3s, run `skiff datastore migrate --from ENDPOINT --to snapshot:k3s.db`, then \
-     `skiff etcd-snapshot restore ./k3s.db`";
+pub const K3S_DATASTORE: &str = "this is a K3s datastore, which skiff server cannot use in place; its data is unchanged. To migrate, stop K3s, \
+     run `skiff datastore migrate --from ENDPOINT --to snapshot:k3s.db`, then `skiff etcd-snapshot restore ./k3s.db`";
 
 /// Whether a value below `/bootstrap/` has K3s's form: a salt in hexadecimal, a colon, and base64.
 #[must_use]

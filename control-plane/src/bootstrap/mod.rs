@@ -71,11 +71,11 @@ impl From<Error> for EstablishError {
             // An etcd of others, with users of its own: waiting does not help.
             Error::Api(ApiError::UserEmpty | ApiError::PermissionDenied | ApiError::AuthFailed) => {
                 refused(format!(
-                    "the datastore refuses this server ({error}): give it a certificate of a user who may read and \
-                     write, by --datastore-certfile and --datastore-keyfile"
+                    "the datastore denied access ({error}): set --datastore-certfile and --datastore-keyfile to the \
+                     certificate of a user with read and write permission"
                 ))
             }
-            error => EstablishError::Later(format!("the datastore does not answer: {error}")),
+            error => EstablishError::Later(format!("the datastore is unavailable: {error}")),
         }
     }
 }
@@ -143,8 +143,8 @@ async fn found_new(
     if !records.change(&changes).await? {
         if records.list(PREFIX).await?.is_empty() {
             return Err(refused(format!(
-                "the datastore holds {} but nothing below {PREFIX}: a part of it was deleted; restore it, or \
-                 delete that key to begin anew",
+                "the datastore contains {} but no keys under {PREFIX}: part of the bootstrap data was deleted; \
+                 restore it, or delete that key to bootstrap again",
                 secrets::KEY
             )));
         }
@@ -166,8 +166,8 @@ async fn take(
         unseal(records, Some(pki), given, &found).await?.ok_or_else(|| wrong_token(given))?;
     if given.passwords.first().is_some_and(|first| *first != password) {
         warnings.push(
-            "the token given is not the cluster's (it may have been rotated); the cluster's is used and stands in \
-             server/token: change the setting"
+            "the configured token does not match the cluster's (it may have been rotated); using the cluster's token \
+             from server/token. Update the configuration"
                 .to_owned(),
         );
     }
@@ -177,12 +177,13 @@ async fn take(
     let stored = Secrets::stored(records, &key).await.map_err(EstablishError::Later)?;
     let secrets = stored.unwrap_or(bundle.secrets);
     if given.agent.as_deref().is_some_and(|agent| agent != secrets.agent()) {
-        warnings.push("the agent token given is not the cluster's; the cluster's stays".to_owned());
+        warnings.push(
+            "the configured agent token does not match the cluster's; keeping the cluster's".to_owned(),
+        );
     }
     if given.encrypted && !secrets.encryption.enabled {
         warnings.push(
-            "--secrets-encryption has no effect on a cluster that was begun without it: skiff secrets-encrypt enable \
-             encrypts its secrets"
+            "--secrets-encryption has no effect on a cluster created without it: run skiff secrets-encrypt enable"
                 .to_owned(),
         );
     }
@@ -214,7 +215,7 @@ async fn unseal(
     match Bundle::open(&password, &record.value).await {
         Ok(bundle) => Ok(Some((password, bundle))),
         Err(OpenError::Wrong) => Ok(None),
-        Err(error) => Err(refused(format!("the bootstrap data in the datastore cannot be read: {error}"))),
+        Err(error) => Err(refused(format!("failed to read the bootstrap data in the datastore: {error}"))),
     }
 }
 
@@ -231,12 +232,12 @@ async fn current_of_disk(records: &Records, pki: &Pki) -> Option<String> {
 fn wrong_token(given: &Given) -> EstablishError {
     refused(match given.passwords.is_empty() {
         true => {
-            "the datastore was set up by a server with a token, and this one has none: give it with --token or \
-             --token-file (another server has it in server/token); nothing was changed"
+            "the datastore was bootstrapped with a token, and this server has none: pass it with --token or \
+             --token-file (see server/token on another server); nothing was changed"
         }
         false => {
-            "the datastore was set up with another token: give that one with --token or --token-file (another \
-             server has it in server/token); nothing was changed"
+            "the datastore was bootstrapped with another token: pass that one with --token or --token-file (see \
+             server/token on another server); nothing was changed"
         }
     })
 }
@@ -260,10 +261,10 @@ impl Bundle {
 
     /// Opens one, off the request threads.
     async fn open(password: &str, sealed: &[u8]) -> Result<Bundle, OpenError> {
-        let sealed = String::from_utf8(sealed.to_vec()).map_err(|_| OpenError::Damaged("it is no text"))?;
+        let sealed = String::from_utf8(sealed.to_vec()).map_err(|_| OpenError::Damaged("not valid UTF-8"))?;
         let password = password.to_owned();
         let opened = tokio::task::spawn_blocking(move || seal::open(&password, &sealed));
-        let text = opened.await.map_err(|_| OpenError::Damaged("opening it was given up"))??;
+        let text = opened.await.map_err(|_| OpenError::Damaged("decryption was cancelled"))??;
         Bundle::read(&text)
     }
 }

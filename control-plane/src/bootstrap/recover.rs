@@ -34,12 +34,12 @@ pub async fn recover(
     }
     let Some((password, bundle)) = unseal(records, pki, given, &found).await? else {
         let what = match given.passwords.is_empty() {
-            true => "the authorities in it are sealed with the token of its cluster, and none was given",
-            false => "the authorities in it are sealed with another token",
+            true => "its bootstrap data is encrypted with the cluster's token, and none was given",
+            false => "its bootstrap data is encrypted with another token",
         };
         return Err(EstablishError::Refused(format!(
-            "{what}: give the token that the cluster had when it was taken, with --token or --token-file (each of its \
-             servers has it in server/token)"
+            "{what}: pass the token that the cluster had when the snapshot was taken, with --token or --token-file \
+             (see server/token on any of its servers)"
         )));
     };
     let key = format!("{}.key", Ca::Server.path());

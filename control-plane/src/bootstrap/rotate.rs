@@ -28,7 +28,7 @@ pub async fn rotate(
     };
     change(records, pki, shared, |old| {
         if server == old.server {
-            return Err("the new token is the old one".to_owned());
+            return Err("the new token is the same as the current one".to_owned());
         }
         Ok(Secrets { server, ..old.clone() })
     })
@@ -69,7 +69,7 @@ fn checked(password: String) -> Result<String, String> {
         }
         length if length > MAX_LENGTH => Err(format!("the new token is longer than {MAX_LENGTH} bytes")),
         _ if password.starts_with("K10") || !password.chars().all(usable) => {
-            Err("the new token must be a password alone, without spaces and not in the form K10...::"
+            Err("the new token must be a plain password, without spaces and not in the K10...:: format"
                 .to_owned())
         }
         _ => Ok(password),

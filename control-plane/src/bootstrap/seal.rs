@@ -30,13 +30,13 @@ const MAX_BYTES: usize = 1 << 20;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum OpenError {
     /// The password is another one, or the text was changed.
-    #[error("the token does not open it")]
+    #[error("the token does not decrypt it")]
     Wrong,
     /// Written by another version of us, or by something else.
-    #[error("it is of the version {0:?}, which this skiff does not know")]
+    #[error("unsupported format version {0:?}")]
     Version(String),
     /// Not what we write.
-    #[error("it is damaged: {0}")]
+    #[error("corrupt data: {0}")]
     Damaged(&'static str),
 }
 
@@ -74,7 +74,7 @@ pub fn seal_with(key: &SealKey, place: &str, text: &[u8]) -> Result<Vec<u8>, Str
 pub fn open_with(key: &SealKey, place: &str, sealed: &[u8]) -> Result<Vec<u8>, String> {
     let header = format!("{MAGIC}:{VERSION}:key:");
     let wrong =
-        || "the servers' secrets in the datastore are not sealed by this server's authority".to_owned();
+        || "the cluster secrets in the datastore were not encrypted with this server's CA key".to_owned();
     let text = std::str::from_utf8(sealed).map_err(|_| wrong())?;
     let body = text.strip_prefix(&header).ok_or_else(wrong)?;
     let body = STANDARD_NO_PAD.decode(body).map_err(|_| wrong())?;
@@ -99,32 +99,34 @@ pub fn seal(password: &str, text: &[u8]) -> Result<String, String> {
 /// See [`OpenError`].
 pub fn open(password: &str, sealed: &str) -> Result<Vec<u8>, OpenError> {
     if sealed.len() > MAX_BYTES {
-        return Err(OpenError::Damaged("it is too large"));
+        return Err(OpenError::Damaged("too large"));
     }
     let mut parts = sealed.splitn(7, ':');
-    let mut next = || parts.next().ok_or(OpenError::Damaged("a part is missing"));
+    let mut next = || parts.next().ok_or(OpenError::Damaged("missing field"));
     if next()? != MAGIC {
-        return Err(OpenError::Damaged("it was not sealed by skiff"));
+        return Err(OpenError::Damaged("not encrypted by Skiff"));
     }
     let version = next()?;
     if version != VERSION {
         return Err(OpenError::Version(version.chars().take(16).collect()));
     }
-    let number = |text: &str| text.parse::<u32>().map_err(|_| OpenError::Damaged("a cost is no number"));
+    let number = |text: &str| {
+        text.parse::<u32>().map_err(|_| OpenError::Damaged("an scrypt parameter is not a number"))
+    };
     let (log_n, r, p) = (number(next()?)?, number(next()?)?, number(next()?)?);
-    let log_n = u8::try_from(log_n).map_err(|_| OpenError::Damaged("a cost is out of range"))?;
+    let log_n = u8::try_from(log_n).map_err(|_| OpenError::Damaged("an scrypt parameter is out of range"))?;
     if log_n > MAX_LOG_N || r > MAX_R || p > MAX_P {
-        return Err(OpenError::Damaged("a cost is out of range"));
+        return Err(OpenError::Damaged("an scrypt parameter is out of range"));
     }
     let salt = next()?;
-    let body = STANDARD_NO_PAD.decode(next()?).map_err(|_| OpenError::Damaged("it is not base64"))?;
+    let body = STANDARD_NO_PAD.decode(next()?).map_err(|_| OpenError::Damaged("invalid base64"))?;
     let key = stretch(password, salt, log_n, r, p)?;
     let header = format!("{MAGIC}:{VERSION}:{log_n}:{r}:{p}:{salt}:");
     decrypt(&key, &header, body)
 }
 
 fn stretch(password: &str, salt: &str, log_n: u8, r: u32, p: u32) -> Result<LessSafeKey, OpenError> {
-    let costs = OpenError::Damaged("a cost is out of range");
+    let costs = OpenError::Damaged("an scrypt parameter is out of range");
     let params = scrypt::Params::new(log_n, r, p, 32).map_err(|_| costs.clone())?;
     let mut key = [0; 32];
     scrypt::scrypt(password.as_bytes(), salt.as_bytes(), &params, &mut key).map_err(|_| costs.clone())?;
@@ -136,13 +138,13 @@ fn encrypt(key: &LessSafeKey, header: &str, text: &[u8]) -> Result<Vec<u8>, Stri
     let mut sealed = text.to_vec();
     let aad = Aad::from(header.as_bytes());
     key.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), aad, &mut sealed)
-        .map_err(|_| "the text is too large to seal".to_owned())?;
+        .map_err(|_| "too large to encrypt".to_owned())?;
     Ok([&nonce[..], &sealed].concat())
 }
 
 fn decrypt(key: &LessSafeKey, header: &str, body: Vec<u8>) -> Result<Vec<u8>, OpenError> {
     let Some((nonce, sealed)) = body.split_first_chunk::<NONCE_LEN>() else {
-        return Err(OpenError::Damaged("it is cut"));
+        return Err(OpenError::Damaged("truncated"));
     };
     let mut sealed = sealed.to_vec();
     let nonce = Nonce::assume_unique_for_key(*nonce);

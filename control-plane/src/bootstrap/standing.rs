@@ -34,13 +34,11 @@ impl Current {
     /// Reads it, with its revision.
     pub(super) async fn read(records: &Records) -> Result<Option<(Current, i64)>, String> {
         let Some(record) = records.get(CURRENT).await.map_err(silent)? else { return Ok(None) };
-        let damaged = |e| format!("the record of the authorities is damaged: {e}");
+        let damaged = |e| format!("the CA state record is corrupt: {e}");
         let current: Current = serde_json::from_slice(&record.value).map_err(damaged)?;
         match current.version {
             VERSION => Ok(Some((current, record.revision))),
-            other => Err(format!(
-                "the record of the authorities is of version {other}, which this skiff does not know"
-            )),
+            other => Err(format!("the CA state record has unsupported version {other}")),
         }
     }
 
@@ -61,7 +59,7 @@ fn digest(files: &Files) -> String {
 
 /// Why what was to be read was not.
 pub(super) fn silent(error: Error) -> String {
-    format!("the datastore does not answer ({error}); nothing was changed")
+    format!("the datastore is unavailable ({error}); nothing was changed")
 }
 
 /// What stands in the datastore, and on this server's disk, which is the same.
@@ -79,8 +77,7 @@ impl Standing {
         pki: &Pki,
         shared: &SharedSecrets,
     ) -> Result<Standing, String> {
-        let behind = "the token or the authorities are changed at this moment; nothing was changed now, try again in \
-                      some seconds";
+        let behind = "a token or CA rotation is in progress; nothing was changed, retry in a few seconds";
         // First what a change must find, then what it is made from.
         let (current, at) =
             Current::read(records).await?.map_or((None, 0), |(current, at)| (Some(current), at));
@@ -105,14 +102,13 @@ impl Standing {
 pub(super) fn settled(made: Result<bool, Error>) -> Result<(), String> {
     match made {
         Ok(true) => Ok(()),
-        Ok(false) => {
-            Err("another server has just changed the token or the authorities; nothing was changed by this \
-                          request, try again"
-                .to_owned())
-        }
+        Ok(false) => Err(
+            "another server just rotated the token or the CAs; nothing was changed by this request, retry"
+                .to_owned(),
+        ),
         Err(error) => Err(format!(
-            "the datastore does not answer ({error}): all was changed or nothing; the file server/token tells, some \
-             seconds after it answers again"
+            "the datastore is unavailable ({error}): the change was applied completely or not at all; check \
+             server/token a few seconds after the datastore recovers"
         )),
     }
 }

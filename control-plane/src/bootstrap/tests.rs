@@ -37,7 +37,7 @@ async fn the_second_server_has_what_the_first_has() {
     let second = pki(dir.path(), "b");
     let error = refusal(establish(&records, &second, &given(&["wrong"])).await);
     assert!(error.contains("another token") && error.contains("nothing was changed"), "{error}");
-    assert!(refusal(establish(&records, &second, &given(&[])).await).contains("this one has none"));
+    assert!(refusal(establish(&records, &second, &given(&[])).await).contains("this server has none"));
     assert!(!second.dir().exists(), "a wrong token leaves nothing behind");
 
     let joined = establish(&records, &second, &given(&[&token])).await.unwrap();
@@ -132,7 +132,7 @@ async fn replaced_authorities_reach_every_server_and_the_old_ones_go_last() {
     running(&records, &away, "the-token").await;
     let old = first.bundle(Ca::Server).unwrap();
     assert!(!takes(&records, &first, &shared).await);
-    assert!(drop_old(&records, &first, &shared).await.unwrap_err().contains("no replaced"));
+    assert!(drop_old(&records, &first, &shared).await.unwrap_err().contains("no old CAs"));
 
     replace(&records, &first, &shared, &Files::new(), false).await.unwrap();
     // One that has not taken it over cannot change what it does not know.
@@ -212,7 +212,9 @@ async fn a_datastore_that_fails_at_any_step_has_changed_nothing_or_all() {
                 let changed = state(&records).await != before;
                 match &done {
                     Ok(()) => assert!(changed, "{fault:?} at {step}"),
-                    Err(text) if changed => assert!(text.contains("all was changed or nothing"), "{text}"),
+                    Err(text) if changed => {
+                        assert!(text.contains("applied completely or not at all"), "{text}")
+                    }
                     Err(text) => assert!(text.contains("nothing"), "{fault:?} at {step}: {text}"),
                 }
                 if changed {

@@ -23,15 +23,15 @@ pub async fn check_same_cluster(server: &ServerUrl, token: &Token, own: &[u8]) -
     let theirs = match tokio::time::timeout(PATIENCE, client::authorities(server)).await {
         Ok(Ok(theirs)) => theirs,
         _ => {
-            tracing::info!(%server, "cannot ask whether the data here is of that server's cluster");
+            tracing::info!(%server, "failed to check whether the local data belongs to that server's cluster");
             return Ok(());
         }
     };
     match share_one(own, theirs.pem()) {
         true => Ok(()),
         false => Err(format!(
-            "the data here is of another cluster than {server}: start without --server to go on with it; or, to \
-             join that cluster, move the folder server/ away first. Nothing was changed"
+            "the local data belongs to a different cluster than {server}: start without --server to keep it, or move \
+             the server/ directory away to join that cluster. Nothing was changed"
         )),
     }
 }

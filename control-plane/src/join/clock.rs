@@ -17,12 +17,12 @@ pub(super) async fn check(server: &ServerUrl) -> Result<(), JoinError> {
     match difference(SystemTime::now(), theirs) {
         (apart, _) if apart < UNEQUAL => Ok(()),
         (apart, way) if apart < TOO_FAR => {
-            tracing::warn!(%server, "this server's clock is {} {way} the cluster's: set both by NTP", shown(apart));
+            tracing::warn!(%server, "this server's clock is {} {way} the cluster's: synchronize both with NTP", shown(apart));
             Ok(())
         }
         (apart, way) => Err(JoinError::Refused(format!(
-            "this server's clock is {} {way} that of {server}: certificates made here would not be good there, or \
-             theirs not here; set the clock (by NTP, say) and start again",
+            "this server's clock is {} {way} that of {server}: certificates issued on one would be invalid on the \
+             other; set the clock (for example with NTP) and restart",
             shown(apart)
         ))),
     }

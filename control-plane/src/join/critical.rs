@@ -30,7 +30,7 @@ pub struct Difference {
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.flag == AGENT_TOKEN {
-            return write!(f, "--{AGENT_TOKEN} is not the cluster's");
+            return write!(f, "--{AGENT_TOKEN} does not match the cluster's");
         }
         write!(f, "--{} is {:?} here and {:?} in the cluster", self.flag, self.ours, self.theirs)
     }
@@ -104,7 +104,7 @@ mod tests {
         assert_eq!(ours.differences(&theirs).len(), 1, "no agents' token was given here");
         ours.set_agent_token(Some("other"));
         let shown: Vec<String> = ours.differences(&theirs).iter().map(ToString::to_string).collect();
-        assert_eq!(shown[0], "--agent-token is not the cluster's");
+        assert_eq!(shown[0], "--agent-token does not match the cluster's");
         assert_eq!(shown[1], "--cluster-domain is \"a.local\" here and \"b.local\" in the cluster");
         ours.set_agent_token(Some("hush"));
         assert_eq!(ours.differences(&theirs).len(), 1);

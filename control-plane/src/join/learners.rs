@@ -75,10 +75,10 @@ pub async fn run(node: Arc<Node>, stalled: Duration) {
             let member = format!("{id:x}");
             match node.remove(id).await {
                 Ok(_) => {
-                    tracing::warn!(member, "a learner made no progress and was removed; it may join anew")
+                    tracing::warn!(member, "a learner made no progress and was removed; it can rejoin")
                 }
                 Err(error) => {
-                    tracing::warn!(member, %error, "cannot remove a learner that makes no progress")
+                    tracing::warn!(member, %error, "failed to remove a stalled learner")
                 }
             }
         }
@@ -88,11 +88,11 @@ pub async fn run(node: Arc<Node>, stalled: Duration) {
 async fn promote(node: &Node, id: u64) {
     let member = format!("{id:x}");
     match node.promote(id).await {
-        Ok(_) => tracing::info!(member, "a learner has caught up and has its vote now"),
+        Ok(_) => tracing::info!(member, "promoted a learner to a voting member"),
         Err(Error::Api(ApiError::LearnerNotReady)) => {
             tracing::debug!(member, "a learner has not caught up yet")
         }
-        Err(error) => tracing::debug!(member, %error, "cannot give a learner its vote yet"),
+        Err(error) => tracing::debug!(member, %error, "failed to promote a learner; retrying"),
     }
 }
 

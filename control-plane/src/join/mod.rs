@@ -108,7 +108,7 @@ fn members_in(server: &ServerUrl, reply: &[u8]) -> Result<Vec<JoinedMember>, Joi
     let reply: Result<MemberReply, _> = serde_json::from_slice(reply);
     reply
         .map(|reply| reply.members)
-        .map_err(|e| JoinError::Refused(format!("{server} answers what is no list of members: {e}")))
+        .map_err(|e| JoinError::Refused(format!("invalid member list from {server}: {e}")))
 }
 
 /// A client that trusts what the token vouches for.
@@ -121,9 +121,8 @@ pub async fn trusted(server: &ServerUrl, token: &Token) -> Result<Client, JoinEr
     let authorities = match vouched {
         Some((hash, None)) => {
             return Err(JoinError::Refused(format!(
-                "{server} is not of the cluster that the token is for: the hash of its authorities is {} and not {hash}; \
-                 check the address, or take the token from server/token of a server of that cluster (it is another \
-                 one after its authorities were replaced)",
+                "token CA hash does not match {server}: its CA hash is {}, the token has {hash}; check the address, \
+                 or use the token in server/token on a server of that cluster (it changes after a CA rotation)",
                 bundle.hash()
             )));
         }
@@ -131,7 +130,7 @@ pub async fn trusted(server: &ServerUrl, token: &Token) -> Result<Client, JoinEr
         None => {
             tracing::warn!(
                 %server,
-                "the token is a password alone: the server is believed without proof; use the full token, K10...::"
+                "the token has no CA hash, so the server's identity is not verified; use the full token (K10...::)"
             );
             bundle.certificates().to_vec()
         }
@@ -142,7 +141,7 @@ pub async fn trusted(server: &ServerUrl, token: &Token) -> Result<Client, JoinEr
         }
         Credentials::Bootstrap(_) => {
             return Err(JoinError::Refused(
-                "a bootstrap token lets agents join, not servers: take the token from server/token of a server".to_owned(),
+                "a bootstrap token can only join agents, not servers: use the token in server/token on a server".to_owned(),
             ));
         }
     };
@@ -151,11 +150,12 @@ pub async fn trusted(server: &ServerUrl, token: &Token) -> Result<Client, JoinEr
 
 async fn compare(wanted: &Join<'_>, client: &Client) -> Result<(), JoinError> {
     let config = asked(client, Method::GET, "/config", None).await?;
-    let config: Config = serde_json::from_slice(&config)
-        .map_err(|e| JoinError::Refused(format!("{} answers what are no settings: {e}", wanted.server)))?;
+    let config: Config = serde_json::from_slice(&config).map_err(|e| {
+        JoinError::Refused(format!("invalid cluster configuration from {}: {e}", wanted.server))
+    })?;
     match version::compare(env!("CARGO_PKG_VERSION"), &config.version) {
         Ok(None) => {}
-        Ok(Some(told)) => tracing::warn!("{told}: fine during an upgrade, not for long"),
+        Ok(Some(told)) => tracing::warn!("{told}: version skew is only supported during an upgrade"),
         Err(problem) => return Err(JoinError::Refused(problem)),
     }
     let differences = wanted.settings.differences(&config.settings);
@@ -164,7 +164,7 @@ async fn compare(wanted: &Join<'_>, client: &Client) -> Result<(), JoinError> {
     }
     let listed: Vec<String> = differences.iter().map(ToString::to_string).collect();
     Err(JoinError::Refused(format!(
-        "this server's settings are not the cluster's: {}; make them the same and start again",
+        "critical configuration differs from the cluster's: {}; use the same values and restart",
         listed.join("; ")
     )))
 }
@@ -172,7 +172,7 @@ async fn compare(wanted: &Join<'_>, client: &Client) -> Result<(), JoinError> {
 async fn fetch(client: &Client) -> Result<Bundle, JoinError> {
     let text = asked(client, Method::GET, "/server-bootstrap", None).await?;
     Bundle::read(&text)
-        .map_err(|e| JoinError::Refused(format!("the server's bootstrap data cannot be read: {e}")))
+        .map_err(|e| JoinError::Refused(format!("failed to read the server's bootstrap data: {e}")))
 }
 
 /// Makes a call that must succeed.
@@ -190,7 +190,7 @@ fn told(reply: client::Reply) -> Result<bytes::Bytes, JoinError> {
     match reply.status {
         StatusCode::OK => Ok(reply.body),
         StatusCode::UNAUTHORIZED => Err(JoinError::Refused(format!(
-            "{}: take it from server/token of a server of the cluster",
+            "{}: use the token in server/token on a server of the cluster",
             reply.message()
         ))),
         StatusCode::TOO_MANY_REQUESTS
@@ -215,7 +215,9 @@ pub fn check_node_name(name: &str) -> Result<(), String> {
     };
     match name.len() <= MAX_NODE_NAME && name.split('.').all(good) {
         true => Ok(()),
-        false => Err(format!("{name:?} is no name for a node: lower-case letters, digits, '-' and '.' only")),
+        false => Err(format!(
+            "invalid node name {name:?}: only lower-case letters, digits, '-' and '.' are allowed"
+        )),
     }
 }
 

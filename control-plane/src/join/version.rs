@@ -9,7 +9,7 @@ pub(super) fn compare(own: &str, cluster: &str) -> Result<Option<String>, String
     if own == cluster {
         return Ok(None);
     }
-    let told = format!("this server is skiff {own} and the one it joins {cluster}");
+    let told = format!("this server runs skiff {own} and the one it joins runs {cluster}");
     match (read(own), read(cluster)) {
         (Some((major, minor)), Some((other, their_minor)))
             if major == other && minor.abs_diff(their_minor) <= 1 =>
@@ -17,7 +17,7 @@ pub(super) fn compare(own: &str, cluster: &str) -> Result<Option<String>, String
             Ok(Some(told))
         }
         _ => Err(format!(
-            "{told}: servers of one cluster may be one minor version apart, no more; install a version that fits"
+            "{told}: servers in a cluster may be at most one minor version apart; install a compatible version"
         )),
     }
 }

@@ -54,15 +54,15 @@ impl Authority {
         let at = |path: &Path, problem: &dyn std::fmt::Display| format!("{}: {problem}", path.display());
         let pair = keys::read(key_pem).map_err(|e| at(key, &e))?;
         let facts = Facts::all(&pem).map_err(|e| at(cert, &e))?;
-        let own = facts.first().ok_or_else(|| at(cert, &"holds no certificate"))?;
+        let own = facts.first().ok_or_else(|| at(cert, &"contains no certificate"))?;
         if !own.is_authority {
-            return Err(at(cert, &"the first certificate is not that of an authority"));
+            return Err(at(cert, &"the first certificate is not a CA certificate"));
         }
         if own.public_key != pair.public_key_raw() {
             return Err(format!("{} is not the key of {}", key.display(), cert.display()));
         }
         if own.not_after <= SystemTime::now() {
-            return Err(at(cert, &"the authority has ended; place a new pair"));
+            return Err(at(cert, &"the CA has expired; provide a new certificate and key"));
         }
         let der = CertificateDer::from_pem_slice(&pem).map_err(|e| at(cert, &e))?;
         Ok(Authority { above: above(&pem, &facts), der, key: pair, not_after: own.not_after })
@@ -77,7 +77,8 @@ impl Authority {
         now: SystemTime,
         lifetime: Duration,
     ) -> Result<String, String> {
-        let failed = |e: rcgen::Error| format!("cannot make a certificate for {}: {e}", request.common_name);
+        let failed =
+            |e: rcgen::Error| format!("failed to issue a certificate for {}: {e}", request.common_name);
         let mut params = CertificateParams::new(request.names.clone()).map_err(failed)?;
         let mut name = DistinguishedName::new();
         name.push(DnType::CommonName, request.common_name.as_str());
@@ -107,8 +108,7 @@ impl Authority {
     /// Certifies another authority too: who trusts this one alone believes what that one
     /// certifies, if he is shown this certificate.
     pub(super) fn vouch_for(&self, other: &Authority, now: SystemTime) -> Result<String, String> {
-        let failed =
-            |e: rcgen::Error| format!("the new authority cannot be certified by the one in use: {e}");
+        let failed = |e: rcgen::Error| format!("failed to cross-sign the new CA with the current one: {e}");
         let (_, parsed) = X509Certificate::from_der(&other.der).map_err(|e| e.to_string())?;
         let mut params = CertificateParams::new(Vec::new()).map_err(failed)?;
         params.distinguished_name = subjects::of(&parsed)?;
@@ -159,7 +159,7 @@ fn above(pem: &[u8], facts: &[Facts]) -> String {
 
 /// Makes an authority that certifies itself; answers it and its key, as PEM.
 pub(super) fn make(title: &str, now: SystemTime) -> Result<(String, String), String> {
-    let failed = |e: rcgen::Error| format!("cannot make an authority: {e}");
+    let failed = |e: rcgen::Error| format!("failed to generate a CA: {e}");
     let mut params = CertificateParams::new(Vec::new()).map_err(failed)?;
     let mut name = DistinguishedName::new();
     // The time tells authorities of the same title apart.

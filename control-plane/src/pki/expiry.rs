@@ -22,7 +22,7 @@ static REMAINING: LazyLock<GaugeVec> = LazyLock::new(|| {
     );
     let gauge = GaugeVec::new(options, &["subject", "usages"]).expect("constant metric names are valid");
     if let Err(error) = prometheus::default_registry().register(Box::new(gauge.clone())) {
-        tracing::warn!(%error, "cannot register the metric of certificates");
+        tracing::warn!(%error, "failed to register the certificate expiry metric");
     }
     gauge
 });
@@ -59,13 +59,13 @@ impl Expiry {
                     reason,
                     certificate = file,
                     days_left = days,
-                    "an authority ends: replace it with skiff certificate rotate-ca"
+                    "a CA certificate is expiring: rotate it with skiff certificate rotate-ca"
                 ),
                 _ => tracing::warn!(
                     reason,
                     certificate = file,
                     days_left = days,
-                    "a certificate ends and was not renewed; warnings before this one say why"
+                    "a certificate is expiring and was not renewed; see earlier warnings for the cause"
                 ),
             }
         }

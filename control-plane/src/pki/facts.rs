@@ -62,7 +62,7 @@ impl Facts {
     /// # Errors
     /// A sentence: it cannot be read.
     pub fn of(der: &CertificateDer<'_>) -> Result<Facts, String> {
-        let (_, parsed) = X509Certificate::from_der(der).map_err(|e| format!("no certificate: {e}"))?;
+        let (_, parsed) = X509Certificate::from_der(der).map_err(|e| format!("invalid certificate: {e}"))?;
         let text =
             |value: &x509_parser::x509::AttributeTypeAndValue<'_>| value.as_str().ok().map(str::to_owned);
         let subject = parsed.subject();

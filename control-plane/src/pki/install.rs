@@ -39,7 +39,7 @@ pub(super) fn install(tls: &Path, wanted: &Files) -> Result<Vec<String>, String>
         files::write(&unfinished.join(name), bytes)?;
     }
     let renamed = fs::rename(&unfinished, &next).and_then(|()| File::open(tls)?.sync_all());
-    renamed.map_err(|e| format!("cannot write {}: {e}", next.display()))?;
+    renamed.map_err(|e| format!("failed to write {}: {e}", next.display()))?;
     finish(tls)
 }
 
@@ -71,7 +71,9 @@ pub(super) fn finish(tls: &Path) -> Result<Vec<String>, String> {
 
 fn remove(dir: &Path) -> Result<(), String> {
     match fs::remove_dir_all(dir) {
-        Err(e) if e.kind() != io::ErrorKind::NotFound => Err(format!("cannot remove {}: {e}", dir.display())),
+        Err(e) if e.kind() != io::ErrorKind::NotFound => {
+            Err(format!("failed to remove {}: {e}", dir.display()))
+        }
         _ => Ok(()),
     }
 }

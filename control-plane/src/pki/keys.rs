@@ -24,7 +24,7 @@ const OCTETS: u8 = 0x04;
 
 /// Reads a private key: PKCS #8, or what older tools write for EC and RSA.
 pub(super) fn read(pem: &[u8]) -> Result<KeyPair, String> {
-    of_der(&PrivateKeyDer::from_pem_slice(pem).map_err(|e| format!("no private key: {e}"))?)
+    of_der(&PrivateKeyDer::from_pem_slice(pem).map_err(|e| format!("invalid private key: {e}"))?)
 }
 
 fn of_der(key: &PrivateKeyDer<'_>) -> Result<KeyPair, String> {
@@ -32,18 +32,18 @@ fn of_der(key: &PrivateKeyDer<'_>) -> Result<KeyPair, String> {
         PrivateKeyDer::Pkcs8(key) => key.secret_pkcs8_der().to_vec(),
         PrivateKeyDer::Sec1(key) => wrap(EC, curve(key.secret_sec1_der())?, key.secret_sec1_der()),
         PrivateKeyDer::Pkcs1(key) => wrap(RSA, NULL, key.secret_pkcs1_der()),
-        _ => return Err("a kind of private key that is not known".to_owned()),
+        _ => return Err("unknown private key type".to_owned()),
     };
     KeyPair::try_from(&PrivatePkcs8KeyDer::from(pkcs8))
-        .map_err(|_| "a private key that cannot be used: it must be RSA, P-256, P-384 or Ed25519".to_owned())
+        .map_err(|_| "unsupported private key: expected RSA, P-256, P-384 or Ed25519".to_owned())
 }
 
 /// Checks the key for service accounts. A file of public keys alone signs nothing.
 pub(super) fn check_service_key(pem: &[u8]) -> Result<(), String> {
     if PrivateKeyDer::from_pem_slice(pem).is_err() {
         return Err(match SubjectPublicKeyInfoDer::from_pem_slice(pem) {
-            Ok(_) => "holds a public key; the private one is needed".to_owned(),
-            Err(_) => "holds no private key".to_owned(),
+            Ok(_) => "contains a public key; expected a private key".to_owned(),
+            Err(_) => "contains no private key".to_owned(),
         });
     }
     read(pem).map(drop)
@@ -105,7 +105,7 @@ fn curve(sec1: &[u8]) -> Result<&'static [u8], String> {
     match (has(P256), has(P384)) {
         (true, false) => Ok(P256),
         (false, true) => Ok(P384),
-        _ => Err("an EC key of a curve other than P-256 and P-384".to_owned()),
+        _ => Err("unsupported EC curve: expected P-256 or P-384".to_owned()),
     }
 }
 
@@ -146,12 +146,12 @@ pub(super) fn pem(label: &str, der: &[u8]) -> String {
 pub(super) fn requested(csr: &[u8]) -> Result<PublicKey, String> {
     let der = match csr.starts_with(b"-----BEGIN") {
         true => CertificateSigningRequestDer::from_pem_slice(csr)
-            .map_err(|e| format!("the request for a certificate is no PEM: {e}"))?,
+            .map_err(|e| format!("the CSR is not valid PEM: {e}"))?,
         false => CertificateSigningRequestDer::from(csr.to_vec()),
     };
     CertificateSigningRequestParams::from_der(&der)
         .map(|request| request.public_key)
-        .map_err(|e| format!("the request for a certificate cannot be used: {e}"))
+        .map_err(|e| format!("invalid CSR: {e}"))
 }
 
 /// A time as certificates hold it.

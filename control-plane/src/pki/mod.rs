@@ -243,7 +243,7 @@ impl Pki {
         names: &[String],
         now: SystemTime,
     ) -> Result<(), String> {
-        let key = KeyPair::generate().map_err(|e| format!("cannot make a key: {e}"))?;
+        let key = KeyPair::generate().map_err(|e| format!("failed to generate a key: {e}"))?;
         let pem = authority.issue(&leaf.request(names), &key, now, self.lifetime)?;
         // A reader that meets the new key with the old certificate keeps what it has,
         // and looks again.
@@ -327,8 +327,8 @@ impl Pki {
 
 fn half(there: &Path, missing: &Path) -> String {
     format!(
-        "{} is there but {} is not: place both to bring your own authority, or remove the one to have a new \
-         authority made (nobody trusts that one yet)",
+        "{} exists but {} does not: provide both to use a custom CA, or remove the one to generate a new CA (which \
+         nothing trusts yet)",
         there.display(),
         missing.display()
     )

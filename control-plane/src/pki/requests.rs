@@ -45,21 +45,20 @@ impl Authority {
         lifetime: Duration,
         now: SystemTime,
     ) -> Result<String, String> {
-        let failed = |error: rcgen::Error| format!("the request cannot be certified: {error}");
+        let failed = |error: rcgen::Error| format!("failed to sign the CSR: {error}");
         let der = CertificateSigningRequestDer::from_pem_slice(request)
-            .map_err(|error| format!("the request is no PEM: {error}"))?;
+            .map_err(|error| format!("the CSR is not valid PEM: {error}"))?;
         let (_, request) = X509CertificationRequest::from_der(&der)
-            .map_err(|error| format!("the request cannot be read: {error}"))?;
-        request.verify_signature().map_err(|_| "the request is not signed by its own key".to_owned())?;
+            .map_err(|error| format!("failed to parse the CSR: {error}"))?;
+        request.verify_signature().map_err(|_| "the CSR is not signed by its own key".to_owned())?;
         let info = &request.certification_request_info;
         let mut params = CertificateParams::new(Vec::new()).map_err(failed)?;
         params.subject_alt_names = names(&request)?;
         (params.not_before, params.not_after) = self.term(now, lifetime);
         add_usages(&mut params, usages)?;
         params.use_authority_key_identifier_extension = true;
-        let key = SubjectPublicKeyInfo::from_der(info.subject_pki.raw).map_err(|_| {
-            "a kind of key that cannot be used: it must be RSA, P-256, P-384 or Ed25519".to_owned()
-        })?;
+        let key = SubjectPublicKeyInfo::from_der(info.subject_pki.raw)
+            .map_err(|_| "unsupported key type: expected RSA, P-256, P-384 or Ed25519".to_owned())?;
         let issuer = Issuer::from_ca_cert_der(&self.der, &self.key).map_err(failed)?;
         let certificate = params.signed_by(&key, &issuer).map_err(failed)?;
         let certificate = self.rename(certificate.der(), info.subject.as_raw())?;
@@ -69,7 +68,8 @@ impl Authority {
     /// The same certificate for another subject, byte for byte: a user may be in several groups, which
     /// are attributes of one kind, of which the library knows one each.
     fn rename(&self, certificate: &[u8], subject: &[u8]) -> Result<Vec<u8>, String> {
-        let unread = |error: &dyn std::fmt::Display| format!("the certificate cannot be read back: {error}");
+        let unread =
+            |error: &dyn std::fmt::Display| format!("failed to parse the issued certificate: {error}");
         let (_, parsed) = X509Certificate::from_der(certificate).map_err(|error| unread(&error))?;
         let signed = parsed.tbs_certificate.as_ref();
         // Both are parts of `certificate`.
@@ -104,13 +104,15 @@ fn names(request: &X509CertificationRequest<'_>) -> Result<Vec<SanType>, String>
     for extension in request.requested_extensions().into_iter().flatten() {
         let ParsedExtension::SubjectAlternativeName(names) = extension else { continue };
         for name in &names.general_names {
-            let text = |text: &str| text.try_into().map_err(|_| format!("{text:?} is no name"));
+            let text = |text: &str| {
+                text.try_into().map_err(|_| format!("invalid subject alternative name {text:?}"))
+            };
             all.push(match name {
                 GeneralName::DNSName(name) => SanType::DnsName(text(name)?),
                 GeneralName::RFC822Name(name) => SanType::Rfc822Name(text(name)?),
                 GeneralName::URI(name) => SanType::URI(text(name)?),
                 GeneralName::IPAddress(bytes) => SanType::IpAddress(address(bytes)?),
-                other => return Err(format!("a kind of name that cannot be used: {other}")),
+                other => return Err(format!("unsupported subject alternative name type: {other}")),
             });
         }
     }
@@ -120,7 +122,7 @@ fn names(request: &X509CertificationRequest<'_>) -> Result<Vec<SanType>, String>
 fn address(bytes: &[u8]) -> Result<IpAddr, String> {
     let four = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
     four.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from))
-        .map_err(|_| "an address is malformed".to_owned())
+        .map_err(|_| "malformed IP address in the CSR".to_owned())
 }
 
 /// Usages by Kubernetes' names.
@@ -144,7 +146,7 @@ fn add_usages(params: &mut CertificateParams, usages: &[String]) -> Result<(), S
             "timestamping" => Err(Purpose::TimeStamping),
             "ocsp signing" => Err(Purpose::OcspSigning),
             // To sign others is an authority's.
-            other => return Err(format!("certificates for {other:?} are not made here")),
+            other => return Err(format!("unsupported key usage {other:?}")),
         };
         match usage {
             Ok(usage) => params.key_usages.push(usage),

@@ -185,7 +185,7 @@ pub(super) fn for_node(kind: NodeCertificate, node: &str, addresses: &[IpAddr]) 
 
 /// The subject of a certificate, for another one of the same subject.
 pub(super) fn of(certificate: &X509Certificate<'_>) -> Result<DistinguishedName, String> {
-    let unknown = || format!("the subject {} has parts that are not known here", certificate.subject());
+    let unknown = || format!("the subject {} has unsupported attributes", certificate.subject());
     let mut name = DistinguishedName::new();
     for attribute in certificate.subject().iter_attributes() {
         let kind: Vec<u64> = attribute.attr_type().iter().ok_or_else(unknown)?.collect();

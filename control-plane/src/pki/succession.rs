@@ -49,8 +49,8 @@ impl Pki {
                 }
                 (None, None) => continue,
                 (Some(new), Some(key)) => (keys::first_certificates(new, usize::MAX), key.clone()),
-                (Some(_), None) => return Err(format!("{cert} is there but {key} is not: both are needed")),
-                (None, Some(_)) => return Err(format!("{key} is there but {cert} is not: both are needed")),
+                (Some(_), None) => return Err(format!("{cert} exists but {key} does not: both are needed")),
+                (None, Some(_)) => return Err(format!("{key} exists but {cert} does not: both are needed")),
             };
             if let Some(both) = self.beside_old(ca, &new, &new_key, force, now)? {
                 succession.own.insert(cert.clone(), new.matches("-----BEGIN").count());
@@ -95,16 +95,14 @@ impl Pki {
             && !force
         {
             return Err(format!(
-                "{cert_path}: who trusts the authority in use would not believe the new one ({problem}); --force \
-                 replaces it all the same, and then every other server and agent has to join anew"
+                "{cert_path}: clients that trust the current CA would not trust the new one ({problem}); --force \
+                 replaces it anyway, and every other server and agent must then rejoin"
             ));
         }
         let hash = |pem: &[u8]| CaBundle::from_pem(pem.to_vec()).map(|bundle| bundle.hash());
         match hash(new.as_bytes()) == hash(&both) {
             true => Ok(Some(both)),
-            false => {
-                Err(format!("{cert_path}: the authorities above the first one are missing, up to the root"))
-            }
+            false => Err(format!("{cert_path}: the CA chain up to the root is missing")),
         }
     }
 
@@ -135,7 +133,7 @@ impl Pki {
 
 /// A new key for service accounts.
 pub(super) fn service_key() -> Result<Vec<u8>, String> {
-    let key = KeyPair::generate().map_err(|e| format!("cannot make a key: {e}"))?;
+    let key = KeyPair::generate().map_err(|e| format!("failed to generate a key: {e}"))?;
     Ok(key.serialize_pem().into_bytes())
 }
 
@@ -159,7 +157,7 @@ fn believed(trusted: &[u8], authority: &Authority, now: SystemTime) -> Result<()
     }
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build();
-    let (leaf, above) = chain.split_first().ok_or("no certificate was made")?;
+    let (leaf, above) = chain.split_first().ok_or("no certificate was issued")?;
     let since = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let verified = verifier.map_err(|e| e.to_string())?.verify_client_cert(
         leaf,

@@ -105,13 +105,13 @@ fn own_authorities_are_used() {
     assert_eq!(pki.ensure_leaves(SystemTime::now()).unwrap(), ["serving-kube-apiserver"]);
     fs::remove_file(tls.join("server-ca.key")).unwrap();
     let error = pki.ensure_authorities().unwrap_err();
-    assert!(error.contains("place both"), "{error}");
+    assert!(error.contains("provide both"), "{error}");
     // A leaf is no authority.
     let leaf = fs::read(pki.file("client-admin", "crt")).unwrap();
     files::write(&tls.join("server-ca.crt"), &leaf).unwrap();
     files::write(&tls.join("server-ca.key"), &fs::read(pki.file("client-admin", "key")).unwrap()).unwrap();
     let error = pki.ensure_authorities().unwrap_err();
-    assert!(error.contains("not that of an authority"), "{error}");
+    assert!(error.contains("not a CA certificate"), "{error}");
 }
 
 /// Keys as `openssl ecparam -genkey` and `openssl genrsa -traditional` write them.
@@ -260,7 +260,7 @@ fn placed_authorities_are_checked_before_anything_changes() {
     let other = authority::make("another", now).unwrap();
     for (wrong, part) in [
         (placed(&root.0, &other.1), "is not the key of"),
-        (placed("", &root.1), "holds no certificate"),
+        (placed("", &root.1), "contains no certificate"),
         (Files::from([("server-ca.crt".to_owned(), root.0.clone().into_bytes())]), "both are needed"),
     ] {
         let error = pki.succession(&wrong, true, now).unwrap_err();

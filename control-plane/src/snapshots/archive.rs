@@ -145,13 +145,13 @@ impl<'a> Archive<'a> {
             if self.keeper.own.folder.find(name).await?.is_none() {
                 tracing::info!(
                     snapshot = name,
-                    "changes are archived on top of a new snapshot: the last one was deleted"
+                    "changes are archived on top of a new snapshot: the previous one was deleted"
                 );
                 return self.begin().await;
             }
         }
         if self.keeper.gap.swap(false, Ordering::Relaxed) {
-            tracing::info!("changes are archived on top of a new snapshot: the bucket lacks some");
+            tracing::info!("changes are archived on top of a new snapshot: some are missing from the bucket");
             return self.begin().await;
         }
         match self.increment(&parent).await {
@@ -161,7 +161,7 @@ impl<'a> Archive<'a> {
                 chain.length += 1;
             }
             Err(error) if is_compacted(&error) => {
-                tracing::info!("history was compacted before it was archived: a whole snapshot is taken");
+                tracing::info!("history was compacted before it was archived; taking a full snapshot");
                 return self.begin().await;
             }
             Err(error) => return Err(error),
@@ -189,7 +189,9 @@ impl<'a> Archive<'a> {
         let folder = keeper.own.only(&keeper.own.folder);
         let saved = folder.save(keeper.store.as_ref(), &save, &Silent).await?;
         let Some(info) = saved.kept.first() else {
-            return Err(Error::Refused("the folder of snapshots did not take an increment".to_owned()));
+            return Err(Error::Refused(
+                "failed to write an incremental snapshot to the snapshot directory".to_owned(),
+            ));
         };
         keeper.read_back(&keeper.own, info, &Silent).await?;
         self.upload(&info.name);
@@ -268,7 +270,7 @@ impl<'a> Archive<'a> {
         let kept = [keeper.settings.retention, in_bucket];
         for (place, keep) in keeper.own.places().zip(kept) {
             if let Err(error) = thin_out_archive(place.as_ref(), keep, &keeper.node).await {
-                tracing::warn!(%error, "cannot delete old archives; it is tried again with the next one");
+                tracing::warn!(%error, "failed to delete old archives; retrying with the next one");
             }
         }
         Ok(())

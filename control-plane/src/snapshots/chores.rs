@@ -41,7 +41,7 @@ impl Chores {
         if queue.chores.len() > MOST {
             queue.chores.pop_front();
             queue.begun = false;
-            tracing::warn!("the bucket has lacked snapshots for too long; the oldest are not sent any more");
+            tracing::warn!("the S3 upload backlog is full; dropping the oldest pending uploads");
         }
         metrics::owed(queue.chores.len());
         self.news.notify_one();

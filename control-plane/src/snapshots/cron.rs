@@ -10,7 +10,7 @@ pub struct TimeZone(pub(super) Option<Tz>);
 
 /// A name that the time zone database does not have.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("unknown time zone {0:?}; it is a name such as UTC or Europe/Berlin")]
+#[error("unknown time zone {0:?}; expected a name such as UTC or Europe/Berlin")]
 pub struct UnknownTimeZone(String);
 
 impl TimeZone {

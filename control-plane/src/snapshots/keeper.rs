@@ -128,8 +128,8 @@ impl Keeper {
         match self.store.vitals().is_learner {
             false => Ok(()),
             true => Err(Error::Refused(
-                "this server is still joining and may lack data: take the snapshot on another one, or wait until it \
-                 has a vote (etcdctl member list)"
+                "this server is still joining and may lack data: take the snapshot on another server, or wait until \
+                 this one is a voting member (etcdctl member list)"
                     .to_owned(),
             )),
         }
@@ -143,7 +143,7 @@ impl Keeper {
         let _waiter = Waiter(&self.waiting);
         if before >= MAX_WAITING {
             return Err(Error::Refused(format!(
-                "a snapshot is being taken and {MAX_WAITING} wait for it to end: try again later"
+                "a snapshot is in progress and {MAX_WAITING} more are queued: try again later"
             )));
         }
         progress.at("wait", 0, 0);
@@ -187,7 +187,7 @@ impl Keeper {
         for copy in saved.kept {
             let read = self.read_back(wanted.places, &copy, progress).await;
             if let Err(error) = &read {
-                taken.problems.push(format!("{} cannot be read back: {error}", copy.location));
+                taken.problems.push(format!("failed to verify {}: {error}", copy.location));
             }
             match read {
                 Err(error @ Error::Damaged { .. }) => damaged = damaged.or(Some(error)),
@@ -217,7 +217,7 @@ impl Keeper {
         if let Err(Error::Damaged { .. }) = &read
             && let Err(error) = place.delete(&copy.name).await
         {
-            tracing::warn!(%error, location = copy.location, "a damaged snapshot cannot be deleted");
+            tracing::warn!(%error, location = copy.location, "failed to delete a corrupt snapshot");
         }
         read.map(drop)
     }
@@ -245,7 +245,7 @@ impl Keeper {
                         location = copy.location,
                         revision = copy.revision,
                         size = copy.size,
-                        "a snapshot was taken"
+                        "saved a snapshot"
                     );
                     metrics::newest(copy.created, copy.size);
                 }
@@ -271,7 +271,7 @@ impl Keeper {
             Err(error) => ledger::add(&self.records, &[failed(&error.to_string())]).await,
         };
         if let Err(error) = told {
-            tracing::warn!(%error, "cannot write down yet what became of a snapshot");
+            tracing::warn!(%error, "failed to record the snapshot's status");
         }
     }
 
@@ -283,7 +283,7 @@ impl Keeper {
             Err(_) => false,
         };
         if there && let Err(error) = ledger::forget(&self.records, &entry).await {
-            tracing::debug!(%error, "cannot delete what was written of a failure");
+            tracing::debug!(%error, "failed to delete the record of a failed snapshot");
         }
     }
 
@@ -317,7 +317,7 @@ impl Keeper {
         gone.sort();
         gone.dedup();
         if !gone.is_empty() {
-            tracing::info!(snapshots = gone.join(","), "old snapshots were deleted");
+            tracing::info!(snapshots = gone.join(","), "pruned old snapshots");
         }
         problem.map_or(Ok(gone), Err)
     }
@@ -349,7 +349,7 @@ impl Keeper {
         gone.sort();
         gone.dedup();
         if !gone.is_empty() {
-            tracing::info!(snapshots = gone.join(","), "snapshots were deleted, as somebody asked");
+            tracing::info!(snapshots = gone.join(","), "deleted snapshots on request");
         }
         Ok(gone)
     }

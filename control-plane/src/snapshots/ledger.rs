@@ -30,7 +30,7 @@ impl Ledger {
         let entry = |(key, record): (String, Record)| match serde_json::from_slice(&record.value) {
             Ok(file) => Some((file, record)),
             Err(error) => {
-                tracing::debug!(%error, key, "cannot read what a server wrote of a snapshot");
+                tracing::debug!(%error, key, "failed to parse a snapshot record");
                 None
             }
         };
@@ -70,9 +70,7 @@ impl Ledger {
         }
         for batch in changes.chunks(BATCH) {
             if !self.records.change(batch).await? {
-                tracing::debug!(
-                    "another server changes the list of snapshots too; it is compared again later"
-                );
+                tracing::debug!("another server changed the snapshot list concurrently; reconciling later");
             }
         }
         Ok(changes.len())

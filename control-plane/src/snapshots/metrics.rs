@@ -23,32 +23,35 @@ fn gauge(name: &str, help: &str) -> Gauge {
 static SAVED: LazyLock<HistogramVec> = LazyLock::new(|| {
     seconds(
         "k3s_etcd_snapshot_save_duration_seconds",
-        "Seconds that a snapshot took, read back and checked, by how it ended.",
+        "Time to take and verify a snapshot, in seconds, by status.",
     )
 });
 static RECONCILED: LazyLock<HistogramVec> = LazyLock::new(|| {
     seconds(
         "k3s_etcd_snapshot_reconcile_duration_seconds",
-        "Seconds that it took to compare the list of snapshots with what is there, by how it ended.",
+        "Time to reconcile the snapshot list, in seconds, by status.",
     )
 });
 static NEWEST: LazyLock<Gauge> = LazyLock::new(|| {
     gauge(
         "skiff_etcd_snapshot_newest_timestamp_seconds",
-        "When this server's newest good snapshot was taken, in seconds since 1970; 0 for none.",
+        "Unix time of this server's latest successful snapshot; 0 if none.",
     )
 });
 static SIZE: LazyLock<Gauge> = LazyLock::new(|| {
-    gauge("skiff_etcd_snapshot_newest_size_bytes", "Bytes of this server's newest good snapshot.")
+    gauge(
+        "skiff_etcd_snapshot_newest_size_bytes",
+        "Size of this server's latest successful snapshot, in bytes.",
+    )
 });
 static LAG: LazyLock<Gauge> = LazyLock::new(|| {
     gauge(
         "skiff_etcd_snapshot_archive_lag_seconds",
-        "Age of the oldest change that is in no snapshot and not archived yet; 0 where changes are not archived.",
+        "Age of the oldest change not yet in a snapshot or archive; 0 if archiving is disabled.",
     )
 });
 static OWED: LazyLock<Gauge> = LazyLock::new(|| {
-    gauge("skiff_etcd_snapshot_pending_uploads", "Snapshots that the bucket lacks and is to get.")
+    gauge("skiff_etcd_snapshot_pending_uploads", "Number of snapshots waiting to be uploaded to S3.")
 });
 
 fn status(good: bool) -> [&'static str; 1] {

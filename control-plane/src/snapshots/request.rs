@@ -97,7 +97,7 @@ impl Keeper {
     /// [`Error::Refused`] where it cannot be; what a place or the store said.
     pub async fn answer(&self, request: Request, progress: &dyn Progress) -> Result<Value> {
         if request.name.len() > MAX_NAMES {
-            return Err(Error::Refused(format!("name {MAX_NAMES} snapshots at a time at most")));
+            return Err(Error::Refused(format!("specify at most {MAX_NAMES} snapshots at a time")));
         }
         for name in &request.name {
             check_name(name)?;
@@ -147,7 +147,7 @@ impl Keeper {
 
     async fn answer_delete(&self, request: &Request) -> Result<Done> {
         if request.name.is_empty() {
-            return Err(Error::Refused("name the snapshots to delete".to_owned()));
+            return Err(Error::Refused("specify the snapshots to delete".to_owned()));
         }
         let (places, _) = self.asked_places(request)?;
         let deleted = self.delete(&places, &request.name).await?;
@@ -162,7 +162,7 @@ impl Keeper {
         let name = request.name.first().map_or(ON_DEMAND, String::as_str);
         let given = |retention: i64| {
             usize::try_from(retention)
-                .map_err(|_| Error::Refused("the retention must not be below 0".to_owned()))
+                .map_err(|_| Error::Refused("the retention must not be negative".to_owned()))
         };
         let asked = request.retention.map(given).transpose()?;
         let keep = asked.unwrap_or(self.settings.retention);
@@ -170,7 +170,7 @@ impl Keeper {
         let in_bucket = bucket_retention(request.s3.as_ref().map_or(0, |s3| s3.retention), asked, own);
         let deleted = self.prune(&places, name, keep, in_bucket).await?;
         if let Err(error) = self.reconcile(None).await {
-            tracing::debug!(%error, "cannot compare the list of snapshots");
+            tracing::debug!(%error, "failed to reconcile the snapshot list");
         }
         Ok(Done { deleted, ..Done::default() })
     }
@@ -190,7 +190,7 @@ impl Keeper {
         let mut places = own.clone();
         if let Some(dir) = &request.dir {
             if !dir.is_absolute() {
-                return Err(Error::Refused(format!("{} is no absolute path of a folder", dir.display())));
+                return Err(Error::Refused(format!("{} is not an absolute directory path", dir.display())));
             }
             places.dir.clone_from(dir);
         }
@@ -238,9 +238,9 @@ pub async fn look(places: &Places) -> std::result::Result<FileList, String> {
 fn missed(name: &str, listed: &[SnapshotFile]) -> String {
     match listed.iter().find(|file| file.spec.snapshot_name == name) {
         Some(file) if !file.is_in_bucket() => {
-            format!("{name} is in a folder of {}: delete it there", file.storage())
+            format!("{name} is stored locally on {}: delete it there", file.storage())
         }
         Some(file) => format!("{name} is in {}, which this server does not use", file.spec.location),
-        None => format!("there is no snapshot {name}; skiff etcd-snapshot ls tells of all"),
+        None => format!("snapshot {name} not found; list snapshots with skiff etcd-snapshot ls"),
     }
 }

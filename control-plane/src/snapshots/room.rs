@@ -19,7 +19,7 @@ pub(super) fn check(dir: &Path, bytes: u64) -> Result<()> {
         Ok(stat) => stat,
         // Whoever writes there will tell.
         Err(error) => {
-            tracing::debug!(%error, dir = %there.display(), "cannot tell how much room there is");
+            tracing::debug!(%error, dir = %there.display(), "failed to determine free disk space");
             return Ok(());
         }
     };
@@ -27,8 +27,8 @@ pub(super) fn check(dir: &Path, bytes: u64) -> Result<()> {
     match free >= needed {
         true => Ok(()),
         false => Err(Error::Refused(format!(
-            "there is too little room for a snapshot: {} MiB are free in {} and about {} MiB are needed; delete old \
-             ones (skiff etcd-snapshot prune), or keep them on another disk (--etcd-snapshot-dir)",
+            "not enough disk space for a snapshot: {} MiB are free in {} and about {} MiB are needed; delete old \
+             snapshots (skiff etcd-snapshot prune), or use another disk (--etcd-snapshot-dir)",
             free >> 20,
             dir.display(),
             needed >> 20,

@@ -46,8 +46,8 @@ impl Schedule {
         let parser = CronParser::builder().seconds(Seconds::Disallowed).year(Year::Disallowed).build();
         let cron = parser.parse(&translate(text)).map_err(|problem| {
             format!(
-                "{problem}; it is five fields, minute, hour, day of the month, month and day of the week, as in \
-                 \"0 */12 * * *\", or @hourly, @daily, @weekly, @monthly, @every 30m"
+                "{problem}; expected five fields (minute, hour, day of month, month, day of week), such as \"0 */12 \
+                 * * *\", or @hourly, @daily, @weekly, @monthly, @every 30m"
             )
         })?;
         Ok(Schedule::Cron(Box::new(cron)))

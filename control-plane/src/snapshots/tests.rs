@@ -74,7 +74,7 @@ async fn every_server_tells_of_all_and_deletes_its_own() {
 
     let deleted = ask(&first, json!({"operation": "delete", "name": all})).await.unwrap();
     assert_eq!(deleted.deleted, on_first);
-    assert!(deleted.problems[0].contains("in a folder of s2"), "{deleted:?}");
+    assert!(deleted.problems[0].contains("stored locally on s2"), "{deleted:?}");
     assert_eq!(list(&second).await, on_second);
     // Whoever deletes a file by hand is believed too.
     std::fs::remove_file(dir.path().join("s2").join(&on_second[0])).unwrap();
@@ -87,10 +87,10 @@ async fn names_and_folders_from_outside_are_checked() {
     let keeper = keeper(&FaultyStore::new(), dir.path(), "s1");
     for (request, part) in [
         (json!({"operation": "delete", "name": ["../x"]}), "no name of a snapshot"),
-        (json!({"operation": "delete"}), "name the snapshots"),
+        (json!({"operation": "delete"}), "specify the snapshots"),
         (json!({"operation": "save", "name": [".x"]}), "no name of a snapshot"),
-        (json!({"operation": "save", "dir": "here"}), "no absolute path"),
-        (json!({"operation": "prune", "retention": -1}), "below 0"),
+        (json!({"operation": "save", "dir": "here"}), "not an absolute directory path"),
+        (json!({"operation": "prune", "retention": -1}), "must not be negative"),
     ] {
         let error = ask(&keeper, request).await.unwrap_err().to_string();
         assert!(error.contains(part), "{error}");

@@ -38,9 +38,7 @@ impl Keeper {
     async fn follow_schedule(&self, zone: TimeZone) {
         let Some(schedule) = &self.settings.schedule else { return };
         if schedule.is_never() {
-            return tracing::warn!(
-                "the time of --etcd-snapshot-schedule-cron never comes: no snapshot is scheduled"
-            );
+            return tracing::warn!("--etcd-snapshot-schedule-cron never matches: no snapshot is scheduled");
         }
         let mut failures = 0;
         loop {
@@ -48,11 +46,11 @@ impl Keeper {
             match self.on_schedule().await {
                 Ok(()) => failures = 0,
                 Err(Error::Refused(why)) if self.check_member().is_err() => {
-                    tracing::debug!(why, "no snapshot is taken");
+                    tracing::debug!(why, "skipped a scheduled snapshot");
                 }
                 Err(error) => {
                     failures += 1;
-                    tracing::warn!(%error, "cannot take a snapshot; it is tried again");
+                    tracing::warn!(%error, "failed to take a snapshot; retrying");
                 }
             }
         }
@@ -71,7 +69,7 @@ impl Keeper {
         if !taken.problems.is_empty() {
             tracing::warn!(
                 problems = taken.problems.join("; "),
-                "a snapshot is not everywhere where it should be"
+                "failed to store a snapshot in every location"
             );
             // The bucket gets it later, from the folder.
             if let Some(copy) = taken.copies.iter().find(|copy| in_folder(&copy.name)) {
@@ -82,11 +80,11 @@ impl Keeper {
             let in_bucket = self.settings.places.s3.as_ref().map_or(0, |s3| s3.retention);
             let pruned = self.prune(&self.own, &self.settings.name, self.settings.retention, in_bucket).await;
             if let Err(error) = pruned {
-                tracing::warn!(%error, "cannot delete old snapshots; it is tried again after the next one");
+                tracing::warn!(%error, "failed to prune old snapshots; retrying after the next snapshot");
             }
         }
         if let Err(error) = self.reconcile(None).await {
-            tracing::debug!(%error, "cannot compare the list of snapshots");
+            tracing::debug!(%error, "failed to reconcile the snapshot list");
         }
         Ok(())
     }
@@ -102,7 +100,7 @@ impl Keeper {
                 }
                 error => {
                     failures = if archive.has_moved() { 1 } else { failures + 1 };
-                    tracing::warn!(%error, "cannot archive changes; it is tried again");
+                    tracing::warn!(%error, "failed to archive changes; retrying");
                 }
             }
             archive.watch_for(pause(failures.max(1))).await;
@@ -113,8 +111,8 @@ impl Keeper {
         loop {
             match self.reconcile(None).await {
                 Ok(problems) if problems.is_empty() => {}
-                Ok(problems) => tracing::warn!(problems = problems.join("; "), "cannot list snapshots"),
-                Err(error) => tracing::debug!(%error, "cannot compare the list of snapshots"),
+                Ok(problems) => tracing::warn!(problems = problems.join("; "), "failed to list snapshots"),
+                Err(error) => tracing::debug!(%error, "failed to reconcile the snapshot list"),
             }
             tokio::time::sleep(self.settings.reconcile).await;
         }
@@ -124,7 +122,7 @@ impl Keeper {
         let mut failures = 0;
         while let Err(error) = self.recall_chores().await {
             failures += 1;
-            tracing::warn!(%error, "cannot compare folder and bucket of snapshots; it is tried again");
+            tracing::warn!(%error, "failed to reconcile local and S3 snapshots; retrying");
             tokio::time::sleep(pause(failures)).await;
         }
         failures = 0;
@@ -137,7 +135,7 @@ impl Keeper {
                 }
                 Err(error) => {
                     failures += 1;
-                    tracing::warn!(%error, "the bucket does not take part; it is tried again");
+                    tracing::warn!(%error, "S3 operation failed; retrying");
                     tokio::time::sleep(pause(failures)).await;
                 }
             }
@@ -163,7 +161,7 @@ impl Keeper {
                 for name in names.iter().rev() {
                     if let Err(error) = bucket.delete(name).await {
                         // Some may write there, and not delete. It goes with the whole snapshot below it.
-                        tracing::warn!(%error, snapshot = name, "cannot delete an archive that a longer one replaces");
+                        tracing::warn!(%error, snapshot = name, "failed to delete a superseded archive");
                         break;
                     }
                 }
@@ -176,7 +174,7 @@ impl Keeper {
                 let mut copied = self.own.all().copy(name, &Silent).await?;
                 match copied.failed.pop().map(|failure| failure.error) {
                     Some(error @ Error::Damaged { .. }) => {
-                        tracing::error!(%error, snapshot = name, "a snapshot in the folder is damaged, and not copied");
+                        tracing::error!(%error, snapshot = name, "a local snapshot is corrupt; not uploading it");
                         self.gap.store(true, Ordering::Relaxed);
                         return Ok(());
                     }
@@ -189,7 +187,7 @@ impl Keeper {
                 {
                     let file = SnapshotFile::of(copy, &self.node);
                     if let Err(error) = ledger::add(&self.records, &[file]).await {
-                        tracing::debug!(%error, "the list of snapshots lacks one until it is compared");
+                        tracing::debug!(%error, "failed to add a snapshot to the snapshot list; it is added at the next reconcile");
                     }
                 }
             }

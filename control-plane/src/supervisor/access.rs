@@ -92,7 +92,7 @@ impl FromRequestParts<Arc<Supervisor>> for ServerAccess {
         match identify(parts, state).await? {
             Who::Server | Who::Master => Ok(ServerAccess { supervisor: state.clone(), _turn: turn }),
             _ => Err(Refusal::forbidden(
-                "this needs the servers' token (server/token of a server) or an administrator's certificate",
+                "this requires the server token (server/token on a server) or an admin certificate",
             )),
         }
     }
@@ -105,7 +105,7 @@ impl FromRequestParts<Arc<Supervisor>> for MasterAccess {
         let turn = state.throttle.enter().await?;
         match identify(parts, state).await? {
             Who::Master => Ok(MasterAccess { supervisor: state.clone(), _turn: turn }),
-            _ => Err(Refusal::forbidden("this needs a certificate of the group system:masters")),
+            _ => Err(Refusal::forbidden("this requires a certificate in the group system:masters")),
         }
     }
 }
@@ -117,8 +117,7 @@ async fn identify(parts: &Parts, supervisor: &Supervisor) -> Result<Who, Refusal
         let Some(credentials) = credentials else {
             return Err(Refusal::unauthorized(
                 Refused::Token,
-                "the header Authorization is neither a password nor a \
-                                                              bootstrap token",
+                "the Authorization header is neither a password nor a bootstrap token",
             ));
         };
         return match supervisor.secrets.right(&credentials).await {
@@ -126,23 +125,24 @@ async fn identify(parts: &Parts, supervisor: &Supervisor) -> Result<Who, Refusal
             Ok(Right::Agent) => Ok(Who::Agent),
             Ok(Right::Bootstrapper(id)) => Ok(Who::Bootstrapper(id)),
             Err(Denied::Wrong) => {
-                Err(Refusal::unauthorized(Refused::Token, "the token is not one of this cluster's"))
+                Err(Refusal::unauthorized(Refused::Token, "the token is not valid for this cluster"))
             }
             Err(Denied::Expired) => {
-                Err(Refusal::unauthorized(Refused::TokenExpired, "the token has ended; create a new one"))
+                Err(Refusal::unauthorized(Refused::TokenExpired, "the token has expired; create a new one"))
             }
             Err(Denied::Unknown(problem)) => {
-                tracing::debug!(problem, "cannot tell who asks");
-                Err(Refusal::unavailable("the datastore does not answer"))
+                tracing::debug!(problem, "failed to authenticate a request");
+                Err(Refusal::unavailable("the datastore is unavailable"))
             }
         };
     }
     let shown = parts.extensions.get::<ClientCertificate>();
     match shown.map(|ClientCertificate(der)| Facts::of(der)) {
         Some(Ok(facts)) => by_certificate(&facts),
-        Some(Err(_)) | None => {
-            Err(Refusal::unauthorized(Refused::Token, "this needs a token or a certificate of this cluster"))
-        }
+        Some(Err(_)) | None => Err(Refusal::unauthorized(
+            Refused::Token,
+            "this requires a token or a client certificate of this cluster",
+        )),
     }
 }
 
@@ -153,6 +153,6 @@ fn by_certificate(facts: &Facts) -> Result<Who, Refusal> {
     }
     match facts.common_name.as_deref().and_then(|name| name.strip_prefix(NODE_USER)) {
         Some(node) if is_in(NODES) => Ok(Who::Node(node.to_owned())),
-        _ => Err(Refusal::forbidden("the certificate shown gives no right here")),
+        _ => Err(Refusal::forbidden("the client certificate is not authorized for this request")),
     }
 }

@@ -49,8 +49,8 @@ impl Supervisor {
                 let behind = self.behind().await?;
                 if !behind.is_empty() && !wanted.force {
                     return Err(Refusal::conflict(format!(
-                        "these have not taken over the new authorities yet and would be cut off: {}; start them and \
-                         wait, or remove them from the cluster; --force drops the old authorities all the same",
+                        "these nodes have not switched to the new CAs yet and would lose access: {}; start them and \
+                         wait, or remove them from the cluster; --force drops the old CAs anyway",
                         behind.join(", ")
                     )));
                 }
@@ -62,11 +62,10 @@ impl Supervisor {
             }
         };
         let files = files.map_err(Refusal::conflict)?;
-        let change =
-            if wanted.drop_old { "replaced authorities were dropped" } else { "authorities were replaced" };
-        tracing::info!("{change}; all servers take that over");
+        let change = if wanted.drop_old { "dropped the old CAs" } else { "rotated the CAs" };
+        tracing::info!("{change}; all servers will apply the change");
         if let Err(problem) = self.follow_authorities().await {
-            tracing::warn!(problem, "this server does not take it over yet; it is tried again in a moment");
+            tracing::warn!(problem, "failed to apply the CA change on this server; retrying");
         }
         tokens::token_for(&files, &secrets.current()).map_err(Refusal::internal)
     }
@@ -79,7 +78,7 @@ impl Supervisor {
     pub async fn follow_authorities(&self) -> Result<bool, String> {
         let followed = authorities::follow(&self.records, &self.pki, &self.secrets).await?;
         if followed.news {
-            tracing::info!("the cluster's authorities have changed; this server has those of now");
+            tracing::info!("the cluster CAs changed; installed the current ones");
             self.settled.store(false, Ordering::Relaxed);
         }
         if !self.settled.load(Ordering::Relaxed) {
@@ -95,7 +94,7 @@ impl Supervisor {
         let renewed = tokio::task::spawn_blocking(move || pki.ensure_leaves(SystemTime::now()));
         let renewed = renewed.await.map_err(|e| e.to_string())??;
         if !renewed.is_empty() {
-            tracing::info!(renewed = renewed.join(","), "certificates were made anew");
+            tracing::info!(renewed = renewed.join(","), "reissued certificates");
         }
         tokens::write_files(&self.layout, &self.pki, &self.secrets.current())
     }
@@ -134,7 +133,7 @@ impl Supervisor {
 pub(super) fn node_has_moved(supervisor: Arc<Supervisor>, node: String) {
     tokio::spawn(async move {
         if let Err(problem) = supervisor.note_moved(Mover::Node, &node).await {
-            tracing::debug!(node, problem, "cannot note that a node has a new certificate");
+            tracing::debug!(node, problem, "failed to record that a node has a new certificate");
         }
     });
 }
@@ -145,5 +144,5 @@ fn decoded(files: &BTreeMap<String, String>) -> Result<Files, Refusal> {
         .iter()
         .map(decode)
         .collect::<Option<Files>>()
-        .ok_or_else(|| Refusal::bad_request("a file is not base64"))
+        .ok_or_else(|| Refusal::bad_request("a file is not valid base64"))
 }

@@ -21,7 +21,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Json<T> {
         let body =
             Bytes::from_request(request, state).await.map_err(|e| Refusal::bad_request(e.body_text()))?;
         let value = serde_json::from_slice(&body);
-        value.map(Json).map_err(|e| Refusal::bad_request(format!("the request cannot be read: {e}")))
+        value.map(Json).map_err(|e| Refusal::bad_request(format!("failed to read the request: {e}")))
     }
 }
 

@@ -58,7 +58,7 @@ pub(super) async fn sign(
             addresses.retain(|address| {
                 let is_own = reserved.is_own(&applicant, *address);
                 if !is_own {
-                    tracing::warn!(node, %address, "an address that is another's is left out of a node's certificate");
+                    tracing::warn!(node, %address, "omitted an address from a node certificate: it belongs to another host");
                 }
                 is_own
             });

@@ -89,7 +89,7 @@ impl Supervisor {
             hash_match: others.is_empty(),
             hash_error: match others.is_empty() {
                 true => String::new(),
-                false => format!("these servers do not use the keys of now yet: {}", others.join(", ")),
+                false => format!("these servers do not use the current keys yet: {}", others.join(", ")),
             },
         })
     }
@@ -99,16 +99,16 @@ impl Supervisor {
         let others = self.with_other_keys(&self.secrets.current().encryption).await?;
         if !others.is_empty() && !wanted.force {
             return Err(Refusal::unavailable(format!(
-                "these servers do not use the keys of now yet: {}; try again in some seconds, or start them; \
-                 --force goes on without those that are gone for good",
+                "these servers do not use the current keys yet: {}; retry in a few seconds, or start them; --force \
+                 proceeds without servers that are permanently gone",
                 others.join(", ")
             )));
         }
         if wanted.stage == Step::Reencrypt && self.encrypt_again.get().is_none() {
-            return Err(Refusal::conflict("this server has no API server: ask another one, with --server"));
+            return Err(Refusal::conflict("this server has no API server: select another one with --server"));
         }
         self.set_encryption(|now| now.step(wanted.stage, wanted.force)).await.map_err(Refusal::conflict)?;
-        tracing::info!(step = ?wanted.stage, "the encryption of secrets was changed");
+        tracing::info!(step = ?wanted.stage, "changed the secrets encryption configuration");
         if wanted.stage == Step::Reencrypt {
             tokio::spawn(self.clone().finish_encryption(wanted.skip));
         }
@@ -129,7 +129,7 @@ impl Supervisor {
         let written = if skip { Ok(0) } else { encrypt_again().await };
         let done = match written {
             Ok(written) => {
-                tracing::info!(written, "all secrets are encrypted as they shall be");
+                tracing::info!(written, "finished re-encrypting Secrets");
                 self.set_encryption(|now| Ok(now.finished(skip))).await
             }
             Err(problem) => {
@@ -141,7 +141,7 @@ impl Supervisor {
         if let Err(problem) = done {
             tracing::error!(
                 problem,
-                "secrets were not all encrypted anew; nothing is lost: skiff secrets-encrypt reencrypt tries it again"
+                "failed to re-encrypt some Secrets; no data was lost. Retry with skiff secrets-encrypt reencrypt"
             );
         }
     }
@@ -163,6 +163,6 @@ impl Supervisor {
     pub async fn note_encryption(&self, name: &str, encryption: &Encryption) -> Result<(), String> {
         let note = Change::Put(format!("{USED}{name}"), Bytes::from(encryption.digest()));
         let noted = self.records.change(&[note]).await;
-        noted.map(drop).map_err(|error| format!("cannot note which keys this server uses: {error}"))
+        noted.map(drop).map_err(|error| format!("failed to record this server's encryption keys: {error}"))
     }
 }

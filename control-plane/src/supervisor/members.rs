@@ -83,7 +83,7 @@ impl Member {
 
     pub(super) fn read(record: &Record) -> Result<Member, Refusal> {
         serde_json::from_slice(&record.value)
-            .map_err(|e| Refusal::internal(format!("the record of a server is damaged: {e}")))
+            .map_err(|e| Refusal::internal(format!("corrupt server record: {e}")))
     }
 
     fn text(&self) -> Result<Bytes, Error> {
@@ -181,8 +181,8 @@ pub(super) async fn list(access: ServerAccess) -> Result<Json<MemberReply>, Refu
 
 fn no_members() -> Refusal {
     Refusal::conflict(
-        "the servers of this cluster keep their data in a database and have no members: start the new one with \
-         the same --datastore-endpoint and --token, without --server",
+        "this cluster uses an external datastore and has no etcd members: start the new server with the same \
+         --datastore-endpoint and --token, without --server",
     )
 }
 
@@ -221,7 +221,7 @@ pub(super) async fn join(
             Some(joined) => return Err(taken(&request, joined.id)),
             None if known.instance != request.instance && known.id == 0 && known.age() < ABANDONED => {
                 return Err(Refusal::unavailable(format!(
-                    "a server of the name {} is joining at this moment; if it is another one, choose another \
+                    "a server named {} is currently joining; if this is a different server, choose another \
                      --node-name",
                     request.node
                 )));
@@ -261,7 +261,7 @@ async fn added(
     let member = Member { id, ..member };
     let change = Change::Put(key, member.text().map_err(Refusal::internal)?);
     records.change(&[change]).await.map_err(|e| Refusal::of_store(&e))?;
-    tracing::info!(node = request.node, member = format!("{id:x}"), "a server joins, as a learner");
+    tracing::info!(node = request.node, member = format!("{id:x}"), "added a joining server as a learner");
     Ok(Json(reply(members, &request.peer_urls, &request.instance)))
 }
 
@@ -277,7 +277,7 @@ pub(super) async fn keep_name(
     let kept = records.change(&[expected, Change::Put(key.to_owned(), text)]).await;
     match kept.map_err(|e| Refusal::of_store(&e))? {
         true => Ok(()),
-        false => Err(Refusal::unavailable("another server of that name is joining at this moment")),
+        false => Err(Refusal::unavailable("another server with that name is currently joining")),
     }
 }
 
@@ -286,7 +286,7 @@ fn check(request: &MemberRequest) -> Result<(), Refusal> {
     let urls = &request.peer_urls;
     let good_urls = urls.len() <= MAX_URLS && urls.iter().all(|url| sane(url) && url.starts_with("https://"));
     if !good_urls || !sane(&request.instance) || !sane(&request.address) {
-        return Err(Refusal::bad_request("what the server says of itself is malformed"));
+        return Err(Refusal::bad_request("malformed join request"));
     }
     // As the store keeps them, so that they compare.
     if !urls.is_sorted() {
@@ -303,8 +303,8 @@ fn check_free(members: &[pb::Member], request: &MemberRequest) -> Result<(), Ref
     match at {
         None => Ok(()),
         Some(member) => Err(Refusal::conflict(format!(
-            "the cluster has a member at {} already ({:x}{}): if that server is gone for good, remove it with \
-             `etcdctl member remove {:x}` on another server; else give this one its own --node-ip",
+            "the cluster already has a member at {} ({:x}{}): if that server is permanently gone, remove it with \
+             `etcdctl member remove {:x}` on another server; otherwise set a different --node-ip on this one",
             request.peer_urls.join(", "),
             member.id,
             if member.name.is_empty() { String::new() } else { format!(", {}", member.name) },
@@ -315,8 +315,8 @@ fn check_free(members: &[pb::Member], request: &MemberRequest) -> Result<(), Ref
 
 pub(super) fn taken(request: &MemberRequest, id: u64) -> Refusal {
     Refusal::conflict(format!(
-        "the name {} is another server's: choose another --node-name; or, if that server is gone for good, remove \
-         it with `etcdctl member remove {id:x}` on another server and start again",
+        "the name {} is in use by another server: choose another --node-name or, if that server is permanently gone, \
+         remove it with `etcdctl member remove {id:x}` on another server and restart",
         request.node
     ))
 }
@@ -324,13 +324,16 @@ pub(super) fn taken(request: &MemberRequest, id: u64) -> Refusal {
 fn not_added(request: &MemberRequest, error: &Error) -> Refusal {
     match error {
         Error::Api(ApiError::TooManyLearners) => {
-            Refusal::unavailable("another server is joining; this one is added after it")
+            Refusal::unavailable("another server is joining; this one will be added after it")
         }
-        Error::Api(ApiError::PeerUrlExists | ApiError::MemberExists) => {
-            Refusal::unavailable(format!("a member at {} was added meanwhile", request.peer_urls.join(", ")))
-        }
+        Error::Api(ApiError::PeerUrlExists | ApiError::MemberExists) => Refusal::unavailable(format!(
+            "a member at {} was added concurrently",
+            request.peer_urls.join(", ")
+        )),
         Error::Node(NodeError::UnhealthyCluster) | Error::Api(ApiError::NotEnoughStartedMembers) => {
-            Refusal::unavailable("not all members of the cluster are well; the server is added when they are")
+            Refusal::unavailable(
+                "not all cluster members are healthy; the server will be added once they are",
+            )
         }
         error => Refusal::of_store(error),
     }

@@ -142,8 +142,7 @@ impl Supervisor {
 
     /// Everything it serves, on a server without the Kubernetes API.
     pub fn router(self: &Arc<Self>) -> Router {
-        let nothing =
-            async || Refusal::not_found("there is nothing at this path: this server has no API server");
+        let nothing = async || Refusal::not_found("not found: this server has no API server");
         let health = Router::new().route("/livez", get(async || "ok")).route("/readyz", get(ready));
         self.routes(health, connect(nodes::carry).fallback(nothing))
     }
@@ -232,7 +231,7 @@ async fn ready(State(supervisor): State<Arc<Supervisor>>) -> Result<&'static str
         Ok(_) => Ok("ok"),
         Err(error) => {
             tracing::debug!(%error, "not ready");
-            Err(Refusal::unavailable("the datastore does not answer"))
+            Err(Refusal::unavailable("the datastore is unavailable"))
         }
     }
 }
@@ -273,7 +272,7 @@ async fn metrics(_access: ServerAccess) -> Result<String, Refusal> {
 impl Refusal {
     /// What the store's error means to who asked.
     fn of_store(error: &Error) -> Refusal {
-        Refusal::unavailable(format!("the datastore does not answer: {error}"))
+        Refusal::unavailable(format!("the datastore is unavailable: {error}"))
     }
 }
 

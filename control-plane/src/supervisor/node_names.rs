@@ -90,8 +90,8 @@ impl Reserved {
         };
         match is_taken {
             true => Err(Refusal::forbidden(format!(
-                "{name} is a name or an address of a server, of a Service or of another node: choose another \
-                 --node-name, or take it out of the servers' --tls-san"
+                "{name} is the name or address of a server, a Service or another node: choose another --node-name, \
+                 or remove it from the servers' --tls-san"
             ))),
             false => Ok(()),
         }

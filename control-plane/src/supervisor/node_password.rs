@@ -79,7 +79,7 @@ impl Supervisor {
         let mut next = 0;
         loop {
             if let Err(error) = self.follow_deletions(&mut next).await {
-                tracing::debug!(%error, "cannot watch for deleted Nodes; trying again");
+                tracing::debug!(%error, "failed to watch for deleted Nodes; retrying");
             }
             tokio::time::sleep(WATCH_PAUSE).await;
         }
@@ -114,7 +114,7 @@ pub(super) async fn forget_before(records: &Records, node: &str, revision: i64) 
         && !serde_json::from_slice::<Stored>(&record.value).is_ok_and(|stored| stored.server)
         && records.change(&[Change::DeleteAt(key, record.revision)]).await?
     {
-        tracing::info!(node, "the name of a deleted Node is free again");
+        tracing::info!(node, "released the name of a deleted Node");
     }
     Ok(())
 }
@@ -167,17 +167,19 @@ pub(super) async fn ensure(records: &Records, node: &str, password: String) -> R
 
 async fn compare(node: &str, found: &Record, password: String) -> Result<Holder, Refusal> {
     let stored: Stored = serde_json::from_slice(&found.value)
-        .map_err(|e| Refusal::internal(format!("the password of node {node} is damaged: {e}")))?;
+        .map_err(|e| Refusal::internal(format!("the password record of node {node} is corrupt: {e}")))?;
     if stored.version != 1 || stored.log_n > MAX_LOG_N {
-        return Err(Refusal::internal(format!("the password of node {node} is of another version")));
+        return Err(Refusal::internal(format!(
+            "the password record of node {node} has an unsupported version"
+        )));
     }
     let computed = hash(password, stored.salt, stored.log_n).await?;
     // Of hashes of hashes an early end of the comparison tells nothing.
     match Sha256::digest(computed) == Sha256::digest(stored.hash) {
         true => Ok(if stored.server { Holder::Server } else { Holder::Agent }),
         false => Err(Refusal::node_password(format!(
-            "the node {node} is known with another password: choose another --node-name, or free the name \
-             with `skiff node delete {node}` on a server"
+            "node {node} is registered with another password: choose another --node-name, or release the name with \
+             `skiff node delete {node}` on a server"
         ))),
     }
 }

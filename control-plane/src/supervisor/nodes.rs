@@ -39,7 +39,7 @@ pub struct NodeEntry {
 /// with that the request's turn.
 pub(super) async fn connect(access: AgentAccess, mut request: Request) -> Result<Response, Refusal> {
     let Who::Node(name) = &access.who else {
-        return Err(Refusal::forbidden("a tunnel needs the certificate of a node"));
+        return Err(Refusal::forbidden("a tunnel requires a node certificate"));
     };
     let tunnels = access.supervisor.tunnels.clone();
     let node = Node { name: name.clone(), addresses: addresses(request.headers())?, remote: access.remote };
@@ -66,7 +66,7 @@ async fn upgraded(upgrade: OnUpgrade) -> Option<Upgraded> {
     match tokio::time::timeout(UPGRADE_TIMEOUT, upgrade).await {
         Ok(Ok(upgraded)) => Some(upgraded),
         Ok(Err(error)) => {
-            tracing::debug!(%error, "a connection broke before it was one of another protocol");
+            tracing::debug!(%error, "connection closed before the protocol upgrade");
             None
         }
         Err(_) => None,
@@ -82,7 +82,7 @@ pub(super) async fn carry(access: MasterAccess, mut request: Request) -> Result<
     let place = tunnels.carry().ok_or_else(Refusal::too_many)?;
     let target = request.uri().authority().and_then(|target| Some((target.host(), target.port_u16()?)));
     let Some((host, port)) = target else {
-        return Err(Refusal::bad_request("CONNECT needs a node and a port, as in node-1:10250"));
+        return Err(Refusal::bad_request("CONNECT requires a node and a port, such as node-1:10250"));
     };
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let node = match host.parse() {
@@ -124,10 +124,10 @@ pub(super) async fn remove(access: ServerAccess, Path(name): Path<String>) -> Re
     let forgotten = node_password::forget(&access.supervisor.records, &name).await;
     match forgotten.map_err(|e| Refusal::of_store(&e))? {
         true => {
-            tracing::info!(node = name, "the name of a node is free again");
+            tracing::info!(node = name, "released a node name");
             Ok(StatusCode::NO_CONTENT)
         }
-        false => Err(Refusal::not_found(format!("there is no node {name}"))),
+        false => Err(Refusal::not_found(format!("node {name} not found"))),
     }
 }
 

@@ -63,13 +63,13 @@ impl Refusal {
 
     /// Too many ask.
     pub(super) fn too_many() -> Refusal {
-        Refusal::new(StatusCode::TOO_MANY_REQUESTS, "too many requests at a time; try again")
+        Refusal::new(StatusCode::TOO_MANY_REQUESTS, "too many requests; try again")
     }
 
     /// Something is wrong with this server. The reason goes to its log alone.
     pub(super) fn internal(problem: impl std::fmt::Display) -> Refusal {
-        tracing::warn!(%problem, "a request to the supervisor failed");
-        Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, "this server has a problem; its log says which")
+        tracing::warn!(%problem, "supervisor request failed");
+        Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, "internal server error; see the server log")
     }
 }
 

@@ -43,8 +43,8 @@ pub(super) fn check_name(known: &Member, request: &MemberRequest) -> Result<(), 
         return Ok(());
     }
     Err(Refusal::conflict(format!(
-        "the name {} is another server's: choose another --node-name; or, if that server is gone for good, free the \
-         name with `etcdctl del {}` on another server and start again",
+        "the name {} is in use by another server: choose another --node-name or, if that server is permanently gone, \
+         release the name with `etcdctl del {}` on another server and restart",
         request.node,
         members::key_of(&request.node)
     )))
@@ -68,7 +68,7 @@ pub(super) async fn join_without_store(
     }
     let member = Member { role: Role::ControlPlane, ..Member::new(&request.instance, 0, &request.address) };
     members::keep_name(records, &key, found.as_ref(), &member).await?;
-    tracing::info!(node = request.node, "a server without a store of its own joins");
+    tracing::info!(node = request.node, "a server with --disable-etcd is joining");
     Ok(members::reply(members, &[], ""))
 }
 

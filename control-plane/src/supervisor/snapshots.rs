@@ -45,7 +45,7 @@ pub(super) async fn answer(
     Json(request): Json<Request>,
 ) -> Result<Response, Refusal> {
     let keeper = access.supervisor.snapshots.get().cloned();
-    let keeper = keeper.ok_or_else(|| Refusal::unavailable("this server has only begun to start"))?;
+    let keeper = keeper.ok_or_else(|| Refusal::unavailable("this server is still starting"))?;
     // A snapshot may take long, which is no reason to keep others waiting: they have a queue
     // of their own.
     let turn = (request.operation != Operation::Save).then_some(access);

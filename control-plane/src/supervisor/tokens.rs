@@ -34,10 +34,10 @@ pub(super) async fn rotate(access: ServerAccess, Json(rotation): Json<Rotation>)
     )
     .await;
     let secrets = rotated.map_err(Refusal::conflict)?;
-    tracing::info!("the servers' token was replaced");
+    tracing::info!("rotated the server token");
     // It is the token of now, whether the file can be written or not.
     if let Err(problem) = write_files(&supervisor.layout, &supervisor.pki, &secrets) {
-        tracing::warn!(problem, "cannot write the new token down");
+        tracing::warn!(problem, "failed to write the new token");
     }
     full_token(&supervisor.pki, &secrets).map_err(Refusal::internal)
 }
@@ -56,7 +56,7 @@ pub(super) async fn create(
     let token = BootstrapToken::new(wanted, SystemTime::now()).map_err(Refusal::bad_request)?;
     let created = bootstrap::create(&supervisor.records, &token).await;
     if !created.map_err(|e| Refusal::of_store(&e))? {
-        return Err(Refusal::conflict(format!("a token with the id {} is there already", token.id)));
+        return Err(Refusal::conflict(format!("a token with ID {} already exists", token.id)));
     }
     let bundle = authorities(&supervisor.pki).map_err(Refusal::internal)?;
     Ok(full_bootstrap(&bundle.hash(), &format!("{}.{}", token.id, token.secret)))
@@ -67,7 +67,7 @@ pub(super) async fn remove(access: ServerAccess, Path(id): Path<String>) -> Resu
     let deleted = bootstrap::delete(&access.supervisor.records, &id).await;
     match deleted.map_err(|e| Refusal::of_store(&e))? {
         true => Ok(StatusCode::NO_CONTENT),
-        false => Err(Refusal::not_found(format!("there is no token with the id {id}"))),
+        false => Err(Refusal::not_found(format!("token {id} not found"))),
     }
 }
 
@@ -99,7 +99,7 @@ pub fn write_files(layout: &Layout, pki: &Pki, secrets: &Secrets) -> Result<(), 
     let link = layout.node_token();
     match std::os::unix::fs::symlink("token", &link) {
         Err(e) if e.kind() != std::io::ErrorKind::AlreadyExists => {
-            Err(format!("cannot link {}: {e}", link.display()))
+            Err(format!("failed to link {}: {e}", link.display()))
         }
         _ => Ok(()),
     }

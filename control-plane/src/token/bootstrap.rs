@@ -76,11 +76,10 @@ impl BootstrapToken {
             Some(text) => text,
             None => random::bootstrap_token()?,
         };
-        let parsed = Bootstrap::parse(&text).ok_or(
-            "a bootstrap token has the form [a-z0-9]{6}.[a-z0-9]{16}; leave it out to have one made",
-        )?;
+        let parsed = Bootstrap::parse(&text)
+            .ok_or("a bootstrap token must match [a-z0-9]{6}.[a-z0-9]{16}; omit it to generate one")?;
         if let Some(wrong) = wanted.usages.iter().find(|usage| !USAGES.contains(&usage.as_str())) {
-            return Err(format!("{wrong:?} is no usage of a token: these are {}", USAGES.join(" and ")));
+            return Err(format!("invalid token usage {wrong:?}: expected {}", USAGES.join(" and ")));
         }
         let is_group = |group: &String| group.strip_prefix(GROUP_PREFIX).is_some_and(|rest| !rest.is_empty());
         if let Some(wrong) = wanted.groups.iter().find(|group| !is_group(group)) {
@@ -110,7 +109,7 @@ impl BootstrapToken {
     }
 
     fn read(bytes: &[u8]) -> Result<BootstrapToken, String> {
-        serde_json::from_slice(bytes).map_err(|e| format!("a bootstrap token is damaged: {e}"))
+        serde_json::from_slice(bytes).map_err(|e| format!("corrupt bootstrap token record: {e}"))
     }
 }
 

@@ -73,7 +73,7 @@ impl Key {
         let bytes = STANDARD.decode(&self.secret).ok();
         bytes
             .and_then(|bytes| bytes.try_into().ok())
-            .ok_or_else(|| format!("the key {} is damaged", self.name))
+            .ok_or_else(|| format!("the key {} is corrupt", self.name))
     }
 }
 
@@ -118,7 +118,7 @@ impl Encryption {
         match step {
             Step::Enable | Step::Disable if self.enabled == (step == Step::Enable) => {
                 let state = if self.enabled { "enabled" } else { "disabled" };
-                return Err(format!("encryption is {state} already"));
+                return Err(format!("encryption is already {state}"));
             }
             // The first key has to be known to all before somebody writes with it.
             Step::Enable if self.keys.is_empty() => {
@@ -130,7 +130,7 @@ impl Encryption {
                 next.stage = Stage::Rotate;
             }
             _ if !self.enabled && step != Step::Reencrypt => {
-                return Err("encryption is disabled: skiff secrets-encrypt enable".to_owned());
+                return Err("encryption is disabled: run skiff secrets-encrypt enable".to_owned());
             }
             Step::Prepare if at_rest || force => {
                 next.keys.push(Key::new(&self.keys)?);
@@ -143,9 +143,12 @@ impl Encryption {
             Step::Reencrypt if matches!(self.stage, Stage::Rotate | Stage::ReencryptActive) || force => {
                 next.stage = Stage::ReencryptActive;
             }
-            Step::Prepare => return Err("a new key is there already, or in use: go on from there".to_owned()),
-            Step::Rotate => return Err("there is no new key yet: prepare one first".to_owned()),
-            Step::Reencrypt => return Err("nothing has changed: rotate first".to_owned()),
+            Step::Prepare => {
+                return Err("a new key is already prepared or in use: continue the rotation from that stage"
+                    .to_owned());
+            }
+            Step::Rotate => return Err("there is no new key yet: run prepare first".to_owned()),
+            Step::Reencrypt => return Err("nothing has changed: run rotate first".to_owned()),
         }
         Ok(next)
     }

@@ -67,7 +67,7 @@ impl Secrets {
 
     pub(crate) fn open(key: &SealKey, sealed: &[u8]) -> Result<Secrets, String> {
         let text = open_with(key, KEY, sealed)?;
-        serde_json::from_slice(&text).map_err(|e| format!("the servers' secrets are damaged: {e}"))
+        serde_json::from_slice(&text).map_err(|e| format!("the cluster secrets are corrupt: {e}"))
     }
 
     /// Reads what stands in the datastore.
@@ -75,7 +75,7 @@ impl Secrets {
     /// # Errors
     /// A sentence: it cannot be read, or not by this server's authority.
     pub async fn stored(records: &Records, key: &SealKey) -> Result<Option<Secrets>, String> {
-        match records.get(KEY).await.map_err(|e| format!("cannot read the servers' secrets: {e}"))? {
+        match records.get(KEY).await.map_err(|e| format!("failed to read the cluster secrets: {e}"))? {
             Some(record) => Secrets::open(key, &record.value).map(Some),
             None => Ok(None),
         }

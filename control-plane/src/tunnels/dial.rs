@@ -11,23 +11,22 @@ use crate::supervisor::node_password;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DialError {
     /// No node of that name ever joined.
-    #[error("there is no node {0}")]
+    #[error("node {0} not found")]
     NoSuchNode(String),
     /// No connected node has the address.
-    #[error("no node that is connected to this server has the address {0}")]
+    #[error("no node connected to this server has the address {0}")]
     NoSuchAddress(IpAddr),
     /// Several nodes say that the address is theirs.
-    #[error(
-        "several nodes say that {0} is their address: use a node's name, and give each its own --node-ip"
-    )]
+    #[error("several nodes claim the address {0}: use the node name, and set a distinct --node-ip on each")]
     SharedAddress(IpAddr),
     /// The node is known and not connected.
     #[error(
-        "the node {0} is not connected to this server: see that skiff agent runs there and reaches this server's port"
+        "node {0} is not connected to this server: check that skiff agent is running there and can reach this \
+         server's port"
     )]
     NotConnected(String),
     /// The node's policy forbids it.
-    #[error("the node {node} allows servers no connection to its port {port}")]
+    #[error("node {node} does not allow tunnel connections to port {port}")]
     Forbidden {
         /// The node.
         node: String,
@@ -35,7 +34,7 @@ pub enum DialError {
         port: u16,
     },
     /// The node is connected, and the port does not answer.
-    #[error("port {port} of the node {node} is not reached: {problem}")]
+    #[error("failed to connect to port {port} of node {node}: {problem}")]
     Unreachable {
         /// The node.
         node: String,
@@ -45,9 +44,7 @@ pub enum DialError {
         problem: String,
     },
     /// Whether there is such a node cannot be told.
-    #[error(
-        "the node {0} is not connected to this server, and the datastore does not say whether there is one"
-    )]
+    #[error("node {0} is not connected to this server, and looking it up in the datastore failed")]
     Unknown(String),
 }
 
@@ -107,7 +104,7 @@ impl NodeTunnels {
             Ok(true) => DialError::NotConnected(node.to_owned()),
             Ok(false) => DialError::NoSuchNode(node.to_owned()),
             Err(error) => {
-                tracing::debug!(%error, "cannot look for a node");
+                tracing::debug!(%error, "failed to look up a node");
                 DialError::Unknown(node.to_owned())
             }
         }

@@ -71,13 +71,13 @@ pub struct NodeStatus {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum AdmitError {
     /// So many nodes are connected.
-    #[error("{} nodes are connected to this server, which is all it takes", MAX_NODES)]
+    #[error("this server has reached its limit of {} connected nodes", MAX_NODES)]
     Full,
     /// So many are being connected.
-    #[error("too many nodes are connecting at this moment; try again")]
+    #[error("too many nodes are connecting; try again")]
     Busy,
     /// The server is about to end.
-    #[error("this server stops")]
+    #[error("this server is shutting down")]
     Leaving,
 }
 
@@ -121,7 +121,7 @@ impl NodeTunnels {
         let tunnel = match Tunnel::start(io, End::Server, options, Arc::new(RefuseAll)).await {
             Ok(tunnel) => tunnel,
             Err(error) => {
-                tracing::warn!(node = node.name, %error, "a node's tunnel does not begin");
+                tracing::warn!(node = node.name, %error, "failed to establish a node tunnel");
                 return;
             }
         };
@@ -136,7 +136,7 @@ impl NodeTunnels {
         self.added.notify_waiters();
         let why = tunnel.ended().await;
         if let Some(nodes) = self.registry.lock().remove(&name, number) {
-            tracing::info!(node = name, %why, nodes, "a node is no more connected to this server");
+            tracing::info!(node = name, %why, nodes, "node tunnel disconnected");
         }
     }
 
@@ -185,7 +185,7 @@ impl NodeTunnels {
             }
         };
         if timeout(LEAVE_TIMEOUT, all).await.is_err() {
-            tracing::debug!("not every node has said that it knows of this server's end");
+            tracing::debug!("not all nodes acknowledged this server's shutdown");
         }
         !tunnels.is_empty()
     }

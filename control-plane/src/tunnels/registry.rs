@@ -12,10 +12,10 @@ use super::{AdmitError, DialError, Node, NodeStatus};
 
 /// How many nodes are connected.
 static NODES: LazyLock<IntGauge> = LazyLock::new(|| {
-    let gauge = IntGauge::new("skiff_node_tunnels", "Nodes that have a tunnel to this server.");
+    let gauge = IntGauge::new("skiff_node_tunnels", "Number of nodes with a tunnel to this server.");
     let gauge = gauge.expect("the name is a constant");
     if let Err(error) = prometheus::register(Box::new(gauge.clone())) {
-        tracing::warn!(%error, "a metric is not exported");
+        tracing::warn!(%error, "failed to register a metric");
     }
     gauge
 });
@@ -69,14 +69,14 @@ impl Registry {
                         node = name,
                         before = ?older.node.remote,
                         now = ?remote,
-                        "a node connects from another address while it is connected: if two machines have its name, \
-                         stop the agent of one and give it another --node-name"
+                        "a connected node is connecting from a different address: if two hosts share its name, stop \
+                         the agent on one and set another --node-name"
                     );
                 } else {
-                    tracing::info!(node = name, addresses, nodes, "a node is connected anew to this server");
+                    tracing::info!(node = name, addresses, nodes, "node tunnel reconnected");
                 }
             }
-            None => tracing::info!(node = name, addresses, nodes, "a node is connected to this server"),
+            None => tracing::info!(node = name, addresses, nodes, "node tunnel connected"),
         }
         Ok(self.last)
     }

@@ -107,7 +107,7 @@ impl Options {
         let settings = &self.settings;
         let mut config = skiff_kubelet::Config::new(node.name.clone(), node.addresses.clone());
         let bind = settings.text("bind-address");
-        config.address = bind.parse().map_err(|_| format!("--bind-address: {bind:?} is no IP address"))?;
+        config.address = bind.parse().map_err(|_| format!("--bind-address: invalid IP address {bind:?}"))?;
         if !settings.given("bind-address") && node.addresses.iter().any(IpAddr::is_ipv6) {
             config.address = Ipv6Addr::UNSPECIFIED.into();
         }
@@ -185,8 +185,9 @@ const PROTECT: &str = "protect-kernel-defaults";
 
 /// A list among the cluster's settings.
 fn of_servers<T: FromStr>(flag: &str, list: &str, kind: &str) -> Result<Vec<T>, String> {
-    let parse =
-        |text: &String| text.parse().map_err(|_| format!("--{flag} of the servers: {text:?} is no {kind}"));
+    let parse = |text: &String| {
+        text.parse().map_err(|_| format!("the servers' --{flag}: {text:?} is not a valid {kind}"))
+    };
     value::list(list).iter().map(parse).collect()
 }
 

@@ -38,7 +38,7 @@ pub(super) async fn prepare(
     let config = options.config(node, cluster).map_err(Fault::Permanent)?;
     if !rustix::process::geteuid().is_root() {
         return Err(Fault::Permanent(
-            "that needs root; start skiff with sudo, or give a server --disable-agent".to_owned(),
+            "that needs root; start skiff with sudo, or start a server with --disable-agent".to_owned(),
         ));
     }
     runtime(&config).await.map_err(Fault::Temporary)?;
@@ -53,7 +53,7 @@ pub(super) async fn prepare(
     let address = SocketAddr::new(config.kubelet.address, config.kubelet.port);
     let listener = TcpListener::bind(address).await.map_err(|error| {
         Fault::Temporary(format!(
-            "the kubelet cannot listen on {address}: {error}; stop the other kubelet, or give --bind-address or \
+            "the kubelet cannot listen on {address}: {error}; stop the other kubelet, or set --bind-address or \
              --kubelet-arg=port=N"
         ))
     })?;
@@ -64,7 +64,10 @@ async fn runtime(config: &Config) -> Result<(), String> {
     if let Some(socket) = &config.runtime_socket {
         return UnixStream::connect(socket).await.map(drop).map_err(|error| {
             let socket = socket.display();
-            format!("no container runtime answers at {socket}: {error}; start it, or correct --container-runtime-endpoint")
+            format!(
+                "failed to connect to the container runtime at {socket}: {error}; start it, or correct \
+                 --container-runtime-endpoint"
+            )
         });
     }
     let found = blocking(|| Ok(programs::runtime())).await?;
@@ -82,9 +85,10 @@ fn tunables(read: impl Fn(&str) -> Option<String>) -> Result<(), String> {
         TUNABLES.iter().filter(differs).map(|(name, wanted)| format!("{name}={wanted}")).collect();
     match wrong.is_empty() {
         true => Ok(()),
-        false => {
-            Err(format!("--protect-kernel-defaults needs other tunables; run sysctl -w {}", wrong.join(" ")))
-        }
+        false => Err(format!(
+            "--protect-kernel-defaults requires different kernel tunables; run sysctl -w {}",
+            wrong.join(" ")
+        )),
     }
 }
 

@@ -22,7 +22,7 @@ pub(crate) enum Fault {
     #[error("{0}")]
     Temporary(String),
     /// The cluster's settings are not those that the node was started with.
-    #[error("the cluster's settings have changed")]
+    #[error("the cluster configuration changed")]
     Reconfigured,
 }
 
@@ -46,7 +46,7 @@ where
         task.spawn(attempt());
         let fault = match task.join_next().await {
             Some(Ok(Err(fault))) => fault,
-            _ => Fault::temporary("it ended with a panic; please report that with the lines above"),
+            _ => Fault::temporary("the node panicked; please report this with the log lines above"),
         };
         if since.elapsed() >= STEADY_AFTER {
             backoff.reset();
@@ -61,7 +61,7 @@ where
                 // Times, ports and process IDs differ between attempts that fail alike.
                 let gist = cause.replace(|c: char| c.is_ascii_digit(), "");
                 if logged.as_ref() != Some(&gist) {
-                    tracing::warn!("this node runs no pods: {cause}. It is tried again");
+                    tracing::warn!("this node runs no pods: {cause}. Retrying");
                 }
                 logged = Some(gist);
             }

@@ -118,7 +118,7 @@ impl Joined {
     ) -> Result<Infallible, Fault> {
         let cluster = settings.wait_for(Option::is_some).await.ok().and_then(|known| known.clone());
         let Some(cluster) = cluster else {
-            return Err(Fault::temporary("the cluster's settings are not known"));
+            return Err(Fault::temporary("the cluster configuration is not available"));
         };
         let ended = tokio::select! {
             ended = self.run_with(&cluster) => ended,
@@ -159,7 +159,7 @@ impl Joined {
         let containerd = Containerd::start(config.containerd.clone()).await.map_err(Fault::temporary)?;
         if timeout(IMPORT_WAIT, containerd.images_imported()).await.is_err() {
             tracing::info!(
-                "the archives of agent/images are still being imported; the kubelet starts meanwhile"
+                "still importing the image archives in agent/images; starting the kubelet in the meantime"
             );
         }
         config.kubelet.cgroup_driver =
@@ -197,7 +197,7 @@ impl Joined {
             node_logs_dir: NODE_LOGS.into(),
         };
         skiff_kubelet_server::serve_with(listener, options, transport, host).await;
-        Fault::temporary("the kubelet's port is no longer served")
+        Fault::temporary("the kubelet server stopped")
     }
 
     async fn publish_node(&self, mut nodes: watch::Receiver<Option<Arc<Node>>>) -> Infallible {
@@ -234,7 +234,7 @@ impl Joined {
                     Ok(network) => (_network, logged) = (Some(network), None),
                     Err(error) => {
                         if logged.as_ref() != Some(&error) {
-                            tracing::warn!("pods get no addresses: {error}. It is tried again");
+                            tracing::warn!("failed to configure the pod network: {error}. Retrying");
                         }
                         logged = Some(error);
                         sleep(NETWORK_RETRY).await;

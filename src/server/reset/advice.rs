@@ -35,7 +35,7 @@ impl fmt::Display for Done {
         }
         match &self.source {
             Source::Own { .. } => {
-                writeln!(f, "It has the data that was here, up to revision {}.", self.revision)?
+                writeln!(f, "It keeps this server's data, up to revision {}.", self.revision)?
             }
             Source::Snapshot(chain) => {
                 writeln!(f, "Restored {}, up to revision {}.", chain.name, self.revision)?;
@@ -48,16 +48,16 @@ impl fmt::Display for Done {
         match &self.aside {
             Aside::Folder(Some(aside), etcd) => writeln!(
                 f,
-                "The data of before is in {aside}. To go back to it: stop this server, rename {etcd}, and rename \
-                 {aside} to {etcd}. Delete it when nobody needs it any more.",
+                "The previous data is in {aside}. To roll back: stop this server, rename {etcd}, and rename {aside} \
+                 to {etcd}. Delete it once it is no longer needed.",
                 aside = aside.display(),
                 etcd = etcd.display()
             )?,
             Aside::Folder(None, _) => {}
             Aside::Database(old) => writeln!(
                 f,
-                "The tables of before are in {old}: there they can be looked at, moved back with all servers stopped, \
-                 or deleted when nobody needs them any more."
+                "The previous tables are in {old}. You can inspect them there, move them back with all servers \
+                 stopped, or delete them once they are no longer needed."
             )?,
         }
         self.next(f)?;
@@ -71,20 +71,20 @@ impl Done {
         if self.sealed {
             return writeln!(
                 f,
-                "Authorities and token are those of the snapshot; the token is in {}.",
+                "The CAs and the token were restored from the snapshot; the token is in {}.",
                 self.token.display()
             );
         }
         writeln!(
             f,
-            "The snapshot is not of skiff: it holds no authorities and no token of ours. This server keeps its own, or \
-             makes new ones when it starts; nodes must join anew."
+            "The snapshot was not taken by Skiff and contains no Skiff CAs or token. This server keeps its own, or \
+             generates new ones when it starts; nodes must rejoin."
         )?;
         match foreign {
             0 => Ok(()),
             _ => writeln!(
                 f,
-                "What K3s's servers share stood in it too, which only K3s can open; it was left out."
+                "The snapshot also contained K3s bootstrap data, which only K3s can decrypt; it was not restored."
             ),
         }
     }
@@ -93,16 +93,15 @@ impl Done {
         if let Aside::Database(_) = self.aside {
             return writeln!(
                 f,
-                "\nNext: start every server as always, without --cluster-reset, in any order."
+                "\nNext: start every server normally, without --cluster-reset, in any order."
             );
         }
         write!(
             f,
-            "\nNext:\n  \
-             1. Start this server as always, without --cluster-reset: systemctl start skiff, or skiff server\n  \
-             2. When it is ready, start each of the other servers as always, with the token and\n       \
-             skiff server --server https://{}\n     \
-             One that has data of the old cluster moves it aside by itself and joins anew. Do not start them before.\n",
+            "\nNext:\n  1. Start this server normally, without --cluster-reset: systemctl start skiff, or skiff \
+             server\n  2. When it is ready, start each of the other servers normally, with the token and\n       \
+             skiff server --server https://{}\n     A server with data from the old cluster moves it aside \
+             automatically and rejoins. Do not start them earlier.\n",
             self.supervisor
         )
     }
@@ -112,9 +111,9 @@ impl Done {
         match (&self.source, self.bumped) {
             (Source::Snapshot(_), false) => write!(
                 f,
-                "\nClients that still run and have seen later revisions than {} take old data for new: restart them \
-                 (agents, controllers, operators). Where that cannot be, do the restore again with \
-                 --bump-revision 1000000000, which makes them read everything anew.\n",
+                "\nRunning clients that have seen revisions after {} will treat stale data as current: restart them \
+                 (agents, controllers, operators). If that is not possible, repeat the restore with --bump-revision \
+                 1000000000, which forces them to relist.\n",
                 self.revision
             ),
             _ => Ok(()),

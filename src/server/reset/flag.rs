@@ -28,8 +28,8 @@ pub(super) fn check(layout: &Layout, wanted: &Reset) -> Result<(), String> {
     };
     match again {
         true => Err(format!(
-            "this cluster was reset already, and is not again: remove --cluster-reset from the settings of this \
-             server and start it. (To do it once more all the same, delete {} first.)",
+            "this cluster was reset already: remove --cluster-reset from this server's configuration and start it. \
+             (To reset again, delete {} first.)",
             path.display()
         )),
         false => Ok(()),
@@ -44,7 +44,7 @@ pub(super) fn forget(layout: &Layout) -> Result<(), String> {
     let path = layout.reset_flag();
     match fs::remove_file(&path) {
         Err(e) if e.kind() != std::io::ErrorKind::NotFound => {
-            Err(format!("cannot delete {}: {e}", path.display()))
+            Err(format!("failed to delete {}: {e}", path.display()))
         }
         _ => Ok(()),
     }

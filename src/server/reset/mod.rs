@@ -64,7 +64,7 @@ const ASIDE: &str = "etcd-old-";
 /// A sentence: it cannot be, and nothing was changed.
 pub(super) async fn run(config: &Config, wanted: &Reset) -> Result<(), String> {
     let layout = &config.layout;
-    let _lock = process::lock_dir("server's folder", layout.server())
+    let _lock = process::lock_dir("server directory", layout.server())
         .map_err(|problem| format!("{problem}: stop the server first, then run this again"))?;
     switch::finish(layout)?;
     flag::check(layout, wanted)?;
@@ -83,7 +83,7 @@ pub(super) async fn run(config: &Config, wanted: &Reset) -> Result<(), String> {
 /// A sentence with the path.
 pub(super) fn before_start(layout: &Layout) -> Result<(), String> {
     if switch::finish(layout)? {
-        tracing::warn!("a reset of the cluster that was interrupted is complete now");
+        tracing::warn!("completed an interrupted cluster reset");
     }
     clean(layout)?;
     flag::forget(layout)
@@ -153,8 +153,8 @@ fn check_place(config: &Config) -> Result<(), String> {
         && (!etcd_data.is_dir() || etcd_data.dev() != db_data.dev())
     {
         return Err(format!(
-            "{etcd} is a disk of its own or a link, and cannot be renamed: have {db} there as a whole. Nothing was \
-             changed",
+            "{etcd} is a mount point or a symlink and cannot be renamed: mount or link all of {db} instead. Nothing \
+             was changed",
             etcd = etcd.display(),
             db = db.display()
         ));
@@ -162,8 +162,8 @@ fn check_place(config: &Config) -> Result<(), String> {
     let names_log = |argument: &&String| argument.trim_start_matches('-').starts_with("wal-dir=");
     match config.etcd_args.iter().find(names_log) {
         Some(argument) => Err(format!(
-            "the log of the new member will be beside its data: remove --etcd-arg={argument} from the settings of this \
-             server. Nothing was changed"
+            "the new member keeps its WAL in the data directory: remove --etcd-arg={argument} from this server's \
+             configuration. Nothing was changed"
         )),
         None => Ok(()),
     }
@@ -216,7 +216,7 @@ fn clean(layout: &Layout) -> Result<(), String> {
     for entry in entries.flatten() {
         if entry.file_name().to_string_lossy().starts_with(FRESH) {
             let path = entry.path();
-            fs::remove_dir_all(&path).map_err(|e| format!("cannot delete {}: {e}", path.display()))?;
+            fs::remove_dir_all(&path).map_err(|e| format!("failed to delete {}: {e}", path.display()))?;
         }
     }
     Ok(())

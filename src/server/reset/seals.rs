@@ -58,8 +58,8 @@ pub(super) async fn open(config: &Config, member: &Path, node: &str) -> Result<O
     let recovered = recovered.map_err(|error| error.to_string())?;
     if is_own && recovered.is_none() {
         return Err(
-            "it does not hold what servers share: this server had not taken part yet. Reset another one, or \
-                    restore a snapshot"
+            "it contains no bootstrap data: this server never finished joining. Reset another server, or restore a \
+             snapshot"
                 .to_owned(),
         );
     }
@@ -71,8 +71,8 @@ pub(super) async fn open(config: &Config, member: &Path, node: &str) -> Result<O
             recovered.bundle.files()?.remove(&format!("{}.crt", Ca::Server.path())).unwrap_or_default();
         if kept.as_ref() != Some(&recovered.password) && !share_one(&pki.bundle(Ca::Server)?, &theirs) {
             return Err(format!(
-                "it is of another cluster than the data of this server. If that one is to end here, move the folder \
-                 {} away first",
+                "it belongs to a different cluster than this server's data. To replace that cluster, move the \
+                 directory {} away first",
                 layout.server().display()
             ));
         }
@@ -88,7 +88,8 @@ async fn alone(others: &[ServerUrl], pki: &Pki) -> Result<(), String> {
     let answers = futures::future::join_all(asked).await;
     match answers.into_iter().find(|(_, answer)| answer.is_some()) {
         Some((server, _)) => Err(format!(
-            "the cluster still runs, at {server}: stop all of its servers first, or join it (--server) if it is well"
+            "the cluster is still running at {server}: stop all of its servers first, or join it (--server) if it is \
+             healthy"
         )),
         None => Ok(()),
     }

@@ -59,14 +59,14 @@ impl Source {
     pub(super) fn own(layout: &Layout, scratch: &Path) -> Result<Source, String> {
         if !layout.has_member() {
             return Err(format!(
-                "there is no data to go on with in {}: give a snapshot with --cluster-reset-restore-path, or start \
-                 without --cluster-reset for a new cluster",
+                "no datastore found in {}: specify a snapshot with --cluster-reset-restore-path, or start without \
+                 --cluster-reset to create a new cluster",
                 layout.etcd().display()
             ));
         }
         if layout.joining().exists() {
-            return Err("this server had not finished joining, and its data is not whole: reset another one, and let \
-                        this one join that"
+            return Err("this server had not finished joining, so its data is incomplete: reset another server, and join \
+                 this one to it"
                 .to_owned());
         }
         let lock = lock(&layout.etcd())?;
@@ -164,15 +164,12 @@ async fn find(
     }
     let is_url = restore.path.contains("://");
     if restore.path.contains('/') && !is_url {
-        return Err(format!(
-            "there is no file {}; skiff etcd-snapshot ls tells of the snapshots",
-            path.display()
-        ));
+        return Err(format!("file {} not found; list snapshots with skiff etcd-snapshot ls", path.display()));
     }
     let told = |error: skiff_backup::Error| match is_url {
-        true => format!(
-            "{error}. A snapshot in a bucket needs the settings of that: --etcd-s3, --etcd-s3-endpoint, ..."
-        ),
+        true => {
+            format!("{error}. A snapshot in S3 requires the S3 flags: --etcd-s3, --etcd-s3-endpoint, ...")
+        }
         false => error.to_string(),
     };
     let name = restore.path.rsplit('/').next().unwrap_or_default();
@@ -234,9 +231,7 @@ const WAITED: i64 = 5 * 60 * 1000;
 fn as_of(moments: &[(i64, i64)], at: i64) -> Result<i64, Error> {
     let before = moments.iter().filter(|(then, _)| *then <= at).map(|(_, revision)| *revision);
     before.max().ok_or_else(|| {
-        Error::Other(
-            "it does not go back to that moment; an earlier snapshot may, or --to-revision".to_owned(),
-        )
+        Error::Other("it does not go back to that time; try an earlier snapshot, or --to-revision".to_owned())
     })
 }
 

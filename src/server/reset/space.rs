@@ -10,13 +10,13 @@ const RESERVE: u64 = 128 << 20;
 /// # Errors
 /// A sentence with both numbers.
 pub(super) fn check(dir: &Path, bytes: u64) -> Result<(), String> {
-    let stat = rustix::fs::statvfs(dir).map_err(|e| format!("cannot look at {}: {e}", dir.display()))?;
+    let stat = rustix::fs::statvfs(dir).map_err(|e| format!("failed to stat {}: {e}", dir.display()))?;
     let (free, needed) = (stat.f_bavail.saturating_mul(stat.f_frsize), bytes.saturating_add(RESERVE));
     match free >= needed {
         true => Ok(()),
         false => Err(format!(
-            "there is too little room: {} MiB are free in {} and {} MiB are needed; nothing was changed. Old data \
-             moved aside by earlier resets ({}*) may be deleted once nobody needs it",
+            "not enough disk space: {} MiB are free in {} and {} MiB are needed; nothing was changed. Data moved \
+             aside by earlier resets ({}*) can be deleted if it is no longer needed",
             free >> 20,
             dir.display(),
             needed >> 20,

@@ -75,8 +75,8 @@ impl Switch {
             true => rename(&fresh, &layout.etcd()),
             false if layout.etcd().exists() || self.aside.is_none() => Ok(()),
             false => Err(format!(
-                "{} is missing, which a reset made: rename the newest {}* beside it to etcd and delete {} to go on with \
-                 the data of before",
+                "{}, created by a cluster reset, is missing: to continue with the previous data, rename the newest \
+                 {}* next to it to etcd and delete {}",
                 fresh.display(),
                 super::ASIDE,
                 layout.reset_switch().display()
@@ -107,7 +107,7 @@ pub(super) fn finish(layout: &Layout) -> Result<bool, String> {
     let switch: Switch = serde_json::from_slice(&text).map_err(|e| damaged(&e))?;
     if switch.version != VERSION {
         return Err(damaged(&format_args!(
-            "a skiff of another version began a reset (version {}): let that one finish it",
+            "a different version of skiff started a cluster reset (format {}): run that version to finish it",
             switch.version
         )));
     }
@@ -125,7 +125,7 @@ pub(super) fn finish(layout: &Layout) -> Result<bool, String> {
 pub(super) fn rename(from: &Path, to: &Path) -> Result<(), String> {
     let parent = to.parent().unwrap_or(Path::new("/"));
     let renamed = fs::rename(from, to).and_then(|()| File::open(parent)?.sync_all());
-    renamed.map_err(|e| format!("cannot rename {} to {}: {e}", from.display(), to.display()))
+    renamed.map_err(|e| format!("failed to rename {} to {}: {e}", from.display(), to.display()))
 }
 
 #[cfg(test)]

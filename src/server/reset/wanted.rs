@@ -55,20 +55,20 @@ impl Reset {
         }
         if settings.bool("disable-etcd") {
             return Err(
-                "--cluster-reset cannot be used with --disable-etcd: reset a server that keeps the data"
+                "--cluster-reset cannot be used with --disable-etcd: reset a server that runs the datastore"
                     .to_owned(),
             );
         }
         if !settings.text("datastore-endpoint").is_empty() && path.is_empty() {
-            return Err("--cluster-reset has nothing to do with --datastore-endpoint, whose servers are no members of \
-                        each other; with --cluster-reset-restore-path it replaces what the datastore holds"
+            return Err("--cluster-reset with --datastore-endpoint has no etcd membership to reset; add \
+                 --cluster-reset-restore-path to replace the datastore's contents"
                 .to_owned());
         }
         if path.is_empty() && until != Until::End {
             return Err("--to-revision and --to-time need --cluster-reset-restore-path".to_owned());
         }
         if bump < 0 {
-            return Err("--bump-revision must not be below 0".to_owned());
+            return Err("--bump-revision must not be negative".to_owned());
         }
         let restore = (!path.is_empty()).then(|| Restore { path: path.to_owned(), until });
         Ok(Some(Reset { restore, bump: Some(bump).filter(|by| *by > 0) }))
@@ -79,13 +79,14 @@ fn until(settings: &Settings) -> Result<Until, String> {
     match (settings.int("to-revision"), settings.text("to-time")) {
         (0, "") => Ok(Until::End),
         (revision, "") if revision > 0 => Ok(Until::Revision(revision)),
-        (_, "") => Err("--to-revision must be above 0".to_owned()),
+        (_, "") => Err("--to-revision must be positive".to_owned()),
         (0, time) => match chrono::DateTime::parse_from_rfc3339(time) {
             Ok(at) => Ok(Until::Time(at.timestamp_millis())),
             Err(_) => Err(format!(
-                "--to-time: {time:?} is no time as in 2026-01-31T03:00:00Z or 2026-01-31T03:00:00+01:00 (RFC 3339)"
+                "--to-time: invalid time {time:?}; expected RFC 3339, such as 2026-01-31T03:00:00Z or \
+                 2026-01-31T03:00:00+01:00"
             )),
         },
-        _ => Err("give either --to-revision or --to-time".to_owned()),
+        _ => Err("set either --to-revision or --to-time, not both".to_owned()),
     }
 }

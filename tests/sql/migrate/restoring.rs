@@ -54,7 +54,7 @@ async fn a_snapshot_replaces_what_a_database_holds_and_comes_back() {
         database.rest().await;
 
         let (done, said) = restore(&scratch, &snapshot, &[&endpoint]);
-        assert!(done && said.contains("The tables of before are in"), "{kind:?}: {said}");
+        assert!(done && said.contains("The previous tables are in"), "{kind:?}: {said}");
         let seen = look(&database.client().await, compacted).await;
         assert!(seen == expected, "{kind:?}: {seen:#?} instead of {expected:#?}");
         database.rest().await;
