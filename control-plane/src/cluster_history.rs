@@ -20,20 +20,28 @@ use crate::join::client::ask_anybody;
 use crate::pki::{Ca, Pki};
 use crate::records::{Change, Records};
 
+// Former names.
+#[doc(hidden)]
+pub use self::ClusterHistory as Lineage;
+#[doc(hidden)]
+pub use self::fetch as ask;
+#[doc(hidden)]
+pub use self::record as settle;
+
 /// Where the record stands.
 const KEY: &str = "/skiff/cluster/lineage";
-/// Below the supervisor's routes: what [`Lineage::told`] says.
+/// Below the supervisor's routes: what [`ClusterHistory::told`] says.
 pub const ROUTE: &str = "/lineage";
 /// Replaced clusters that are remembered; the oldest are forgotten first.
 const MAX_REPLACED: usize = 64;
 /// How long a server that is asked may take: it may be down, as all may be.
-const PATIENCE: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Authenticated with the text, so that no other use of the key can stand for this one.
 const PURPOSE: &str = "skiff lineage v1";
 
 /// A cluster, and those it came after.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Lineage {
+pub struct ClusterHistory {
     /// Its id.
     pub current: u64,
     /// Ids of those it replaced, oldest first.
@@ -42,20 +50,20 @@ pub struct Lineage {
 
 /// What a server answers.
 #[derive(Serialize, Deserialize)]
-struct Told {
-    /// A [`Lineage`] as JSON.
+struct SignedHistory {
+    /// A [`ClusterHistory`] as JSON.
     lineage: String,
     proof: String,
 }
 
-impl Lineage {
+impl ClusterHistory {
     /// True where this is a later cluster than `id`.
     #[must_use]
     pub fn has_replaced(&self, id: u64) -> bool {
         self.current != id && self.replaced.contains(&id)
     }
 
-    fn follow(mut self, current: u64, before: &[u64]) -> Lineage {
+    fn advance(mut self, current: u64, before: &[u64]) -> ClusterHistory {
         let known = std::mem::replace(&mut self.current, current);
         for id in before.iter().copied().chain([known]) {
             if id != 0 && id != current && !self.replaced.contains(&id) {
@@ -73,7 +81,7 @@ impl Lineage {
     ///
     /// # Errors
     /// The store's, or that the record is damaged.
-    pub async fn stored(records: &Records) -> Result<Lineage, Error> {
+    pub async fn stored(records: &Records) -> Result<ClusterHistory, Error> {
         read(records).await.map(|(lineage, _)| lineage)
     }
 
@@ -81,15 +89,15 @@ impl Lineage {
     ///
     /// # Errors
     /// A sentence: the authority's key cannot be read.
-    pub fn told(&self, pki: &Pki) -> Result<Vec<u8>, String> {
+    pub fn sign(&self, pki: &Pki) -> Result<Vec<u8>, String> {
         let lineage = serde_json::to_string(self).map_err(|e| e.to_string())?;
         let proof = STANDARD.encode(hmac::sign(&proof_key(pki)?, signed(&lineage).as_bytes()));
-        serde_json::to_vec(&Told { lineage, proof }).map_err(|e| e.to_string())
+        serde_json::to_vec(&SignedHistory { lineage, proof }).map_err(|e| e.to_string())
     }
 
-    /// Reads [`Lineage::told`]; `None` where a server of another cluster said it, or nobody.
-    fn heard(text: &[u8], key: &hmac::Key) -> Option<Lineage> {
-        let told: Told = serde_json::from_slice(text).ok()?;
+    /// Reads [`ClusterHistory::told`]; `None` where a server of another cluster said it, or nobody.
+    fn verify(text: &[u8], key: &hmac::Key) -> Option<ClusterHistory> {
+        let told: SignedHistory = serde_json::from_slice(text).ok()?;
         let proof = STANDARD.decode(&told.proof).ok()?;
         hmac::verify(key, signed(&told.lineage).as_bytes(), &proof).ok()?;
         serde_json::from_str(&told.lineage).ok()
@@ -106,8 +114,8 @@ fn proof_key(pki: &Pki) -> Result<hmac::Key, String> {
     Ok(hmac::Key::new(hmac::HMAC_SHA256, &key))
 }
 
-async fn read(records: &Records) -> Result<(Lineage, i64), Error> {
-    let Some(record) = records.get(KEY).await? else { return Ok((Lineage::default(), 0)) };
+async fn read(records: &Records) -> Result<(ClusterHistory, i64), Error> {
+    let Some(record) = records.get(KEY).await? else { return Ok((ClusterHistory::default(), 0)) };
     let lineage = serde_json::from_slice(&record.value)
         .map_err(|e| Error::Other(format!("the record {KEY} is corrupt: {e}")))?;
     Ok((lineage, record.revision))
@@ -118,10 +126,10 @@ async fn read(records: &Records) -> Result<(Lineage, i64), Error> {
 ///
 /// # Errors
 /// The store's, or that the record is damaged.
-pub async fn settle(records: &Records, current: u64, before: &[u64]) -> Result<(), Error> {
+pub async fn record(records: &Records, current: u64, before: &[u64]) -> Result<(), Error> {
     loop {
         let (found, revision) = read(records).await?;
-        let next = found.clone().follow(current, before);
+        let next = found.clone().advance(current, before);
         if next == found {
             return Ok(());
         }
@@ -135,11 +143,11 @@ pub async fn settle(records: &Records, current: u64, before: &[u64]) -> Result<(
 
 /// Asks a server for its cluster's lineage; `None` where it does not answer, or does not
 /// have the authority on this server's disk.
-pub async fn ask(server: &ServerUrl, pki: &Pki) -> Option<Lineage> {
+pub async fn fetch(server: &ServerUrl, pki: &Pki) -> Option<ClusterHistory> {
     let key = proof_key(pki).ok()?;
     let path = format!("{}{ROUTE}", skiff_token::wire::PREFIX);
-    let reply = tokio::time::timeout(PATIENCE, ask_anybody(server, &path)).await.ok()?.ok()?;
-    Lineage::heard(&reply.body, &key)
+    let reply = tokio::time::timeout(REQUEST_TIMEOUT, ask_anybody(server, &path)).await.ok()?.ok()?;
+    ClusterHistory::verify(&reply.body, &key)
 }
 
 #[cfg(test)]
@@ -151,22 +159,25 @@ mod tests {
     #[tokio::test]
     async fn a_cluster_names_those_it_came_after() {
         let records = in_memory();
-        settle(&records, 1, &[]).await.unwrap();
-        settle(&records, 1, &[]).await.unwrap();
-        assert_eq!(Lineage::stored(&records).await.unwrap(), Lineage { current: 1, replaced: vec![] });
+        record(&records, 1, &[]).await.unwrap();
+        record(&records, 1, &[]).await.unwrap();
+        assert_eq!(
+            ClusterHistory::stored(&records).await.unwrap(),
+            ClusterHistory { current: 1, replaced: vec![] }
+        );
         // Restored from a snapshot of 1 where there was 7, which the snapshot does not know.
-        settle(&records, 3, &[7]).await.unwrap();
-        let lineage = Lineage::stored(&records).await.unwrap();
+        record(&records, 3, &[7]).await.unwrap();
+        let lineage = ClusterHistory::stored(&records).await.unwrap();
         assert!(lineage.has_replaced(1) && lineage.has_replaced(7));
         assert!(!lineage.has_replaced(3) && !lineage.has_replaced(5));
         // Gone back to the data of 1.
-        settle(&records, 1, &[]).await.unwrap();
-        let lineage = Lineage::stored(&records).await.unwrap();
+        record(&records, 1, &[]).await.unwrap();
+        let lineage = ClusterHistory::stored(&records).await.unwrap();
         assert!(!lineage.has_replaced(1) && lineage.has_replaced(3));
         for id in 100..300 {
-            settle(&records, id, &[]).await.unwrap();
+            record(&records, id, &[]).await.unwrap();
         }
-        let lineage = Lineage::stored(&records).await.unwrap();
+        let lineage = ClusterHistory::stored(&records).await.unwrap();
         assert_eq!((lineage.replaced.len(), lineage.replaced.last()), (MAX_REPLACED, Some(&298)));
     }
 
@@ -175,17 +186,17 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let pki = |name: &str| {
             let pki = Pki::new(dir.path().join(name), Names::default());
-            pki.ensure_authorities().unwrap();
+            pki.ensure_cas().unwrap();
             pki
         };
         let (own, other) = (pki("own"), pki("other"));
-        let lineage = Lineage { current: 2, replaced: vec![1] };
-        let told = lineage.told(&own).unwrap();
-        assert_eq!(Lineage::heard(&told, &proof_key(&own).unwrap()), Some(lineage));
-        assert_eq!(Lineage::heard(&told, &proof_key(&other).unwrap()), None);
+        let lineage = ClusterHistory { current: 2, replaced: vec![1] };
+        let told = lineage.sign(&own).unwrap();
+        assert_eq!(ClusterHistory::verify(&told, &proof_key(&own).unwrap()), Some(lineage));
+        assert_eq!(ClusterHistory::verify(&told, &proof_key(&other).unwrap()), None);
         let changed = String::from_utf8(told).unwrap().replace("[1]", "[3]");
         assert!(changed.contains("[3]"));
-        assert_eq!(Lineage::heard(changed.as_bytes(), &proof_key(&own).unwrap()), None);
-        assert_eq!(Lineage::heard(b"404", &proof_key(&own).unwrap()), None);
+        assert_eq!(ClusterHistory::verify(changed.as_bytes(), &proof_key(&own).unwrap()), None);
+        assert_eq!(ClusterHistory::verify(b"404", &proof_key(&own).unwrap()), None);
     }
 }

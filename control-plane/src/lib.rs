@@ -5,7 +5,7 @@
 //! * [`records`]: what servers keep in the datastore beside Kubernetes' objects.
 //! * [`token`]: the secrets that servers and nodes join with.
 //! * [`bootstrap`]: the authorities' keys, sealed in the datastore with the token.
-//! * [`lineage`]: which clusters this one has replaced.
+//! * [`cluster_history`]: which clusters this one has replaced.
 //! * [`supervisor`]: what others ask of a server over HTTPS.
 //! * [`snapshots`]: copies of the datastore, taken while it runs.
 //! * [`tunnels`]: the nodes that are connected, and the way to what listens on them.
@@ -16,15 +16,20 @@
 //! Not here: flags, ports and processes (the binary), and yet the API server.
 
 pub mod bootstrap;
+pub mod cluster_history;
+mod compat;
 #[cfg(test)]
 mod faulty;
 pub mod files;
 pub mod join;
 pub mod layout;
-pub mod lineage;
 pub mod pki;
 pub mod records;
 pub mod snapshots;
 pub mod supervisor;
 pub mod token;
 pub mod tunnels;
+
+// Former names.
+#[doc(hidden)]
+pub use self::cluster_history as lineage;

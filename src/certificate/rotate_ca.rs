@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use hyper::Method;
 use skiff_control_plane::files;
 use skiff_control_plane::pki::shared_files;
-use skiff_control_plane::supervisor::Replacement;
+use skiff_control_plane::supervisor::CaRotationRequest;
 
 use crate::cli::upkeep::ROTATE_CA;
 use crate::cli::{Request, Settings, help};
@@ -56,7 +56,7 @@ async fn run(settings: &Settings) -> Result<String, String> {
         }
         path => placed(Path::new(path))?,
     };
-    let wanted = Replacement { files: placed, force: settings.bool("force"), drop_old };
+    let wanted = CaRotationRequest { files: placed, force: settings.bool("force"), drop_old };
     let body = serde_json::to_vec(&wanted).map_err(|e| e.to_string())?;
     let token = ask(settings, Method::PUT, "/cert/cacerts", Some(body)).await?;
     Ok(match drop_old {

@@ -1,24 +1,12 @@
-//! `skiff check-config`: whether a machine has what a node of a cluster needs.
-//!
-//! * `kernel`: how the kernel was built.
-//! * `system`: how it is set up, and what else is on the machine.
-//! * `runtime`: the programs of the container runtime.
-//! * `finding`: one thing that was looked at, and the report of all.
-//!
-//! It looks at files and changes nothing.
-
-mod finding;
-mod kernel;
-mod machine;
-mod runtime;
-mod system;
+//! `skiff check-config`: prints the report of [`skiff_preflight::check_host`].
 
 use std::path::Path;
 use std::process::ExitCode;
 
-use self::finding::Report;
-use self::machine::Machine;
+use skiff_preflight::ClusterCidr;
+
 use crate::cli::flag::Kind;
+use crate::cli::server::SERVER;
 use crate::util::arguments::{Arguments, Flag};
 use crate::util::{self, Problem, output};
 
@@ -59,19 +47,11 @@ fn run(given: &[String]) -> Result<(), Problem> {
     if arguments.help() {
         return output::print(&help());
     }
-    let machine = Machine::this();
-    let (source, config) = match arguments.no_words() {
-        Ok(()) => kernel::of_machine(&machine),
-        Err(_) => {
-            let path = arguments.word("a kernel config file")?;
-            let config = kernel::read(Path::new(path)).map_err(|e| format!("failed to read {path}: {e}"))?;
-            (path.to_owned(), config)
-        }
+    let kernel_config = match arguments.no_words() {
+        Ok(()) => None,
+        Err(_) => Some(Path::new(arguments.word("a kernel config file")?)),
     };
-    let mut findings = system::findings(&machine);
-    findings.extend(runtime::findings());
-    findings.extend(kernel::findings(&config));
-    let report = Report { kernel: machine.kernel(), source, findings };
+    let report = skiff_preflight::check_host(kernel_config, &default_cidrs()).map_err(|e| e.to_string())?;
     output::print(&match arguments.text("output") {
         "json" => format!("{:#}\n", report.json()),
         _ => report.text(),
@@ -81,4 +61,10 @@ fn run(given: &[String]) -> Result<(), Problem> {
         1 => Err(Problem::Failed("1 generally necessary feature is missing".to_owned())),
         count => Err(Problem::Failed(format!("{count} generally necessary features are missing"))),
     }
+}
+
+/// The server's default pod and Service CIDRs.
+fn default_cidrs() -> Vec<ClusterCidr> {
+    let cidr = |setting| Some(ClusterCidr { setting, cidr: SERVER.find(setting)?.default.parse().ok()? });
+    ["cluster-cidr", "service-cidr"].into_iter().filter_map(cidr).collect()
 }

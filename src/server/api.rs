@@ -15,7 +15,7 @@ use skiff_apiserver::auth::{Certified, ServiceKeys};
 use skiff_apiserver::storage::Keys;
 use skiff_apiserver::{ApiServer, FrontProxy, Options, Ranges};
 use skiff_control_plane::files;
-use skiff_control_plane::pki::{Ca, Facts, Pki};
+use skiff_control_plane::pki::{Ca, CertificateInfo, Pki};
 use skiff_control_plane::supervisor::{ClientCertificate, EncryptAgain, Role};
 use skiff_control_plane::token::Encryption;
 use skiff_controllers::{Authority, Signer};
@@ -124,7 +124,7 @@ pub(super) fn renew(api: &ApiServer, pki: &Pki) -> Result<(), String> {
 pub(super) fn router(api: &Arc<ApiServer>) -> Router {
     api.router().layer(from_fn(async |mut request: Request, next: Next| {
         if let Some(ClientCertificate(der)) = request.extensions().get::<ClientCertificate>() {
-            let facts = Facts::of(der).ok();
+            let facts = CertificateInfo::of(der).ok();
             let (name, groups) =
                 facts.map(|facts| (facts.common_name, facts.organizations)).unwrap_or_default();
             request.extensions_mut().insert(Certified { name: name.unwrap_or_default(), groups });

@@ -96,7 +96,7 @@ pub(super) async fn join(
         return Err("--disable-etcd needs --server and --token".to_owned());
     };
     let mut urls = kept(layout)?;
-    if urls.is_empty() || !pki.has_authorities() {
+    if urls.is_empty() || !pki.has_cas() {
         let member = MemberRequest {
             node: node.to_owned(),
             instance: member::name(layout, node)?,

@@ -4,14 +4,14 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use skiff_control_plane::bootstrap::{EstablishError, Established, Given, establish};
+use skiff_control_plane::bootstrap::{BootstrapConfig, BootstrapData, BootstrapError, reconcile};
+use skiff_control_plane::cluster_history;
 use skiff_control_plane::files;
 use skiff_control_plane::join::{check_same_cluster, learners};
 use skiff_control_plane::layout::Layout;
-use skiff_control_plane::lineage;
 use skiff_control_plane::pki::{Ca, Names, Pki};
 use skiff_control_plane::records::Records;
-use skiff_control_plane::snapshots::Keeper;
+use skiff_control_plane::snapshots::SnapshotManager;
 use skiff_control_plane::supervisor::{MemberRequest, Role, Supervisor, announce, write_files};
 use skiff_control_plane::token::SharedSecrets;
 use skiff_controllers::{AddOns, Manager};
@@ -217,7 +217,7 @@ async fn open(config: &Config, identity: &Identity, pki: &Arc<Pki>) -> Result<Da
         _ => None,
     };
     match joins {
-        Some((server, token)) if has_member && pki.has_authorities() => {
+        Some((server, token)) if has_member && pki.has_cas() => {
             check_same_cluster(server, &token, &pki.bundle(Ca::Server)?).await?;
             succession::check(&config.layout, server, pki).await?;
             tracing::info!("--server has no effect: this server is already an etcd member");
@@ -236,7 +236,7 @@ async fn open(config: &Config, identity: &Identity, pki: &Arc<Pki>) -> Result<Da
             joining::begin(&config.layout, &joined.members)?;
             members = Some(joined.members);
         }
-        None if has_member && !pki.has_authorities() => tracing::warn!(
+        None if has_member && !pki.has_cas() => tracing::warn!(
             "CA files are missing although the datastore exists: a single server recovers them from the datastore; \
              with several servers, pass --server and --token to fetch them from another"
         ),
@@ -277,7 +277,7 @@ pub(super) fn kept_token(config: &Config) -> Result<Option<Token>, String> {
 pub(super) async fn make_certificates(pki: &Arc<Pki>) -> Result<(), String> {
     let pki = pki.clone();
     let made = tokio::task::spawn_blocking(move || {
-        pki.ensure_authorities()?;
+        pki.ensure_cas()?;
         pki.ensure_leaves(SystemTime::now())
     });
     let made = made.await.map_err(|e| e.to_string())??;
@@ -391,7 +391,7 @@ async fn serve_cluster(
         tracing::warn!(%error, "failed to register this server in the datastore; retrying");
         tokio::time::sleep(ESTABLISH_PAUSE).await;
     }
-    let snapshots = Keeper::new(
+    let snapshots = SnapshotManager::new(
         data.store(),
         records,
         supervisor.secrets.clone(),
@@ -460,7 +460,7 @@ async fn note_lineage(layout: &Layout, records: &Records, own: u64) -> Result<()
     let path = layout.replaced();
     let before = files::read_line(&path)?.unwrap_or_default();
     let before: Vec<u64> = before.split(',').filter_map(|id| id.parse().ok()).collect();
-    while let Err(error) = lineage::settle(records, own, &before).await {
+    while let Err(error) = cluster_history::record(records, own, &before).await {
         tracing::warn!(%error, "failed to record the cluster ID; retrying");
         tokio::time::sleep(ESTABLISH_PAUSE).await;
     }
@@ -485,24 +485,24 @@ async fn follow_address(node: Arc<Node>, url: String) {
 }
 
 /// Brings together what servers share, as soon as the datastore answers.
-async fn established(config: &Config, pki: &Pki, records: &Records) -> Result<Established, String> {
+async fn established(config: &Config, pki: &Pki, records: &Records) -> Result<BootstrapData, String> {
     let kept = kept_token(config)?;
-    let given = Given {
+    let given = BootstrapConfig {
         passwords: config.token.iter().chain(&kept).map(password_of).collect(),
         agent: config.agent_token.clone(),
         encrypted: config.encrypts_secrets,
     };
     let mut attempts = 0_u32;
     loop {
-        match establish(records, pki, &given).await {
+        match reconcile(records, pki, &given).await {
             Ok(established) => return Ok(established),
-            Err(EstablishError::Refused(problem)) => return Err(problem),
-            Err(EstablishError::Later(problem))
+            Err(BootstrapError::Refused(problem)) => return Err(problem),
+            Err(BootstrapError::Later(problem))
                 if attempts.is_multiple_of(ESTABLISH_LOGGED) && attempts > 0 =>
             {
                 tracing::warn!(problem, "waiting for the datastore: a quorum of etcd members must be up");
             }
-            Err(EstablishError::Later(problem)) => tracing::debug!(problem, "waiting for the datastore"),
+            Err(BootstrapError::Later(problem)) => tracing::debug!(problem, "waiting for the datastore"),
         }
         attempts = attempts.saturating_add(1);
         tokio::time::sleep(ESTABLISH_PAUSE).await;

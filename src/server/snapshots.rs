@@ -9,7 +9,7 @@ use skiff_backup::envelope::Compression;
 use skiff_backup::place::check_name;
 use skiff_control_plane::layout::Layout;
 use skiff_control_plane::snapshots::{
-    Places, S3, Schedule, Settings as Snapshots, TimeZone, inherited_retention,
+    S3, Schedule, Settings as Snapshots, SnapshotStorage, TimeZone, inherited_retention,
 };
 
 use super::s3_url::S3Url;
@@ -52,11 +52,11 @@ pub(super) fn snapshots(settings: &Settings, layout: &Layout) -> Result<(Snapsho
     Ok((snapshots, zone))
 }
 
-/// Where snapshots are kept. [`Places::repository`] makes a repository of it.
+/// Where snapshots are kept. [`SnapshotStorage::repository`] makes a repository of it.
 ///
 /// # Errors
 /// A sentence for the user, naming the flag.
-pub(crate) fn places(settings: &Settings, layout: &Layout) -> Result<Places, String> {
+pub(crate) fn places(settings: &Settings, layout: &Layout) -> Result<SnapshotStorage, String> {
     places_of(settings, layout, "")
 }
 
@@ -64,9 +64,13 @@ pub(crate) fn places(settings: &Settings, layout: &Layout) -> Result<Places, Str
 ///
 /// # Errors
 /// As [`places`].
-pub(crate) fn places_of(settings: &Settings, layout: &Layout, snapshot: &str) -> Result<Places, String> {
+pub(crate) fn places_of(
+    settings: &Settings,
+    layout: &Layout,
+    snapshot: &str,
+) -> Result<SnapshotStorage, String> {
     let url = S3Url::parse(snapshot).map_err(|problem| problem.to_string())?;
-    let places = Places {
+    let places = SnapshotStorage {
         dir: match settings.text("etcd-snapshot-dir") {
             "" => layout.snapshots(),
             dir => absolute(dir, "etcd-snapshot-dir")?,
@@ -84,7 +88,7 @@ pub(crate) fn places_of(settings: &Settings, layout: &Layout, snapshot: &str) ->
 ///
 /// # Errors
 /// A sentence: a setting cannot be.
-pub(crate) fn repository_of(places: &Places, snapshot: &str) -> Result<Repository, String> {
+pub(crate) fn repository_of(places: &SnapshotStorage, snapshot: &str) -> Result<Repository, String> {
     let bucket = match S3Url::parse(snapshot).map_err(|problem| problem.to_string())? {
         Some(_) => places.bucket_repository().map_err(|problem| problem.to_string())?,
         None => None,

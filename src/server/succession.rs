@@ -7,15 +7,15 @@
 //! to join a server, it moves its data aside and joins the new cluster; else it says how to.
 //!
 //! Only a server that has the key of the same authority is believed
-//! ([`skiff_control_plane::lineage`]), and only where it names this very cluster. A server
+//! ([`skiff_control_plane::cluster_history`]), and only where it names this very cluster. A server
 //! that takes part already is never stopped.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use skiff_control_plane::cluster_history;
 use skiff_control_plane::join::{ServerUrl, members};
 use skiff_control_plane::layout::Layout;
-use skiff_control_plane::lineage;
 use skiff_control_plane::pki::Pki;
 use skiff_control_plane::records::Records;
 use skiff_control_plane::supervisor::known_servers;
@@ -60,7 +60,7 @@ impl From<String> for Ended {
 pub(super) async fn check(layout: &Layout, server: &ServerUrl, pki: &Pki) -> Result<(), Ended> {
     let metadata = Metadata::load(&layout.member()).map_err(|error| error.to_string())?;
     let Some(own) = metadata.map(|metadata| metadata.cluster_id) else { return Ok(()) };
-    match lineage::ask(server, pki).await {
+    match cluster_history::fetch(server, pki).await {
         Some(lineage) if lineage.has_replaced(own) => Err(Ended::Replaced(server.clone())),
         // Both would go on beside each other, and nodes would meet either.
         Some(lineage) if lineage.current != 0 && lineage.current != own => Err(Ended::Failed(format!(
@@ -125,7 +125,7 @@ impl Asking<'_> {
         for server in self.others().await {
             let (pki, own) = (self.pki.clone(), self.member.cluster());
             asked.spawn(async move {
-                let lineage = lineage::ask(&server, &pki).await?;
+                let lineage = cluster_history::fetch(&server, &pki).await?;
                 lineage.has_replaced(own).then_some(server)
             });
         }

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use skiff_apiserver::ApiServer;
-use skiff_control_plane::bootstrap::authorities::Mover;
-use skiff_control_plane::pki::{Ca, Expiry, Pki};
-use skiff_control_plane::snapshots::{Keeper, TimeZone};
+use skiff_control_plane::bootstrap::ca_rotation::NodeKind;
+use skiff_control_plane::pki::{Ca, ExpiryMonitor, Pki};
+use skiff_control_plane::snapshots::{SnapshotManager, TimeZone};
 use skiff_control_plane::supervisor::{Role, Supervisor, write_files};
 use skiff_control_plane::token::bootstrap;
 use skiff_control_plane::tunnels::NodeTunnels;
@@ -56,11 +56,11 @@ pub(super) async fn shared(
 ) {
     let mut keys = String::new();
     loop {
-        let followed = match supervisor.follow_authorities().await {
+        let followed = match supervisor.sync_cas().await {
             Ok(true) => {
                 let renewed = api.as_ref().map(|api| super::api::renew(api, &supervisor.pki));
                 match renewed.transpose() {
-                    Ok(_) => supervisor.note_moved(Mover::Server, &node).await,
+                    Ok(_) => supervisor.record_rotated(NodeKind::Server, &node).await,
                     Err(problem) => Err(problem),
                 }
             }
@@ -97,7 +97,7 @@ async fn encryption(
     if let Some(api) = api {
         super::api::encrypt_with(api, encryption)?;
     }
-    supervisor.note_encryption(node, encryption).await?;
+    supervisor.record_encryption(node, encryption).await?;
     *noted = digest;
     Ok(())
 }
@@ -144,7 +144,7 @@ pub(super) async fn kubeconfig(config: &Config, pki: &Pki) -> Infallible {
 }
 
 /// Looks after snapshots.
-pub(super) async fn snapshots(keeper: Arc<Keeper>, zone: TimeZone, mut stop: Stop) {
+pub(super) async fn snapshots(keeper: Arc<SnapshotManager>, zone: TimeZone, mut stop: Stop) {
     tokio::select! {
         () = stop.wait() => {}
         () = keeper.run_in(zone) => {}
@@ -154,13 +154,13 @@ pub(super) async fn snapshots(keeper: Arc<Keeper>, zone: TimeZone, mut stop: Sto
 /// Renews certificates well before they end, tells of those that end all the same, and deletes
 /// ended tokens.
 pub(super) async fn renewal(supervisor: Arc<Supervisor>, mut stop: Stop) {
-    let mut expiry = Expiry::default();
+    let mut expiry = ExpiryMonitor::default();
     loop {
         let now = SystemTime::now();
         let pki = supervisor.pki.clone();
         let looked = tokio::task::spawn_blocking(move || {
             let renewed = pki.ensure_leaves(now);
-            let told = expiry.look(&pki, now);
+            let told = expiry.check(&pki, now);
             (expiry, renewed, told)
         });
         match looked.await {
@@ -179,7 +179,7 @@ pub(super) async fn renewal(supervisor: Arc<Supervisor>, mut stop: Stop) {
             }
             Err(error) => {
                 tracing::warn!(%error, "failed to renew certificates");
-                expiry = Expiry::default();
+                expiry = ExpiryMonitor::default();
             }
         }
         match bootstrap::sweep(&supervisor.records, now).await {
@@ -189,7 +189,7 @@ pub(super) async fn renewal(supervisor: Arc<Supervisor>, mut stop: Stop) {
         }
         tokio::select! {
             () = stop.wait() => return,
-            () = tokio::time::sleep(supervisor.pki.look_pause()) => {}
+            () = tokio::time::sleep(supervisor.pki.check_interval()) => {}
         }
     }
 }

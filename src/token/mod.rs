@@ -4,8 +4,8 @@ use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
 use hyper::Method;
-use skiff_control_plane::supervisor::Rotation;
-use skiff_control_plane::token::bootstrap::Wanted;
+use skiff_control_plane::supervisor::TokenRotationRequest;
+use skiff_control_plane::token::bootstrap::TokenSpec;
 use skiff_control_plane::token::{BootstrapToken, random};
 
 use crate::cli::upkeep::TOKEN;
@@ -34,7 +34,7 @@ async fn run(settings: &Settings, words: &[String]) -> Result<String, String> {
 }
 
 async fn create(settings: &Settings, token: Option<String>) -> Result<String, String> {
-    let wanted = Wanted {
+    let wanted = TokenSpec {
         token,
         ttl_seconds: settings.duration("ttl").as_secs(),
         usages: settings.list("usages"),
@@ -94,7 +94,7 @@ async fn delete(settings: &Settings, ids: &[String]) -> Result<String, String> {
 
 async fn rotate(settings: &Settings) -> Result<String, String> {
     let new_token = Some(settings.text("new-token").to_owned()).filter(|text| !text.is_empty());
-    let body = serde_json::to_vec(&Rotation { new_token }).map_err(|e| e.to_string())?;
+    let body = serde_json::to_vec(&TokenRotationRequest { new_token }).map_err(|e| e.to_string())?;
     let token = ask(settings, Method::PUT, "/token", Some(body)).await?;
     Ok(format!(
         "{token}\nThe other servers switch to the new token within seconds. Update --token wherever it is set; \

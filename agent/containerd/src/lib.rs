@@ -31,6 +31,6 @@ mod supervisor;
 pub use config::Config;
 pub use error::Error;
 pub use images::{ImageFailures, ImportError};
-pub use programs::find_program;
+pub use programs::{CNI_PLUGINS_NAME, cni_bin_dir, find_program, required_programs};
 pub use registries::RegistriesError;
 pub use supervisor::Containerd;

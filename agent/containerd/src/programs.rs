@@ -67,6 +67,33 @@ pub fn find_program(name: &str) -> Option<PathBuf> {
     find_in(&search_dirs(), name)
 }
 
+/// The name of the CNI plugins in [`required_programs`] and [`Error::MissingPrograms`].
+pub const CNI_PLUGINS_NAME: &str = "the CNI plugins";
+
+/// Each program that containerd needs to run pods, with its path if it is installed. Blocks.
+pub fn required_programs() -> [(&'static str, Option<PathBuf>); 5] {
+    let dirs = search_dirs();
+    let named = |name| (name, find_in(&dirs, name));
+    [
+        named("containerd"),
+        named(SHIM),
+        named("ctr"),
+        ("runc", find_in(&dirs, "runc").or_else(|| find_in(&dirs, "crun"))),
+        (CNI_PLUGINS_NAME, find_ipam_dir(&dirs)),
+    ]
+}
+
+/// The directory of the CNI plugins for an external runtime; containerd's default if none is found. Blocks.
+pub fn cni_bin_dir() -> PathBuf {
+    find_ipam_dir(&search_dirs()).unwrap_or_else(|| CNI_DIRS[0].into())
+}
+
+/// The first directory with host-local, whose name, unlike `bridge`, only a CNI plugin has.
+fn find_ipam_dir(dirs: &[PathBuf]) -> Option<PathBuf> {
+    let found = find_in(dirs, "host-local").and_then(|path| path.parent().map(Path::to_owned));
+    found.or_else(|| CNI_DIRS.iter().map(PathBuf::from).find(|dir| dir.join("host-local").is_file()))
+}
+
 fn search_dirs() -> Vec<PathBuf> {
     let mut dirs = Vec::new();
     if let Some(own) = env::current_exe().ok().as_deref().and_then(Path::parent) {
@@ -120,7 +147,7 @@ impl Programs {
             (SHIM, shim.is_none()),
             ("ctr", ctr.is_none()),
             ("runc", standard.is_none()),
-            ("the CNI plugins", cni_bin_dir.is_none()),
+            (CNI_PLUGINS_NAME, cni_bin_dir.is_none()),
         ];
         let (Some(containerd), Some(_), Some(ctr), Some(standard), Some(cni_bin_dir)) =
             (containerd, shim, ctr, standard, cni_bin_dir)

@@ -70,7 +70,7 @@ impl Finding {
 }
 
 /// Everything that was found.
-pub(super) struct Report {
+pub struct Report {
     /// The kernel's release.
     pub(super) kernel: String,
     /// Where its configuration was read.
@@ -80,12 +80,12 @@ pub(super) struct Report {
 
 impl Report {
     /// How much is missing that is necessary.
-    pub(super) fn missing(&self) -> usize {
+    pub fn missing(&self) -> usize {
         self.findings.iter().filter(|finding| finding.fails()).count()
     }
 
     /// For people.
-    pub(super) fn text(&self) -> String {
+    pub fn text(&self) -> String {
         let mut page = format!("Kernel {}, configuration: {}\n", self.kernel, self.source);
         for (need, title) in [(Need::Necessary, "Generally necessary"), (Need::Optional, "Optional")] {
             page.push_str(&format!("\n{title}:\n"));
@@ -100,7 +100,7 @@ impl Report {
     }
 
     /// For programs.
-    pub(super) fn json(&self) -> Value {
+    pub fn json(&self) -> Value {
         json!({
             "status": if self.missing() == 0 { "pass" } else { "fail" },
             "kernel": self.kernel,

@@ -7,19 +7,19 @@ use std::path::{Path, PathBuf};
 const MAX_FILE: u64 = 16 << 20;
 
 /// A machine, by its files.
-pub(super) struct Machine {
+pub(super) struct Host {
     root: PathBuf,
 }
 
-impl Machine {
+impl Host {
     /// This one.
-    pub(super) fn this() -> Machine {
-        Machine::at(Path::new("/"))
+    pub(super) fn local() -> Host {
+        Host::at(Path::new("/"))
     }
 
     /// One whose files are below a folder.
-    pub(super) fn at(root: &Path) -> Machine {
-        Machine { root: root.to_owned() }
+    pub(super) fn at(root: &Path) -> Host {
+        Host { root: root.to_owned() }
     }
 
     /// The place of a file.
@@ -45,8 +45,8 @@ impl Machine {
     /// Where a program is.
     pub(super) fn program(&self, name: &str) -> Option<PathBuf> {
         // Services are started with these, whatever the user's own PATH is.
-        let folders = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
-        folders.iter().map(|folder| self.path(folder).join(name)).find(|path| path.is_file())
+        let dirs = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
+        dirs.iter().map(|dir| self.path(dir).join(name)).find(|path| path.is_file())
     }
 
     /// The names of the processes that run.

@@ -5,23 +5,23 @@ use std::io::Read;
 use std::path::Path;
 
 use super::finding::{Finding, Need, State};
-use super::machine::{self, Machine};
+use super::host::{self, Host};
 
 /// What is built in or can be loaded, by option: `y` or `m`. Nothing if it cannot be told.
 pub(super) type Config = Option<BTreeMap<String, String>>;
 
 /// Most that a packed configuration may hold.
-const MAX_UNPACKED: u64 = 16 << 20;
+const MAX_DECOMPRESSED: u64 = 16 << 20;
 
 /// Options of which one will do, without `CONFIG_`, and what they are for.
-type Wanted = (&'static str, &'static str);
+type Requirement = (&'static str, &'static str);
 
 const CONTAINERS: &str = "required for container isolation";
 const LIMITS: &str = "required for pod CPU and memory limits and accounting";
 const SERVICES: &str = "required for Service routing";
 
 /// What nodes do not work without. Kernels from 6.17 on may have no filter but nftables.
-const NECESSARY: &[Wanted] = &[
+const NECESSARY: &[Requirement] = &[
     ("NAMESPACES", CONTAINERS),
     ("NET_NS", CONTAINERS),
     ("PID_NS", CONTAINERS),
@@ -60,7 +60,7 @@ const NECESSARY: &[Wanted] = &[
 ];
 
 /// What some things need.
-const OPTIONAL: &[Wanted] = &[
+const OPTIONAL: &[Requirement] = &[
     ("VXLAN", "cross-node pod traffic, unless another flannel backend is used"),
     ("WIREGUARD", "the wireguard-native backend"),
     ("CFS_BANDWIDTH", "CPU limits"),
@@ -79,18 +79,18 @@ const OPTIONAL: &[Wanted] = &[
 ];
 
 /// The configuration of the kernel that runs, and where it was read.
-pub(super) fn of_machine(machine: &Machine) -> (String, Config) {
-    let release = machine.kernel();
-    let places = [
+pub(super) fn of_host(host: &Host) -> (String, Config) {
+    let release = host.kernel();
+    let paths = [
         "/proc/config.gz".to_owned(),
         format!("/boot/config-{release}"),
         format!("/lib/modules/{release}/config"),
         format!("/usr/lib/modules/{release}/config"),
         format!("/lib/kernel/config-{release}"),
     ];
-    for place in places {
-        if let Ok(config) = read(&machine.path(&place)) {
-            return (place, config);
+    for path in paths {
+        if let Ok(config) = read(&host.path(&path)) {
+            return (path, config);
         }
     }
     ("not found; pass its path as an argument if you have it".to_owned(), None)
@@ -98,11 +98,11 @@ pub(super) fn of_machine(machine: &Machine) -> (String, Config) {
 
 /// Reads a configuration, packed or not.
 pub(super) fn read(path: &Path) -> std::io::Result<Config> {
-    let bytes = machine::read(path)?;
+    let bytes = host::read(path)?;
     let mut text = String::new();
     match bytes.starts_with(&[0x1f, 0x8b]) {
         true => {
-            flate2::read::GzDecoder::new(bytes.as_slice()).take(MAX_UNPACKED).read_to_string(&mut text)?
+            flate2::read::GzDecoder::new(bytes.as_slice()).take(MAX_DECOMPRESSED).read_to_string(&mut text)?
         }
         false => bytes.as_slice().read_to_string(&mut text)?,
     };
@@ -117,13 +117,13 @@ pub(super) fn read(path: &Path) -> std::io::Result<Config> {
 
 /// What is there of all that is wanted.
 pub(super) fn findings(config: &Config) -> Vec<Finding> {
-    let of = |need: Need, wanted: &[Wanted]| -> Vec<Finding> {
-        wanted.iter().map(|wanted| finding(config, need, wanted)).collect()
+    let of = |need: Need, required: &[Requirement]| -> Vec<Finding> {
+        required.iter().map(|required| finding(config, need, required)).collect()
     };
     [of(Need::Necessary, NECESSARY), of(Need::Optional, OPTIONAL)].concat()
 }
 
-fn finding(config: &Config, need: Need, (options, purpose): &Wanted) -> Finding {
+fn finding(config: &Config, need: Need, (options, purpose): &Requirement) -> Finding {
     let options: Vec<&'static str> = options.split(' ').collect();
     let enabled = |option: &&'static str| match config.as_ref()?.get(*option)?.as_str() {
         "y" => Some((*option, "enabled")),
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn every_option_is_looked_for_and_one_of_several_will_do() {
+    fn every_option_is_checked_and_any_alternative_suffices() {
         let all = NECESSARY.iter().chain(OPTIONAL);
         let last = |options: &str| format!("CONFIG_{}=m\n", options.split(' ').next_back().unwrap());
         let full: String = all.clone().map(|(options, _)| last(options)).collect();
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_off_is_missing() {
+    fn disabled_options_are_missing() {
         let off = config("# CONFIG_VETH is not set\nCONFIG_BRIDGE=n\nCONFIG_KEYS=y\n");
         let missing = missing(&off);
         assert!(missing.contains(&"CONFIG_VETH".to_owned()) && missing.contains(&"CONFIG_BRIDGE".to_owned()));
@@ -184,20 +184,20 @@ mod tests {
     }
 
     #[test]
-    fn a_packed_configuration_is_read_where_the_kernel_shows_it() {
+    fn proc_config_gz_is_preferred() {
         let root = tempfile::tempdir().unwrap();
-        let machine = Machine::at(root.path());
-        assert!(of_machine(&machine).1.is_none());
+        let host = Host::at(root.path());
+        assert!(of_host(&host).1.is_none());
         std::fs::create_dir_all(root.path().join("proc/sys/kernel")).unwrap();
         std::fs::create_dir(root.path().join("boot")).unwrap();
         std::fs::write(root.path().join("proc/sys/kernel/osrelease"), "6.1.0\n").unwrap();
         std::fs::write(root.path().join("boot/config-6.1.0"), "CONFIG_A=y\n").unwrap();
-        assert_eq!(of_machine(&machine).0, "/boot/config-6.1.0");
-        let mut packed = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
-        packed.write_all(b"CONFIG_B=m\n").unwrap();
-        std::fs::write(root.path().join("proc/config.gz"), packed.finish().unwrap()).unwrap();
-        let (place, config) = of_machine(&machine);
-        assert_eq!((place.as_str(), config.unwrap()["B"].as_str()), ("/proc/config.gz", "m"));
+        assert_eq!(of_host(&host).0, "/boot/config-6.1.0");
+        let mut compressed = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+        compressed.write_all(b"CONFIG_B=m\n").unwrap();
+        std::fs::write(root.path().join("proc/config.gz"), compressed.finish().unwrap()).unwrap();
+        let (path, config) = of_host(&host);
+        assert_eq!((path.as_str(), config.unwrap()["B"].as_str()), ("/proc/config.gz", "m"));
         // No configuration at all is no configuration without options.
         std::fs::write(root.path().join("other"), "hello\n").unwrap();
         assert!(read(&root.path().join("other")).is_err());

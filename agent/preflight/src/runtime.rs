@@ -2,7 +2,6 @@
 
 use super::finding::Finding;
 use super::finding::Need::Optional;
-use crate::agent::node::programs;
 
 /// Optional, since the control plane needs none, nor does a node with a runtime of its own.
 pub(super) fn findings() -> Vec<Finding> {
@@ -12,5 +11,5 @@ pub(super) fn findings() -> Vec<Finding> {
         let found = path.as_ref().map_or("missing".to_owned(), |path| path.display().to_string());
         Finding::new(Optional, name, path.is_some(), found, advice)
     };
-    programs::runtime().into_iter().map(finding).collect()
+    skiff_containerd::required_programs().into_iter().map(finding).collect()
 }

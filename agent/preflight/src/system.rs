@@ -5,8 +5,8 @@ use std::net::Ipv4Addr;
 
 use super::finding::Finding;
 use super::finding::Need::{Necessary, Optional};
-use super::machine::Machine;
-use crate::cli::server::SERVER;
+use super::host::Host;
+use crate::ClusterCidr;
 
 /// Without these, pods can be neither limited nor counted.
 const CONTROLLERS: [&str; 4] = ["cpu", "cpuset", "memory", "pids"];
@@ -15,47 +15,47 @@ const OWN_INTERFACES: [&str; 3] = ["cni", "flannel", "kube"];
 /// Each pod takes a few keys; the kernel's old default is spent by some hundred of them.
 const MIN_KEYS: u64 = 10_001;
 /// A node watches a few files for each pod.
-const MIN_WATCHERS: u64 = 256;
+const MIN_INOTIFY_INSTANCES: u64 = 256;
 /// Connections and files of a server, or of a node with many pods.
 const MIN_FILES: u64 = 16_384;
 /// Programs that keep the clock, as the kernel shortens their names.
-const CLOCKS: [&str; 8] =
+const TIME_DAEMONS: [&str; 8] =
     ["chronyd", "ntpd", "systemd-timesyn", "openntpd", "ntpd-rs", "ntp-daemon", "phc2sys", "timemaster"];
 
 /// Everything that is looked at.
-pub(super) fn findings(machine: &Machine) -> Vec<Finding> {
+pub(super) fn findings(host: &Host, cidrs: &[ClusterCidr]) -> Vec<Finding> {
     vec![
-        cgroups(machine),
-        filter(machine),
-        mount(machine),
-        swap(machine),
-        routes(machine),
-        keys(machine),
-        watchers(machine),
-        files(machine),
-        clock(machine),
-        apparmor(machine),
+        cgroups(host),
+        filter(host),
+        mount(host),
+        swap(host),
+        routes(host, cidrs),
+        keys(host),
+        watchers(host),
+        files(host),
+        clock(host),
+        apparmor(host),
     ]
 }
 
 /// The controllers that can be used, with either version of cgroups.
-fn cgroups(machine: &Machine) -> Finding {
-    let mounts = machine.text("/proc/self/mounts");
-    let mut there = BTreeSet::new();
+fn cgroups(host: &Host) -> Finding {
+    let mounts = host.text("/proc/self/mounts");
+    let mut available = BTreeSet::new();
     let mut versions = BTreeSet::new();
     for mount in mounts.lines() {
-        let [_, place, kind, options, ..] = mount.split(' ').collect::<Vec<_>>()[..] else { continue };
+        let [_, path, kind, options, ..] = mount.split(' ').collect::<Vec<_>>()[..] else { continue };
         match kind {
-            "cgroup" => there.extend(options.split(',').map(str::to_owned)),
+            "cgroup" => available.extend(options.split(',').map(str::to_owned)),
             "cgroup2" => {
-                let controllers = machine.text(&format!("{place}/cgroup.controllers"));
-                there.extend(controllers.split_whitespace().map(str::to_owned));
+                let controllers = host.text(&format!("{path}/cgroup.controllers"));
+                available.extend(controllers.split_whitespace().map(str::to_owned));
             }
             _ => continue,
         }
         versions.insert(if kind == "cgroup" { "v1" } else { "v2" });
     }
-    let missing: Vec<&str> = CONTROLLERS.into_iter().filter(|name| !there.contains(*name)).collect();
+    let missing: Vec<&str> = CONTROLLERS.into_iter().filter(|name| !available.contains(*name)).collect();
     let versions = versions.into_iter().collect::<Vec<_>>().join(" and ");
     let found = match (versions.as_str(), missing.as_slice()) {
         ("", _) => "not mounted".to_owned(),
@@ -71,33 +71,31 @@ fn cgroups(machine: &Machine) -> Finding {
     Finding::new(Necessary, "cgroups", missing.is_empty(), found, advice)
 }
 
-fn filter(machine: &Machine) -> Finding {
-    let program = ["iptables", "nft"].into_iter().find_map(|name| machine.program(name));
+fn filter(host: &Host) -> Finding {
+    let program = ["iptables", "nft"].into_iter().find_map(|name| host.program(name));
     let found = program.as_ref().map_or("missing".to_owned(), |path| path.display().to_string());
     Finding::new(Necessary, "iptables or nft", program.is_some(), found, "install the package iptables")
 }
 
-fn mount(machine: &Machine) -> Finding {
+fn mount(host: &Host) -> Finding {
     let missing: Vec<&str> =
-        ["mount", "umount"].into_iter().filter(|name| machine.program(name).is_none()).collect();
+        ["mount", "umount"].into_iter().filter(|name| host.program(name).is_none()).collect();
     let found =
         if missing.is_empty() { "found".to_owned() } else { format!("missing {}", missing.join(", ")) };
     Finding::new(Necessary, "mount and umount", missing.is_empty(), found, "install the package util-linux")
 }
 
-fn swap(machine: &Machine) -> Finding {
+fn swap(host: &Host) -> Finding {
     // The first line is a heading.
-    let off = machine.text("/proc/swaps").lines().count() <= 1;
+    let off = host.text("/proc/swaps").lines().count() <= 1;
     let advice =
         "pod memory limits are not enforced while swap is on; run swapoff -a and remove it from /etc/fstab";
     Finding::new(Optional, "swap", off, if off { "off" } else { "on" }, advice)
 }
 
 /// Routes that would take the traffic of pods and services.
-fn routes(machine: &Machine) -> Finding {
-    let networks: Vec<(&str, Ipv4Addr, u32)> =
-        ["cluster-cidr", "service-cidr"].into_iter().filter_map(network).collect();
-    let table = machine.text("/proc/net/route");
+fn routes(host: &Host, cidrs: &[ClusterCidr]) -> Finding {
+    let table = host.text("/proc/net/route");
     let mut taken = Vec::new();
     for route in table.lines().skip(1) {
         let fields: Vec<&str> = route.split_whitespace().collect();
@@ -107,10 +105,10 @@ fn routes(machine: &Machine) -> Finding {
         if mask == 0 || OWN_INTERFACES.iter().any(|own| interface.starts_with(own)) {
             continue;
         }
-        for (flag, address, own_mask) in &networks {
-            if (to ^ u32::from(*address)) & mask & own_mask == 0 {
+        for ClusterCidr { setting, cidr } in cidrs {
+            if (to ^ u32::from(cidr.addr())) & mask & u32::from(cidr.netmask()) == 0 {
                 let to = Ipv4Addr::from(to);
-                taken.push(format!("{to}/{} via {interface} (--{flag})", mask.count_ones()));
+                taken.push(format!("{to}/{} via {interface} (--{setting})", mask.count_ones()));
             }
         }
     }
@@ -119,21 +117,14 @@ fn routes(machine: &Machine) -> Finding {
     Finding::new(Optional, "networks of pods and services", taken.is_empty(), found, advice)
 }
 
-/// The default of a flag that is a network, and its mask.
-fn network(flag: &'static str) -> Option<(&'static str, Ipv4Addr, u32)> {
-    let (address, length) = SERVER.find(flag)?.default.split_once('/')?;
-    let length: u32 = length.parse().ok()?;
-    Some((flag, address.parse().ok()?, u32::MAX.checked_shl(32 - length).unwrap_or(0)))
-}
-
 /// A number that must not be too small.
 fn at_least(name: &str, number: Option<u64>, min: u64, advice: &str) -> Finding {
     let found = number.map_or("unknown".to_owned(), |number| number.to_string());
     Finding::new(Optional, name, number.is_none_or(|number| number >= min), found, advice)
 }
 
-fn keys(machine: &Machine) -> Finding {
-    let keys = machine.number("/proc/sys/kernel/keys/root_maxkeys");
+fn keys(host: &Host) -> Finding {
+    let keys = host.number("/proc/sys/kernel/keys/root_maxkeys");
     at_least(
         "kernel.keys.root_maxkeys",
         keys,
@@ -142,33 +133,33 @@ fn keys(machine: &Machine) -> Finding {
     )
 }
 
-fn watchers(machine: &Machine) -> Finding {
-    let instances = machine.number("/proc/sys/fs/inotify/max_user_instances");
+fn watchers(host: &Host) -> Finding {
+    let instances = host.number("/proc/sys/fs/inotify/max_user_instances");
     let advice = "too low for a node with many pods; run sysctl fs.inotify.max_user_instances=1024";
-    at_least("fs.inotify.max_user_instances", instances, MIN_WATCHERS, advice)
+    at_least("fs.inotify.max_user_instances", instances, MIN_INOTIFY_INSTANCES, advice)
 }
 
 /// What a service can be given, whatever this shell has.
-fn files(machine: &Machine) -> Finding {
+fn files(host: &Host) -> Finding {
     at_least(
         "fs.nr_open",
-        machine.number("/proc/sys/fs/nr_open"),
+        host.number("/proc/sys/fs/nr_open"),
         MIN_FILES,
         "limit on open files per process; run sysctl fs.nr_open=1048576",
     )
 }
 
-fn clock(machine: &Machine) -> Finding {
-    let keeper = machine.processes().into_iter().find(|name| CLOCKS.contains(&name.as_str()));
-    let good = keeper.is_some();
-    let found = keeper.map_or("no time daemon found".to_owned(), |name| format!("synchronized by {name}"));
+fn clock(host: &Host) -> Finding {
+    let daemon = host.processes().into_iter().find(|name| TIME_DAEMONS.contains(&name.as_str()));
+    let good = daemon.is_some();
+    let found = daemon.map_or("no time daemon found".to_owned(), |name| format!("synchronized by {name}"));
     let advice = "certificates and tokens require synchronized clocks; install chrony, unless the host synchronizes this clock";
     Finding::new(Optional, "clock", good, found, advice)
 }
 
-fn apparmor(machine: &Machine) -> Finding {
-    let on = machine.text("/sys/module/apparmor/parameters/enabled").trim() == "Y";
-    let tool = machine.program("apparmor_parser").is_some();
+fn apparmor(host: &Host) -> Finding {
+    let on = host.text("/sys/module/apparmor/parameters/enabled").trim() == "Y";
+    let tool = host.program("apparmor_parser").is_some();
     let found = match (on, tool) {
         (false, _) => "off",
         (true, true) => "on, apparmor_parser found",
@@ -189,6 +180,11 @@ mod tests {
 
     use super::super::finding::{Report, State};
     use super::*;
+
+    fn findings(host: &Host) -> Vec<Finding> {
+        let cidr = |setting, cidr: &str| ClusterCidr { setting, cidr: cidr.parse().unwrap() };
+        super::findings(host, &[cidr("cluster-cidr", "10.42.0.0/16"), cidr("service-cidr", "10.43.0.0/16")])
+    }
 
     fn put(root: &Path, name: &str, text: &str) {
         let path = root.join(name);
@@ -222,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn each_trouble_is_found_alone() {
+    fn each_problem_is_reported_separately() {
         for (name, text, finding, part) in [
             ("proc/self/mounts", "proc /proc proc rw 0 0\n", "cgroups", "not mounted"),
             ("sys/fs/cgroup/cgroup.controllers", "cpuset cpu io pids\n", "cgroups", "without memory"),
@@ -240,12 +236,12 @@ mod tests {
             ("sys/module/apparmor/parameters/enabled", "Y\n", "apparmor", "apparmor_parser not found"),
         ] {
             let dir = good();
-            let missing = |machine: &Machine| -> Vec<Finding> {
-                findings(machine).into_iter().filter(|finding| finding.state != State::Good).collect()
+            let missing = |host: &Host| -> Vec<Finding> {
+                findings(host).into_iter().filter(|finding| finding.state != State::Good).collect()
             };
-            assert_eq!(missing(&Machine::at(dir.path())), []);
+            assert_eq!(missing(&Host::at(dir.path())), []);
             put(dir.path(), name, text);
-            let found = missing(&Machine::at(dir.path()));
+            let found = missing(&Host::at(dir.path()));
             assert_eq!(found.len(), 1, "{name}: {found:?}");
             assert!(found[0].name == finding && found[0].found.contains(part), "{:?}", found[0]);
         }
@@ -261,17 +257,17 @@ mod tests {
              cgroup2 /sys/fs/cgroup/unified cgroup2 rw 0 0\n",
         );
         put(dir.path(), "sys/fs/cgroup/unified/cgroup.controllers", "cpuset pids\n");
-        let found = cgroups(&Machine::at(dir.path()));
+        let found = cgroups(&Host::at(dir.path()));
         assert!(found.state == State::Good && found.found.starts_with("v1 and v2"), "{found:?}");
     }
 
     #[test]
-    fn only_what_is_necessary_fails() {
+    fn only_necessary_findings_fail() {
         let dir = good();
         let report = |dir: &Path| Report {
             kernel: "6.1".to_owned(),
             source: "none".to_owned(),
-            findings: findings(&Machine::at(dir)),
+            findings: findings(&Host::at(dir)),
         };
         put(dir.path(), "proc/swaps", "Filename Type\n/dev/sda2 partition\n");
         assert!(report(dir.path()).text().ends_with("STATUS: pass\n"));

@@ -3,7 +3,7 @@
 //! One transaction puts the new files into the bundle, seals the servers' secrets with the key
 //! that follows from them, and notes what the files are. Every server compares that with its
 //! disk, all the time and at its start, and takes the files over; in what order does not
-//! matter, see `pki/succession.rs`. One that was away finds the new key sealed with the old.
+//! matter, see `pki/rotation.rs`. One that was away finds the new key sealed with the old.
 //!
 //! Who has moved is noted too. When all have, the old authorities may be dropped: the same
 //! transaction with shorter files.
@@ -14,30 +14,42 @@ use std::time::SystemTime;
 use bytes::Bytes;
 
 use super::seal::{SealKey, open_with, seal_with};
-use super::standing::{self, Current, Standing, silent};
-use super::{Bundle, Given, establish, key_of};
+use super::state::{self, BootstrapState, CaState, unavailable};
+use super::{BootstrapConfig, Bundle, key_of, reconcile};
 use crate::pki::{Ca, Files, Pki};
 use crate::records::{Change, Records};
 use crate::token::{Secrets, SharedSecrets, secrets};
 
+// Former names.
+#[doc(hidden)]
+pub use self::NodeKind as Mover;
+#[doc(hidden)]
+pub use self::SyncStatus as Followed;
+#[doc(hidden)]
+pub use self::has_rotated as has_moved;
+#[doc(hidden)]
+pub use self::record_rotated as note_moved;
+#[doc(hidden)]
+pub use self::sync as follow;
+
 /// The new key for the servers' secrets, sealed with the old one.
 const FORWARD: &str = "/skiff/authorities/forward";
 /// Who has taken the files over, by kind and name.
-const MOVED: &str = "/skiff/authorities/moved/";
+const ROTATED_PREFIX: &str = "/skiff/authorities/moved/";
 
 /// Who takes files over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Mover {
+pub enum NodeKind {
     /// A server.
     Server,
     /// A node with an agent.
     Node,
 }
 
-impl Mover {
+impl NodeKind {
     fn key(self, name: &str) -> String {
-        let kind = if self == Mover::Server { "server" } else { "node" };
-        format!("{MOVED}{kind}/{name}")
+        let kind = if self == NodeKind::Server { "server" } else { "node" };
+        format!("{ROTATED_PREFIX}{kind}/{name}")
     }
 }
 
@@ -49,27 +61,27 @@ fn key_from(files: &Files) -> Result<SealKey, String> {
 /// Writes new files for all servers, or changes nothing.
 async fn commit(
     records: &Records,
-    standing: &Standing,
+    state: &BootstrapState,
     files: &Files,
     own: BTreeMap<String, usize>,
     forward: Change,
 ) -> Result<(), String> {
-    let secrets = &standing.secrets;
-    let current = serde_json::to_vec(&Current::new(files, own)).map_err(|e| e.to_string())?;
+    let secrets = &state.secrets;
+    let current = serde_json::to_vec(&CaState::new(files, own)).map_err(|e| e.to_string())?;
     let sealed = Bundle::new(files, secrets).seal(&secrets.server).await?;
     let bundle = key_of(&secrets.server);
-    let mut changes = standing.expected();
+    let mut changes = state.expected();
     changes.extend([
-        Change::Put(standing::CURRENT.to_owned(), current.into()),
+        Change::Put(state::CURRENT.to_owned(), current.into()),
         Change::Put(secrets::KEY.to_owned(), secrets.sealed(&key_from(files)?)?),
         Change::Put(bundle.clone(), sealed.clone()),
         forward,
     ]);
-    standing::settled(records.change_surely(&changes, &bundle, &sealed).await)
+    state::commit_result(records.change_surely(&changes, &bundle, &sealed).await)
 }
 
 /// Replaces authorities by those that were placed, or all by new ones where none was. The old
-/// ones stay trusted. Answers the files; this server too has yet to [`follow`].
+/// ones stay trusted. Answers the files; this server too has yet to [`sync`].
 ///
 /// # Errors
 /// A sentence: the new ones cannot be used, or those of the last time are not dropped yet.
@@ -78,49 +90,49 @@ pub async fn replace(
     records: &Records,
     pki: &Pki,
     shared: &SharedSecrets,
-    placed: &Files,
+    provided: &Files,
     force: bool,
 ) -> Result<Files, String> {
-    let standing = Standing::read(records, pki, shared).await?;
-    if standing.current.as_ref().is_some_and(|current| !current.own.is_empty()) {
+    let state = BootstrapState::read(records, pki, shared).await?;
+    if state.current.as_ref().is_some_and(|current| !current.own.is_empty()) {
         return Err("CAs from a previous rotation are still trusted: drop them first with skiff certificate rotate-ca \
              --drop-old; nothing was changed"
             .to_owned());
     }
-    let succession = pki.succession(placed, force, SystemTime::now())?;
-    if succession.files == standing.files {
+    let rotation = pki.plan_rotation(provided, force, SystemTime::now())?;
+    if rotation.files == state.files {
         return Err("these CAs are already in use; nothing was changed".to_owned());
     }
-    let new_key = succession.files.get(&format!("{}.key", Ca::Server.path())).cloned().unwrap_or_default();
+    let new_key = rotation.files.get(&format!("{}.key", Ca::Server.path())).cloned().unwrap_or_default();
     let forward = Change::Put(FORWARD.to_owned(), seal_with(&shared.key(), FORWARD, &new_key)?.into());
-    commit(records, &standing, &succession.files, succession.own, forward).await?;
-    Ok(succession.files)
+    commit(records, &state, &rotation.files, rotation.own, forward).await?;
+    Ok(rotation.files)
 }
 
 /// Drops the authorities that were replaced: what they have certified is believed no more.
-/// Whether everybody has moved is for the caller to ask, see [`has_moved`].
+/// Whether everybody has moved is for the caller to ask, see [`has_rotated`].
 ///
 /// # Errors
 /// A sentence: there are none, and whatever [`replace`] says.
 pub async fn drop_old(records: &Records, pki: &Pki, shared: &SharedSecrets) -> Result<Files, String> {
-    let standing = Standing::read(records, pki, shared).await?;
-    let own = standing.current.as_ref().map(|current| current.own.clone()).unwrap_or_default();
+    let state = BootstrapState::read(records, pki, shared).await?;
+    let own = state.current.as_ref().map(|current| current.own.clone()).unwrap_or_default();
     if own.is_empty() {
         return Err("there are no old CAs to drop; nothing was changed".to_owned());
     }
-    let files = Pki::without_old(&standing.files, &own);
+    let files = Pki::without_old(&state.files, &own);
     let forward = Change::Delete(FORWARD.to_owned());
-    commit(records, &standing, &files, BTreeMap::new(), forward).await?;
+    commit(records, &state, &files, BTreeMap::new(), forward).await?;
     Ok(files)
 }
 
 /// Where a server stands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Followed {
+pub struct SyncStatus {
     /// Its files were replaced just now. What the old authorities have certified has yet to be
     /// made anew.
     pub news: bool,
-    /// Old authorities are there to be dropped, once everybody has [moved](note_moved).
+    /// Old authorities are there to be dropped, once everybody has [moved](record_rotated).
     pub has_old: bool,
 }
 
@@ -128,19 +140,20 @@ pub struct Followed {
 ///
 /// # Errors
 /// A sentence. It can be tried again at any time.
-pub async fn follow(records: &Records, pki: &Pki, shared: &SharedSecrets) -> Result<Followed, String> {
-    let Some((current, _)) = Current::read(records).await? else {
-        return Ok(Followed { news: false, has_old: false });
+pub async fn sync(records: &Records, pki: &Pki, shared: &SharedSecrets) -> Result<SyncStatus, String> {
+    let Some((current, _)) = CaState::read(records).await? else {
+        return Ok(SyncStatus { news: false, has_old: false });
     };
     let has_old = !current.own.is_empty();
     let is_same = pki.shared().is_ok_and(|files| current.is_of(&files));
     if is_same && Secrets::stored(records, &shared.key()).await.is_ok() {
-        return Ok(Followed { news: false, has_old });
+        return Ok(SyncStatus { news: false, has_old });
     }
-    let given = Given { passwords: vec![shared.current().server.clone()], ..Given::default() };
-    let established = establish(records, pki, &given).await.map_err(|error| error.to_string())?;
+    let config =
+        BootstrapConfig { passwords: vec![shared.current().server.clone()], ..BootstrapConfig::default() };
+    let established = reconcile(records, pki, &config).await.map_err(|error| error.to_string())?;
     shared.replace(established.key, established.secrets);
-    Ok(Followed { news: true, has_old })
+    Ok(SyncStatus { news: true, has_old })
 }
 
 /// The key for the servers' secrets that came after this one.
@@ -154,11 +167,11 @@ pub(super) async fn key_after(records: &Records, key: &SealKey) -> Option<SealKe
 ///
 /// # Errors
 /// A sentence.
-pub async fn note_moved(records: &Records, pki: &Pki, who: Mover, name: &str) -> Result<(), String> {
-    let Some((current, _)) = Current::read(records).await? else { return Ok(()) };
+pub async fn record_rotated(records: &Records, pki: &Pki, who: NodeKind, name: &str) -> Result<(), String> {
+    let Some((current, _)) = CaState::read(records).await? else { return Ok(()) };
     if current.own.is_empty()
         || !current.is_of(&pki.shared()?)
-        || is_noted(records, &current, who, name).await?
+        || is_recorded(records, &current, who, name).await?
     {
         return Ok(());
     }
@@ -175,14 +188,19 @@ pub async fn note_moved(records: &Records, pki: &Pki, who: Mover, name: &str) ->
 ///
 /// # Errors
 /// A sentence.
-pub async fn has_moved(records: &Records, who: Mover, name: &str) -> Result<bool, String> {
-    match Current::read(records).await? {
-        Some((current, _)) if !current.own.is_empty() => is_noted(records, &current, who, name).await,
+pub async fn has_rotated(records: &Records, who: NodeKind, name: &str) -> Result<bool, String> {
+    match CaState::read(records).await? {
+        Some((current, _)) if !current.own.is_empty() => is_recorded(records, &current, who, name).await,
         _ => Ok(true),
     }
 }
 
-async fn is_noted(records: &Records, current: &Current, who: Mover, name: &str) -> Result<bool, String> {
-    let noted = records.get(&who.key(name)).await.map_err(silent)?;
+async fn is_recorded(
+    records: &Records,
+    current: &CaState,
+    who: NodeKind,
+    name: &str,
+) -> Result<bool, String> {
+    let noted = records.get(&who.key(name)).await.map_err(unavailable)?;
     Ok(noted.is_some_and(|noted| noted.value == current.digest.as_bytes()))
 }

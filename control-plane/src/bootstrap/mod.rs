@@ -4,13 +4,13 @@
 //! The datastore is right, always: what is different on the disk is moved aside
 //! and replaced, whichever is newer. Nothing is changed where the token is wrong.
 
-pub mod authorities;
 pub mod bundle;
+pub mod ca_rotation;
 mod k3s;
 mod recover;
 mod rotate;
 pub mod seal;
-mod standing;
+mod state;
 
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
@@ -27,12 +27,24 @@ use crate::pki::{Ca, Pki};
 use crate::records::{Change, Record, Records};
 use crate::token::{Encryption, Secrets, random, secrets};
 
+// Former names.
+#[doc(hidden)]
+pub use self::BootstrapConfig as Given;
+#[doc(hidden)]
+pub use self::BootstrapData as Established;
+#[doc(hidden)]
+pub use self::BootstrapError as EstablishError;
+#[doc(hidden)]
+pub use self::ca_rotation as authorities;
+#[doc(hidden)]
+pub use self::reconcile as establish;
+
 /// Where sealed bundles stand.
 const PREFIX: &str = "/bootstrap/";
 
 /// What this server was told.
 #[derive(Debug, Clone, Default)]
-pub struct Given {
+pub struct BootstrapConfig {
     /// Passwords that may be the servers', best first: what was given, what was
     /// kept.
     pub passwords: Vec<String>,
@@ -43,7 +55,7 @@ pub struct Given {
 }
 
 /// What stands after a start.
-pub struct Established {
+pub struct BootstrapData {
     /// The secrets.
     pub secrets: Secrets,
     /// The key that seals them.
@@ -56,7 +68,7 @@ pub struct Established {
 
 /// Why it does not stand.
 #[derive(Debug, thiserror::Error)]
-pub enum EstablishError {
+pub enum BootstrapError {
     /// The datastore does not answer; it may later.
     #[error("{0}")]
     Later(String),
@@ -65,7 +77,7 @@ pub enum EstablishError {
     Refused(String),
 }
 
-impl From<Error> for EstablishError {
+impl From<Error> for BootstrapError {
     fn from(error: Error) -> Self {
         match error {
             // An etcd of others, with users of its own: waiting does not help.
@@ -75,13 +87,13 @@ impl From<Error> for EstablishError {
                      certificate of a user with read and write permission"
                 ))
             }
-            error => EstablishError::Later(format!("the datastore is unavailable: {error}")),
+            error => BootstrapError::Later(format!("the datastore is unavailable: {error}")),
         }
     }
 }
 
-fn refused(problem: impl ToString) -> EstablishError {
-    EstablishError::Refused(problem.to_string())
+fn refused(problem: impl ToString) -> BootstrapError {
+    BootstrapError::Refused(problem.to_string())
 }
 
 /// The key of the bundle that a password seals.
@@ -100,38 +112,42 @@ pub(crate) fn token_hash(password: &str) -> String {
 /// # Errors
 /// The datastore does not answer; or the token is another one, and then nothing
 /// was changed.
-pub async fn establish(records: &Records, pki: &Pki, given: &Given) -> Result<Established, EstablishError> {
+pub async fn reconcile(
+    records: &Records,
+    pki: &Pki,
+    config: &BootstrapConfig,
+) -> Result<BootstrapData, BootstrapError> {
     loop {
         let found = records.list(PREFIX).await?;
         if !found.is_empty() {
             if found.iter().all(|(_, record)| is_k3s(&record.value)) {
                 return Err(refused(K3S_DATASTORE));
             }
-            return take(records, pki, given, found).await;
+            return take(records, pki, config, found).await;
         }
         // Another server may be faster; then its bundle counts.
-        if let Some(established) = found_new(records, pki, given).await? {
+        if let Some(established) = initialize(records, pki, config).await? {
             return Ok(established);
         }
     }
 }
 
 /// The first start on this datastore.
-async fn found_new(
+async fn initialize(
     records: &Records,
     pki: &Pki,
-    given: &Given,
-) -> Result<Option<Established>, EstablishError> {
-    pki.ensure_authorities().map_err(refused)?;
-    let server = match given.passwords.first() {
+    config: &BootstrapConfig,
+) -> Result<Option<BootstrapData>, BootstrapError> {
+    pki.ensure_cas().map_err(refused)?;
+    let server = match config.passwords.first() {
         Some(password) => password.clone(),
         None => random::password().map_err(refused)?,
     };
-    let encryption = match given.encrypted {
+    let encryption = match config.encrypted {
         true => Encryption::from_the_beginning().map_err(refused)?,
         false => Encryption::default(),
     };
-    let secrets = Secrets { encryption, ..Secrets::new(server, given.agent.clone()) };
+    let secrets = Secrets { encryption, ..Secrets::new(server, config.agent.clone()) };
     let bundle = Bundle::of(pki, &secrets).map_err(refused)?;
     let key = seal_key(pki)?;
     let sealed = bundle.seal(&secrets.server).await.map_err(refused)?;
@@ -150,7 +166,7 @@ async fn found_new(
         }
         return Ok(None);
     }
-    Ok(Some(Established { secrets, key, replaced: Vec::new(), warnings: Vec::new() }))
+    Ok(Some(BootstrapData { secrets, key, replaced: Vec::new(), warnings: Vec::new() }))
 }
 
 /// A later start: the token opens what stands there, or this server's authority
@@ -158,13 +174,13 @@ async fn found_new(
 async fn take(
     records: &Records,
     pki: &Pki,
-    given: &Given,
+    config: &BootstrapConfig,
     found: Vec<(String, Record)>,
-) -> Result<Established, EstablishError> {
+) -> Result<BootstrapData, BootstrapError> {
     let mut warnings = Vec::new();
     let (password, bundle) =
-        unseal(records, Some(pki), given, &found).await?.ok_or_else(|| wrong_token(given))?;
-    if given.passwords.first().is_some_and(|first| *first != password) {
+        unseal(records, Some(pki), config, &found).await?.ok_or_else(|| wrong_token(config))?;
+    if config.passwords.first().is_some_and(|first| *first != password) {
         warnings.push(
             "the configured token does not match the cluster's (it may have been rotated); using the cluster's token \
              from server/token. Update the configuration"
@@ -172,22 +188,22 @@ async fn take(
         );
     }
     let replaced = bundle.write(pki).map_err(refused)?;
-    pki.ensure_authorities().map_err(refused)?;
+    pki.ensure_cas().map_err(refused)?;
     let key = seal_key(pki)?;
-    let stored = Secrets::stored(records, &key).await.map_err(EstablishError::Later)?;
+    let stored = Secrets::stored(records, &key).await.map_err(BootstrapError::Later)?;
     let secrets = stored.unwrap_or(bundle.secrets);
-    if given.agent.as_deref().is_some_and(|agent| agent != secrets.agent()) {
+    if config.agent.as_deref().is_some_and(|agent| agent != secrets.agent()) {
         warnings.push(
             "the configured agent token does not match the cluster's; keeping the cluster's".to_owned(),
         );
     }
-    if given.encrypted && !secrets.encryption.enabled {
+    if config.encrypted && !secrets.encryption.enabled {
         warnings.push(
             "--secrets-encryption has no effect on a cluster created without it: run skiff secrets-encrypt enable"
                 .to_owned(),
         );
     }
-    Ok(Established { secrets, key, replaced, warnings })
+    Ok(BootstrapData { secrets, key, replaced, warnings })
 }
 
 /// Opens what stands sealed in the datastore by a password that was given, or by the one that
@@ -195,14 +211,14 @@ async fn take(
 async fn unseal(
     records: &Records,
     pki: Option<&Pki>,
-    given: &Given,
+    config: &BootstrapConfig,
     found: &[(String, Record)],
-) -> Result<Option<(String, Bundle)>, EstablishError> {
+) -> Result<Option<(String, Bundle)>, BootstrapError> {
     let of = |password: &str| {
         let key = key_of(password);
         found.iter().find(|(rest, _)| key == format!("{PREFIX}{rest}")).map(|(_, record)| record)
     };
-    let fitting = given.passwords.iter().find(|password| of(password).is_some()).cloned();
+    let fitting = config.passwords.iter().find(|password| of(password).is_some()).cloned();
     let password = match (fitting, pki) {
         (None, Some(pki)) => current_of_disk(records, pki).await,
         (fitting, _) => fitting,
@@ -224,13 +240,13 @@ async fn current_of_disk(records: &Records, pki: &Pki) -> Option<String> {
     let mut key = seal_key(pki).ok()?;
     if Secrets::stored(records, &key).await.is_err() {
         // Authorities were replaced while this server was away.
-        key = authorities::key_after(records, &key).await?;
+        key = ca_rotation::key_after(records, &key).await?;
     }
     Secrets::stored(records, &key).await.ok().flatten().map(|secrets| secrets.server)
 }
 
-fn wrong_token(given: &Given) -> EstablishError {
-    refused(match given.passwords.is_empty() {
+fn wrong_token(config: &BootstrapConfig) -> BootstrapError {
+    refused(match config.passwords.is_empty() {
         true => {
             "the datastore was bootstrapped with a token, and this server has none: pass it with --token or \
              --token-file (see server/token on another server); nothing was changed"
@@ -243,7 +259,7 @@ fn wrong_token(given: &Given) -> EstablishError {
 }
 
 /// The key that follows from the authority on the disk.
-fn seal_key(pki: &Pki) -> Result<SealKey, EstablishError> {
+fn seal_key(pki: &Pki) -> Result<SealKey, BootstrapError> {
     let path = pki.file(Ca::Server.path(), "key");
     let bytes = crate::files::read(&path).map_err(refused)?;
     bytes

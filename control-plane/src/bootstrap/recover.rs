@@ -1,7 +1,7 @@
 //! What servers share, out of a copy of their datastore.
 
 use super::seal::{MAGIC, SealKey};
-use super::{Bundle, EstablishError, Given, PREFIX, unseal};
+use super::{BootstrapConfig, BootstrapError, Bundle, PREFIX, unseal};
 use crate::pki::{Ca, Pki};
 use crate::records::Records;
 use crate::token::Secrets;
@@ -21,29 +21,29 @@ pub struct Recovered {
 /// `None` where nothing of ours stands there.
 ///
 /// # Errors
-/// [`EstablishError::Refused`]: no token that was given opens it.
+/// [`BootstrapError::Refused`]: no token that was given opens it.
 pub async fn recover(
     records: &Records,
     pki: Option<&Pki>,
-    given: &Given,
-) -> Result<Option<Recovered>, EstablishError> {
+    config: &BootstrapConfig,
+) -> Result<Option<Recovered>, BootstrapError> {
     let mut found = records.list(PREFIX).await?;
     found.retain(|(_, record)| is_ours(&record.value));
     if found.is_empty() {
         return Ok(None);
     }
-    let Some((password, bundle)) = unseal(records, pki, given, &found).await? else {
-        let what = match given.passwords.is_empty() {
+    let Some((password, bundle)) = unseal(records, pki, config, &found).await? else {
+        let what = match config.passwords.is_empty() {
             true => "its bootstrap data is encrypted with the cluster's token, and none was given",
             false => "its bootstrap data is encrypted with another token",
         };
-        return Err(EstablishError::Refused(format!(
+        return Err(BootstrapError::Refused(format!(
             "{what}: pass the token that the cluster had when the snapshot was taken, with --token or --token-file \
              (see server/token on any of its servers)"
         )));
     };
     let key = format!("{}.key", Ca::Server.path());
-    let files = bundle.files().map_err(EstablishError::Refused)?;
+    let files = bundle.files().map_err(BootstrapError::Refused)?;
     let key = SealKey::derived(files.get(&key).map_or(&[], Vec::as_slice));
     // Sealed anew at every change, unlike the bundle's own.
     let secrets = Secrets::stored(records, &key).await.ok().flatten();

@@ -1,6 +1,6 @@
 //! Replaces the servers' token.
 
-use super::standing::{Standing, settled};
+use super::state::{BootstrapState, commit_result};
 use super::{Bundle, key_of};
 use crate::pki::Pki;
 use crate::records::{Change, Records};
@@ -45,18 +45,18 @@ pub(crate) async fn change(
     shared: &SharedSecrets,
     make: impl FnOnce(&Secrets) -> Result<Secrets, String>,
 ) -> Result<Secrets, String> {
-    let standing = Standing::read(records, pki, shared).await?;
-    let old = &standing.secrets;
+    let state = BootstrapState::read(records, pki, shared).await?;
+    let old = &state.secrets;
     let new = make(old)?;
-    let bundle = Bundle::new(&standing.files, &new).seal(&new.server).await?;
+    let bundle = Bundle::new(&state.files, &new).seal(&new.server).await?;
     let place = key_of(&new.server);
-    let mut changes = standing.expected();
+    let mut changes = state.expected();
     changes.extend(match new.server == old.server {
         true => vec![Change::Put(place.clone(), bundle.clone())],
         false => vec![Change::Delete(key_of(&old.server)), Change::Create(place.clone(), bundle.clone())],
     });
     changes.push(Change::Put(secrets::KEY.to_owned(), new.sealed(&shared.key())?));
-    settled(records.change_surely(&changes, &place, &bundle).await)?;
+    commit_result(records.change_surely(&changes, &place, &bundle).await)?;
     shared.take(new.clone());
     Ok(new)
 }

@@ -18,24 +18,24 @@ const VERSION: u32 = 1;
 
 /// What the files are that servers share.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Current {
+pub(super) struct CaState {
     version: u32,
     /// Their hash.
     pub(super) digest: String,
-    /// See [`Succession::own`](crate::pki::Succession::own); empty when old ones were dropped.
+    /// See [`CaRotation::own`](crate::pki::CaRotation::own); empty when old ones were dropped.
     pub(super) own: BTreeMap<String, usize>,
 }
 
-impl Current {
-    pub(super) fn new(files: &Files, own: BTreeMap<String, usize>) -> Current {
-        Current { version: VERSION, digest: digest(files), own }
+impl CaState {
+    pub(super) fn new(files: &Files, own: BTreeMap<String, usize>) -> CaState {
+        CaState { version: VERSION, digest: digest(files), own }
     }
 
     /// Reads it, with its revision.
-    pub(super) async fn read(records: &Records) -> Result<Option<(Current, i64)>, String> {
-        let Some(record) = records.get(CURRENT).await.map_err(silent)? else { return Ok(None) };
+    pub(super) async fn read(records: &Records) -> Result<Option<(CaState, i64)>, String> {
+        let Some(record) = records.get(CURRENT).await.map_err(unavailable)? else { return Ok(None) };
         let damaged = |e| format!("the CA state record is corrupt: {e}");
-        let current: Current = serde_json::from_slice(&record.value).map_err(damaged)?;
+        let current: CaState = serde_json::from_slice(&record.value).map_err(damaged)?;
         match current.version {
             VERSION => Ok(Some((current, record.revision))),
             other => Err(format!("the CA state record has unsupported version {other}")),
@@ -58,37 +58,37 @@ fn digest(files: &Files) -> String {
 }
 
 /// Why what was to be read was not.
-pub(super) fn silent(error: Error) -> String {
+pub(super) fn unavailable(error: Error) -> String {
     format!("the datastore is unavailable ({error}); nothing was changed")
 }
 
 /// What stands in the datastore, and on this server's disk, which is the same.
-pub(super) struct Standing {
+pub(super) struct BootstrapState {
     pub(super) secrets: Secrets,
     pub(super) files: Files,
-    pub(super) current: Option<Current>,
+    pub(super) current: Option<CaState>,
     /// Revisions of the record above, of the secrets, and of the bundle.
     revisions: [i64; 3],
 }
 
-impl Standing {
+impl BootstrapState {
     pub(super) async fn read(
         records: &Records,
         pki: &Pki,
         shared: &SharedSecrets,
-    ) -> Result<Standing, String> {
+    ) -> Result<BootstrapState, String> {
         let behind = "a token or CA rotation is in progress; nothing was changed, retry in a few seconds";
         // First what a change must find, then what it is made from.
         let (current, at) =
-            Current::read(records).await?.map_or((None, 0), |(current, at)| (Some(current), at));
-        let sealed = records.get(secrets::KEY).await.map_err(silent)?.ok_or(behind)?;
+            CaState::read(records).await?.map_or((None, 0), |(current, at)| (Some(current), at));
+        let sealed = records.get(secrets::KEY).await.map_err(unavailable)?.ok_or(behind)?;
         let secrets = Secrets::open(&shared.key(), &sealed.value).map_err(|_| behind)?;
-        let bundle = records.get(&key_of(&secrets.server)).await.map_err(silent)?.ok_or(behind)?;
+        let bundle = records.get(&key_of(&secrets.server)).await.map_err(unavailable)?.ok_or(behind)?;
         let files = pki.shared()?;
         if current.as_ref().is_some_and(|current| !current.is_of(&files)) {
             return Err(behind.to_owned());
         }
-        Ok(Standing { secrets, files, current, revisions: [at, sealed.revision, bundle.revision] })
+        Ok(BootstrapState { secrets, files, current, revisions: [at, sealed.revision, bundle.revision] })
     }
 
     /// That nothing has changed since.
@@ -99,7 +99,7 @@ impl Standing {
 }
 
 /// What came of a change.
-pub(super) fn settled(made: Result<bool, Error>) -> Result<(), String> {
+pub(super) fn commit_result(made: Result<bool, Error>) -> Result<(), String> {
     match made {
         Ok(true) => Ok(()),
         Ok(false) => Err(

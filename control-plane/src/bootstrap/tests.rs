@@ -4,10 +4,10 @@ use std::path::Path;
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
-use super::authorities::{Mover, drop_old, follow, has_moved, note_moved, replace};
+use super::ca_rotation::{NodeKind, drop_old, has_rotated, record_rotated, replace, sync};
 use super::*;
 use crate::faulty::{Fault, FaultyStore};
-use crate::pki::{Facts, Files, Names};
+use crate::pki::{CertificateInfo, Files, Names};
 use crate::records::in_memory;
 use crate::token::SharedSecrets;
 
@@ -15,13 +15,16 @@ fn pki(dir: &Path, name: &str) -> Pki {
     Pki::new(dir.join(name), Names::default())
 }
 
-fn given(passwords: &[&str]) -> Given {
-    Given { passwords: passwords.iter().map(|text| (*text).to_owned()).collect(), ..Given::default() }
+fn config(passwords: &[&str]) -> BootstrapConfig {
+    BootstrapConfig {
+        passwords: passwords.iter().map(|text| (*text).to_owned()).collect(),
+        ..BootstrapConfig::default()
+    }
 }
 
-fn refusal(result: Result<Established, EstablishError>) -> String {
+fn refusal(result: Result<BootstrapData, BootstrapError>) -> String {
     match result {
-        Err(EstablishError::Refused(text)) => text,
+        Err(BootstrapError::Refused(text)) => text,
         Err(error) => panic!("{error}"),
         Ok(_) => panic!("it was taken"),
     }
@@ -32,21 +35,21 @@ async fn the_second_server_has_what_the_first_has() {
     let dir = tempfile::tempdir().unwrap();
     let records = in_memory();
     let first = pki(dir.path(), "a");
-    let made = establish(&records, &first, &given(&[])).await.unwrap();
+    let made = reconcile(&records, &first, &config(&[])).await.unwrap();
     let token = made.secrets.server.clone();
     let second = pki(dir.path(), "b");
-    let error = refusal(establish(&records, &second, &given(&["wrong"])).await);
+    let error = refusal(reconcile(&records, &second, &config(&["wrong"])).await);
     assert!(error.contains("another token") && error.contains("nothing was changed"), "{error}");
-    assert!(refusal(establish(&records, &second, &given(&[])).await).contains("this server has none"));
+    assert!(refusal(reconcile(&records, &second, &config(&[])).await).contains("this server has none"));
     assert!(!second.dir().exists(), "a wrong token leaves nothing behind");
 
-    let joined = establish(&records, &second, &given(&[&token])).await.unwrap();
+    let joined = reconcile(&records, &second, &config(&[&token])).await.unwrap();
     assert_eq!((joined.secrets.clone(), joined.replaced.len()), (made.secrets, 0));
     for file in ["server-ca.key", "etcd/peer-ca.crt", "service.key"] {
         assert_eq!(fs::read(first.dir().join(file)).unwrap(), fs::read(second.dir().join(file)).unwrap());
     }
     // A later start knows the token by what is on the disk.
-    assert_eq!(establish(&records, &second, &given(&[])).await.unwrap().secrets, joined.secrets);
+    assert_eq!(reconcile(&records, &second, &config(&[])).await.unwrap().secrets, joined.secrets);
 }
 
 #[tokio::test]
@@ -54,12 +57,12 @@ async fn the_datastore_is_right_whichever_is_newer() {
     let dir = tempfile::tempdir().unwrap();
     let records = in_memory();
     let first = pki(dir.path(), "a");
-    establish(&records, &first, &given(&["token-of-all"])).await.unwrap();
+    reconcile(&records, &first, &config(&["token-of-all"])).await.unwrap();
     let right = fs::read(first.file("server-ca", "crt")).unwrap();
     let other = pki(dir.path(), "b");
-    other.ensure_authorities().unwrap();
+    other.ensure_cas().unwrap();
     let wrong = fs::read(other.file("server-ca", "crt")).unwrap();
-    let taken = establish(&records, &other, &given(&["token-of-all"])).await.unwrap();
+    let taken = reconcile(&records, &other, &config(&["token-of-all"])).await.unwrap();
     assert!(taken.replaced.contains(&"server-ca.crt".to_owned()), "{:?}", taken.replaced);
     assert_eq!(fs::read(other.file("server-ca", "crt")).unwrap(), right);
     let aside = fs::read_dir(other.dir())
@@ -74,21 +77,21 @@ async fn servers_that_start_together_agree() {
     let dir = tempfile::tempdir().unwrap();
     let records = in_memory();
     let all = ["a", "b", "c", "d"].map(|name| pki(dir.path(), name));
-    let shared = given(&["same-for-all"]);
+    let shared = config(&["same-for-all"]);
     let [a, b, c, d] = &all;
     let (a, b, c, d) = tokio::join!(
-        establish(&records, a, &shared),
-        establish(&records, b, &shared),
-        establish(&records, c, &shared),
-        establish(&records, d, &shared)
+        reconcile(&records, a, &shared),
+        reconcile(&records, b, &shared),
+        reconcile(&records, c, &shared),
+        reconcile(&records, d, &shared)
     );
     assert!([a, b, c, d].iter().all(Result::is_ok));
     let bundles: Vec<Vec<u8>> = all.iter().map(|pki| pki.bundle(Ca::Server).unwrap()).collect();
     assert!(bundles.windows(2).all(|pair| pair[0] == pair[1]));
     // With tokens of their own only one of them is the first.
     let (records, one, two) = (in_memory(), pki(dir.path(), "e"), pki(dir.path(), "f"));
-    let (first, second) = (given(&["one-token"]), given(&["two-token"]));
-    let (one, two) = tokio::join!(establish(&records, &one, &first), establish(&records, &two, &second));
+    let (first, second) = (config(&["one-token"]), config(&["two-token"]));
+    let (one, two) = tokio::join!(reconcile(&records, &one, &first), reconcile(&records, &two, &second));
     assert_eq!([one.is_ok(), two.is_ok()].iter().filter(|ok| **ok).count(), 1);
 }
 
@@ -97,9 +100,9 @@ async fn a_rotated_token_is_everyones_at_once() {
     let dir = tempfile::tempdir().unwrap();
     let records = in_memory();
     let first = pki(dir.path(), "a");
-    let made = establish(&records, &first, &given(&["old-token"])).await.unwrap();
+    let made = reconcile(&records, &first, &config(&["old-token"])).await.unwrap();
     let second = pki(dir.path(), "b");
-    establish(&records, &second, &given(&["old-token"])).await.unwrap();
+    reconcile(&records, &second, &config(&["old-token"])).await.unwrap();
     let shared = SharedSecrets::new(records.clone(), made.key, made.secrets);
     for wrong in ["short", "with space", "K10abc::server:password", "old-token"] {
         assert!(rotate(&records, &first, &shared, Some(wrong.into())).await.is_err(), "{wrong}");
@@ -107,18 +110,18 @@ async fn a_rotated_token_is_everyones_at_once() {
     let new = rotate(&records, &first, &shared, Some("new-token".into())).await.unwrap();
     assert_eq!(*shared.current(), new);
     // The other server starts with its old setting: it is told, and goes on.
-    let started = establish(&records, &second, &given(&["old-token"])).await.unwrap();
+    let started = reconcile(&records, &second, &config(&["old-token"])).await.unwrap();
     assert_eq!(started.secrets.server, "new-token");
     assert!(started.warnings[0].contains("rotated"), "{:?}", started.warnings);
     // Who has the old token alone has nothing.
     let stranger = pki(dir.path(), "c");
-    assert!(refusal(establish(&records, &stranger, &given(&["old-token"])).await).contains("another token"));
-    assert!(establish(&records, &stranger, &given(&["new-token"])).await.is_ok());
+    assert!(refusal(reconcile(&records, &stranger, &config(&["old-token"])).await).contains("another token"));
+    assert!(reconcile(&records, &stranger, &config(&["new-token"])).await.is_ok());
 }
 
 /// A server that runs.
 async fn running(records: &Records, pki: &Pki, token: &str) -> SharedSecrets {
-    let established = establish(records, pki, &given(&[token])).await.unwrap();
+    let established = reconcile(records, pki, &config(&[token])).await.unwrap();
     SharedSecrets::new(records.clone(), established.key, established.secrets)
 }
 
@@ -149,15 +152,15 @@ async fn replaced_authorities_reach_every_server_and_the_old_ones_go_last() {
     assert!(first.bundle(Ca::Server).unwrap().ends_with(&old), "the old one is trusted still");
     let error = replace(&records, &first, &shared, &Files::new(), false).await.unwrap_err();
     assert!(error.contains("--drop-old"), "{error}");
-    assert!(!has_moved(&records, Mover::Server, "a").await.unwrap());
-    note_moved(&records, &first, Mover::Server, "a").await.unwrap();
-    note_moved(&records, &away, Mover::Server, "c").await.unwrap();
-    assert!(has_moved(&records, Mover::Server, "a").await.unwrap());
-    assert!(!has_moved(&records, Mover::Server, "c").await.unwrap(), "it has the files of before");
+    assert!(!has_rotated(&records, NodeKind::Server, "a").await.unwrap());
+    record_rotated(&records, &first, NodeKind::Server, "a").await.unwrap();
+    record_rotated(&records, &away, NodeKind::Server, "c").await.unwrap();
+    assert!(has_rotated(&records, NodeKind::Server, "a").await.unwrap());
+    assert!(!has_rotated(&records, NodeKind::Server, "c").await.unwrap(), "it has the files of before");
 
     // The token too is replaced while the third is away; its start finds both.
     rotate(&records, &second, &shared_of_second, Some("another-token".into())).await.unwrap();
-    let started = establish(&records, &away, &given(&["the-token"])).await.unwrap();
+    let started = reconcile(&records, &away, &config(&["the-token"])).await.unwrap();
     assert_eq!(started.secrets.server, "another-token");
     assert_eq!(away.shared().unwrap(), first.shared().unwrap());
 
@@ -167,7 +170,7 @@ async fn replaced_authorities_reach_every_server_and_the_old_ones_go_last() {
     assert!(error.contains("nothing was changed"), "{error}");
     for (pki, shared) in [(&first, &shared), (&second, &shared_of_second)] {
         assert!(takes(&records, pki, shared).await);
-        assert_eq!(Facts::all(&pki.bundle(Ca::Server).unwrap()).unwrap().len(), 1);
+        assert_eq!(CertificateInfo::all(&pki.bundle(Ca::Server).unwrap()).unwrap().len(), 1);
     }
     rotate(&records, &second, &shared_of_second, None).await.unwrap();
     assert!(shared.refresh().await.unwrap());
@@ -176,7 +179,7 @@ async fn replaced_authorities_reach_every_server_and_the_old_ones_go_last() {
 
 /// Whether a server takes something over.
 async fn takes(records: &Records, pki: &Pki, shared: &SharedSecrets) -> bool {
-    follow(records, pki, shared).await.unwrap().news
+    sync(records, pki, shared).await.unwrap().news
 }
 
 /// Everything in the datastore that servers share.
@@ -229,7 +232,7 @@ async fn a_datastore_that_fails_at_any_step_has_changed_nothing_or_all() {
             let token = if of_token { "new-token" } else { "old-token" };
             assert_eq!(shared.current().server, token);
             let second = pki(dir.path(), "b");
-            establish(&records, &second, &given(&[token])).await.unwrap();
+            reconcile(&records, &second, &config(&[token])).await.unwrap();
             assert_eq!(second.shared().unwrap(), first.shared().unwrap());
             first.ensure_leaves(SystemTime::now()).unwrap();
         }
@@ -253,7 +256,7 @@ async fn the_bootstrap_data_of_k3s_is_named_whatever_the_token() {
     assert!(records.change(&[record]).await.unwrap());
     for token in ["k3s", "other"] {
         assert_eq!(
-            refusal(establish(&records, &pki(dir.path(), "a"), &given(&[token])).await),
+            refusal(reconcile(&records, &pki(dir.path(), "a"), &config(&[token])).await),
             K3S_DATASTORE
         );
     }

@@ -5,18 +5,18 @@ use std::time::{Duration, SystemTime};
 use super::{JoinError, ServerUrl, client};
 
 /// What is told: HTTP has whole seconds, and the answer takes a while.
-const UNEQUAL: Duration = Duration::from_secs(3);
+const WARN_SKEW: Duration = Duration::from_secs(3);
 /// Certificates begin an hour before they are made. With clocks that are further apart
 /// than this, one of this server's would soon not be good for the others, or theirs here.
-const TOO_FAR: Duration = Duration::from_secs(45 * 60);
+const MAX_SKEW: Duration = Duration::from_secs(45 * 60);
 
 /// Compares the clocks before anything that needs them to agree.
 pub(super) async fn check(server: &ServerUrl) -> Result<(), JoinError> {
     // A server that does not tell the time is no reason not to join.
     let Some(theirs) = client::time(server).await? else { return Ok(()) };
     match difference(SystemTime::now(), theirs) {
-        (apart, _) if apart < UNEQUAL => Ok(()),
-        (apart, way) if apart < TOO_FAR => {
+        (apart, _) if apart < WARN_SKEW => Ok(()),
+        (apart, way) if apart < MAX_SKEW => {
             tracing::warn!(%server, "this server's clock is {} {way} the cluster's: synchronize both with NTP", shown(apart));
             Ok(())
         }

@@ -9,10 +9,14 @@ use skiff_raft::Node;
 use skiff_store::{ApiError, Cluster, Error};
 use tokio::time::Instant;
 
+// Former names.
+#[doc(hidden)]
+pub use self::StallDetector as Watch;
+
 /// Pause between two looks, unless the members change.
-const PAUSE: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The same while there is a learner, whose server waits for its vote.
-const SHORT_PAUSE: Duration = Duration::from_millis(100);
+const LEARNER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// What is known of a learner.
 #[derive(Debug, Clone, Copy)]
@@ -23,16 +27,16 @@ struct Progress {
 
 /// Tells who makes no progress. Decides without doing.
 #[derive(Debug)]
-pub struct Watch {
+pub struct StallDetector {
     seen: BTreeMap<u64, Progress>,
     stalled: Duration,
 }
 
-impl Watch {
+impl StallDetector {
     /// One that gives up on learners that have got nothing new for this long.
     #[must_use]
-    pub fn new(stalled: Duration) -> Watch {
-        Watch { seen: BTreeMap::new(), stalled }
+    pub fn new(stalled: Duration) -> StallDetector {
+        StallDetector { seen: BTreeMap::new(), stalled }
     }
 
     /// Takes in how far each learner has come; answers those that have stalled.
@@ -54,9 +58,9 @@ impl Watch {
 /// Looks after learners until dropped; does something only while this member leads.
 /// One that has got nothing new for the time `stalled` is removed.
 pub async fn run(node: Arc<Node>, stalled: Duration) {
-    let mut watch = Watch::new(stalled);
+    let mut watch = StallDetector::new(stalled);
     loop {
-        let pause = if watch.seen.is_empty() { PAUSE } else { SHORT_PAUSE };
+        let pause = if watch.seen.is_empty() { POLL_INTERVAL } else { LEARNER_POLL_INTERVAL };
         // Whether they changed or the time is over: it is time to look.
         let _ = tokio::time::timeout(pause, node.members_changed()).await;
         if !node.leads() {
@@ -105,7 +109,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_who_makes_no_progress_is_removed() {
         let start = Instant::now();
-        let mut watch = Watch::new(STALLED);
+        let mut watch = StallDetector::new(STALLED);
         let half = STALLED / 2;
         assert!(watch.step(start, &[(1, None), (2, Some(1)), (3, Some(5))]).is_empty());
         assert!(watch.step(start + half, &[(1, None), (2, Some(2)), (3, Some(5))]).is_empty());

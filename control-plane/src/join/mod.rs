@@ -10,24 +10,28 @@
 //! Only then anything is written. Whatever fails before leaves both sides as they
 //! were; what may go later is tried again by the caller.
 
-mod belonging;
 pub mod client;
 mod clock;
 pub mod critical;
 pub mod learners;
+mod same_cluster;
 mod version;
 
 use hyper::{Method, StatusCode};
 use skiff_token::wire::PREFIX;
 use skiff_token::{CaBundle, Credentials, Password, Token};
 
-pub use belonging::{check_same_cluster, share_one};
 pub use client::{CallError, Client, ServerUrl};
+pub use same_cluster::{check_same_cluster, have_common_ca};
 
 use crate::bootstrap::Bundle;
 use crate::join::critical::Settings;
 use crate::supervisor::{Config, JoinedMember, MemberReply, MemberRequest};
 use crate::token::SERVER_USER;
+
+// Former names.
+#[doc(hidden)]
+pub use self::have_common_ca as share_one;
 
 /// Longest name of a node: DNS's limit.
 const MAX_NODE_NAME: usize = 253;
@@ -76,14 +80,14 @@ impl From<CallError> for JoinError {
 ///
 /// # Errors
 /// See [`JoinError`].
-pub async fn join(wanted: &Join<'_>) -> Result<Joined, JoinError> {
-    clock::check(wanted.server).await?;
-    let client = trusted(wanted.server, wanted.token).await?;
-    compare(wanted, &client).await?;
+pub async fn join(options: &Join<'_>) -> Result<Joined, JoinError> {
+    clock::check(options.server).await?;
+    let client = trusted(options.server, options.token).await?;
+    compare(options, &client).await?;
     let bundle = fetch(&client).await?;
-    let text = serde_json::to_vec(&wanted.member).map_err(|e| JoinError::Refused(e.to_string()))?;
-    let reply = asked(&client, Method::POST, "/members", Some(text)).await?;
-    Ok(Joined { bundle, members: members_in(wanted.server, &reply)? })
+    let text = serde_json::to_vec(&options.member).map_err(|e| JoinError::Refused(e.to_string()))?;
+    let reply = request(&client, Method::POST, "/members", Some(text)).await?;
+    Ok(Joined { bundle, members: members_in(options.server, &reply)? })
 }
 
 /// Fetches what servers share, for one whose store is there but whose files are
@@ -101,7 +105,7 @@ pub async fn fetch_bundle(server: &ServerUrl, token: &Token) -> Result<Bundle, J
 /// See [`JoinError`].
 pub async fn members(server: &ServerUrl, token: &Token) -> Result<Vec<JoinedMember>, JoinError> {
     let client = trusted(server, token).await?;
-    members_in(server, &told(client.call(Method::GET, "/db/info", None).await?)?)
+    members_in(server, &response_body(client.call(Method::GET, "/db/info", None).await?)?)
 }
 
 fn members_in(server: &ServerUrl, reply: &[u8]) -> Result<Vec<JoinedMember>, JoinError> {
@@ -148,17 +152,17 @@ pub async fn trusted(server: &ServerUrl, token: &Token) -> Result<Client, JoinEr
     Client::trusting(server, &authorities, &credentials).map_err(JoinError::Refused)
 }
 
-async fn compare(wanted: &Join<'_>, client: &Client) -> Result<(), JoinError> {
-    let config = asked(client, Method::GET, "/config", None).await?;
+async fn compare(options: &Join<'_>, client: &Client) -> Result<(), JoinError> {
+    let config = request(client, Method::GET, "/config", None).await?;
     let config: Config = serde_json::from_slice(&config).map_err(|e| {
-        JoinError::Refused(format!("invalid cluster configuration from {}: {e}", wanted.server))
+        JoinError::Refused(format!("invalid cluster configuration from {}: {e}", options.server))
     })?;
     match version::compare(env!("CARGO_PKG_VERSION"), &config.version) {
         Ok(None) => {}
-        Ok(Some(told)) => tracing::warn!("{told}: version skew is only supported during an upgrade"),
+        Ok(Some(versions)) => tracing::warn!("{versions}: version skew is only supported during an upgrade"),
         Err(problem) => return Err(JoinError::Refused(problem)),
     }
-    let differences = wanted.settings.differences(&config.settings);
+    let differences = options.settings.differences(&config.settings);
     if differences.is_empty() {
         return Ok(());
     }
@@ -170,23 +174,23 @@ async fn compare(wanted: &Join<'_>, client: &Client) -> Result<(), JoinError> {
 }
 
 async fn fetch(client: &Client) -> Result<Bundle, JoinError> {
-    let text = asked(client, Method::GET, "/server-bootstrap", None).await?;
+    let text = request(client, Method::GET, "/server-bootstrap", None).await?;
     Bundle::read(&text)
         .map_err(|e| JoinError::Refused(format!("failed to read the server's bootstrap data: {e}")))
 }
 
 /// Makes a call that must succeed.
-async fn asked(
+async fn request(
     client: &Client,
     method: Method,
     path: &str,
     body: Option<Vec<u8>>,
 ) -> Result<bytes::Bytes, JoinError> {
-    told(client.call(method, &format!("{PREFIX}{path}"), body).await?)
+    response_body(client.call(method, &format!("{PREFIX}{path}"), body).await?)
 }
 
 /// What a server answers, or why it does not.
-fn told(reply: client::Reply) -> Result<bytes::Bytes, JoinError> {
+fn response_body(reply: client::Reply) -> Result<bytes::Bytes, JoinError> {
     match reply.status {
         StatusCode::OK => Ok(reply.body),
         StatusCode::UNAUTHORIZED => Err(JoinError::Refused(format!(

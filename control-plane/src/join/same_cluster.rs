@@ -10,7 +10,7 @@ use super::{ServerUrl, client};
 
 /// How long the server that is named may take to answer: it may be down, as all may be
 /// after a power cut.
-const PATIENCE: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Answers a sentence where `server` is certainly not of the cluster that these
 /// authorities are of. The token tells without a question, unless it is a password alone
@@ -20,14 +20,14 @@ pub async fn check_same_cluster(server: &ServerUrl, token: &Token, own: &[u8]) -
     if token.ca_hash.is_some_and(is_own) {
         return Ok(());
     }
-    let theirs = match tokio::time::timeout(PATIENCE, client::authorities(server)).await {
+    let theirs = match tokio::time::timeout(REQUEST_TIMEOUT, client::authorities(server)).await {
         Ok(Ok(theirs)) => theirs,
         _ => {
             tracing::info!(%server, "failed to check whether the local data belongs to that server's cluster");
             return Ok(());
         }
     };
-    match share_one(own, theirs.pem()) {
+    match have_common_ca(own, theirs.pem()) {
         true => Ok(()),
         false => Err(format!(
             "the local data belongs to a different cluster than {server}: start without --server to keep it, or move \
@@ -38,7 +38,7 @@ pub async fn check_same_cluster(server: &ServerUrl, token: &Token, own: &[u8]) -
 
 /// Whether two bundles of authorities have one in common.
 #[must_use]
-pub fn share_one(own: &[u8], theirs: &[u8]) -> bool {
+pub fn have_common_ca(own: &[u8], theirs: &[u8]) -> bool {
     let theirs: Vec<CertificateDer<'_>> = CertificateDer::pem_slice_iter(theirs).flatten().collect();
     CertificateDer::pem_slice_iter(own).flatten().any(|authority| theirs.contains(&authority))
 }

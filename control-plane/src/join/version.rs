@@ -9,15 +9,15 @@ pub(super) fn compare(own: &str, cluster: &str) -> Result<Option<String>, String
     if own == cluster {
         return Ok(None);
     }
-    let told = format!("this server runs skiff {own} and the one it joins runs {cluster}");
+    let versions = format!("this server runs skiff {own} and the one it joins runs {cluster}");
     match (read(own), read(cluster)) {
         (Some((major, minor)), Some((other, their_minor)))
             if major == other && minor.abs_diff(their_minor) <= 1 =>
         {
-            Ok(Some(told))
+            Ok(Some(versions))
         }
         _ => Err(format!(
-            "{told}: servers in a cluster may be at most one minor version apart; install a compatible version"
+            "{versions}: servers in a cluster may be at most one minor version apart; install a compatible version"
         )),
     }
 }
@@ -36,8 +36,8 @@ mod tests {
     fn one_minor_version_apart_is_told_and_more_is_refused() {
         assert_eq!(compare("0.3.1", "0.3.1"), Ok(None));
         for (own, cluster) in [("0.3.1", "0.3.2"), ("0.4.0", "0.3.9"), ("1.0.0-rc.1", "1.1.0")] {
-            let told = compare(own, cluster).unwrap().unwrap();
-            assert!(told.contains(own) && told.contains(cluster), "{told}");
+            let versions = compare(own, cluster).unwrap().unwrap();
+            assert!(versions.contains(own) && versions.contains(cluster), "{versions}");
         }
         for (own, cluster) in [("0.5.0", "0.3.0"), ("0.3.0", "0.5.0"), ("1.0.0", "0.9.0"), ("0.3.0", "")] {
             assert!(compare(own, cluster).unwrap_err().contains("one minor version"), "{own} {cluster}");

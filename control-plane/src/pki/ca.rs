@@ -13,47 +13,52 @@ use time::OffsetDateTime;
 use x509_parser::prelude::{FromDer, ParsedExtension, X509Certificate};
 
 use super::subjects::{self, Request, Use};
-use super::{DAY, Facts, keys};
+use super::{CertificateInfo, DAY, keys};
 use crate::files;
 
 /// How long an authority is made for.
-const AUTHORITY_DAYS: u32 = 3650;
+const CA_VALIDITY_DAYS: u32 = 3650;
 /// Certificates begin a while ago, for clocks that go wrong: this long, or this part of
 /// their life.
-const GRACE: Duration = Duration::from_secs(60 * 60);
-const GRACE_PART: u32 = 20;
+const BACKDATE: Duration = Duration::from_secs(60 * 60);
+const BACKDATE_DIVISOR: u32 = 20;
 /// What an authority may do.
-const AUTHORITY_USAGES: [KeyUsagePurpose; 3] =
+const CA_KEY_USAGES: [KeyUsagePurpose; 3] =
     [KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
 
 /// An authority, with its key.
-pub struct Authority {
+pub struct CertificateAuthority {
     /// What is shown with the certificates that it issues, as PEM.
-    pub(super) above: String,
+    pub(super) chain: String,
     pub(super) der: CertificateDer<'static>,
     pub(super) key: KeyPair,
     /// When it ends.
     pub(super) not_after: SystemTime,
 }
 
-impl Authority {
+impl CertificateAuthority {
     /// Reads and checks one.
     ///
     /// # Errors
     /// A sentence with the path: it cannot be read, is no authority, has ended, or
     /// the key is not its own.
-    pub fn load(cert: &Path, key: &Path) -> Result<Authority, String> {
+    pub fn load(cert: &Path, key: &Path) -> Result<CertificateAuthority, String> {
         let missing = |path: &Path| format!("{} is missing", path.display());
         let pem = files::read(cert)?.ok_or_else(|| missing(cert))?;
         let key_pem = files::read(key)?.ok_or_else(|| missing(key))?;
-        Authority::read(pem, &key_pem, cert, key)
+        CertificateAuthority::read(pem, &key_pem, cert, key)
     }
 
     /// Checks one whose files hold this; the paths are for errors.
-    pub(super) fn read(pem: Vec<u8>, key_pem: &[u8], cert: &Path, key: &Path) -> Result<Authority, String> {
+    pub(super) fn read(
+        pem: Vec<u8>,
+        key_pem: &[u8],
+        cert: &Path,
+        key: &Path,
+    ) -> Result<CertificateAuthority, String> {
         let at = |path: &Path, problem: &dyn std::fmt::Display| format!("{}: {problem}", path.display());
         let pair = keys::read(key_pem).map_err(|e| at(key, &e))?;
-        let facts = Facts::all(&pem).map_err(|e| at(cert, &e))?;
+        let facts = CertificateInfo::all(&pem).map_err(|e| at(cert, &e))?;
         let own = facts.first().ok_or_else(|| at(cert, &"contains no certificate"))?;
         if !own.is_authority {
             return Err(at(cert, &"the first certificate is not a CA certificate"));
@@ -65,7 +70,7 @@ impl Authority {
             return Err(at(cert, &"the CA has expired; provide a new certificate and key"));
         }
         let der = CertificateDer::from_pem_slice(&pem).map_err(|e| at(cert, &e))?;
-        Ok(Authority { above: above(&pem, &facts), der, key: pair, not_after: own.not_after })
+        Ok(CertificateAuthority { chain: chain(&pem, &facts), der, key: pair, not_after: own.not_after })
     }
 
     /// Certifies a key for a lifetime; answers the certificate and the authorities above it,
@@ -96,18 +101,18 @@ impl Authority {
         params.use_authority_key_identifier_extension = true;
         let issuer = Issuer::from_ca_cert_der(&self.der, &self.key).map_err(failed)?;
         let certificate = params.signed_by(key, &issuer).map_err(failed)?;
-        Ok(format!("{}{}", certificate.pem(), self.above))
+        Ok(format!("{}{}", certificate.pem(), self.chain))
     }
 
     /// Begin and end of a certificate that is to last so long.
     pub(super) fn term(&self, now: SystemTime, lifetime: Duration) -> (OffsetDateTime, OffsetDateTime) {
-        let begin = now - GRACE.min(lifetime / GRACE_PART);
+        let begin = now - BACKDATE.min(lifetime / BACKDATE_DIVISOR);
         (keys::calendar(begin), keys::calendar((now + lifetime).min(self.not_after)))
     }
 
     /// Certifies another authority too: who trusts this one alone believes what that one
     /// certifies, if he is shown this certificate.
-    pub(super) fn vouch_for(&self, other: &Authority, now: SystemTime) -> Result<String, String> {
+    pub(super) fn cross_sign(&self, other: &CertificateAuthority, now: SystemTime) -> Result<String, String> {
         let failed = |e: rcgen::Error| format!("failed to cross-sign the new CA with the current one: {e}");
         let (_, parsed) = X509Certificate::from_der(&other.der).map_err(|e| e.to_string())?;
         let mut params = CertificateParams::new(Vec::new()).map_err(failed)?;
@@ -119,17 +124,17 @@ impl Authority {
         if let Some(identifier) = identifier {
             params.key_identifier_method = KeyIdMethod::PreSpecified(identifier);
         }
-        params.not_before = keys::calendar(now - GRACE);
+        params.not_before = keys::calendar(now - BACKDATE);
         params.not_after = keys::calendar(self.not_after.min(other.not_after));
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.key_usages = AUTHORITY_USAGES.to_vec();
+        params.key_usages = CA_KEY_USAGES.to_vec();
         params.use_authority_key_identifier_extension = true;
         let issuer = Issuer::from_ca_cert_der(&self.der, &self.key).map_err(failed)?;
         params.signed_by(&other.key, &issuer).map(|certificate| certificate.pem()).map_err(failed)
     }
 
     /// True if both are of the same certificate.
-    pub(super) fn is(&self, other: &Authority) -> bool {
+    pub(super) fn is(&self, other: &CertificateAuthority) -> bool {
         self.der == other.der
     }
 
@@ -145,7 +150,7 @@ impl Authority {
 /// The certificates of an authority's file in the order in which they are shown: one of it by
 /// another authority comes before its own. OpenSSL follows the first one of the name it looks
 /// for and no other; who trusts the new authority already stops before either.
-fn above(pem: &[u8], facts: &[Facts]) -> String {
+fn chain(pem: &[u8], facts: &[CertificateInfo]) -> String {
     let by_others = |at: usize| at > 0 && facts[at].public_key == facts[0].public_key;
     let (mut first, mut then) = (String::new(), String::new());
     for (at, certificate) in keys::certificates(pem).into_iter().enumerate().take(facts.len()) {
@@ -166,10 +171,10 @@ pub(super) fn make(title: &str, now: SystemTime) -> Result<(String, String), Str
     let made = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
     name.push(DnType::CommonName, format!("{title}@{made}"));
     params.distinguished_name = name;
-    params.not_before = keys::calendar(now - GRACE);
-    params.not_after = keys::calendar(now + DAY * AUTHORITY_DAYS);
+    params.not_before = keys::calendar(now - BACKDATE);
+    params.not_after = keys::calendar(now + DAY * CA_VALIDITY_DAYS);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    params.key_usages = AUTHORITY_USAGES.to_vec();
+    params.key_usages = CA_KEY_USAGES.to_vec();
     let key = KeyPair::generate().map_err(failed)?;
     let certificate = params.self_signed(&key).map_err(failed)?;
     Ok((certificate.pem(), key.serialize_pem()))

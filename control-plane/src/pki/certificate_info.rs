@@ -20,7 +20,7 @@ pub(super) fn renewal_time(life: Duration) -> Duration {
 
 /// What stands in a certificate.
 #[derive(Debug, Clone)]
-pub struct Facts {
+pub struct CertificateInfo {
     /// Its subject, in full.
     pub subject: String,
     /// The common name of its subject.
@@ -41,18 +41,18 @@ pub struct Facts {
     pub(super) public_key: Vec<u8>,
 }
 
-impl Facts {
+impl CertificateInfo {
     /// Those of every certificate in a PEM file.
     ///
     /// # Errors
     /// A sentence: not PEM, or a certificate cannot be read.
-    pub fn all(pem: &[u8]) -> Result<Vec<Facts>, String> {
+    pub fn all(pem: &[u8]) -> Result<Vec<CertificateInfo>, String> {
         let mut facts = Vec::new();
         for der in CertificateDer::pem_slice_iter(pem) {
             if facts.len() == MAX_CERTIFICATES {
                 return Err(format!("more than {MAX_CERTIFICATES} certificates"));
             }
-            facts.push(Facts::of(&der.map_err(|e| e.to_string())?)?);
+            facts.push(CertificateInfo::of(&der.map_err(|e| e.to_string())?)?);
         }
         Ok(facts)
     }
@@ -61,7 +61,7 @@ impl Facts {
     ///
     /// # Errors
     /// A sentence: it cannot be read.
-    pub fn of(der: &CertificateDer<'_>) -> Result<Facts, String> {
+    pub fn of(der: &CertificateDer<'_>) -> Result<CertificateInfo, String> {
         let (_, parsed) = X509Certificate::from_der(der).map_err(|e| format!("invalid certificate: {e}"))?;
         let text =
             |value: &x509_parser::x509::AttributeTypeAndValue<'_>| value.as_str().ok().map(str::to_owned);
@@ -71,7 +71,7 @@ impl Facts {
             extended.as_ref().is_some_and(|extension| usage(extension.value))
         };
         let usages = [("ServerAuth", may(|u| u.server_auth)), ("ClientAuth", may(|u| u.client_auth))];
-        Ok(Facts {
+        Ok(CertificateInfo {
             subject: subject.to_string(),
             common_name: subject.iter_common_name().next().and_then(text),
             organizations: subject.iter_organization().filter_map(text).collect(),

@@ -15,7 +15,7 @@ use x509_parser::prelude::{
 };
 
 use super::keys::{self, BITS, SEQUENCE, element};
-use super::{Authority, Ca, Pki};
+use super::{Ca, CertificateAuthority, Pki};
 
 impl Pki {
     /// Certifies a request, in PEM, with its subject and names, for these usages (as Kubernetes calls
@@ -37,7 +37,7 @@ impl Pki {
     }
 }
 
-impl Authority {
+impl CertificateAuthority {
     fn certify(
         &self,
         request: &[u8],
@@ -62,7 +62,7 @@ impl Authority {
         let issuer = Issuer::from_ca_cert_der(&self.der, &self.key).map_err(failed)?;
         let certificate = params.signed_by(&key, &issuer).map_err(failed)?;
         let certificate = self.rename(certificate.der(), info.subject.as_raw())?;
-        Ok(format!("{}{}", keys::pem("CERTIFICATE", &certificate), self.above))
+        Ok(format!("{}{}", keys::pem("CERTIFICATE", &certificate), self.chain))
     }
 
     /// The same certificate for another subject, byte for byte: a user may be in several groups, which

@@ -7,12 +7,12 @@ use std::time::{Duration, SystemTime};
 
 use prometheus::{GaugeVec, Opts};
 
-use super::{Ca, Checked, DAY, Pki};
+use super::{Ca, CertificateFile, DAY, Pki};
 
 /// An authority is told of this long before its end, or for the last third of a shorter life.
-const AUTHORITY_NOTICE: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+const CA_WARNING_PERIOD: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 /// The same is told again after this time.
-const TELL_AGAIN: Duration = DAY;
+const WARNING_INTERVAL: Duration = DAY;
 
 /// Under K3s's name, which dashboards know.
 static REMAINING: LazyLock<GaugeVec> = LazyLock::new(|| {
@@ -32,27 +32,27 @@ type Notice = (String, &'static str);
 
 /// Looks at the certificates of a server, again and again.
 #[derive(Debug, Default)]
-pub struct Expiry {
-    told: BTreeMap<Notice, SystemTime>,
+pub struct ExpiryMonitor {
+    warned: BTreeMap<Notice, SystemTime>,
 }
 
-impl Expiry {
+impl ExpiryMonitor {
     /// Sets the metric, and warns of what is new or was told long ago.
     ///
     /// # Errors
     /// A sentence: a file cannot be read.
-    pub fn look(&mut self, pki: &Pki, now: SystemTime) -> Result<(), String> {
+    pub fn check(&mut self, pki: &Pki, now: SystemTime) -> Result<(), String> {
         let checked = pki.check()?;
         measure(&checked, now);
         let notices = notices(&checked, now);
-        self.told.retain(|notice, at| {
-            notices.contains_key(notice) && now.duration_since(*at).unwrap_or_default() < TELL_AGAIN
+        self.warned.retain(|notice, at| {
+            notices.contains_key(notice) && now.duration_since(*at).unwrap_or_default() < WARNING_INTERVAL
         });
         for ((file, reason), ends) in notices {
-            if self.told.contains_key(&(file.clone(), reason)) {
+            if self.warned.contains_key(&(file.clone(), reason)) {
                 continue;
             }
-            self.told.insert((file.clone(), reason), now);
+            self.warned.insert((file.clone(), reason), now);
             let days = ends.duration_since(now).unwrap_or_default().as_secs() / DAY.as_secs();
             match reason {
                 AUTHORITY => tracing::warn!(
@@ -77,7 +77,7 @@ impl Expiry {
 const LEAF: &str = "CertificateExpirationWarning";
 const AUTHORITY: &str = "CACertificateExpirationWarning";
 
-fn measure(checked: &[Checked], now: SystemTime) {
+fn measure(checked: &[CertificateFile], now: SystemTime) {
     // An authority stands in several files; one that is replaced has a second certificate.
     let mut soonest: BTreeMap<(String, String), f64> = BTreeMap::new();
     for facts in checked.iter().flat_map(|checked| &checked.facts) {
@@ -94,13 +94,13 @@ fn measure(checked: &[Checked], now: SystemTime) {
     }
 }
 
-fn notices(checked: &[Checked], now: SystemTime) -> BTreeMap<Notice, SystemTime> {
+fn notices(checked: &[CertificateFile], now: SystemTime) -> BTreeMap<Notice, SystemTime> {
     let mut notices = BTreeMap::new();
-    for Checked { file, facts } in checked {
+    for CertificateFile { file, facts } in checked {
         let Some(own) = facts.first() else { continue };
         let life = own.not_after.duration_since(own.not_before).unwrap_or_default();
         let reason = match Ca::ALL.iter().any(|ca| file.strip_suffix(".crt") == Some(ca.path())) {
-            true if own.ends_within(now, AUTHORITY_NOTICE.min(life / 3)) => AUTHORITY,
+            true if own.ends_within(now, CA_WARNING_PERIOD.min(life / 3)) => AUTHORITY,
             false if own.is_due(now) => LEAF,
             _ => continue,
         };
@@ -118,7 +118,7 @@ mod tests {
     fn what_ends_is_told_once_a_day_and_measured() {
         let dir = tempfile::tempdir().unwrap();
         let pki = Pki::new(dir.path().join("tls"), Names::default());
-        pki.ensure_authorities().unwrap();
+        pki.ensure_cas().unwrap();
         let now = SystemTime::now();
         pki.ensure_leaves(now).unwrap();
         let of =
@@ -126,16 +126,16 @@ mod tests {
         assert_eq!(of(now), Vec::<&str>::new());
         assert_eq!(of(now + DAY * 250), vec![LEAF; LEAVES.len()]);
         assert_eq!(of(now + DAY * 3300).iter().filter(|reason| **reason == AUTHORITY).count(), Ca::ALL.len());
-        let mut expiry = Expiry::default();
-        expiry.look(&pki, now + DAY * 250).unwrap();
-        let first = expiry.told.clone();
+        let mut expiry = ExpiryMonitor::default();
+        expiry.check(&pki, now + DAY * 250).unwrap();
+        let first = expiry.warned.clone();
         assert_eq!(first.len(), LEAVES.len());
-        expiry.look(&pki, now + DAY * 250 + DAY / 2).unwrap();
-        assert_eq!(expiry.told, first, "told already");
-        expiry.look(&pki, now + DAY * 252).unwrap();
-        assert_ne!(expiry.told, first);
-        expiry.look(&pki, now).unwrap();
-        assert!(expiry.told.is_empty());
+        expiry.check(&pki, now + DAY * 250 + DAY / 2).unwrap();
+        assert_eq!(expiry.warned, first, "told already");
+        expiry.check(&pki, now + DAY * 252).unwrap();
+        assert_ne!(expiry.warned, first);
+        expiry.check(&pki, now).unwrap();
+        assert!(expiry.warned.is_empty());
         let text = prometheus::TextEncoder::new().encode_to_string(&prometheus::gather()).unwrap();
         assert!(text.contains("k3s_certificate_expiration_seconds{subject=\"CN=system:admin"), "{text}");
     }

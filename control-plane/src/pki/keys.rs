@@ -62,7 +62,7 @@ pub(super) fn public_parts(pem: &[u8]) -> Result<Vec<String>, String> {
 
 /// A new key for service accounts, with the public parts of those in use behind it: what they
 /// have signed stays good.
-pub(super) fn succeed_service_key(new: &[u8], in_use: &[u8]) -> Result<Vec<u8>, String> {
+pub(super) fn rotate_service_key(new: &[u8], in_use: &[u8]) -> Result<Vec<u8>, String> {
     check_service_key(new)?;
     let mut text = lines_of(new, |_| true);
     for key in PrivateKeyDer::pem_slice_iter(in_use) {

@@ -4,17 +4,17 @@
 //! authorities, alone or below a root. What is missing is made. Certificates are
 //! made anew well before they end, while the server runs; whoever serves by them
 //! reads changed files again. An authority is replaced while it is in use by one that it
-//! vouches for; see `succession.rs`.
+//! vouches for; see `rotation.rs`.
 
-mod authority;
+mod ca;
+mod certificate_info;
+mod csr;
 mod expiry;
-mod facts;
 mod install;
 mod keys;
-mod requests;
+mod rotation;
 mod service;
 mod subjects;
-mod succession;
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -24,15 +24,27 @@ use std::time::{Duration, SystemTime};
 use parking_lot::Mutex;
 use rcgen::KeyPair;
 
-pub use authority::Authority;
-pub use expiry::Expiry;
-pub use facts::Facts;
+pub use ca::CertificateAuthority;
+pub use certificate_info::CertificateInfo;
+pub use expiry::ExpiryMonitor;
 pub use install::Files;
+pub use rotation::CaRotation;
 pub use service::ServiceKeys;
 pub use subjects::{Ca, LEAVES, Leaf};
-pub use succession::Succession;
 
 use crate::files;
+
+// Former names.
+#[doc(hidden)]
+pub use self::CaRotation as Succession;
+#[doc(hidden)]
+pub use self::CertificateAuthority as Authority;
+#[doc(hidden)]
+pub use self::CertificateFile as Checked;
+#[doc(hidden)]
+pub use self::CertificateInfo as Facts;
+#[doc(hidden)]
+pub use self::ExpiryMonitor as Expiry;
 
 /// A day.
 pub const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -46,9 +58,9 @@ pub const MAX_LIFETIME: Duration = Duration::from_secs(36_500 * 24 * 60 * 60);
 pub const SERVICE_KEY: &str = "service.key";
 
 /// Looks at the certificates while one is due for renewal, if they live that short.
-const LOOKS: u32 = 10;
+const CHECKS_PER_RENEWAL_WINDOW: u32 = 10;
 /// The pauses between two looks.
-const LOOK: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60 * 60));
+const CHECK_INTERVAL_RANGE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60 * 60));
 
 /// The files that servers share, below `server/tls`.
 pub fn shared_files() -> impl Iterator<Item = String> {
@@ -81,11 +93,11 @@ pub enum NodeCertificate {
 
 /// The state of a certificate, for who looks after it.
 #[derive(Debug, Clone)]
-pub struct Checked {
+pub struct CertificateFile {
     /// Its file, below `server/tls`.
     pub file: String,
     /// What is in it: the certificate itself, then the authorities above it.
-    pub facts: Vec<Facts>,
+    pub facts: Vec<CertificateInfo>,
 }
 
 /// The certificates of a server.
@@ -114,8 +126,9 @@ impl Pki {
     /// The pause between two looks at the certificates: several fall into the time in which
     /// one is due for renewal.
     #[must_use]
-    pub fn look_pause(&self) -> Duration {
-        (facts::renewal_time(self.lifetime) / LOOKS).clamp(LOOK.0, LOOK.1)
+    pub fn check_interval(&self) -> Duration {
+        (certificate_info::renewal_time(self.lifetime) / CHECKS_PER_RENEWAL_WINDOW)
+            .clamp(CHECK_INTERVAL_RANGE.0, CHECK_INTERVAL_RANGE.1)
     }
 
     /// The folder.
@@ -132,7 +145,7 @@ impl Pki {
 
     /// True if the authorities are all there.
     #[must_use]
-    pub fn has_authorities(&self) -> bool {
+    pub fn has_cas(&self) -> bool {
         Ca::ALL.iter().all(|ca| self.file(ca.path(), "crt").exists() && self.file(ca.path(), "key").exists())
     }
 
@@ -141,17 +154,17 @@ impl Pki {
     ///
     /// # Errors
     /// A sentence: half of a pair is missing, or one cannot be used.
-    pub fn ensure_authorities(&self) -> Result<(), String> {
+    pub fn ensure_cas(&self) -> Result<(), String> {
         let _writing = self.writing.lock();
         install::finish(&self.dir)?;
         for ca in Ca::ALL {
             let (cert, key) = (self.file(ca.path(), "crt"), self.file(ca.path(), "key"));
             match (cert.exists(), key.exists()) {
                 (true, true) => {
-                    Authority::load(&cert, &key)?;
+                    CertificateAuthority::load(&cert, &key)?;
                 }
                 (false, false) => {
-                    let (cert_pem, key_pem) = authority::make(ca.title(), SystemTime::now())?;
+                    let (cert_pem, key_pem) = ca::make(ca.title(), SystemTime::now())?;
                     // The certificate last: both are there, or the pair is made anew.
                     files::write(&key, key_pem.as_bytes())?;
                     files::write(&cert, cert_pem.as_bytes())?;
@@ -165,7 +178,7 @@ impl Pki {
         let service = self.dir.join(SERVICE_KEY);
         match files::read(&service)? {
             Some(pem) => keys::check_service_key(&pem).map_err(|e| format!("{}: {e}", service.display())),
-            None => files::write(&service, &succession::service_key()?),
+            None => files::write(&service, &rotation::service_key()?),
         }
     }
 
@@ -179,7 +192,7 @@ impl Pki {
         install::install(&self.dir, files)
     }
 
-    /// Makes every certificate that is missing, [due](Facts::is_due) for renewal, by
+    /// Makes every certificate that is missing, [due](CertificateInfo::is_due) for renewal, by
     /// another authority, or lacks a name; answers which.
     ///
     /// # Errors
@@ -213,7 +226,7 @@ impl Pki {
         {
             let path = self.file(leaf.path, "crt");
             let Some(pem) = files::read(&path)? else { continue };
-            let facts = Facts::all(&pem).map_err(|e| format!("{}: {e}", path.display()))?;
+            let facts = CertificateInfo::all(&pem).map_err(|e| format!("{}: {e}", path.display()))?;
             let names = facts.into_iter().next().map(|facts| facts.names).unwrap_or_default();
             self.make(leaf, &self.authority(leaf.ca)?, &names, now)?;
             renewed.push(leaf.path);
@@ -239,7 +252,7 @@ impl Pki {
     fn make(
         &self,
         leaf: &Leaf,
-        authority: &Authority,
+        authority: &CertificateAuthority,
         names: &[String],
         now: SystemTime,
     ) -> Result<(), String> {
@@ -251,10 +264,16 @@ impl Pki {
         files::write_together(&[(&key_file, key.serialize_pem().as_bytes()), (&certificate, pem.as_bytes())])
     }
 
-    fn is_good(&self, leaf: &Leaf, authority: &Authority, wanted: &[String], now: SystemTime) -> bool {
+    fn is_good(
+        &self,
+        leaf: &Leaf,
+        authority: &CertificateAuthority,
+        wanted: &[String],
+        now: SystemTime,
+    ) -> bool {
         let (cert, key) = (self.file(leaf.path, "crt"), self.file(leaf.path, "key"));
         let (Ok(Some(pem)), Ok(Some(key))) = (files::read(&cert), files::read(&key)) else { return false };
-        let Ok(facts) = Facts::all(&pem) else { return false };
+        let Ok(facts) = CertificateInfo::all(&pem) else { return false };
         let Some(own) = facts.first() else { return false };
         let names: BTreeSet<&str> = own.names.iter().map(String::as_str).collect();
         let fits = keys::read(&key).is_ok_and(|key| own.public_key == key.public_key_raw());
@@ -270,8 +289,8 @@ impl Pki {
     ///
     /// # Errors
     /// A sentence with the path.
-    pub fn authority(&self, ca: Ca) -> Result<Authority, String> {
-        Authority::load(&self.file(ca.path(), "crt"), &self.file(ca.path(), "key"))
+    pub fn authority(&self, ca: Ca) -> Result<CertificateAuthority, String> {
+        CertificateAuthority::load(&self.file(ca.path(), "crt"), &self.file(ca.path(), "key"))
     }
 
     /// The authorities of the port that clients and nodes use, as PEM.
@@ -311,14 +330,14 @@ impl Pki {
     ///
     /// # Errors
     /// A sentence with the path.
-    pub fn check(&self) -> Result<Vec<Checked>, String> {
+    pub fn check(&self) -> Result<Vec<CertificateFile>, String> {
         let paths = LEAVES.iter().map(|leaf| leaf.path).chain(Ca::ALL.iter().map(|ca| ca.path()));
         let mut checked = Vec::new();
         for file in paths.map(|path| format!("{path}.crt")) {
             let path = self.dir.join(&file);
             if let Some(pem) = files::read(&path)? {
-                let facts = Facts::all(&pem).map_err(|e| format!("{}: {e}", path.display()))?;
-                checked.push(Checked { file, facts });
+                let facts = CertificateInfo::all(&pem).map_err(|e| format!("{}: {e}", path.display()))?;
+                checked.push(CertificateFile { file, facts });
             }
         }
         Ok(checked)

@@ -19,12 +19,12 @@ use skiff_token::CaBundle;
 
 use super::install::Files;
 use super::subjects::{Request, Use};
-use super::{Authority, Ca, Pki, SERVICE_KEY, authority, keys};
+use super::{Ca, CertificateAuthority, Pki, SERVICE_KEY, ca, keys};
 use crate::files;
 
 /// What servers share from now on.
 #[derive(Debug)]
-pub struct Succession {
+pub struct CaRotation {
     /// The files: all of them.
     pub files: Files,
     /// The files with an old authority, and how many certificates stay when that goes.
@@ -38,13 +38,13 @@ impl Pki {
     /// # Errors
     /// A sentence: half of a pair is missing, or one cannot be used. Without `force` also
     /// where who trusts the authority in use would not believe the new one.
-    pub fn succession(&self, placed: &Files, force: bool, now: SystemTime) -> Result<Succession, String> {
-        let mut succession = Succession { files: self.shared()?, own: BTreeMap::new() };
+    pub fn plan_rotation(&self, placed: &Files, force: bool, now: SystemTime) -> Result<CaRotation, String> {
+        let mut rotation = CaRotation { files: self.shared()?, own: BTreeMap::new() };
         for ca in Ca::ALL {
             let (cert, key) = (format!("{}.crt", ca.path()), format!("{}.key", ca.path()));
             let (new, new_key) = match (placed.get(&cert), placed.get(&key)) {
                 _ if placed.is_empty() => {
-                    let (new, key) = authority::make(ca.title(), now)?;
+                    let (new, key) = ca::make(ca.title(), now)?;
                     (new, key.into_bytes())
                 }
                 (None, None) => continue,
@@ -52,27 +52,27 @@ impl Pki {
                 (Some(_), None) => return Err(format!("{cert} exists but {key} does not: both are needed")),
                 (None, Some(_)) => return Err(format!("{key} exists but {cert} does not: both are needed")),
             };
-            if let Some(both) = self.beside_old(ca, &new, &new_key, force, now)? {
-                succession.own.insert(cert.clone(), new.matches("-----BEGIN").count());
-                succession.files.extend([(cert, both), (key, new_key)]);
+            if let Some(both) = self.with_old_ca(ca, &new, &new_key, force, now)? {
+                rotation.own.insert(cert.clone(), new.matches("-----BEGIN").count());
+                rotation.files.extend([(cert, both), (key, new_key)]);
             }
         }
-        let in_use = succession.files.get(SERVICE_KEY).cloned().unwrap_or_default();
+        let in_use = rotation.files.get(SERVICE_KEY).cloned().unwrap_or_default();
         let service = match placed.get(SERVICE_KEY) {
             Some(key) => Some(key.clone()),
             None if placed.is_empty() => Some(service_key()?),
             None => None,
         };
         if let Some(key) = service {
-            let key = keys::succeed_service_key(&key, &in_use).map_err(|e| format!("{SERVICE_KEY}: {e}"))?;
-            succession.files.insert(SERVICE_KEY.to_owned(), key);
+            let key = keys::rotate_service_key(&key, &in_use).map_err(|e| format!("{SERVICE_KEY}: {e}"))?;
+            rotation.files.insert(SERVICE_KEY.to_owned(), key);
         }
-        Ok(succession)
+        Ok(rotation)
     }
 
     /// The certificates of a new authority, with the one in use behind them; `None` if that is
     /// the same.
-    fn beside_old(
+    fn with_old_ca(
         &self,
         ca: Ca,
         new: &str,
@@ -81,17 +81,18 @@ impl Pki {
         now: SystemTime,
     ) -> Result<Option<Vec<u8>>, String> {
         let (cert_path, key_path) = (format!("{}.crt", ca.path()), format!("{}.key", ca.path()));
-        let read = |pem: Vec<u8>| Authority::read(pem, key, Path::new(&cert_path), Path::new(&key_path));
+        let read =
+            |pem: Vec<u8>| CertificateAuthority::read(pem, key, Path::new(&cert_path), Path::new(&key_path));
         let (in_use, old) = (self.authority(ca)?, self.bundle(ca)?);
         let successor = read(new.as_bytes().to_vec())?;
         if successor.is(&in_use) {
             return Ok(None);
         }
-        let crossed = in_use.vouch_for(&successor, now);
+        let crossed = in_use.cross_sign(&successor, now);
         let shown = crossed.as_deref().unwrap_or_default();
         let both = [new.as_bytes(), shown.as_bytes(), old.as_slice()].concat();
-        let believed = read(both.clone()).and_then(|successor| believed(&old, &successor, now));
-        if let Err(problem) = crossed.and(believed)
+        let verify_trust = read(both.clone()).and_then(|successor| verify_trust(&old, &successor, now));
+        if let Err(problem) = crossed.and(verify_trust)
             && !force
         {
             return Err(format!(
@@ -106,7 +107,7 @@ impl Pki {
         }
     }
 
-    /// These files without the old authorities; `own` is [`Succession::own`].
+    /// These files without the old authorities; `own` is [`CaRotation::own`].
     #[must_use]
     pub fn without_old(files: &Files, own: &BTreeMap<String, usize>) -> Files {
         let cut = |(name, pem): (&String, &Vec<u8>)| match own.get(name) {
@@ -138,7 +139,7 @@ pub(super) fn service_key() -> Result<Vec<u8>, String> {
 }
 
 /// Checks that who trusts these certificates alone believes what an authority certifies.
-fn believed(trusted: &[u8], authority: &Authority, now: SystemTime) -> Result<(), String> {
+fn verify_trust(trusted: &[u8], authority: &CertificateAuthority, now: SystemTime) -> Result<(), String> {
     let request = Request {
         common_name: "trial".to_owned(),
         organization: None,
@@ -157,11 +158,11 @@ fn believed(trusted: &[u8], authority: &Authority, now: SystemTime) -> Result<()
     }
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build();
-    let (leaf, above) = chain.split_first().ok_or("no certificate was issued")?;
+    let (leaf, intermediates) = chain.split_first().ok_or("no certificate was issued")?;
     let since = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let verified = verifier.map_err(|e| e.to_string())?.verify_client_cert(
         leaf,
-        above,
+        intermediates,
         UnixTime::since_unix_epoch(since),
     );
     verified.map(drop).map_err(|e| e.to_string())

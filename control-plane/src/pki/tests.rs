@@ -16,12 +16,12 @@ use super::*;
 fn pki(dir: &Path) -> Pki {
     let names = Names { own: vec!["127.0.0.1".into(), "s1".into()], public: vec!["kubernetes".into()] };
     let pki = Pki::new(dir.join("tls"), names);
-    pki.ensure_authorities().unwrap();
+    pki.ensure_cas().unwrap();
     pki
 }
 
-fn facts(pki: &Pki, path: &str) -> Facts {
-    Facts::all(&fs::read(pki.file(path, "crt")).unwrap()).unwrap().remove(0)
+fn facts(pki: &Pki, path: &str) -> CertificateInfo {
+    CertificateInfo::all(&fs::read(pki.file(path, "crt")).unwrap()).unwrap().remove(0)
 }
 
 #[test]
@@ -31,7 +31,7 @@ fn everything_is_made_once_and_for_its_owner_alone() {
     let now = SystemTime::now();
     assert_eq!(pki.ensure_leaves(now).unwrap().len(), LEAVES.len());
     let before = fs::read(pki.file("server-ca", "crt")).unwrap();
-    pki.ensure_authorities().unwrap();
+    pki.ensure_cas().unwrap();
     assert_eq!(pki.ensure_leaves(now).unwrap(), Vec::<&str>::new());
     assert_eq!(fs::read(pki.file("server-ca", "crt")).unwrap(), before);
     for file in ["server-ca.key", "etcd/peer-server-client.key", "client-admin.crt", SERVICE_KEY] {
@@ -85,7 +85,7 @@ fn rotation_takes_those_that_are_asked_for() {
 fn own_authorities_are_used() {
     let dir = tempfile::tempdir().unwrap();
     let tls = dir.path().join("tls");
-    let (cert, key) = authority::make("of-the-house", SystemTime::now()).unwrap();
+    let (cert, key) = ca::make("of-the-house", SystemTime::now()).unwrap();
     files::write(&tls.join("server-ca.crt"), cert.as_bytes()).unwrap();
     files::write(&tls.join("server-ca.key"), key.as_bytes()).unwrap();
     let pki = pki(dir.path());
@@ -97,20 +97,20 @@ fn own_authorities_are_used() {
             .issued(&fs::read(pki.file("serving-kube-apiserver", "crt")).unwrap())
     );
     // Another authority in its place: what the old one certified is made anew.
-    let (cert, key) = authority::make("of-the-house", SystemTime::now()).unwrap();
+    let (cert, key) = ca::make("of-the-house", SystemTime::now()).unwrap();
     files::write(&tls.join("server-ca.crt"), cert.as_bytes()).unwrap();
-    let error = pki.ensure_authorities().unwrap_err();
+    let error = pki.ensure_cas().unwrap_err();
     assert!(error.contains("is not the key of"), "{error}");
     files::write(&tls.join("server-ca.key"), key.as_bytes()).unwrap();
     assert_eq!(pki.ensure_leaves(SystemTime::now()).unwrap(), ["serving-kube-apiserver"]);
     fs::remove_file(tls.join("server-ca.key")).unwrap();
-    let error = pki.ensure_authorities().unwrap_err();
+    let error = pki.ensure_cas().unwrap_err();
     assert!(error.contains("provide both"), "{error}");
     // A leaf is no authority.
     let leaf = fs::read(pki.file("client-admin", "crt")).unwrap();
     files::write(&tls.join("server-ca.crt"), &leaf).unwrap();
     files::write(&tls.join("server-ca.key"), &fs::read(pki.file("client-admin", "key")).unwrap()).unwrap();
-    let error = pki.ensure_authorities().unwrap_err();
+    let error = pki.ensure_cas().unwrap_err();
     assert!(error.contains("not a CA certificate"), "{error}");
 }
 
@@ -149,7 +149,7 @@ fn a_nodes_request_gets_what_the_server_says() {
     let csr = asked.serialize_request(&key).unwrap();
     let sign =
         |kind, csr: &[u8]| pki.sign(kind, csr, "n1", &["10.0.0.1".parse().unwrap()], SystemTime::now());
-    let of = |kind| Facts::all(sign(kind, csr.der()).unwrap().as_bytes()).unwrap().remove(0);
+    let of = |kind| CertificateInfo::all(sign(kind, csr.der()).unwrap().as_bytes()).unwrap().remove(0);
     let client = of(NodeCertificate::ClientKubelet);
     assert_eq!(client.common_name.as_deref(), Some("system:node:n1"));
     assert_eq!((client.organizations, client.names), (vec!["system:nodes".to_owned()], Vec::new()));
@@ -172,7 +172,7 @@ fn believes(trusted: &[u8], shown: &[u8]) -> bool {
     roots.add_parsable_certificates(read(trusted));
     let (roots, provider) = (Arc::new(roots), Arc::new(rustls::crypto::ring::default_provider()));
     let now = UnixTime::now();
-    match Facts::all(shown).unwrap()[0].usages.contains(&"ClientAuth") {
+    match CertificateInfo::all(shown).unwrap()[0].usages.contains(&"ClientAuth") {
         true => {
             let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider).build().unwrap();
             verifier.verify_client_cert(&chain[0], &chain[1..], now).is_ok()
@@ -207,13 +207,13 @@ fn servers_believe_each_other_whoever_has_the_new_authorities() {
     behind.install(&moved.shared().unwrap()).unwrap();
     let now = SystemTime::now();
     behind.ensure_leaves(now).unwrap();
-    let succession = moved.succession(&Files::new(), false, now).unwrap();
+    let rotation = moved.plan_rotation(&Files::new(), false, now).unwrap();
     assert!(
         moved.ensure_leaves(now).unwrap().len() == LEAVES.len()
             && moved.ensure_leaves(now).unwrap().is_empty()
     );
-    moved.install(&succession.files).unwrap();
-    moved.ensure_authorities().unwrap();
+    moved.install(&rotation.files).unwrap();
+    moved.ensure_cas().unwrap();
     assert_eq!(moved.ensure_leaves(now).unwrap().len(), LEAVES.len(), "all are made by the new ones");
     let leaf = |pki: &Pki, leaf: &Leaf| fs::read(pki.file(leaf.path, "crt")).unwrap();
     for of in LEAVES {
@@ -223,11 +223,11 @@ fn servers_believe_each_other_whoever_has_the_new_authorities() {
             assert!(openssl_believes(dir.path(), &trusted, &leaf(other, of)), "{}", of.path);
         }
     }
-    moved.install(&Pki::without_old(&moved.shared().unwrap(), &succession.own)).unwrap();
+    moved.install(&Pki::without_old(&moved.shared().unwrap(), &rotation.own)).unwrap();
     assert!(moved.ensure_leaves(now).unwrap().is_empty());
     for of in LEAVES {
         let trusted = moved.bundle(of.ca).unwrap();
-        assert_eq!(Facts::all(&trusted).unwrap().len(), 1);
+        assert_eq!(CertificateInfo::all(&trusted).unwrap().len(), 1);
         assert!(
             believes(&trusted, &leaf(&moved, of)) && !believes(&trusted, &leaf(&behind, of)),
             "{}",
@@ -245,25 +245,25 @@ fn placed_authorities_are_checked_before_anything_changes() {
     let dir = tempfile::tempdir().unwrap();
     let pki = pki(dir.path());
     let now = SystemTime::now();
-    let root = authority::make("root-of-the-house", now).unwrap();
+    let root = ca::make("root-of-the-house", now).unwrap();
     let placed = |cert: &str, key: &str| {
         Files::from([("server-ca.crt".to_owned(), cert.into()), ("server-ca.key".to_owned(), key.into())])
     };
-    let succession = pki.succession(&placed(&root.0, &root.1), false, now).unwrap();
-    assert_eq!(succession.own, BTreeMap::from([("server-ca.crt".to_owned(), 1)]));
+    let rotation = pki.plan_rotation(&placed(&root.0, &root.1), false, now).unwrap();
+    assert_eq!(rotation.own, BTreeMap::from([("server-ca.crt".to_owned(), 1)]));
     let before = pki.shared().unwrap();
-    let changed = before.iter().filter(|(name, bytes)| succession.files[*name] != **bytes).count();
+    let changed = before.iter().filter(|(name, bytes)| rotation.files[*name] != **bytes).count();
     assert_eq!(changed, 2, "the others stay");
     let hash = |pem: &[u8]| CaBundle::from_pem(pem.to_vec()).unwrap().hash();
-    assert_eq!(hash(&succession.files["server-ca.crt"]), hash(root.0.as_bytes()), "the token's hash lasts");
+    assert_eq!(hash(&rotation.files["server-ca.crt"]), hash(root.0.as_bytes()), "the token's hash lasts");
 
-    let other = authority::make("another", now).unwrap();
+    let other = ca::make("another", now).unwrap();
     for (wrong, part) in [
         (placed(&root.0, &other.1), "is not the key of"),
         (placed("", &root.1), "contains no certificate"),
         (Files::from([("server-ca.crt".to_owned(), root.0.clone().into_bytes())]), "both are needed"),
     ] {
-        let error = pki.succession(&wrong, true, now).unwrap_err();
+        let error = pki.plan_rotation(&wrong, true, now).unwrap_err();
         assert!(error.contains(part), "{error}");
     }
     assert_eq!(pki.shared().unwrap(), before);
@@ -274,13 +274,16 @@ fn short_lives_are_renewed_in_time() {
     let dir = tempfile::tempdir().unwrap();
     let pki = pki(dir.path()).with_lifetime(Duration::from_secs(60));
     let mut now = SystemTime::now();
-    assert!(pki.look_pause() <= Duration::from_secs(2));
+    assert!(pki.check_interval() <= Duration::from_secs(2));
     for _ in 0..3 {
         assert_eq!(pki.ensure_leaves(now).unwrap().len(), LEAVES.len());
         assert!(pki.ensure_leaves(now + Duration::from_secs(36)).unwrap().is_empty());
         now += Duration::from_secs(42);
     }
-    assert_eq!(Pki::new(dir.path().to_owned(), Names::default()).look_pause(), Duration::from_secs(60 * 60));
+    assert_eq!(
+        Pki::new(dir.path().to_owned(), Names::default()).check_interval(),
+        Duration::from_secs(60 * 60)
+    );
 }
 
 /// By openssl: `/CN=jane/O=app1/O=app2`, for a.example and 10.0.0.1.
@@ -304,7 +307,7 @@ fn a_request_is_certified_as_it_is() {
         pki.certify(Ca::Client, request.as_bytes(), &usages, Some(DAY), now)
     };
     let pem = certify(&["client auth", "digital signature"], REQUEST).unwrap();
-    let made = Facts::all(pem.as_bytes()).unwrap().remove(0);
+    let made = CertificateInfo::all(pem.as_bytes()).unwrap().remove(0);
     assert_eq!(made.common_name.as_deref(), Some("jane"));
     assert_eq!(made.organizations, ["app1", "app2"], "all groups, in their order");
     assert_eq!((made.names.len(), made.usages), (2, vec!["ClientAuth"]));

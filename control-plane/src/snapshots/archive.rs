@@ -13,21 +13,21 @@ use skiff_backup::{Error, Info, Kind, Moment, Notes, Result, Save, Silent};
 use skiff_store::{ApiError, Error as StoreError};
 use tokio::time::Instant;
 
-use super::chores::Chore;
-use super::keeper::Wanted;
-use super::retention::{remove, thin_out_archive};
-use super::{Keeper, metrics, now};
+use super::manager::SaveOptions;
+use super::retention::{prune_archives, remove};
+use super::s3_queue::S3Task;
+use super::{SnapshotManager, metrics, now};
 
 /// What the names begin with.
 const NAME: &str = "archive";
 /// Increments that a longer one replaces.
-const SHORT: usize = 12;
+const MERGE_THRESHOLD: usize = 12;
 /// Increments on top of one whole snapshot; then another one is taken.
-const MOST: usize = 1000;
+const MAX_CHAIN_LENGTH: usize = 1000;
 /// Looks at the revision for each increment, as far as they are not more often than each second.
-const LOOKS: u32 = 5;
+const SAMPLES_PER_INTERVAL: u32 = 5;
 /// Moments of one increment; beyond, every other one is forgotten.
-const MOST_MOMENTS: usize = 4096;
+const MAX_MOMENTS: usize = 4096;
 
 /// A snapshot that others go on from.
 #[derive(Clone)]
@@ -65,7 +65,7 @@ impl Chain {
 
 /// The archive of a running server.
 pub(super) struct Archive<'a> {
-    keeper: &'a Keeper,
+    manager: &'a SnapshotManager,
     interval: Duration,
     chain: Option<Chain>,
     /// When revisions were the newest ones, from the base of the chain on.
@@ -76,8 +76,8 @@ pub(super) struct Archive<'a> {
 }
 
 impl<'a> Archive<'a> {
-    pub(super) fn new(keeper: &'a Keeper, interval: Duration) -> Archive<'a> {
-        Archive { keeper, interval, chain: None, moments: Vec::new(), waiting: None, moved: false }
+    pub(super) fn new(manager: &'a SnapshotManager, interval: Duration) -> Archive<'a> {
+        Archive { manager, interval, chain: None, moments: Vec::new(), waiting: None, moved: false }
     }
 
     /// Archives what changes until something fails.
@@ -100,9 +100,9 @@ impl<'a> Archive<'a> {
     /// Waits, and notes meanwhile when which revision is the newest one.
     pub(super) async fn watch_for(&mut self, time: Duration) {
         let end = Instant::now() + time;
-        let pause = (self.interval / LOOKS).max(Duration::from_secs(1));
+        let pause = (self.interval / SAMPLES_PER_INTERVAL).max(Duration::from_secs(1));
         loop {
-            self.look();
+            self.sample();
             let left = end.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 return;
@@ -111,13 +111,13 @@ impl<'a> Archive<'a> {
         }
     }
 
-    fn look(&mut self) {
-        let revision = self.keeper.store.vitals().revision;
+    fn sample(&mut self) {
+        let revision = self.manager.store.vitals().revision;
         let known = self.moments.last().map_or(0, |moment| moment.revision);
         if revision > known {
             let at = now();
             self.moments.push(Moment { revision, at });
-            if self.moments.len() > MOST_MOMENTS {
+            if self.moments.len() > MAX_MOMENTS {
                 let mut odd = false;
                 self.moments.retain(|_| {
                     odd = !odd;
@@ -134,15 +134,15 @@ impl<'a> Archive<'a> {
     }
 
     pub(super) async fn step(&mut self) -> Result<()> {
-        self.keeper.check_member()?;
-        self.look();
+        self.manager.check_member()?;
+        self.sample();
         let Some(chain) = &self.chain else { return self.begin().await };
-        if self.keeper.store.vitals().revision <= chain.last().revision {
+        if self.manager.store.vitals().revision <= chain.last().revision {
             return Ok(());
         }
         let (whole, parent) = (chain.whole.name.clone(), chain.last().clone());
         for name in [&whole, &parent.name] {
-            if self.keeper.own.folder.find(name).await?.is_none() {
+            if self.manager.own.folder.find(name).await?.is_none() {
                 tracing::info!(
                     snapshot = name,
                     "changes are archived on top of a new snapshot: the previous one was deleted"
@@ -150,7 +150,7 @@ impl<'a> Archive<'a> {
                 return self.begin().await;
             }
         }
-        if self.keeper.gap.swap(false, Ordering::Relaxed) {
+        if self.manager.gap.swap(false, Ordering::Relaxed) {
             tracing::info!("changes are archived on top of a new snapshot: some are missing from the bucket");
             return self.begin().await;
         }
@@ -173,40 +173,40 @@ impl<'a> Archive<'a> {
 
     /// Takes what changed since another one, into the folder. The bucket gets it from there.
     async fn increment(&self, parent: &Link) -> Result<Link> {
-        let keeper = self.keeper;
-        let (now, second) = keeper.stamp();
-        let mut notes = Notes::new(&keeper.node, now);
+        let manager = self.manager;
+        let (now, second) = manager.stamp();
+        let mut notes = Notes::new(&manager.node, now);
         notes.parent = Some(parent.name.clone());
         notes.moments =
             self.moments.iter().filter(|moment| moment.revision > parent.revision).copied().collect();
         let save = Save {
-            name: format!("{NAME}-{}-{second}", keeper.node),
+            name: format!("{NAME}-{}-{second}", manager.node),
             kind: Kind::Archive,
             notes,
             since: Some(parent.revision),
-            compression: keeper.settings.places.compression,
+            compression: manager.settings.places.compression,
         };
-        let folder = keeper.own.only(&keeper.own.folder);
-        let saved = folder.save(keeper.store.as_ref(), &save, &Silent).await?;
+        let folder = manager.own.only(&manager.own.folder);
+        let saved = folder.save(manager.store.as_ref(), &save, &Silent).await?;
         let Some(info) = saved.kept.first() else {
             return Err(Error::Refused(
                 "failed to write an incremental snapshot to the snapshot directory".to_owned(),
             ));
         };
-        keeper.read_back(&keeper.own, info, &Silent).await?;
+        manager.verify(&manager.own, info, &Silent).await?;
         self.upload(&info.name);
         Ok(Link::of(info))
     }
 
     fn upload(&self, name: &str) {
-        if self.keeper.own.bucket.is_some() {
-            self.keeper.chores.push(Chore::Upload(name.to_owned()));
+        if self.manager.own.bucket.is_some() {
+            self.manager.s3_queue.push(S3Task::Upload(name.to_owned()));
         }
     }
 
     /// Replaces the last increments by a longer one, once there are enough.
     async fn shorten(&mut self) -> Result<()> {
-        let Some(chain) = self.chain.as_ref().filter(|chain| chain.short.len() >= SHORT) else {
+        let Some(chain) = self.chain.as_ref().filter(|chain| chain.short.len() >= MERGE_THRESHOLD) else {
             return Ok(());
         };
         let long = match self.increment(&chain.base).await {
@@ -224,12 +224,12 @@ impl<'a> Archive<'a> {
         chain.length -= short.len() - 1;
         chain.base = long;
         let names: Vec<String> = short.into_iter().map(|link| link.name).collect();
-        if self.keeper.own.bucket.is_some() {
-            self.keeper.chores.replace(names.clone());
+        if self.manager.own.bucket.is_some() {
+            self.manager.s3_queue.replace(names.clone());
         }
-        remove(self.keeper.own.folder.as_ref(), &[], &names).await?;
+        remove(self.manager.own.folder.as_ref(), &[], &names).await?;
         // A whole snapshot may take over next.
-        let whole = self.keeper.newest.borrow().as_ref().map_or(i64::MAX, |info| info.revision);
+        let whole = self.manager.newest.borrow().as_ref().map_or(i64::MAX, |info| info.revision);
         let base = chain.base.revision.min(whole.max(chain.whole.revision));
         self.moments.retain(|moment| moment.revision >= base);
         Ok(())
@@ -238,12 +238,12 @@ impl<'a> Archive<'a> {
     /// Goes on from a newer whole snapshot, once the increments have reached it.
     async fn take_over(&mut self) -> Result<()> {
         let Some(chain) = &self.chain else { return Ok(()) };
-        let newest = self.keeper.newest.borrow().as_ref().map(Link::of);
+        let newest = self.manager.newest.borrow().as_ref().map(Link::of);
         let reached =
             |whole: &Link| whole.revision > chain.whole.revision && whole.revision <= chain.last().revision;
         match newest.filter(reached) {
             Some(whole) => self.chain = Some(Chain::new(whole)),
-            None if chain.length >= MOST => return self.begin().await,
+            None if chain.length >= MAX_CHAIN_LENGTH => return self.begin().await,
             None => {}
         }
         Ok(())
@@ -251,11 +251,11 @@ impl<'a> Archive<'a> {
 
     /// Begins with a whole snapshot.
     async fn begin(&mut self) -> Result<()> {
-        let keeper = self.keeper;
-        let compression = keeper.settings.places.compression;
-        let folder = keeper.own.without_bucket();
-        let wanted = Wanted { name: NAME, kind: Kind::Archive, places: &folder, compression };
-        let taken = keeper.save(&wanted, &Silent).await?;
+        let manager = self.manager;
+        let compression = manager.settings.places.compression;
+        let folder = manager.own.without_bucket();
+        let options = SaveOptions { name: NAME, kind: Kind::Archive, places: &folder, compression };
+        let taken = manager.save(&options, &Silent).await?;
         let Some(whole) = taken.copies.first() else {
             return Err(Error::Refused(taken.problems.join("; ")));
         };
@@ -266,10 +266,10 @@ impl<'a> Archive<'a> {
         if taken.unread {
             return Ok(());
         }
-        let in_bucket = keeper.settings.places.s3.as_ref().map_or(0, |s3| s3.retention);
-        let kept = [keeper.settings.retention, in_bucket];
-        for (place, keep) in keeper.own.places().zip(kept) {
-            if let Err(error) = thin_out_archive(place.as_ref(), keep, &keeper.node).await {
+        let in_bucket = manager.settings.places.s3.as_ref().map_or(0, |s3| s3.retention);
+        let kept = [manager.settings.retention, in_bucket];
+        for (place, keep) in manager.own.places().zip(kept) {
+            if let Err(error) = prune_archives(place.as_ref(), keep, &manager.node).await {
                 tracing::warn!(%error, "failed to delete old archives; retrying with the next one");
             }
         }

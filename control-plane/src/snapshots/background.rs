@@ -7,35 +7,35 @@ use std::time::Duration;
 use skiff_backup::{Error, Info, Kind, Result, Silent};
 
 use super::archive::Archive;
-use super::chores::Chore;
 use super::file::SnapshotFile;
-use super::keeper::Wanted;
-use super::retention::is_whole;
-use super::{Keeper, Schedule, TimeZone, ledger};
+use super::manager::SaveOptions;
+use super::retention::is_full;
+use super::s3_queue::S3Task;
+use super::{Schedule, SnapshotManager, TimeZone, index};
 
 /// The pause after the first failure; each one doubles it.
-const FIRST_PAUSE: Duration = Duration::from_secs(5);
+const INITIAL_BACKOFF: Duration = Duration::from_secs(5);
 /// The longest pause.
-const LONGEST_PAUSE: Duration = Duration::from_secs(10 * 60);
+const MAX_BACKOFF: Duration = Duration::from_secs(10 * 60);
 
-impl Keeper {
+impl SnapshotManager {
     /// Takes snapshots by the schedule, archives changes, thins out, and keeps the shared list
     /// right, for as long as it is polled.
     pub async fn run(&self) {
         self.run_in(TimeZone::default()).await;
     }
 
-    /// As [`Keeper::run`], with the schedule's times in this zone.
+    /// As [`SnapshotManager::run`], with the schedule's times in this zone.
     pub async fn run_in(&self, zone: TimeZone) {
         tokio::join!(
-            self.follow_schedule(zone),
-            self.follow_changes(),
-            self.follow_places(),
-            self.do_chores()
+            self.run_schedule(zone),
+            self.run_archiver(),
+            self.run_reconciler(),
+            self.run_s3_queue()
         );
     }
 
-    async fn follow_schedule(&self, zone: TimeZone) {
+    async fn run_schedule(&self, zone: TimeZone) {
         let Some(schedule) = &self.settings.schedule else { return };
         if schedule.is_never() {
             return tracing::warn!("--etcd-snapshot-schedule-cron never matches: no snapshot is scheduled");
@@ -57,13 +57,13 @@ impl Keeper {
     }
 
     pub(super) async fn on_schedule(&self) -> Result<()> {
-        let wanted = Wanted {
+        let options = SaveOptions {
             name: &self.settings.name,
             kind: Kind::Scheduled,
             places: &self.own,
             compression: self.settings.places.compression,
         };
-        let taken = self.save(&wanted, &Silent).await?;
+        let taken = self.save(&options, &Silent).await?;
         let in_folder =
             |name: &str| taken.copies.iter().any(|copy| copy.location == self.own.folder.location(name));
         if !taken.problems.is_empty() {
@@ -73,7 +73,7 @@ impl Keeper {
             );
             // The bucket gets it later, from the folder.
             if let Some(copy) = taken.copies.iter().find(|copy| in_folder(&copy.name)) {
-                self.chores.push(Chore::Upload(copy.name.clone()));
+                self.s3_queue.push(S3Task::Upload(copy.name.clone()));
             }
         }
         if !taken.unread {
@@ -89,7 +89,7 @@ impl Keeper {
         Ok(())
     }
 
-    async fn follow_changes(&self) {
+    async fn run_archiver(&self) {
         let Some(interval) = self.settings.archive else { return };
         let mut archive = Archive::new(self, interval);
         let mut failures = 0;
@@ -103,11 +103,11 @@ impl Keeper {
                     tracing::warn!(%error, "failed to archive changes; retrying");
                 }
             }
-            archive.watch_for(pause(failures.max(1))).await;
+            archive.watch_for(backoff(failures.max(1))).await;
         }
     }
 
-    async fn follow_places(&self) {
+    async fn run_reconciler(&self) {
         loop {
             match self.reconcile(None).await {
                 Ok(problems) if problems.is_empty() => {}
@@ -118,25 +118,25 @@ impl Keeper {
         }
     }
 
-    async fn do_chores(&self) {
+    async fn run_s3_queue(&self) {
         let mut failures = 0;
-        while let Err(error) = self.recall_chores().await {
+        while let Err(error) = self.requeue_uploads().await {
             failures += 1;
             tracing::warn!(%error, "failed to reconcile local and S3 snapshots; retrying");
-            tokio::time::sleep(pause(failures)).await;
+            tokio::time::sleep(backoff(failures)).await;
         }
         failures = 0;
         loop {
-            let chore = self.chores.next().await;
-            match self.do_chore(&chore).await {
+            let task = self.s3_queue.next().await;
+            match self.run_s3_task(&task).await {
                 Ok(()) => {
-                    self.chores.done(&chore);
+                    self.s3_queue.done(&task);
                     failures = 0;
                 }
                 Err(error) => {
                     failures += 1;
                     tracing::warn!(%error, "S3 operation failed; retrying");
-                    tokio::time::sleep(pause(failures)).await;
+                    tokio::time::sleep(backoff(failures)).await;
                 }
             }
         }
@@ -144,20 +144,20 @@ impl Keeper {
 
     /// What this server took while the bucket was away, before it was started anew. Older ones
     /// than the newest there may have been deleted there.
-    async fn recall_chores(&self) -> Result<()> {
+    async fn requeue_uploads(&self) -> Result<()> {
         let Some(bucket) = &self.own.bucket else { return Ok(()) };
         let is_ours = |info: &&Info| info.node == self.node && info.kind != Kind::OnDemand;
         let newest = bucket.list().await?.iter().filter(is_ours).map(|info| info.created).max();
         let here = self.own.folder.list().await?;
         let missing = here.iter().filter(is_ours).filter(|info| Some(info.created) > newest);
-        self.chores.recall(missing.map(|info| info.name.clone()));
+        self.s3_queue.requeue(missing.map(|info| info.name.clone()));
         Ok(())
     }
 
-    async fn do_chore(&self, chore: &Chore) -> Result<()> {
+    async fn run_s3_task(&self, task: &S3Task) -> Result<()> {
         let Some(bucket) = &self.own.bucket else { return Ok(()) };
-        match chore {
-            Chore::Remove(names) => {
+        match task {
+            S3Task::Remove(names) => {
                 for name in names.iter().rev() {
                     if let Err(error) = bucket.delete(name).await {
                         // Some may write there, and not delete. It goes with the whole snapshot below it.
@@ -166,7 +166,7 @@ impl Keeper {
                     }
                 }
             }
-            Chore::Upload(name) => {
+            S3Task::Upload(name) => {
                 if self.own.folder.find(name).await?.is_none() {
                     // Deleted meanwhile.
                     return Ok(());
@@ -183,10 +183,10 @@ impl Keeper {
                 }
                 let of_bucket = bucket.location(name);
                 if let Some(copy) =
-                    copied.kept.iter().find(|copy| copy.location == of_bucket && is_whole(copy))
+                    copied.kept.iter().find(|copy| copy.location == of_bucket && is_full(copy))
                 {
                     let file = SnapshotFile::of(copy, &self.node);
-                    if let Err(error) = ledger::add(&self.records, &[file]).await {
+                    if let Err(error) = index::add(&self.records, &[file]).await {
                         tracing::debug!(%error, "failed to add a snapshot to the snapshot list; it is added at the next reconcile");
                     }
                 }
@@ -202,12 +202,12 @@ async fn wait(schedule: &Schedule, zone: TimeZone, failures: u32) {
         0 => schedule.next_in(zone).await,
         _ => tokio::select! {
             () = schedule.next_in(zone) => {}
-            () = tokio::time::sleep(pause(failures)) => {}
+            () = tokio::time::sleep(backoff(failures)) => {}
         },
     }
 }
 
-fn pause(failures: u32) -> Duration {
+fn backoff(failures: u32) -> Duration {
     let doubled = 2_u32.saturating_pow(failures.saturating_sub(1));
-    FIRST_PAUSE.saturating_mul(doubled).min(LONGEST_PAUSE)
+    INITIAL_BACKOFF.saturating_mul(doubled).min(MAX_BACKOFF)
 }

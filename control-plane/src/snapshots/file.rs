@@ -63,7 +63,7 @@ pub struct Status {
     pub ready_to_use: bool,
     /// Why not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub error: Option<Problem>,
+    pub error: Option<SnapshotError>,
     /// Revision of the store in it; 0 where that is not known.
     #[serde(default)]
     pub revision: i64,
@@ -73,7 +73,7 @@ pub struct Status {
 
 /// See [`Status::error`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Problem {
+pub struct SnapshotError {
     /// When, as RFC 3339.
     pub time: String,
     /// What went wrong.
@@ -118,7 +118,7 @@ impl SnapshotFile {
                 size: "0".to_owned(),
                 creation_time: time(at),
                 ready_to_use: false,
-                error: Some(Problem { time: time(at), message: message.to_owned() }),
+                error: Some(SnapshotError { time: time(at), message: message.to_owned() }),
                 revision: 0,
                 kind,
             },

@@ -15,17 +15,17 @@ pub(super) const MAX_ENTRIES: usize = 500;
 const BATCH: usize = 64;
 
 /// The list, as it was read.
-pub(super) struct Ledger {
+pub(super) struct SnapshotIndex {
     records: Records,
     entries: Vec<(SnapshotFile, Record)>,
 }
 
-impl Ledger {
+impl SnapshotIndex {
     /// Reads it. What cannot be understood is passed over: another version may have written it.
     ///
     /// # Errors
     /// The store's.
-    pub(super) async fn read(records: &Records) -> Result<Ledger, Error> {
+    pub(super) async fn read(records: &Records) -> Result<SnapshotIndex, Error> {
         let listed = records.list(PREFIX).await?;
         let entry = |(key, record): (String, Record)| match serde_json::from_slice(&record.value) {
             Ok(file) => Some((file, record)),
@@ -34,7 +34,10 @@ impl Ledger {
                 None
             }
         };
-        Ok(Ledger { records: records.clone(), entries: listed.into_iter().filter_map(entry).collect() })
+        Ok(SnapshotIndex {
+            records: records.clone(),
+            entries: listed.into_iter().filter_map(entry).collect(),
+        })
     }
 
     /// All entries.
@@ -120,7 +123,7 @@ mod tests {
     }
 
     async fn names(records: &Records) -> Vec<String> {
-        Ledger::read(records).await.unwrap().files().map(|file| file.metadata.name.clone()).collect()
+        SnapshotIndex::read(records).await.unwrap().files().map(|file| file.metadata.name.clone()).collect()
     }
 
     #[tokio::test]
@@ -128,22 +131,22 @@ mod tests {
         let records = in_memory();
         add(&records, &[file("s1", "a").with_token("t"), file("s1", "b"), file("s2", "c")]).await.unwrap();
         let of_first = |file: &SnapshotFile| file.storage() == "s1";
-        let ledger = Ledger::read(&records).await.unwrap();
+        let index = SnapshotIndex::read(&records).await.unwrap();
         let found = || vec![file("s1", "a"), file("s1", "d")];
-        assert_eq!(ledger.settle(found(), of_first).await.unwrap(), 2);
+        assert_eq!(index.settle(found(), of_first).await.unwrap(), 2);
         assert_eq!(names(&records).await, ["a", "c", "d"]);
-        let ledger = Ledger::read(&records).await.unwrap();
-        assert_eq!(ledger.settle(found(), of_first).await.unwrap(), 0, "idle");
-        assert_eq!(ledger.files().next().and_then(SnapshotFile::token), Some("t"));
+        let index = SnapshotIndex::read(&records).await.unwrap();
+        assert_eq!(index.settle(found(), of_first).await.unwrap(), 0, "idle");
+        assert_eq!(index.files().next().and_then(SnapshotFile::token), Some("t"));
     }
 
     #[tokio::test]
     async fn an_entry_that_was_written_anew_stays() {
         let records = in_memory();
         add(&records, &[file("s3", "a")]).await.unwrap();
-        let ledger = Ledger::read(&records).await.unwrap();
+        let index = SnapshotIndex::read(&records).await.unwrap();
         add(&records, &[file("s3", "a").with_token("new")]).await.unwrap();
-        ledger.settle(Vec::new(), |_| true).await.unwrap();
+        index.settle(Vec::new(), |_| true).await.unwrap();
         assert_eq!(names(&records).await, ["a"]);
     }
 }

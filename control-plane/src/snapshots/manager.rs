@@ -11,12 +11,12 @@ use skiff_backup::{Error, Info, Kind, Moment, Notes, Progress, Result, Save};
 use skiff_store::Store;
 use tokio::sync::{MutexGuard, watch};
 
-use super::chores::Chores;
 use super::file::SnapshotFile;
-use super::ledger::{self, Ledger, MAX_ENTRIES};
-use super::places::Open;
-use super::retention::{is_whole, remove, thin_out};
-use super::{Settings, metrics, now, room};
+use super::index::{self, MAX_ENTRIES, SnapshotIndex};
+use super::retention::{is_full, prune_oldest, remove};
+use super::s3_queue::S3Queue;
+use super::storage::Backends;
+use super::{Settings, disk_space, metrics, now};
 use crate::bootstrap::token_hash;
 use crate::records::Records;
 use crate::supervisor::announced;
@@ -25,39 +25,39 @@ use crate::token::SharedSecrets;
 /// Snapshots that wait until another one is taken; more are refused.
 const MAX_WAITING: usize = 4;
 /// How long a bucket may take to tell what it has when somebody waits for the list.
-const LIST_PATIENCE: Duration = Duration::from_secs(10);
+const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Takes, lists and deletes snapshots.
-pub struct Keeper {
+pub struct SnapshotManager {
     pub(super) store: Arc<dyn Store>,
     pub(super) records: Records,
     secrets: Arc<SharedSecrets>,
     pub(super) node: String,
     pub(super) settings: Settings,
-    pub(super) own: Open,
+    pub(super) own: Backends,
     turn: tokio::sync::Mutex<()>,
     waiting: AtomicUsize,
     /// The second in the name of the last one.
     last_second: Mutex<i64>,
     /// The newest one by the schedule in the own folder, of those that this process has taken.
     pub(super) newest: watch::Sender<Option<Info>>,
-    pub(super) chores: Chores,
+    pub(super) s3_queue: S3Queue,
     /// The bucket will never get something that the archive goes on from.
     pub(super) gap: AtomicBool,
 }
 
 /// A snapshot that somebody wants.
-pub(super) struct Wanted<'a> {
+pub(super) struct SaveOptions<'a> {
     /// What its name begins with.
     pub(super) name: &'a str,
     pub(super) kind: Kind,
-    pub(super) places: &'a Open,
+    pub(super) places: &'a Backends,
     pub(super) compression: Compression,
 }
 
 /// What became of it.
 #[derive(Debug, Default)]
-pub(super) struct Taken {
+pub(super) struct SaveResult {
     /// Each copy; at least one.
     pub(super) copies: Vec<Info>,
     /// Why a place has none.
@@ -75,7 +75,7 @@ impl Drop for Waiter<'_> {
     }
 }
 
-impl Keeper {
+impl SnapshotManager {
     /// One that keeps snapshots of this store, as this node.
     ///
     /// # Errors
@@ -86,10 +86,10 @@ impl Keeper {
         secrets: Arc<SharedSecrets>,
         node: &str,
         settings: Settings,
-    ) -> std::result::Result<Arc<Keeper>, String> {
+    ) -> std::result::Result<Arc<SnapshotManager>, String> {
         let own = settings.places.open().map_err(|problem| format!("snapshots: {problem}"))?;
         metrics::begin();
-        Ok(Arc::new(Keeper {
+        Ok(Arc::new(SnapshotManager {
             store,
             records,
             secrets,
@@ -100,7 +100,7 @@ impl Keeper {
             waiting: AtomicUsize::new(0),
             last_second: Mutex::new(0),
             newest: watch::Sender::new(None),
-            chores: Chores::default(),
+            s3_queue: S3Queue::default(),
             gap: AtomicBool::new(false),
         }))
     }
@@ -110,16 +110,20 @@ impl Keeper {
     /// # Errors
     /// [`Error::Refused`] where it cannot be; what the store said, or the first place where
     /// none took it.
-    pub(super) async fn save(&self, wanted: &Wanted<'_>, progress: &dyn Progress) -> Result<Taken> {
+    pub(super) async fn save(
+        &self,
+        options: &SaveOptions<'_>,
+        progress: &dyn Progress,
+    ) -> Result<SaveResult> {
         self.check_member()?;
         let _turn = self.turn(progress).await?;
         let (now, second) = self.stamp();
-        let name = format!("{}-{}-{second}", wanted.name, self.node);
+        let name = format!("{}-{}-{second}", options.name, self.node);
         let started = Instant::now();
-        let taken = self.take(wanted, &name, now, progress).await;
+        let taken = self.take(options, &name, now, progress).await;
         let good = taken.as_ref().is_ok_and(|taken| taken.problems.is_empty());
         metrics::saved(started.elapsed(), good);
-        self.write_down(wanted, &name, now, &taken).await;
+        self.record(options, &name, now, &taken).await;
         taken
     }
 
@@ -160,24 +164,24 @@ impl Keeper {
 
     async fn take(
         &self,
-        wanted: &Wanted<'_>,
+        options: &SaveOptions<'_>,
         name: &str,
         now: i64,
         progress: &dyn Progress,
-    ) -> Result<Taken> {
-        let mut taken = Taken::default();
-        let mut repository = wanted.places.all();
-        if let Err(problem) = self.check_room(wanted).await {
-            let Some(bucket) = &wanted.places.bucket else { return Err(problem) };
-            repository = wanted.places.only(bucket);
+    ) -> Result<SaveResult> {
+        let mut taken = SaveResult::default();
+        let mut repository = options.places.all();
+        if let Err(problem) = self.check_disk_space(options).await {
+            let Some(bucket) = &options.places.bucket else { return Err(problem) };
+            repository = options.places.only(bucket);
             taken.problems.push(problem.to_string());
         }
         let save = Save {
             name: name.to_owned(),
-            kind: wanted.kind,
+            kind: options.kind,
             notes: self.notes(now),
             since: None,
-            compression: wanted.compression,
+            compression: options.compression,
         };
         let saved = repository.save(self.store.as_ref(), &save, progress).await?;
         let mut damaged = None;
@@ -185,7 +189,7 @@ impl Keeper {
             taken.problems.push(format!("{}: {}", failure.location, failure.error));
         }
         for copy in saved.kept {
-            let read = self.read_back(wanted.places, &copy, progress).await;
+            let read = self.verify(options.places, &copy, progress).await;
             if let Err(error) = &read {
                 taken.problems.push(format!("failed to verify {}: {error}", copy.location));
             }
@@ -211,7 +215,7 @@ impl Keeper {
     }
 
     /// Reads a copy to its end. One that is damaged is deleted: it would push out a good one.
-    pub(super) async fn read_back(&self, places: &Open, copy: &Info, progress: &dyn Progress) -> Result<()> {
+    pub(super) async fn verify(&self, places: &Backends, copy: &Info, progress: &dyn Progress) -> Result<()> {
         let Some(place) = places.place_of(copy) else { return Ok(()) };
         let read = places.only(place).verify(&copy.name, progress).await;
         if let Err(Error::Damaged { .. }) = &read
@@ -223,21 +227,21 @@ impl Keeper {
     }
 
     /// A snapshot is about as large as the last one, or as the data in use.
-    async fn check_room(&self, wanted: &Wanted<'_>) -> Result<()> {
-        let listed = wanted.places.folder.list().await.unwrap_or_default();
-        let like = |info: &&Info| is_whole(info) && info.compression == wanted.compression;
+    async fn check_disk_space(&self, options: &SaveOptions<'_>) -> Result<()> {
+        let listed = options.places.folder.list().await.unwrap_or_default();
+        let like = |info: &&Info| is_full(info) && info.compression == options.compression;
         let last = listed.iter().rev().find(like).map_or(0, |info| info.size);
-        let used = match wanted.compression {
+        let used = match options.compression {
             Compression::None => u64::try_from(self.store.status().db_size_in_use).unwrap_or(0),
             _ => 0,
         };
-        room::check(&wanted.places.dir, last.max(used))
+        disk_space::check(&options.places.dir, last.max(used))
     }
 
     /// Tells the other servers, the log and the metrics. The snapshot is there, whether they
     /// hear of it or not.
-    async fn write_down(&self, wanted: &Wanted<'_>, name: &str, now: i64, taken: &Result<Taken>) {
-        let failed = |why: &str| SnapshotFile::failed(&self.node, name, wanted.kind, now, why);
+    async fn record(&self, options: &SaveOptions<'_>, name: &str, now: i64, taken: &Result<SaveResult>) {
+        let failed = |why: &str| SnapshotFile::failed(&self.node, name, options.kind, now, why);
         let told = match taken {
             Ok(taken) => {
                 for copy in &taken.copies {
@@ -251,7 +255,7 @@ impl Keeper {
                 }
                 let kept =
                     taken.copies.iter().find(|copy| self.own.folder.location(&copy.name) == copy.location);
-                if let Some(kept) = kept.filter(|_| wanted.kind == Kind::Scheduled) {
+                if let Some(kept) = kept.filter(|_| options.kind == Kind::Scheduled) {
                     self.newest.send_replace(Some(kept.clone()));
                 }
                 let hash = token_hash(&self.secrets.current().server);
@@ -261,14 +265,14 @@ impl Keeper {
                     .map(|copy| SnapshotFile::of(copy, &self.node).with_token(&hash))
                     .collect();
                 match taken.problems.is_empty() {
-                    true => self.forget_failure().await,
+                    true => self.clear_failure().await,
                     false => files.push(failed(&taken.problems.join("; "))),
                 }
-                ledger::add(&self.records, &files).await
+                index::add(&self.records, &files).await
             }
             // Nothing went wrong: it must not be.
-            Err(Error::Refused(_)) if wanted.kind == Kind::OnDemand => Ok(()),
-            Err(error) => ledger::add(&self.records, &[failed(&error.to_string())]).await,
+            Err(Error::Refused(_)) if options.kind == Kind::OnDemand => Ok(()),
+            Err(error) => index::add(&self.records, &[failed(&error.to_string())]).await,
         };
         if let Err(error) = told {
             tracing::warn!(%error, "failed to record the snapshot's status");
@@ -276,13 +280,13 @@ impl Keeper {
     }
 
     /// Deletes the entry of the last failure, if there is one.
-    async fn forget_failure(&self) {
+    async fn clear_failure(&self) {
         let entry = SnapshotFile::failed(&self.node, "", Kind::Scheduled, 0, "");
-        let there = match Ledger::read(&self.records).await {
-            Ok(ledger) => ledger.files().any(|file| file.metadata.name == entry.metadata.name),
+        let there = match SnapshotIndex::read(&self.records).await {
+            Ok(index) => index.files().any(|file| file.metadata.name == entry.metadata.name),
             Err(_) => false,
         };
-        if there && let Err(error) = ledger::forget(&self.records, &entry).await {
+        if there && let Err(error) = index::forget(&self.records, &entry).await {
             tracing::debug!(%error, "failed to delete the record of a failed snapshot");
         }
     }
@@ -294,7 +298,7 @@ impl Keeper {
     /// What the first place said that failed; the others were thinned out all the same.
     pub(super) async fn prune(
         &self,
-        places: &Open,
+        places: &Backends,
         name: &str,
         keep: usize,
         keep_in_bucket: usize,
@@ -307,7 +311,7 @@ impl Keeper {
             if keep == 0 {
                 continue;
             }
-            match thin_out(place.as_ref(), keep, |info| self.is_called(info, &begins)).await {
+            match prune_oldest(place.as_ref(), keep, |info| self.is_called(info, &begins)).await {
                 Ok(names) => gone.extend(names),
                 Err(error) => {
                     problem.get_or_insert(error);
@@ -337,7 +341,7 @@ impl Keeper {
     ///
     /// # Errors
     /// What a place said; some may be gone.
-    pub(super) async fn delete(&self, places: &Open, names: &[String]) -> Result<Vec<String>> {
+    pub(super) async fn delete(&self, places: &Backends, names: &[String]) -> Result<Vec<String>> {
         let mut gone = Vec::new();
         for place in places.places() {
             let listed = place.list().await?;
@@ -361,22 +365,22 @@ impl Keeper {
     /// The datastore's.
     pub(super) async fn reconcile(
         &self,
-        patience: Option<Duration>,
+        timeout: Option<Duration>,
     ) -> std::result::Result<Vec<String>, skiff_store::Error> {
         let started = Instant::now();
-        let settled = self.settle(patience).await;
+        let settled = self.settle(timeout).await;
         metrics::reconciled(started.elapsed(), settled.as_ref().is_ok_and(Vec::is_empty));
         settled
     }
 
     async fn settle(
         &self,
-        patience: Option<Duration>,
+        timeout: Option<Duration>,
     ) -> std::result::Result<Vec<String>, skiff_store::Error> {
         let mut problems = Vec::new();
         let mut newest = 0;
         // Read first: what others write meanwhile stays.
-        let ledger = Ledger::read(&self.records).await?;
+        let index = SnapshotIndex::read(&self.records).await?;
         let servers = announced(&self.records).await?;
         // Nobody else will delete what stands there of a server that was removed.
         let is_removed = |file: &SnapshotFile| {
@@ -384,11 +388,11 @@ impl Keeper {
         };
         for place in self.own.places() {
             let listing = place.list();
-            let listed = match patience {
-                Some(patience) => tokio::time::timeout(patience, listing).await.unwrap_or_else(|_| {
+            let listed = match timeout {
+                Some(timeout) => tokio::time::timeout(timeout, listing).await.unwrap_or_else(|_| {
                     Err(Error::Place {
                         place: place.location(""),
-                        what: format!("no answer within {} s", patience.as_secs()),
+                        what: format!("no answer within {} s", timeout.as_secs()),
                     })
                 }),
                 None => listing.await,
@@ -400,15 +404,15 @@ impl Keeper {
                     continue;
                 }
             };
-            let own = listed.iter().rev().find(|info| is_whole(info) && info.node == self.node);
+            let own = listed.iter().rev().find(|info| is_full(info) && info.node == self.node);
             if let Some(own) = own.filter(|own| own.created > newest) {
                 newest = own.created;
                 metrics::newest(own.created, own.size);
             }
-            let whole = listed.iter().rev().filter(|info| is_whole(info)).take(MAX_ENTRIES);
+            let whole = listed.iter().rev().filter(|info| is_full(info)).take(MAX_ENTRIES);
             let found = whole.map(|info| SnapshotFile::of(info, &self.node)).collect();
             let here = place.location("");
-            ledger.settle(found, |file| self.is_of(file, &here) || is_removed(file)).await?;
+            index.settle(found, |file| self.is_of(file, &here) || is_removed(file)).await?;
         }
         Ok(problems)
     }
@@ -436,9 +440,9 @@ impl Keeper {
     pub(super) async fn list(
         &self,
     ) -> std::result::Result<(Vec<SnapshotFile>, Vec<String>), skiff_store::Error> {
-        let problems = self.reconcile(Some(LIST_PATIENCE)).await?;
-        let ledger = Ledger::read(&self.records).await?;
-        let mut files: Vec<SnapshotFile> = ledger.files().cloned().map(SnapshotFile::shown).collect();
+        let problems = self.reconcile(Some(LIST_TIMEOUT)).await?;
+        let index = SnapshotIndex::read(&self.records).await?;
+        let mut files: Vec<SnapshotFile> = index.files().cloned().map(SnapshotFile::shown).collect();
         files.sort_by(|a, b| {
             let key =
                 |file: &SnapshotFile| (file.status.creation_time.clone(), file.spec.snapshot_name.clone());

@@ -50,7 +50,7 @@ static LAG: LazyLock<Gauge> = LazyLock::new(|| {
         "Age of the oldest change not yet in a snapshot or archive; 0 if archiving is disabled.",
     )
 });
-static OWED: LazyLock<Gauge> = LazyLock::new(|| {
+static PENDING_UPLOADS: LazyLock<Gauge> = LazyLock::new(|| {
     gauge("skiff_etcd_snapshot_pending_uploads", "Number of snapshots waiting to be uploaded to S3.")
 });
 
@@ -64,7 +64,7 @@ pub(super) fn begin() {
         SAVED.with_label_values(&status(good));
         RECONCILED.with_label_values(&status(good));
     }
-    for gauge in [&NEWEST, &SIZE, &LAG, &OWED] {
+    for gauge in [&NEWEST, &SIZE, &LAG, &PENDING_UPLOADS] {
         LazyLock::force(gauge);
     }
 }
@@ -91,6 +91,6 @@ pub(super) fn lag(waited: Duration) {
 }
 
 /// Snapshots that the bucket is to get.
-pub(super) fn owed(count: usize) {
-    OWED.set(count as f64);
+pub(super) fn pending_uploads(count: usize) {
+    PENDING_UPLOADS.set(count as f64);
 }

@@ -2,10 +2,10 @@
 //! reads each one back, thins them out, archives changes in between, and tells the other
 //! servers of them.
 //!
-//! * [`Keeper`]: all of it; `upkeep` is what it does by itself, `request` what others ask.
-//! * [`Places`]: where snapshots are kept.
-//! * `ledger`: the list that servers share, in the datastore; `file`: an entry.
-//! * `archive`: increments between whole snapshots; `chores`: what the bucket lacks of them.
+//! * [`SnapshotManager`]: all of it; `upkeep` is what it does by itself, `request` what others ask.
+//! * [`SnapshotStorage`]: where snapshots are kept.
+//! * `index`: the list that servers share, in the datastore; `file`: an entry.
+//! * `archive`: increments between whole snapshots; `tasks`: what the bucket lacks of them.
 //!
 //! - A snapshot must never be deleted before a newer one was read back.
 //! - The shared list must never be written to where nothing changed, nor tell of increments:
@@ -14,37 +14,49 @@
 //! Not here: restoring, which is done without a running server.
 
 mod archive;
-mod chores;
+mod background;
 mod cron;
+mod disk_space;
 mod file;
-mod keeper;
-mod ledger;
+mod index;
+mod manager;
 mod metrics;
-mod places;
 mod request;
 mod retention;
-mod room;
 mod s3;
+mod s3_queue;
 mod schedule;
+mod storage;
 #[cfg(test)]
 pub(crate) mod tests;
-mod upkeep;
 
 use std::time::{Duration, SystemTime};
 
 pub use cron::{TimeZone, UnknownTimeZone};
-pub use file::{Metadata, Problem, SnapshotFile, Spec, Status};
-pub use keeper::Keeper;
-pub use places::Places;
-pub use request::{Done, FileList, Operation, Request, inherited_retention, look};
+pub use file::{Metadata, SnapshotError, SnapshotFile, Spec, Status};
+pub use manager::SnapshotManager;
+pub use request::{FileList, Operation, Request, Response, inherited_retention, list_offline};
 pub use s3::S3;
 pub use schedule::Schedule;
+pub use storage::SnapshotStorage;
+
+// Former names.
+#[doc(hidden)]
+pub use self::Response as Done;
+#[doc(hidden)]
+pub use self::SnapshotError as Problem;
+#[doc(hidden)]
+pub use self::SnapshotManager as Keeper;
+#[doc(hidden)]
+pub use self::SnapshotStorage as Places;
+#[doc(hidden)]
+pub use self::list_offline as look;
 
 /// How a server looks after snapshots.
 #[derive(Debug, Clone)]
 pub struct Settings {
     /// Where they are.
-    pub places: Places,
+    pub places: SnapshotStorage,
     /// When they are taken; none for on demand alone.
     pub schedule: Option<Schedule>,
     /// What the names of scheduled ones begin with.

@@ -9,10 +9,10 @@ use skiff_backup::place::check_name;
 use skiff_backup::{Error, Kind, Progress, Result};
 
 use super::file::SnapshotFile;
-use super::keeper::Wanted;
-use super::places::Open;
-use super::retention::is_whole;
-use super::{Keeper, Places, S3};
+use super::manager::SaveOptions;
+use super::retention::is_full;
+use super::storage::Backends;
+use super::{S3, SnapshotManager, SnapshotStorage};
 
 /// Names in one request.
 const MAX_NAMES: usize = 1000;
@@ -64,7 +64,7 @@ pub struct Request {
 
 /// What was done.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Done {
+pub struct Response {
     /// Names of new snapshots.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub created: Vec<String>,
@@ -89,9 +89,9 @@ pub struct FileList {
     pub problems: Vec<String>,
 }
 
-impl Keeper {
+impl SnapshotManager {
     /// Does what is asked. The answer is a [`FileList`] for a list, as Kubernetes writes
-    /// lists, and a [`Done`] for anything else.
+    /// lists, and a [`Response`] for anything else.
     ///
     /// # Errors
     /// [`Error::Refused`] where it cannot be; what a place or the store said.
@@ -134,31 +134,31 @@ impl Keeper {
         Ok(list)
     }
 
-    async fn answer_save(&self, request: &Request, progress: &dyn Progress) -> Result<Done> {
-        let (places, compression) = self.asked_places(request)?;
+    async fn answer_save(&self, request: &Request, progress: &dyn Progress) -> Result<Response> {
+        let (places, compression) = self.requested_backends(request)?;
         let name = request.name.first().map_or(ON_DEMAND, String::as_str);
-        let wanted = Wanted { name, kind: Kind::OnDemand, places: &places, compression };
-        let taken = self.save(&wanted, progress).await?;
+        let options = SaveOptions { name, kind: Kind::OnDemand, places: &places, compression };
+        let taken = self.save(&options, progress).await?;
         let mut created: Vec<String> = taken.copies.iter().map(|copy| copy.name.clone()).collect();
         created.dedup();
         let locations = taken.copies.into_iter().map(|copy| copy.location).collect();
-        Ok(Done { created, locations, problems: taken.problems, ..Done::default() })
+        Ok(Response { created, locations, problems: taken.problems, ..Response::default() })
     }
 
-    async fn answer_delete(&self, request: &Request) -> Result<Done> {
+    async fn answer_delete(&self, request: &Request) -> Result<Response> {
         if request.name.is_empty() {
             return Err(Error::Refused("specify the snapshots to delete".to_owned()));
         }
-        let (places, _) = self.asked_places(request)?;
+        let (places, _) = self.requested_backends(request)?;
         let deleted = self.delete(&places, &request.name).await?;
         let (listed, _) = self.list().await?;
         let missing = request.name.iter().filter(|name| !deleted.contains(name));
         let problems = missing.map(|name| missed(name, &listed)).collect();
-        Ok(Done { deleted, problems, ..Done::default() })
+        Ok(Response { deleted, problems, ..Response::default() })
     }
 
-    async fn answer_prune(&self, request: &Request) -> Result<Done> {
-        let (places, _) = self.asked_places(request)?;
+    async fn answer_prune(&self, request: &Request) -> Result<Response> {
+        let (places, _) = self.requested_backends(request)?;
         let name = request.name.first().map_or(ON_DEMAND, String::as_str);
         let given = |retention: i64| {
             usize::try_from(retention)
@@ -172,11 +172,11 @@ impl Keeper {
         if let Err(error) = self.reconcile(None).await {
             tracing::debug!(%error, "failed to reconcile the snapshot list");
         }
-        Ok(Done { deleted, ..Done::default() })
+        Ok(Response { deleted, ..Response::default() })
     }
 
     /// The server's places, but for what the request says.
-    fn asked_places(&self, request: &Request) -> Result<(Open, Compression)> {
+    fn requested_backends(&self, request: &Request) -> Result<(Backends, Compression)> {
         let own = &self.settings.places;
         let compression = match (request.compression, request.compress) {
             (Some(compression), _) => compression,
@@ -225,9 +225,9 @@ pub(super) fn bucket_retention(for_bucket: usize, for_folder: Option<usize>, own
 ///
 /// # Errors
 /// A sentence: a setting cannot be.
-pub async fn look(places: &Places) -> std::result::Result<FileList, String> {
+pub async fn list_offline(places: &SnapshotStorage) -> std::result::Result<FileList, String> {
     let listing = places.repository().map_err(|error| error.to_string())?.list().await;
-    let whole = listing.found.iter().filter(|info| is_whole(info));
+    let whole = listing.found.iter().filter(|info| is_full(info));
     Ok(FileList {
         items: whole.map(|info| SnapshotFile::of(info, &info.node)).collect(),
         problems: listing.problems.iter().map(ToString::to_string).collect(),

@@ -12,13 +12,13 @@ use super::now;
 ///
 /// # Errors
 /// What the place said; some may be gone.
-pub(super) async fn thin_out(
+pub(super) async fn prune_oldest(
     place: &dyn Place,
     keep: usize,
     chosen: impl Fn(&Info) -> bool,
 ) -> Result<Vec<String>> {
     let listed = place.list().await?;
-    let whole = listed.iter().filter(|info| is_whole(info) && chosen(info));
+    let whole = listed.iter().filter(|info| is_full(info) && chosen(info));
     let surplus = surplus(whole.collect(), keep, now());
     remove(place, &listed, &surplus).await?;
     Ok(surplus)
@@ -30,24 +30,24 @@ pub(super) async fn thin_out(
 ///
 /// # Errors
 /// What the place said; some may be gone.
-pub(super) async fn thin_out_archive(place: &dyn Place, keep: usize, node: &str) -> Result<()> {
+pub(super) async fn prune_archives(place: &dyn Place, keep: usize, node: &str) -> Result<()> {
     let listed = place.list().await?;
     let names: BTreeSet<&str> = listed.iter().map(|info| info.name.as_str()).collect();
     let parents: BTreeSet<&str> = listed.iter().filter_map(|info| info.parent.as_deref()).collect();
     let ours = || listed.iter().filter(|info| info.kind == Kind::Archive && info.node == node);
-    let whole: Vec<&Info> = ours().filter(|info| is_whole(info)).collect();
+    let whole: Vec<&Info> = ours().filter(|info| is_full(info)).collect();
     // What the next changes go on from.
     let newest = by_age(whole.clone(), now()).last().map(|info| info.name.clone());
     let (used, lonely): (Vec<&Info>, Vec<&Info>) =
         whole.into_iter().partition(|info| parents.contains(info.name.as_str()));
     let lost = ours().filter(|info| info.parent.as_deref().is_some_and(|parent| !names.contains(parent)));
-    let mut doomed: Vec<String> = lost.map(|info| info.name.clone()).collect();
+    let mut to_delete: Vec<String> = lost.map(|info| info.name.clone()).collect();
     if keep > 0 {
-        doomed.extend(lonely.into_iter().map(|info| info.name.clone()));
-        doomed.extend(surplus(used, keep, now()));
+        to_delete.extend(lonely.into_iter().map(|info| info.name.clone()));
+        to_delete.extend(surplus(used, keep, now()));
     }
-    doomed.retain(|name| Some(name) != newest.as_ref());
-    remove(place, &listed, &doomed).await
+    to_delete.retain(|name| Some(name) != newest.as_ref());
+    remove(place, &listed, &to_delete).await
 }
 
 /// Names of all but the newest ones.
@@ -71,18 +71,18 @@ pub(super) async fn remove(place: &dyn Place, listed: &[Info], names: &[String])
     if names.is_empty() {
         return Ok(());
     }
-    let mut doomed: BTreeSet<&str> = names.iter().map(String::as_str).collect();
-    let mut order: Vec<&str> = doomed.iter().copied().collect();
+    let mut to_delete: BTreeSet<&str> = names.iter().map(String::as_str).collect();
+    let mut order: Vec<&str> = to_delete.iter().copied().collect();
     loop {
         let goes_on = |info: &&Info| {
-            info.parent.as_deref().is_some_and(|parent| doomed.contains(parent))
-                && !doomed.contains(info.name.as_str())
+            info.parent.as_deref().is_some_and(|parent| to_delete.contains(parent))
+                && !to_delete.contains(info.name.as_str())
         };
         let more: Vec<&str> = listed.iter().filter(goes_on).map(|info| info.name.as_str()).collect();
         if more.is_empty() {
             break;
         }
-        doomed.extend(&more);
+        to_delete.extend(&more);
         order.extend(more);
     }
     // The last ones first: what is left after a fault still leads somewhere.
@@ -93,7 +93,7 @@ pub(super) async fn remove(place: &dyn Place, listed: &[Info], names: &[String])
 }
 
 /// Not an increment.
-pub(super) fn is_whole(info: &Info) -> bool {
+pub(super) fn is_full(info: &Info) -> bool {
     info.since.is_none() && info.parent.is_none()
 }
 
@@ -145,7 +145,7 @@ mod tests {
         put(&folder, Info { node: "s2".into(), ..info("other", 2) }).await;
         for start in 3..9 {
             put(&folder, info(&format!("start-{start}"), start)).await;
-            thin_out_archive(&folder, 2, "s1").await.unwrap();
+            prune_archives(&folder, 2, "s1").await.unwrap();
         }
         let left: Vec<String> = folder.list().await.unwrap().into_iter().map(|info| info.name).collect();
         assert_eq!(left, ["history", "more", "other", "start-8"]);

@@ -14,7 +14,7 @@ const MIN_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_INTERVAL: Duration = Duration::from_secs(10 * 366 * 24 * 3600);
 
 /// Clocks are set: they are looked at so often while a time is waited for.
-const LOOK: Duration = Duration::from_secs(60);
+const CLOCK_POLL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// What begins an interval: `@every 30m`.
 const EVERY: &str = "@every ";
@@ -76,7 +76,7 @@ impl Schedule {
             if left.is_zero() {
                 return;
             }
-            tokio::time::sleep(left.min(LOOK)).await;
+            tokio::time::sleep(left.min(CLOCK_POLL_INTERVAL)).await;
             // A clock that was set back brings an earlier time.
             due = due.min(next_of(cron, zone, now));
         }

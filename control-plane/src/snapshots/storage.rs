@@ -11,7 +11,7 @@ use super::S3;
 
 /// A folder, and a bucket beside it where one is set.
 #[derive(Debug, Clone)]
-pub struct Places {
+pub struct SnapshotStorage {
     /// The folder.
     pub dir: PathBuf,
     /// How new snapshots are compressed.
@@ -22,7 +22,7 @@ pub struct Places {
     pub s3: Option<S3>,
 }
 
-impl Places {
+impl SnapshotStorage {
     /// The snapshots in all of them; the folder is asked first.
     ///
     /// # Errors
@@ -35,15 +35,15 @@ impl Places {
     /// The snapshots in the bucket alone; none where there is no bucket.
     ///
     /// # Errors
-    /// As [`Places::repository`].
+    /// As [`SnapshotStorage::repository`].
     pub fn bucket_repository(&self) -> Result<Option<Repository>> {
         let open = self.open()?;
         Ok(open.bucket.as_ref().map(|bucket| open.only(bucket)))
     }
 
-    pub(super) fn open(&self) -> Result<Open> {
+    pub(super) fn open(&self) -> Result<Backends> {
         let bucket = self.s3.as_ref().map(S3::open).transpose()?;
-        Ok(Open {
+        Ok(Backends {
             dir: self.dir.clone(),
             folder: Arc::new(Folder::new(&self.dir)),
             bucket: bucket.map(|bucket| Arc::new(bucket) as Arc<dyn Place>),
@@ -54,14 +54,14 @@ impl Places {
 
 /// The places, ready to be used.
 #[derive(Clone)]
-pub(super) struct Open {
+pub(super) struct Backends {
     pub(super) dir: PathBuf,
     pub(super) folder: Arc<dyn Place>,
     pub(super) bucket: Option<Arc<dyn Place>>,
     keys: Vec<Key>,
 }
 
-impl Open {
+impl Backends {
     /// The snapshots in all places.
     pub(super) fn all(&self) -> Repository {
         self.of(self.places().cloned().collect())
@@ -77,8 +77,8 @@ impl Open {
     }
 
     /// The folder alone.
-    pub(super) fn without_bucket(&self) -> Open {
-        Open { bucket: None, ..self.clone() }
+    pub(super) fn without_bucket(&self) -> Backends {
+        Backends { bucket: None, ..self.clone() }
     }
 
     /// The place that a copy lies in.

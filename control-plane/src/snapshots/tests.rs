@@ -15,9 +15,9 @@ use crate::records::Records;
 use crate::token::{Secrets, SharedSecrets};
 
 /// A server that keeps snapshots in a folder of its own.
-pub(crate) fn keeper(store: &Arc<FaultyStore>, dir: &Path, node: &str) -> Arc<Keeper> {
+pub(crate) fn manager(store: &Arc<FaultyStore>, dir: &Path, node: &str) -> Arc<SnapshotManager> {
     let settings = Settings {
-        places: Places {
+        places: SnapshotStorage {
             dir: dir.join(node),
             compression: Default::default(),
             key_files: Vec::new(),
@@ -32,17 +32,17 @@ pub(crate) fn keeper(store: &Arc<FaultyStore>, dir: &Path, node: &str) -> Arc<Ke
     let records = Records::new(store.clone());
     let secrets = Secrets::new("hunter2", None);
     let secrets = Arc::new(SharedSecrets::new(records.clone(), SealKey::derived(b"key"), secrets));
-    Keeper::new(store.clone(), records, secrets, node, settings).unwrap()
+    SnapshotManager::new(store.clone(), records, secrets, node, settings).unwrap()
 }
 
-async fn ask(keeper: &Keeper, request: serde_json::Value) -> Result<Done, Error> {
-    let answer = keeper.answer(serde_json::from_value(request).unwrap(), &Silent).await?;
+async fn ask(manager: &SnapshotManager, request: serde_json::Value) -> Result<Response, Error> {
+    let answer = manager.answer(serde_json::from_value(request).unwrap(), &Silent).await?;
     Ok(serde_json::from_value(answer).unwrap())
 }
 
-async fn list(keeper: &Keeper) -> Vec<String> {
+async fn list(manager: &SnapshotManager) -> Vec<String> {
     let request = serde_json::from_value(json!({"operation": "list"})).unwrap();
-    let answer = keeper.answer(request, &Silent).await.unwrap();
+    let answer = manager.answer(request, &Silent).await.unwrap();
     assert!(!answer.to_string().contains("token-hash"), "{answer}");
     let list: FileList = serde_json::from_value(answer).unwrap();
     // Many are of the same second here.
@@ -60,7 +60,7 @@ async fn put(store: &FaultyStore, key: &str) -> i64 {
 async fn every_server_tells_of_all_and_deletes_its_own() {
     let dir = tempfile::tempdir().unwrap();
     let store = FaultyStore::new();
-    let (first, second) = (keeper(&store, dir.path(), "s1"), keeper(&store, dir.path(), "s2"));
+    let (first, second) = (manager(&store, dir.path(), "s1"), manager(&store, dir.path(), "s2"));
     let on_first = ask(&first, json!({"operation": "save", "name": ["mine"]})).await.unwrap().created;
     let on_second = ask(&second, json!({"operation": "save", "compress": true})).await.unwrap().created;
     assert!(on_first[0].starts_with("mine-s1-") && on_second[0].starts_with("on-demand-s2-"));
@@ -84,7 +84,7 @@ async fn every_server_tells_of_all_and_deletes_its_own() {
 #[tokio::test]
 async fn names_and_folders_from_outside_are_checked() {
     let dir = tempfile::tempdir().unwrap();
-    let keeper = keeper(&FaultyStore::new(), dir.path(), "s1");
+    let manager = manager(&FaultyStore::new(), dir.path(), "s1");
     for (request, part) in [
         (json!({"operation": "delete", "name": ["../x"]}), "no name of a snapshot"),
         (json!({"operation": "delete"}), "specify the snapshots"),
@@ -92,7 +92,7 @@ async fn names_and_folders_from_outside_are_checked() {
         (json!({"operation": "save", "dir": "here"}), "not an absolute directory path"),
         (json!({"operation": "prune", "retention": -1}), "must not be negative"),
     ] {
-        let error = ask(&keeper, request).await.unwrap_err().to_string();
+        let error = ask(&manager, request).await.unwrap_err().to_string();
         assert!(error.contains(part), "{error}");
     }
 }
@@ -113,68 +113,68 @@ fn a_prune_keeps_in_the_bucket_what_was_set_for_it() {
 async fn the_oldest_go_and_a_failure_is_told_until_it_is_over() {
     let dir = tempfile::tempdir().unwrap();
     let store = FaultyStore::new();
-    let keeper = keeper(&store, dir.path(), "s1");
+    let manager = manager(&store, dir.path(), "s1");
     let mut names = Vec::new();
     for _ in 0..3 {
-        names.extend(ask(&keeper, json!({"operation": "save"})).await.unwrap().created);
+        names.extend(ask(&manager, json!({"operation": "save"})).await.unwrap().created);
     }
-    let other = ask(&keeper, json!({"operation": "save", "name": ["other"]})).await.unwrap().created;
-    assert_eq!(ask(&keeper, json!({"operation": "prune"})).await.unwrap().deleted, names[..1]);
+    let other = ask(&manager, json!({"operation": "save", "name": ["other"]})).await.unwrap().created;
+    assert_eq!(ask(&manager, json!({"operation": "prune"})).await.unwrap().deleted, names[..1]);
     assert_eq!(
-        ask(&keeper, json!({"operation": "prune", "retention": 1})).await.unwrap().deleted,
+        ask(&manager, json!({"operation": "prune", "retention": 1})).await.unwrap().deleted,
         names[1..2]
     );
-    assert_eq!(list(&keeper).await, [&names[2..], &other].concat());
+    assert_eq!(list(&manager).await, [&names[2..], &other].concat());
 
     // A folder that cannot be written to.
     let blocked = dir.path().join("file");
     std::fs::write(&blocked, "").unwrap();
-    let error = ask(&keeper, json!({"operation": "save", "dir": blocked})).await.unwrap_err();
+    let error = ask(&manager, json!({"operation": "save", "dir": blocked})).await.unwrap_err();
     assert!(!matches!(error, Error::Refused(_)), "{error}");
-    assert_eq!(list(&keeper).await.len(), 3, "the failure is in the list");
-    names.extend(ask(&keeper, json!({"operation": "save"})).await.unwrap().created);
-    assert_eq!(list(&keeper).await, [&names[2..], &other].concat());
+    assert_eq!(list(&manager).await.len(), 3, "the failure is in the list");
+    names.extend(ask(&manager, json!({"operation": "save"})).await.unwrap().created);
+    assert_eq!(list(&manager).await, [&names[2..], &other].concat());
 }
 
 #[tokio::test]
 async fn a_server_without_a_vote_takes_none() {
     let dir = tempfile::tempdir().unwrap();
     let store = FaultyStore::new();
-    let keeper = keeper(&store, dir.path(), "s1");
+    let manager = manager(&store, dir.path(), "s1");
     store.without_vote(true);
-    let error = ask(&keeper, json!({"operation": "save"})).await.unwrap_err().to_string();
+    let error = ask(&manager, json!({"operation": "save"})).await.unwrap_err().to_string();
     assert!(error.contains("still joining"), "{error}");
     assert!(!dir.path().join("s1").exists());
     store.without_vote(false);
-    ask(&keeper, json!({"operation": "save"})).await.unwrap();
+    ask(&manager, json!({"operation": "save"})).await.unwrap();
 }
 
-async fn links(keeper: &Keeper) -> Vec<Info> {
-    keeper.own.folder.list().await.unwrap()
+async fn links(manager: &SnapshotManager) -> Vec<Info> {
+    manager.own.folder.list().await.unwrap()
 }
 
 #[tokio::test]
 async fn changes_are_archived_in_few_files_and_lead_to_every_revision() {
     let dir = tempfile::tempdir().unwrap();
     let store = FaultyStore::new();
-    let keeper = keeper(&store, dir.path(), "s1");
+    let manager = manager(&store, dir.path(), "s1");
     put(&store, "a").await;
-    let mut archive = Archive::new(&keeper, Duration::from_secs(1));
+    let mut archive = Archive::new(&manager, Duration::from_secs(1));
     archive.step().await.unwrap();
-    assert!(links(&keeper).await.iter().all(|info| info.kind == Kind::Archive && info.since.is_none()));
+    assert!(links(&manager).await.iter().all(|info| info.kind == Kind::Archive && info.since.is_none()));
     archive.step().await.unwrap();
-    let idle = links(&keeper).await.len();
+    let idle = links(&manager).await.len();
     archive.step().await.unwrap();
-    assert_eq!(links(&keeper).await.len(), idle, "nothing changed");
+    assert_eq!(links(&manager).await.len(), idle, "nothing changed");
 
     let mut revisions = Vec::new();
     for round in 0..30 {
         revisions.push(put(&store, &format!("key-{round}")).await);
         archive.step().await.unwrap();
     }
-    let files = links(&keeper).await;
+    let files = links(&manager).await;
     assert!(files.len() < 16, "{}", files.len());
-    let repository = keeper.own.all();
+    let repository = manager.own.all();
     for revision in revisions {
         let chain = repository.chain(&Target::Revision(revision)).await.unwrap();
         assert!(chain[0].since.is_none());
@@ -185,20 +185,20 @@ async fn changes_are_archived_in_few_files_and_lead_to_every_revision() {
     }
 
     // A whole one by the schedule takes over, once the old chain has reached it.
-    keeper.on_schedule().await.unwrap();
-    let whole = links(&keeper).await.into_iter().find(|info| info.kind == Kind::Scheduled).unwrap().name;
+    manager.on_schedule().await.unwrap();
+    let whole = links(&manager).await.into_iter().find(|info| info.kind == Kind::Scheduled).unwrap().name;
     for key in ["x", "y"] {
         put(&store, key).await;
         archive.step().await.unwrap();
     }
     let on_top = |files: Vec<Info>| files.iter().filter(|info| info.parent.as_ref() == Some(&whole)).count();
-    assert_eq!(on_top(links(&keeper).await), 1);
+    assert_eq!(on_top(links(&manager).await), 1);
     // It takes with it what stands on it, and a new one begins.
-    ask(&keeper, json!({"operation": "delete", "name": [whole]})).await.unwrap();
-    assert_eq!(on_top(links(&keeper).await), 0);
+    ask(&manager, json!({"operation": "delete", "name": [whole]})).await.unwrap();
+    assert_eq!(on_top(links(&manager).await), 0);
     let revision = put(&store, "z").await;
     archive.step().await.unwrap();
-    let chain = keeper.own.all().chain(&Target::Revision(revision)).await.unwrap();
+    let chain = manager.own.all().chain(&Target::Revision(revision)).await.unwrap();
     assert!(chain[0].since.is_none() && chain[0].revision >= revision);
 }
 
@@ -206,13 +206,13 @@ async fn changes_are_archived_in_few_files_and_lead_to_every_revision() {
 async fn a_faster_compaction_begins_a_new_chain() {
     let dir = tempfile::tempdir().unwrap();
     let store = FaultyStore::new();
-    let keeper = keeper(&store, dir.path(), "s1");
+    let manager = manager(&store, dir.path(), "s1");
     let first = put(&store, "a").await;
-    let mut archive = Archive::new(&keeper, Duration::from_secs(1));
+    let mut archive = Archive::new(&manager, Duration::from_secs(1));
     archive.step().await.unwrap();
     let whole =
         |files: Vec<Info>| files.iter().filter(|info| info.since.is_none()).map(|info| info.revision).max();
-    assert_eq!(whole(links(&keeper).await), Some(first));
+    assert_eq!(whole(links(&manager).await), Some(first));
     for key in ["a", "b", "a"] {
         put(&store, key).await;
     }
@@ -220,5 +220,5 @@ async fn a_faster_compaction_begins_a_new_chain() {
     store.compact(CompactionRequest { revision, physical: true }).await.unwrap();
     let last = put(&store, "c").await;
     archive.step().await.unwrap();
-    assert_eq!(whole(links(&keeper).await), Some(last));
+    assert_eq!(whole(links(&manager).await), Some(last));
 }

@@ -12,8 +12,8 @@ use skiff_token::Credentials;
 use skiff_token::wire::Refused;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::{Refusal, Supervisor};
-use crate::pki::Facts;
+use super::{HttpError, Supervisor};
+use crate::pki::CertificateInfo;
 use crate::token::secrets::{Denied, Right};
 
 /// Whoever is in it may everything.
@@ -31,7 +31,7 @@ pub struct ClientCertificate(pub CertificateDer<'static>);
 
 /// Who asks.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Who {
+pub(super) enum Caller {
     /// A server, by the servers' secret.
     Server,
     /// Whoever has a certificate of the group of masters: a server, an administrator.
@@ -46,52 +46,54 @@ pub(super) enum Who {
 
 /// A request of somebody who may what agents may.
 pub(super) struct AgentAccess {
-    pub(super) who: Who,
+    pub(super) caller: Caller,
     /// Where the connection comes from.
     pub(super) remote: Option<IpAddr>,
     pub(super) supervisor: Arc<Supervisor>,
-    _turn: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl AgentAccess {
     /// Servers may see more.
     pub(super) fn is_server(&self) -> bool {
-        matches!(self.who, Who::Server | Who::Master)
+        matches!(self.caller, Caller::Server | Caller::Master)
     }
 }
 
 /// A request of somebody who may what servers may.
 pub(super) struct ServerAccess {
     pub(super) supervisor: Arc<Supervisor>,
-    _turn: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 /// A request of somebody whose certificate is of the group of masters.
 pub(super) struct MasterAccess {
     pub(super) supervisor: Arc<Supervisor>,
-    _turn: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl FromRequestParts<Arc<Supervisor>> for AgentAccess {
-    type Rejection = Refusal;
+    type Rejection = HttpError;
 
-    async fn from_request_parts(parts: &mut Parts, state: &Arc<Supervisor>) -> Result<Self, Refusal> {
-        let turn = state.throttle.enter().await?;
-        let who = identify(parts, state).await?;
+    async fn from_request_parts(parts: &mut Parts, state: &Arc<Supervisor>) -> Result<Self, HttpError> {
+        let permit = state.throttle.enter().await?;
+        let caller = identify(parts, state).await?;
         let remote = parts.extensions.get::<ConnectInfo<SocketAddr>>();
         let remote = remote.map(|ConnectInfo(remote)| remote.ip().to_canonical());
-        Ok(AgentAccess { who, remote, supervisor: state.clone(), _turn: turn })
+        Ok(AgentAccess { caller, remote, supervisor: state.clone(), _permit: permit })
     }
 }
 
 impl FromRequestParts<Arc<Supervisor>> for ServerAccess {
-    type Rejection = Refusal;
+    type Rejection = HttpError;
 
-    async fn from_request_parts(parts: &mut Parts, state: &Arc<Supervisor>) -> Result<Self, Refusal> {
-        let turn = state.throttle.enter().await?;
+    async fn from_request_parts(parts: &mut Parts, state: &Arc<Supervisor>) -> Result<Self, HttpError> {
+        let permit = state.throttle.enter().await?;
         match identify(parts, state).await? {
-            Who::Server | Who::Master => Ok(ServerAccess { supervisor: state.clone(), _turn: turn }),
-            _ => Err(Refusal::forbidden(
+            Caller::Server | Caller::Master => {
+                Ok(ServerAccess { supervisor: state.clone(), _permit: permit })
+            }
+            _ => Err(HttpError::forbidden(
                 "this requires the server token (server/token on a server) or an admin certificate",
             )),
         }
@@ -99,60 +101,60 @@ impl FromRequestParts<Arc<Supervisor>> for ServerAccess {
 }
 
 impl FromRequestParts<Arc<Supervisor>> for MasterAccess {
-    type Rejection = Refusal;
+    type Rejection = HttpError;
 
-    async fn from_request_parts(parts: &mut Parts, state: &Arc<Supervisor>) -> Result<Self, Refusal> {
-        let turn = state.throttle.enter().await?;
+    async fn from_request_parts(parts: &mut Parts, state: &Arc<Supervisor>) -> Result<Self, HttpError> {
+        let permit = state.throttle.enter().await?;
         match identify(parts, state).await? {
-            Who::Master => Ok(MasterAccess { supervisor: state.clone(), _turn: turn }),
-            _ => Err(Refusal::forbidden("this requires a certificate in the group system:masters")),
+            Caller::Master => Ok(MasterAccess { supervisor: state.clone(), _permit: permit }),
+            _ => Err(HttpError::forbidden("this requires a certificate in the group system:masters")),
         }
     }
 }
 
 /// Finds out who asks: by what he says of himself, else by his certificate.
-async fn identify(parts: &Parts, supervisor: &Supervisor) -> Result<Who, Refusal> {
+async fn identify(parts: &Parts, supervisor: &Supervisor) -> Result<Caller, HttpError> {
     if let Some(header) = parts.headers.get(AUTHORIZATION) {
         let credentials = header.to_str().ok().and_then(Credentials::from_authorization);
         let Some(credentials) = credentials else {
-            return Err(Refusal::unauthorized(
+            return Err(HttpError::unauthorized(
                 Refused::Token,
                 "the Authorization header is neither a password nor a bootstrap token",
             ));
         };
         return match supervisor.secrets.right(&credentials).await {
-            Ok(Right::Server) => Ok(Who::Server),
-            Ok(Right::Agent) => Ok(Who::Agent),
-            Ok(Right::Bootstrapper(id)) => Ok(Who::Bootstrapper(id)),
+            Ok(Right::Server) => Ok(Caller::Server),
+            Ok(Right::Agent) => Ok(Caller::Agent),
+            Ok(Right::Bootstrapper(id)) => Ok(Caller::Bootstrapper(id)),
             Err(Denied::Wrong) => {
-                Err(Refusal::unauthorized(Refused::Token, "the token is not valid for this cluster"))
+                Err(HttpError::unauthorized(Refused::Token, "the token is not valid for this cluster"))
             }
             Err(Denied::Expired) => {
-                Err(Refusal::unauthorized(Refused::TokenExpired, "the token has expired; create a new one"))
+                Err(HttpError::unauthorized(Refused::TokenExpired, "the token has expired; create a new one"))
             }
             Err(Denied::Unknown(problem)) => {
                 tracing::debug!(problem, "failed to authenticate a request");
-                Err(Refusal::unavailable("the datastore is unavailable"))
+                Err(HttpError::unavailable("the datastore is unavailable"))
             }
         };
     }
     let shown = parts.extensions.get::<ClientCertificate>();
-    match shown.map(|ClientCertificate(der)| Facts::of(der)) {
+    match shown.map(|ClientCertificate(der)| CertificateInfo::of(der)) {
         Some(Ok(facts)) => by_certificate(&facts),
-        Some(Err(_)) | None => Err(Refusal::unauthorized(
+        Some(Err(_)) | None => Err(HttpError::unauthorized(
             Refused::Token,
             "this requires a token or a client certificate of this cluster",
         )),
     }
 }
 
-fn by_certificate(facts: &Facts) -> Result<Who, Refusal> {
+fn by_certificate(facts: &CertificateInfo) -> Result<Caller, HttpError> {
     let is_in = |group: &str| facts.organizations.iter().any(|organization| organization == group);
     if is_in(MASTERS) {
-        return Ok(Who::Master);
+        return Ok(Caller::Master);
     }
     match facts.common_name.as_deref().and_then(|name| name.strip_prefix(NODE_USER)) {
-        Some(node) if is_in(NODES) => Ok(Who::Node(node.to_owned())),
-        _ => Err(Refusal::forbidden("the client certificate is not authorized for this request")),
+        Some(node) if is_in(NODES) => Ok(Caller::Node(node.to_owned())),
+        _ => Err(HttpError::forbidden("the client certificate is not authorized for this request")),
     }
 }

@@ -9,19 +9,19 @@ use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::Refusal;
+use super::HttpError;
 
 /// A value as JSON.
 pub(super) struct Json<T>(pub(super) T);
 
 impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Json<T> {
-    type Rejection = Refusal;
+    type Rejection = HttpError;
 
-    async fn from_request(request: Request, state: &S) -> Result<Self, Refusal> {
+    async fn from_request(request: Request, state: &S) -> Result<Self, HttpError> {
         let body =
-            Bytes::from_request(request, state).await.map_err(|e| Refusal::bad_request(e.body_text()))?;
+            Bytes::from_request(request, state).await.map_err(|e| HttpError::bad_request(e.body_text()))?;
         let value = serde_json::from_slice(&body);
-        value.map(Json).map_err(|e| Refusal::bad_request(format!("failed to read the request: {e}")))
+        value.map(Json).map_err(|e| HttpError::bad_request(format!("failed to read the request: {e}")))
     }
 }
 
@@ -32,7 +32,7 @@ impl<T: Serialize> IntoResponse for Json<T> {
                 let kind = HeaderValue::from_static("application/json");
                 ([(CONTENT_TYPE, kind)], text).into_response()
             }
-            Err(error) => Refusal::internal(error).into_response(),
+            Err(error) => HttpError::internal(error).into_response(),
         }
     }
 }

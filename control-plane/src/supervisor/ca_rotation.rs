@@ -11,13 +11,13 @@ use serde::{Deserialize, Serialize};
 
 use super::access::ServerAccess;
 use super::body::Json;
-use super::{Refusal, Supervisor, members, node_password, tokens};
-use crate::bootstrap::authorities::{self, Mover};
+use super::{HttpError, Supervisor, members, node_password, tokens};
+use crate::bootstrap::ca_rotation::{self, NodeKind};
 use crate::pki::Files;
 
 /// What shall become of the authorities.
 #[derive(Default, Serialize, Deserialize)]
-pub struct Replacement {
+pub struct CaRotationRequest {
     /// New ones, as files below `server/tls`, in base64; all are made anew if there are none.
     #[serde(default)]
     pub files: BTreeMap<String, String>,
@@ -33,41 +33,41 @@ pub struct Replacement {
 /// use.
 pub(super) async fn replace(
     access: ServerAccess,
-    Json(wanted): Json<Replacement>,
-) -> Result<String, Refusal> {
+    Json(wanted): Json<CaRotationRequest>,
+) -> Result<String, HttpError> {
     let supervisor = access.supervisor.clone();
     // It goes on though the client does not wait.
-    let replacing = tokio::spawn(async move { supervisor.replace_authorities(wanted).await });
-    replacing.await.map_err(Refusal::internal)?
+    let replacing = tokio::spawn(async move { supervisor.rotate_cas(wanted).await });
+    replacing.await.map_err(HttpError::internal)?
 }
 
 impl Supervisor {
-    async fn replace_authorities(&self, wanted: Replacement) -> Result<String, Refusal> {
+    async fn rotate_cas(&self, wanted: CaRotationRequest) -> Result<String, HttpError> {
         let (records, pki, secrets) = (&self.records, &self.pki, &self.secrets);
         let files = match wanted.drop_old {
             true => {
                 let behind = self.behind().await?;
                 if !behind.is_empty() && !wanted.force {
-                    return Err(Refusal::conflict(format!(
+                    return Err(HttpError::conflict(format!(
                         "these nodes have not switched to the new CAs yet and would lose access: {}; start them and \
                          wait, or remove them from the cluster; --force drops the old CAs anyway",
                         behind.join(", ")
                     )));
                 }
-                authorities::drop_old(records, pki, secrets).await
+                ca_rotation::drop_old(records, pki, secrets).await
             }
             false => {
                 let placed = decoded(&wanted.files)?;
-                authorities::replace(records, pki, secrets, &placed, wanted.force).await
+                ca_rotation::replace(records, pki, secrets, &placed, wanted.force).await
             }
         };
-        let files = files.map_err(Refusal::conflict)?;
+        let files = files.map_err(HttpError::conflict)?;
         let change = if wanted.drop_old { "dropped the old CAs" } else { "rotated the CAs" };
         tracing::info!("{change}; all servers will apply the change");
-        if let Err(problem) = self.follow_authorities().await {
+        if let Err(problem) = self.sync_cas().await {
             tracing::warn!(problem, "failed to apply the CA change on this server; retrying");
         }
-        tokens::token_for(&files, &secrets.current()).map_err(Refusal::internal)
+        tokens::token_for(&files, &secrets.current()).map_err(HttpError::internal)
     }
 
     /// Takes over authorities that were replaced, here or by another server, and makes this
@@ -75,8 +75,8 @@ impl Supervisor {
     ///
     /// # Errors
     /// A sentence. It can be tried again at any time.
-    pub async fn follow_authorities(&self) -> Result<bool, String> {
-        let followed = authorities::follow(&self.records, &self.pki, &self.secrets).await?;
+    pub async fn sync_cas(&self) -> Result<bool, String> {
+        let followed = ca_rotation::sync(&self.records, &self.pki, &self.secrets).await?;
         if followed.news {
             tracing::info!("the cluster CAs changed; installed the current ones");
             self.settled.store(false, Ordering::Relaxed);
@@ -103,23 +103,26 @@ impl Supervisor {
     ///
     /// # Errors
     /// A sentence.
-    pub async fn note_moved(&self, who: Mover, name: &str) -> Result<(), String> {
-        authorities::note_moved(&self.records, &self.pki, who, name).await
+    pub async fn record_rotated(&self, caller: NodeKind, name: &str) -> Result<(), String> {
+        ca_rotation::record_rotated(&self.records, &self.pki, caller, name).await
     }
 
     /// Who knows the old authorities alone.
-    async fn behind(&self) -> Result<Vec<String>, Refusal> {
+    async fn behind(&self) -> Result<Vec<String>, HttpError> {
         let mut behind = Vec::new();
-        for (kind, who, names) in [
-            ("server", Mover::Server, members::names(self).await?),
+        for (kind, caller, names) in [
+            ("server", NodeKind::Server, members::names(self).await?),
             (
                 "node",
-                Mover::Node,
-                node_password::names(&self.records).await.map_err(|e| Refusal::of_store(&e))?,
+                NodeKind::Node,
+                node_password::names(&self.records).await.map_err(|e| HttpError::from_store(&e))?,
             ),
         ] {
             for name in names {
-                if !authorities::has_moved(&self.records, who, &name).await.map_err(Refusal::unavailable)? {
+                if !ca_rotation::has_rotated(&self.records, caller, &name)
+                    .await
+                    .map_err(HttpError::unavailable)?
+                {
                     behind.push(format!("{kind} {name}"));
                 }
             }
@@ -130,19 +133,19 @@ impl Supervisor {
 
 /// Notes in the background that a node has a certificate by the authorities of now: a
 /// datastore that does not answer keeps no node from its certificate.
-pub(super) fn node_has_moved(supervisor: Arc<Supervisor>, node: String) {
+pub(super) fn record_node_rotated(supervisor: Arc<Supervisor>, node: String) {
     tokio::spawn(async move {
-        if let Err(problem) = supervisor.note_moved(Mover::Node, &node).await {
+        if let Err(problem) = supervisor.record_rotated(NodeKind::Node, &node).await {
             tracing::debug!(node, problem, "failed to record that a node has a new certificate");
         }
     });
 }
 
-fn decoded(files: &BTreeMap<String, String>) -> Result<Files, Refusal> {
+fn decoded(files: &BTreeMap<String, String>) -> Result<Files, HttpError> {
     let decode = |(name, text): (&String, &String)| Some((name.clone(), STANDARD.decode(text).ok()?));
     files
         .iter()
         .map(decode)
         .collect::<Option<Files>>()
-        .ok_or_else(|| Refusal::bad_request("a file is not valid base64"))
+        .ok_or_else(|| HttpError::bad_request("a file is not valid base64"))
 }

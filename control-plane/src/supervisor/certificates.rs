@@ -10,10 +10,10 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use skiff_token::wire;
 
-use super::access::{AgentAccess, Who};
-use super::node_names::{Applicant, Reserved};
+use super::access::{AgentAccess, Caller};
+use super::node_names::{Requester, Reserved};
 use super::node_password::Holder;
-use super::{PEM, Refusal, authorities, node_password};
+use super::{HttpError, PEM, ca_rotation, node_password};
 use crate::pki::NodeCertificate;
 
 /// The paths and what is certified there.
@@ -41,12 +41,12 @@ pub(super) async fn sign(
     access: AgentAccess,
     headers: HeaderMap,
     body: Bytes,
-) -> Result<Response, Refusal> {
+) -> Result<Response, HttpError> {
     let supervisor = access.supervisor.clone();
     let mut addresses = addresses(header(&headers, wire::NODE_IP, K3S_IP).as_deref().unwrap_or_default())?;
     // A name counts where it stands in the certificate, or is the right to it.
     let named = matches!(kind, NodeCertificate::ServingKubelet | NodeCertificate::ClientKubelet)
-        || matches!(access.who, Who::Node(_));
+        || matches!(access.caller, Caller::Node(_));
     let mut node = String::new();
     if named {
         let reserved = Reserved::of(&supervisor).await?;
@@ -54,9 +54,9 @@ pub(super) async fn sign(
         (node, holder) = authorize(&access, &headers, &reserved).await?;
         if kind == NodeCertificate::ServingKubelet && holder == Holder::Agent {
             // Left out, not refused: behind NAT a node may well share an address, and servers verify it by name.
-            let applicant = Applicant { name: &node, remote: access.remote };
+            let requester = Requester { name: &node, remote: access.remote };
             addresses.retain(|address| {
-                let is_own = reserved.is_own(&applicant, *address);
+                let is_own = reserved.is_own(&requester, *address);
                 if !is_own {
                     tracing::warn!(node, %address, "omitted an address from a node certificate: it belongs to another host");
                 }
@@ -67,15 +67,15 @@ pub(super) async fn sign(
     let (pki, name) = (supervisor.pki.clone(), node.clone());
     let signed =
         tokio::task::spawn_blocking(move || pki.sign(kind, &body, &name, &addresses, SystemTime::now()));
-    let pem = signed.await.map_err(Refusal::internal)?.map_err(Refusal::bad_request)?;
+    let pem = signed.await.map_err(HttpError::internal)?.map_err(HttpError::bad_request)?;
     if kind == NodeCertificate::ClientKubelet {
-        authorities::node_has_moved(supervisor, node);
+        ca_rotation::record_node_rotated(supervisor, node);
     }
     Ok(([(CONTENT_TYPE, PEM)], pem).into_response())
 }
 
 /// Keeps a name for a node that has its certificates already.
-pub(super) async fn claim_name(access: AgentAccess, headers: HeaderMap) -> Result<StatusCode, Refusal> {
+pub(super) async fn claim_name(access: AgentAccess, headers: HeaderMap) -> Result<StatusCode, HttpError> {
     authorize(&access, &headers, &Reserved::of(&access.supervisor).await?).await?;
     Ok(StatusCode::OK)
 }
@@ -91,29 +91,29 @@ async fn authorize(
     access: &AgentAccess,
     headers: &HeaderMap,
     reserved: &Reserved,
-) -> Result<(String, Holder), Refusal> {
+) -> Result<(String, Holder), HttpError> {
     let records = &access.supervisor.records;
     let name = header(headers, wire::NODE_NAME, K3S_NAME);
     let password = header(headers, wire::NODE_PASSWORD, K3S_PASSWORD);
-    let (name, password) = match &access.who {
-        Who::Node(own) if name.as_ref().is_some_and(|name| name != own) => {
-            return Err(Refusal::forbidden("header node name does not match auth node name"));
+    let (name, password) = match &access.caller {
+        Caller::Node(own) if name.as_ref().is_some_and(|name| name != own) => {
+            return Err(HttpError::forbidden("header node name does not match auth node name"));
         }
-        Who::Node(own) => (own.clone(), password.ok_or_else(|| Refusal::forbidden(NO_PASSWORD))?),
+        Caller::Node(own) => (own.clone(), password.ok_or_else(|| HttpError::forbidden(NO_PASSWORD))?),
         _ => (
-            name.ok_or_else(|| Refusal::bad_request("the node's name is missing"))?,
-            password.ok_or_else(|| Refusal::bad_request(NO_PASSWORD))?,
+            name.ok_or_else(|| HttpError::bad_request("the node's name is missing"))?,
+            password.ok_or_else(|| HttpError::bad_request(NO_PASSWORD))?,
         ),
     };
     check_name(&name)?;
-    let applicant = Applicant { name: &name, remote: access.remote };
+    let requester = Requester { name: &name, remote: access.remote };
     let holder = node_password::verify(records, &name, password.clone()).await?;
     match holder {
         Some(Holder::Server) => {}
-        Some(Holder::Agent) => reserved.check_name(&applicant, false)?,
-        None if matches!(access.who, Who::Node(_)) => return Err(node_password::deleted(&name)),
+        Some(Holder::Agent) => reserved.check_name(&requester, false)?,
+        None if matches!(access.caller, Caller::Node(_)) => return Err(node_password::deleted(&name)),
         None => {
-            reserved.check_name(&applicant, true)?;
+            reserved.check_name(&requester, true)?;
             node_password::ensure(records, &name, password).await?;
         }
     }
@@ -121,16 +121,16 @@ async fn authorize(
 }
 
 /// Reads a node's addresses, separated by commas.
-pub(super) fn addresses(text: &str) -> Result<Vec<IpAddr>, Refusal> {
+pub(super) fn addresses(text: &str) -> Result<Vec<IpAddr>, HttpError> {
     let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
     let parsed: Result<Vec<IpAddr>, _> = parts.take(MAX_ADDRESSES + 1).map(str::parse).collect();
     match parsed {
         Ok(addresses) if addresses.len() <= MAX_ADDRESSES => Ok(addresses),
-        _ => Err(Refusal::bad_request("the node's addresses are malformed or too many")),
+        _ => Err(HttpError::bad_request("the node's addresses are malformed or too many")),
     }
 }
 
 /// A node's name is a DNS name in lower case, as Kubernetes has it.
-pub(super) fn check_name(name: &str) -> Result<(), Refusal> {
-    crate::join::check_node_name(name).map_err(Refusal::bad_request)
+pub(super) fn check_name(name: &str) -> Result<(), HttpError> {
+    crate::join::check_node_name(name).map_err(HttpError::bad_request)
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::access::ServerAccess;
 use super::body::Json;
-use super::{Refusal, Supervisor, members};
+use super::{HttpError, Supervisor, members};
 use crate::records::Change;
 use crate::token::Secrets;
 use crate::token::encryption::{Encryption, Stage, Step};
@@ -56,7 +56,7 @@ pub struct EncryptionStatus {
 }
 
 /// Tells how things are.
-pub(super) async fn status(access: ServerAccess) -> Result<Json<EncryptionStatus>, Refusal> {
+pub(super) async fn status(access: ServerAccess) -> Result<Json<EncryptionStatus>, HttpError> {
     access.supervisor.encryption_status().await.map(Json)
 }
 
@@ -64,19 +64,19 @@ pub(super) async fn status(access: ServerAccess) -> Result<Json<EncryptionStatus
 pub(super) async fn change(
     access: ServerAccess,
     Json(wanted): Json<EncryptionChange>,
-) -> Result<Json<EncryptionStatus>, Refusal> {
+) -> Result<Json<EncryptionStatus>, HttpError> {
     let supervisor = access.supervisor.clone();
     // It goes on though the client does not wait.
     let changing = tokio::spawn(async move {
         supervisor.change_encryption(&wanted).await?;
         supervisor.encryption_status().await
     });
-    changing.await.map_err(Refusal::internal)?.map(Json)
+    changing.await.map_err(HttpError::internal)?.map(Json)
 }
 
 impl Supervisor {
-    async fn encryption_status(&self) -> Result<EncryptionStatus, Refusal> {
-        self.secrets.refresh().await.map_err(Refusal::unavailable)?;
+    async fn encryption_status(&self) -> Result<EncryptionStatus, HttpError> {
+        self.secrets.refresh().await.map_err(HttpError::unavailable)?;
         let encryption = &self.secrets.current().encryption;
         let others = self.with_other_keys(encryption).await?;
         let mut names = encryption.keys.iter().map(|key| key.name.clone());
@@ -94,20 +94,22 @@ impl Supervisor {
         })
     }
 
-    async fn change_encryption(self: &Arc<Self>, wanted: &EncryptionChange) -> Result<(), Refusal> {
-        self.secrets.refresh().await.map_err(Refusal::unavailable)?;
+    async fn change_encryption(self: &Arc<Self>, wanted: &EncryptionChange) -> Result<(), HttpError> {
+        self.secrets.refresh().await.map_err(HttpError::unavailable)?;
         let others = self.with_other_keys(&self.secrets.current().encryption).await?;
         if !others.is_empty() && !wanted.force {
-            return Err(Refusal::unavailable(format!(
+            return Err(HttpError::unavailable(format!(
                 "these servers do not use the current keys yet: {}; retry in a few seconds, or start them; --force \
                  proceeds without servers that are permanently gone",
                 others.join(", ")
             )));
         }
         if wanted.stage == Step::Reencrypt && self.encrypt_again.get().is_none() {
-            return Err(Refusal::conflict("this server has no API server: select another one with --server"));
+            return Err(HttpError::conflict(
+                "this server has no API server: select another one with --server",
+            ));
         }
-        self.set_encryption(|now| now.step(wanted.stage, wanted.force)).await.map_err(Refusal::conflict)?;
+        self.set_encryption(|now| now.step(wanted.stage, wanted.force)).await.map_err(HttpError::conflict)?;
         tracing::info!(step = ?wanted.stage, "changed the secrets encryption configuration");
         if wanted.stage == Step::Reencrypt {
             tokio::spawn(self.clone().finish_encryption(wanted.skip));
@@ -147,9 +149,9 @@ impl Supervisor {
     }
 
     /// The servers that do not do the same with the same keys.
-    async fn with_other_keys(&self, encryption: &Encryption) -> Result<Vec<String>, Refusal> {
+    async fn with_other_keys(&self, encryption: &Encryption) -> Result<Vec<String>, HttpError> {
         let digest = encryption.digest();
-        let used = self.records.list(USED).await.map_err(|e| Refusal::of_store(&e))?;
+        let used = self.records.list(USED).await.map_err(|e| HttpError::from_store(&e))?;
         let is_same = |name: &String| {
             used.iter().any(|(server, record)| server == name && record.value == digest.as_bytes())
         };
@@ -160,7 +162,7 @@ impl Supervisor {
     ///
     /// # Errors
     /// A sentence.
-    pub async fn note_encryption(&self, name: &str, encryption: &Encryption) -> Result<(), String> {
+    pub async fn record_encryption(&self, name: &str, encryption: &Encryption) -> Result<(), String> {
         let note = Change::Put(format!("{USED}{name}"), Bytes::from(encryption.digest()));
         let noted = self.records.change(&[note]).await;
         noted.map(drop).map_err(|error| format!("failed to record this server's encryption keys: {error}"))

@@ -15,65 +15,65 @@ const RETRY_SECONDS: u64 = 2;
 /// Why a request is refused.
 #[derive(Debug, thiserror::Error)]
 #[error("{text}")]
-pub struct Refusal {
+pub struct HttpError {
     status: StatusCode,
     text: String,
     reason: Option<Refused>,
 }
 
-impl Refusal {
-    pub(super) fn new(status: StatusCode, text: impl Into<String>) -> Refusal {
-        Refusal { status, text: text.into(), reason: None }
+impl HttpError {
+    pub(super) fn new(status: StatusCode, text: impl Into<String>) -> HttpError {
+        HttpError { status, text: text.into(), reason: None }
     }
 
     /// Who asks has shown nothing that counts.
-    pub(super) fn unauthorized(reason: Refused, text: &str) -> Refusal {
-        Refusal { reason: Some(reason), ..Refusal::new(StatusCode::UNAUTHORIZED, text) }
+    pub(super) fn unauthorized(reason: Refused, text: &str) -> HttpError {
+        HttpError { reason: Some(reason), ..HttpError::new(StatusCode::UNAUTHORIZED, text) }
     }
 
     /// Who asks may not.
-    pub(super) fn forbidden(text: impl Into<String>) -> Refusal {
-        Refusal::new(StatusCode::FORBIDDEN, text)
+    pub(super) fn forbidden(text: impl Into<String>) -> HttpError {
+        HttpError::new(StatusCode::FORBIDDEN, text)
     }
 
     /// The node's password is another one.
-    pub(super) fn node_password(text: impl Into<String>) -> Refusal {
-        Refusal { reason: Some(Refused::NodePassword), ..Refusal::forbidden(text) }
+    pub(super) fn node_password(text: impl Into<String>) -> HttpError {
+        HttpError { reason: Some(Refused::NodePassword), ..HttpError::forbidden(text) }
     }
 
     /// The request makes no sense.
-    pub(super) fn bad_request(text: impl Into<String>) -> Refusal {
-        Refusal::new(StatusCode::BAD_REQUEST, text)
+    pub(super) fn bad_request(text: impl Into<String>) -> HttpError {
+        HttpError::new(StatusCode::BAD_REQUEST, text)
     }
 
     /// There is nothing here.
-    pub(super) fn not_found(text: impl Into<String>) -> Refusal {
-        Refusal::new(StatusCode::NOT_FOUND, text)
+    pub(super) fn not_found(text: impl Into<String>) -> HttpError {
+        HttpError::new(StatusCode::NOT_FOUND, text)
     }
 
     /// It contradicts what there is.
-    pub(super) fn conflict(text: impl Into<String>) -> Refusal {
-        Refusal::new(StatusCode::CONFLICT, text)
+    pub(super) fn conflict(text: impl Into<String>) -> HttpError {
+        HttpError::new(StatusCode::CONFLICT, text)
     }
 
     /// It may go later.
-    pub(super) fn unavailable(text: impl Into<String>) -> Refusal {
-        Refusal::new(StatusCode::SERVICE_UNAVAILABLE, text)
+    pub(super) fn unavailable(text: impl Into<String>) -> HttpError {
+        HttpError::new(StatusCode::SERVICE_UNAVAILABLE, text)
     }
 
     /// Too many ask.
-    pub(super) fn too_many() -> Refusal {
-        Refusal::new(StatusCode::TOO_MANY_REQUESTS, "too many requests; try again")
+    pub(super) fn too_many() -> HttpError {
+        HttpError::new(StatusCode::TOO_MANY_REQUESTS, "too many requests; try again")
     }
 
     /// Something is wrong with this server. The reason goes to its log alone.
-    pub(super) fn internal(problem: impl std::fmt::Display) -> Refusal {
+    pub(super) fn internal(problem: impl std::fmt::Display) -> HttpError {
         tracing::warn!(%problem, "supervisor request failed");
-        Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, "internal server error; see the server log")
+        HttpError::new(StatusCode::INTERNAL_SERVER_ERROR, "internal server error; see the server log")
     }
 }
 
-impl IntoResponse for Refusal {
+impl IntoResponse for HttpError {
     fn into_response(self) -> Response {
         let body = json!({
             "kind": "Status",

@@ -15,7 +15,7 @@ use skiff_store::{ApiError, Error, NodeError};
 use super::access::ServerAccess;
 use super::body::Json;
 use super::roles::{self, Role};
-use super::{Refusal, Supervisor, certificates};
+use super::{HttpError, Supervisor, certificates};
 use crate::bootstrap::Bundle;
 use crate::join::ServerUrl;
 use crate::records::{Change, Record, Records};
@@ -23,7 +23,7 @@ use crate::records::{Change, Record, Records};
 /// Where the records stand, by the nodes' names.
 const PREFIX: &str = "/skiff/server/";
 /// A name that was kept for a server which was not added then is free again.
-const ABANDONED: Duration = Duration::from_secs(30);
+const RESERVATION_TTL: Duration = Duration::from_secs(30);
 /// Most URLs of a member.
 const MAX_URLS: usize = 8;
 
@@ -81,9 +81,9 @@ impl Member {
         Member { instance, id, address, written: now(), role: Role::All }
     }
 
-    pub(super) fn read(record: &Record) -> Result<Member, Refusal> {
+    pub(super) fn read(record: &Record) -> Result<Member, HttpError> {
         serde_json::from_slice(&record.value)
-            .map_err(|e| Refusal::internal(format!("corrupt server record: {e}")))
+            .map_err(|e| HttpError::internal(format!("corrupt server record: {e}")))
     }
 
     fn text(&self) -> Result<Bytes, Error> {
@@ -141,8 +141,8 @@ pub(super) fn key_of(node: &str) -> String {
 
 /// The names of all servers, those that join among them. A member without a record has its id
 /// for a name.
-pub(super) async fn names(supervisor: &Supervisor) -> Result<Vec<String>, Refusal> {
-    let records = supervisor.records.list(PREFIX).await.map_err(|e| Refusal::of_store(&e))?;
+pub(super) async fn names(supervisor: &Supervisor) -> Result<Vec<String>, HttpError> {
+    let records = supervisor.records.list(PREFIX).await.map_err(|e| HttpError::from_store(&e))?;
     let mut known = Vec::new();
     for (node, record) in records {
         known.push((Member::read(&record)?.id, node));
@@ -150,22 +150,22 @@ pub(super) async fn names(supervisor: &Supervisor) -> Result<Vec<String>, Refusa
     let Some(cluster) = &supervisor.cluster else {
         return Ok(known.into_iter().map(|(_, node)| node).collect());
     };
-    let members = cluster.members(true).await.map_err(|e| Refusal::of_store(&e))?;
+    let members = cluster.members(true).await.map_err(|e| HttpError::from_store(&e))?;
     let name = |id: u64| known.iter().find(|(known, _)| *known == id).map(|(_, node)| node.clone());
     Ok(members.iter().map(|member| name(member.id).unwrap_or_else(|| format!("{:x}", member.id))).collect())
 }
 
 /// The servers that take part, by their nodes' names.
-pub(super) async fn registered(supervisor: &Supervisor) -> Result<BTreeMap<String, Member>, Refusal> {
-    let records = supervisor.records.list(PREFIX).await.map_err(|e| Refusal::of_store(&e))?;
+pub(super) async fn registered(supervisor: &Supervisor) -> Result<BTreeMap<String, Member>, HttpError> {
+    let records = supervisor.records.list(PREFIX).await.map_err(|e| HttpError::from_store(&e))?;
     let members = match &supervisor.cluster {
-        Some(cluster) => Some(cluster.members(false).await.map_err(|e| Refusal::of_store(&e))?),
+        Some(cluster) => Some(cluster.members(false).await.map_err(|e| HttpError::from_store(&e))?),
         None => None,
     };
     let mut registered = BTreeMap::new();
     for (node, record) in records {
         let member = Member::read(&record)?;
-        if member.takes_part(members.as_deref()) {
+        if member.is_active(members.as_deref()) {
             registered.insert(node, member);
         }
     }
@@ -173,24 +173,24 @@ pub(super) async fn registered(supervisor: &Supervisor) -> Result<BTreeMap<Strin
 }
 
 /// Tells the store's members.
-pub(super) async fn list(access: ServerAccess) -> Result<Json<MemberReply>, Refusal> {
+pub(super) async fn list(access: ServerAccess) -> Result<Json<MemberReply>, HttpError> {
     let cluster = access.supervisor.cluster.as_ref().ok_or_else(no_members)?;
-    let members = cluster.members(true).await.map_err(|e| Refusal::of_store(&e))?;
+    let members = cluster.members(true).await.map_err(|e| HttpError::from_store(&e))?;
     Ok(Json(reply(&members, &[], "")))
 }
 
-fn no_members() -> Refusal {
-    Refusal::conflict(
+fn no_members() -> HttpError {
+    HttpError::conflict(
         "this cluster uses an external datastore and has no etcd members: start the new server with the same \
          --datastore-endpoint and --token, without --server",
     )
 }
 
 /// Gives what servers share.
-pub(super) async fn bootstrap(access: ServerAccess) -> Result<Vec<u8>, Refusal> {
+pub(super) async fn bootstrap(access: ServerAccess) -> Result<Vec<u8>, HttpError> {
     let supervisor = &access.supervisor;
-    let bundle = Bundle::of(&supervisor.pki, &supervisor.secrets.current()).map_err(Refusal::internal)?;
-    bundle.text().map_err(Refusal::internal)
+    let bundle = Bundle::of(&supervisor.pki, &supervisor.secrets.current()).map_err(HttpError::internal)?;
+    bundle.text().map_err(HttpError::internal)
 }
 
 /// Adds a server's store as a learner. Asked again by the same server it answers
@@ -198,18 +198,18 @@ pub(super) async fn bootstrap(access: ServerAccess) -> Result<Vec<u8>, Refusal> 
 pub(super) async fn join(
     access: ServerAccess,
     Json(request): Json<MemberRequest>,
-) -> Result<Json<MemberReply>, Refusal> {
+) -> Result<Json<MemberReply>, HttpError> {
     let supervisor = &access.supervisor;
     let cluster = supervisor.cluster.as_ref().ok_or_else(no_members)?;
     certificates::check_name(&request.node)?;
     check(&request)?;
-    let members = cluster.members(true).await.map_err(|e| Refusal::of_store(&e))?;
+    let members = cluster.members(true).await.map_err(|e| HttpError::from_store(&e))?;
     if request.peer_urls.is_empty() {
         return roles::join_without_store(supervisor, &request, &members).await.map(Json);
     }
     let key = key_of(&request.node);
     let records = &supervisor.records;
-    let found = records.get(&key).await.map_err(|e| Refusal::of_store(&e))?;
+    let found = records.get(&key).await.map_err(|e| HttpError::from_store(&e))?;
     let known = found.as_ref().map(Member::read).transpose()?;
     if let Some(known) = &known {
         roles::check_name(known, &request)?;
@@ -219,8 +219,8 @@ pub(super) async fn join(
                 return Ok(Json(reply(&members, &request.peer_urls, &request.instance)));
             }
             Some(joined) => return Err(taken(&request, joined.id)),
-            None if known.instance != request.instance && known.id == 0 && known.age() < ABANDONED => {
-                return Err(Refusal::unavailable(format!(
+            None if known.instance != request.instance && known.id == 0 && known.age() < RESERVATION_TTL => {
+                return Err(HttpError::unavailable(format!(
                     "a server named {} is currently joining; if this is a different server, choose another \
                      --node-name",
                     request.node
@@ -234,7 +234,7 @@ pub(super) async fn join(
         return added(records, key, member, own, &members, &request).await;
     }
     check_free(&members, &request)?;
-    keep_name(records, &key, found.as_ref(), &member).await?;
+    reserve_name(records, &key, found.as_ref(), &member).await?;
     match cluster.add(request.peer_urls.clone(), true).await {
         Ok((own, members)) => added(records, key, member, own.id, &members, &request).await,
         Err(error) => Err(not_added(&request, &error)),
@@ -257,52 +257,52 @@ async fn added(
     id: u64,
     members: &[pb::Member],
     request: &MemberRequest,
-) -> Result<Json<MemberReply>, Refusal> {
+) -> Result<Json<MemberReply>, HttpError> {
     let member = Member { id, ..member };
-    let change = Change::Put(key, member.text().map_err(Refusal::internal)?);
-    records.change(&[change]).await.map_err(|e| Refusal::of_store(&e))?;
+    let change = Change::Put(key, member.text().map_err(HttpError::internal)?);
+    records.change(&[change]).await.map_err(|e| HttpError::from_store(&e))?;
     tracing::info!(node = request.node, member = format!("{id:x}"), "added a joining server as a learner");
     Ok(Json(reply(members, &request.peer_urls, &request.instance)))
 }
 
 /// Keeps the name for this server, unless another one was faster.
-pub(super) async fn keep_name(
+pub(super) async fn reserve_name(
     records: &Records,
     key: &str,
     found: Option<&Record>,
     member: &Member,
-) -> Result<(), Refusal> {
-    let text = member.text().map_err(Refusal::internal)?;
+) -> Result<(), HttpError> {
+    let text = member.text().map_err(HttpError::internal)?;
     let expected = Change::Expect(key.to_owned(), found.map_or(0, |record| record.revision));
     let kept = records.change(&[expected, Change::Put(key.to_owned(), text)]).await;
-    match kept.map_err(|e| Refusal::of_store(&e))? {
+    match kept.map_err(|e| HttpError::from_store(&e))? {
         true => Ok(()),
-        false => Err(Refusal::unavailable("another server with that name is currently joining")),
+        false => Err(HttpError::unavailable("another server with that name is currently joining")),
     }
 }
 
-fn check(request: &MemberRequest) -> Result<(), Refusal> {
+fn check(request: &MemberRequest) -> Result<(), HttpError> {
     let sane = |text: &String| !text.is_empty() && text.len() <= 512 && !text.chars().any(char::is_control);
     let urls = &request.peer_urls;
     let good_urls = urls.len() <= MAX_URLS && urls.iter().all(|url| sane(url) && url.starts_with("https://"));
     if !good_urls || !sane(&request.instance) || !sane(&request.address) {
-        return Err(Refusal::bad_request("malformed join request"));
+        return Err(HttpError::bad_request("malformed join request"));
     }
     // As the store keeps them, so that they compare.
     if !urls.is_sorted() {
-        return Err(Refusal::bad_request("the peer URLs must be sorted"));
+        return Err(HttpError::bad_request("the peer URLs must be sorted"));
     }
     Ok(())
 }
 
 /// A store of that address, or begun under that name without a record, is another
 /// server's.
-fn check_free(members: &[pb::Member], request: &MemberRequest) -> Result<(), Refusal> {
+fn check_free(members: &[pb::Member], request: &MemberRequest) -> Result<(), HttpError> {
     let at =
         members.iter().find(|member| member.peer_ur_ls.iter().any(|url| request.peer_urls.contains(url)));
     match at {
         None => Ok(()),
-        Some(member) => Err(Refusal::conflict(format!(
+        Some(member) => Err(HttpError::conflict(format!(
             "the cluster already has a member at {} ({:x}{}): if that server is permanently gone, remove it with \
              `etcdctl member remove {:x}` on another server; otherwise set a different --node-ip on this one",
             request.peer_urls.join(", "),
@@ -313,29 +313,29 @@ fn check_free(members: &[pb::Member], request: &MemberRequest) -> Result<(), Ref
     }
 }
 
-pub(super) fn taken(request: &MemberRequest, id: u64) -> Refusal {
-    Refusal::conflict(format!(
+pub(super) fn taken(request: &MemberRequest, id: u64) -> HttpError {
+    HttpError::conflict(format!(
         "the name {} is in use by another server: choose another --node-name or, if that server is permanently gone, \
          remove it with `etcdctl member remove {id:x}` on another server and restart",
         request.node
     ))
 }
 
-fn not_added(request: &MemberRequest, error: &Error) -> Refusal {
+fn not_added(request: &MemberRequest, error: &Error) -> HttpError {
     match error {
         Error::Api(ApiError::TooManyLearners) => {
-            Refusal::unavailable("another server is joining; this one will be added after it")
+            HttpError::unavailable("another server is joining; this one will be added after it")
         }
-        Error::Api(ApiError::PeerUrlExists | ApiError::MemberExists) => Refusal::unavailable(format!(
+        Error::Api(ApiError::PeerUrlExists | ApiError::MemberExists) => HttpError::unavailable(format!(
             "a member at {} was added concurrently",
             request.peer_urls.join(", ")
         )),
         Error::Node(NodeError::UnhealthyCluster) | Error::Api(ApiError::NotEnoughStartedMembers) => {
-            Refusal::unavailable(
+            HttpError::unavailable(
                 "not all cluster members are healthy; the server will be added once they are",
             )
         }
-        error => Refusal::of_store(error),
+        error => HttpError::from_store(error),
     }
 }
 

@@ -15,15 +15,15 @@
 //! back.
 
 mod access;
-mod authorities;
 mod body;
+mod ca_rotation;
 mod certificates;
 mod encryption;
+mod error;
 mod members;
 mod node_names;
 pub(crate) mod node_password;
 mod nodes;
-mod refusal;
 mod roles;
 mod snapshots;
 mod throttle;
@@ -46,27 +46,35 @@ use skiff_store::{Cluster, Error};
 use skiff_token::wire;
 
 pub use access::ClientCertificate;
-pub use authorities::Replacement;
+pub use ca_rotation::CaRotationRequest;
 pub use encryption::{EncryptAgain, EncryptionChange, EncryptionStatus};
+pub use error::HttpError;
 pub(crate) use members::announced;
 pub use members::{JoinedMember, Member, MemberReply, MemberRequest, announce, known_servers};
 pub use nodes::NodeEntry;
-pub use refusal::Refusal;
 pub use roles::Role;
 pub use snapshots::Line;
-pub use tokens::{Rotation, write_files};
+pub use tokens::{TokenRotationRequest, write_files};
 
 use self::access::{AgentAccess, ServerAccess};
 use self::body::Json;
 use self::throttle::Throttle;
+use crate::cluster_history::{self, ClusterHistory};
 use crate::join::critical::Settings;
 use crate::layout::Layout;
-use crate::lineage::{self, Lineage};
 use crate::pki::{Ca, Pki};
 use crate::records::Records;
-use crate::snapshots::Keeper;
+use crate::snapshots::SnapshotManager;
 use crate::token::SharedSecrets;
 use crate::tunnels::NodeTunnels;
+
+// Former names.
+#[doc(hidden)]
+pub use self::CaRotationRequest as Replacement;
+#[doc(hidden)]
+pub use self::HttpError as Refusal;
+#[doc(hidden)]
+pub use self::TokenRotationRequest as Rotation;
 
 /// What a supervisor stands on.
 pub struct Supervisor {
@@ -89,7 +97,7 @@ pub struct Supervisor {
     /// The nodes that are connected.
     pub tunnels: Arc<NodeTunnels>,
     /// Takes snapshots, once it is set.
-    pub snapshots: OnceLock<Arc<Keeper>>,
+    pub snapshots: OnceLock<Arc<SnapshotManager>>,
     /// Encrypts all secrets anew, on a server with the Kubernetes API.
     pub encrypt_again: OnceLock<EncryptAgain>,
     throttle: Throttle,
@@ -142,7 +150,7 @@ impl Supervisor {
 
     /// Everything it serves, on a server without the Kubernetes API.
     pub fn router(self: &Arc<Self>) -> Router {
-        let nothing = async || Refusal::not_found("not found: this server has no API server");
+        let nothing = async || HttpError::not_found("not found: this server has no API server");
         let health = Router::new().route("/livez", get(async || "ok")).route("/readyz", get(ready));
         self.routes(health, connect(nodes::carry).fallback(nothing))
     }
@@ -160,18 +168,18 @@ impl Supervisor {
     ) -> Router {
         let mut versioned: Router<Arc<Supervisor>> = Router::new()
             .route("/readyz", get(ready_for_nodes))
-            .route(lineage::ROUTE, get(told_lineage))
+            .route(cluster_history::ROUTE, get(cluster_history_handler))
             .route(wire::CONFIG, get(config))
             .route(wire::API_SERVERS, get(api_servers))
             .route(wire::CONNECT, get(nodes::connect))
             .route(wire::NODE_CLAIM, post(certificates::claim_name))
             .route("/nodes", get(nodes::list))
             .route("/nodes/{name}", delete(nodes::remove))
-            .route("/client-ca.crt", get(client_authority))
-            .route("/server-ca.crt", get(server_authority))
+            .route("/client-ca.crt", get(client_ca))
+            .route("/server-ca.crt", get(server_ca))
             .route("/server-bootstrap", get(members::bootstrap))
             .route("/members", post(members::join))
-            .route("/cert/cacerts", get(authorities_of_servers).put(authorities::replace))
+            .route("/cert/cacerts", get(server_ca_for_servers).put(ca_rotation::replace))
             .route("/encrypt/status", get(encryption::status))
             .route("/encrypt/config", put(encryption::change))
             .route("/token", put(tokens::rotate))
@@ -188,7 +196,7 @@ impl Supervisor {
             .nest(wire::PREFIX, versioned.clone())
             .nest(wire::K3S_PREFIX, versioned)
             .route(wire::PING, get(async || "pong"))
-            .route(wire::CA_CERTS, get(bundle_of_servers))
+            .route(wire::CA_CERTS, get(cacerts))
             .merge(health)
             .route("/db/info", get(members::list))
             .route(wire::SNAPSHOT, post(snapshots::answer));
@@ -202,49 +210,49 @@ impl Supervisor {
 
 const PEM: &str = "application/x-pem-file";
 
-fn pem(supervisor: &Supervisor, ca: Ca) -> Result<Response, Refusal> {
-    let bundle = supervisor.pki.bundle(ca).map_err(Refusal::internal)?;
+fn pem(supervisor: &Supervisor, ca: Ca) -> Result<Response, HttpError> {
+    let bundle = supervisor.pki.bundle(ca).map_err(HttpError::internal)?;
     Ok(([(CONTENT_TYPE, PEM)], bundle).into_response())
 }
 
-async fn bundle_of_servers(State(supervisor): State<Arc<Supervisor>>) -> Result<Response, Refusal> {
+async fn cacerts(State(supervisor): State<Arc<Supervisor>>) -> Result<Response, HttpError> {
     pem(&supervisor, Ca::Server)
 }
 
-async fn authorities_of_servers(access: ServerAccess) -> Result<Response, Refusal> {
+async fn server_ca_for_servers(access: ServerAccess) -> Result<Response, HttpError> {
     pem(&access.supervisor, Ca::Server)
 }
 
-async fn client_authority(access: AgentAccess) -> Result<Response, Refusal> {
+async fn client_ca(access: AgentAccess) -> Result<Response, HttpError> {
     pem(&access.supervisor, Ca::Client)
 }
 
-async fn server_authority(access: AgentAccess) -> Result<Response, Refusal> {
+async fn server_ca(access: AgentAccess) -> Result<Response, HttpError> {
     pem(&access.supervisor, Ca::Server)
 }
 
 /// Whether the datastore answers.
-async fn ready(State(supervisor): State<Arc<Supervisor>>) -> Result<&'static str, Refusal> {
+async fn ready(State(supervisor): State<Arc<Supervisor>>) -> Result<&'static str, HttpError> {
     // Anybody may ask: not more often than the throttle lets pass.
     let _permit = supervisor.throttle.enter().await?;
     match supervisor.records.get("/skiff/ready").await {
         Ok(_) => Ok("ok"),
         Err(error) => {
             tracing::debug!(%error, "not ready");
-            Err(Refusal::unavailable("the datastore is unavailable"))
+            Err(HttpError::unavailable("the datastore is unavailable"))
         }
     }
 }
 
 /// Which clusters this one has replaced. Servers that ask may not have its token any more.
-async fn told_lineage(State(supervisor): State<Arc<Supervisor>>) -> Result<Vec<u8>, Refusal> {
+async fn cluster_history_handler(State(supervisor): State<Arc<Supervisor>>) -> Result<Vec<u8>, HttpError> {
     let _permit = supervisor.throttle.enter().await?;
-    let lineage = Lineage::stored(&supervisor.records).await.map_err(|e| Refusal::of_store(&e))?;
-    lineage.told(&supervisor.pki).map_err(Refusal::internal)
+    let history = ClusterHistory::stored(&supervisor.records).await.map_err(|e| HttpError::from_store(&e))?;
+    history.sign(&supervisor.pki).map_err(HttpError::internal)
 }
 
-async fn ready_for_nodes(access: AgentAccess) -> Result<&'static str, Refusal> {
-    access.supervisor.records.get("/skiff/ready").await.map_err(|e| Refusal::of_store(&e))?;
+async fn ready_for_nodes(access: AgentAccess) -> Result<&'static str, HttpError> {
+    access.supervisor.records.get("/skiff/ready").await.map_err(|e| HttpError::from_store(&e))?;
     Ok("ok")
 }
 
@@ -259,20 +267,20 @@ async fn config(access: AgentAccess) -> Json<Config> {
 }
 
 /// Where the API servers are: the servers that take part.
-async fn api_servers(access: AgentAccess) -> Result<Json<Vec<String>>, Refusal> {
+async fn api_servers(access: AgentAccess) -> Result<Json<Vec<String>>, HttpError> {
     let supervisor = &access.supervisor;
     let addresses: BTreeMap<String, Member> = members::registered(supervisor).await?;
     Ok(Json(roles::api_servers(addresses.into_values())))
 }
 
-async fn metrics(_access: ServerAccess) -> Result<String, Refusal> {
-    TextEncoder::new().encode_to_string(&prometheus::gather()).map_err(|e| Refusal::internal(e.to_string()))
+async fn metrics(_access: ServerAccess) -> Result<String, HttpError> {
+    TextEncoder::new().encode_to_string(&prometheus::gather()).map_err(|e| HttpError::internal(e.to_string()))
 }
 
-impl Refusal {
+impl HttpError {
     /// What the store's error means to who asked.
-    fn of_store(error: &Error) -> Refusal {
-        Refusal::unavailable(format!("the datastore is unavailable: {error}"))
+    fn from_store(error: &Error) -> HttpError {
+        HttpError::unavailable(format!("the datastore is unavailable: {error}"))
     }
 }
 

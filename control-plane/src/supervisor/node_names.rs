@@ -5,10 +5,10 @@ use std::net::{IpAddr, SocketAddr};
 
 use ipnet::IpNet;
 
-use super::{Refusal, Role, Supervisor, members};
+use super::{HttpError, Role, Supervisor, members};
 
 /// A node that asks for a certificate.
-pub(super) struct Applicant<'a> {
+pub(super) struct Requester<'a> {
     pub(super) name: &'a str,
     /// Where its request comes from: the one address that it has proved to have.
     pub(super) remote: Option<IpAddr>,
@@ -39,7 +39,7 @@ fn has_address(names: &[String], address: IpAddr) -> bool {
 }
 
 impl Reserved {
-    pub(super) async fn of(supervisor: &Supervisor) -> Result<Reserved, Refusal> {
+    pub(super) async fn of(supervisor: &Supervisor) -> Result<Reserved, HttpError> {
         let setting = |flag| supervisor.settings.get(flag).unwrap_or_default();
         let cidrs = |flag| setting(flag).split(',').filter_map(|cidr| cidr.trim().parse().ok()).collect();
         let servers = members::registered(supervisor).await?.into_iter().map(|(name, member)| Server {
@@ -63,13 +63,13 @@ impl Reserved {
     }
 
     /// An agent beside a server with `--disable-agent` has that host's names and addresses by right.
-    fn is_on_this_host(&self, node: &Applicant<'_>) -> bool {
+    fn is_on_this_host(&self, node: &Requester<'_>) -> bool {
         node.remote.is_some_and(|remote| remote.is_loopback() || has_address(&self.own, remote))
     }
 
     /// Refuses the names of Services; to a node that `is_new`, those of servers too. One that has joined keeps its name
     /// when that is added to `--tls-san` later.
-    pub(super) fn check_name(&self, node: &Applicant<'_>, is_new: bool) -> Result<(), Refusal> {
+    pub(super) fn check_name(&self, node: &Requester<'_>, is_new: bool) -> Result<(), HttpError> {
         let name = node.name;
         let is_listed = |names: &[String]| names.iter().any(|known| known.eq_ignore_ascii_case(name));
         let is_service = ["kubernetes", "kubernetes.default"].contains(&name)
@@ -89,7 +89,7 @@ impl Reserved {
             },
         };
         match is_taken {
-            true => Err(Refusal::forbidden(format!(
+            true => Err(HttpError::forbidden(format!(
                 "{name} is the name or address of a server, a Service or another node: choose another --node-name, \
                  or remove it from the servers' --tls-san"
             ))),
@@ -102,7 +102,7 @@ impl Reserved {
     }
 
     /// Whether nothing speaks against an address being this node's.
-    pub(super) fn is_own(&self, node: &Applicant<'_>, address: IpAddr) -> bool {
+    pub(super) fn is_own(&self, node: &Requester<'_>, address: IpAddr) -> bool {
         let address = address.to_canonical();
         if self.is_service(address) {
             return false;
@@ -140,7 +140,7 @@ mod tests {
     #[test]
     fn a_node_gets_no_name_of_a_server_or_a_service() {
         let may = |name, remote: &str, is_new| {
-            reserved().check_name(&Applicant { name, remote: remote.parse().ok() }, is_new).is_ok()
+            reserved().check_name(&Requester { name, remote: remote.parse().ok() }, is_new).is_ok()
         };
         for name in ["kubernetes", "kubernetes.default", "hook.ns.svc", "a.b.svc.cluster.local", "10.43.0.1"]
         {
@@ -160,7 +160,7 @@ mod tests {
     #[test]
     fn a_node_gets_another_s_address_only_where_it_asks_from_there() {
         let is_own = |name, remote: &str, address: &str| {
-            reserved().is_own(&Applicant { name, remote: remote.parse().ok() }, address.parse().unwrap())
+            reserved().is_own(&Requester { name, remote: remote.parse().ok() }, address.parse().unwrap())
         };
         for address in ["192.0.2.1", "192.0.2.2", "192.0.2.100", "192.0.2.11", "10.42.0.5"] {
             assert!(!is_own("a2", "192.0.2.12", address) && is_own("a2", address, address), "{address}");

@@ -11,7 +11,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
-use super::{Refusal, Supervisor};
+use super::{HttpError, Supervisor};
 use crate::records::{Change, Record, Records};
 use crate::token::random;
 
@@ -20,7 +20,7 @@ const PREFIX: &str = "/skiff/node-password/";
 /// Where the API server stores Nodes.
 const NODES: &str = "/registry/minions/";
 /// Between two attempts to watch them.
-const WATCH_PAUSE: Duration = Duration::from_secs(1);
+const WATCH_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// scrypt's cost for new ones: 16 MiB and about 50 ms.
 const LOG_N: u8 = 14;
 /// The highest cost that is paid for a stored one.
@@ -42,11 +42,11 @@ struct Stored {
 }
 
 impl Stored {
-    async fn encode(password: String, server: bool) -> Result<Bytes, Refusal> {
-        let salt = random::hex::<16>().map_err(Refusal::internal)?;
+    async fn encode(password: String, server: bool) -> Result<Bytes, HttpError> {
+        let salt = random::hex::<16>().map_err(HttpError::internal)?;
         let hash = hash(password, salt.clone(), LOG_N).await?;
         let stored = Stored { version: 1, log_n: LOG_N, salt, hash, server };
-        serde_json::to_vec(&stored).map(Bytes::from).map_err(Refusal::internal)
+        serde_json::to_vec(&stored).map(Bytes::from).map_err(HttpError::internal)
     }
 }
 
@@ -57,9 +57,9 @@ impl Supervisor {
     ///
     /// # Errors
     /// The datastore does not answer.
-    pub async fn reserve_node_name(&self, node: &str, password: String) -> Result<(), Refusal> {
+    pub async fn reserve_node_name(&self, node: &str, password: String) -> Result<(), HttpError> {
         let key = format!("{PREFIX}{node}");
-        let found = self.records.get(&key).await.map_err(|e| Refusal::of_store(&e))?;
+        let found = self.records.get(&key).await.map_err(|e| HttpError::from_store(&e))?;
         if let Some(record) = &found {
             let of_server = serde_json::from_slice::<Stored>(&record.value).is_ok_and(|stored| stored.server);
             let same = ensure(&self.records, node, password.clone()).await.is_ok();
@@ -70,7 +70,7 @@ impl Supervisor {
         }
         let unchanged = Change::Expect(key.clone(), found.map_or(0, |record| record.revision));
         let put = Change::Put(key, Stored::encode(password, true).await?);
-        self.records.change(&[unchanged, put]).await.map(drop).map_err(|e| Refusal::of_store(&e))
+        self.records.change(&[unchanged, put]).await.map(drop).map_err(|e| HttpError::from_store(&e))
     }
 
     /// Frees the name of each Node that is deleted, for as long as it is polled. Every server does.
@@ -78,14 +78,14 @@ impl Supervisor {
         // The first revision that is not handled yet; 0 for the next one.
         let mut next = 0;
         loop {
-            if let Err(error) = self.follow_deletions(&mut next).await {
+            if let Err(error) = self.watch_node_deletions(&mut next).await {
                 tracing::debug!(%error, "failed to watch for deleted Nodes; retrying");
             }
-            tokio::time::sleep(WATCH_PAUSE).await;
+            tokio::time::sleep(WATCH_RETRY_DELAY).await;
         }
     }
 
-    async fn follow_deletions(&self, next: &mut i64) -> Result<(), Error> {
+    async fn watch_node_deletions(&self, next: &mut i64) -> Result<(), Error> {
         let mut watcher = self.records.watch_deletions(NODES, *next);
         while let Some(item) = watcher.next().await {
             match item {
@@ -93,7 +93,7 @@ impl Supervisor {
                     for deleted in events.iter().filter_map(|event| event.kv.as_ref()) {
                         *next = deleted.mod_revision;
                         if let Some(node) = String::from_utf8_lossy(&deleted.key).strip_prefix(NODES) {
-                            forget_before(&self.records, node, deleted.mod_revision).await?;
+                            release_before(&self.records, node, deleted.mod_revision).await?;
                         }
                     }
                     *next = revision + 1;
@@ -108,7 +108,7 @@ impl Supervisor {
 
 /// Frees a name, unless it was taken after this revision: a server may learn of a deletion late. A server's own name
 /// stays taken, or an agent could have a certificate made for it.
-pub(super) async fn forget_before(records: &Records, node: &str, revision: i64) -> Result<(), Error> {
+pub(super) async fn release_before(records: &Records, node: &str, revision: i64) -> Result<(), Error> {
     let key = format!("{PREFIX}{node}");
     if let Some(record) = records.get(&key).await?.filter(|record| record.revision < revision)
         && !serde_json::from_slice::<Stored>(&record.value).is_ok_and(|stored| stored.server)
@@ -132,44 +132,44 @@ pub(super) async fn verify(
     records: &Records,
     node: &str,
     password: String,
-) -> Result<Option<Holder>, Refusal> {
+) -> Result<Option<Holder>, HttpError> {
     if password.len() > MAX_LENGTH {
-        return Err(Refusal::bad_request("the node's password is too long"));
+        return Err(HttpError::bad_request("the node's password is too long"));
     }
-    match records.get(&format!("{PREFIX}{node}")).await.map_err(|e| Refusal::of_store(&e))? {
+    match records.get(&format!("{PREFIX}{node}")).await.map_err(|e| HttpError::from_store(&e))? {
         Some(found) => compare(node, &found, password).await.map(Some),
         None => Ok(None),
     }
 }
 
 /// What a node is told that shows its certificate after its name was freed. An agent tries its token then.
-pub(super) fn deleted(node: &str) -> Refusal {
-    Refusal::unauthorized(
+pub(super) fn deleted(node: &str) -> HttpError {
+    HttpError::unauthorized(
         Refused::Token,
         &format!("the node {node} was deleted; it needs a token to join again"),
     )
 }
 
 /// Makes sure that the name is this node's: takes it, or compares.
-pub(super) async fn ensure(records: &Records, node: &str, password: String) -> Result<(), Refusal> {
+pub(super) async fn ensure(records: &Records, node: &str, password: String) -> Result<(), HttpError> {
     if verify(records, node, password.clone()).await?.is_some() {
         return Ok(());
     }
     let create = Change::Create(format!("{PREFIX}{node}"), Stored::encode(password.clone(), false).await?);
     // Another one may have taken the name meanwhile, and it may have been freed again.
-    if records.change(&[create]).await.map_err(|e| Refusal::of_store(&e))?
+    if records.change(&[create]).await.map_err(|e| HttpError::from_store(&e))?
         || verify(records, node, password).await?.is_some()
     {
         return Ok(());
     }
-    Err(Refusal::unavailable("the node's name is being changed; try again"))
+    Err(HttpError::unavailable("the node's name is being changed; try again"))
 }
 
-async fn compare(node: &str, found: &Record, password: String) -> Result<Holder, Refusal> {
+async fn compare(node: &str, found: &Record, password: String) -> Result<Holder, HttpError> {
     let stored: Stored = serde_json::from_slice(&found.value)
-        .map_err(|e| Refusal::internal(format!("the password record of node {node} is corrupt: {e}")))?;
+        .map_err(|e| HttpError::internal(format!("the password record of node {node} is corrupt: {e}")))?;
     if stored.version != 1 || stored.log_n > MAX_LOG_N {
-        return Err(Refusal::internal(format!(
+        return Err(HttpError::internal(format!(
             "the password record of node {node} has an unsupported version"
         )));
     }
@@ -177,7 +177,7 @@ async fn compare(node: &str, found: &Record, password: String) -> Result<Holder,
     // Of hashes of hashes an early end of the comparison tells nothing.
     match Sha256::digest(computed) == Sha256::digest(stored.hash) {
         true => Ok(if stored.server { Holder::Server } else { Holder::Agent }),
-        false => Err(Refusal::node_password(format!(
+        false => Err(HttpError::node_password(format!(
             "node {node} is registered with another password: choose another --node-name, or release the name with \
              `skiff node delete {node}` on a server"
         ))),
@@ -199,8 +199,8 @@ pub(super) async fn forget(records: &Records, node: &str) -> Result<bool, Error>
     records.delete(&format!("{PREFIX}{node}")).await
 }
 
-async fn hash(password: String, salt: String, log_n: u8) -> Result<String, Refusal> {
-    let _turn = HASHING.acquire().await.map_err(Refusal::internal)?;
+async fn hash(password: String, salt: String, log_n: u8) -> Result<String, HttpError> {
+    let _permit = HASHING.acquire().await.map_err(HttpError::internal)?;
     let hashed = tokio::task::spawn_blocking(move || {
         let params = scrypt::Params::new(log_n, 8, 1, 32).map_err(|e| e.to_string())?;
         let mut bytes = [0; 32];
@@ -208,5 +208,5 @@ async fn hash(password: String, salt: String, log_n: u8) -> Result<String, Refus
             .map_err(|e| e.to_string())?;
         Ok::<_, String>(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
     });
-    hashed.await.map_err(Refusal::internal)?.map_err(Refusal::internal)
+    hashed.await.map_err(HttpError::internal)?.map_err(HttpError::internal)
 }

@@ -14,9 +14,9 @@ use skiff_token::wire;
 use skiff_tunnel::upgrade::respond;
 use tokio::io::copy_bidirectional_with_sizes;
 
-use super::access::{AgentAccess, MasterAccess, ServerAccess, Who};
+use super::access::{AgentAccess, Caller, MasterAccess, ServerAccess};
 use super::body::Json;
-use super::{Refusal, certificates, node_password};
+use super::{HttpError, certificates, node_password};
 use crate::tunnels::{AdmitError, DialError, Node};
 
 /// How long a connection may take to become one of another protocol.
@@ -37,15 +37,15 @@ pub struct NodeEntry {
 
 /// Begins the tunnel of a node, which shows its certificate. It outlives the request, and
 /// with that the request's turn.
-pub(super) async fn connect(access: AgentAccess, mut request: Request) -> Result<Response, Refusal> {
-    let Who::Node(name) = &access.who else {
-        return Err(Refusal::forbidden("a tunnel requires a node certificate"));
+pub(super) async fn connect(access: AgentAccess, mut request: Request) -> Result<Response, HttpError> {
+    let Caller::Node(name) = &access.caller else {
+        return Err(HttpError::forbidden("a tunnel requires a node certificate"));
     };
     let tunnels = access.supervisor.tunnels.clone();
     let node = Node { name: name.clone(), addresses: addresses(request.headers())?, remote: access.remote };
     let response = match respond(request.headers()) {
         Ok(response) => response,
-        Err((status, text)) => return Err(Refusal::new(status, text)),
+        Err((status, text)) => return Err(HttpError::new(status, text)),
     };
     let admission = tunnels.admit(name)?;
     let upgrade = hyper::upgrade::on(&mut request);
@@ -57,7 +57,7 @@ pub(super) async fn connect(access: AgentAccess, mut request: Request) -> Result
     Ok(response.map(|()| Body::empty()))
 }
 
-fn addresses(headers: &HeaderMap) -> Result<Vec<IpAddr>, Refusal> {
+fn addresses(headers: &HeaderMap) -> Result<Vec<IpAddr>, HttpError> {
     let text = headers.get(wire::NODE_IP).map(|value| value.to_str().unwrap_or("?")).unwrap_or_default();
     Ok(certificates::addresses(text)?.iter().map(IpAddr::to_canonical).collect())
 }
@@ -75,14 +75,14 @@ async fn upgraded(upgrade: OnUpgrade) -> Option<Upgraded> {
 
 /// Carries a connection to a port of a node: `CONNECT node:port`, the node by its name or by
 /// an address.
-pub(super) async fn carry(access: MasterAccess, mut request: Request) -> Result<Response, Refusal> {
+pub(super) async fn carry(access: MasterAccess, mut request: Request) -> Result<Response, HttpError> {
     let tunnels = access.supervisor.tunnels.clone();
     // A node may take its time, which is no reason to keep others waiting.
     drop(access);
-    let place = tunnels.carry().ok_or_else(Refusal::too_many)?;
+    let place = tunnels.carry().ok_or_else(HttpError::too_many)?;
     let target = request.uri().authority().and_then(|target| Some((target.host(), target.port_u16()?)));
     let Some((host, port)) = target else {
-        return Err(Refusal::bad_request("CONNECT requires a node and a port, such as node-1:10250"));
+        return Err(HttpError::bad_request("CONNECT requires a node and a port, such as node-1:10250"));
     };
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let node = match host.parse() {
@@ -102,9 +102,9 @@ pub(super) async fn carry(access: MasterAccess, mut request: Request) -> Result<
 }
 
 /// Tells the nodes that ever joined, and which are connected to this server.
-pub(super) async fn list(access: ServerAccess) -> Result<Json<Vec<NodeEntry>>, Refusal> {
+pub(super) async fn list(access: ServerAccess) -> Result<Json<Vec<NodeEntry>>, HttpError> {
     let supervisor = &access.supervisor;
-    let names = node_password::names(&supervisor.records).await.map_err(|e| Refusal::of_store(&e))?;
+    let names = node_password::names(&supervisor.records).await.map_err(|e| HttpError::from_store(&e))?;
     let connected = supervisor.tunnels.status();
     let now = SystemTime::now();
     let entry = |name: String| {
@@ -120,28 +120,28 @@ pub(super) async fn list(access: ServerAccess) -> Result<Json<Vec<NodeEntry>>, R
 }
 
 /// Frees a node's name: the next one that joins by it has it.
-pub(super) async fn remove(access: ServerAccess, Path(name): Path<String>) -> Result<StatusCode, Refusal> {
+pub(super) async fn remove(access: ServerAccess, Path(name): Path<String>) -> Result<StatusCode, HttpError> {
     let forgotten = node_password::forget(&access.supervisor.records, &name).await;
-    match forgotten.map_err(|e| Refusal::of_store(&e))? {
+    match forgotten.map_err(|e| HttpError::from_store(&e))? {
         true => {
             tracing::info!(node = name, "released a node name");
             Ok(StatusCode::NO_CONTENT)
         }
-        false => Err(Refusal::not_found(format!("node {name} not found"))),
+        false => Err(HttpError::not_found(format!("node {name} not found"))),
     }
 }
 
-impl From<AdmitError> for Refusal {
-    fn from(error: AdmitError) -> Refusal {
+impl From<AdmitError> for HttpError {
+    fn from(error: AdmitError) -> HttpError {
         match error {
-            AdmitError::Busy => Refusal::too_many(),
-            AdmitError::Full | AdmitError::Leaving => Refusal::unavailable(error.to_string()),
+            AdmitError::Busy => HttpError::too_many(),
+            AdmitError::Full | AdmitError::Leaving => HttpError::unavailable(error.to_string()),
         }
     }
 }
 
-impl From<DialError> for Refusal {
-    fn from(error: DialError) -> Refusal {
+impl From<DialError> for HttpError {
+    fn from(error: DialError) -> HttpError {
         let status = match error {
             DialError::NoSuchNode(_) | DialError::NoSuchAddress(_) => StatusCode::NOT_FOUND,
             DialError::SharedAddress(_) => StatusCode::CONFLICT,
@@ -149,6 +149,6 @@ impl From<DialError> for Refusal {
             DialError::Unreachable { .. } => StatusCode::BAD_GATEWAY,
             DialError::NotConnected(_) | DialError::Unknown(_) => StatusCode::SERVICE_UNAVAILABLE,
         };
-        Refusal::new(status, error.to_string())
+        HttpError::new(status, error.to_string())
     }
 }

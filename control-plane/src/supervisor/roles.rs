@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use skiff_store::pb::etcdserverpb as pb;
 
 use super::members::{self, Member, MemberReply, MemberRequest};
-use super::{Refusal, Supervisor};
+use super::{HttpError, Supervisor};
 
 /// What a server takes part in.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,7 +22,7 @@ pub enum Role {
 impl Member {
     /// Whether it takes part in the cluster, given the store's members; none over a
     /// database.
-    pub(super) fn takes_part(&self, members: Option<&[pb::Member]>) -> bool {
+    pub(super) fn is_active(&self, members: Option<&[pb::Member]>) -> bool {
         self.role == Role::ControlPlane
             || members.is_none_or(|all| all.iter().any(|m| m.id == self.id && !m.is_learner))
     }
@@ -38,11 +38,11 @@ pub(super) fn api_servers(servers: impl IntoIterator<Item = Member>) -> Vec<Stri
 }
 
 /// The name of another server without a store is its own, whether it is there or not.
-pub(super) fn check_name(known: &Member, request: &MemberRequest) -> Result<(), Refusal> {
+pub(super) fn check_name(known: &Member, request: &MemberRequest) -> Result<(), HttpError> {
     if known.role != Role::ControlPlane || known.instance == request.instance {
         return Ok(());
     }
-    Err(Refusal::conflict(format!(
+    Err(HttpError::conflict(format!(
         "the name {} is in use by another server: choose another --node-name or, if that server is permanently gone, \
          release the name with `etcdctl del {}` on another server and restart",
         request.node,
@@ -55,10 +55,10 @@ pub(super) async fn join_without_store(
     supervisor: &Supervisor,
     request: &MemberRequest,
     members: &[pb::Member],
-) -> Result<MemberReply, Refusal> {
+) -> Result<MemberReply, HttpError> {
     let key = members::key_of(&request.node);
     let records = &supervisor.records;
-    let found = records.get(&key).await.map_err(|e| Refusal::of_store(&e))?;
+    let found = records.get(&key).await.map_err(|e| HttpError::from_store(&e))?;
     let known = found.as_ref().map(Member::read).transpose()?;
     if let Some(known) = known.filter(|known| known.instance != request.instance) {
         if let Some(member) = members.iter().find(|member| member.id == known.id) {
@@ -67,7 +67,7 @@ pub(super) async fn join_without_store(
         check_name(&known, request)?;
     }
     let member = Member { role: Role::ControlPlane, ..Member::new(&request.instance, 0, &request.address) };
-    members::keep_name(records, &key, found.as_ref(), &member).await?;
+    members::reserve_name(records, &key, found.as_ref(), &member).await?;
     tracing::info!(node = request.node, "a server with --disable-etcd is joining");
     Ok(members::reply(members, &[], ""))
 }
@@ -91,10 +91,10 @@ mod tests {
     #[test]
     fn who_has_no_store_takes_part_without_a_member() {
         let members = [pb::Member { id: 1, ..Default::default() }];
-        let takes_part = |role, id| server(role, id, "a:1").takes_part(Some(&members));
-        assert!(takes_part(Role::ControlPlane, 0) && takes_part(Role::Store, 1));
-        assert!(!takes_part(Role::All, 0) && !takes_part(Role::Store, 2));
-        assert!(server(Role::All, 0, "a:1").takes_part(None));
+        let is_active = |role, id| server(role, id, "a:1").is_active(Some(&members));
+        assert!(is_active(Role::ControlPlane, 0) && is_active(Role::Store, 1));
+        assert!(!is_active(Role::All, 0) && !is_active(Role::Store, 2));
+        assert!(server(Role::All, 0, "a:1").is_active(None));
     }
 
     #[test]

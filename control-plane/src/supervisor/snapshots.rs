@@ -15,15 +15,15 @@ use skiff_backup::{Error, Progress, Silent};
 use skiff_token::wire::LINES;
 use tokio::sync::mpsc;
 
-use super::Refusal;
+use super::HttpError;
 use super::access::ServerAccess;
 use super::body::Json;
-use crate::snapshots::{Keeper, Operation, Request};
+use crate::snapshots::{Operation, Request, SnapshotManager};
 
 /// Lines that wait for a slow reader; then some that tell how far it is are left out.
-const AHEAD: usize = 16;
+const MAX_BUFFERED_LINES: usize = 16;
 /// A line at least so often, so that the other end knows that this one lives.
-const BEAT: Duration = Duration::from_secs(5);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A line of an answer.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -43,37 +43,39 @@ pub(super) async fn answer(
     access: ServerAccess,
     headers: HeaderMap,
     Json(request): Json<Request>,
-) -> Result<Response, Refusal> {
-    let keeper = access.supervisor.snapshots.get().cloned();
-    let keeper = keeper.ok_or_else(|| Refusal::unavailable("this server is still starting"))?;
+) -> Result<Response, HttpError> {
+    let manager = access.supervisor.snapshots.get().cloned();
+    let manager = manager.ok_or_else(|| HttpError::unavailable("this server is still starting"))?;
     // A snapshot may take long, which is no reason to keep others waiting: they have a queue
     // of their own.
-    let turn = (request.operation != Operation::Save).then_some(access);
+    let permit = (request.operation != Operation::Save).then_some(access);
     if headers.get(ACCEPT).is_some_and(|accept| accept == LINES) {
-        return Ok(lines(keeper, request, turn));
+        return Ok(lines(manager, request, permit));
     }
     let done = tokio::spawn(async move {
-        let _turn = turn;
-        keeper.answer(request, &Silent).await
+        let _permit = permit;
+        manager.answer(request, &Silent).await
     });
     let done = done.await;
-    done.map_err(Refusal::internal)?.map(|value| Json(value).into_response()).map_err(|error| refusal(&error))
+    done.map_err(HttpError::internal)?
+        .map(|value| Json(value).into_response())
+        .map_err(|error| refusal(&error))
 }
 
-fn refusal(error: &Error) -> Refusal {
+fn refusal(error: &Error) -> HttpError {
     match error {
-        Error::Refused(why) => Refusal::conflict(why.clone()),
+        Error::Refused(why) => HttpError::conflict(why.clone()),
         // Who asks is a server's administrator: he may know, and needs to.
-        error => Refusal::unavailable(error.to_string()),
+        error => HttpError::unavailable(error.to_string()),
     }
 }
 
-fn lines(keeper: Arc<Keeper>, request: Request, turn: Option<ServerAccess>) -> Response {
-    let (send, mut received) = mpsc::channel::<Line>(AHEAD);
+fn lines(manager: Arc<SnapshotManager>, request: Request, permit: Option<ServerAccess>) -> Response {
+    let (send, mut received) = mpsc::channel::<Line>(MAX_BUFFERED_LINES);
     tokio::spawn(async move {
-        let _turn = turn;
-        let told = Told(send.clone());
-        let last = match keeper.answer(request, &told).await {
+        let _permit = permit;
+        let told = ProgressSender(send.clone());
+        let last = match manager.answer(request, &told).await {
             Ok(value) => Line::Done(value),
             Err(error) => Line::Failed(error.to_string()),
         };
@@ -83,7 +85,7 @@ fn lines(keeper: Arc<Keeper>, request: Request, turn: Option<ServerAccess>) -> R
     let (pieces, mut body) = mpsc::channel::<Bytes>(1);
     tokio::spawn(async move {
         loop {
-            let line = match tokio::time::timeout(BEAT, received.recv()).await {
+            let line = match tokio::time::timeout(KEEPALIVE_INTERVAL, received.recv()).await {
                 Ok(Some(line)) => serde_json::to_vec(&line).unwrap_or_default(),
                 Ok(None) => return,
                 Err(_) => Vec::new(),
@@ -100,9 +102,9 @@ fn lines(keeper: Arc<Keeper>, request: Request, turn: Option<ServerAccess>) -> R
 }
 
 /// Tells whoever asked how far it is.
-struct Told(mpsc::Sender<Line>);
+struct ProgressSender(mpsc::Sender<Line>);
 
-impl Progress for Told {
+impl Progress for ProgressSender {
     fn at(&self, step: &'static str, done: u64, total: u64) {
         // One that is late misses nothing: the next one says more.
         let _ = self.0.try_send(Line::Progress(step.to_owned(), done, total));

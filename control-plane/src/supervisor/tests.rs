@@ -8,7 +8,7 @@ use rustls::pki_types::pem::PemObject;
 use tower::ServiceExt;
 
 use super::*;
-use crate::bootstrap::{Given, establish};
+use crate::bootstrap::{BootstrapConfig, reconcile};
 use crate::faulty::FaultyStore;
 use crate::pki::Names;
 use crate::records::in_memory;
@@ -28,9 +28,12 @@ async fn supervisor_of(dir: &Path, cluster: Option<Arc<dyn Cluster>>) -> Arc<Sup
     let layout = Layout::new(dir);
     let pki = Arc::new(Pki::new(layout.tls(), Names::default()));
     let records = in_memory();
-    let given =
-        Given { passwords: vec![SERVER.1.to_owned()], agent: Some(NODE.1.to_owned()), ..Given::default() };
-    let established = establish(&records, &pki, &given).await.unwrap();
+    let given = BootstrapConfig {
+        passwords: vec![SERVER.1.to_owned()],
+        agent: Some(NODE.1.to_owned()),
+        ..BootstrapConfig::default()
+    };
+    let established = reconcile(&records, &pki, &given).await.unwrap();
     pki.ensure_leaves(std::time::SystemTime::now()).unwrap();
     let secrets = Arc::new(SharedSecrets::new(records.clone(), established.key, established.secrets));
     let mut settings = Settings::default();
@@ -91,7 +94,7 @@ async fn a_server_takes_the_name_of_its_node_from_its_former_self_but_not_from_a
     assert!(joins("a1", "of an agent").await && !joins("a1", "new").await);
 
     for node in ["s1", "a1"] {
-        node_password::forget_before(&supervisor.records, node, i64::MAX).await.unwrap();
+        node_password::release_before(&supervisor.records, node, i64::MAX).await.unwrap();
     }
     assert!(joins("a1", "another").await && !joins("s1", "another").await, "after their Nodes are deleted");
 }
@@ -162,7 +165,7 @@ async fn keys_are_changed_where_all_servers_know_them() {
     };
     let know = async || {
         let encryption = supervisor.secrets.current().encryption.clone();
-        supervisor.note_encryption("n1", &encryption).await.unwrap();
+        supervisor.record_encryption("n1", &encryption).await.unwrap();
     };
     for (stage, expected) in [("enable", "\"stage\":\"prepare\""), ("enable", "\"enable\":true")] {
         let (status, text) = step(stage).await;
@@ -230,7 +233,7 @@ async fn a_nodes_name_is_its_own() {
     announce(&supervisor.records, "s2", "s2", 0, "10.0.0.9:6443", Role::All).await.unwrap();
     let greedy = [named[0], named[1], ("skiff-node-ip", "10.0.0.1,10.0.0.9,10.43.0.1")];
     let (_, pem) = sign("/v1-skiff/serving-kubelet.crt", Some(NODE), &greedy).await;
-    let mut names = crate::pki::Facts::all(pem.as_bytes()).unwrap().remove(0).names;
+    let mut names = crate::pki::CertificateInfo::all(pem.as_bytes()).unwrap().remove(0).names;
     names.sort();
     assert_eq!(names, ["10.0.0.1", "127.0.0.1", "localhost", "n1"]);
 }
@@ -383,8 +386,8 @@ async fn snapshots_are_for_servers_and_told_of_in_lines() {
         assert_eq!(ask(&router, save(path, Some(NODE), &[])).await.0, StatusCode::FORBIDDEN);
         assert_eq!(ask(&router, save(path, Some(SERVER), &[])).await.0, StatusCode::SERVICE_UNAVAILABLE);
     }
-    let keeper = crate::snapshots::tests::keeper(&FaultyStore::new(), dir.path(), "s1");
-    assert!(supervisor.snapshots.set(keeper).is_ok());
+    let manager = crate::snapshots::tests::manager(&FaultyStore::new(), dir.path(), "s1");
+    assert!(supervisor.snapshots.set(manager).is_ok());
     let (status, whole) = ask(&router, save("/db/snapshot", Some(SERVER), &[])).await;
     assert!(status == StatusCode::OK && whole.starts_with(r#"{"created":["on-demand-s1-"#), "{whole}");
     let lines = [("accept", wire::LINES)];

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::Refusal;
+use super::HttpError;
 
 /// Requests that are worked on at a time.
-const AT_A_TIME: usize = 16;
+const MAX_IN_FLIGHT: usize = 16;
 /// Requests that wait.
-const WAITING: usize = 512;
+const MAX_QUEUED: usize = 512;
 /// How long one waits.
-const PATIENCE: Duration = Duration::from_secs(10);
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Lets few pass at a time, in the order they came.
 pub(super) struct Throttle {
@@ -23,7 +23,7 @@ pub(super) struct Throttle {
 
 impl Default for Throttle {
     fn default() -> Self {
-        Throttle { slots: Arc::new(Semaphore::new(AT_A_TIME)), waiting: AtomicUsize::new(0) }
+        Throttle { slots: Arc::new(Semaphore::new(MAX_IN_FLIGHT)), waiting: AtomicUsize::new(0) }
     }
 }
 
@@ -38,15 +38,15 @@ impl Drop for Waiter<'_> {
 
 impl Throttle {
     /// Waits for a turn, which lasts until the answer is dropped.
-    pub(super) async fn enter(&self) -> Result<OwnedSemaphorePermit, Refusal> {
+    pub(super) async fn enter(&self) -> Result<OwnedSemaphorePermit, HttpError> {
         let before = self.waiting.fetch_add(1, Ordering::Relaxed);
         let _waiter = Waiter(&self.waiting);
-        if before >= WAITING {
-            return Err(Refusal::too_many());
+        if before >= MAX_QUEUED {
+            return Err(HttpError::too_many());
         }
-        match tokio::time::timeout(PATIENCE, self.slots.clone().acquire_owned()).await {
+        match tokio::time::timeout(QUEUE_TIMEOUT, self.slots.clone().acquire_owned()).await {
             Ok(Ok(permit)) => Ok(permit),
-            _ => Err(Refusal::too_many()),
+            _ => Err(HttpError::too_many()),
         }
     }
 }
@@ -59,12 +59,12 @@ mod tests {
     async fn some_pass_some_wait_and_the_rest_are_sent_away() {
         let throttle = Throttle::default();
         let mut held = Vec::new();
-        for _ in 0..AT_A_TIME {
+        for _ in 0..MAX_IN_FLIGHT {
             held.push(throttle.enter().await.unwrap());
         }
         assert!(throttle.enter().await.is_err(), "time is over");
         let mut waiting = Vec::new();
-        for _ in 0..WAITING {
+        for _ in 0..MAX_QUEUED {
             let mut wait = Box::pin(throttle.enter());
             assert!(futures_poll(&mut wait).is_none());
             waiting.push(wait);

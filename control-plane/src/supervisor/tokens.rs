@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use serde::{Deserialize, Serialize};
 use skiff_token::CaBundle;
 
-use super::Refusal;
+use super::HttpError;
 use super::access::ServerAccess;
 use super::body::Json;
 use crate::files;
@@ -17,14 +17,17 @@ use crate::token::{self, BootstrapToken, Secrets, bootstrap, full, full_bootstra
 
 /// What the servers' token shall be.
 #[derive(Default, Serialize, Deserialize)]
-pub struct Rotation {
+pub struct TokenRotationRequest {
     /// The new one; made if not given.
     #[serde(default, rename = "newToken")]
     pub new_token: Option<String>,
 }
 
 /// Replaces the servers' token; answers its full form.
-pub(super) async fn rotate(access: ServerAccess, Json(rotation): Json<Rotation>) -> Result<String, Refusal> {
+pub(super) async fn rotate(
+    access: ServerAccess,
+    Json(rotation): Json<TokenRotationRequest>,
+) -> Result<String, HttpError> {
     let supervisor = &access.supervisor;
     let rotated = crate::bootstrap::rotate(
         &supervisor.records,
@@ -33,45 +36,45 @@ pub(super) async fn rotate(access: ServerAccess, Json(rotation): Json<Rotation>)
         rotation.new_token,
     )
     .await;
-    let secrets = rotated.map_err(Refusal::conflict)?;
+    let secrets = rotated.map_err(HttpError::conflict)?;
     tracing::info!("rotated the server token");
     // It is the token of now, whether the file can be written or not.
     if let Err(problem) = write_files(&supervisor.layout, &supervisor.pki, &secrets) {
         tracing::warn!(problem, "failed to write the new token");
     }
-    full_token(&supervisor.pki, &secrets).map_err(Refusal::internal)
+    full_token(&supervisor.pki, &secrets).map_err(HttpError::internal)
 }
 
 /// Lists bootstrap tokens, without their secrets.
-pub(super) async fn list(access: ServerAccess) -> Result<Json<Vec<BootstrapToken>>, Refusal> {
-    bootstrap::list(&access.supervisor.records).await.map(Json).map_err(Refusal::unavailable)
+pub(super) async fn list(access: ServerAccess) -> Result<Json<Vec<BootstrapToken>>, HttpError> {
+    bootstrap::list(&access.supervisor.records).await.map(Json).map_err(HttpError::unavailable)
 }
 
 /// Creates a bootstrap token; answers its full form.
 pub(super) async fn create(
     access: ServerAccess,
-    Json(wanted): Json<bootstrap::Wanted>,
-) -> Result<String, Refusal> {
+    Json(wanted): Json<bootstrap::TokenSpec>,
+) -> Result<String, HttpError> {
     let supervisor = &access.supervisor;
-    let token = BootstrapToken::new(wanted, SystemTime::now()).map_err(Refusal::bad_request)?;
+    let token = BootstrapToken::new(wanted, SystemTime::now()).map_err(HttpError::bad_request)?;
     let created = bootstrap::create(&supervisor.records, &token).await;
-    if !created.map_err(|e| Refusal::of_store(&e))? {
-        return Err(Refusal::conflict(format!("a token with ID {} already exists", token.id)));
+    if !created.map_err(|e| HttpError::from_store(&e))? {
+        return Err(HttpError::conflict(format!("a token with ID {} already exists", token.id)));
     }
-    let bundle = authorities(&supervisor.pki).map_err(Refusal::internal)?;
+    let bundle = ca_bundle(&supervisor.pki).map_err(HttpError::internal)?;
     Ok(full_bootstrap(&bundle.hash(), &format!("{}.{}", token.id, token.secret)))
 }
 
 /// Deletes a bootstrap token.
-pub(super) async fn remove(access: ServerAccess, Path(id): Path<String>) -> Result<StatusCode, Refusal> {
+pub(super) async fn remove(access: ServerAccess, Path(id): Path<String>) -> Result<StatusCode, HttpError> {
     let deleted = bootstrap::delete(&access.supervisor.records, &id).await;
-    match deleted.map_err(|e| Refusal::of_store(&e))? {
+    match deleted.map_err(|e| HttpError::from_store(&e))? {
         true => Ok(StatusCode::NO_CONTENT),
-        false => Err(Refusal::not_found(format!("token {id} not found"))),
+        false => Err(HttpError::not_found(format!("token {id} not found"))),
     }
 }
 
-fn authorities(pki: &Pki) -> Result<CaBundle, String> {
+fn ca_bundle(pki: &Pki) -> Result<CaBundle, String> {
     CaBundle::from_pem(pki.bundle(Ca::Server)?).map_err(|e| e.to_string())
 }
 
@@ -83,7 +86,7 @@ pub(super) fn token_for(shared: &Files, secrets: &Secrets) -> Result<String, Str
 }
 
 fn full_token(pki: &Pki, secrets: &Secrets) -> Result<String, String> {
-    Ok(full(&authorities(pki)?.hash(), token::SERVER_USER, &secrets.server))
+    Ok(full(&ca_bundle(pki)?.hash(), token::SERVER_USER, &secrets.server))
 }
 
 /// Writes the files that hold the secrets in their full form.
@@ -91,7 +94,7 @@ fn full_token(pki: &Pki, secrets: &Secrets) -> Result<String, String> {
 /// # Errors
 /// A sentence with the path.
 pub fn write_files(layout: &Layout, pki: &Pki, secrets: &Secrets) -> Result<(), String> {
-    let hash = authorities(pki)?.hash();
+    let hash = ca_bundle(pki)?.hash();
     let server = full(&hash, token::SERVER_USER, &secrets.server);
     files::write(&layout.token(), format!("{server}\n").as_bytes())?;
     let agent = full(&hash, token::NODE_USER, secrets.agent());

@@ -12,6 +12,10 @@ use super::random;
 use super::secrets::Denied;
 use crate::records::{Change, Records};
 
+// Former names.
+#[doc(hidden)]
+pub use self::TokenSpec as Wanted;
+
 /// Where they stand.
 const PREFIX: &str = "/skiff/token/bootstrap/";
 /// How long one lasts unless told otherwise.
@@ -53,7 +57,7 @@ impl std::fmt::Debug for BootstrapToken {
 
 /// What a new one shall be.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct Wanted {
+pub struct TokenSpec {
     /// The token itself; made if not given.
     pub token: Option<String>,
     /// Seconds it lasts; 0 for ever.
@@ -71,21 +75,21 @@ impl BootstrapToken {
     ///
     /// # Errors
     /// A sentence: the token, a usage or a group has the wrong form.
-    pub fn new(wanted: Wanted, now: SystemTime) -> Result<BootstrapToken, String> {
-        let text = match wanted.token {
+    pub fn new(spec: TokenSpec, now: SystemTime) -> Result<BootstrapToken, String> {
+        let text = match spec.token {
             Some(text) => text,
             None => random::bootstrap_token()?,
         };
         let parsed = Bootstrap::parse(&text)
             .ok_or("a bootstrap token must match [a-z0-9]{6}.[a-z0-9]{16}; omit it to generate one")?;
-        if let Some(wrong) = wanted.usages.iter().find(|usage| !USAGES.contains(&usage.as_str())) {
+        if let Some(wrong) = spec.usages.iter().find(|usage| !USAGES.contains(&usage.as_str())) {
             return Err(format!("invalid token usage {wrong:?}: expected {}", USAGES.join(" and ")));
         }
         let is_group = |group: &String| group.strip_prefix(GROUP_PREFIX).is_some_and(|rest| !rest.is_empty());
-        if let Some(wrong) = wanted.groups.iter().find(|group| !is_group(group)) {
+        if let Some(wrong) = spec.groups.iter().find(|group| !is_group(group)) {
             return Err(format!("the group {wrong:?} must begin with {GROUP_PREFIX}"));
         }
-        if wanted.description.len() > MAX_DESCRIPTION {
+        if spec.description.len() > MAX_DESCRIPTION {
             return Err(format!("the description is longer than {MAX_DESCRIPTION} bytes"));
         }
         let or = |given: Vec<String>, default: &[&str]| match given.is_empty() {
@@ -95,16 +99,16 @@ impl BootstrapToken {
         Ok(BootstrapToken {
             id: parsed.id,
             secret: parsed.secret,
-            expires: Some(wanted.ttl_seconds)
+            expires: Some(spec.ttl_seconds)
                 .filter(|ttl| *ttl > 0)
                 .map(|ttl| seconds(now).saturating_add(ttl)),
-            usages: or(wanted.usages, &USAGES),
-            groups: or(wanted.groups, &[DEFAULT_GROUP]),
-            description: wanted.description,
+            usages: or(spec.usages, &USAGES),
+            groups: or(spec.groups, &[DEFAULT_GROUP]),
+            description: spec.description,
         })
     }
 
-    fn has_ended(&self, now: SystemTime) -> bool {
+    fn is_expired(&self, now: SystemTime) -> bool {
         self.expires.is_some_and(|end| end <= seconds(now))
     }
 
@@ -126,7 +130,7 @@ pub async fn create(records: &Records, token: &BootstrapToken) -> Result<bool, E
     let key = format!("{PREFIX}{}", token.id);
     // One that has ended is kept for a while, but its id is free.
     let ended = records.get(&key).await?.filter(|record| {
-        BootstrapToken::read(&record.value).is_ok_and(|known| known.has_ended(SystemTime::now()))
+        BootstrapToken::read(&record.value).is_ok_and(|known| known.is_expired(SystemTime::now()))
     });
     let free = Change::Expect(key.clone(), ended.map_or(0, |record| record.revision));
     records.change(&[free, Change::Put(key, text)]).await
@@ -142,7 +146,7 @@ pub async fn list(records: &Records) -> Result<Vec<BootstrapToken>, String> {
     let mut tokens = Vec::new();
     for (_, record) in found {
         let token = BootstrapToken::read(&record.value)?;
-        if !token.has_ended(now) {
+        if !token.is_expired(now) {
             tokens.push(BootstrapToken { secret: String::new(), ..token });
         }
     }
@@ -164,7 +168,7 @@ pub async fn delete(records: &Records, id: &str) -> Result<bool, Error> {
 pub async fn sweep(records: &Records, now: SystemTime) -> Result<usize, String> {
     let mut deleted = 0;
     for (id, record) in records.list(PREFIX).await.map_err(|e| e.to_string())? {
-        if BootstrapToken::read(&record.value)?.has_ended(now - KEPT) {
+        if BootstrapToken::read(&record.value)?.is_expired(now - KEPT) {
             let change = Change::DeleteAt(format!("{PREFIX}{id}"), record.revision);
             deleted += usize::from(records.change(&[change]).await.map_err(|e| e.to_string())?);
         }
@@ -180,7 +184,7 @@ pub(super) async fn check(records: &Records, shown: &Bootstrap) -> Result<(), De
     if !shown.is(&token.secret) || !token.usages.iter().any(|usage| usage == USAGES[0]) {
         return Err(Denied::Wrong);
     }
-    if token.has_ended(SystemTime::now()) {
+    if token.is_expired(SystemTime::now()) {
         return Err(Denied::Expired);
     }
     Ok(())
@@ -191,8 +195,8 @@ mod tests {
     use super::*;
     use crate::records::in_memory;
 
-    fn wanted(token: &str, ttl_seconds: u64) -> Wanted {
-        Wanted { token: Some(token.to_owned()), ttl_seconds, ..Wanted::default() }
+    fn spec(token: &str, ttl_seconds: u64) -> TokenSpec {
+        TokenSpec { token: Some(token.to_owned()), ttl_seconds, ..TokenSpec::default() }
     }
 
     #[tokio::test]
@@ -200,7 +204,7 @@ mod tests {
         let records = in_memory();
         let text = "abcdef.0123456789abcdef";
         let now = SystemTime::now();
-        let token = BootstrapToken::new(wanted(text, 60), now).unwrap();
+        let token = BootstrapToken::new(spec(text, 60), now).unwrap();
         assert!(create(&records, &token).await.unwrap() && !create(&records, &token).await.unwrap());
         let shown = Bootstrap::parse(text).unwrap();
         assert_eq!(check(&records, &shown).await, Ok(()));
@@ -212,7 +216,7 @@ mod tests {
         assert_eq!(sweep(&records, now + Duration::from_secs(61) + KEPT).await, Ok(1));
         assert_eq!(check(&records, &shown).await, Err(Denied::Wrong));
 
-        let past = BootstrapToken::new(wanted(text, 1), now - Duration::from_secs(10)).unwrap();
+        let past = BootstrapToken::new(spec(text, 1), now - Duration::from_secs(10)).unwrap();
         create(&records, &past).await.unwrap();
         assert_eq!(check(&records, &shown).await, Err(Denied::Expired));
         assert!(list(&records).await.unwrap().is_empty());
@@ -220,7 +224,7 @@ mod tests {
         assert_eq!(check(&records, &shown).await, Ok(()));
         assert!(delete(&records, "abcdef").await.unwrap() && !delete(&records, "abcdef").await.unwrap());
 
-        let signing = Wanted { usages: vec!["signing".into()], ..wanted(text, 0) };
+        let signing = TokenSpec { usages: vec!["signing".into()], ..spec(text, 0) };
         create(&records, &BootstrapToken::new(signing, now).unwrap()).await.unwrap();
         assert_eq!(check(&records, &shown).await, Err(Denied::Wrong));
     }
@@ -228,12 +232,12 @@ mod tests {
     #[test]
     fn what_has_the_wrong_form_is_refused() {
         let now = SystemTime::now();
-        assert!(BootstrapToken::new(wanted("short.token", 1), now).is_err());
-        let usage = Wanted { usages: vec!["anything".into()], ..Wanted::default() };
+        assert!(BootstrapToken::new(spec("short.token", 1), now).is_err());
+        let usage = TokenSpec { usages: vec!["anything".into()], ..TokenSpec::default() };
         assert!(BootstrapToken::new(usage, now).unwrap_err().contains("authentication"));
-        let group = Wanted { groups: vec!["system:masters".into()], ..Wanted::default() };
+        let group = TokenSpec { groups: vec!["system:masters".into()], ..TokenSpec::default() };
         assert!(BootstrapToken::new(group, now).unwrap_err().contains("system:bootstrappers:"));
-        let made = BootstrapToken::new(Wanted::default(), now).unwrap();
+        let made = BootstrapToken::new(TokenSpec::default(), now).unwrap();
         assert_eq!((made.expires, made.groups), (None, vec![DEFAULT_GROUP.to_owned()]));
     }
 }

@@ -23,7 +23,7 @@ use crate::records::Records;
 pub const KEY: &str = "/skiff/token/current";
 
 /// Looked at no more often than this where a password is refused.
-const REFRESH_PAUSE: Duration = Duration::from_secs(1);
+const MIN_REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The secrets that last.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -193,7 +193,7 @@ impl SharedSecrets {
 
     fn may_refresh(&self) -> bool {
         let mut refreshed = self.refreshed.lock();
-        let may = refreshed.is_none_or(|at| at.elapsed() >= REFRESH_PAUSE);
+        let may = refreshed.is_none_or(|at| at.elapsed() >= MIN_REFRESH_INTERVAL);
         if may {
             *refreshed = Some(Instant::now());
         }

@@ -14,7 +14,6 @@
 mod options;
 mod policy;
 mod preflight;
-pub(crate) mod programs;
 mod retry;
 mod run;
 

@@ -25,7 +25,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::options::Config;
-use super::{Fault, Options, TunnelPolicy, keep_running, preflight, programs};
+use super::{Fault, Options, TunnelPolicy, keep_running, preflight};
 use crate::datastore::blocking;
 use crate::process;
 
@@ -257,8 +257,10 @@ async fn external_runtime(config: &Config, socket: &Path) -> Result<Runtime, Fau
         endpoint(images.unwrap_or(socket))
     );
     let file = config.containerd.crictl_config();
-    let cni_dir = blocking(move || files::write(&file, text.as_bytes()).map(|()| programs::cni_dir())).await;
-    let cni_bin_dir = cni_dir.map_err(Fault::Temporary)?.unwrap_or_else(|| programs::CNI_DIRS[0].into());
+    let cni_dir =
+        blocking(move || files::write(&file, text.as_bytes()).map(|()| skiff_containerd::cni_bin_dir()))
+            .await;
+    let cni_bin_dir = cni_dir.map_err(Fault::Temporary)?;
     Ok(Runtime { cri: Cri::new(socket, images), cni_bin_dir, image_failures: None })
 }
 

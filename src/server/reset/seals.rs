@@ -4,9 +4,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use skiff_control_plane::bootstrap::{Given, Recovered, recover};
-use skiff_control_plane::join::{ServerUrl, share_one};
-use skiff_control_plane::lineage;
+use skiff_control_plane::bootstrap::{BootstrapConfig, Recovered, recover};
+use skiff_control_plane::cluster_history;
+use skiff_control_plane::join::{ServerUrl, have_common_ca};
 use skiff_control_plane::pki::{Ca, Names, Pki};
 use skiff_control_plane::records::Records;
 use skiff_control_plane::supervisor::known_servers;
@@ -42,9 +42,9 @@ pub(super) async fn open(config: &Config, member: &Path, node: &str) -> Result<O
     // authority tells the one of then.
     let is_current = is_own || given.is_none() || given == kept;
     let passwords = given.into_iter().chain(kept.clone().filter(|_| is_current)).collect();
-    let given = Given { passwords, ..Given::default() };
+    let given = BootstrapConfig { passwords, ..BootstrapConfig::default() };
     let (_scratch, engine, records) = look(member, &layout.db().join(STAND_IN))?;
-    let pki = pki.has_authorities().then_some(pki);
+    let pki = pki.has_cas().then_some(pki);
     let recovered = recover(&records, pki.as_ref().filter(|_| is_current), &given).await;
     let others = known_servers(&records, node).await;
     drop(records);
@@ -69,7 +69,7 @@ pub(super) async fn open(config: &Config, member: &Path, node: &str) -> Result<O
     if let (Some(recovered), Some(pki), true) = (&recovered, &pki, layout.has_member()) {
         let theirs =
             recovered.bundle.files()?.remove(&format!("{}.crt", Ca::Server.path())).unwrap_or_default();
-        if kept.as_ref() != Some(&recovered.password) && !share_one(&pki.bundle(Ca::Server)?, &theirs) {
+        if kept.as_ref() != Some(&recovered.password) && !have_common_ca(&pki.bundle(Ca::Server)?, &theirs) {
             return Err(format!(
                 "it belongs to a different cluster than this server's data. To replace that cluster, move the \
                  directory {} away first",
@@ -83,8 +83,10 @@ pub(super) async fn open(config: &Config, member: &Path, node: &str) -> Result<O
 /// Refuses a reset beside a cluster that goes on: its servers would give up what they wrote
 /// since, for the older data here. One that has lost its majority does not answer.
 async fn alone(others: &[ServerUrl], pki: &Pki) -> Result<(), String> {
-    let asked =
-        others.iter().take(MAX_ASKED).map(|server| async move { (server, lineage::ask(server, pki).await) });
+    let asked = others
+        .iter()
+        .take(MAX_ASKED)
+        .map(|server| async move { (server, cluster_history::fetch(server, pki).await) });
     let answers = futures::future::join_all(asked).await;
     match answers.into_iter().find(|(_, answer)| answer.is_some()) {
         Some((server, _)) => Err(format!(
