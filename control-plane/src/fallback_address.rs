@@ -4,16 +4,13 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
-use skiff_control_plane::join::ServerUrl;
-use skiff_control_plane::records::Records;
-use skiff_control_plane::supervisor::known_servers;
+use skiff_raft::Node;
 use skiff_store::Cluster;
 
-use super::address::{own_address, source_towards};
-use super::config::Config;
-use super::datastore::Data;
-use super::lifecycle::Identity;
-use crate::process;
+use crate::join::ServerUrl;
+use crate::node_address::{own_address, source_towards};
+use crate::records::Records;
+use crate::supervisor::known_servers;
 
 /// Interfaces of containers, whose addresses no other host reaches.
 const LOCAL_INTERFACES: [&str; 7] = ["lo", "cni", "flannel", "docker", "podman", "veth", "br-"];
@@ -22,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The address that a server needs before it can go on.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Needed {
+pub enum RequiredAddress {
     /// Its member is known to the others by this one.
     Known(IpAddr),
     /// One that leads to the server of `--server`.
@@ -32,7 +29,7 @@ pub(super) enum Needed {
 }
 
 /// An address of the host on a network that it has a route to, else loopback.
-pub(super) fn fallback_address() -> IpAddr {
+pub fn choose() -> IpAddr {
     let table = |name| std::fs::read_to_string(format!("/proc/net/{name}")).unwrap_or_default();
     let v4 = ipv4_networks(&table("route"));
     let v4 = v4.into_iter().find_map(|address| source_towards(SocketAddr::from((address, 9))));
@@ -72,99 +69,77 @@ fn is_own(address: IpAddr) -> bool {
     UdpSocket::bind((address, 0)).is_ok()
 }
 
-/// Checks a fallback address before the store's other members are told of it.
+/// Checks a fallback address before it becomes the peer URL of `member`.
 ///
 /// # Errors
-/// They know this one by another, and would lose it.
-pub(super) async fn check_members(identity: &Identity, data: &Data) -> Result<(), Needed> {
-    if let Some(node) = data.node().filter(|_| identity.is_fallback) {
-        let members = node.members(false).await.unwrap_or_default();
-        let own = members.iter().filter(|member| member.id == node.id()).flat_map(|own| &own.peer_ur_ls);
-        let known = own.filter_map(|url| ServerUrl::parse(url).ok()?.host().parse::<IpAddr>().ok()).next();
-        if let Some(known) = known.filter(|known| members.len() > 1 && *known != identity.address) {
-            return Err(Needed::Known(known));
-        }
+/// The other members know it by a different address, and would lose contact.
+pub async fn check_members(member: &Node, address: IpAddr) -> Result<(), RequiredAddress> {
+    let members = member.members(false).await.unwrap_or_default();
+    let own = members.iter().filter(|other| other.id == member.id()).flat_map(|own| &own.peer_ur_ls);
+    let known = own.filter_map(|url| ServerUrl::parse(url).ok()?.host().parse::<IpAddr>().ok()).next();
+    match known.filter(|known| members.len() > 1 && *known != address) {
+        Some(known) => Err(RequiredAddress::Known(known)),
+        None => Ok(()),
     }
-    Ok(())
 }
 
-/// Checks a fallback address before it is announced to servers and nodes, and logs it.
+/// Checks that `node` may advertise a loopback address in a datastore that it does not run itself.
 ///
 /// # Errors
-/// It is loopback, and a datastore that is not the server's own is shared with other hosts.
-pub(super) async fn check_servers(config: &Config, identity: &Identity, data: &Data) -> Result<(), Needed> {
-    if !identity.is_fallback {
-        return Ok(());
+/// Servers on other hosts share the datastore.
+pub async fn check_loopback(records: &Records, node: &str) -> Result<(), RequiredAddress> {
+    let others = known_servers(records, node).await;
+    match others.iter().any(|other| other.host().parse().is_ok_and(|ip: IpAddr| !ip.is_loopback())) {
+        true => Err(RequiredAddress::Any),
+        false => Ok(()),
     }
-    if data.node().is_none() && config.advertise.is_none() && identity.address.is_loopback() {
-        let others = known_servers(&Records::new(data.store()), &identity.node).await;
-        if others.iter().any(|other| other.host().parse().is_ok_and(|ip: IpAddr| !ip.is_loopback())) {
-            return Err(Needed::Any);
-        }
-    }
-    tracing::warn!(
-        "this host has no default route, so the server uses {}; for other hosts to join, set --node-ip to an address \
-         they can reach",
-        identity.address
-    );
-    Ok(())
 }
 
-/// Returns when a server on a fallback address has got a default route with another, as one does that started
-/// before its network. Agents learn the address that it announces, and could not reach it on loopback.
-pub(super) async fn better_address(config: &Config, identity: &Identity) {
-    if !identity.is_fallback {
-        return std::future::pending().await;
-    }
+/// Returns once the host has a route whose source address differs from `fallback`, as happens when the
+/// server started before the network. Agents learn the advertised address, and could not reach loopback.
+pub async fn wait_until_superseded(fallback: IpAddr, server: Option<&ServerUrl>) {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let server = config.server.clone();
+        let server = server.cloned();
         match tokio::task::spawn_blocking(move || own_address(server.as_ref())).await {
-            Ok(Ok(address)) if address == identity.address => return std::future::pending().await,
+            Ok(Ok(address)) if address == fallback => return std::future::pending().await,
             Ok(Ok(_)) => return,
             _ => {}
         }
     }
 }
 
-/// Waits until the host has such an address, and puts it into the settings. False after a signal.
-///
-/// # Errors
-/// A sentence: signals cannot be handled.
-pub(super) async fn wait_for(needed: Needed, config: &mut Config) -> Result<bool, String> {
-    let mut signals =
-        process::Signals::new().map_err(|e| format!("failed to install signal handlers: {e}"))?;
+/// Waits until the host has the required address, and returns it. `server` is the server to join.
+pub async fn wait_for(required: RequiredAddress, server: Option<&ServerUrl>) -> IpAddr {
     let mut logged = false;
     loop {
-        let server = config.server.clone();
-        let look = move || match (needed, own_address(server.as_ref())) {
-            (Needed::Known(known), _) if is_own(known) => Some(known),
+        let server = server.cloned();
+        let detect = move || match (required, own_address(server.as_ref())) {
+            (RequiredAddress::Known(known), _) if is_own(known) => Some(known),
             (_, Ok(address)) => Some(address),
-            (Needed::Any, _) => Some(fallback_address()).filter(|address| !address.is_loopback()),
+            (RequiredAddress::Any, _) => Some(choose()).filter(|address| !address.is_loopback()),
             _ => None,
         };
-        if let Ok(Some(address)) = tokio::task::spawn_blocking(look).await {
+        if let Ok(Some(address)) = tokio::task::spawn_blocking(detect).await {
             tracing::warn!(
                 "this host had no default route; the server uses {address}, which other hosts can reach"
             );
-            config.node_ips = vec![address];
-            return Ok(true);
+            return address;
         }
         if !std::mem::replace(&mut logged, true) {
-            let missing = match needed {
-                Needed::Known(known) => format!("the address {known} that the other servers have for it"),
-                Needed::TowardsServer => "a route to the --server address".to_owned(),
-                Needed::Any => "an address that the other servers can reach".to_owned(),
+            let missing = match required {
+                RequiredAddress::Known(known) => {
+                    format!("the address {known} that the other servers have for it")
+                }
+                RequiredAddress::TowardsServer => "a route to the --server address".to_owned(),
+                RequiredAddress::Any => "an address that the other servers can reach".to_owned(),
             };
             tracing::warn!(
                 "this host has neither a default route nor {missing}; waiting for the network. If its address has \
                  changed permanently, set --node-ip"
             );
         }
-        tokio::select! {
-            () = tokio::time::sleep(POLL_INTERVAL) => {}
-            _ = signals.next() => return Ok(false),
-        }
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -173,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn networks_of_containers_are_passed_over() {
+    fn container_networks_are_skipped() {
         let table = "Iface Destination Gateway Flags RefCnt Use Metric Mask MTU Window IRTT\n\
                      cni0 00002A0A 00000000 0001 0 0 0 00FFFFFF 0 0 0\n\
                      eth0 0000FEA9 00000000 0001 0 0 0 0000FFFF 0 0 0\n\

@@ -1,9 +1,10 @@
 //! Recognises a database of K3s before anything is written to it.
 
-use skiff_control_plane::bootstrap::{K3S_DATASTORE, is_k3s};
-use skiff_control_plane::layout::Layout;
 use skiff_sql::db::{self, Database, DbError, DbErrorKind, PoolOptions, Row};
 use skiff_sql::endpoint::{Endpoint, TlsFiles};
+
+use crate::bootstrap::{K3S_DATASTORE, is_k3s};
+use crate::layout::Layout;
 
 /// The live values below `/bootstrap/` in kine's table. K3s keeps one.
 const BOOTSTRAP: &str = "SELECT value FROM kine k WHERE name LIKE '/bootstrap/%' AND deleted = 0 AND id = \
@@ -13,7 +14,7 @@ const BOOTSTRAP: &str = "SELECT value FROM kine k WHERE name LIKE '/bootstrap/%'
 ///
 /// # Errors
 /// A sentence with the way to move; or the database failed.
-pub(super) async fn refuse_database(db: &dyn Database, endpoint: &Endpoint) -> Result<(), String> {
+pub async fn refuse_database(db: &dyn Database, endpoint: &Endpoint) -> Result<(), String> {
     match belongs_to_k3s(db).await {
         Ok(true) => Err(format!("{endpoint}: {K3S_DATASTORE}")),
         Ok(false) => Ok(()),
@@ -26,12 +27,12 @@ pub(super) async fn refuse_database(db: &dyn Database, endpoint: &Endpoint) -> R
 ///
 /// # Errors
 /// A sentence with the way to move.
-pub(super) async fn check_state_db(layout: &Layout, founds_cluster: bool) -> Result<(), String> {
+pub async fn check_state_db(layout: &Layout, creates_cluster: bool) -> Result<(), String> {
     let path = layout.sqlite();
     if !path.exists() {
         return Ok(());
     }
-    if founds_cluster && let Ok(Endpoint::Sqlite(mut sqlite)) = Endpoint::parse("", TlsFiles::default()) {
+    if creates_cluster && let Ok(Endpoint::Sqlite(mut sqlite)) = Endpoint::parse("", TlsFiles::default()) {
         sqlite.path.clone_from(&path);
         let endpoint = Endpoint::Sqlite(sqlite);
         let remedy =

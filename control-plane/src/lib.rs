@@ -18,14 +18,24 @@
 pub mod bootstrap;
 pub mod cluster_history;
 mod compat;
+pub mod etcd;
+pub mod fallback_address;
 #[cfg(test)]
 mod faulty;
 pub mod files;
 pub mod join;
+pub mod k3s_datastore;
+pub mod kubeconfig;
 pub mod layout;
+pub mod maintenance;
+pub mod node_address;
+pub mod node_roles;
 pub mod pki;
 pub mod records;
+pub mod replacement;
+pub mod reset;
 pub mod snapshots;
+pub mod startup;
 pub mod supervisor;
 pub mod token;
 pub mod tunnels;
@@ -33,3 +43,12 @@ pub mod tunnels;
 // Former names.
 #[doc(hidden)]
 pub use self::cluster_history as lineage;
+
+/// Runs blocking work off the async workers.
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, String> + Send + 'static,
+) -> Result<T, String> {
+    tokio::task::spawn_blocking(work)
+        .await
+        .map_err(|error| format!("a blocking task was aborted: {error}"))?
+}

@@ -3,19 +3,20 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::path::Path;
 
-use skiff_control_plane::join::{ServerUrl, check_node_name};
-use skiff_control_plane::token::random;
-use skiff_control_plane::{files, layout::Layout};
+use crate::files;
+use crate::join::{ServerUrl, check_node_name};
+use crate::layout::Layout;
+use crate::token::random;
 
 /// An address of nobody: a datagram to it would take the default route. None is
 /// sent.
-const FAR_AWAY: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
+const TEST_NET_ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 
 /// The name of this node: as given, or the host's.
 ///
 /// # Errors
 /// A sentence: there is none, or it is no DNS name.
-pub(crate) fn node_name(given: &str) -> Result<String, String> {
+pub fn node_name(given: &str) -> Result<String, String> {
     let name = match given {
         "" => std::fs::read_to_string(Path::new("/proc/sys/kernel/hostname"))
             .map_err(|e| format!("failed to read the hostname ({e}): set --node-name"))?,
@@ -30,7 +31,7 @@ pub(crate) fn node_name(given: &str) -> Result<String, String> {
 ///
 /// # Errors
 /// A sentence: the id can be neither read nor written.
-pub(super) fn with_node_id(name: &str, layout: &Layout) -> Result<String, String> {
+pub fn with_node_id(name: &str, layout: &Layout) -> Result<String, String> {
     let id = match files::read_line(&layout.node_id())? {
         Some(id) => id,
         None => {
@@ -48,14 +49,14 @@ pub(super) fn with_node_id(name: &str, layout: &Layout) -> Result<String, String
 ///
 /// # Errors
 /// A sentence: there is no such route.
-pub(crate) fn own_address(server: Option<&ServerUrl>) -> Result<IpAddr, String> {
+pub fn own_address(server: Option<&ServerUrl>) -> Result<IpAddr, String> {
     let resolved = server.and_then(|server| (server.host(), server.port()).to_socket_addrs().ok()?.next());
-    source_towards(resolved.unwrap_or_else(|| SocketAddr::from((FAR_AWAY, 9))))
+    source_towards(resolved.unwrap_or_else(|| SocketAddr::from((TEST_NET_ADDRESS, 9))))
         .ok_or_else(|| "failed to determine the node IP: set --node-ip".to_owned())
 }
 
 /// The address that this host would send from, if it has a route. Nothing is sent.
-pub(super) fn source_towards(towards: SocketAddr) -> Option<IpAddr> {
+pub(crate) fn source_towards(towards: SocketAddr) -> Option<IpAddr> {
     let any: SocketAddr = match towards {
         SocketAddr::V4(_) => SocketAddr::from(([0, 0, 0, 0], 0)),
         SocketAddr::V6(_) => SocketAddr::from(([0_u16; 8], 0)),

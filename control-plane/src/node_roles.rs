@@ -10,35 +10,38 @@ use std::time::Duration;
 use rustls::ClientConfig;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use serde_json::{Map, Value, json};
-use skiff_agent::join::Identity;
-use skiff_control_plane::pki::Pki;
 use skiff_kube::core::Node;
 use skiff_kube::{Api, Backoff, Client, HttpsClient, Object, Patch};
+use skiff_net::tls::{KeyFiles, load_identity};
 use tokio::sync::watch;
 
-use crate::datastore::blocking;
-use crate::tls::{KeyFiles, load_identity};
+use crate::blocking;
+use crate::pki::Pki;
 
 const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
 const ETCD: &str = "node-role.kubernetes.io/etcd";
-const RETRY_FIRST: Duration = Duration::from_secs(1);
-const RETRY_MOST: Duration = Duration::from_secs(60);
+const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
 
 /// What a server is, and what it needs to say so.
-pub(super) struct NodeRoles {
-    pub(super) control_plane: bool,
-    pub(super) etcd: bool,
+pub struct NodeRoles {
+    /// Whether the server runs the API server.
+    pub control_plane: bool,
+    /// Whether the server is an etcd member.
+    pub etcd: bool,
     /// The balancer.
-    pub(super) url: String,
-    pub(super) identity: Arc<Identity>,
-    pub(super) pki: Arc<Pki>,
+    pub url: String,
+    /// Returns the node's current TLS configuration, for its trusted CAs.
+    pub tls: Arc<dyn Fn() -> Arc<ClientConfig> + Send + Sync>,
+    /// Provides the admin certificate.
+    pub pki: Arc<Pki>,
 }
 
 impl NodeRoles {
     /// Keeps the labels on the Node, also on one that was deleted and registered again. Those of roles
     /// that the server no longer has are removed once, at its start.
-    pub(super) async fn reconcile(&self, mut nodes: watch::Receiver<Option<Arc<Node>>>) {
-        let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MOST);
+    pub async fn reconcile(&self, mut nodes: watch::Receiver<Option<Arc<Node>>>) {
+        let mut backoff = Backoff::new(INITIAL_BACKOFF, MAX_BACKOFF);
         let mut remove_others = true;
         loop {
             let node = nodes.borrow_and_update().clone();
@@ -65,7 +68,7 @@ impl NodeRoles {
         let file = |ending| self.pki.file("client-admin", ending);
         let files = KeyFiles { cert: file("crt"), key: file("key") };
         let (chain, key) = blocking(move || load_identity(&files)).await?;
-        let mut tls = ClientConfig::clone(&self.identity.tls()());
+        let mut tls = ClientConfig::clone(&(self.tls)());
         let key = CertifiedKey::from_der(chain, key, tls.crypto_provider()).map_err(|e| e.to_string())?;
         tls.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(key));
         let tls = Arc::new(tls);

@@ -7,63 +7,56 @@
 //! to join a server, it moves its data aside and joins the new cluster; else it says how to.
 //!
 //! Only a server that has the key of the same authority is believed
-//! ([`skiff_control_plane::cluster_history`]), and only where it names this very cluster. A server
+//! ([`crate::cluster_history`]), and only where it names this very cluster. A server
 //! that takes part already is never stopped.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use skiff_control_plane::cluster_history;
-use skiff_control_plane::join::{ServerUrl, members};
-use skiff_control_plane::layout::Layout;
-use skiff_control_plane::pki::Pki;
-use skiff_control_plane::records::Records;
-use skiff_control_plane::supervisor::known_servers;
+use skiff_net::lock_dir;
 use skiff_raft::Node;
 use skiff_raft::metadata::Metadata;
 use skiff_store::Cluster;
+use skiff_token::Token;
 use tokio::task::JoinSet;
 
-use super::config::Config;
-use super::lifecycle::join_token;
-use super::offline::Needed;
-use super::reset;
-use crate::process;
+use crate::cluster_history;
+use crate::join::{ServerUrl, members};
+use crate::layout::Layout;
+use crate::pki::Pki;
+use crate::records::Records;
+use crate::reset;
+use crate::supervisor::known_servers;
 
 /// Pause between two rounds.
-const PAUSE: Duration = Duration::from_secs(2);
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// Reading who they are may take this long.
-const READING: Duration = Duration::from_secs(1);
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// Servers asked in a round, at most.
-const MAX_ASKED: usize = 32;
+const MAX_PROBED: usize = 32;
 
-/// Why a server has ended.
-pub(super) enum Ended {
-    /// The cluster of its data was replaced by that of this server.
+/// Why a server must not start with its data.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// Its cluster was replaced by the cluster of this server.
+    #[error("the cluster was reset or restored, and continues at {0}")]
     Replaced(ServerUrl),
-    /// The host has no default route, and no other address will do.
-    Offline(Needed),
-    /// Anything else, as a sentence.
+    /// Any other failure.
+    #[error("{0}")]
     Failed(String),
-}
-
-impl From<String> for Ended {
-    fn from(problem: String) -> Self {
-        Ended::Failed(problem)
-    }
 }
 
 /// Checks data on the disk before anything is started with it.
 ///
 /// # Errors
-/// [`Ended::Replaced`], by the cluster of `server`; or the data cannot be read.
-pub(super) async fn check(layout: &Layout, server: &ServerUrl, pki: &Pki) -> Result<(), Ended> {
-    let metadata = Metadata::load(&layout.member()).map_err(|error| error.to_string())?;
+/// [`Error::Replaced`], by the cluster of `server`; or the data cannot be read.
+pub async fn check(layout: &Layout, server: &ServerUrl, pki: &Pki) -> Result<(), Error> {
+    let metadata = Metadata::load(&layout.member()).map_err(|error| Error::Failed(error.to_string()))?;
     let Some(own) = metadata.map(|metadata| metadata.cluster_id) else { return Ok(()) };
     match cluster_history::fetch(server, pki).await {
-        Some(lineage) if lineage.has_replaced(own) => Err(Ended::Replaced(server.clone())),
+        Some(history) if history.has_replaced(own) => Err(Error::Replaced(server.clone())),
         // Both would go on beside each other, and nodes would meet either.
-        Some(lineage) if lineage.current != 0 && lineage.current != own => Err(Ended::Failed(format!(
+        Some(history) if history.current != 0 && history.current != own => Err(Error::Failed(format!(
             "{server} has the same CAs but belongs to a different cluster than the local data. To join it, move {} \
              away; to keep the local data, stop that cluster and start this server without --server",
             layout.etcd().display()
@@ -73,31 +66,33 @@ pub(super) async fn check(layout: &Layout, server: &ServerUrl, pki: &Pki) -> Res
 }
 
 /// Who asks, and where it learns whom.
-pub(super) struct Asking<'a> {
+pub struct Probe<'a> {
     /// This server's member of the cluster of its data.
-    pub(super) member: &'a Node,
+    pub member: &'a Node,
     /// The name of its node.
-    pub(super) node: &'a str,
+    pub node: &'a str,
     /// The supervisors' port, where nothing else is known.
-    pub(super) port: u16,
+    pub port: u16,
     /// The server to join.
-    pub(super) server: Option<&'a ServerUrl>,
-    pub(super) records: &'a Records,
-    pub(super) pki: &'a Arc<Pki>,
+    pub server: Option<&'a ServerUrl>,
+    /// The local copy of the datastore, which lists the other servers.
+    pub records: &'a Records,
+    /// Verifies their responses.
+    pub pki: &'a Arc<Pki>,
 }
 
 /// Does what makes this server take part, unless its cluster turns out to be replaced.
 ///
 /// # Errors
-/// [`Ended::Replaced`]; or what the work says.
-pub(super) async fn unless_replaced<T>(
+/// [`Error::Replaced`]; or what the work says.
+pub async fn unless_replaced<T>(
     work: impl Future<Output = Result<T, String>>,
-    asking: &Asking<'_>,
-) -> Result<T, Ended> {
+    probe: &Probe<'_>,
+) -> Result<T, Error> {
     tokio::pin!(work);
     let mut done = None;
     loop {
-        let round = asking.round();
+        let round = probe.round();
         tokio::pin!(round);
         // The work may be done first: the round counts all the same.
         let successor = loop {
@@ -107,30 +102,30 @@ pub(super) async fn unless_replaced<T>(
             }
         };
         match (successor, done.take()) {
-            (Some(successor), _) => return Err(Ended::Replaced(successor)),
-            (None, Some(done)) => return done.map_err(Ended::Failed),
+            (Some(successor), _) => return Err(Error::Replaced(successor)),
+            (None, Some(done)) => return done.map_err(Error::Failed),
             (None, None) => {}
         }
         tokio::select! {
             finished = &mut work => done = Some(finished),
-            () = tokio::time::sleep(PAUSE) => {}
+            () = tokio::time::sleep(PROBE_INTERVAL) => {}
         }
     }
 }
 
-impl Asking<'_> {
+impl Probe<'_> {
     /// Asks everybody at once; answers a server whose cluster has replaced this one.
     async fn round(&self) -> Option<ServerUrl> {
-        let mut asked = JoinSet::new();
+        let mut probes = JoinSet::new();
         for server in self.others().await {
             let (pki, own) = (self.pki.clone(), self.member.cluster());
-            asked.spawn(async move {
-                let lineage = cluster_history::fetch(&server, &pki).await?;
-                lineage.has_replaced(own).then_some(server)
+            probes.spawn(async move {
+                let history = cluster_history::fetch(&server, &pki).await?;
+                history.has_replaced(own).then_some(server)
             });
         }
-        while let Some(answer) = asked.join_next().await {
-            if let Ok(Some(successor)) = answer {
+        while let Some(response) = probes.join_next().await {
+            if let Ok(Some(successor)) = response {
                 return Some(successor);
             }
         }
@@ -145,7 +140,7 @@ impl Asking<'_> {
         let hosts = others.flat_map(|member| &member.peer_ur_ls).filter_map(|url| ServerUrl::parse(url).ok());
         servers.extend(hosts.map(|url| ServerUrl::new(url.host(), self.port)));
         // Without a majority the data may not be readable.
-        let known = tokio::time::timeout(READING, known_servers(self.records, self.node)).await;
+        let known = tokio::time::timeout(READ_TIMEOUT, known_servers(self.records, self.node)).await;
         servers.extend(known.unwrap_or_default());
         let mut seen = Vec::new();
         servers.retain(|server| {
@@ -154,7 +149,7 @@ impl Asking<'_> {
                 true
             }
         });
-        servers.truncate(MAX_ASKED);
+        servers.truncate(MAX_PROBED);
         servers
     }
 }
@@ -163,33 +158,31 @@ impl Asking<'_> {
 ///
 /// # Errors
 /// A sentence: it is not told to join, or would not be let in; nothing was changed then.
-pub(super) async fn leave(config: &mut Config, successor: ServerUrl) -> Result<(), String> {
-    let told =
+pub async fn leave(layout: &Layout, token: Option<Token>, successor: &ServerUrl) -> Result<(), String> {
+    let reason =
         format!("this server's cluster was reset or restored, and continues without it at {successor}");
-    let token = join_token(config)?.filter(|_| config.server.is_some());
     let Some(token) = token else {
         return Err(format!(
-            "{told}. Start this server with --server {successor} to join it; the local data is then moved aside. \
+            "{reason}. Start this server with --server {successor} to join it; the local data is then moved aside. \
              Nothing was changed"
         ));
     };
-    if let Err(problem) = members(&successor, &token).await {
-        return Err(format!("{told}, but refused to let this server join: {problem}. Nothing was changed"));
+    if let Err(problem) = members(successor, &token).await {
+        return Err(format!("{reason}, but refused to let this server join: {problem}. Nothing was changed"));
     }
-    let _lock = process::lock_dir("server directory", config.layout.server())?;
-    if let Ok(Some(Metadata { log_dir: Some(log), .. })) = Metadata::load(&config.layout.member()) {
+    let _lock = lock_dir("server directory", layout.server())?;
+    if let Ok(Some(Metadata { log_dir: Some(log), .. })) = Metadata::load(&layout.member()) {
         return Err(format!(
-            "{told}. To join it, set --etcd-arg=wal-dir=... to a different, empty directory, or remove it: {} \
+            "{reason}. To join it, set --etcd-arg=wal-dir=... to a different, empty directory, or remove it: {} \
              contains the WAL of the local data and must be moved aside manually. Nothing was changed",
             log.display()
         ));
     }
-    let aside = reset::set_aside(&config.layout)?;
+    let aside = reset::set_aside(layout)?;
     tracing::warn!(
         old_data = %aside.display(),
         server = %successor,
-        "{told}: the old data was moved aside, and this server is rejoining"
+        "{reason}: the old data was moved aside, and this server is rejoining"
     );
-    config.server = Some(successor);
     Ok(())
 }

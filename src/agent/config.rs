@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use skiff_agent::ServerAddress;
 use skiff_control_plane::join::ServerUrl;
+use skiff_control_plane::node_address;
 use skiff_token::Token;
 
 use super::node;
 use crate::cli::Settings;
 use crate::logging::LogOptions;
-use crate::server::address;
 use crate::server::config::{addresses, port, secret};
 
 /// Everything `skiff agent` runs with.
@@ -56,7 +56,7 @@ impl Config {
             url: ServerUrl::parse(url).map_err(|problem| format!("--server: {problem}"))?,
             server: ServerAddress::from_url(url).map_err(|problem| format!("--server: {problem}"))?,
             token,
-            node: address::node_name(settings.text("node-name"))?,
+            node: node_address::node_name(settings.text("node-name"))?,
             with_node_id: settings.bool("with-node-id"),
             node_ips: addresses(settings, "node-ip")?,
             balancer_port: port(settings, "lb-server-port")?,

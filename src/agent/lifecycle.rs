@@ -5,6 +5,7 @@ use std::sync::Arc;
 use skiff_agent::balancer::{Balancer, BalancerOptions};
 use skiff_agent::join::{Identity, JoinOptions, Node, node_id};
 use skiff_agent::{follow_servers, learn_settings};
+use skiff_control_plane::node_address;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -13,7 +14,6 @@ use super::connection::{self, FOLLOW_INTERVAL};
 use super::node::{Joined, ManagedRuntime};
 use super::{EMBEDDED_MARK, PASSWORD_FILE};
 use crate::process;
-use crate::server::address;
 
 /// The list of servers of the last run, below the agent's folder.
 const SERVERS_FILE: &str = "etc/skiff-agent-load-balancer.json";
@@ -86,12 +86,12 @@ fn node(config: &Config) -> Result<Node, String> {
     let name = match config.with_node_id {
         true => {
             let id = node_id(&node_dir.join("id")).map_err(|e| e.to_string())?;
-            address::node_name(&format!("{}-{id}", config.node))?
+            node_address::node_name(&format!("{}-{id}", config.node))?
         }
         false => config.node.clone(),
     };
     let addresses = match config.node_ips.is_empty() {
-        true => vec![address::own_address(Some(&config.url))?],
+        true => vec![node_address::own_address(Some(&config.url))?],
         false => config.node_ips.clone(),
     };
     Ok(Node { name, addresses, password_file: node_dir.join(PASSWORD_FILE) })

@@ -1,20 +1,17 @@
 //! The Kubernetes API of a server, on the port of its supervisor.
 
-use std::fs::Permissions;
 use std::net::{IpAddr, SocketAddr};
-use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use axum::Router;
 use axum::extract::Request;
 use axum::middleware::{Next, from_fn};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use skiff_apiserver::auth::{Certified, ServiceKeys};
 use skiff_apiserver::storage::Keys;
 use skiff_apiserver::{ApiServer, FrontProxy, Options, Ranges};
 use skiff_control_plane::files;
+use skiff_control_plane::maintenance::ApiServerKeys;
 use skiff_control_plane::pki::{Ca, CertificateInfo, Pki};
 use skiff_control_plane::supervisor::{ClientCertificate, EncryptAgain, Role};
 use skiff_control_plane::token::Encryption;
@@ -46,7 +43,7 @@ pub(super) fn start(
         keys: keys(pki)?,
         encryption: encryption_keys(encryption)?,
         audit: config.apiserver.audit.as_ref().map(AuditLog::open).transpose()?,
-        authorities: authorities(pki)?,
+        authorities: server_ca(pki)?,
         proxy: Some(proxy(pki)?),
         issuer: format!("https://kubernetes.default.svc.{}", config.cluster_domain),
         address: address.to_owned(),
@@ -69,15 +66,6 @@ fn encryption_keys(encryption: &Encryption) -> Result<Keys, String> {
     Keys::new(keys.collect::<Result<Vec<_>, String>>()?, encryption.enabled)
 }
 
-/// Uses other keys for what is encrypted in the datastore.
-///
-/// # Errors
-/// A sentence: one cannot be used.
-pub(super) fn encrypt_with(api: &ApiServer, encryption: &Encryption) -> Result<(), String> {
-    api.encrypt_with(encryption_keys(encryption)?);
-    Ok(())
-}
-
 /// Lets a supervisor have all secrets encrypted anew.
 pub(super) fn encrypt_again(api: &Arc<ApiServer>) -> EncryptAgain {
     let api = Arc::downgrade(api);
@@ -90,7 +78,7 @@ pub(super) fn encrypt_again(api: &Arc<ApiServer>) -> EncryptAgain {
     })
 }
 
-fn authorities(pki: &Pki) -> Result<String, String> {
+fn server_ca(pki: &Pki) -> Result<String, String> {
     String::from_utf8(pki.bundle(Ca::Server)?).map_err(|e| format!("the CA bundle is not valid UTF-8: {e}"))
 }
 
@@ -112,21 +100,26 @@ fn proxy(pki: &Pki) -> Result<FrontProxy, String> {
     })
 }
 
-/// Takes over keys and authorities that were replaced on the disk.
-///
-/// # Errors
-/// A sentence: one cannot be used.
-pub(super) fn renew(api: &ApiServer, pki: &Pki) -> Result<(), String> {
-    api.renew(&keys(pki)?, authorities(pki)?, proxy(pki)?)
+/// Applies key and CA rotations to the API server.
+pub(super) struct KeyUpdater(pub(super) Arc<ApiServer>);
+
+impl ApiServerKeys for KeyUpdater {
+    fn reload_pki(&self, pki: &Pki) -> Result<(), String> {
+        self.0.renew(&keys(pki)?, server_ca(pki)?, proxy(pki)?)
+    }
+
+    fn set_encryption(&self, encryption: &Encryption) -> Result<(), String> {
+        self.0.encrypt_with(encryption_keys(encryption)?);
+        Ok(())
+    }
 }
 
 /// The API, told who a client is by its certificate. One that cannot be read is nobody's.
 pub(super) fn router(api: &Arc<ApiServer>) -> Router {
     api.router().layer(from_fn(async |mut request: Request, next: Next| {
         if let Some(ClientCertificate(der)) = request.extensions().get::<ClientCertificate>() {
-            let facts = CertificateInfo::of(der).ok();
-            let (name, groups) =
-                facts.map(|facts| (facts.common_name, facts.organizations)).unwrap_or_default();
+            let info = CertificateInfo::of(der).ok();
+            let (name, groups) = info.map(|info| (info.common_name, info.organizations)).unwrap_or_default();
             request.extensions_mut().insert(Certified { name: name.unwrap_or_default(), groups });
         }
         next.run(request).await
@@ -134,9 +127,9 @@ pub(super) fn router(api: &Arc<ApiServer>) -> Router {
 }
 
 /// Signs what users ask to be certified.
-pub(super) struct Certifier(pub(super) Arc<Pki>);
+pub(super) struct CsrSigner(pub(super) Arc<Pki>);
 
-impl Signer for Certifier {
+impl Signer for CsrSigner {
     fn sign(
         &self,
         authority: Authority,
@@ -173,36 +166,4 @@ fn ranges(config: &Config) -> Result<Ranges, String> {
 /// wrong, of which [`start`] tells.
 pub(super) fn service_address(config: &Config) -> Option<IpAddr> {
     ranges(config).ok().map(|ranges| ranges.network.first())
-}
-
-/// Writes what kubectl needs to be this server's administrator, and tells of it.
-///
-/// # Errors
-/// A sentence with the path.
-pub(super) fn write_kubeconfig(config: &Config, pki: &Pki) -> Result<(), String> {
-    let read = |path: &str, ending: &str| -> Result<String, String> {
-        let path = pki.file(path, ending);
-        let text = files::read(&path)?.ok_or_else(|| format!("{} is missing", path.display()))?;
-        Ok(STANDARD.encode(text))
-    };
-    let text = format!(
-        "apiVersion: v1\nkind: Config\ncurrent-context: default\npreferences: {{}}\n\
-         clusters:\n- name: default\n  cluster:\n    certificate-authority-data: {}\n    \
-         server: https://127.0.0.1:{}\n\
-         contexts:\n- name: default\n  context:\n    cluster: default\n    user: default\n\
-         users:\n- name: default\n  user:\n    client-certificate-data: {}\n    client-key-data: {}\n",
-        read(Ca::Server.path(), "crt")?,
-        config.listen_port,
-        read("client-admin", "crt")?,
-        read("client-admin", "key")?,
-    );
-    let path = config.layout.kubeconfig();
-    files::write(&path, text.as_bytes())?;
-    if let Some((copy, mode)) = &config.kubeconfig {
-        files::write(copy, text.as_bytes())?;
-        let opened = std::fs::set_permissions(copy, Permissions::from_mode(*mode));
-        opened.map_err(|e| format!("failed to set the mode of {}: {e}", copy.display()))?;
-    }
-    tracing::info!(file = %path.display(), "use kubectl with --kubeconfig={}", path.display());
-    Ok(())
 }

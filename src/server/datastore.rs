@@ -3,6 +3,8 @@
 
 use std::sync::Arc;
 
+use skiff_control_plane::etcd::remote::RemoteDatastore;
+use skiff_control_plane::k3s_datastore;
 use skiff_raft::Node;
 use skiff_remote::{Options, RemoteStore};
 use skiff_sql::db::PoolOptions;
@@ -12,16 +14,15 @@ use skiff_store::clock::SystemClock;
 use skiff_store::{Cluster, Store};
 use tokio::sync::watch;
 
-use super::borrowed::Borrowed;
 use crate::etcd::Running;
 use crate::kine::{self, upstream};
 
 /// What a server keeps its data in.
 pub(super) enum Data {
     /// A store of its own, one of the cluster's.
-    Own(Box<Running>),
+    Embedded(Box<Running>),
     /// The store of other servers of the cluster.
-    Borrowed(Borrowed),
+    Remote(RemoteDatastore),
     /// A database.
     Sql(Arc<SqlStore>),
     /// An etcd elsewhere.
@@ -34,12 +35,12 @@ impl Data {
     ///
     /// # Errors
     /// A sentence.
-    pub(super) async fn elsewhere(datastore: &Datastore, pool: &PoolOptions) -> Result<Data, String> {
+    pub(super) async fn external(datastore: &Datastore, pool: &PoolOptions) -> Result<Data, String> {
         if let Datastore::Etcd(etcd) = datastore {
             return Data::etcd(etcd).map(Data::Etcd);
         }
         let db = kine::connect(datastore, pool).await?;
-        super::k3s::refuse_database(db.as_ref(), datastore).await?;
+        k3s_datastore::refuse_database(db.as_ref(), datastore).await?;
         let store = SqlStore::open(db, SqlConfig::default(), Arc::new(SystemClock::default())).await;
         store.map(Data::Sql).map_err(|error| error.to_string())
     }
@@ -52,8 +53,8 @@ impl Data {
     /// The store.
     pub(super) fn store(&self) -> Arc<dyn Store> {
         match self {
-            Data::Own(running) => running.node(),
-            Data::Borrowed(borrowed) => borrowed.store(),
+            Data::Embedded(running) => running.node(),
+            Data::Remote(remote) => remote.store(),
             Data::Sql(store) => store.clone(),
             Data::Etcd(store) => store.clone(),
         }
@@ -62,8 +63,8 @@ impl Data {
     /// The members of the store, where these are servers of the cluster.
     pub(super) fn cluster(&self) -> Option<Arc<dyn Cluster>> {
         match self {
-            Data::Own(running) => Some(running.node()),
-            Data::Borrowed(borrowed) => Some(borrowed.store()),
+            Data::Embedded(running) => Some(running.node()),
+            Data::Remote(remote) => Some(remote.store()),
             Data::Sql(_) | Data::Etcd(_) => None,
         }
     }
@@ -71,7 +72,7 @@ impl Data {
     /// The member, where the store is the server's own.
     pub(super) fn node(&self) -> Option<Arc<Node>> {
         match self {
-            Data::Own(running) => Some(running.node()),
+            Data::Embedded(running) => Some(running.node()),
             _ => None,
         }
     }
@@ -79,7 +80,7 @@ impl Data {
     /// Waits until it has ended by itself.
     pub(super) async fn ended(&self) -> Result<(), String> {
         match self {
-            Data::Own(running) => running.ended().await,
+            Data::Embedded(running) => running.ended().await,
             _ => std::future::pending().await,
         }
     }
@@ -87,8 +88,8 @@ impl Data {
     /// Ends it in order.
     pub(super) async fn stop(&mut self) {
         match self {
-            Data::Own(running) => running.stop().await,
-            Data::Borrowed(borrowed) => borrowed.store().stop(),
+            Data::Embedded(running) => running.stop().await,
+            Data::Remote(remote) => remote.store().stop(),
             Data::Sql(store) => store.stop().await,
             Data::Etcd(store) => store.stop(),
         }

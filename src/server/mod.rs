@@ -1,28 +1,21 @@
 //! `skiff server`: certificates, tokens, the store, the supervisor, the Kubernetes API with its
 //! controllers and scheduler, and the node of one server of a cluster.
 
-pub(crate) mod address;
 mod api;
 mod apiserver_args;
 mod audit;
-mod borrowed;
+mod components;
 pub(crate) mod config;
 mod datastore;
 pub(crate) mod drill;
 mod egress;
-mod etcdctl;
-mod joining;
-mod k3s;
+mod identity;
 mod lifecycle;
 mod member;
 mod node;
-mod node_roles;
-mod offline;
+mod open;
 pub(crate) mod reset;
-mod s3_url;
 pub(crate) mod snapshots;
-mod succession;
-mod upkeep;
 
 use std::process::ExitCode;
 

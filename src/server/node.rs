@@ -13,14 +13,14 @@ use skiff_agent::balancer::{Balancer, BalancerOptions};
 use skiff_agent::join::{Identity, JoinOptions, Node, node_password};
 use skiff_agent::{ServerAddress, follow_servers_as};
 use skiff_control_plane::files;
+use skiff_control_plane::node_roles::NodeRoles;
 use skiff_control_plane::pki::Ca;
 use skiff_control_plane::supervisor::{Role, Supervisor};
 use skiff_token::Token;
 use tokio::sync::watch;
 
 use super::config::Config;
-use super::lifecycle;
-use super::node_roles::NodeRoles;
+use super::identity::ServerIdentity;
 use crate::agent::connection::{self, FOLLOW_INTERVAL};
 use crate::agent::node::{self, Fault, Joined, ManagedRuntime, Options, keep_running};
 use crate::agent::{EMBEDDED_MARK, PASSWORD_FILE};
@@ -49,7 +49,7 @@ struct ServerNode {
 /// Runs the node until the server stops; `None` with `--disable-agent`.
 pub(super) fn run(
     config: &Config,
-    identity: &lifecycle::Identity,
+    identity: &ServerIdentity,
     supervisor: Arc<Supervisor>,
     mut stop: Stop,
 ) -> Option<impl Future<Output = ()> + use<>> {
@@ -95,7 +95,7 @@ impl ServerNode {
     async fn attempt(self: Arc<Self>) -> Result<Infallible, Fault> {
         node::check(&self.options, &self.node, &self.cluster).await?;
         let dir = self.options.dir.clone();
-        let _lock = blocking(move || claim_folder(&dir)).await.map_err(Fault::Temporary)?;
+        let _lock = blocking(move || claim_agent_dir(&dir)).await.map_err(Fault::Temporary)?;
         let seed: ServerAddress = self.local.to_string().parse().map_err(Fault::temporary)?;
         let balancer = connection::balancer(0, BalancerOptions::new(seed.clone())).await;
         let balancer = balancer.map_err(Fault::Temporary)?;
@@ -121,7 +121,7 @@ impl ServerNode {
             control_plane: self.role != Role::Store,
             etcd: self.has_store,
             url: joined.url(),
-            identity: identity.clone(),
+            tls: identity.tls(),
             pki: self.supervisor.pki.clone(),
         };
         let labels = roles.reconcile(joined.node_object());
@@ -135,7 +135,7 @@ impl ServerNode {
         };
         tokio::select! {
             never = pods => Ok(never),
-            never = self.keep_certificates(&identity, credentials) => Ok(never),
+            never = self.sync_certificates(&identity, credentials) => Ok(never),
             () = labels => Err(Fault::temporary("the Node watch ended")),
             () = follow_servers_as(identity.clone(), balancer.handle(), FOLLOW_INTERVAL, route) => {
                 Err(Fault::temporary("the server list watch ended"))
@@ -168,13 +168,13 @@ impl ServerNode {
     }
 
     /// Renews the node's certificates, and joins again as soon as the token or a CA was rotated.
-    async fn keep_certificates(&self, identity: &Arc<Identity>, mut joined_by: Credentials) -> Infallible {
+    async fn sync_certificates(&self, identity: &Arc<Identity>, mut joined_with: Credentials) -> Infallible {
         loop {
             let rotated = async {
                 loop {
                     tokio::time::sleep(ROTATION_INTERVAL).await;
                     match self.credentials().await {
-                        Ok(current) if current != joined_by => return current,
+                        Ok(current) if current != joined_with => return current,
                         _ => {}
                     }
                 }
@@ -184,7 +184,7 @@ impl ServerNode {
                 () = identity.clone().keep_renewed() => continue,
             };
             match identity.rejoin(current.token.clone()).await {
-                Ok(()) => joined_by = current,
+                Ok(()) => joined_with = current,
                 Err(error) => {
                     tracing::warn!(%error, "failed to rejoin after a token or CA rotation; retrying")
                 }
@@ -194,7 +194,7 @@ impl ServerNode {
 }
 
 /// Locks the agent's folder, unless it is that of a `skiff agent`, which could not start any more.
-fn claim_folder(dir: &Path) -> Result<DirLock, String> {
+fn claim_agent_dir(dir: &Path) -> Result<DirLock, String> {
     let (mark, joined) = (dir.join(EMBEDDED_MARK), dir.join("joined.json"));
     if joined.exists() && !mark.exists() {
         return Err(format!(
@@ -215,17 +215,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_folder_of_a_separate_agent_is_left_to_it_even_while_it_is_stopped() {
+    fn the_directory_of_a_separate_agent_is_refused_even_while_it_is_stopped() {
         let dir = tempfile::tempdir().unwrap();
         let (dir, joined) = (dir.path(), dir.path().join("joined.json"));
         let running = process::lock_dir("agent directory", dir).unwrap();
-        assert!(claim_folder(dir).err().unwrap().contains("in use by another process"));
+        assert!(claim_agent_dir(dir).err().unwrap().contains("in use by another process"));
         std::fs::write(&joined, "{}").unwrap();
         drop(running);
-        assert!(claim_folder(dir).err().unwrap().contains("joined.json"));
+        assert!(claim_agent_dir(dir).err().unwrap().contains("joined.json"));
         std::fs::remove_file(&joined).unwrap();
-        drop(claim_folder(dir).unwrap());
+        drop(claim_agent_dir(dir).unwrap());
         std::fs::write(&joined, "{}").unwrap();
-        assert!(claim_folder(dir).is_ok(), "now it is the server's own");
+        assert!(claim_agent_dir(dir).is_ok(), "now it is the server's own");
     }
 }

@@ -1,78 +1,102 @@
-//! What the flags of a reset ask for.
+//! The flags of `--cluster-reset`, and the wiring of [`skiff_control_plane::reset`].
 
+use skiff_control_plane::etcd::member::{EtcdMember, generate_name};
+use skiff_control_plane::pki::{Names, Pki};
+use skiff_control_plane::reset::{self, ResetOptions, Source};
+pub(crate) use skiff_control_plane::reset::{NEWEST, Reset, Restore, Until};
+use skiff_control_plane::token::random;
+
+use super::config::Config;
+use super::identity::ServerIdentity;
+use super::member;
 use crate::cli::Settings;
+use crate::config::Config as EtcdConfig;
+use crate::datastore::fill_database;
+use crate::util::restore::{self, Unmade};
 
-/// A cluster to reset.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Reset {
-    /// The snapshot to restore; the server's own data stays if there is none.
-    pub(super) restore: Option<Restore>,
-    /// Raise the revision by this much, and mark everything before as compacted.
-    pub(super) bump: Option<i64>,
-}
-
-/// A snapshot to restore.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Restore {
-    /// A name in the configured places, a file, or a URL.
-    pub(crate) path: String,
-    /// How far to go.
-    pub(crate) until: Until,
-}
-
-/// The state of a chain of snapshots that is wanted.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Until {
-    /// All that the snapshot holds.
-    End,
-    /// That at a revision.
-    Revision(i64),
-    /// That at a moment, in milliseconds since 1970.
-    Time(i64),
-}
-
-impl Reset {
-    /// Reads the flags; `None` where no reset is asked for.
-    ///
-    /// # Errors
-    /// A sentence naming the flags that cannot be together.
-    pub(crate) fn from_settings(settings: &Settings) -> Result<Option<Reset>, String> {
-        let path = settings.text("cluster-reset-restore-path");
-        let until = until(settings)?;
-        let bump = settings.int("bump-revision");
-        if !settings.bool("cluster-reset") {
-            let alone = [
-                ("cluster-reset-restore-path", !path.is_empty()),
-                ("to-revision or --to-time", until != Until::End),
-                ("bump-revision", bump != 0),
-            ];
-            return match alone.into_iter().find(|(_, given)| *given) {
-                Some((flag, _)) => Err(format!(
-                    "--{flag} needs --cluster-reset: a snapshot replaces the data of the whole cluster"
-                )),
-                None => Ok(None),
-            };
-        }
-        if settings.bool("disable-etcd") {
-            return Err(
-                "--cluster-reset cannot be used with --disable-etcd: reset a server that runs the datastore"
-                    .to_owned(),
-            );
-        }
-        if !settings.text("datastore-endpoint").is_empty() && path.is_empty() {
-            return Err("--cluster-reset with --datastore-endpoint has no etcd membership to reset; add \
-                 --cluster-reset-restore-path to replace the datastore's contents"
-                .to_owned());
-        }
-        if path.is_empty() && until != Until::End {
-            return Err("--to-revision and --to-time need --cluster-reset-restore-path".to_owned());
-        }
-        if bump < 0 {
-            return Err("--bump-revision must not be negative".to_owned());
-        }
-        let restore = (!path.is_empty()).then(|| Restore { path: path.to_owned(), until });
-        Ok(Some(Reset { restore, bump: Some(bump).filter(|by| *by > 0) }))
+/// Resets the cluster, and prints what to do next.
+pub(super) async fn run(config: &Config, request: &Reset) -> Result<(), String> {
+    let prepared = reset::prepare(&config.layout, request)?;
+    let is_wal_dir = |argument: &&String| argument.trim_start_matches('-').starts_with("wal-dir=");
+    if let Some(argument) = config.etcd_args.iter().find(is_wal_dir) {
+        return Err(format!(
+            "the new member keeps its WAL in the data directory: remove --etcd-arg={argument} from this server's \
+             configuration. Nothing was changed"
+        ));
     }
+    let identity = ServerIdentity::of(config)?;
+    let member = EtcdMember { name: generate_name(&identity.node)?, address: identity.address };
+    let create = member_builder(member_config(config, &member)?, request.bump);
+    let options = ResetOptions {
+        node: &identity.node,
+        member_name: &member.name,
+        supervisor: &identity.supervisor,
+        token: config.token.as_ref(),
+        storage: &config.snapshots.places,
+        datastore: config.datastore.as_ref(),
+    };
+    print!("{}", prepared.run(&options, create, fill_database).await?);
+    Ok(())
+}
+
+/// The configuration of a first start, with a cluster token that no other cluster has had.
+fn member_config(config: &Config, member: &EtcdMember) -> Result<EtcdConfig, String> {
+    let pki = Pki::new(config.layout.tls(), Names::default());
+    let unique = format!("initial-cluster-token=reset-{}", random::hex::<16>()?);
+    let mut settings = member::settings(&config.layout, &pki, member, None, false, &[unique])?;
+    settings.data_dir = reset::staging_dir(&config.layout);
+    Ok(settings)
+}
+
+/// Creates the data directory of a member with this configuration.
+pub(super) fn member_builder(config: EtcdConfig, bump: Option<i64>) -> impl reset::CreateMember {
+    move |source: &mut Source| match restore::make(&config, bump, |dir| source.fill(dir)) {
+        Ok(restored) => Ok(restored.revision),
+        Err(Unmade::Contents(error)) => Err(source.explain(&error)),
+        Err(Unmade::Place(problem)) => Err(problem),
+    }
+}
+
+/// Reads the flags; `None` where no reset is asked for.
+///
+/// # Errors
+/// A sentence naming the flags that cannot be together.
+pub(super) fn from_settings(settings: &Settings) -> Result<Option<Reset>, String> {
+    let path = settings.text("cluster-reset-restore-path");
+    let until = until(settings)?;
+    let bump = settings.int("bump-revision");
+    if !settings.bool("cluster-reset") {
+        let alone = [
+            ("cluster-reset-restore-path", !path.is_empty()),
+            ("to-revision or --to-time", until != Until::End),
+            ("bump-revision", bump != 0),
+        ];
+        return match alone.into_iter().find(|(_, given)| *given) {
+            Some((flag, _)) => Err(format!(
+                "--{flag} needs --cluster-reset: a snapshot replaces the data of the whole cluster"
+            )),
+            None => Ok(None),
+        };
+    }
+    if settings.bool("disable-etcd") {
+        return Err(
+            "--cluster-reset cannot be used with --disable-etcd: reset a server that runs the datastore"
+                .to_owned(),
+        );
+    }
+    if !settings.text("datastore-endpoint").is_empty() && path.is_empty() {
+        return Err("--cluster-reset with --datastore-endpoint has no etcd membership to reset; add \
+                 --cluster-reset-restore-path to replace the datastore's contents"
+            .to_owned());
+    }
+    if path.is_empty() && until != Until::End {
+        return Err("--to-revision and --to-time need --cluster-reset-restore-path".to_owned());
+    }
+    if bump < 0 {
+        return Err("--bump-revision must not be negative".to_owned());
+    }
+    let restore = (!path.is_empty()).then(|| Restore { path: path.to_owned(), until });
+    Ok(Some(Reset { restore, bump: Some(bump).filter(|by| *by > 0) }))
 }
 
 fn until(settings: &Settings) -> Result<Until, String> {

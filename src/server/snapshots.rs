@@ -4,15 +4,14 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use skiff_backup::Repository;
 use skiff_backup::envelope::Compression;
 use skiff_backup::place::check_name;
 use skiff_control_plane::layout::Layout;
+pub(crate) use skiff_control_plane::snapshots::repository_of;
 use skiff_control_plane::snapshots::{
-    S3, Schedule, Settings as Snapshots, SnapshotStorage, TimeZone, inherited_retention,
+    S3, S3Url, Schedule, Settings as Snapshots, SnapshotStorage, TimeZone, inherited_retention,
 };
 
-use super::s3_url::S3Url;
 use crate::cli::{Origin, Settings, value};
 
 /// The list that servers share is not compared more often.
@@ -82,18 +81,6 @@ pub(crate) fn places_of(
     // What cannot be is told now, and not when a snapshot is due.
     places.repository().map_err(|problem| format!("snapshots: {problem}"))?;
     Ok(places)
-}
-
-/// The repository to look for a snapshot in, given [`places_of`] it: for an `s3://` URL the bucket alone.
-///
-/// # Errors
-/// A sentence: a setting cannot be.
-pub(crate) fn repository_of(places: &SnapshotStorage, snapshot: &str) -> Result<Repository, String> {
-    let bucket = match S3Url::parse(snapshot).map_err(|problem| problem.to_string())? {
-        Some(_) => places.bucket_repository().map_err(|problem| problem.to_string())?,
-        None => None,
-    };
-    bucket.map_or_else(|| places.repository().map_err(|problem| problem.to_string()), Ok)
 }
 
 /// A path as it is from everywhere.

@@ -1,14 +1,14 @@
 //! How to reach the store with etcdctl: a file to source.
 
-use skiff_control_plane::files;
-use skiff_control_plane::layout::Layout;
-use skiff_control_plane::pki::{Ca, Pki};
+use crate::files;
+use crate::layout::Layout;
+use crate::pki::{Ca, Pki};
 
 /// Writes the file, and tells of it.
 ///
 /// # Errors
 /// A sentence with the path.
-pub(super) fn write(layout: &Layout, pki: &Pki, client_url: &str) -> Result<(), String> {
+pub fn write(layout: &Layout, pki: &Pki, client_url: &str) -> Result<(), String> {
     let file = |path: &str, ending: &str| quoted(&pki.file(path, ending).display().to_string());
     let text = format!(
         "# The store of this server: source this file, then use etcdctl.\n\
@@ -26,6 +26,13 @@ pub(super) fn write(layout: &Layout, pki: &Pki, client_url: &str) -> Result<(), 
     let path = layout.etcdctl().display().to_string();
     tracing::info!(file = path, "source this file to use etcdctl: . {}; etcdctl member list", quoted(&path));
     Ok(())
+}
+
+/// The endpoints in the file, if a server has written it.
+pub(crate) fn endpoints(layout: &Layout) -> Option<Vec<String>> {
+    let environment = files::read_line(&layout.etcdctl()).ok()??;
+    let (_, urls) = environment.lines().find_map(|line| line.split_once("ETCDCTL_ENDPOINTS="))?;
+    Some(urls.trim_matches(['\'', '"']).split(',').map(str::to_owned).collect())
 }
 
 /// A text as a shell reads it back.

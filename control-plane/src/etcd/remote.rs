@@ -6,35 +6,34 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use skiff_control_plane::files;
-use skiff_control_plane::join::{ServerUrl, members};
-use skiff_control_plane::layout::Layout;
-use skiff_control_plane::pki::{Ca, Pki};
-use skiff_control_plane::supervisor::{JoinedMember, MemberRequest};
-use skiff_kine_api::pass_through::Endpoint;
+use skiff_net::tls::{KeyFiles, PeerClientTls, TlsOptions};
 use skiff_remote::{Options, RemoteStore};
-use skiff_sql::endpoint::{EtcdEndpoint, TlsFiles};
 use skiff_store::Cluster;
+use skiff_store_client::pass_through::{Endpoint, TlsSource};
 use skiff_token::Token;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::config::Config;
-use super::lifecycle::{join_token, make_certificates, warn_replaced};
-use super::{joining, member};
-use crate::kine::upstream;
+use super::member;
+use crate::files;
+use crate::join::critical::Settings;
+use crate::join::{ServerUrl, attempt, members};
+use crate::layout::Layout;
+use crate::pki::{Ca, Pki};
+use crate::startup::{ensure_certificates, warn_replaced};
+use crate::supervisor::{JoinedMember, MemberRequest};
 
 /// Pause between two looks at the members.
-const PAUSE: Duration = Duration::from_secs(5);
+const SYNC_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The store, as long as it is followed.
-pub(super) struct Borrowed {
+pub struct RemoteDatastore {
     store: Arc<RemoteStore>,
     urls: watch::Receiver<Vec<String>>,
-    _following: JoinSet<()>,
+    _tasks: JoinSet<()>,
 }
 
-impl Borrowed {
+impl RemoteDatastore {
     /// Uses the store of these members, and of those that come after them. `server` is
     /// asked where none of the members answers.
     ///
@@ -46,45 +45,76 @@ impl Borrowed {
         urls: Vec<String>,
         server: ServerUrl,
         token: Token,
-    ) -> Result<Borrowed, String> {
-        keep(&layout.endpoints(), &urls)?;
-        let tls = TlsFiles {
-            ca_file: Some(pki.file(Ca::EtcdServer.path(), "crt")),
-            cert_file: Some(pki.file("etcd/client", "crt")),
-            key_file: Some(pki.file("etcd/client", "key")),
-            skip_verify: false,
+    ) -> Result<RemoteDatastore, String> {
+        save_urls(&layout.endpoints(), &urls)?;
+        let (store, client_endpoints) = connect(pki, &urls)?;
+        let (current_urls, urls) = watch::channel(urls);
+        let mut tasks = JoinSet::new();
+        let sync = EndpointSync {
+            store: store.clone(),
+            client_endpoints,
+            current_urls,
+            layout: layout.clone(),
+            server,
+            token,
         };
-        let (endpoints, tls) = upstream::endpoints(&EtcdEndpoint { addresses: urls.clone(), tls })?;
-        let (told, endpoints) = watch::channel(endpoints);
-        let store = RemoteStore::connect(endpoints, Options { tls, ..Options::default() })?;
-        let (kept, urls) = watch::channel(urls);
-        let mut following = JoinSet::new();
-        let follow = Follow { store: store.clone(), told, kept, layout: layout.clone(), server, token };
-        following.spawn(follow.run());
-        Ok(Borrowed { store, urls, _following: following })
+        tasks.spawn(sync.run());
+        Ok(RemoteDatastore { store, urls, _tasks: tasks })
     }
 
-    pub(super) fn store(&self) -> Arc<RemoteStore> {
+    /// The client.
+    pub fn store(&self) -> Arc<RemoteStore> {
         self.store.clone()
     }
 
     /// Where the members are now.
-    pub(super) fn urls(&self) -> Vec<String> {
+    pub fn urls(&self) -> Vec<String> {
         self.urls.borrow().clone()
     }
 }
 
-/// Joins the cluster at the first start, and opens the store of its members.
+/// Connects to etcd members with the server's client certificate. The sender replaces the endpoints.
+pub(crate) fn connect(
+    pki: &Pki,
+    urls: &[String],
+) -> Result<(Arc<RemoteStore>, watch::Sender<Vec<Endpoint>>), String> {
+    let endpoints = Endpoint::parse_list(&urls.join(","))?;
+    let tls = endpoints.iter().any(Endpoint::uses_tls).then(|| client_tls(pki)).transpose()?;
+    let (sender, endpoints) = watch::channel(endpoints);
+    Ok((RemoteStore::connect(endpoints, Options { tls, ..Options::default() })?, sender))
+}
+
+fn client_tls(pki: &Pki) -> Result<TlsSource, String> {
+    let tls = PeerClientTls::load(&TlsOptions {
+        client: Some(KeyFiles { cert: pki.file("etcd/client", "crt"), key: pki.file("etcd/client", "key") }),
+        ca: Some(pki.file(Ca::EtcdServer.path(), "crt")),
+        ..TlsOptions::none()
+    })?;
+    Ok(Arc::new(move || tls.config()))
+}
+
+/// How a server without an etcd member joins.
+pub struct JoinOptions<'a> {
+    /// The server's files.
+    pub layout: &'a Layout,
+    /// The server to join.
+    pub server: Option<ServerUrl>,
+    /// The server token.
+    pub token: Option<Token>,
+    /// The configuration that must match the cluster's.
+    pub settings: &'a Settings,
+    /// The node name.
+    pub node: &'a str,
+    /// The advertised host and port of the supervisor.
+    pub supervisor: &'a str,
+}
+
+/// Joins the cluster on the first start, and connects to its etcd members.
 ///
 /// # Errors
-/// A sentence: it cannot be, as things are.
-pub(super) async fn join(
-    config: &Config,
-    node: &str,
-    supervisor: &str,
-    pki: &Arc<Pki>,
-) -> Result<Borrowed, String> {
-    let layout = &config.layout;
+/// The server has a member of its own, lacks a server or token to join with, or was refused.
+pub async fn join(options: JoinOptions<'_>, pki: &Arc<Pki>) -> Result<RemoteDatastore, String> {
+    let JoinOptions { layout, server, token, settings, node, supervisor } = options;
     if layout.has_member() {
         return Err(
             "--disable-etcd: this server is still an etcd member: remove it with `etcdctl member remove` and delete \
@@ -92,10 +122,10 @@ pub(super) async fn join(
                 .to_owned(),
         );
     }
-    let (Some(server), Some(token)) = (config.server.clone(), join_token(config)?) else {
+    let (Some(server), Some(token)) = (server, token) else {
         return Err("--disable-etcd needs --server and --token".to_owned());
     };
-    let mut urls = kept(layout)?;
+    let mut urls = saved_urls(layout)?;
     if urls.is_empty() || !pki.has_cas() {
         let member = MemberRequest {
             node: node.to_owned(),
@@ -103,20 +133,20 @@ pub(super) async fn join(
             peer_urls: Vec::new(),
             address: supervisor.to_owned(),
         };
-        let joined = joining::run(config, &server, &token, member).await?;
+        let joined = attempt::run(layout, settings, &server, &token, member).await?;
         warn_replaced(&joined.bundle.write(pki)?);
         urls = urls_of(&joined.members);
     }
-    make_certificates(pki).await?;
-    Borrowed::open(layout, pki, urls, server, token)
+    ensure_certificates(pki).await?;
+    RemoteDatastore::open(layout, pki, urls, server, token)
 }
 
 /// Checks that a server which is to begin a cluster has not been a part of one.
 ///
 /// # Errors
 /// A sentence: it has used the store of others.
-pub(super) fn check_none(layout: &Layout) -> Result<(), String> {
-    match kept(layout)?.is_empty() {
+pub fn check_never_remote(layout: &Layout) -> Result<(), String> {
+    match saved_urls(layout)?.is_empty() {
         true => Ok(()),
         false => Err(
             "this server previously ran with --disable-etcd: pass --server and --disable-etcd to continue that way, \
@@ -130,12 +160,12 @@ pub(super) fn check_none(layout: &Layout) -> Result<(), String> {
 ///
 /// # Errors
 /// A sentence with the path.
-fn kept(layout: &Layout) -> Result<Vec<String>, String> {
+fn saved_urls(layout: &Layout) -> Result<Vec<String>, String> {
     let text = files::read(&layout.endpoints())?.unwrap_or_default();
     Ok(String::from_utf8_lossy(&text).lines().map(str::to_owned).filter(|line| !line.is_empty()).collect())
 }
 
-fn keep(path: &Path, urls: &[String]) -> Result<(), String> {
+fn save_urls(path: &Path, urls: &[String]) -> Result<(), String> {
     files::write(path, (urls.join("\n") + "\n").as_bytes())
 }
 
@@ -151,21 +181,21 @@ fn sorted(mut urls: Vec<String>) -> Vec<String> {
 }
 
 /// Follows the members.
-struct Follow {
+struct EndpointSync {
     store: Arc<RemoteStore>,
-    told: watch::Sender<Vec<Endpoint>>,
-    kept: watch::Sender<Vec<String>>,
+    client_endpoints: watch::Sender<Vec<Endpoint>>,
+    current_urls: watch::Sender<Vec<String>>,
     layout: Layout,
     server: ServerUrl,
     token: Token,
 }
 
-impl Follow {
+impl EndpointSync {
     async fn run(self) {
         loop {
-            tokio::time::sleep(PAUSE).await;
-            let urls = self.look().await;
-            if urls.is_empty() || *self.kept.borrow() == urls {
+            tokio::time::sleep(SYNC_INTERVAL).await;
+            let urls = self.fetch_urls().await;
+            if urls.is_empty() || *self.current_urls.borrow() == urls {
                 continue;
             }
             let endpoints = match Endpoint::parse_list(&urls.join(",")) {
@@ -176,16 +206,16 @@ impl Follow {
                 }
             };
             tracing::info!(members = urls.join(","), "etcd endpoints changed");
-            if let Err(problem) = keep(&self.layout.endpoints(), &urls) {
+            if let Err(problem) = save_urls(&self.layout.endpoints(), &urls) {
                 tracing::warn!(problem, "failed to save the etcd endpoints for the next start");
             }
-            self.told.send_replace(endpoints);
-            self.kept.send_replace(urls);
+            self.client_endpoints.send_replace(endpoints);
+            self.current_urls.send_replace(urls);
         }
     }
 
     /// Where the members are; nothing if nobody tells.
-    async fn look(&self) -> Vec<String> {
+    async fn fetch_urls(&self) -> Vec<String> {
         match self.store.members(true).await {
             Ok(members) => {
                 let voters = members.into_iter().filter(|member| !member.is_learner);
@@ -194,8 +224,8 @@ impl Follow {
             Err(error) => {
                 tracing::debug!(%error, server = %self.server, "no etcd member responded; fetching the member list from the server");
                 // The one on the disk is right where tokens were rotated since.
-                let kept = files::read_line(&self.layout.token()).ok().flatten();
-                let token = kept.and_then(|text| text.parse().ok()).unwrap_or_else(|| self.token.clone());
+                let token =
+                    crate::token::saved(&self.layout).ok().flatten().unwrap_or_else(|| self.token.clone());
                 members(&self.server, &token).await.map(|members| urls_of(&members)).unwrap_or_default()
             }
         }

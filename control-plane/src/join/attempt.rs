@@ -6,47 +6,48 @@
 
 use std::time::Duration;
 
-use skiff_control_plane::join::{Join, JoinError, Joined, ServerUrl, fetch_bundle, join};
-use skiff_control_plane::pki::Pki;
-use skiff_control_plane::supervisor::{JoinedMember, MemberRequest};
 use skiff_token::Token;
 
-use super::config::Config;
-use skiff_control_plane::files;
-use skiff_control_plane::layout::Layout;
+use super::critical::Settings;
+use super::{Join, JoinError, Joined, ServerUrl, fetch_bundle, join};
+use crate::files;
+use crate::layout::Layout;
+use crate::pki::Pki;
+use crate::supervisor::{JoinedMember, MemberRequest};
 
 /// Pauses between attempts: the first, and the longest.
-const FIRST_PAUSE: Duration = Duration::from_millis(500);
-const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
 /// Before a server joins anew that made no progress: all that wait try in this time.
-const OTHERS_FIRST: Duration = Duration::from_secs(10);
+const REJOIN_DELAY: Duration = Duration::from_secs(10);
 
 /// Joins the cluster of a server.
 ///
 /// # Errors
 /// A sentence: it cannot be, as things are.
-pub(super) async fn run(
-    config: &Config,
+pub async fn run(
+    layout: &Layout,
+    settings: &Settings,
     server: &ServerUrl,
     token: &Token,
     member: MemberRequest,
 ) -> Result<Joined, String> {
-    if config.layout.joining().exists() {
+    if layout.joining().exists() {
         tracing::info!("the previous join attempt failed; letting other waiting servers join first");
-        tokio::time::sleep(OTHERS_FIRST).await;
+        tokio::time::sleep(REJOIN_DELAY).await;
     }
     tracing::info!(%server, "joining a cluster");
-    let wanted = Join { server, token, settings: &config.settings, member };
-    until_decided(async || join(&wanted).await).await
+    let options = Join { server, token, settings, member };
+    retry(async || join(&options).await).await
 }
 
 /// Fetches the files that servers share, for one that has lost its own.
 ///
 /// # Errors
 /// As [`run`].
-pub(super) async fn restore(server: &ServerUrl, token: &Token, pki: &Pki) -> Result<(), String> {
+pub async fn fetch_cas(server: &ServerUrl, token: &Token, pki: &Pki) -> Result<(), String> {
     tracing::warn!(%server, "CA files are missing; fetching them from another server");
-    let bundle = until_decided(async || fetch_bundle(server, token).await).await?;
+    let bundle = retry(async || fetch_bundle(server, token).await).await?;
     bundle.write(pki).map(drop)
 }
 
@@ -54,7 +55,7 @@ pub(super) async fn restore(server: &ServerUrl, token: &Token, pki: &Pki) -> Res
 ///
 /// # Errors
 /// A sentence with the path.
-pub(super) fn begin(layout: &Layout, members: &[JoinedMember]) -> Result<(), String> {
+pub fn mark_joining(layout: &Layout, members: &[JoinedMember]) -> Result<(), String> {
     let text = serde_json::to_vec(members).map_err(|e| e.to_string())?;
     files::write(&layout.joining(), &text)
 }
@@ -63,13 +64,13 @@ pub(super) fn begin(layout: &Layout, members: &[JoinedMember]) -> Result<(), Str
 ///
 /// # Errors
 /// A sentence with the path.
-pub(super) fn unfinished(layout: &Layout) -> Result<Option<Vec<JoinedMember>>, String> {
+pub fn unfinished(layout: &Layout) -> Result<Option<Vec<JoinedMember>>, String> {
     let Some(text) = files::read(&layout.joining())? else { return Ok(None) };
     serde_json::from_slice(&text).map(Some).map_err(|e| format!("{}: {e}", layout.joining().display()))
 }
 
 /// This server takes part.
-pub(super) fn took_part(layout: &Layout) {
+pub fn mark_joined(layout: &Layout) {
     match std::fs::remove_file(layout.joining()) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
             tracing::warn!(%error, "failed to remove the join marker");
@@ -79,7 +80,7 @@ pub(super) fn took_part(layout: &Layout) {
 }
 
 /// Forgets the data of a store that was removed while it joined; answers whether it was one.
-pub(super) fn begin_anew(layout: &Layout) -> bool {
+pub fn discard_unfinished(layout: &Layout) -> bool {
     if !layout.joining().exists() {
         return false;
     }
@@ -92,8 +93,8 @@ pub(super) fn begin_anew(layout: &Layout) -> bool {
     !layout.has_member()
 }
 
-async fn until_decided<T>(attempt: impl AsyncFn() -> Result<T, JoinError>) -> Result<T, String> {
-    let mut pause = FIRST_PAUSE;
+async fn retry<T>(attempt: impl AsyncFn() -> Result<T, JoinError>) -> Result<T, String> {
+    let mut backoff = INITIAL_BACKOFF;
     loop {
         match attempt().await {
             Ok(done) => return Ok(done),
@@ -101,14 +102,14 @@ async fn until_decided<T>(attempt: impl AsyncFn() -> Result<T, JoinError>) -> Re
             Err(JoinError::Later(problem)) => {
                 tracing::warn!(
                     problem,
-                    retry_ms = pause.as_millis() as u64,
+                    retry_ms = backoff.as_millis() as u64,
                     "failed to join the cluster; retrying"
                 );
             }
         }
         // Some chance in it, so that many that join together spread.
-        let spread = rand::random_range(0.75..1.25);
-        tokio::time::sleep(pause.mul_f64(spread)).await;
-        pause = (pause * 2).min(LONGEST_PAUSE);
+        let jitter = rand::random_range(0.75..1.25);
+        tokio::time::sleep(backoff.mul_f64(jitter)).await;
+        backoff = (backoff * 2).min(MAX_BACKOFF);
     }
 }

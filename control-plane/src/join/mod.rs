@@ -10,6 +10,7 @@
 //! Only then anything is written. Whatever fails before leaves both sides as they
 //! were; what may go later is tried again by the caller.
 
+pub mod attempt;
 pub mod client;
 mod clock;
 pub mod critical;

@@ -4,27 +4,27 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use skiff_control_plane::bootstrap::{BootstrapConfig, Recovered, recover};
-use skiff_control_plane::cluster_history;
-use skiff_control_plane::join::{ServerUrl, have_common_ca};
-use skiff_control_plane::pki::{Ca, Names, Pki};
-use skiff_control_plane::records::Records;
-use skiff_control_plane::supervisor::known_servers;
 use skiff_raft::offline::MemberFiles;
 use skiff_store::clock::SystemClock;
 use skiff_store::engine::rocks::{RocksEngine, RocksOptions, mirror};
 use skiff_store::local::{LocalConfig, LocalStore};
 use skiff_store::scratch::Scratch;
 
-use super::super::config::{Config, password_of};
-use super::super::lifecycle::kept_token;
-use super::STAND_IN;
+use super::{INSPECTION_COPY, ResetOptions};
+use crate::bootstrap::{BootstrapConfig, Recovered, recover};
+use crate::cluster_history;
+use crate::join::{ServerUrl, have_common_ca};
+use crate::layout::Layout;
+use crate::pki::{Ca, Names, Pki};
+use crate::records::Records;
+use crate::supervisor::known_servers;
+use crate::token::{self, password_of};
 
 /// Servers asked whether they run, at most.
-const MAX_ASKED: usize = 32;
+const MAX_PROBED: usize = 32;
 /// Pauses until a store is closed, at most, and how long each is.
-const CLOSING: u32 = 500;
-const PAUSE: Duration = Duration::from_millis(10);
+const CLOSE_ATTEMPTS: u32 = 500;
+const CLOSE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Opens what stands sealed in the data of a member that was made; `None` where it has nothing
 /// of ours.
@@ -32,28 +32,31 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// # Errors
 /// A sentence: the token is another one, the data is another cluster's than that of this
 /// server, or a cluster of it still runs.
-pub(super) async fn open(config: &Config, member: &Path, node: &str) -> Result<Option<Recovered>, String> {
-    let layout = &config.layout;
-    let is_own = config.reset.as_ref().is_some_and(|reset| reset.restore.is_none());
+pub(super) async fn open(
+    layout: &Layout,
+    options: &ResetOptions<'_>,
+    is_own: bool,
+    member: &Path,
+) -> Result<Option<Recovered>, String> {
     let pki = Pki::new(layout.tls(), Names::default());
-    let kept = kept_token(config)?.map(|token| password_of(&token));
-    let given = config.token.as_ref().map(password_of);
+    let saved = token::saved(layout)?.map(|token| password_of(&token));
+    let given = options.token.map(password_of);
     // A token that is the cluster's of now may be newer than a snapshot: then this server's
     // authority tells the one of then.
-    let is_current = is_own || given.is_none() || given == kept;
-    let passwords = given.into_iter().chain(kept.clone().filter(|_| is_current)).collect();
+    let is_current = is_own || given.is_none() || given == saved;
+    let passwords = given.into_iter().chain(saved.clone().filter(|_| is_current)).collect();
     let given = BootstrapConfig { passwords, ..BootstrapConfig::default() };
-    let (_scratch, engine, records) = look(member, &layout.db().join(STAND_IN))?;
+    let (_scratch, engine, records) = open_copy(member, &layout.db().join(INSPECTION_COPY))?;
     let pki = pki.has_cas().then_some(pki);
     let recovered = recover(&records, pki.as_ref().filter(|_| is_current), &given).await;
-    let others = known_servers(&records, node).await;
+    let others = known_servers(&records, options.node).await;
     drop(records);
     // The store's own thread ends a moment later, and files must not be deleted under it.
-    for _ in 0..CLOSING {
+    for _ in 0..CLOSE_ATTEMPTS {
         if Arc::strong_count(&engine) == 1 {
             break;
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(CLOSE_POLL_INTERVAL).await;
     }
     let recovered = recovered.map_err(|error| error.to_string())?;
     if is_own && recovered.is_none() {
@@ -64,12 +67,12 @@ pub(super) async fn open(config: &Config, member: &Path, node: &str) -> Result<O
         );
     }
     if let Some(pki) = &pki {
-        alone(&others, pki).await?;
+        check_not_running(&others, pki).await?;
     }
     if let (Some(recovered), Some(pki), true) = (&recovered, &pki, layout.has_member()) {
         let theirs =
             recovered.bundle.files()?.remove(&format!("{}.crt", Ca::Server.path())).unwrap_or_default();
-        if kept.as_ref() != Some(&recovered.password) && !have_common_ca(&pki.bundle(Ca::Server)?, &theirs) {
+        if saved.as_ref() != Some(&recovered.password) && !have_common_ca(&pki.bundle(Ca::Server)?, &theirs) {
             return Err(format!(
                 "it belongs to a different cluster than this server's data. To replace that cluster, move the \
                  directory {} away first",
@@ -82,10 +85,10 @@ pub(super) async fn open(config: &Config, member: &Path, node: &str) -> Result<O
 
 /// Refuses a reset beside a cluster that goes on: its servers would give up what they wrote
 /// since, for the older data here. One that has lost its majority does not answer.
-async fn alone(others: &[ServerUrl], pki: &Pki) -> Result<(), String> {
+async fn check_not_running(others: &[ServerUrl], pki: &Pki) -> Result<(), String> {
     let asked = others
         .iter()
-        .take(MAX_ASKED)
+        .take(MAX_PROBED)
         .map(|server| async move { (server, cluster_history::fetch(server, pki).await) });
     let answers = futures::future::join_all(asked).await;
     match answers.into_iter().find(|(_, answer)| answer.is_some()) {
@@ -98,7 +101,7 @@ async fn alone(others: &[ServerUrl], pki: &Pki) -> Result<(), String> {
 }
 
 /// Opens a copy of a member's data.
-fn look(member: &Path, stand_in: &Path) -> Result<(Scratch, Arc<RocksEngine>, Records), String> {
+fn open_copy(member: &Path, stand_in: &Path) -> Result<(Scratch, Arc<RocksEngine>, Records), String> {
     let scratch = Scratch::new(stand_in.to_owned());
     let open = || {
         mirror(&MemberFiles::open(member)?.state, stand_in)?;

@@ -2,21 +2,25 @@
 
 use std::path::Path;
 
-use skiff_control_plane::files;
-use skiff_control_plane::layout::Layout;
 use skiff_sql::endpoint::Endpoint;
 use skiff_sql::transfer::Replacement;
 use skiff_store::scratch::Scratch;
 
 use super::{COPY, free_name};
-use crate::datastore::fill_database;
+use crate::files;
+use crate::layout::Layout;
 
 /// Writes what a member holds beside the store of a database, and puts it in its place. Answers
 /// where the old tables are.
 ///
 /// # Errors
 /// A sentence; the old tables are in place.
-pub(super) async fn replace(layout: &Layout, datastore: &Endpoint, member: &Path) -> Result<String, String> {
+pub(super) async fn replace(
+    layout: &Layout,
+    datastore: &Endpoint,
+    member: &Path,
+    fill_database: impl AsyncFnOnce(&Path, &Endpoint, &Path) -> Result<(), String>,
+) -> Result<String, String> {
     let scratch = Scratch::new(layout.db().join(COPY));
     files::make_dir(scratch.path())?;
     let unchanged = |problem: String| format!("{datastore}: {problem}. Nothing was changed");

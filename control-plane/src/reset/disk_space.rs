@@ -20,7 +20,7 @@ pub(super) fn check(dir: &Path, bytes: u64) -> Result<(), String> {
             free >> 20,
             dir.display(),
             needed >> 20,
-            super::ASIDE
+            super::OLD_DATA_PREFIX
         )),
     }
 }

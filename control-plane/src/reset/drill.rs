@@ -4,106 +4,127 @@
 //! serves is compared with what stands in the snapshot, and with the running cluster, if this
 //! server takes part in one and its history still reaches back that far. Nothing is left.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use skiff_backup::Repository;
-use skiff_control_plane::files;
-use skiff_control_plane::layout::Layout;
-use skiff_control_plane::pki::{Ca, Names, Pki};
+use skiff_net::process::{DirLock, lock_dir};
 use skiff_raft::offline::{MemberFiles, MemberState};
-use skiff_remote::{Options, RemoteStore};
-use skiff_sql::endpoint::{EtcdEndpoint, TlsFiles};
+use skiff_remote::RemoteStore;
 use skiff_store::engine::rocks::{RocksEngine, RocksOptions, mirror};
 use skiff_store::pb::etcdserverpb as pb;
 use skiff_store::scratch::Scratch;
 use skiff_store::{Read, ReadReply, Store, StoreExt};
-use tokio::sync::watch;
 
-use super::reset::{Restore, Source};
-use crate::cli::{Request, Settings};
-use crate::config::Config as EtcdConfig;
-use crate::datastore::blocking;
-use crate::etcd::Running;
-use crate::kine::upstream;
-use crate::process;
-use crate::util::arguments::Arguments;
-use crate::util::restore::{self, Unmade};
-use crate::util::scratch;
+use super::{CreateMember, Restore, Source};
+use crate::blocking;
+use crate::etcd::{etcdctl, remote};
+use crate::layout::Layout;
+use crate::pki::{Names, Pki};
 
 /// Below the server's databases.
-const FOLDER: &str = "drill";
+const DIR: &str = "drill";
 /// The member has this long until it answers.
-const STARTING: Duration = Duration::from_secs(120);
+const START_TIMEOUT: Duration = Duration::from_secs(120);
 /// The running cluster has this long to answer.
-const ASKING: Duration = Duration::from_secs(10);
-const PAUSE: Duration = Duration::from_millis(50);
+const CLUSTER_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// What a store holds at a revision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Holding {
+struct StoreState {
     revision: i64,
     compacted: i64,
     keys: i64,
     hash: u32,
 }
 
-/// Restores a snapshot on trial; answers what was found.
-///
-/// # Errors
-/// A sentence: it could not be restored, or holds something else than it should.
-pub(crate) async fn drill(
-    repository: &Repository,
-    layout: &Layout,
-    wanted: &Restore,
-) -> Result<Value, String> {
-    let begun = Instant::now();
-    let dir = layout.db().join(FOLDER);
-    let _lock = process::lock_dir("restore drill directory", &dir)?;
-    clear(&dir)?;
-    let _scratch = Scratch::new(dir.clone());
-    let sockets = scratch::Scratch::new(&Arguments::default())?;
-    let mut source = Source::snapshot(repository, &dir.join("fetched"), wanted).await?;
-    let config = settings(&dir.join("etcd"), sockets.path())?;
-    let (source, config, expected) = blocking(move || {
-        restore::make(&config, None, |dir| source.fill(dir)).map_err(|unmade| match unmade {
-            Unmade::Contents(error) => source.explain(&error),
-            Unmade::Place(problem) => problem,
-        })?;
-        let expected = at_rest(&config.data_dir).map_err(|error| source.explain(&error))?;
-        Ok((source, config, expected))
-    })
-    .await?;
-    let mut member = Running::start(config).await?;
-    let served = tokio::time::timeout(STARTING, serving(&*member.node(), expected.revision)).await;
-    let compared = match &served {
-        Ok(found) if *found == expected => compare(layout, &*member.node(), expected).await,
-        _ => Ok(None),
-    };
-    member.stop().await;
-    let found = served.map_err(|_| "timed out waiting for the restored member".to_owned())?;
-    if found != expected {
-        return Err(format!(
-            "{}: the restored member serves {found:?}, but the snapshot contains {expected:?}",
-            source.name()
-        ));
+/// A snapshot that was restored into a scratch directory, which is deleted on drop.
+pub struct Drill {
+    layout: Layout,
+    started: Instant,
+    source: Source,
+    expected: StoreState,
+    _scratch: Scratch,
+    _lock: DirLock,
+}
+
+/// How the restored member compares with the running cluster, if it does not differ.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Comparison {
+    /// Both have the same data at the snapshot's revision.
+    Equal,
+    /// No cluster is running here, or it has compacted that revision.
+    Skipped,
+}
+
+/// Where the [`CreateMember`] of a drill must create the data directory.
+#[must_use]
+pub fn data_dir(layout: &Layout) -> PathBuf {
+    layout.db().join(DIR).join("etcd")
+}
+
+impl Drill {
+    /// Fetches a snapshot and restores it into [`data_dir`].
+    ///
+    /// # Errors
+    /// Another drill is running, or the snapshot is missing or corrupt.
+    pub async fn restore(
+        repository: &Repository,
+        layout: &Layout,
+        request: &Restore,
+        create_member: impl CreateMember,
+    ) -> Result<Drill, String> {
+        let started = Instant::now();
+        let dir = layout.db().join(DIR);
+        let _lock = lock_dir("restore drill directory", &dir)?;
+        clear(&dir)?;
+        let _scratch = Scratch::new(dir.clone());
+        let mut source = Source::snapshot(repository, &dir.join("fetched"), request).await?;
+        let data_dir = data_dir(layout);
+        let (source, expected) = blocking(move || {
+            create_member(&mut source)?;
+            let expected = offline_state(&data_dir).map_err(|error| source.explain(&error))?;
+            Ok((source, expected))
+        })
+        .await?;
+        Ok(Drill { layout: layout.clone(), started, source, expected, _scratch, _lock })
     }
-    let cluster = match compared {
-        Ok(Some(())) => "equal".to_owned(),
-        Ok(None) => "not compared: no cluster runs here, or it has compacted that revision".to_owned(),
-        Err(problem) => return Err(format!("{}: {problem}", source.name())),
-    };
-    Ok(json!({
-        "snapshot": source.name(),
-        "revision": expected.revision,
-        "compactRevision": expected.compacted,
-        "keys": expected.keys,
-        "hash": expected.hash,
-        "cluster": cluster,
-        "seconds": begun.elapsed().as_secs_f64(),
-    }))
+
+    /// Compares `member`, started from [`data_dir`], with the snapshot and with the running cluster.
+    ///
+    /// # Errors
+    /// The member does not respond, or its data differs.
+    pub async fn verify(&self, member: &dyn Store) -> Result<Comparison, String> {
+        let (name, expected) = (self.source.name(), self.expected);
+        let served = tokio::time::timeout(START_TIMEOUT, wait_for_state(member, expected.revision)).await;
+        let found = served.map_err(|_| "timed out waiting for the restored member".to_owned())?;
+        if found != expected {
+            return Err(format!(
+                "{name}: the restored member serves {found:?}, but the snapshot contains {expected:?}"
+            ));
+        }
+        compare(&self.layout, member, expected).await.map_err(|problem| format!("{name}: {problem}"))
+    }
+
+    /// The report of a successful drill.
+    #[must_use]
+    pub fn report(&self, comparison: Comparison) -> Value {
+        json!({
+            "snapshot": self.source.name(),
+            "revision": self.expected.revision,
+            "compactRevision": self.expected.compacted,
+            "keys": self.expected.keys,
+            "hash": self.expected.hash,
+            "cluster": match comparison {
+                Comparison::Equal => "equal",
+                Comparison::Skipped => "not compared: no cluster runs here, or it has compacted that revision",
+            },
+            "seconds": self.started.elapsed().as_secs_f64(),
+        })
+    }
 }
 
 /// Deletes what a drill left that was killed.
@@ -119,33 +140,18 @@ fn clear(dir: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// A member of its own cluster, which nobody reaches.
-fn settings(data_dir: &Path, sockets: &Path) -> Result<EtcdConfig, String> {
-    let flags = [
-        format!("--data-dir={}", data_dir.display()),
-        format!("--listen-client-urls=unix://{}", sockets.join("client").display()),
-        format!("--listen-peer-urls=unix://{}", sockets.join("peer").display()),
-        "--advertise-client-urls=http://localhost:2379".to_owned(),
-        "--initial-cluster-token=drill".to_owned(),
-    ];
-    match Settings::parse(flags, []) {
-        Ok(Request::Run(settings)) => EtcdConfig::from_settings(&settings),
-        _ => Err("invalid configuration for the restored member".to_owned()),
-    }
-}
-
 /// What a member holds that does not run.
-fn at_rest(data_dir: &Path) -> Result<Holding, skiff_store::Error> {
-    let look = Scratch::new(data_dir.with_file_name("look"));
+fn offline_state(data_dir: &Path) -> Result<StoreState, skiff_store::Error> {
+    let copy = Scratch::new(data_dir.with_file_name("look"));
     let files = MemberFiles::open(data_dir)?;
-    mirror(&files.state, look.path())?;
+    mirror(&files.state, copy.path())?;
     let options = RocksOptions { compact: false, ..RocksOptions::default() };
-    let engine = Arc::new(RocksEngine::open(look.path(), &options)?);
+    let engine = Arc::new(RocksEngine::open(copy.path(), &options)?);
     let mvcc = MemberState::of_member(&files, engine)?.mvcc;
     let ReadReply::HashKv(hash) = mvcc.read(None, &Read::HashKv(pb::HashKvRequest::default()))? else {
         return Err(skiff_store::Error::Other("unexpected response to HashKV".to_owned()));
     };
-    Ok(Holding {
+    Ok(StoreState {
         revision: hash.hash_revision,
         compacted: hash.compact_revision,
         keys: mvcc.key_count() as i64,
@@ -154,17 +160,17 @@ fn at_rest(data_dir: &Path) -> Result<Holding, skiff_store::Error> {
 }
 
 /// What a store serves at a revision, as soon as it answers.
-async fn serving(store: &dyn Store, revision: i64) -> Holding {
+async fn wait_for_state(store: &dyn Store, revision: i64) -> StoreState {
     loop {
-        match holding(store, revision).await {
-            Ok(holding) => return holding,
+        match state_at(store, revision).await {
+            Ok(state_at) => return state_at,
             Err(error) => tracing::debug!(%error, "waiting for the restored member"),
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-async fn holding(store: &dyn Store, revision: i64) -> Result<Holding, skiff_store::Error> {
+async fn state_at(store: &dyn Store, revision: i64) -> Result<StoreState, skiff_store::Error> {
     let all = bytes::Bytes::from_static(b"\0");
     let count = pb::RangeRequest {
         key: all.clone(),
@@ -175,23 +181,23 @@ async fn holding(store: &dyn Store, revision: i64) -> Result<Holding, skiff_stor
     };
     let keys = store.range(count).await?.count;
     let hash = store.hash_kv(pb::HashKvRequest { revision }).await?;
-    Ok(Holding { revision: hash.hash_revision, compacted: hash.compact_revision, keys, hash: hash.hash })
+    Ok(StoreState { revision: hash.hash_revision, compacted: hash.compact_revision, keys, hash: hash.hash })
 }
 
-/// Compares the restored member with the running cluster; `None` where that cannot be.
-async fn compare(layout: &Layout, member: &dyn Store, expected: Holding) -> Result<Option<()>, String> {
-    let Some(cluster) = running(layout) else { return Ok(None) };
-    let live = tokio::time::timeout(ASKING, holding(&*cluster, expected.revision)).await;
+/// Compares the restored member with the running cluster.
+async fn compare(layout: &Layout, member: &dyn Store, expected: StoreState) -> Result<Comparison, String> {
+    let Some(cluster) = connect_to_cluster(layout) else { return Ok(Comparison::Skipped) };
+    let live = tokio::time::timeout(CLUSTER_TIMEOUT, state_at(&*cluster, expected.revision)).await;
     cluster.stop();
-    let Ok(Ok(live)) = live else { return Ok(None) };
+    let Ok(Ok(live)) = live else { return Ok(Comparison::Skipped) };
     // A hash covers what compaction leaves: the copy is brought to where the cluster is.
     if live.compacted > expected.compacted {
         let request = pb::CompactionRequest { revision: live.compacted, ..Default::default() };
         member.compact(request).await.map_err(|error| error.to_string())?;
     }
-    let restored = holding(member, expected.revision).await.map_err(|error| error.to_string())?;
+    let restored = state_at(member, expected.revision).await.map_err(|error| error.to_string())?;
     match restored == live {
-        true => Ok(Some(())),
+        true => Ok(Comparison::Equal),
         false => Err(format!(
             "the running cluster has different data at that revision: {live:?}, restored: {restored:?}. This is \
              expected after restoring an older snapshot; otherwise compare the members with `etcdctl endpoint hashkv \
@@ -201,18 +207,7 @@ async fn compare(layout: &Layout, member: &dyn Store, expected: Holding) -> Resu
 }
 
 /// The store of the server that runs here, if there is one.
-fn running(layout: &Layout) -> Option<Arc<RemoteStore>> {
+fn connect_to_cluster(layout: &Layout) -> Option<Arc<RemoteStore>> {
     let pki = Pki::new(layout.tls(), Names::default());
-    let environment = files::read_line(&layout.etcdctl()).ok()??;
-    let url =
-        environment.lines().find_map(|line| line.split_once("ETCDCTL_ENDPOINTS=").map(|(_, url)| url))?;
-    let tls = TlsFiles {
-        ca_file: Some(pki.file(Ca::EtcdServer.path(), "crt")),
-        cert_file: Some(pki.file("etcd/client", "crt")),
-        key_file: Some(pki.file("etcd/client", "key")),
-        skip_verify: false,
-    };
-    let addresses = url.trim_matches(['\'', '"']).split(',').map(str::to_owned).collect();
-    let (endpoints, tls) = upstream::endpoints(&EtcdEndpoint { addresses, tls }).ok()?;
-    RemoteStore::connect(watch::channel(endpoints).1, Options { tls, ..Options::default() }).ok()
+    remote::connect(&pki, &etcdctl::endpoints(layout)?).ok().map(|(store, _)| store)
 }

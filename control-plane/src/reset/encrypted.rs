@@ -15,22 +15,22 @@ const PREFIX: &[u8] = b"k8s:enc:";
 const PAGE: i64 = 1000;
 
 /// The encrypted objects of a snapshot.
-pub(super) struct Encrypted {
+pub(super) struct EncryptedObjects {
     count: usize,
     first: String,
 }
 
-impl Encrypted {
+impl EncryptedObjects {
     /// `None` where there is none. Blocks.
-    pub(super) fn find(mvcc: &Mvcc) -> Result<Option<Encrypted>, Error> {
+    pub(super) fn find(mvcc: &Mvcc) -> Result<Option<EncryptedObjects>, Error> {
         let (mut key, range_end) = (Bytes::from_static(REGISTRY.0), Bytes::from_static(REGISTRY.1));
-        let mut found: Option<Encrypted> = None;
+        let mut found: Option<EncryptedObjects> = None;
         loop {
             let request =
                 pb::RangeRequest { key, range_end: range_end.clone(), limit: PAGE, ..Default::default() };
             let ReadReply::Range(page) = mvcc.read(None, &Read::Range(request))? else { return Ok(found) };
-            for pair in page.kvs.iter().filter(|pair| pair.value.starts_with(PREFIX)) {
-                let first = || Encrypted { count: 0, first: pair.key.escape_ascii().to_string() };
+            for kv in page.kvs.iter().filter(|kv| kv.value.starts_with(PREFIX)) {
+                let first = || EncryptedObjects { count: 0, first: kv.key.escape_ascii().to_string() };
                 found.get_or_insert_with(first).count += 1;
             }
             match page.kvs.last() {
@@ -41,7 +41,7 @@ impl Encrypted {
     }
 }
 
-impl fmt::Display for Encrypted {
+impl fmt::Display for EncryptedObjects {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,

@@ -3,15 +3,14 @@
 
 use std::fs;
 
-use skiff_control_plane::files;
-use skiff_control_plane::layout::Layout;
-
-use super::wanted::Reset;
+use super::request::Reset;
+use crate::files;
+use crate::layout::Layout;
 
 /// What the flag says after this reset.
-pub(super) fn text(wanted: &Reset) -> String {
-    match &wanted.restore {
-        Some(restore) => format!("restored {} {:?} {:?}\n", restore.path, restore.until, wanted.bump),
+pub(super) fn text(request: &Reset) -> String {
+    match &request.restore {
+        Some(restore) => format!("restored {} {:?} {:?}\n", restore.path, restore.until, request.bump),
         None => "reset\n".to_owned(),
     }
 }
@@ -20,10 +19,10 @@ pub(super) fn text(wanted: &Reset) -> String {
 ///
 /// # Errors
 /// A sentence: it was done.
-pub(super) fn check(layout: &Layout, wanted: &Reset) -> Result<(), String> {
+pub(super) fn check(layout: &Layout, request: &Reset) -> Result<(), String> {
     let path = layout.reset_flag();
     let again = match files::read(&path)? {
-        Some(before) => wanted.restore.is_none() || before == text(wanted).as_bytes(),
+        Some(before) => request.restore.is_none() || before == text(request).as_bytes(),
         None => false,
     };
     match again {
@@ -40,7 +39,7 @@ pub(super) fn check(layout: &Layout, wanted: &Reset) -> Result<(), String> {
 ///
 /// # Errors
 /// A sentence with the path.
-pub(super) fn forget(layout: &Layout) -> Result<(), String> {
+pub(super) fn clear(layout: &Layout) -> Result<(), String> {
     let path = layout.reset_flag();
     match fs::remove_file(&path) {
         Err(e) if e.kind() != std::io::ErrorKind::NotFound => {

@@ -1,7 +1,7 @@
 //! `skiff server --cluster-reset`: a cluster of this server alone, from its own data or from a
 //! snapshot.
 //!
-//! 1. Nothing runs, and nothing contradicts itself (`wanted`, [`Flag`](flag)).
+//! 1. Nothing runs, and nothing contradicts itself (`request`, [`Flag`](flag)).
 //! 2. The new data is made beside the old (`source`), whole and audited.
 //! 3. What stands sealed in it must open with the token (`seals`).
 //! 4. A database is filled beside the old tables, which are swapped in one step (`database`).
@@ -16,130 +16,174 @@
 //! - Nothing that was there must be changed before the new data is complete.
 //! - The old data must never be deleted.
 
-mod advice;
+mod bootstrap_data;
 mod database;
+mod disk_space;
+pub mod drill;
 mod encrypted;
 mod flag;
-mod seals;
+mod report;
+mod request;
 mod source;
-mod space;
 mod switch;
-mod wanted;
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use skiff_control_plane::files;
-use skiff_control_plane::layout::Layout;
-use skiff_control_plane::pki::{Names, Pki};
-use skiff_control_plane::token::random;
+use skiff_net::process::{DirLock, lock_dir};
 use skiff_raft::metadata::Metadata;
+use skiff_sql::endpoint::Endpoint;
+use skiff_token::Token;
 
-use self::advice::{Aside, Done};
-pub(crate) use self::source::{NEWEST, Source};
+use self::report::PreviousData;
+pub use self::report::ResetReport;
+pub use self::request::{Reset, Restore, Until};
+pub use self::source::{NEWEST, SnapshotChain, Source};
 use self::switch::Switch;
-pub(crate) use self::wanted::{Reset, Restore, Until};
-use super::config::Config;
-use super::lifecycle::identity;
-use super::member::{self, Place};
-use super::snapshots::repository_of;
-use crate::config::Config as EtcdConfig;
-use crate::process;
-use crate::util::restore::{self, Unmade};
+use crate::layout::Layout;
+use crate::snapshots::{SnapshotStorage, repository_of};
+use crate::{blocking, files};
 
 /// The data directory to be, below `server/db`, until it is put in place.
-const FRESH: &str = "etcd-new";
+const STAGING: &str = "etcd-new";
 /// What is needed meanwhile, beside it; all of these begin with its name.
 const FETCHED: &str = "etcd-new.fetched";
-const STAND_IN: &str = "etcd-new.look";
+const INSPECTION_COPY: &str = "etcd-new.look";
 const COPY: &str = "etcd-new.copy";
 /// Beginning of the names of data that was moved aside, as K3s has it.
-const ASIDE: &str = "etcd-old-";
+const OLD_DATA_PREFIX: &str = "etcd-old-";
 
-/// Resets the cluster.
+/// Creates a member's data directory from a source, and returns its revision. It may block. The caller
+/// provides it because the member's configuration is the caller's.
+pub trait CreateMember: FnOnce(&mut Source) -> Result<i64, String> + Send + 'static {}
+
+impl<F: FnOnce(&mut Source) -> Result<i64, String> + Send + 'static> CreateMember for F {}
+
+/// The server that is reset.
+pub struct ResetOptions<'a> {
+    /// Its node name.
+    pub node: &'a str,
+    /// The name of its new etcd member.
+    pub member_name: &'a str,
+    /// The advertised host and port of its supervisor.
+    pub supervisor: &'a str,
+    /// The configured server token.
+    pub token: Option<&'a Token>,
+    /// Where its snapshots are stored.
+    pub storage: &'a SnapshotStorage,
+    /// Its external datastore, if any.
+    pub datastore: Option<&'a Endpoint>,
+}
+
+/// A reset that holds the lock on the server directory and has changed nothing yet.
+pub struct PreparedReset<'a> {
+    layout: &'a Layout,
+    request: &'a Reset,
+    _lock: DirLock,
+}
+
+/// Where the [`CreateMember`] of a reset must create the data directory.
+#[must_use]
+pub fn staging_dir(layout: &Layout) -> PathBuf {
+    layout.db().join(STAGING)
+}
+
+/// Locks the server directory, completes an interrupted reset, and checks that this one may run.
 ///
 /// # Errors
-/// A sentence: it cannot be, and nothing was changed.
-pub(super) async fn run(config: &Config, wanted: &Reset) -> Result<(), String> {
-    let layout = &config.layout;
-    let _lock = process::lock_dir("server directory", layout.server())
+/// The server is running, the same reset was just done, or the data directory cannot be renamed.
+pub fn prepare<'a>(layout: &'a Layout, request: &'a Reset) -> Result<PreparedReset<'a>, String> {
+    let _lock = lock_dir("server directory", layout.server())
         .map_err(|problem| format!("{problem}: stop the server first, then run this again"))?;
     switch::finish(layout)?;
-    flag::check(layout, wanted)?;
+    flag::check(layout, request)?;
     clean(layout)?;
-    let made = make(config, wanted).await;
-    if made.is_err() && !layout.reset_switch().exists() {
-        // Of no use to anyone; the next start would delete it as well.
-        let _ = clean(layout);
+    check_renamable(layout)?;
+    Ok(PreparedReset { layout, request, _lock })
+}
+
+impl PreparedReset<'_> {
+    /// Resets the cluster. With an external datastore, `fill_database(member, target, scratch)` copies a
+    /// member's data directory into a database.
+    ///
+    /// # Errors
+    /// The source is missing or corrupt, the token does not decrypt it, or its cluster is still running.
+    /// Nothing was changed.
+    pub async fn run(
+        self,
+        options: &ResetOptions<'_>,
+        create_member: impl CreateMember,
+        fill_database: impl AsyncFnOnce(&Path, &Endpoint, &Path) -> Result<(), String>,
+    ) -> Result<ResetReport, String> {
+        let report = replace_data(self.layout, self.request, options, create_member, fill_database).await;
+        if report.is_err() && !self.layout.reset_switch().exists() {
+            // Best effort: the next start deletes the leftovers too.
+            let _ = clean(self.layout);
+        }
+        report
     }
-    made.map(|done| print!("{done}"))
 }
 
 /// Before a start without a reset: finishes what a reset began, and forgets that there was one.
 ///
 /// # Errors
 /// A sentence with the path.
-pub(super) fn before_start(layout: &Layout) -> Result<(), String> {
+pub fn before_start(layout: &Layout) -> Result<(), String> {
     if switch::finish(layout)? {
         tracing::warn!("completed an interrupted cluster reset");
     }
     clean(layout)?;
-    flag::forget(layout)
+    flag::clear(layout)
 }
 
-async fn make(config: &Config, wanted: &Reset) -> Result<Done, String> {
-    let layout = &config.layout;
-    check_place(config)?;
-    let identity = identity(config)?;
-    let place =
-        Place { name: format!("{}-{}", identity.node, random::hex::<4>()?), address: identity.address };
-    let source = match &wanted.restore {
+async fn replace_data(
+    layout: &Layout,
+    request: &Reset,
+    options: &ResetOptions<'_>,
+    create_member: impl CreateMember,
+    fill_database: impl AsyncFnOnce(&Path, &Endpoint, &Path) -> Result<(), String>,
+) -> Result<ResetReport, String> {
+    let mut source = match &request.restore {
         Some(restore) => {
             files::make_dir(&layout.db())?;
-            let snapshots = repository_of(&config.snapshots.places, &restore.path)?;
+            let snapshots = repository_of(options.storage, &restore.path)?;
             Source::snapshot(&snapshots, &layout.db().join(FETCHED), restore).await?
         }
         None => Source::own(layout, &layout.db().join(FETCHED))?,
     };
-    let etcd = settings(layout, &place)?;
-    let bump = wanted.bump;
-    let (source, restored) = crate::datastore::blocking(move || {
-        let mut source = source;
-        let restored = restore::make(&etcd, bump, |dir| source.fill(dir)).map_err(|unmade| match unmade {
-            Unmade::Contents(error) => source.explain(&error),
-            Unmade::Place(problem) => problem,
-        })?;
-        Ok((source, restored))
-    })
-    .await?;
-    let fresh = layout.db().join(FRESH);
-    let opened = seals::open(config, &fresh, &identity.node).await;
+    let (source, revision) =
+        blocking(move || create_member(&mut source).map(|revision| (source, revision))).await?;
+    let staging = layout.db().join(STAGING);
+    let opened = bootstrap_data::open(layout, options, request.restore.is_none(), &staging).await;
     let recovered = opened.map_err(|problem| format!("{}: {problem}. Nothing was changed", source.name()))?;
-    let (sealed, aside) = match &config.datastore {
+    let (sealed, aside) = match options.datastore {
         Some(datastore) => {
-            let old = database::replace(layout, datastore, &fresh).await?;
-            let switch = Switch::shared(recovered, flag::text(wanted));
+            let old = database::replace(layout, datastore, &staging, fill_database).await?;
+            let switch = Switch::new(None, recovered, flag::text(request));
             clean(layout)?;
             switch.commit(layout)?;
-            (switch.has_secrets(), Aside::Database(old))
+            (switch.has_secrets(), PreviousData::Database(old))
         }
         None => {
-            name(layout, &fresh, &place.name)?;
-            let aside = layout.etcd().exists().then(|| free_name(layout));
-            let switch = Switch::new(aside.clone(), recovered, flag::text(wanted));
+            write_identity(layout, &staging, options.member_name)?;
+            let aside = layout.etcd().exists().then(|| free_write_identity(layout));
+            let switch = Switch::new(aside.clone(), recovered, flag::text(request));
             switch.commit(layout)?;
-            (switch.has_secrets(), Aside::Folder(aside.map(|name| layout.db().join(name)), layout.etcd()))
+            (
+                switch.has_secrets(),
+                PreviousData::Directory(aside.map(|name| layout.db().join(name)), layout.etcd()),
+            )
         }
     };
     switch::finish(layout)?;
-    Ok(Done {
+    Ok(ResetReport {
         source,
-        revision: restored.revision,
-        bumped: bump.is_some(),
-        member: place.name,
-        supervisor: identity.supervisor,
+        revision,
+        bumped: request.bump.is_some(),
+        member: options.member_name.to_owned(),
+        supervisor: options.supervisor.to_owned(),
         aside,
         sealed,
         token: layout.token(),
@@ -147,8 +191,8 @@ async fn make(config: &Config, wanted: &Reset) -> Result<Done, String> {
 }
 
 /// Refuses what would keep the new data from its place.
-fn check_place(config: &Config) -> Result<(), String> {
-    let (etcd, db) = (config.layout.etcd(), config.layout.db());
+fn check_renamable(layout: &Layout) -> Result<(), String> {
+    let (etcd, db) = (layout.etcd(), layout.db());
     if let (Ok(etcd_data), Ok(db_data)) = (fs::symlink_metadata(&etcd), fs::metadata(&db))
         && (!etcd_data.is_dir() || etcd_data.dev() != db_data.dev())
     {
@@ -159,28 +203,12 @@ fn check_place(config: &Config) -> Result<(), String> {
             db = db.display()
         ));
     }
-    let names_log = |argument: &&String| argument.trim_start_matches('-').starts_with("wal-dir=");
-    match config.etcd_args.iter().find(names_log) {
-        Some(argument) => Err(format!(
-            "the new member keeps its WAL in the data directory: remove --etcd-arg={argument} from this server's \
-             configuration. Nothing was changed"
-        )),
-        None => Ok(()),
-    }
-}
-
-/// The settings of the member to be: those of a first start, in a cluster that no other has been.
-fn settings(layout: &Layout, place: &Place) -> Result<EtcdConfig, String> {
-    let pki = Pki::new(layout.tls(), Names::default());
-    let unique = format!("initial-cluster-token=reset-{}", random::hex::<16>()?);
-    let mut settings = member::settings(layout, &pki, place, None, false, &[unique])?;
-    settings.data_dir = layout.db().join(FRESH);
-    Ok(settings)
+    Ok(())
 }
 
 /// Names the new member, and the cluster whose data it replaces, which a snapshot may not know.
-fn name(layout: &Layout, fresh: &Path, name: &str) -> Result<(), String> {
-    let below = |path: std::path::PathBuf| path.file_name().map(|name| fresh.join(name)).unwrap_or(path);
+fn write_identity(layout: &Layout, staging: &Path, name: &str) -> Result<(), String> {
+    let below = |path: PathBuf| path.file_name().map(|name| staging.join(name)).unwrap_or(path);
     files::write(&below(layout.member_name()), name.as_bytes())?;
     if !layout.has_member() {
         return Ok(());
@@ -194,9 +222,9 @@ fn name(layout: &Layout, fresh: &Path, name: &str) -> Result<(), String> {
 }
 
 /// A name that nothing in the folder has.
-fn free_name(layout: &Layout) -> String {
+fn free_write_identity(layout: &Layout) -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let mut names = (now..).map(|number| format!("{ASIDE}{number}"));
+    let mut names = (now..).map(|number| format!("{OLD_DATA_PREFIX}{number}"));
     names.find(|name| !layout.db().join(name).exists()).unwrap_or_default()
 }
 
@@ -204,8 +232,8 @@ fn free_name(layout: &Layout) -> String {
 ///
 /// # Errors
 /// A sentence with the path.
-pub(super) fn set_aside(layout: &Layout) -> Result<std::path::PathBuf, String> {
-    let aside = layout.db().join(free_name(layout));
+pub(crate) fn set_aside(layout: &Layout) -> Result<PathBuf, String> {
+    let aside = layout.db().join(free_write_identity(layout));
     switch::rename(&layout.etcd(), &aside)?;
     Ok(aside)
 }
@@ -214,7 +242,7 @@ pub(super) fn set_aside(layout: &Layout) -> Result<std::path::PathBuf, String> {
 fn clean(layout: &Layout) -> Result<(), String> {
     let Ok(entries) = fs::read_dir(layout.db()) else { return Ok(()) };
     for entry in entries.flatten() {
-        if entry.file_name().to_string_lossy().starts_with(FRESH) {
+        if entry.file_name().to_string_lossy().starts_with(STAGING) {
             let path = entry.path();
             fs::remove_dir_all(&path).map_err(|e| format!("failed to delete {}: {e}", path.display()))?;
         }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use super::source::Source;
 
 /// A reset that is done.
-pub(super) struct Done {
+pub struct ResetReport {
     pub(super) source: Source,
     pub(super) revision: i64,
     pub(super) bumped: bool,
@@ -14,23 +14,23 @@ pub(super) struct Done {
     pub(super) member: String,
     /// Where this server's supervisor will be: host and port.
     pub(super) supervisor: String,
-    pub(super) aside: Aside,
+    pub(super) aside: PreviousData,
     /// Authorities and token came with the data.
     pub(super) sealed: bool,
     pub(super) token: PathBuf,
 }
 
 /// Where the data is that was here.
-pub(super) enum Aside {
+pub(super) enum PreviousData {
     /// In a folder, if there was any; and where it was.
-    Folder(Option<PathBuf>, PathBuf),
+    Directory(Option<PathBuf>, PathBuf),
     /// In the datastore, in these words.
     Database(String),
 }
 
-impl fmt::Display for Done {
+impl fmt::Display for ResetReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Aside::Folder(..) = self.aside {
+        if let PreviousData::Directory(..) = self.aside {
             writeln!(f, "The cluster has one member now: this server, {}.", self.member)?;
         }
         match &self.source {
@@ -39,22 +39,22 @@ impl fmt::Display for Done {
             }
             Source::Snapshot(chain) => {
                 writeln!(f, "Restored {}, up to revision {}.", chain.name, self.revision)?;
-                self.origin(f, chain.foreign)?;
+                self.origin(f, chain.k3s_records)?;
                 if let Some(encrypted) = &chain.encrypted {
                     writeln!(f, "{encrypted}")?;
                 }
             }
         }
         match &self.aside {
-            Aside::Folder(Some(aside), etcd) => writeln!(
+            PreviousData::Directory(Some(aside), etcd) => writeln!(
                 f,
                 "The previous data is in {aside}. To roll back: stop this server, rename {etcd}, and rename {aside} \
                  to {etcd}. Delete it once it is no longer needed.",
                 aside = aside.display(),
                 etcd = etcd.display()
             )?,
-            Aside::Folder(None, _) => {}
-            Aside::Database(old) => writeln!(
+            PreviousData::Directory(None, _) => {}
+            PreviousData::Database(old) => writeln!(
                 f,
                 "The previous tables are in {old}. You can inspect them there, move them back with all servers \
                  stopped, or delete them once they are no longer needed."
@@ -65,9 +65,9 @@ impl fmt::Display for Done {
     }
 }
 
-impl Done {
+impl ResetReport {
     /// Authorities and token: those of the snapshot, or of whom else.
-    fn origin(&self, f: &mut fmt::Formatter<'_>, foreign: usize) -> fmt::Result {
+    fn origin(&self, f: &mut fmt::Formatter<'_>, k3s_records: usize) -> fmt::Result {
         if self.sealed {
             return writeln!(
                 f,
@@ -80,7 +80,7 @@ impl Done {
             "The snapshot was not taken by Skiff and contains no Skiff CAs or token. This server keeps its own, or \
              generates new ones when it starts; nodes must rejoin."
         )?;
-        match foreign {
+        match k3s_records {
             0 => Ok(()),
             _ => writeln!(
                 f,
@@ -90,7 +90,7 @@ impl Done {
     }
 
     fn next(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Aside::Database(_) = self.aside {
+        if let PreviousData::Database(_) = self.aside {
             return writeln!(
                 f,
                 "\nNext: start every server normally, without --cluster-reset, in any order."

@@ -7,9 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use skiff_backup::place::{Folder, check_name};
 use skiff_backup::{Info, Notes, Repository, Silent, Target};
-use skiff_control_plane::bootstrap::is_ours;
-use skiff_control_plane::files;
-use skiff_control_plane::layout::Layout;
+use skiff_net::process::{DirLock, lock_for_reading};
 use skiff_raft::offline::{MemberFiles, MemberState};
 use skiff_store::engine::Engine;
 use skiff_store::engine::rocks::{RocksEngine, RocksOptions, mirror};
@@ -21,33 +19,41 @@ use skiff_store::pb::skiff::v1::{Command, command::Op};
 use skiff_store::scratch::Scratch;
 use skiff_store::{Error, Read, ReadReply};
 
-use super::encrypted::Encrypted;
-use super::space;
-use super::wanted::{Restore, Until};
-use crate::process::DirLock;
-use crate::util::source::lock;
+use super::disk_space;
+use super::encrypted::EncryptedObjects;
+use super::request::{Restore, Until};
+use crate::bootstrap::is_ours;
+use crate::files;
+use crate::layout::Layout;
 
 /// Where K3s keeps what its servers share, and we ours.
 const BOOTSTRAP: (&[u8], &[u8]) = (b"/bootstrap/", b"/bootstrap0");
 
 /// What new data is made from.
-pub(crate) enum Source {
+pub enum Source {
     /// The data of this server, to which nobody writes.
-    Own { dir: PathBuf, stand_in: Scratch, _lock: Option<DirLock> },
+    Own {
+        /// Its data directory.
+        dir: PathBuf,
+        /// Holds the copy that is opened in its place.
+        stand_in: Scratch,
+        /// Keeps a member from starting there.
+        _lock: Option<DirLock>,
+    },
     /// Snapshots.
-    Snapshot(Box<Chain>),
+    Snapshot(Box<SnapshotChain>),
 }
 
 /// A whole snapshot and what goes on from it, in files that nobody else changes.
-pub(crate) struct Chain {
+pub struct SnapshotChain {
     /// Where the last of them is.
     pub(super) name: String,
     files: Vec<(String, PathBuf)>,
     until: Until,
     /// Records of K3s's that were left out.
-    pub(super) foreign: usize,
+    pub(super) k3s_records: usize,
     /// Objects whose key is not restored.
-    pub(super) encrypted: Option<Encrypted>,
+    pub(super) encrypted: Option<EncryptedObjects>,
     _fetched: Scratch,
 }
 
@@ -69,8 +75,8 @@ impl Source {
                  this one to it"
                 .to_owned());
         }
-        let lock = lock(&layout.etcd())?;
-        space::check(&layout.db(), 0)?;
+        let lock = lock_for_reading(&layout.etcd()).map_err(|problem| format!("{problem}; stop it first"))?;
+        disk_space::check(&layout.db(), 0)?;
         Ok(Source::Own { dir: layout.etcd(), stand_in: Scratch::new(scratch.to_owned()), _lock: lock })
     }
 
@@ -89,7 +95,7 @@ impl Source {
         let (repository, chain) = find(repository, scratch, restore).await?;
         let name = chain.last().map(|info| info.location.clone()).unwrap_or_default();
         // Out of its envelope a file may be larger by far; most is seen once it is.
-        space::check(scratch, chain.iter().map(|info| info.size).sum())?;
+        disk_space::check(scratch, chain.iter().map(|info| info.size).sum())?;
         let (mut files, mut size) = (Vec::new(), 0);
         for (number, info) in chain.into_iter().enumerate() {
             let path = scratch.join(number.to_string());
@@ -97,13 +103,13 @@ impl Source {
             size += path.metadata().map_err(|e| format!("{}: {e}", path.display()))?.len();
             files.push((info.name, path));
         }
-        space::check(scratch, size.saturating_mul(3) / 2)?;
+        disk_space::check(scratch, size.saturating_mul(3) / 2)?;
         let until = restore.until;
-        Ok(Source::Snapshot(Box::new(Chain {
+        Ok(Source::Snapshot(Box::new(SnapshotChain {
             name,
             files,
             until,
-            foreign: 0,
+            k3s_records: 0,
             encrypted: None,
             _fetched: fetched,
         })))
@@ -118,7 +124,7 @@ impl Source {
     }
 
     /// An error in the words of who knows the source alone.
-    pub(crate) fn explain(&self, error: &Error) -> String {
+    pub fn explain(&self, error: &Error) -> String {
         format!("{}: {error}; nothing was changed", self.name())
     }
 
@@ -126,7 +132,7 @@ impl Source {
     ///
     /// # Errors
     /// It is damaged, or the disk fails.
-    pub(crate) fn fill(&mut self, dir: &Path) -> Result<(), Error> {
+    pub fn fill(&mut self, dir: &Path) -> Result<(), Error> {
         match self {
             Source::Own { dir: own, stand_in, .. } => {
                 let files = MemberFiles::open(own)?;
@@ -166,7 +172,7 @@ async fn find(
     if restore.path.contains('/') && !is_url {
         return Err(format!("file {} not found; list snapshots with skiff etcd-snapshot ls", path.display()));
     }
-    let told = |error: skiff_backup::Error| match is_url {
+    let with_hint = |error: skiff_backup::Error| match is_url {
         true => {
             format!("{error}. A snapshot in S3 requires the S3 flags: --etcd-s3, --etcd-s3-endpoint, ...")
         }
@@ -179,15 +185,15 @@ async fn find(
         Until::Revision(revision) => Target::Revision(revision),
         Until::Time(at) => Target::Time(at),
     };
-    let chain = repository.chain(&target).await.map_err(told)?;
+    let chain = repository.chain(&target).await.map_err(with_hint)?;
     Ok((repository.clone(), chain))
 }
 
 /// What stands for a name where the newest snapshot is meant, or whichever leads to a revision or
 /// a moment.
-pub(crate) const NEWEST: &str = "newest";
+pub const NEWEST: &str = "newest";
 
-impl Chain {
+impl SnapshotChain {
     fn fill(&mut self, dir: &Path) -> Result<(), Error> {
         let mut chain = Vec::new();
         let mut moments = Vec::new();
@@ -198,37 +204,38 @@ impl Chain {
                 Notes::decode(name, &snapshot.notes()).map_err(|error| Error::Other(error.to_string()))?;
             if let Some(notes) = notes {
                 moments.extend(notes.moments.iter().map(|moment| (moment.at, moment.revision)));
-                moments.push((notes.created + WAITED, snapshot.revision()));
+                moments.push((notes.created + MAX_QUEUE_MILLIS, snapshot.revision()));
             }
             chain.push(snapshot);
         }
         let until = match self.until {
             Until::End => None,
             Until::Revision(revision) => Some(revision),
-            Until::Time(at) => Some(as_of(&moments, at)?),
+            Until::Time(at) => Some(revision_at(&moments, at)?),
         };
         std::fs::create_dir(dir).map_err(|e| Error::Storage(format!("{}: {e}", dir.display())))?;
         let engine = open(dir)?;
         fill_chain(&chain, until, engine.clone())?;
         engine.flush()?;
         let mvcc = Mvcc::open(engine.clone(), MvccConfig::default())?;
-        let (ours, foreign) = bootstrap(&mvcc)?.into_iter().partition::<Vec<_>, _>(|kv| is_ours(&kv.value));
+        let (ours, k3s_records) =
+            bootstrap(&mvcc)?.into_iter().partition::<Vec<_>, _>(|kv| is_ours(&kv.value));
         // Our own keys of encryption come with the data.
         if ours.is_empty() {
-            self.encrypted = Encrypted::find(&mvcc)?;
+            self.encrypted = EncryptedObjects::find(&mvcc)?;
         }
-        self.foreign = foreign.len();
-        drop_foreign(&mvcc, &engine, foreign)?;
+        self.k3s_records = k3s_records.len();
+        delete_k3s_bootstrap(&mvcc, &engine, k3s_records)?;
         Ok(())
     }
 }
 
 /// Milliseconds after which all of a snapshot was there for sure: it may have waited for its turn
 /// since it was asked for.
-const WAITED: i64 = 5 * 60 * 1000;
+const MAX_QUEUE_MILLIS: i64 = 5 * 60 * 1000;
 
 /// The newest revision that there was at a moment.
-fn as_of(moments: &[(i64, i64)], at: i64) -> Result<i64, Error> {
+fn revision_at(moments: &[(i64, i64)], at: i64) -> Result<i64, Error> {
     let before = moments.iter().filter(|(then, _)| *then <= at).map(|(_, revision)| *revision);
     before.max().ok_or_else(|| {
         Error::Other("it does not go back to that time; try an earlier snapshot, or --to-revision".to_owned())
@@ -250,11 +257,11 @@ fn bootstrap(mvcc: &Mvcc) -> Result<Vec<KeyValue>, Error> {
 
 /// Deletes what K3s's servers share among themselves: it stands where ours will, and only K3s
 /// can open it.
-fn drop_foreign(mvcc: &Mvcc, engine: &RocksEngine, foreign: Vec<KeyValue>) -> Result<(), Error> {
+fn delete_k3s_bootstrap(mvcc: &Mvcc, engine: &RocksEngine, k3s_records: Vec<KeyValue>) -> Result<(), Error> {
     let delete = |kv: KeyValue| {
         Command::from(Op::DeleteRange(pb::DeleteRangeRequest { key: kv.key, ..Default::default() }))
     };
-    let commands: Vec<Command> = foreign.into_iter().map(delete).collect();
+    let commands: Vec<Command> = k3s_records.into_iter().map(delete).collect();
     if !commands.is_empty() {
         let (term, index) = (mvcc.chronicle().stored().applied_term, mvcc.applied_index() + 1);
         mvcc.apply(&[Entry { term, index, position: mvcc.position(), commands }])?;
@@ -271,8 +278,8 @@ mod tests {
     fn a_moment_has_the_newest_revision_before_it() {
         let moments = [(10, 100), (20, 100), (30, 150), (30, 160)];
         for (at, revision) in [(10, 100), (29, 100), (30, 160), (99, 160)] {
-            assert_eq!(as_of(&moments, at).unwrap(), revision, "{at}");
+            assert_eq!(revision_at(&moments, at).unwrap(), revision, "{at}");
         }
-        assert!(as_of(&moments, 9).is_err());
+        assert!(revision_at(&moments, 9).is_err());
     }
 }

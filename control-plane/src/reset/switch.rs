@@ -5,14 +5,14 @@ use std::fs::{self, File};
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
-use skiff_control_plane::bootstrap::{Bundle, Recovered};
-use skiff_control_plane::files;
-use skiff_control_plane::layout::Layout;
-use skiff_control_plane::pki::{Names, Pki};
-use skiff_control_plane::supervisor::write_files;
-use skiff_control_plane::token::Secrets;
 
-use super::FRESH;
+use super::STAGING;
+use crate::bootstrap::{Bundle, Recovered};
+use crate::files;
+use crate::layout::Layout;
+use crate::pki::{Names, Pki};
+use crate::supervisor::write_files;
+use crate::token::Secrets;
 
 /// Version of the file.
 const VERSION: u32 = 1;
@@ -37,11 +37,6 @@ impl Switch {
         Switch { version: VERSION, aside, shared, flag }
     }
 
-    /// Of a server whose data is in a database: that is done by then.
-    pub(super) fn shared(recovered: Option<Recovered>, flag: String) -> Switch {
-        Switch::new(None, recovered, flag)
-    }
-
     /// Whether authorities and a token came with the data.
     pub(super) fn has_secrets(&self) -> bool {
         self.shared.is_some()
@@ -58,40 +53,40 @@ impl Switch {
 
     /// Each step may be done again.
     fn steps(&self) -> [Step; 4] {
-        [Switch::move_aside, Switch::move_in, Switch::share, Switch::raise_flag]
+        [Switch::move_aside, Switch::move_in, Switch::install_secrets, Switch::write_flag]
     }
 
     fn move_aside(&self, layout: &Layout) -> Result<(), String> {
         let Some(aside) = self.aside.as_ref().map(|name| layout.db().join(name)) else { return Ok(()) };
-        match aside.exists() || !layout.db().join(FRESH).exists() {
+        match aside.exists() || !layout.db().join(STAGING).exists() {
             true => Ok(()),
             false => rename(&layout.etcd(), &aside),
         }
     }
 
     fn move_in(&self, layout: &Layout) -> Result<(), String> {
-        let fresh = layout.db().join(FRESH);
-        match fresh.exists() {
-            true => rename(&fresh, &layout.etcd()),
+        let staging = layout.db().join(STAGING);
+        match staging.exists() {
+            true => rename(&staging, &layout.etcd()),
             false if layout.etcd().exists() || self.aside.is_none() => Ok(()),
             false => Err(format!(
                 "{}, created by a cluster reset, is missing: to continue with the previous data, rename the newest \
                  {}* next to it to etcd and delete {}",
-                fresh.display(),
-                super::ASIDE,
+                staging.display(),
+                super::OLD_DATA_PREFIX,
                 layout.reset_switch().display()
             )),
         }
     }
 
-    fn share(&self, layout: &Layout) -> Result<(), String> {
+    fn install_secrets(&self, layout: &Layout) -> Result<(), String> {
         let Some((bundle, secrets)) = &self.shared else { return Ok(()) };
         let pki = Pki::new(layout.tls(), Names::default());
         bundle.write(&pki)?;
         write_files(layout, &pki, secrets)
     }
 
-    fn raise_flag(&self, layout: &Layout) -> Result<(), String> {
+    fn write_flag(&self, layout: &Layout) -> Result<(), String> {
         files::write(&layout.reset_flag(), self.flag.as_bytes())
     }
 }
@@ -134,14 +129,14 @@ mod tests {
 
     fn layout(dir: &Path) -> Layout {
         let layout = Layout::new(dir);
-        for (path, text) in [(layout.etcd(), "old"), (layout.db().join(FRESH), "new")] {
+        for (path, text) in [(layout.etcd(), "old"), (layout.db().join(STAGING), "new")] {
             files::write(&path.join("data"), text.as_bytes()).unwrap();
         }
         layout
     }
 
     fn contents(layout: &Layout) -> [Option<String>; 3] {
-        let paths = [layout.etcd(), layout.db().join(FRESH), layout.db().join("etcd-old-1")];
+        let paths = [layout.etcd(), layout.db().join(STAGING), layout.db().join("etcd-old-1")];
         paths.map(|path| files::read_line(&path.join("data")).unwrap())
     }
 

@@ -25,6 +25,7 @@ mod request;
 mod retention;
 mod s3;
 mod s3_queue;
+mod s3_url;
 mod schedule;
 mod storage;
 #[cfg(test)]
@@ -37,8 +38,9 @@ pub use file::{Metadata, SnapshotError, SnapshotFile, Spec, Status};
 pub use manager::SnapshotManager;
 pub use request::{FileList, Operation, Request, Response, inherited_retention, list_offline};
 pub use s3::S3;
+pub use s3_url::{IncompleteS3Url, S3Url};
 pub use schedule::Schedule;
-pub use storage::SnapshotStorage;
+pub use storage::{SnapshotStorage, repository_of};
 
 // Former names.
 #[doc(hidden)]

@@ -2,10 +2,13 @@
 
 /// Where a snapshot is. Its parts are not percent-encoded, as with the AWS CLI.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct S3Url<'a> {
-    pub(crate) bucket: &'a str,
-    pub(crate) folder: &'a str,
-    pub(crate) name: &'a str,
+pub struct S3Url<'a> {
+    /// The bucket name.
+    pub bucket: &'a str,
+    /// The key prefix; may be empty.
+    pub folder: &'a str,
+    /// The snapshot name.
+    pub name: &'a str,
 }
 
 /// An `s3://` URL that lacks a part.
@@ -13,11 +16,11 @@ pub(crate) struct S3Url<'a> {
 #[error(
     "{0} does not name a snapshot: expected s3://BUCKET/NAME or s3://BUCKET/FOLDER/NAME, where NAME may be newest"
 )]
-pub(crate) struct Incomplete(String);
+pub struct IncompleteS3Url(String);
 
 impl<'a> S3Url<'a> {
     /// `None` for a text that is no `s3://` URL.
-    pub(crate) fn parse(text: &'a str) -> Result<Option<Self>, Incomplete> {
+    pub fn parse(text: &'a str) -> Result<Option<Self>, IncompleteS3Url> {
         let Some((_, rest)) = text.split_once("://").filter(|(scheme, _)| scheme.eq_ignore_ascii_case("s3"))
         else {
             return Ok(None);
@@ -25,7 +28,7 @@ impl<'a> S3Url<'a> {
         let (bucket, key) = rest.split_once('/').unwrap_or((rest, ""));
         let (folder, name) = key.rsplit_once('/').unwrap_or(("", key));
         if bucket.is_empty() || name.is_empty() {
-            return Err(Incomplete(text.to_owned()));
+            return Err(IncompleteS3Url(text.to_owned()));
         }
         Ok(Some(S3Url { bucket, folder, name }))
     }

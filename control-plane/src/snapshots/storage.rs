@@ -8,6 +8,7 @@ use skiff_backup::place::{Folder, Place};
 use skiff_backup::{Info, Repository, Result};
 
 use super::S3;
+use super::s3_url::S3Url;
 
 /// A folder, and a bucket beside it where one is set.
 #[derive(Debug, Clone)]
@@ -94,4 +95,16 @@ impl Backends {
             false => repository,
         }
     }
+}
+
+/// The repository to search for `snapshot`: only the bucket for an `s3://` URL, otherwise all of `storage`.
+///
+/// # Errors
+/// The URL or the storage configuration is invalid.
+pub fn repository_of(storage: &SnapshotStorage, snapshot: &str) -> std::result::Result<Repository, String> {
+    let bucket = match S3Url::parse(snapshot).map_err(|problem| problem.to_string())? {
+        Some(_) => storage.bucket_repository().map_err(|problem| problem.to_string())?,
+        None => None,
+    };
+    bucket.map_or_else(|| storage.repository().map_err(|problem| problem.to_string()), Ok)
 }

@@ -15,7 +15,10 @@ pub use bootstrap::BootstrapToken;
 pub use encryption::Encryption;
 pub use secrets::{Secrets, SharedSecrets};
 
-use skiff_token::CaHash;
+use skiff_token::{Bootstrap, CaHash, Credentials, Password, Token};
+
+use crate::files;
+use crate::layout::Layout;
 
 /// The user whose password lets a server join.
 pub const SERVER_USER: &str = "server";
@@ -33,4 +36,23 @@ pub fn full(hash: &CaHash, user: &str, password: &str) -> String {
 #[must_use]
 pub fn full_bootstrap(hash: &CaHash, token: &str) -> String {
     format!("K10{hash}::{token}")
+}
+
+/// The secret part of a token.
+#[must_use]
+pub fn password_of(token: &Token) -> String {
+    match &token.credentials {
+        Credentials::Password(Password { password, .. }) => password.clone(),
+        Credentials::Bootstrap(Bootstrap { id, secret }) => format!("{id}.{secret}"),
+    }
+}
+
+/// The token that an earlier start saved in `server/token`, if any.
+///
+/// # Errors
+/// The file is unreadable or does not contain a token.
+pub fn saved(layout: &Layout) -> Result<Option<Token>, String> {
+    let path = layout.token();
+    let Some(text) = files::read_line(&path)? else { return Ok(None) };
+    text.parse().map(Some).map_err(|e| format!("{}: {e}", path.display()))
 }

@@ -1,0 +1,77 @@
+//! The name and URLs of a server's etcd member, on K3s's ports.
+
+use std::net::{IpAddr, SocketAddr};
+
+use crate::files;
+use crate::layout::Layout;
+use crate::supervisor::JoinedMember;
+use crate::token::random;
+
+/// The client port.
+pub const CLIENT_PORT: u16 = 2379;
+/// The peer port.
+pub const PEER_PORT: u16 = 2380;
+/// The metrics port.
+pub const METRICS_PORT: u16 = 2381;
+
+/// Where a store is.
+pub struct EtcdMember {
+    /// Its name.
+    pub name: String,
+    /// Its host's address.
+    pub address: IpAddr,
+}
+
+impl EtcdMember {
+    /// Where clients reach it.
+    pub fn client_url(&self) -> String {
+        format!("https://{}", SocketAddr::new(self.address, CLIENT_PORT))
+    }
+
+    /// Where peers reach it.
+    pub fn peer_url(&self) -> String {
+        peer_url(self.address)
+    }
+}
+
+/// Where peers reach the store of a host.
+pub fn peer_url(address: IpAddr) -> String {
+    format!("https://{}", SocketAddr::new(address, PEER_PORT))
+}
+
+/// The name of this server's store: the node's and a random part, the same at
+/// every start.
+///
+/// # Errors
+/// A sentence: it can be neither read nor written.
+pub fn name(layout: &Layout, node: &str) -> Result<String, String> {
+    if let Some(name) = files::read_line(&layout.member_name())?.filter(|name| !name.is_empty()) {
+        return Ok(name);
+    }
+    let name = generate_name(node)?;
+    files::write(&layout.member_name(), name.as_bytes())?;
+    Ok(name)
+}
+
+/// Generates a member name: the node name with a random suffix.
+///
+/// # Errors
+/// The system provides no random bytes.
+pub fn generate_name(node: &str) -> Result<String, String> {
+    Ok(format!("{node}-{}", random::hex::<4>()?))
+}
+
+/// The members as the value of etcd's `initial-cluster`.
+pub fn initial_cluster(members: &[JoinedMember]) -> String {
+    let mut parts = Vec::new();
+    for (index, member) in members.iter().enumerate() {
+        for url in &member.peer_urls {
+            // One that has not started yet has no name.
+            match member.name.as_str() {
+                "" => parts.push(format!("unnamed-{index}={url}")),
+                name => parts.push(format!("{name}={url}")),
+            }
+        }
+    }
+    parts.join(",")
+}

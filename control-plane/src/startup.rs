@@ -1,0 +1,112 @@
+//! The steps between opening the datastore and serving. Those that write to the datastore retry until it
+//! has a quorum.
+//!
+//! K3s: `Start` of `pkg/cluster`.
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use skiff_raft::Node;
+
+use crate::bootstrap::{BootstrapConfig, BootstrapData, BootstrapError, reconcile};
+use crate::layout::Layout;
+use crate::pki::Pki;
+use crate::records::Records;
+use crate::supervisor::{Role, announce};
+use crate::{cluster_history, files};
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// While the datastore is unavailable, one attempt in this many logs a warning.
+const WARN_EVERY: u32 = 100;
+
+/// Generates the CAs and certificates that are missing or due for renewal.
+///
+/// # Errors
+/// A CA is unusable, or a file cannot be written.
+pub async fn ensure_certificates(pki: &Arc<Pki>) -> Result<(), String> {
+    let pki = pki.clone();
+    let made = tokio::task::spawn_blocking(move || {
+        pki.ensure_cas()?;
+        pki.ensure_leaves(SystemTime::now())
+    });
+    let made = made.await.map_err(|e| e.to_string())??;
+    if !made.is_empty() {
+        tracing::info!(made = made.join(","), "generated certificates");
+    }
+    Ok(())
+}
+
+/// Logs the files that the cluster's bootstrap data replaced.
+pub fn warn_replaced(replaced: &[String]) {
+    if !replaced.is_empty() {
+        tracing::warn!(
+            files = replaced.join(","),
+            "these files did not match the cluster's and were moved aside to server/tls/replaced-*"
+        );
+    }
+}
+
+/// Sees to it that the data names its cluster, and those that this one replaced.
+///
+/// # Errors
+/// The file of replaced cluster IDs cannot be read or deleted.
+pub async fn record_cluster_id(layout: &Layout, records: &Records, own: u64) -> Result<(), String> {
+    let path = layout.replaced();
+    let before = files::read_line(&path)?.unwrap_or_default();
+    let before: Vec<u64> = before.split(',').filter_map(|id| id.parse().ok()).collect();
+    while let Err(error) = cluster_history::record(records, own, &before).await {
+        tracing::warn!(%error, "failed to record the cluster ID; retrying");
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+    match std::fs::remove_file(&path) {
+        Err(e) if e.kind() != std::io::ErrorKind::NotFound => {
+            Err(format!("failed to delete {}: {e}", path.display()))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Tells the others where this server's store is, if it has moved since. Without that it
+/// would not hear from them, and wait for its datastore for ever.
+pub async fn update_peer_url(node: Arc<Node>, url: String) {
+    if let Ok(Some(before)) = node.move_to(vec![url.clone()]).await {
+        tracing::warn!(
+            before = before.join(","),
+            now = url,
+            "this server's address changed; updated its peer URL"
+        );
+    }
+}
+
+/// Brings together what servers share, as soon as the datastore answers.
+///
+/// # Errors
+/// The token is wrong, or the bootstrap data is unusable.
+pub async fn bootstrap(
+    records: &Records,
+    pki: &Pki,
+    config: &BootstrapConfig,
+) -> Result<BootstrapData, String> {
+    let mut attempts = 0_u32;
+    loop {
+        match reconcile(records, pki, config).await {
+            Ok(data) => return Ok(data),
+            Err(BootstrapError::Refused(problem)) => return Err(problem),
+            Err(BootstrapError::Later(problem)) if attempts.is_multiple_of(WARN_EVERY) && attempts > 0 => {
+                tracing::warn!(problem, "waiting for the datastore: a quorum of etcd members must be up");
+            }
+            Err(BootstrapError::Later(problem)) => tracing::debug!(problem, "waiting for the datastore"),
+        }
+        attempts = attempts.saturating_add(1);
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// Registers this server in the datastore; see [`announce`].
+pub async fn register(records: &Records, node: &str, instance: &str, id: u64, address: &str, role: Role) {
+    // The servers that run the datastore may have just gone down again.
+    while let Err(error) = announce(records, node, instance, id, address, role).await {
+        tracing::warn!(%error, "failed to register this server in the datastore; retrying");
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+}

@@ -1,0 +1,227 @@
+//! Starts what a server runs on an open datastore: the supervisor, the API server, the controllers, the
+//! background tasks and the server's own node.
+
+use std::sync::Arc;
+
+use skiff_apiserver::ApiServer;
+use skiff_control_plane::bootstrap::{BootstrapConfig, BootstrapData};
+use skiff_control_plane::etcd::etcdctl;
+use skiff_control_plane::etcd::member::{self, EtcdMember};
+use skiff_control_plane::join::attempt;
+use skiff_control_plane::maintenance::{self, ApiServerKeys};
+use skiff_control_plane::pki::{Ca, Pki};
+use skiff_control_plane::records::Records;
+use skiff_control_plane::replacement::{self, Probe};
+use skiff_control_plane::snapshots::SnapshotManager;
+use skiff_control_plane::supervisor::{Supervisor, write_files};
+use skiff_control_plane::token::{self, SharedSecrets, password_of};
+use skiff_control_plane::{fallback_address, files, kubeconfig, startup};
+use skiff_controllers::{AddOns, Manager};
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+
+use super::config::Config;
+use super::datastore::Data;
+use super::identity::ServerIdentity;
+use super::lifecycle::Ended;
+use super::{api, node};
+use crate::process;
+use crate::serve::{Access, ConnectionOptions, Listener, Port, Stop, serve};
+use crate::tls::{KeyFiles, ServerTls, TlsOptions};
+
+/// From an open datastore to a server that takes part: what servers share is
+/// brought together, then the port is served.
+pub(super) async fn start(
+    config: &Config,
+    identity: &ServerIdentity,
+    pki: &Arc<Pki>,
+    data: &Data,
+    listener: Listener,
+    stop: &Stop,
+    ports: &mut JoinSet<()>,
+) -> Result<(), Ended> {
+    let records = Records::new(data.store());
+    let bootstrapped = bootstrap(config, identity, pki, data, &records).await?;
+    let node = data.node();
+    let secrets = Arc::new(SharedSecrets::new(records.clone(), bootstrapped.key, bootstrapped.secrets));
+    let supervisor = Supervisor::new(
+        config.layout.clone(),
+        pki.clone(),
+        records.clone(),
+        secrets,
+        data.cluster(),
+        config.settings.clone(),
+        env!("CARGO_PKG_VERSION"),
+        config.metrics,
+    );
+    let encryption = supervisor.secrets.current().encryption.clone();
+    let api = api::start(config, &identity.supervisor, pki, data.store(), &encryption, stop)?;
+    if let Some(api) = &api {
+        let _ = supervisor.encrypt_again.set(api::encrypt_again(api));
+    }
+    super::egress::connect(&api, supervisor.tunnels.clone(), pki);
+    let router = match &api {
+        Some(api) => supervisor.router_with(api::router(api)),
+        None => supervisor.router(),
+    };
+    let port = supervisor_port(config, pki, router)?;
+    let instance = match data.cluster() {
+        Some(_) => member::name(&config.layout, &identity.node)?,
+        None => identity.node.clone(),
+    };
+    let own = EtcdMember { name: instance.clone(), address: identity.address };
+    let id = node.as_ref().map_or(0, |node| node.id());
+    startup::register(&records, &identity.node, &instance, id, &identity.supervisor, config.role).await;
+    let snapshots = SnapshotManager::new(
+        data.store(),
+        records,
+        supervisor.secrets.clone(),
+        &identity.node,
+        config.snapshots.clone(),
+    )?;
+    let _ = supervisor.snapshots.set(snapshots.clone());
+    ports.spawn(maintenance::run_snapshots(snapshots, config.snapshot_zone, stop.clone()));
+    let port_stop = maintenance::stop_after_nodes(supervisor.tunnels.clone(), stop.clone(), ports);
+    ports.spawn(serve(listener, port, port_stop));
+    let keys = api.clone().map(|api| Arc::new(api::KeyUpdater(api)) as Arc<dyn ApiServerKeys>);
+    ports.spawn(maintenance::sync_secrets(supervisor.clone(), keys, identity.node.clone(), stop.clone()));
+    ports.spawn(maintenance::renew_certificates(supervisor.clone(), stop.clone()));
+    ports.spawn(maintenance::release_node_names(supervisor.clone(), stop.clone()));
+    match data {
+        Data::Embedded(_) => etcdctl::write(&config.layout, pki, &own.client_url())?,
+        Data::Remote(remote) => etcdctl::write(&config.layout, pki, &remote.urls().join(","))?,
+        Data::Sql(_) | Data::Etcd(_) => {}
+    }
+    if let Some(api) = api {
+        start_api(config, identity, pki, api, stop, ports).await?;
+    }
+    let join = match config.datastore {
+        Some(_) => "the same --datastore-endpoint".to_owned(),
+        None => format!("--server https://{}", identity.supervisor),
+    };
+    tracing::info!(
+        url = %config.listen,
+        address = identity.supervisor,
+        token = %config.layout.token().display(),
+        "ready: other servers join with {join} and this token"
+    );
+    process::notify("READY=1");
+    if let Some(node) = node::run(config, identity, supervisor, stop.clone()) {
+        ports.spawn(node);
+    }
+    Ok(())
+}
+
+/// Reconciles the files on disk with the bootstrap data, unless the cluster turns out to be replaced.
+async fn bootstrap(
+    config: &Config,
+    identity: &ServerIdentity,
+    pki: &Arc<Pki>,
+    data: &Data,
+    records: &Records,
+) -> Result<BootstrapData, Ended> {
+    let saved = token::saved(&config.layout)?;
+    let bootstrap_config = BootstrapConfig {
+        passwords: config.token.iter().chain(&saved).map(password_of).collect(),
+        agent: config.agent_token.clone(),
+        encrypted: config.encrypts_secrets,
+    };
+    let reconciling = startup::bootstrap(records, pki, &bootstrap_config);
+    let bootstrapped = match data.node() {
+        Some(member) => {
+            let probe = Probe {
+                member: &member,
+                node: &identity.node,
+                port: config.advertise_port,
+                server: config.server.as_ref(),
+                records,
+                pki,
+            };
+            let bootstrapped = replacement::unless_replaced(reconciling, &probe).await?;
+            startup::record_cluster_id(&config.layout, records, member.cluster()).await?;
+            bootstrapped
+        }
+        None => reconciling.await?,
+    };
+    if identity.is_fallback {
+        if data.node().is_none() && config.advertise.is_none() && identity.address.is_loopback() {
+            fallback_address::check_loopback(records, &identity.node).await.map_err(Ended::Offline)?;
+        }
+        tracing::warn!(
+            "this host has no default route, so the server uses {}; for other hosts to join, set --node-ip to an \
+             address they can reach",
+            identity.address
+        );
+    }
+    attempt::mark_joined(&config.layout);
+    startup::warn_replaced(&bootstrapped.replaced);
+    for warning in &bootstrapped.warnings {
+        tracing::warn!("{warning}");
+    }
+    startup::ensure_certificates(pki).await?;
+    write_files(&config.layout, pki, &bootstrapped.secrets)?;
+    Ok(bootstrapped)
+}
+
+/// The HTTPS port that the supervisor and the API server share.
+fn supervisor_port(config: &Config, pki: &Pki, router: axum::Router) -> Result<Port, String> {
+    let tls = TlsOptions {
+        server: Some(KeyFiles {
+            cert: pki.file("serving-kube-apiserver", "crt"),
+            key: pki.file("serving-kube-apiserver", "key"),
+        }),
+        ca: Some(pki.file(Ca::Client.path(), "crt")),
+        ca_optional: true,
+        versions: config.apiserver.tls.versions(),
+        suites: config.apiserver.tls.suites.clone(),
+        ..TlsOptions::none()
+    };
+    Ok(Port {
+        name: "supervisor",
+        router: Access::new(&[], true).guard(router),
+        direct: None,
+        tls: ServerTls::new(&tls)?,
+        identify: |client, extensions| {
+            extensions.insert(skiff_control_plane::supervisor::ClientCertificate(client.certificate.clone()));
+        },
+        options: ConnectionOptions::for_supervisor(),
+        slots: Arc::new(Semaphore::new(process::connection_slots())),
+    })
+}
+
+/// Starts the API server's own tasks, the controller manager, the scheduler and the manifests controller.
+async fn start_api(
+    config: &Config,
+    identity: &ServerIdentity,
+    pki: &Arc<Pki>,
+    api: Arc<ApiServer>,
+    stop: &Stop,
+    ports: &mut JoinSet<()>,
+) -> Result<(), String> {
+    if let Some(reloader) = config.apiserver.reloader(api.clone(), stop.clone()) {
+        ports.spawn(reloader);
+    }
+    api.prepare().await;
+    for component in &config.components {
+        let manager = Manager::new(api.clone(), *component, &identity.node);
+        let manager = manager.map_err(|error| error.to_string())?;
+        let manager = manager.with_signer(Arc::new(api::CsrSigner(pki.clone())));
+        let mut manager = manager.with_networks(config.pod_networks.clone());
+        if let Some(threshold) = config.terminated_pod_gc_threshold {
+            manager = manager.with_terminated_pod_gc_threshold(threshold);
+        }
+        let stopping = stop.receiver();
+        ports.spawn(async move { manager.run(stopping).await });
+    }
+    files::make_dir(&config.layout.manifests())?;
+    let manifests = AddOns::new(api.clone(), config.layout.manifests(), config.disabled.clone());
+    ports.spawn(manifests.run(stop.receiver()));
+    let (running, mut stopping) = (api, stop.clone());
+    ports.spawn(async move {
+        tokio::select! {
+            () = stopping.wait() => {}
+            () = running.run() => {}
+        }
+    });
+    kubeconfig::write(&config.kubeconfig_options(), pki)
+}

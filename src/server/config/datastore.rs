@@ -1,0 +1,68 @@
+//! The flags that select the datastore.
+
+use std::path::PathBuf;
+
+use skiff_control_plane::layout::Layout;
+use skiff_sql::endpoint::{Endpoint as Datastore, Environment, TlsFiles};
+
+use crate::cli::Settings;
+use crate::kine::upstream;
+
+/// Refuses flags that conflict, as K3s does.
+pub(super) fn check_conflicts(settings: &Settings) -> Result<(), String> {
+    let endpoint = !settings.text("datastore-endpoint").is_empty();
+    if endpoint && (settings.bool("disable-apiserver") || settings.bool("disable-etcd")) {
+        return Err(
+            "--disable-apiserver and --disable-etcd cannot be used with --datastore-endpoint".to_owned()
+        );
+    }
+    if settings.bool("disable-etcd") && settings.text("server").is_empty() {
+        return Err(
+            "--disable-etcd needs --server: a server of the cluster that runs the datastore".to_owned()
+        );
+    }
+    if settings.bool("disable-etcd") && settings.bool("disable-apiserver") {
+        return Err("--disable-etcd and --disable-apiserver leave a server nothing to do".to_owned());
+    }
+    if endpoint && !settings.text("server").is_empty() {
+        return Err("--server cannot be used with --datastore-endpoint: servers discover each other through the datastore"
+            .to_owned());
+    }
+    if endpoint && settings.bool("cluster-init") {
+        return Err("--cluster-init cannot be used with --datastore-endpoint: the external datastore defines the cluster"
+            .to_owned());
+    }
+    Ok(())
+}
+
+pub(super) fn datastore(
+    settings: &Settings,
+    layout: &Layout,
+    warnings: &mut Vec<String>,
+) -> Result<Option<Datastore>, String> {
+    let path = |flag: &str| Some(settings.text(flag)).filter(|text| !text.is_empty()).map(PathBuf::from);
+    let tls = TlsFiles {
+        ca_file: path("datastore-cafile"),
+        cert_file: path("datastore-certfile"),
+        key_file: path("datastore-keyfile"),
+        skip_verify: false,
+    };
+    let text = match settings.text("datastore-endpoint") {
+        "" => return Ok(None),
+        "sqlite" | "sqlite://" => format!("sqlite://{}", layout.sqlite().display()),
+        text => text.to_owned(),
+    };
+    let named = |problem: String| format!("--datastore-endpoint: {problem}");
+    let datastore = Datastore::parse_in(&text, tls, &Environment::of_process(), warnings)
+        .map_err(|problem| named(problem.to_string()))?;
+    if let Datastore::Etcd(etcd) = &datastore {
+        let encrypted = |address: &String| address.starts_with("https") || address.starts_with("unixs");
+        if etcd.tls.ca_file.is_none() && etcd.addresses.iter().any(encrypted) {
+            return Err(
+                "--datastore-endpoint: etcd over TLS requires a CA bundle in --datastore-cafile".to_owned()
+            );
+        }
+        upstream::check(etcd).map_err(named)?;
+    }
+    Ok(Some(datastore))
+}

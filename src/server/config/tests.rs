@@ -1,0 +1,121 @@
+
+use std::path::Path;
+
+use super::cluster::{CRITICAL, CRITICAL_LISTS};
+use super::*;
+use crate::cli::Request;
+use crate::cli::server::SERVER;
+
+fn config(arguments: &[&str]) -> Result<Config, String> {
+    let settings = Settings::parse_layers(&SERVER, arguments.iter().map(|a| (*a).to_owned()), []);
+    match settings {
+        Ok(Request::Run(settings)) => Config::from_settings(&settings),
+        Ok(other) => panic!("{other:?}"),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+#[test]
+fn the_defaults_are_k3ss() {
+    let config = config(&["--node-name=N1"]).expect("the defaults");
+    assert_eq!(config.listen.to_string(), "https://0.0.0.0:6443");
+    assert_eq!((config.node.as_str(), config.advertise_port), ("n1", 6443));
+    assert_eq!(config.layout.token(), Path::new("/var/lib/skiff/server/token"));
+    assert!(config.datastore.is_none() && config.server.is_none() && config.token.is_none());
+}
+
+#[test]
+fn what_cannot_be_is_refused_and_secrets_are_not_shown() {
+    for (wrong, part) in [
+        (vec!["--cluster-reset-restore-path=x"], "needs --cluster-reset"),
+        (vec!["--bump-revision=5"], "needs --cluster-reset"),
+        (vec!["--cluster-reset", "--to-revision=5"], "--cluster-reset-restore-path"),
+        (vec!["--cluster-reset", "--bump-revision=-5"], "must not be negative"),
+        (
+            vec!["--cluster-reset", "--disable-etcd", "--server=https://a", "--token=x"],
+            "cannot be used with --disable-etcd",
+        ),
+        (vec!["--cluster-reset", "--datastore-endpoint=sqlite"], "--datastore-endpoint"),
+        (
+            vec![
+                "--cluster-reset",
+                "--cluster-reset-restore-path=x",
+                "--to-revision=5",
+                "--to-time=2026-01-31T03:00:00Z",
+            ],
+            "either",
+        ),
+        (vec!["--cluster-reset", "--cluster-reset-restore-path=x", "--to-time=yesterday"], "RFC 3339"),
+        (vec!["--disable-apiserver", "--datastore-endpoint=postgres://u:hunter2@h/d"], "--disable-apiserver"),
+        (vec!["--disable-etcd"], "--disable-etcd needs --server"),
+        (vec!["--server=https://a", "--datastore-endpoint=postgres://u:hunter2@h/d"], "--server"),
+        (vec!["--server=https://a", "--data-dir=/nonexistent"], "--token"),
+        (vec!["--server=http://a", "--token=hunter2"], "--server"),
+        (vec!["--token=abcdef.0123456789abcdef"], "bootstrap token"),
+        (vec!["--token=hunter2 x"], "white space"),
+        (vec!["--token=hunter2", "--token-file=x"], "either"),
+        (vec!["--token-file=/nonexistent"], "--token-file"),
+        (vec!["--node-ip=here"], "--node-ip"),
+        (vec!["--bind-address=host"], "--bind-address"),
+        (vec!["--certificate-lifetime=59s"], "--certificate-lifetime"),
+        (vec!["--https-listen-port=0"], "--https-listen-port"),
+        (vec!["--etcd-learner-timeout=1s"], "--etcd-learner-timeout"),
+        (vec!["--disable=cordens"], "coredns"),
+        (vec!["--cluster-cidr=10.42.0.0/25"], "--cluster-cidr: \"10.42.0.0/25\" has no room for a node"),
+        (vec!["--node-name=a_b"], "--node-name"),
+        (
+            vec!["--disable-etcd", "--datastore-endpoint=http://a:2379", "--server=https://a"],
+            "--disable-etcd",
+        ),
+        (vec!["--disable-etcd", "--disable-apiserver", "--server=https://a", "--token=x"], "nothing to do"),
+        (
+            vec!["--datastore-endpoint=http://a:1", "--etcd-snapshot-archive-interval=5s"],
+            "only provides full snapshots",
+        ),
+        (vec!["--etcd-snapshot-schedule-cron=* * *"], "five fields"),
+        (vec!["--etcd-snapshot-name=a/b"], "--etcd-snapshot-name"),
+        (vec!["--etcd-snapshot-retention=-1"], "--etcd-snapshot-retention"),
+        (vec!["--etcd-snapshot-compress", "--etcd-snapshot-compression=none"], "contradict"),
+        (vec!["--etcd-snapshot-key-file=/nonexistent"], "/nonexistent"),
+        (vec!["--etcd-s3", "--etcd-s3-secret-key=hunter2"], "--etcd-s3-bucket"),
+        (vec!["--etcd-s3", "--etcd-s3-bucket=b", "--etcd-s3-secret-key=hunter2"], "access key"),
+        (vec!["--etcd-s3-config-secret=s"], "from a Secret is not supported"),
+        (vec!["--datastore-endpoint=http://a:port"], "host:port"),
+        (vec!["--datastore-endpoint=https://a:2379"], "--datastore-cafile"),
+        (vec!["--datastore-endpoint=http://a:2379", "--datastore-keyfile=k"], "certificate file"),
+        (vec!["--rootless"], "--rootless is refused"),
+    ] {
+        let error = config(&wrong).err().unwrap_or_else(|| panic!("{wrong:?} was taken"));
+        assert!(error.contains(part), "{wrong:?}: {error}");
+        assert!(!error.contains("hunter2"), "{error}");
+    }
+}
+
+#[test]
+fn roles_are_what_is_left() {
+    let role = |arguments: &[&str]| config(arguments).expect("good").role;
+    assert_eq!(role(&[]), Role::All);
+    let rest = ["--disable-apiserver", "--disable-controller-manager", "--disable-scheduler"];
+    assert_eq!(role(&rest), Role::Store);
+    assert_eq!(role(&["--disable-etcd", "--server=https://a", "--token=x"]), Role::ControlPlane);
+}
+
+#[test]
+fn every_setting_that_must_be_the_same_is_compared() {
+    let of = |arguments: &[&str]| config(arguments).expect("good").settings;
+    let plain = of(&[]);
+    for flag in CRITICAL.iter().chain(CRITICAL_LISTS) {
+        let other = match *flag {
+            "flannel-backend" => "host-gw",
+            "egress-selector-mode" => "pod",
+            "disable" => "traefik",
+            "cluster-cidr" | "service-cidr" => "10.99.0.0/16",
+            "flannel-ipv6-masq" | "flannel-external-ip" | "embedded-registry" => "true",
+            name if name.starts_with("disable-") => "true",
+            _ => "other",
+        };
+        let differences = of(&[&format!("--{flag}={other}")]).differences(&plain);
+        assert_eq!(differences.len(), 1, "{flag}");
+        assert_eq!(differences[0].flag, *flag);
+    }
+}

@@ -1,0 +1,87 @@
+//! Opens the datastore that the flags select, joining a cluster first where needed.
+
+use std::sync::Arc;
+
+use skiff_control_plane::etcd::member::{self, EtcdMember};
+use skiff_control_plane::etcd::remote::{self, JoinOptions};
+use skiff_control_plane::join::{attempt, check_same_cluster};
+use skiff_control_plane::pki::{Ca, Pki};
+use skiff_control_plane::startup::{ensure_certificates, warn_replaced};
+use skiff_control_plane::supervisor::{MemberRequest, Role};
+use skiff_control_plane::{k3s_datastore, replacement};
+
+use super::config::Config;
+use super::datastore::Data;
+use super::identity::ServerIdentity;
+use super::lifecycle::Ended;
+use crate::etcd::Running;
+
+/// Opens the datastore, with the certificates that it needs: own ones, or those of
+/// the cluster that is joined.
+pub(super) async fn open(config: &Config, identity: &ServerIdentity, pki: &Arc<Pki>) -> Result<Data, Ended> {
+    if let Some(datastore) = &config.datastore {
+        return Ok(Data::external(datastore, &config.pool).await?);
+    }
+    k3s_datastore::check_state_db(&config.layout, config.server.is_none() && !config.layout.has_member())
+        .await?;
+    if config.role == Role::ControlPlane {
+        let options = JoinOptions {
+            layout: &config.layout,
+            server: config.server.clone(),
+            token: config.join_token()?,
+            settings: &config.settings,
+            node: &identity.node,
+            supervisor: &identity.supervisor,
+        };
+        return Ok(Data::Remote(remote::join(options, pki).await?));
+    }
+    let has_member = config.layout.has_member();
+    let own = EtcdMember { name: member::name(&config.layout, &identity.node)?, address: identity.address };
+    let mut members = attempt::unfinished(&config.layout)?;
+    let joins = match (&config.server, config.join_token()?) {
+        (Some(server), Some(token)) => Some((server, token)),
+        _ => None,
+    };
+    match joins {
+        Some((server, token)) if has_member && pki.has_cas() => {
+            check_same_cluster(server, &token, &pki.bundle(Ca::Server)?).await?;
+            replacement::check(&config.layout, server, pki).await?;
+            tracing::info!("--server has no effect: this server is already an etcd member");
+        }
+        Some((server, token)) if has_member => attempt::fetch_cas(server, &token, pki).await?,
+        Some((server, token)) => {
+            let member = MemberRequest {
+                node: identity.node.clone(),
+                instance: own.name.clone(),
+                peer_urls: vec![own.peer_url()],
+                address: identity.supervisor.clone(),
+            };
+            let joined = attempt::run(&config.layout, &config.settings, server, &token, member).await?;
+            let replaced = joined.bundle.write(pki)?;
+            warn_replaced(&replaced);
+            attempt::mark_joining(&config.layout, &joined.members)?;
+            members = Some(joined.members);
+        }
+        None if has_member && !pki.has_cas() => tracing::warn!(
+            "CA files are missing although the datastore exists: a single server recovers them from the datastore; \
+             with several servers, pass --server and --token to fetch them from another"
+        ),
+        None if !has_member => remote::check_never_remote(&config.layout)?,
+        None => {}
+    }
+    ensure_certificates(pki).await?;
+    let settings = super::member::settings(
+        &config.layout,
+        pki,
+        &own,
+        members.as_deref(),
+        config.expose_metrics,
+        &config.etcd_args,
+    )?;
+    if !config.etcd_args.is_empty() {
+        settings.warnings.iter().for_each(|warning| tracing::warn!("--etcd-arg: {warning}"));
+    }
+    let running = Running::start(settings).await?;
+    running.node().allow_early_reconfiguration();
+    Ok(Data::Embedded(Box::new(running)))
+}
