@@ -83,7 +83,7 @@ impl Cluster {
         }
     }
 
-    /// Has all secrets written anew, and waits for the end.
+    /// Has all secrets rewritten, and waits for the end.
     async fn encrypt_again(&self) -> Result<(), String> {
         let mut now = self.step(Step::Reencrypt).await?;
         while now.stage == Stage::ReencryptActive {

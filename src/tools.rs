@@ -66,7 +66,7 @@ pub(crate) fn find(name: &str) -> Option<&'static Tool> {
 /// Where the cluster's files are, as the server's own settings say.
 struct Place {
     data_dir: PathBuf,
-    /// Nothing names another folder than the default one.
+    /// Nothing names another directory than the default one.
     is_default: bool,
     /// `--write-kubeconfig`.
     kubeconfig_copy: Option<PathBuf>,

@@ -1,11 +1,11 @@
 //! Which clusters this one has replaced.
 //!
-//! A cluster that is reset, or made from a snapshot, goes on under a new id. Its data
-//! names the old one, in a record that the first start under the new id corrects. A server
-//! that still has data of the old cluster asks, and learns that it has been replaced.
+//! A cluster that is reset, or made from a snapshot, goes on under a new ID. Its data names the old one, in a
+//! record that the first start under the new ID corrects. A server that still has data of the old cluster
+//! asks, and learns that it has been replaced.
 //!
-//! What it is told decides whether it gives up its data, so the answer bears a proof that
-//! only the cluster's own servers can make: a code by the key of their authority.
+//! What it is told decides whether it gives up its data, so the answer bears a proof that only the cluster's
+//! own servers can make: a code by the key of their CA.
 
 use std::time::Duration;
 
@@ -42,7 +42,7 @@ const PURPOSE: &str = "skiff lineage v1";
 /// A cluster, and those it came after.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterHistory {
-    /// Its id.
+    /// Its ID.
     pub current: u64,
     /// Ids of those it replaced, oldest first.
     pub replaced: Vec<u64>,
@@ -77,10 +77,10 @@ impl ClusterHistory {
         self
     }
 
-    /// Reads what stands in the datastore.
+    /// Reads what is stored in the datastore.
     ///
     /// # Errors
-    /// The store's, or that the record is damaged.
+    /// The datastore request failed, or that the record is corrupt.
     pub async fn stored(records: &Records) -> Result<ClusterHistory, Error> {
         read(records).await.map(|(lineage, _)| lineage)
     }
@@ -88,7 +88,7 @@ impl ClusterHistory {
     /// This lineage as a server tells it to others.
     ///
     /// # Errors
-    /// A sentence: the authority's key cannot be read.
+    /// The CA's key cannot be read.
     pub fn sign(&self, pki: &Pki) -> Result<Vec<u8>, String> {
         let lineage = serde_json::to_string(self).map_err(|e| e.to_string())?;
         let proof = STANDARD.encode(hmac::sign(&proof_key(pki)?, signed(&lineage).as_bytes()));
@@ -121,11 +121,11 @@ async fn read(records: &Records) -> Result<(ClusterHistory, i64), Error> {
     Ok((lineage, record.revision))
 }
 
-/// Writes down that the data is that of the cluster `current` now, which came after whichever
-/// stood there, and after `before`.
+/// Writes down that the data is that of the cluster `current` now, which came after whichever stood there,
+/// and after `before`.
 ///
 /// # Errors
-/// The store's, or that the record is damaged.
+/// The datastore request failed, or that the record is corrupt.
 pub async fn record(records: &Records, current: u64, before: &[u64]) -> Result<(), Error> {
     loop {
         let (found, revision) = read(records).await?;
@@ -141,8 +141,8 @@ pub async fn record(records: &Records, current: u64, before: &[u64]) -> Result<(
     }
 }
 
-/// Asks a server for its cluster's lineage; `None` where it does not answer, or does not
-/// have the authority on this server's disk.
+/// Asks a server for its cluster's lineage; `None` where it does not answer, or does not have the CA on this
+/// server's disk.
 pub async fn fetch(server: &ServerUrl, pki: &Pki) -> Option<ClusterHistory> {
     let key = proof_key(pki).ok()?;
     let path = format!("{}{ROUTE}", skiff_token::wire::PREFIX);

@@ -61,7 +61,7 @@ impl FaultyStore {
         self.learner.store(learner, Ordering::Relaxed);
     }
 
-    /// Serves everything again; answers whether it has failed.
+    /// Serves everything again; returns whether it has failed.
     pub(crate) fn heal(&self) -> bool {
         self.armed.lock().take().is_some_and(|armed| armed.hit)
     }

@@ -8,25 +8,24 @@ use std::path::{Path, PathBuf};
 /// The largest file that is read.
 pub const MAX_BYTES: u64 = 1 << 20;
 
-/// The folder that a file is in. The parent of a bare name is empty, and cannot be opened.
+/// The directory that a file is in. The parent of a bare name is empty, and cannot be opened.
 pub fn folder_of(file: &Path) -> &Path {
     file.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new("."))
 }
 
-/// Makes a folder, and those above it, for their owner alone.
+/// Makes a directory, and those above it, for their owner alone.
 ///
 /// # Errors
-/// A sentence with the path.
+/// A file operation failed; the message names the path.
 pub fn make_dir(dir: &Path) -> Result<(), String> {
     let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
     made.map_err(|e| format!("failed to create {}: {e}", dir.display()))
 }
 
-/// Writes a file with mode 0600 that is there whole or not at all, and makes its
-/// folder if need be.
+/// Writes a file with mode 0600 that is there whole or not at all, and makes its directory if need be.
 ///
 /// # Errors
-/// A sentence with the path.
+/// A file operation failed; the message names the path.
 pub fn write(path: &Path, bytes: &[u8]) -> Result<(), String> {
     write_together(&[(path, bytes)])
 }
@@ -74,7 +73,7 @@ fn prepare(path: &Path, bytes: &[u8]) -> io::Result<()> {
 /// Reads a file; `None` if it is not there.
 ///
 /// # Errors
-/// A sentence with the path: it cannot be read, or is larger than [`MAX_BYTES`].
+/// It cannot be read, or is larger than [`MAX_BYTES`].
 pub fn read(path: &Path) -> Result<Option<Vec<u8>>, String> {
     let failed = |e: io::Error| format!("failed to read {}: {e}", path.display());
     let file = match File::open(path) {
@@ -93,7 +92,7 @@ pub fn read(path: &Path) -> Result<Option<Vec<u8>>, String> {
 /// Reads a file of one line, such as a token.
 ///
 /// # Errors
-/// As [`read`], or it is no text.
+/// As [`read`], or it is not UTF-8.
 pub fn read_line(path: &Path) -> Result<Option<String>, String> {
     let Some(bytes) = read(path)? else { return Ok(None) };
     let text = String::from_utf8(bytes).map_err(|_| format!("{} is not valid UTF-8", path.display()))?;

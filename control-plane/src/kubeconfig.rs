@@ -30,7 +30,7 @@ pub struct KubeconfigOptions<'a> {
 /// Writes what kubectl needs to be this server's administrator, and tells of it.
 ///
 /// # Errors
-/// A sentence with the path.
+/// A file operation failed; the message names the path.
 pub fn write(options: &KubeconfigOptions<'_>, pki: &Pki) -> Result<(), String> {
     let read = |path: &str, ending: &str| -> Result<String, String> {
         let path = pki.file(path, ending);

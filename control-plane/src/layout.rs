@@ -1,15 +1,15 @@
-//! Where a server's files are: K3s's places below the data folder.
+//! Where a server's files are: K3s's places below the data directory.
 
 use std::path::{Path, PathBuf};
 
-/// The places below one data folder.
+/// The places below one data directory.
 #[derive(Debug, Clone)]
 pub struct Layout {
     server: PathBuf,
 }
 
 impl Layout {
-    /// Those of this data folder.
+    /// Those of this data directory.
     #[must_use]
     pub fn new(data_dir: &Path) -> Layout {
         Layout { server: data_dir.join("server") }
@@ -21,7 +21,7 @@ impl Layout {
         &self.server
     }
 
-    /// Authorities, certificates and keys.
+    /// CAs, certificates and keys.
     #[must_use]
     pub fn tls(&self) -> PathBuf {
         self.server.join("tls")
@@ -136,7 +136,7 @@ impl Layout {
         self.server.join("etcdctl.env")
     }
 
-    /// A fixed random id of this machine.
+    /// A fixed random ID of this machine.
     #[must_use]
     pub fn node_id(&self) -> PathBuf {
         self.server.join("node-id")

@@ -1,10 +1,10 @@
 //! What makes servers a cluster.
 //!
 //! * [`layout`]: where a server's files are.
-//! * [`pki`]: authorities and the certificates by them.
+//! * [`pki`]: CAs and the certificates by them.
 //! * [`records`]: what servers keep in the datastore beside Kubernetes' objects.
 //! * [`token`]: the secrets that servers and nodes join with.
-//! * [`bootstrap`]: the authorities' keys, sealed in the datastore with the token.
+//! * [`bootstrap`]: the CAs' keys, sealed in the datastore with the token.
 //! * [`cluster_history`]: which clusters this one has replaced.
 //! * [`supervisor`]: what others ask of a server over HTTPS.
 //! * [`snapshots`]: copies of the datastore, taken while it runs.

@@ -1,5 +1,5 @@
-//! What a server does by itself while it runs: certificates are renewed, the servers' secrets
-//! and authorities followed, ended tokens deleted.
+//! What a server does by itself while it runs: certificates are renewed, the servers' secrets and CAs
+//! followed, ended tokens deleted.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -15,7 +15,7 @@ use crate::token::Encryption;
 use crate::token::bootstrap;
 use crate::tunnels::NodeTunnels;
 
-/// Pause between two looks at the secrets and authorities, which another server may replace.
+/// Pause between two looks at the secrets and CAs, which another server may replace.
 const SYNC_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Connections that nodes were making when they heard of the stop have this long to send
@@ -94,8 +94,8 @@ pub async fn sync_secrets(
     }
 }
 
-/// Uses the keys of now for what is encrypted in the datastore, and tells the other servers;
-/// `recorded` is what they were told last.
+/// Uses the current keys for what is encrypted in the datastore, and tells the other servers; `recorded` is
+/// what they were told last.
 async fn sync_encryption(
     supervisor: &Supervisor,
     api: Option<&Arc<dyn ApiServerKeys>>,

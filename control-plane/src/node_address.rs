@@ -15,7 +15,7 @@ const TEST_NET_ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 /// The name of this node: as given, or the host's.
 ///
 /// # Errors
-/// A sentence: there is none, or it is no DNS name.
+/// There is none, or it is no DNS name.
 pub fn node_name(given: &str) -> Result<String, String> {
     let name = match given {
         "" => std::fs::read_to_string(Path::new("/proc/sys/kernel/hostname"))
@@ -27,10 +27,10 @@ pub fn node_name(given: &str) -> Result<String, String> {
     Ok(name)
 }
 
-/// The name with this machine's fixed random id.
+/// The name with this machine's fixed random ID.
 ///
 /// # Errors
-/// A sentence: the id can be neither read nor written.
+/// The ID can be neither read nor written.
 pub fn with_node_id(name: &str, layout: &Layout) -> Result<String, String> {
     let id = match files::read_line(&layout.node_id())? {
         Some(id) => id,
@@ -48,7 +48,7 @@ pub fn with_node_id(name: &str, layout: &Layout) -> Result<String, String> {
 /// The address of this node towards a server, or towards the default route.
 ///
 /// # Errors
-/// A sentence: there is no such route.
+/// There is no such route.
 pub fn own_address(server: Option<&ServerUrl>) -> Result<IpAddr, String> {
     let resolved = server.and_then(|server| (server.host(), server.port()).to_socket_addrs().ok()?.next());
     source_towards(resolved.unwrap_or_else(|| SocketAddr::from((TEST_NET_ADDRESS, 9))))

@@ -53,7 +53,7 @@ impl Records {
     /// Reads one.
     ///
     /// # Errors
-    /// The store's.
+    /// The datastore request failed.
     pub async fn get(&self, key: &str) -> Result<Option<Record>, Error> {
         let request = pb::RangeRequest { key: bytes_of(key), ..Default::default() };
         let mut reply = self.store.range(request).await?;
@@ -63,7 +63,7 @@ impl Records {
     /// Reads all below a prefix, by the rest of their keys.
     ///
     /// # Errors
-    /// The store's; or there are too many.
+    /// The datastore request failed, or there are too many.
     pub async fn list(&self, prefix: &str) -> Result<Vec<(String, Record)>, Error> {
         self.list_with(prefix, false).await
     }
@@ -102,10 +102,10 @@ impl Records {
         self.store.watch(WatchSpec { key, range_end, start_revision, no_put: true, ..WatchSpec::default() })
     }
 
-    /// Makes all changes, or none; answers whether they were made.
+    /// Makes all changes, or none; returns whether they were made.
     ///
     /// # Errors
-    /// The store's.
+    /// The datastore request failed.
     pub async fn change(&self, changes: &[Change]) -> Result<bool, Error> {
         let mut request = pb::TxnRequest::default();
         for change in changes {
@@ -126,11 +126,11 @@ impl Records {
         Ok(self.store.txn(request).await?.succeeded)
     }
 
-    /// As [`Records::change`], for changes that write a value nobody else writes. Where the
-    /// answer is lost, that value tells what became of them.
+    /// As [`Records::change`], for changes that write a value nobody else writes. Where the answer is lost,
+    /// that value tells what became of them.
     ///
     /// # Errors
-    /// The store's; then it is not known whether they were made.
+    /// The datastore request failed, or then it is not known whether they were made.
     pub async fn change_surely(&self, changes: &[Change], key: &str, value: &Bytes) -> Result<bool, Error> {
         let lost = match self.change(changes).await {
             Err(lost) => lost,
@@ -142,10 +142,10 @@ impl Records {
         }
     }
 
-    /// Deletes a key; answers whether it was there.
+    /// Deletes a key; returns whether it was there.
     ///
     /// # Errors
-    /// The store's.
+    /// The datastore request failed.
     pub async fn delete(&self, key: &str) -> Result<bool, Error> {
         let request = pb::DeleteRangeRequest { key: bytes_of(key), ..Default::default() };
         Ok(self.store.delete_range(request).await?.deleted > 0)

@@ -1,14 +1,13 @@
-//! Whether the cluster that this server's data is of has been replaced by another, as after a
-//! reset or a restore on another server.
+//! Whether the cluster that this server's data is of has been replaced by another, as after a reset or a
+//! restore on another server.
 //!
-//! The others are asked before this server takes part: first the one it is told to join, then
-//! all that its own data names, for as long as it waits for a majority. One that was replaced
-//! must not go on: with others like it, it would be a second cluster beside the new one. Told
-//! to join a server, it moves its data aside and joins the new cluster; else it says how to.
+//! The others are asked before this server takes part: first the one it is told to join, then all that its
+//! own data names, for as long as it waits for a majority. One that was replaced must not go on: with others
+//! like it, it would be a second cluster beside the new one. Told to join a server, it moves its data aside
+//! and joins the new cluster; else it says how to.
 //!
-//! Only a server that has the key of the same authority is believed
-//! ([`crate::cluster_history`]), and only where it names this very cluster. A server
-//! that takes part already is never stopped.
+//! Only a server that has the key of the same CA is believed ([`crate::cluster_history`]), and only where it
+//! names this very cluster. A server that takes part already is never stopped.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -114,7 +113,7 @@ pub async fn unless_replaced<T>(
 }
 
 impl Probe<'_> {
-    /// Asks everybody at once; answers a server whose cluster has replaced this one.
+    /// Asks everybody at once; returns a server whose cluster has replaced this one.
     async fn round(&self) -> Option<ServerUrl> {
         let mut probes = JoinSet::new();
         for server in self.others().await {
@@ -157,7 +156,7 @@ impl Probe<'_> {
 /// Leaves the cluster that was replaced, so that the next start joins the new one.
 ///
 /// # Errors
-/// A sentence: it is not told to join, or would not be let in; nothing was changed then.
+/// It is not told to join, or would not be let in; nothing was changed then.
 pub async fn leave(layout: &Layout, token: Option<Token>, successor: &ServerUrl) -> Result<(), String> {
     let reason =
         format!("this server's cluster was reset or restored, and continues without it at {successor}");

@@ -22,13 +22,13 @@ pub(super) struct Config {
     pub(super) token: Token,
     /// The node's name.
     pub(super) node: String,
-    /// Append this machine's id to it.
+    /// Append this machine's ID to it.
     pub(super) with_node_id: bool,
     /// The node's addresses; empty to find out.
     pub(super) node_ips: Vec<IpAddr>,
     /// The balancer's port.
     pub(super) balancer_port: u16,
-    /// The node's folders, and how it runs pods.
+    /// The node's directories, and how it runs pods.
     pub(super) options: Arc<node::Options>,
     /// Logs.
     pub(super) log: LogOptions,
@@ -40,7 +40,7 @@ impl Config {
     /// Types and checks the settings.
     ///
     /// # Errors
-    /// A sentence for the user, naming the flag.
+    /// A flag is invalid; the message names it.
     pub(super) fn from_settings(settings: &Settings) -> Result<Config, String> {
         let url = settings.text("server");
         if url.is_empty() {

@@ -21,7 +21,7 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Starts the balancer at a port of loopback; 0 for any that is free.
 ///
 /// # Errors
-/// A sentence: the port cannot be bound.
+/// The port cannot be bound.
 pub(crate) async fn balancer(port: u16, options: BalancerOptions) -> Result<Balancer, String> {
     let failed = |e: std::io::Error| format!("failed to listen on 127.0.0.1:{port}: {e}");
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await.map_err(failed)?;

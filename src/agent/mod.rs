@@ -15,7 +15,7 @@ use crate::{USAGE, etcd, logging, process};
 
 /// The node's password, below [`node::Options::node_dir`].
 pub(crate) const PASSWORD_FILE: &str = "password";
-/// A file in the agent's folder while that is a server's own, and not that of a `skiff agent`.
+/// A file in the agent's directory while that is a server's own, and not that of a `skiff agent`.
 pub(crate) const EMBEDDED_MARK: &str = "embedded";
 
 /// Runs the command with these arguments.

@@ -1,4 +1,4 @@
-//! `skiff certificate rotate-ca`: asks a running server to replace the cluster's authorities.
+//! `skiff certificate rotate-ca`: asks a running server to replace the cluster's CAs.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -72,7 +72,7 @@ async fn run(settings: &Settings) -> Result<String, String> {
     })
 }
 
-/// The files of a folder that hold authorities, in base64.
+/// The files of a directory that hold CAs, in base64.
 fn placed(dir: &Path) -> Result<BTreeMap<String, String>, String> {
     let tls = Some(dir.join("tls")).filter(|tls| tls.is_dir()).unwrap_or_else(|| dir.to_owned());
     let mut placed = BTreeMap::new();

@@ -1,10 +1,9 @@
-//! Settings in layers, as K3s has them: defaults, then the config file, then the
-//! files of the folder beside it in the order of their names, then the
-//! environment, then the command line.
+//! Settings in layers, as K3s has them: defaults, then the config file, then the files of the directory
+//! beside it in the order of their names, then the environment, then the command line.
 //!
-//! A key in a file replaces what earlier files said, lists too; `key+` adds to it.
-//! The environment and the command line replace what the files say. On the
-//! command line alone, a list that is given several times adds up.
+//! A key in a file replaces what earlier files said, lists too; `key+` adds to it. The environment and the
+//! command line replace what the files say. On the command line alone, a list that is given several times
+//! adds up.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -40,7 +39,7 @@ impl Settings {
         }
     }
 
-    /// The same for a command that takes words among its flags; answers these too.
+    /// The same for a command that takes words among its flags; returns these too.
     pub(crate) fn parse_layers_with_words(
         table: &'static Table,
         arguments: impl IntoIterator<Item = String>,
@@ -152,7 +151,7 @@ fn foreign_variables(table: &'static Table, environment: &BTreeMap<String, Strin
     table.flags.iter().filter_map(given).collect()
 }
 
-/// What the file and the folder beside it say.
+/// What the file and the directory beside it say.
 fn files(
     table: &'static Table,
     path: &Path,

@@ -10,7 +10,7 @@ fn parse(arguments: &[&str], environment: &[(&str, &str)]) -> Result<Settings, U
     }
 }
 
-/// A folder with a config file and what lies beside it.
+/// A directory with a config file and what lies beside it.
 fn folder(config: &str, drop_ins: &[(&str, &str)]) -> (tempfile::TempDir, String) {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("config.yaml");

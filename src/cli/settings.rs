@@ -115,7 +115,7 @@ impl Settings {
         }
     }
 
-    /// The same for a command that takes words among its flags; answers these too.
+    /// The same for a command that takes words among its flags; returns these too.
     pub(crate) fn parse_with_words(
         table: &'static Table,
         arguments: impl IntoIterator<Item = String>,

@@ -84,7 +84,7 @@ impl KubeletArgs {
     }
 }
 
-/// Refuses a KubeletConfiguration, or a folder of drop-ins, that holds a safety setting.
+/// Refuses a KubeletConfiguration, or a directory of drop-ins, that holds a safety setting.
 fn check_config_files(arg: &Arg) -> Result<(), ArgError> {
     let unreadable =
         |path: &Path, error: &dyn std::fmt::Display| arg.invalid(format!("{}: {error}", path.display()));

@@ -18,7 +18,7 @@ pub(crate) struct TlsArgs {
 }
 
 impl TlsArgs {
-    /// Takes an argument; answers whether it is one of these.
+    /// Takes an argument; returns whether it is one of these.
     ///
     /// # Errors
     /// It names a version or a suite that is unknown, or no suite that is offered.

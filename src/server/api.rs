@@ -25,7 +25,7 @@ use crate::serve::Stop;
 /// Puts the API together; `None` on a server that is only a store.
 ///
 /// # Errors
-/// A sentence: a key or a setting cannot be used.
+/// A key or a setting cannot be used.
 pub(super) fn start(
     config: &Config,
     address: &str,
@@ -66,7 +66,7 @@ fn encryption_keys(encryption: &Encryption) -> Result<Keys, String> {
     Keys::new(keys.collect::<Result<Vec<_>, String>>()?, encryption.enabled)
 }
 
-/// Lets a supervisor have all secrets encrypted anew.
+/// Lets a supervisor have all secrets re-encrypted.
 pub(super) fn encrypt_again(api: &Arc<ApiServer>) -> EncryptAgain {
     let api = Arc::downgrade(api);
     Box::new(move || {

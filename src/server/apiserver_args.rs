@@ -65,7 +65,7 @@ impl ApiServerArgs {
     /// Reads the files that they name.
     ///
     /// # Errors
-    /// A sentence that names the flag.
+    /// A flag is invalid; the message names it.
     pub(super) fn load(&self) -> Result<skiff_apiserver::Config, String> {
         let mut config = skiff_apiserver::Config::default();
         let (enable, disable) = (&self.enable_admission_plugins, &self.disable_admission_plugins);

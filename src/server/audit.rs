@@ -30,7 +30,7 @@ pub(super) struct AuditArgs {
 }
 
 impl AuditArgs {
-    /// Takes an argument; answers whether it is one of these.
+    /// Takes an argument; returns whether it is one of these.
     ///
     /// # Errors
     /// A number is none.
@@ -66,7 +66,7 @@ impl AuditLog {
     /// Opens it.
     ///
     /// # Errors
-    /// A sentence: the policy is none, or the file cannot be written.
+    /// The policy is none, or the file cannot be written.
     pub(super) fn open(&self) -> Result<Audit, String> {
         let failed = |path: &Path, error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
         let policy = std::fs::read(&self.policy).map_err(|e| failed(&self.policy, &e))?;

@@ -20,6 +20,7 @@ use crate::serve::{Stop, bind};
 
 /// Requests under way have this long to end.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Why a run of the server ended, other than by a signal.
 pub(super) enum Ended {
     /// Its cluster was replaced by the cluster of this server.
@@ -150,7 +151,7 @@ async fn run_once(config: &Config) -> Result<(), Ended> {
         () = ending => {}
         name = signals.next() => {
             tracing::warn!(signal = name, "received a second signal; stopping immediately");
-            // Whoever wants it to end does not want it to join anew.
+            // Whoever wants it to end does not want it to rejoin.
             if matches!(ended, Err(Ended::Replaced(_) | Ended::Offline(_))) {
                 return Ok(());
             }

@@ -59,8 +59,8 @@ pub(super) fn settings(
         ("peer-key-file", file("etcd/peer-server-client", "key")),
         ("peer-trusted-ca-file", file(Ca::EtcdPeer.path(), "crt")),
         ("peer-client-cert-auth", "true".to_owned()),
-        // That authority certifies nobody but servers, which may come from any of
-        // their addresses, or through a gateway.
+        // That CA certifies nobody but servers, which may come from any of their addresses, or through a
+        // gateway.
         ("peer-skip-client-san-verification", "true".to_owned()),
     ];
     let own = flags.iter().map(|(flag, value)| format!("--{flag}={value}"));

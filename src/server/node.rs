@@ -193,7 +193,7 @@ impl ServerNode {
     }
 }
 
-/// Locks the agent's folder, unless it is that of a `skiff agent`, which could not start any more.
+/// Locks the agent's directory, unless it is that of a `skiff agent`, which could not start any more.
 fn claim_agent_dir(dir: &Path) -> Result<DirLock, String> {
     let (mark, joined) = (dir.join(EMBEDDED_MARK), dir.join("joined.json"));
     if joined.exists() && !mark.exists() {

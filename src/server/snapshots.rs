@@ -22,7 +22,7 @@ const MIN_ARCHIVE: Duration = Duration::from_secs(1);
 /// This server's snapshot settings, and the time zone of their schedule.
 ///
 /// # Errors
-/// A sentence for the user, naming the flag.
+/// A flag is invalid; the message names it.
 pub(super) fn snapshots(settings: &Settings, layout: &Layout) -> Result<(Snapshots, TimeZone), String> {
     // Whoever keeps the data takes the snapshots of the schedule.
     let keeps_data = !settings.bool("disable-etcd");
@@ -54,12 +54,12 @@ pub(super) fn snapshots(settings: &Settings, layout: &Layout) -> Result<(Snapsho
 /// Where snapshots are kept. [`SnapshotStorage::repository`] makes a repository of it.
 ///
 /// # Errors
-/// A sentence for the user, naming the flag.
+/// A flag is invalid; the message names it.
 pub(crate) fn places(settings: &Settings, layout: &Layout) -> Result<SnapshotStorage, String> {
     places_of(settings, layout, "")
 }
 
-/// Where one snapshot is: an `s3://` URL names the bucket and the folder, whatever the settings say.
+/// Where one snapshot is: an `s3://` URL names the bucket and the directory, whatever the settings say.
 ///
 /// # Errors
 /// As [`places`].
@@ -91,7 +91,7 @@ pub(crate) fn absolute(path: &str, flag: &str) -> Result<PathBuf, String> {
 /// How snapshots are to be compressed, where anything was said.
 ///
 /// # Errors
-/// A sentence: two flags say different things.
+/// Two flags say different things.
 pub(crate) fn compression(settings: &Settings) -> Result<Option<Compression>, String> {
     let named = match settings.text("etcd-snapshot-compression") {
         "zip" => Compression::Zip,
@@ -121,7 +121,7 @@ pub(crate) fn is_s3_turned_off(settings: &Settings) -> bool {
 /// The bucket, where there is to be one.
 ///
 /// # Errors
-/// A sentence for the user, naming the flag.
+/// A flag is invalid; the message names it.
 pub(crate) fn s3(settings: &Settings) -> Result<Option<S3>, String> {
     s3_at(settings, None)
 }

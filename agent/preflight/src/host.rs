@@ -17,7 +17,7 @@ impl Host {
         Host::at(Path::new("/"))
     }
 
-    /// One whose files are below a folder.
+    /// One whose files are below a directory.
     pub(super) fn at(root: &Path) -> Host {
         Host { root: root.to_owned() }
     }

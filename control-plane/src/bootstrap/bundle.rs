@@ -27,7 +27,7 @@ impl Bundle {
     /// What this server has.
     ///
     /// # Errors
-    /// A sentence: a file is missing or cannot be read.
+    /// A file is missing or cannot be read.
     pub fn of(pki: &Pki, secrets: &Secrets) -> Result<Bundle, String> {
         Ok(Bundle::new(&pki.shared()?, secrets))
     }
@@ -50,7 +50,7 @@ impl Bundle {
     /// Reads what [`Bundle::text`] wrote.
     ///
     /// # Errors
-    /// It is of another version, or damaged.
+    /// It is of another version, or corrupt.
     pub fn read(text: &[u8]) -> Result<Bundle, OpenError> {
         #[derive(Deserialize)]
         struct Version {
@@ -72,12 +72,12 @@ impl Bundle {
         STANDARD.decode(self.files.get(name)?).ok()
     }
 
-    /// Writes the files that are not the same on the disk; moves what was there into
-    /// a folder beside. Answers which were there and different. No other files are written
-    /// than those that servers share, whatever the bundle holds.
+    /// Writes the files that are not the same on the disk; moves what was there into a directory beside.
+    /// Returns which were there and different. No other files are written than those that servers share,
+    /// whatever the bundle holds.
     ///
     /// # Errors
-    /// A sentence with the path.
+    /// A file operation failed; the message names the path.
     pub fn write(&self, pki: &Pki) -> Result<Vec<String>, String> {
         pki.install(&self.files()?)
     }
@@ -85,7 +85,7 @@ impl Bundle {
     /// The files that servers share, by their names below `server/tls`.
     ///
     /// # Errors
-    /// A sentence: one is missing.
+    /// One is missing.
     pub fn files(&self) -> Result<Files, String> {
         let files: Option<Files> =
             shared_files().map(|name| Some((name.clone(), self.file(&name)?))).collect();

@@ -1,12 +1,12 @@
-//! Replaces the authorities of a running cluster.
+//! Replaces the CAs of a running cluster.
 //!
-//! One transaction puts the new files into the bundle, seals the servers' secrets with the key
-//! that follows from them, and notes what the files are. Every server compares that with its
-//! disk, all the time and at its start, and takes the files over; in what order does not
-//! matter, see `pki/rotation.rs`. One that was away finds the new key sealed with the old.
+//! One transaction puts the new files into the bundle, seals the servers' secrets with the key that follows
+//! from them, and notes what the files are. Every server compares that with its disk, all the time and at its
+//! start, and takes the files over; in what order does not matter, see `pki/rotation.rs`. One that was away
+//! finds the new key sealed with the old.
 //!
-//! Who has moved is noted too. When all have, the old authorities may be dropped: the same
-//! transaction with shorter files.
+//! Who has moved is noted too. When all have, the old CAs may be dropped: the same transaction with shorter
+//! files.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -80,12 +80,11 @@ async fn commit(
     state::commit_result(records.change_surely(&changes, &bundle, &sealed).await)
 }
 
-/// Replaces authorities by those that were placed, or all by new ones where none was. The old
-/// ones stay trusted. Answers the files; this server too has yet to [`sync`].
+/// Replaces CAs by those that were placed, or all by new ones where none was. The old ones stay trusted.
+/// Returns the files; this server too has yet to [`sync`].
 ///
 /// # Errors
-/// A sentence: the new ones cannot be used, or those of the last time are not dropped yet.
-/// Nothing was changed then.
+/// The new ones cannot be used, or those of the last time are not dropped yet. Nothing was changed then.
 pub async fn replace(
     records: &Records,
     pki: &Pki,
@@ -109,11 +108,11 @@ pub async fn replace(
     Ok(rotation.files)
 }
 
-/// Drops the authorities that were replaced: what they have certified is believed no more.
-/// Whether everybody has moved is for the caller to ask, see [`has_rotated`].
+/// Drops the CAs that were replaced: what they have certified is believed no more. Whether everybody has
+/// moved is for the caller to ask, see [`has_rotated`].
 ///
 /// # Errors
-/// A sentence: there are none, and whatever [`replace`] says.
+/// There are none, and whatever [`replace`] says.
 pub async fn drop_old(records: &Records, pki: &Pki, shared: &SharedSecrets) -> Result<Files, String> {
     let state = BootstrapState::read(records, pki, shared).await?;
     let own = state.current.as_ref().map(|current| current.own.clone()).unwrap_or_default();
@@ -129,17 +128,16 @@ pub async fn drop_old(records: &Records, pki: &Pki, shared: &SharedSecrets) -> R
 /// Where a server stands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SyncStatus {
-    /// Its files were replaced just now. What the old authorities have certified has yet to be
-    /// made anew.
+    /// Its files were replaced just now. What the old CAs have certified has yet to be regenerated.
     pub news: bool,
-    /// Old authorities are there to be dropped, once everybody has [moved](record_rotated).
+    /// Old CAs are there to be dropped, once everybody has [moved](record_rotated).
     pub has_old: bool,
 }
 
 /// Takes over what other servers have changed, or this one.
 ///
 /// # Errors
-/// A sentence. It can be tried again at any time.
+/// A sentence. It can be retried at any time.
 pub async fn sync(records: &Records, pki: &Pki, shared: &SharedSecrets) -> Result<SyncStatus, String> {
     let Some((current, _)) = CaState::read(records).await? else {
         return Ok(SyncStatus { news: false, has_old: false });
@@ -162,8 +160,8 @@ pub(super) async fn key_after(records: &Records, key: &SealKey) -> Option<SealKe
     open_with(key, FORWARD, &record.value).ok().map(|secret| SealKey::derived(&secret))
 }
 
-/// Notes that somebody has the files of now, on the word of the server that has them on its
-/// disk. Does nothing while no old authorities are there to be dropped.
+/// Notes that somebody has the current files, on the word of the server that has them on its disk. Does
+/// nothing while no old CAs are there to be dropped.
 ///
 /// # Errors
 /// A sentence.
@@ -183,8 +181,8 @@ pub async fn record_rotated(records: &Records, pki: &Pki, who: NodeKind, name: &
         .map_err(|error| format!("failed to record CA rotation progress: {error}"))
 }
 
-/// Whether somebody has the files of now; who does not is cut off when old authorities are
-/// dropped. True for all where there are none.
+/// Whether somebody has the current files; who does not is cut off when old CAs are dropped. True for all
+/// where there are none.
 ///
 /// # Errors
 /// A sentence.

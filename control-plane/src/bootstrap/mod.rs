@@ -1,8 +1,8 @@
-//! What a new server needs to be one of the others: the authorities with their
-//! keys and the secrets. It stands in the datastore, sealed with the token.
+//! What a new server needs to be one of the others: the CAs with their keys and the secrets. It is stored in
+//! the datastore, sealed with the token.
 //!
-//! The datastore is right, always: what is different on the disk is moved aside
-//! and replaced, whichever is newer. Nothing is changed where the token is wrong.
+//! The datastore is right, always: what is different on the disk is moved aside and replaced, whichever is
+//! newer. Nothing is changed where the token is wrong.
 
 pub mod bundle;
 pub mod ca_rotation;
@@ -169,8 +169,8 @@ async fn initialize(
     Ok(Some(BootstrapData { secrets, key, replaced: Vec::new(), warnings: Vec::new() }))
 }
 
-/// A later start: the token opens what stands there, or this server's authority
-/// tells which token is the one of now.
+/// A later start: the token opens what stands there, or this server's CA tells which token is the current
+/// one.
 async fn take(
     records: &Records,
     pki: &Pki,
@@ -206,8 +206,8 @@ async fn take(
     Ok(BootstrapData { secrets, key, replaced, warnings })
 }
 
-/// Opens what stands sealed in the datastore by a password that was given, or by the one that
-/// the authority on the disk knows; `None` where none of them fits.
+/// Opens what stands sealed in the datastore by a password that was given, or by the one that the CA on the
+/// disk knows; `None` where none of them fits.
 async fn unseal(
     records: &Records,
     pki: Option<&Pki>,
@@ -235,11 +235,11 @@ async fn unseal(
     }
 }
 
-/// The token of now, told by the authority on the disk.
+/// The current token, told by the CA on the disk.
 async fn current_of_disk(records: &Records, pki: &Pki) -> Option<String> {
     let mut key = seal_key(pki).ok()?;
     if Secrets::stored(records, &key).await.is_err() {
-        // Authorities were replaced while this server was away.
+        // CAs were replaced while this server was away.
         key = ca_rotation::key_after(records, &key).await?;
     }
     Secrets::stored(records, &key).await.ok().flatten().map(|secrets| secrets.server)
@@ -258,7 +258,7 @@ fn wrong_token(config: &BootstrapConfig) -> BootstrapError {
     })
 }
 
-/// The key that follows from the authority on the disk.
+/// The key that follows from the CA on the disk.
 fn seal_key(pki: &Pki) -> Result<SealKey, BootstrapError> {
     let path = pki.file(Ca::Server.path(), "key");
     let bytes = crate::files::read(&path).map_err(refused)?;

@@ -8,7 +8,7 @@ use crate::token::Secrets;
 
 /// What a copy held sealed.
 pub struct Recovered {
-    /// The authorities.
+    /// The CAs.
     pub bundle: Bundle,
     /// The secrets as of then.
     pub secrets: Secrets,
@@ -16,9 +16,9 @@ pub struct Recovered {
     pub password: String,
 }
 
-/// Opens what stands sealed in a copy of a datastore, and changes nothing. `pki` is that of a
-/// server whose authority may tell the token, where the one given may be newer than the copy.
-/// `None` where nothing of ours stands there.
+/// Opens what stands sealed in a copy of a datastore, and changes nothing. `pki` is that of a server whose CA
+/// may tell the token, where the one given may be newer than the copy. `None` where nothing of ours stands
+/// there.
 ///
 /// # Errors
 /// [`BootstrapError::Refused`]: no token that was given opens it.
@@ -45,7 +45,7 @@ pub async fn recover(
     let key = format!("{}.key", Ca::Server.path());
     let files = bundle.files().map_err(BootstrapError::Refused)?;
     let key = SealKey::derived(files.get(&key).map_or(&[], Vec::as_slice));
-    // Sealed anew at every change, unlike the bundle's own.
+    // Sealed again at every change, unlike the bundle's own.
     let secrets = Secrets::stored(records, &key).await.ok().flatten();
     let secrets = secrets.unwrap_or_else(|| bundle.secrets.clone());
     Ok(Some(Recovered { bundle, secrets, password }))

@@ -1,4 +1,4 @@
-//! Replaces the servers' token.
+//! Replaces the server token.
 
 use super::state::{BootstrapState, commit_result};
 use super::{Bundle, key_of};
@@ -11,11 +11,11 @@ const MIN_LENGTH: usize = 8;
 /// Longest one.
 const MAX_LENGTH: usize = 1024;
 
-/// Replaces the servers' token by this one, or by one that is made, at once for
-/// all servers: they see it in the datastore. Nothing is changed on failure.
+/// Replaces the server token by this one, or by one that is made, at once for all servers: they see it in the
+/// datastore. Nothing is changed on failure.
 ///
 /// # Errors
-/// A sentence: the token cannot be used, or another server was faster.
+/// The token cannot be used, or another server was faster.
 pub async fn rotate(
     records: &Records,
     pki: &Pki,
@@ -38,7 +38,7 @@ pub async fn rotate(
 /// Replaces the servers' secrets, at once for all servers. Nothing is changed on failure.
 ///
 /// # Errors
-/// A sentence: that of `make`, or another server was faster.
+/// That of `make`, or another server was faster.
 pub(crate) async fn change(
     records: &Records,
     pki: &Pki,

@@ -44,7 +44,7 @@ pub enum OpenError {
 pub struct SealKey(LessSafeKey);
 
 impl SealKey {
-    /// The key that follows from a secret: the private key of an authority.
+    /// The key that follows from a secret: the private key of a CA.
     #[must_use]
     pub fn derived(secret: &[u8]) -> SealKey {
         let material = Salt::new(HKDF_SHA256, b"skiff servers").extract(secret);
@@ -60,7 +60,7 @@ impl SealKey {
 /// Seals a text with a key; `place` must be the same when it is opened.
 ///
 /// # Errors
-/// A sentence: no random numbers.
+/// No random numbers.
 pub fn seal_with(key: &SealKey, place: &str, text: &[u8]) -> Result<Vec<u8>, String> {
     let header = format!("{MAGIC}:{VERSION}:key:");
     let body = encrypt(&key.0, &format!("{header}{place}"), text)?;
@@ -84,7 +84,7 @@ pub fn open_with(key: &SealKey, place: &str, sealed: &[u8]) -> Result<Vec<u8>, S
 /// Seals a text with a password. Takes a while: not for request threads.
 ///
 /// # Errors
-/// A sentence: no random numbers.
+/// No random numbers.
 pub fn seal(password: &str, text: &[u8]) -> Result<String, String> {
     let salt = STANDARD_NO_PAD.encode(random::bytes::<SALT_BYTES>()?);
     let header = format!("{MAGIC}:{VERSION}:{LOG_N}:{R}:{P}:{salt}:");

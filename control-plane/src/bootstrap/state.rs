@@ -1,4 +1,4 @@
-//! What stands in the datastore of what servers share, as a change of it must find it.
+//! What is stored in the datastore of what servers share, as a change of it must find it.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::pki::{Files, Pki};
 use crate::records::{Change, Records};
 use crate::token::{Secrets, SharedSecrets, secrets};
 
-/// What the files are that servers share. Not there until authorities are replaced.
+/// What the files are that servers share. Not there until CAs are replaced.
 pub(super) const CURRENT: &str = "/skiff/authorities/current";
 
 const VERSION: u32 = 1;
@@ -62,7 +62,7 @@ pub(super) fn unavailable(error: Error) -> String {
     format!("the datastore is unavailable ({error}); nothing was changed")
 }
 
-/// What stands in the datastore, and on this server's disk, which is the same.
+/// What is stored in the datastore, and on this server's disk, which is the same.
 pub(super) struct BootstrapState {
     pub(super) secrets: Secrets,
     pub(super) files: Files,

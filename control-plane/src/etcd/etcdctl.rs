@@ -7,7 +7,7 @@ use crate::pki::{Ca, Pki};
 /// Writes the file, and tells of it.
 ///
 /// # Errors
-/// A sentence with the path.
+/// A file operation failed; the message names the path.
 pub fn write(layout: &Layout, pki: &Pki, client_url: &str) -> Result<(), String> {
     let file = |path: &str, ending: &str| quoted(&pki.file(path, ending).display().to_string());
     let text = format!(

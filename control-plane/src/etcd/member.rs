@@ -39,11 +39,10 @@ pub fn peer_url(address: IpAddr) -> String {
     format!("https://{}", SocketAddr::new(address, PEER_PORT))
 }
 
-/// The name of this server's store: the node's and a random part, the same at
-/// every start.
+/// The name of this server's store: the node's and a random part, the same at every start.
 ///
 /// # Errors
-/// A sentence: it can be neither read nor written.
+/// It can be neither read nor written.
 pub fn name(layout: &Layout, node: &str) -> Result<String, String> {
     if let Some(name) = files::read_line(&layout.member_name())?.filter(|name| !name.is_empty()) {
         return Ok(name);

@@ -34,11 +34,11 @@ pub struct RemoteDatastore {
 }
 
 impl RemoteDatastore {
-    /// Uses the store of these members, and of those that come after them. `server` is
-    /// asked where none of the members answers.
+    /// Uses the store of these members, and of those that come after them. `server` is asked where none of
+    /// the members answers.
     ///
     /// # Errors
-    /// A sentence: there is no member, or a file cannot be read or written.
+    /// There is no member, or a file cannot be read or written.
     fn open(
         layout: &Layout,
         pki: &Pki,
@@ -144,7 +144,7 @@ pub async fn join(options: JoinOptions<'_>, pki: &Arc<Pki>) -> Result<RemoteData
 /// Checks that a server which is to begin a cluster has not been a part of one.
 ///
 /// # Errors
-/// A sentence: it has used the store of others.
+/// It has used the store of others.
 pub fn check_never_remote(layout: &Layout) -> Result<(), String> {
     match saved_urls(layout)?.is_empty() {
         true => Ok(()),
@@ -159,7 +159,7 @@ pub fn check_never_remote(layout: &Layout) -> Result<(), String> {
 /// The members that an earlier start has kept; none before the first.
 ///
 /// # Errors
-/// A sentence with the path.
+/// A file operation failed; the message names the path.
 fn saved_urls(layout: &Layout) -> Result<Vec<String>, String> {
     let text = files::read(&layout.endpoints())?.unwrap_or_default();
     Ok(String::from_utf8_lossy(&text).lines().map(str::to_owned).filter(|line| !line.is_empty()).collect())

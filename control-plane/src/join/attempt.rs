@@ -1,8 +1,8 @@
 //! Joins a running cluster, and tries again as long as it may go later.
 //!
-//! From when its store is added until it has a vote, a server is marked as one that joins.
-//! Where its store is removed in that time, as it made no progress, its data is of no
-//! worth to anybody, and it begins anew. One that took part before stays away.
+//! From when its store is added until it has a vote, a server is marked as one that joins. Where its store is
+//! removed in that time, as it made no progress, its data is of no worth to anybody, and it begins again. One
+//! that took part before stays away.
 
 use std::time::Duration;
 
@@ -18,13 +18,13 @@ use crate::supervisor::{JoinedMember, MemberRequest};
 /// Pauses between attempts: the first, and the longest.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
-/// Before a server joins anew that made no progress: all that wait try in this time.
+/// Before a server rejoins that made no progress: all that wait try in this time.
 const REJOIN_DELAY: Duration = Duration::from_secs(10);
 
 /// Joins the cluster of a server.
 ///
 /// # Errors
-/// A sentence: it cannot be, as things are.
+/// It cannot be, as things are.
 pub async fn run(
     layout: &Layout,
     settings: &Settings,
@@ -54,7 +54,7 @@ pub async fn fetch_cas(server: &ServerUrl, token: &Token, pki: &Pki) -> Result<(
 /// Marks this server as one that joins these members.
 ///
 /// # Errors
-/// A sentence with the path.
+/// A file operation failed; the message names the path.
 pub fn mark_joining(layout: &Layout, members: &[JoinedMember]) -> Result<(), String> {
     let text = serde_json::to_vec(members).map_err(|e| e.to_string())?;
     files::write(&layout.joining(), &text)
@@ -63,7 +63,7 @@ pub fn mark_joining(layout: &Layout, members: &[JoinedMember]) -> Result<(), Str
 /// The members that this server was joining when it ended.
 ///
 /// # Errors
-/// A sentence with the path.
+/// A file operation failed; the message names the path.
 pub fn unfinished(layout: &Layout) -> Result<Option<Vec<JoinedMember>>, String> {
     let Some(text) = files::read(&layout.joining())? else { return Ok(None) };
     serde_json::from_slice(&text).map(Some).map_err(|e| format!("{}: {e}", layout.joining().display()))
@@ -79,7 +79,7 @@ pub fn mark_joined(layout: &Layout) {
     }
 }
 
-/// Forgets the data of a store that was removed while it joined; answers whether it was one.
+/// Forgets the data of a store that was removed while it joined; returns whether it was one.
 pub fn discard_unfinished(layout: &Layout) -> bool {
     if !layout.joining().exists() {
         return false;

@@ -6,7 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-/// The name of the agents' token among the settings, where its hash stands.
+/// The name of the agent token among the settings, where its hash stands.
 const AGENT_TOKEN: &str = "agent-token";
 /// Served to agents among the settings, though servers may differ in it.
 const NOT_COMPARED: &str = "system-default-registry";
@@ -55,7 +55,7 @@ impl Settings {
         self.set(flag, &sorted.join(","));
     }
 
-    /// Adds what stands for the agents' token.
+    /// Adds what stands for the agent token.
     pub fn set_agent_token(&mut self, token: Option<&str>) {
         match token {
             Some(token) => {

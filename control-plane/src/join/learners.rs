@@ -39,7 +39,7 @@ impl StallDetector {
         StallDetector { seen: BTreeMap::new(), stalled }
     }
 
-    /// Takes in how far each learner has come; answers those that have stalled.
+    /// Takes in how far each learner has come; returns those that have stalled.
     pub fn step(&mut self, now: Instant, learners: &[(u64, Option<u64>)]) -> Vec<u64> {
         self.seen.retain(|id, _| learners.iter().any(|(learner, _)| learner == id));
         let mut stalled = Vec::new();
@@ -64,7 +64,7 @@ pub async fn run(node: Arc<Node>, stalled: Duration) {
         // Whether they changed or the time is over: it is time to look.
         let _ = tokio::time::timeout(pause, node.members_changed()).await;
         if !node.leads() {
-            // Another leader counts anew.
+            // Another leader counts again.
             watch.seen.clear();
             continue;
         }
@@ -114,7 +114,7 @@ mod tests {
         assert!(watch.step(start, &[(1, None), (2, Some(1)), (3, Some(5))]).is_empty());
         assert!(watch.step(start + half, &[(1, None), (2, Some(2)), (3, Some(5))]).is_empty());
         assert_eq!(watch.step(start + STALLED, &[(1, None), (2, Some(2)), (3, Some(5))]), [1, 3]);
-        // One that joins anew begins anew.
+        // One that rejoins begins again.
         assert!(watch.step(start + STALLED, &[(2, Some(3))]).is_empty());
         assert!(watch.step(start + STALLED + half, &[(1, None), (2, Some(4))]).is_empty());
         assert_eq!(watch.step(start + 3 * STALLED, &[(1, None), (2, Some(5))]), [1]);

@@ -1,14 +1,13 @@
 //! How a server becomes part of a running cluster.
 //!
-//! 1. The clocks are compared, and the authorities of the server named fetched, without
-//!    trust; the token's hash vouches for these. From here on every call is checked by
-//!    them.
+//! 1. The clocks are compared, and the CAs of the server named fetched, without trust; the token's hash
+//!    vouches for these. From here on every call is checked by them.
 //! 2. The versions, and the settings that must be the same everywhere, are compared.
-//! 3. The bundle with the authorities' keys is fetched.
+//! 3. The bundle with the CAs' keys is fetched.
 //! 4. The cluster is asked to add this server's store as a learner.
 //!
-//! Only then anything is written. Whatever fails before leaves both sides as they
-//! were; what may go later is tried again by the caller.
+//! Only then anything is written. Whatever fails before leaves both sides as they were; what may go later is
+//! retried by the caller.
 
 pub mod attempt;
 pub mod client;

@@ -12,9 +12,8 @@ use super::{ServerUrl, client};
 /// after a power cut.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Answers a sentence where `server` is certainly not of the cluster that these
-/// authorities are of. The token tells without a question, unless it is a password alone
-/// or the authorities were replaced since it was made.
+/// Returns a sentence where `server` is certainly not of the cluster that these CAs are of. The token tells
+/// without a question, unless it is a password alone or the CAs were replaced since it was made.
 pub async fn check_same_cluster(server: &ServerUrl, token: &Token, own: &[u8]) -> Result<(), String> {
     let is_own = |hash| CaBundle::from_pem(own.to_vec()).is_ok_and(|bundle| bundle.hash() == hash);
     if token.ca_hash.is_some_and(is_own) {
@@ -36,7 +35,7 @@ pub async fn check_same_cluster(server: &ServerUrl, token: &Token, own: &[u8]) -
     }
 }
 
-/// Whether two bundles of authorities have one in common.
+/// Whether two bundles of CAs have one in common.
 #[must_use]
 pub fn have_common_ca(own: &[u8], theirs: &[u8]) -> bool {
     let theirs: Vec<CertificateDer<'_>> = CertificateDer::pem_slice_iter(theirs).flatten().collect();

@@ -1,10 +1,9 @@
 //! Whether servers of two versions may be of one cluster.
 
-/// Compares the version of a server that joins with that of the cluster: answers what is
-/// worth a warning.
+/// Compares the version of a server that joins with that of the cluster: answers what is worth a warning.
 ///
 /// # Errors
-/// A sentence: they are too far apart, or one is no version.
+/// They are too far apart, or one is no version.
 pub(super) fn compare(own: &str, cluster: &str) -> Result<Option<String>, String> {
     if own == cluster {
         return Ok(None);

@@ -1,4 +1,4 @@
-//! An authority: its certificate, what is above it, and its key.
+//! A CA: its certificate, what is above it, and its key.
 
 use std::path::Path;
 use std::time::{Duration, SystemTime};
@@ -16,17 +16,17 @@ use super::subjects::{self, Request, Use};
 use super::{CertificateInfo, DAY, keys};
 use crate::files;
 
-/// How long an authority is made for.
+/// How long a CA is made for.
 const CA_VALIDITY_DAYS: u32 = 3650;
 /// Certificates begin a while ago, for clocks that go wrong: this long, or this part of
 /// their life.
 const BACKDATE: Duration = Duration::from_secs(60 * 60);
 const BACKDATE_DIVISOR: u32 = 20;
-/// What an authority may do.
+/// What a CA may do.
 const CA_KEY_USAGES: [KeyUsagePurpose; 3] =
     [KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
 
-/// An authority, with its key.
+/// A CA, with its key.
 pub struct CertificateAuthority {
     /// What is shown with the certificates that it issues, as PEM.
     pub(super) chain: String,
@@ -40,8 +40,7 @@ impl CertificateAuthority {
     /// Reads and checks one.
     ///
     /// # Errors
-    /// A sentence with the path: it cannot be read, is no authority, has ended, or
-    /// the key is not its own.
+    /// It cannot be read, is no CA, has ended, or the key is not its own.
     pub fn load(cert: &Path, key: &Path) -> Result<CertificateAuthority, String> {
         let missing = |path: &Path| format!("{} is missing", path.display());
         let pem = files::read(cert)?.ok_or_else(|| missing(cert))?;
@@ -73,8 +72,7 @@ impl CertificateAuthority {
         Ok(CertificateAuthority { chain: chain(&pem, &facts), der, key: pair, not_after: own.not_after })
     }
 
-    /// Certifies a key for a lifetime; answers the certificate and the authorities above it,
-    /// as PEM.
+    /// Certifies a key for a lifetime; returns the certificate and the CAs above it, as PEM.
     pub(super) fn issue(
         &self,
         request: &Request,
@@ -110,8 +108,8 @@ impl CertificateAuthority {
         (keys::calendar(begin), keys::calendar((now + lifetime).min(self.not_after)))
     }
 
-    /// Certifies another authority too: who trusts this one alone believes what that one
-    /// certifies, if he is shown this certificate.
+    /// Certifies another CA too: who trusts this one alone believes what that one certifies, if he is shown
+    /// this certificate.
     pub(super) fn cross_sign(&self, other: &CertificateAuthority, now: SystemTime) -> Result<String, String> {
         let failed = |e: rcgen::Error| format!("failed to cross-sign the new CA with the current one: {e}");
         let (_, parsed) = X509Certificate::from_der(&other.der).map_err(|e| e.to_string())?;
@@ -138,7 +136,7 @@ impl CertificateAuthority {
         self.der == other.der
     }
 
-    /// True if the first of these certificates is by this authority.
+    /// True if the first of these certificates is by this CA.
     pub(super) fn issued(&self, pem: &[u8]) -> bool {
         let Ok(leaf) = CertificateDer::from_pem_slice(pem) else { return false };
         let Ok((_, leaf)) = X509Certificate::from_der(&leaf) else { return false };
@@ -147,9 +145,9 @@ impl CertificateAuthority {
     }
 }
 
-/// The certificates of an authority's file in the order in which they are shown: one of it by
-/// another authority comes before its own. OpenSSL follows the first one of the name it looks
-/// for and no other; who trusts the new authority already stops before either.
+/// The certificates of a CA's file in the order in which they are shown: one of it by another CA comes before
+/// its own. OpenSSL follows the first one of the name it looks for and no other; who trusts the new CA
+/// already stops before either.
 fn chain(pem: &[u8], facts: &[CertificateInfo]) -> String {
     let by_others = |at: usize| at > 0 && facts[at].public_key == facts[0].public_key;
     let (mut first, mut then) = (String::new(), String::new());
@@ -162,12 +160,12 @@ fn chain(pem: &[u8], facts: &[CertificateInfo]) -> String {
     first + &then
 }
 
-/// Makes an authority that certifies itself; answers it and its key, as PEM.
+/// Makes a CA that certifies itself; returns it and its key, as PEM.
 pub(super) fn make(title: &str, now: SystemTime) -> Result<(String, String), String> {
     let failed = |e: rcgen::Error| format!("failed to generate a CA: {e}");
     let mut params = CertificateParams::new(Vec::new()).map_err(failed)?;
     let mut name = DistinguishedName::new();
-    // The time tells authorities of the same title apart.
+    // The time tells CAs of the same title apart.
     let made = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
     name.push(DnType::CommonName, format!("{title}@{made}"));
     params.distinguished_name = name;

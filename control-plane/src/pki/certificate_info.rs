@@ -45,7 +45,7 @@ impl CertificateInfo {
     /// Those of every certificate in a PEM file.
     ///
     /// # Errors
-    /// A sentence: not PEM, or a certificate cannot be read.
+    /// Not PEM, or a certificate cannot be read.
     pub fn all(pem: &[u8]) -> Result<Vec<CertificateInfo>, String> {
         let mut facts = Vec::new();
         for der in CertificateDer::pem_slice_iter(pem) {
@@ -60,7 +60,7 @@ impl CertificateInfo {
     /// Those of one.
     ///
     /// # Errors
-    /// A sentence: it cannot be read.
+    /// It cannot be read.
     pub fn of(der: &CertificateDer<'_>) -> Result<CertificateInfo, String> {
         let (_, parsed) = X509Certificate::from_der(der).map_err(|e| format!("invalid certificate: {e}"))?;
         let text =

@@ -18,11 +18,11 @@ use super::keys::{self, BITS, SEQUENCE, element};
 use super::{Ca, CertificateAuthority, Pki};
 
 impl Pki {
-    /// Certifies a request, in PEM, with its subject and names, for these usages (as Kubernetes calls
-    /// them); at most so long, and no longer than certificates are made for here.
+    /// Certifies a request, in PEM, with its subject and names, for these usages (as Kubernetes calls them);
+    /// at most so long, and no longer than certificates are made for here.
     ///
     /// # Errors
-    /// A sentence: the request is malformed or not signed by its own key, or it or a usage cannot be used.
+    /// The request is malformed or not signed by its own key, or it or a usage cannot be used.
     pub fn certify(
         &self,
         ca: Ca,
@@ -145,7 +145,7 @@ fn add_usages(params: &mut CertificateParams, usages: &[String]) -> Result<(), S
             "email protection" | "s/mime" => Err(Purpose::EmailProtection),
             "timestamping" => Err(Purpose::TimeStamping),
             "ocsp signing" => Err(Purpose::OcspSigning),
-            // To sign others is an authority's.
+            // To sign others is a CA's.
             other => return Err(format!("unsupported key usage {other:?}")),
         };
         match usage {

@@ -1,5 +1,5 @@
-//! Tells how long certificates are good: as a metric, and in the log when one that should have
-//! been renewed was not, or an authority needs a successor.
+//! Tells how long certificates are good: as a metric, and in the log when one that should have been renewed
+//! was not, or a CA needs a successor.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -9,7 +9,7 @@ use prometheus::{GaugeVec, Opts};
 
 use super::{Ca, CertificateFile, DAY, Pki};
 
-/// An authority is told of this long before its end, or for the last third of a shorter life.
+/// A CA is told of this long before its end, or for the last third of a shorter life.
 const CA_WARNING_PERIOD: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 /// The same is told again after this time.
 const WARNING_INTERVAL: Duration = DAY;
@@ -40,7 +40,7 @@ impl ExpiryMonitor {
     /// Sets the metric, and warns of what is new or was told long ago.
     ///
     /// # Errors
-    /// A sentence: a file cannot be read.
+    /// A file cannot be read.
     pub fn check(&mut self, pki: &Pki, now: SystemTime) -> Result<(), String> {
         let checked = pki.check()?;
         measure(&checked, now);
@@ -78,7 +78,7 @@ const LEAF: &str = "CertificateExpirationWarning";
 const AUTHORITY: &str = "CACertificateExpirationWarning";
 
 fn measure(checked: &[CertificateFile], now: SystemTime) {
-    // An authority stands in several files; one that is replaced has a second certificate.
+    // A CA stands in several files; one that is replaced has a second certificate.
     let mut soonest: BTreeMap<(String, String), f64> = BTreeMap::new();
     for facts in checked.iter().flat_map(|checked| &checked.facts) {
         let left = match facts.not_after.duration_since(now) {

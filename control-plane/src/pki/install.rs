@@ -1,8 +1,7 @@
-//! Replaces several files as one: what belongs together is never there in part after a
-//! crash.
+//! Replaces several files as one: what belongs together is never there in part after a crash.
 //!
-//! The new files are written into a folder beside, whose name then says that they are whole;
-//! from there they are put in place. A start finishes what a crash has left.
+//! The new files are written into a directory beside, whose name then says that they are whole; from there
+//! they are put in place. A start finishes what a crash has left.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -20,8 +19,8 @@ const NEXT: &str = "next";
 /// Not whole yet.
 const UNFINISHED: &str = "next.unfinished";
 
-/// Writes the files that are not the same; moves what was there into a folder beside.
-/// Answers which were there and different.
+/// Writes the files that are not the same; moves what was there into a directory beside. Returns which were
+/// there and different.
 pub(super) fn install(tls: &Path, wanted: &Files) -> Result<Vec<String>, String> {
     finish(tls)?;
     let mut changed = Vec::new();
@@ -43,7 +42,7 @@ pub(super) fn install(tls: &Path, wanted: &Files) -> Result<Vec<String>, String>
     finish(tls)
 }
 
-/// Puts files in place that are whole and wait for it. Answers which were there and different.
+/// Puts files in place that are whole and wait for it. Returns which were there and different.
 pub(super) fn finish(tls: &Path) -> Result<Vec<String>, String> {
     let next = tls.join(NEXT);
     let mut replaced = Vec::new();

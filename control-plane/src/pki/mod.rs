@@ -1,10 +1,9 @@
-//! Authorities and certificates: K3s's files below `server/tls`.
+//! CAs and certificates: K3s's files below `server/tls`.
 //!
-//! Whatever is there before the first start is used: an operator may place own
-//! authorities, alone or below a root. What is missing is made. Certificates are
-//! made anew well before they end, while the server runs; whoever serves by them
-//! reads changed files again. An authority is replaced while it is in use by one that it
-//! vouches for; see `rotation.rs`.
+//! Whatever is there before the first start is used: an operator may place own CAs, alone or below a root.
+//! What is missing is made. Certificates are regenerated well before they end, while the server runs; whoever
+//! serves by them reads changed files again. A CA is replaced while it is in use by one that it vouches for;
+//! see `rotation.rs`.
 
 mod ca;
 mod certificate_info;
@@ -96,7 +95,7 @@ pub enum NodeCertificate {
 pub struct CertificateFile {
     /// Its file, below `server/tls`.
     pub file: String,
-    /// What is in it: the certificate itself, then the authorities above it.
+    /// What is in it: the certificate itself, then the CAs above it.
     pub facts: Vec<CertificateInfo>,
 }
 
@@ -111,7 +110,7 @@ pub struct Pki {
 }
 
 impl Pki {
-    /// Those in this folder, for a server of these names.
+    /// Those in this directory, for a server of these names.
     #[must_use]
     pub fn new(dir: PathBuf, names: Names) -> Pki {
         Pki { dir, names: Mutex::new(names), lifetime: LIFETIME, writing: Mutex::new(()) }
@@ -131,7 +130,7 @@ impl Pki {
             .clamp(CHECK_INTERVAL_RANGE.0, CHECK_INTERVAL_RANGE.1)
     }
 
-    /// The folder.
+    /// The directory.
     #[must_use]
     pub fn dir(&self) -> &Path {
         &self.dir
@@ -143,17 +142,16 @@ impl Pki {
         self.dir.join(format!("{path}.{ending}"))
     }
 
-    /// True if the authorities are all there.
+    /// True if the CAs are all there.
     #[must_use]
     pub fn has_cas(&self) -> bool {
         Ca::ALL.iter().all(|ca| self.file(ca.path(), "crt").exists() && self.file(ca.path(), "key").exists())
     }
 
-    /// Makes the authorities that are missing, and the key for service accounts;
-    /// checks those that are there.
+    /// Makes the CAs that are missing, and the key for service accounts; checks those that are there.
     ///
     /// # Errors
-    /// A sentence: half of a pair is missing, or one cannot be used.
+    /// Half of a pair is missing, or one cannot be used.
     pub fn ensure_cas(&self) -> Result<(), String> {
         let _writing = self.writing.lock();
         install::finish(&self.dir)?;
@@ -165,7 +163,7 @@ impl Pki {
                 }
                 (false, false) => {
                     let (cert_pem, key_pem) = ca::make(ca.title(), SystemTime::now())?;
-                    // The certificate last: both are there, or the pair is made anew.
+                    // The certificate last: both are there, or the pair is regenerated.
                     files::write(&key, key_pem.as_bytes())?;
                     files::write(&cert, cert_pem.as_bytes())?;
                 }
@@ -182,26 +180,26 @@ impl Pki {
         }
     }
 
-    /// Puts what servers share in place, all of it or, after a crash, at the next start. What
-    /// was there and different is moved into a folder beside; answers which files these are.
+    /// Puts what servers share in place, all of it or, after a crash, at the next start. What was there and
+    /// different is moved into a directory beside; returns which files these are.
     ///
     /// # Errors
-    /// A sentence with the path.
+    /// A file operation failed; the message names the path.
     pub fn install(&self, files: &Files) -> Result<Vec<String>, String> {
         let _writing = self.writing.lock();
         install::install(&self.dir, files)
     }
 
-    /// Makes every certificate that is missing, [due](CertificateInfo::is_due) for renewal, by
-    /// another authority, or lacks a name; answers which.
+    /// Makes every certificate that is missing, [due](CertificateInfo::is_due) for renewal, by another CA, or
+    /// lacks a name; returns which.
     ///
     /// # Errors
-    /// A sentence: an authority or a file cannot be used.
+    /// A CA or a file cannot be used.
     pub fn ensure_leaves(&self, now: SystemTime) -> Result<Vec<&'static str>, String> {
         self.renew(now, |_| false)
     }
 
-    /// Makes these certificates anew, whatever their age; all if `only` is empty.
+    /// Makes these certificates again, whatever their age; all if `only` is empty.
     ///
     /// # Errors
     /// As [`Pki::ensure_leaves`].
@@ -277,7 +275,7 @@ impl Pki {
         let Some(own) = facts.first() else { return false };
         let names: BTreeSet<&str> = own.names.iter().map(String::as_str).collect();
         let fits = keys::read(&key).is_ok_and(|key| own.public_key == key.public_key_raw());
-        // One that an ending authority makes would not last longer than this one.
+        // One that an ending CA makes would not last longer than this one.
         let ends_early = own.is_due(now) && authority.not_after > own.not_after + DAY;
         fits && authority.issued(&pem)
             && !ends_early
@@ -285,18 +283,18 @@ impl Pki {
             && wanted.iter().all(|name| names.contains(name.as_str()))
     }
 
-    /// An authority, with its key.
+    /// A CA, with its key.
     ///
     /// # Errors
-    /// A sentence with the path.
+    /// A file operation failed; the message names the path.
     pub fn authority(&self, ca: Ca) -> Result<CertificateAuthority, String> {
         CertificateAuthority::load(&self.file(ca.path(), "crt"), &self.file(ca.path(), "key"))
     }
 
-    /// The authorities of the port that clients and nodes use, as PEM.
+    /// The CAs of the port that clients and nodes use, as PEM.
     ///
     /// # Errors
-    /// A sentence with the path.
+    /// A file operation failed; the message names the path.
     pub fn bundle(&self, ca: Ca) -> Result<Vec<u8>, String> {
         let path = self.file(ca.path(), "crt");
         files::read(&path)?.ok_or_else(|| format!("{} is missing", path.display()))
@@ -307,11 +305,11 @@ impl Pki {
         self.names.lock().clone()
     }
 
-    /// Signs what a node asks for. Only the key is taken from its request: name,
-    /// rights and end are the server's to say.
+    /// Signs what a node asks for. Only the key is taken from its request: name, rights and end are the
+    /// server's to say.
     ///
     /// # Errors
-    /// A sentence: the request is malformed or not signed by its own key.
+    /// The request is malformed or not signed by its own key.
     pub fn sign(
         &self,
         kind: NodeCertificate,
@@ -329,7 +327,7 @@ impl Pki {
     /// What is in every file of certificates.
     ///
     /// # Errors
-    /// A sentence with the path.
+    /// A file operation failed; the message names the path.
     pub fn check(&self) -> Result<Vec<CertificateFile>, String> {
         let paths = LEAVES.iter().map(|leaf| leaf.path).chain(Ca::ALL.iter().map(|ca| ca.path()));
         let mut checked = Vec::new();

@@ -1,9 +1,8 @@
-//! Authorities that take over from those in use.
+//! CAs that take over from those in use.
 //!
-//! The new authority stands first in its file and certifies from then on. Behind it stand a
-//! certificate of it by the old one, and the old one itself. So it does not matter who takes
-//! over the files when: who has them trusts both, and shows a chain that also leads to the
-//! old authority, which is all that the others know.
+//! The new CA stands first in its file and certifies from then on. Behind it stand a certificate of it by the
+//! old one, and the old one itself. So it does not matter who takes over the files when: who has them trusts
+//! both, and shows a chain that also leads to the old CA, which is all that the others know.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -27,17 +26,17 @@ use crate::files;
 pub struct CaRotation {
     /// The files: all of them.
     pub files: Files,
-    /// The files with an old authority, and how many certificates stay when that goes.
+    /// The files with an old CA, and how many certificates stay when that goes.
     pub own: BTreeMap<String, usize>,
 }
 
 impl Pki {
-    /// Authorities in place of those in use: the ones that were placed, the others staying as
-    /// they are; all made anew where none was placed. Changes nothing.
+    /// CAs in place of those in use: the ones that were placed, the others staying as they are; all
+    /// regenerated where none was placed. Changes nothing.
     ///
     /// # Errors
-    /// A sentence: half of a pair is missing, or one cannot be used. Without `force` also
-    /// where who trusts the authority in use would not believe the new one.
+    /// Half of a pair is missing, or one cannot be used. Without `force` also where who trusts the CA in use
+    /// would not believe the new one.
     pub fn plan_rotation(&self, placed: &Files, force: bool, now: SystemTime) -> Result<CaRotation, String> {
         let mut rotation = CaRotation { files: self.shared()?, own: BTreeMap::new() };
         for ca in Ca::ALL {
@@ -70,8 +69,7 @@ impl Pki {
         Ok(rotation)
     }
 
-    /// The certificates of a new authority, with the one in use behind them; `None` if that is
-    /// the same.
+    /// The certificates of a new CA, with the one in use behind them; `None` if that is the same.
     fn with_old_ca(
         &self,
         ca: Ca,
@@ -107,7 +105,7 @@ impl Pki {
         }
     }
 
-    /// These files without the old authorities; `own` is [`CaRotation::own`].
+    /// These files without the old CAs; `own` is [`CaRotation::own`].
     #[must_use]
     pub fn without_old(files: &Files, own: &BTreeMap<String, usize>) -> Files {
         let cut = |(name, pem): (&String, &Vec<u8>)| match own.get(name) {
@@ -120,7 +118,7 @@ impl Pki {
     /// Every file that servers share.
     ///
     /// # Errors
-    /// A sentence: one is missing or cannot be read.
+    /// One is missing or cannot be read.
     pub fn shared(&self) -> Result<Files, String> {
         let _writing = self.writing.lock();
         let read = |name: String| {
@@ -138,7 +136,7 @@ pub(super) fn service_key() -> Result<Vec<u8>, String> {
     Ok(key.serialize_pem().into_bytes())
 }
 
-/// Checks that who trusts these certificates alone believes what an authority certifies.
+/// Checks that who trusts these certificates alone believes what a CA certifies.
 fn verify_trust(trusted: &[u8], authority: &CertificateAuthority, now: SystemTime) -> Result<(), String> {
     let request = Request {
         common_name: "trial".to_owned(),

@@ -15,7 +15,7 @@ impl Pki {
     /// The keys of service accounts' tokens.
     ///
     /// # Errors
-    /// A sentence with the path.
+    /// A file operation failed; the message names the path.
     pub fn service_keys(&self) -> Result<ServiceKeys, String> {
         let path = self.dir().join(SERVICE_KEY);
         let pem = files::read(&path)?.ok_or_else(|| format!("{} is missing", path.display()))?;

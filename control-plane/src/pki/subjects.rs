@@ -1,5 +1,5 @@
-//! Who there is: the authorities, and whom they certify. The names are frozen:
-//! Kubernetes' rights and K3s's tools go by them.
+//! Who there is: the CAs, and whom they certify. The names are frozen: Kubernetes' rights and K3s's tools go
+//! by them.
 
 use std::net::IpAddr;
 
@@ -9,7 +9,7 @@ use x509_parser::prelude::X509Certificate;
 
 use super::{Names, NodeCertificate};
 
-/// An authority.
+/// A CA.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ca {
     /// Certifies the ports that clients and nodes use.

@@ -58,7 +58,7 @@ fn certificates_are_renewed_before_they_end_and_again_when_names_change() {
     assert!(facts(&pki, "client-admin").not_after > first + DAY * 240);
     pki.names.lock().public.push("lb.example".into());
     assert_eq!(pki.ensure_leaves(now + DAY * 250).unwrap(), ["serving-kube-apiserver"]);
-    // Near its own end an authority makes what lasts as long as itself, once.
+    // Near its own end a CA makes what lasts as long as itself, once.
     let late = now + DAY * 3600;
     assert_eq!(pki.ensure_leaves(late).unwrap().len(), LEAVES.len());
     assert!(pki.ensure_leaves(late).unwrap().is_empty());
@@ -96,7 +96,7 @@ fn own_authorities_are_used() {
             .unwrap()
             .issued(&fs::read(pki.file("serving-kube-apiserver", "crt")).unwrap())
     );
-    // Another authority in its place: what the old one certified is made anew.
+    // Another CA in its place: what the old one certified is regenerated.
     let (cert, key) = ca::make("of-the-house", SystemTime::now()).unwrap();
     files::write(&tls.join("server-ca.crt"), cert.as_bytes()).unwrap();
     let error = pki.ensure_cas().unwrap_err();
@@ -106,7 +106,7 @@ fn own_authorities_are_used() {
     fs::remove_file(tls.join("server-ca.key")).unwrap();
     let error = pki.ensure_cas().unwrap_err();
     assert!(error.contains("provide both"), "{error}");
-    // A leaf is no authority.
+    // A leaf is no CA.
     let leaf = fs::read(pki.file("client-admin", "crt")).unwrap();
     files::write(&tls.join("server-ca.crt"), &leaf).unwrap();
     files::write(&tls.join("server-ca.key"), &fs::read(pki.file("client-admin", "key")).unwrap()).unwrap();
@@ -165,7 +165,7 @@ fn a_nodes_request_gets_what_the_server_says() {
     }
 }
 
-/// Whether who trusts these authorities alone believes a server's certificate, or a client's.
+/// Whether who trusts these CAs alone believes a server's certificate, or a client's.
 fn believes(trusted: &[u8], shown: &[u8]) -> bool {
     let read = |pem: &[u8]| CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>().unwrap();
     let (mut roots, chain) = (RootCertStore::empty(), read(shown));

@@ -26,12 +26,11 @@ const MAX_PROBED: usize = 32;
 const CLOSE_ATTEMPTS: u32 = 500;
 const CLOSE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Opens what stands sealed in the data of a member that was made; `None` where it has nothing
-/// of ours.
+/// Opens what stands sealed in the data of a member that was made; `None` where it has nothing of ours.
 ///
 /// # Errors
-/// A sentence: the token is another one, the data is another cluster's than that of this
-/// server, or a cluster of it still runs.
+/// The token is another one, the data is another cluster's than that of this server, or a cluster of it still
+/// runs.
 pub(super) async fn open(
     layout: &Layout,
     options: &ResetOptions<'_>,
@@ -41,8 +40,8 @@ pub(super) async fn open(
     let pki = Pki::new(layout.tls(), Names::default());
     let saved = token::saved(layout)?.map(|token| password_of(&token));
     let given = options.token.map(password_of);
-    // A token that is the cluster's of now may be newer than a snapshot: then this server's
-    // authority tells the one of then.
+    // A token that is the cluster's of now may be newer than a snapshot: then this server's CA tells the one
+    // of then.
     let is_current = is_own || given.is_none() || given == saved;
     let passwords = given.into_iter().chain(saved.clone().filter(|_| is_current)).collect();
     let given = BootstrapConfig { passwords, ..BootstrapConfig::default() };

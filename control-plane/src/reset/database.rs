@@ -10,8 +10,8 @@ use super::{COPY, free_name};
 use crate::files;
 use crate::layout::Layout;
 
-/// Writes what a member holds beside the store of a database, and puts it in its place. Answers
-/// where the old tables are.
+/// Writes what a member holds beside the store of a database, and puts it in its place. Returns where the old
+/// tables are.
 ///
 /// # Errors
 /// A sentence; the old tables are in place.

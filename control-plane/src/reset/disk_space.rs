@@ -5,7 +5,7 @@ use std::path::Path;
 /// Left free beside it: as much as a member needs to start.
 const RESERVE: u64 = 128 << 20;
 
-/// Checks that so many bytes fit on the disk of a folder, which exists.
+/// Checks that so many bytes fit on the disk of a directory, which exists.
 ///
 /// # Errors
 /// A sentence with both numbers.

@@ -1,8 +1,8 @@
 //! `skiff etcd-snapshot drill`: whether a snapshot can be restored, by restoring it.
 //!
-//! A member is made of it in a scratch folder and started, on Unix sockets alone. What it then
-//! serves is compared with what stands in the snapshot, and with the running cluster, if this
-//! server takes part in one and its history still reaches back that far. Nothing is left.
+//! A member is made of it in a scratch directory and started, on Unix sockets alone. What it then serves is
+//! compared with what stands in the snapshot, and with the running cluster, if this server takes part in one
+//! and its history still reaches back that far. Nothing is left.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

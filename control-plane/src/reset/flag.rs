@@ -18,7 +18,7 @@ pub(super) fn text(request: &Reset) -> String {
 /// Refuses to do again what was done last. As with K3s, another snapshot may follow at once.
 ///
 /// # Errors
-/// A sentence: it was done.
+/// It was done.
 pub(super) fn check(layout: &Layout, request: &Reset) -> Result<(), String> {
     let path = layout.reset_flag();
     let again = match files::read(&path)? {
@@ -38,7 +38,7 @@ pub(super) fn check(layout: &Layout, request: &Reset) -> Result<(), String> {
 /// There is a start without a reset.
 ///
 /// # Errors
-/// A sentence with the path.
+/// A file operation failed; the message names the path.
 pub(super) fn clear(layout: &Layout) -> Result<(), String> {
     let path = layout.reset_flag();
     match fs::remove_file(&path) {

@@ -1,17 +1,15 @@
-//! `skiff server --cluster-reset`: a cluster of this server alone, from its own data or from a
-//! snapshot.
+//! `skiff server --cluster-reset`: a cluster of this server alone, from its own data or from a snapshot.
 //!
 //! 1. Nothing runs, and nothing contradicts itself (`request`, [`Flag`](flag)).
 //! 2. The new data is made beside the old (`source`), whole and audited.
 //! 3. What stands sealed in it must open with the token (`seals`).
-//! 4. A database is filled beside the old tables, which are swapped in one step (`database`).
-//!    Else the switch is written down, in one file, and done (`switch`); a start or another reset
-//!    finishes one that was interrupted. Before that file is there the old data counts, from
-//!    then on the new.
+//! 4. A database is filled beside the old tables, which are swapped in one step (`database`). Else the switch
+//!    is written down, in one file, and done (`switch`); a start or another reset finishes one that was
+//!    interrupted. Before that file is there the old data counts, from then on the new.
 //! 5. The user is told what to do next (`advice`).
 //!
-//! The new cluster has an id of its own, so that members of the old one never take it for
-//! theirs; how these come back is `succession`'s.
+//! The new cluster has an ID of its own, so that members of the old one never take it for theirs; how these
+//! come back is `succession`'s.
 //!
 //! - Nothing that was there must be changed before the new data is complete.
 //! - The old data must never be deleted.
@@ -129,7 +127,7 @@ impl PreparedReset<'_> {
 /// Before a start without a reset: finishes what a reset began, and forgets that there was one.
 ///
 /// # Errors
-/// A sentence with the path.
+/// A file operation failed; the message names the path.
 pub fn before_start(layout: &Layout) -> Result<(), String> {
     if switch::finish(layout)? {
         tracing::warn!("completed an interrupted cluster reset");
@@ -168,7 +166,7 @@ async fn replace_data(
         }
         None => {
             write_identity(layout, &staging, options.member_name)?;
-            let aside = layout.etcd().exists().then(|| free_write_identity(layout));
+            let aside = layout.etcd().exists().then(|| free_name(layout));
             let switch = Switch::new(aside.clone(), recovered, flag::text(request));
             switch.commit(layout)?;
             (
@@ -213,7 +211,7 @@ fn write_identity(layout: &Layout, staging: &Path, name: &str) -> Result<(), Str
     if !layout.has_member() {
         return Ok(());
     }
-    // Data that is too damaged to name its cluster is replaced all the same.
+    // Data that is too corrupt to name its cluster is replaced all the same.
     let Ok(Some(before)) = Metadata::load(&layout.member()) else { return Ok(()) };
     // It may have replaced others, and not have been started since.
     let mut ids = files::read_line(&layout.replaced())?.map(|ids| format!("{ids},")).unwrap_or_default();
@@ -221,19 +219,19 @@ fn write_identity(layout: &Layout, staging: &Path, name: &str) -> Result<(), Str
     files::write(&below(layout.replaced()), ids.as_bytes())
 }
 
-/// A name that nothing in the folder has.
-fn free_write_identity(layout: &Layout) -> String {
+/// A name that nothing in the directory has.
+fn free_name(layout: &Layout) -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let mut names = (now..).map(|number| format!("{OLD_DATA_PREFIX}{number}"));
     names.find(|name| !layout.db().join(name).exists()).unwrap_or_default()
 }
 
-/// Moves the store's data aside; answers where it is now.
+/// Moves the store's data aside; returns where it is now.
 ///
 /// # Errors
-/// A sentence with the path.
+/// A file operation failed; the message names the path.
 pub(crate) fn set_aside(layout: &Layout) -> Result<PathBuf, String> {
-    let aside = layout.db().join(free_write_identity(layout));
+    let aside = layout.db().join(free_name(layout));
     switch::rename(&layout.etcd(), &aside)?;
     Ok(aside)
 }

@@ -15,14 +15,14 @@ pub struct ResetReport {
     /// Where this server's supervisor will be: host and port.
     pub(super) supervisor: String,
     pub(super) aside: PreviousData,
-    /// Authorities and token came with the data.
+    /// CAs and token came with the data.
     pub(super) sealed: bool,
     pub(super) token: PathBuf,
 }
 
 /// Where the data is that was here.
 pub(super) enum PreviousData {
-    /// In a folder, if there was any; and where it was.
+    /// In a directory, if there was any; and where it was.
     Directory(Option<PathBuf>, PathBuf),
     /// In the datastore, in these words.
     Database(String),
@@ -66,7 +66,7 @@ impl fmt::Display for ResetReport {
 }
 
 impl ResetReport {
-    /// Authorities and token: those of the snapshot, or of whom else.
+    /// CAs and token: those of the snapshot, or of whom else.
     fn origin(&self, f: &mut fmt::Formatter<'_>, k3s_records: usize) -> fmt::Result {
         if self.sealed {
             return writeln!(

@@ -25,6 +25,6 @@ pub enum Until {
     End,
     /// That at a revision.
     Revision(i64),
-    /// That at a moment, in milliseconds since 1970.
+    /// That at a moment, in Unix milliseconds.
     Time(i64),
 }

@@ -44,7 +44,7 @@ pub enum Source {
     Snapshot(Box<SnapshotChain>),
 }
 
-/// A whole snapshot and what goes on from it, in files that nobody else changes.
+/// A full snapshot and what goes on from it, in files that nobody else changes.
 pub struct SnapshotChain {
     /// Where the last of them is.
     pub(super) name: String,
@@ -58,10 +58,10 @@ pub struct SnapshotChain {
 }
 
 impl Source {
-    /// This server's own data; `scratch` is a folder that does not exist.
+    /// This server's own data; `scratch` is a directory that does not exist.
     ///
     /// # Errors
-    /// A sentence: there is none.
+    /// There is none.
     pub(super) fn own(layout: &Layout, scratch: &Path) -> Result<Source, String> {
         if !layout.has_member() {
             return Err(format!(
@@ -81,10 +81,10 @@ impl Source {
     }
 
     /// Gets what a snapshot needs, from the places of `repository` or from a file, into `scratch`, a
-    /// folder that does not exist. There must be room beside it for what is made of that.
+    /// directory that does not exist. There must be room beside it for what is made of that.
     ///
     /// # Errors
-    /// A sentence: it is not there, or does not fit.
+    /// It is not there, or does not fit.
     pub(crate) async fn snapshot(
         repository: &Repository,
         scratch: &Path,
@@ -131,7 +131,7 @@ impl Source {
     /// Makes the database in a directory that does not exist. Blocks.
     ///
     /// # Errors
-    /// It is damaged, or the disk fails.
+    /// It is corrupt, or the disk fails.
     pub fn fill(&mut self, dir: &Path) -> Result<(), Error> {
         match self {
             Source::Own { dir: own, stand_in, .. } => {

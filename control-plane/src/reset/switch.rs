@@ -25,7 +25,7 @@ pub(super) struct Switch {
     version: u32,
     /// What the old data is called from then on; none where there is none.
     aside: Option<String>,
-    /// Authorities and secrets that go with the new data, where it holds ours.
+    /// CAs and secrets that go with the new data, where it holds ours.
     shared: Option<(Bundle, Secrets)>,
     /// The reset, for the flag.
     flag: String,
@@ -37,7 +37,7 @@ impl Switch {
         Switch { version: VERSION, aside, shared, flag }
     }
 
-    /// Whether authorities and a token came with the data.
+    /// Whether CAs and a token came with the data.
     pub(super) fn has_secrets(&self) -> bool {
         self.shared.is_some()
     }
@@ -45,7 +45,7 @@ impl Switch {
     /// From here on the new data counts.
     ///
     /// # Errors
-    /// A sentence with the path: the old data counts.
+    /// The old data counts.
     pub(super) fn commit(&self, layout: &Layout) -> Result<(), String> {
         let text = serde_json::to_vec(self).map_err(|e| e.to_string())?;
         files::write(&layout.reset_switch(), &text)
@@ -91,7 +91,7 @@ impl Switch {
     }
 }
 
-/// Does what is written down; answers whether there was something.
+/// Does what is written down; returns whether there was something.
 ///
 /// # Errors
 /// A sentence with the path; done again it goes on.
@@ -113,7 +113,7 @@ pub(super) fn finish(layout: &Layout) -> Result<bool, String> {
     Ok(true)
 }
 
-/// Renames a folder of `server/db`, durably.
+/// Renames a directory of `server/db`, durably.
 ///
 /// # Errors
 /// A sentence with both paths.

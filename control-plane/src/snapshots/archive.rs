@@ -1,10 +1,9 @@
-//! Every change, soon after it was made: increments on top of a whole snapshot, from which a
-//! restore can go to any revision and moment.
+//! Every change, soon after it was made: increments on top of a full snapshot, from which a restore can go to
+//! any revision and moment.
 //!
-//! An increment is taken at each interval in which something changed. From time to time a
-//! longer one replaces those of the last minutes, so that there are few. A whole snapshot by
-//! the schedule takes over as what the next ones go on from. Where there is none, at the start
-//! and where compaction was faster, one is taken.
+//! An increment is taken at each interval in which something changed. From time to time a longer one replaces
+//! those of the last minutes, so that there are few. A full snapshot by the schedule takes over as what the
+//! next ones go on from. Where there is none, at the start and where compaction was faster, one is taken.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -22,7 +21,7 @@ use super::{SnapshotManager, metrics, now};
 const NAME: &str = "archive";
 /// Increments that a longer one replaces.
 const MERGE_THRESHOLD: usize = 12;
-/// Increments on top of one whole snapshot; then another one is taken.
+/// Increments on top of one full snapshot; then another one is taken.
 const MAX_CHAIN_LENGTH: usize = 1000;
 /// Looks at the revision for each increment, as far as they are not more often than each second.
 const SAMPLES_PER_INTERVAL: u32 = 5;
@@ -42,7 +41,7 @@ impl Link {
     }
 }
 
-/// What has been archived since a whole snapshot.
+/// What has been archived since a full snapshot.
 struct Chain {
     whole: Link,
     /// What the next longer increment goes on from.
@@ -171,7 +170,7 @@ impl<'a> Archive<'a> {
         self.take_over().await
     }
 
-    /// Takes what changed since another one, into the folder. The bucket gets it from there.
+    /// Takes what changed since another one, into the directory. The bucket gets it from there.
     async fn increment(&self, parent: &Link) -> Result<Link> {
         let manager = self.manager;
         let (now, second) = manager.stamp();
@@ -228,14 +227,14 @@ impl<'a> Archive<'a> {
             self.manager.s3_queue.replace(names.clone());
         }
         remove(self.manager.own.folder.as_ref(), &[], &names).await?;
-        // A whole snapshot may take over next.
+        // A full snapshot may take over next.
         let whole = self.manager.newest.borrow().as_ref().map_or(i64::MAX, |info| info.revision);
         let base = chain.base.revision.min(whole.max(chain.whole.revision));
         self.moments.retain(|moment| moment.revision >= base);
         Ok(())
     }
 
-    /// Goes on from a newer whole snapshot, once the increments have reached it.
+    /// Goes on from a newer full snapshot, once the increments have reached it.
     async fn take_over(&mut self) -> Result<()> {
         let Some(chain) = &self.chain else { return Ok(()) };
         let newest = self.manager.newest.borrow().as_ref().map(Link::of);
@@ -249,7 +248,7 @@ impl<'a> Archive<'a> {
         Ok(())
     }
 
-    /// Begins with a whole snapshot.
+    /// Begins with a full snapshot.
     async fn begin(&mut self) -> Result<()> {
         let manager = self.manager;
         let compression = manager.settings.places.compression;

@@ -1,5 +1,5 @@
-//! What a server does about snapshots by itself. Nothing of it ever stops the server: what
-//! fails is told, and tried again after a pause.
+//! What a server does about snapshots by itself. Nothing of it ever stops the server: what fails is told, and
+//! retried after a pause.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -71,7 +71,7 @@ impl SnapshotManager {
                 problems = taken.problems.join("; "),
                 "failed to store a snapshot in every location"
             );
-            // The bucket gets it later, from the folder.
+            // The bucket gets it later, from the directory.
             if let Some(copy) = taken.copies.iter().find(|copy| in_folder(&copy.name)) {
                 self.s3_queue.push(S3Task::Upload(copy.name.clone()));
             }
@@ -142,8 +142,8 @@ impl SnapshotManager {
         }
     }
 
-    /// What this server took while the bucket was away, before it was started anew. Older ones
-    /// than the newest there may have been deleted there.
+    /// What this server took while the bucket was away, before it was started again. Older ones than the
+    /// newest there may have been deleted there.
     async fn requeue_uploads(&self) -> Result<()> {
         let Some(bucket) = &self.own.bucket else { return Ok(()) };
         let is_ours = |info: &&Info| info.node == self.node && info.kind != Kind::OnDemand;
@@ -160,7 +160,7 @@ impl SnapshotManager {
             S3Task::Remove(names) => {
                 for name in names.iter().rev() {
                     if let Err(error) = bucket.delete(name).await {
-                        // Some may write there, and not delete. It goes with the whole snapshot below it.
+                        // Some may write there, and not delete. It goes with the full snapshot below it.
                         tracing::warn!(%error, snapshot = name, "failed to delete a superseded archive");
                         break;
                     }

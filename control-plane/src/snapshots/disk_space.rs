@@ -8,7 +8,7 @@ use skiff_backup::{Error, Result};
 /// Left free beside a snapshot.
 const RESERVE: u64 = 64 << 20;
 
-/// Checks that so many bytes fit on the disk of a folder.
+/// Checks that so many bytes fit on the disk of a directory.
 ///
 /// # Errors
 /// [`Error::Refused`] with both numbers.

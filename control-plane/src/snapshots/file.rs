@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use skiff_backup::{Info, Kind};
 
-/// K3s's label: the node whose folder has the file, or [`BUCKET`].
+/// K3s's label: the node whose directory has the file, or [`BUCKET`].
 const STORAGE: &str = "etcd.k3s.cattle.io/snapshot-storage-node";
 /// K3s's annotation: which token opens what stands sealed in the snapshot.
 const TOKEN: &str = "etcd.k3s.cattle.io/snapshot-token-hash";
@@ -148,7 +148,7 @@ impl SnapshotFile {
         self.storage() == BUCKET
     }
 
-    /// The node whose folder has it, or K3s's word for a bucket.
+    /// The node whose directory has it, or K3s's word for a bucket.
     #[must_use]
     pub fn storage(&self) -> &str {
         self.metadata.labels.get(STORAGE).map_or("", String::as_str)

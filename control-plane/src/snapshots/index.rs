@@ -1,5 +1,5 @@
-//! The list of snapshots that all servers share. It stands in the datastore, so that each
-//! server can tell of all; what is right is what lies in the places.
+//! The list of snapshots that all servers share. It is stored in the datastore, so that each server can tell
+//! of all; what is right is what lies in the places.
 
 use bytes::Bytes;
 use skiff_store::Error;
@@ -21,10 +21,10 @@ pub(super) struct SnapshotIndex {
 }
 
 impl SnapshotIndex {
-    /// Reads it. What cannot be understood is passed over: another version may have written it.
+    /// Reads it. What cannot be understood is skipped: another version may have written it.
     ///
     /// # Errors
-    /// The store's.
+    /// The datastore request failed.
     pub(super) async fn read(records: &Records) -> Result<SnapshotIndex, Error> {
         let listed = records.list(PREFIX).await?;
         let entry = |(key, record): (String, Record)| match serde_json::from_slice(&record.value) {
@@ -45,11 +45,11 @@ impl SnapshotIndex {
         self.entries.iter().map(|(file, _)| file)
     }
 
-    /// Makes the entries that are `ours` those of `found`. Writes only what is different.
-    /// Answers how many were.
+    /// Makes the entries that are `ours` those of `found`. Writes only what is different. Returns how many
+    /// were.
     ///
     /// # Errors
-    /// The store's; some may be written.
+    /// The datastore request failed, or some may be written.
     pub(super) async fn settle(
         &self,
         found: Vec<SnapshotFile>,
@@ -58,7 +58,7 @@ impl SnapshotIndex {
         let mut changes = Vec::new();
         for (file, record) in self.entries.iter().filter(|(file, _)| ours(file)) {
             if !found.iter().any(|other| other.metadata.name == file.metadata.name) {
-                // Whoever wrote it anew meanwhile knows better.
+                // Whoever wrote it again meanwhile knows better.
                 changes.push(Change::DeleteAt(key_of(file), record.revision));
             }
         }
@@ -83,7 +83,7 @@ impl SnapshotIndex {
 /// Adds entries, or replaces them.
 ///
 /// # Errors
-/// The store's.
+/// The datastore request failed.
 pub(super) async fn add(records: &Records, files: &[SnapshotFile]) -> Result<(), Error> {
     let changes = files.iter().map(put).collect::<Result<Vec<_>, _>>()?;
     match changes.is_empty() {
@@ -95,7 +95,7 @@ pub(super) async fn add(records: &Records, files: &[SnapshotFile]) -> Result<(),
 /// Deletes an entry, if it is there.
 ///
 /// # Errors
-/// The store's.
+/// The datastore request failed.
 pub(super) async fn forget(records: &Records, file: &SnapshotFile) -> Result<(), Error> {
     records.delete(&key_of(file)).await.map(drop)
 }

@@ -39,7 +39,7 @@ pub struct SnapshotManager {
     waiting: AtomicUsize,
     /// The second in the name of the last one.
     last_second: Mutex<i64>,
-    /// The newest one by the schedule in the own folder, of those that this process has taken.
+    /// The newest one by the schedule in the own directory, of those that this process has taken.
     pub(super) newest: watch::Sender<Option<Info>>,
     pub(super) s3_queue: S3Queue,
     /// The bucket will never get something that the archive goes on from.
@@ -79,7 +79,7 @@ impl SnapshotManager {
     /// One that keeps snapshots of this store, as this node.
     ///
     /// # Errors
-    /// A sentence: a setting cannot be, or a key cannot be read.
+    /// A setting cannot be, or a key cannot be read.
     pub fn new(
         store: Arc<dyn Store>,
         records: Records,
@@ -214,7 +214,7 @@ impl SnapshotManager {
         notes
     }
 
-    /// Reads a copy to its end. One that is damaged is deleted: it would push out a good one.
+    /// Reads a copy to its end. One that is corrupt is deleted: it would push out a good one.
     pub(super) async fn verify(&self, places: &Backends, copy: &Info, progress: &dyn Progress) -> Result<()> {
         let Some(place) = places.place_of(copy) else { return Ok(()) };
         let read = places.only(place).verify(&copy.name, progress).await;
@@ -291,8 +291,8 @@ impl SnapshotManager {
         }
     }
 
-    /// Deletes the oldest snapshots whose names begin like this, in each place until as many
-    /// are left as it is to keep; 0 for all. Answers the names of those deleted.
+    /// Deletes the oldest snapshots whose names begin like this, in each place until as many are left as it
+    /// is to keep; 0 for all. Returns the names of those deleted.
     ///
     /// # Errors
     /// What the first place said that failed; the others were thinned out all the same.
@@ -336,8 +336,8 @@ impl SnapshotManager {
         has_time && (info.node.is_empty() || info.node == self.node)
     }
 
-    /// Deletes snapshots with what goes on from them, in all places. Answers the names of
-    /// those that were there.
+    /// Deletes snapshots with what goes on from them, in all places. Returns the names of those that were
+    /// there.
     ///
     /// # Errors
     /// What a place said; some may be gone.
@@ -358,11 +358,10 @@ impl SnapshotManager {
         Ok(gone)
     }
 
-    /// Makes the shared list say what lies in this server's places. Answers why a place did
-    /// not tell.
+    /// Makes the shared list say what lies in this server's places. Returns why a place did not tell.
     ///
     /// # Errors
-    /// The datastore's.
+    /// The datastore request failed.
     pub(super) async fn reconcile(
         &self,
         timeout: Option<Duration>,
@@ -436,7 +435,7 @@ impl SnapshotManager {
     /// The snapshots of all servers, oldest first, and what could not be asked.
     ///
     /// # Errors
-    /// The datastore's.
+    /// The datastore request failed.
     pub(super) async fn list(
         &self,
     ) -> std::result::Result<(Vec<SnapshotFile>, Vec<String>), skiff_store::Error> {

@@ -79,7 +79,7 @@ pub(super) fn reconciled(took: Duration, good: bool) {
     RECONCILED.with_label_values(&status(good)).observe(took.as_secs_f64());
 }
 
-/// The newest good snapshot: when, in milliseconds since 1970, and its bytes.
+/// The newest good snapshot: when, in Unix milliseconds, and its bytes.
 pub(super) fn newest(created: i64, size: u64) {
     NEWEST.set(created as f64 / 1000.0);
     SIZE.set(size as f64);

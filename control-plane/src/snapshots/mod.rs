@@ -1,15 +1,14 @@
-//! What a running server does about snapshots: takes them by a schedule and when it is asked,
-//! reads each one back, thins them out, archives changes in between, and tells the other
-//! servers of them.
+//! What a running server does about snapshots: takes them by a schedule and when it is asked, reads each one
+//! back, thins them out, archives changes in between, and tells the other servers of them.
 //!
 //! * [`SnapshotManager`]: all of it; `upkeep` is what it does by itself, `request` what others ask.
 //! * [`SnapshotStorage`]: where snapshots are kept.
 //! * `index`: the list that servers share, in the datastore; `file`: an entry.
-//! * `archive`: increments between whole snapshots; `tasks`: what the bucket lacks of them.
+//! * `archive`: increments between full snapshots; `tasks`: what the bucket lacks of them.
 //!
 //! - A snapshot must never be deleted before a newer one was read back.
-//! - The shared list must never be written to where nothing changed, nor tell of increments:
-//!   each entry is itself a change that is archived.
+//! - The shared list must never be written to where nothing changed, nor tell of increments: each entry is
+//!   itself a change that is archived.
 //!
 //! Not here: restoring, which is done without a running server.
 
@@ -63,7 +62,7 @@ pub struct Settings {
     pub schedule: Option<Schedule>,
     /// What the names of scheduled ones begin with.
     pub name: String,
-    /// Scheduled ones to keep in the folder; 0 for all.
+    /// Scheduled ones to keep in the directory; 0 for all.
     pub retention: usize,
     /// How often what has changed is archived; none for never.
     pub archive: Option<Duration>,
@@ -71,7 +70,7 @@ pub struct Settings {
     pub reconcile: Duration,
 }
 
-/// The time, in milliseconds since 1970.
+/// The time, in Unix milliseconds.
 fn now() -> i64 {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     i64::try_from(now.as_millis()).unwrap_or(i64::MAX)

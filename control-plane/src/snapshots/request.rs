@@ -45,7 +45,7 @@ pub struct Request {
     /// To delete: snapshots. Otherwise one: what the names begin with.
     #[serde(default)]
     pub name: Vec<String>,
-    /// Another folder.
+    /// Another directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dir: Option<PathBuf>,
     /// With zip or not.
@@ -211,8 +211,8 @@ pub fn inherited_retention(retention: usize) -> usize {
     if retention == 0 { 0 } else { retention.max(CLIENT_DEFAULT) }
 }
 
-/// How many a prune keeps in the bucket: what the request says of the bucket (0 where it says
-/// nothing), or else of the folder, or else the server's own setting.
+/// How many a prune keeps in the bucket: what the request says of the bucket (0 where it says nothing), or
+/// else of the directory, or else the server's own setting.
 pub(super) fn bucket_retention(for_bucket: usize, for_folder: Option<usize>, own: usize) -> usize {
     match (for_bucket, for_folder) {
         (0, _) => for_folder.unwrap_or(own),
@@ -221,10 +221,10 @@ pub(super) fn bucket_retention(for_bucket: usize, for_folder: Option<usize>, own
     }
 }
 
-/// The whole snapshots in some places, for who cannot ask a server.
+/// The full snapshots in some places, for who cannot ask a server.
 ///
 /// # Errors
-/// A sentence: a setting cannot be.
+/// A setting cannot be.
 pub async fn list_offline(places: &SnapshotStorage) -> std::result::Result<FileList, String> {
     let listing = places.repository().map_err(|error| error.to_string())?.list().await;
     let whole = listing.found.iter().filter(|info| is_full(info));

@@ -1,4 +1,4 @@
-//! Which snapshots go. Increments go with the whole snapshot that they stand on.
+//! Which snapshots go. Increments go with the full snapshot that they stand on.
 
 use std::collections::BTreeSet;
 
@@ -7,8 +7,8 @@ use skiff_backup::{Info, Kind, Result};
 
 use super::now;
 
-/// Deletes in one place the oldest whole snapshots of those that `chosen` names, until `keep`
-/// are left. Answers the names of the whole ones.
+/// Deletes in one place the oldest full snapshots of those that `chosen` names, until `keep` are left.
+/// Returns the names of the whole ones.
 ///
 /// # Errors
 /// What the place said; some may be gone.
@@ -24,9 +24,9 @@ pub(super) async fn prune_oldest(
     Ok(surplus)
 }
 
-/// The same of the whole snapshots that archives of a node begin with. One that nothing goes on
-/// from was taken at a start, and the next one has all that it had: those go first. What has lost
-/// what it went on from goes too.
+/// The same of the full snapshots that archives of a node begin with. One that nothing goes on from was taken
+/// at a start, and the next one has all that it had: those go first. What has lost what it went on from goes
+/// too.
 ///
 /// # Errors
 /// What the place said; some may be gone.
@@ -128,7 +128,7 @@ mod tests {
         assert_eq!(surplus(all.iter().collect(), 9, 100), [""; 0]);
     }
 
-    /// Puts a file into a folder, with this beside it.
+    /// Puts a file into a directory, with this beside it.
     async fn put(folder: &Folder, info: Info) {
         let content = futures::stream::iter([Ok(bytes::Bytes::from_static(b"x"))]);
         let told = info.clone();

@@ -19,7 +19,7 @@ pub struct S3 {
     /// Host, and port if it is not the usual one.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub endpoint: String,
-    /// Authorities of its certificate: see [`BucketConfig::endpoint_ca`].
+    /// CAs of its certificate: see [`BucketConfig::endpoint_ca`].
     #[serde(rename = "endpointCA", skip_serializing_if = "String::is_empty")]
     pub endpoint_ca: String,
     /// Believe any certificate.
@@ -45,7 +45,7 @@ pub struct S3 {
     /// Its region.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub region: String,
-    /// Folder in the bucket.
+    /// Directory in the bucket.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub folder: String,
     /// URL of a proxy.

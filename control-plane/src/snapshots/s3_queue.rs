@@ -1,4 +1,4 @@
-//! What a bucket still lacks, or still has: done in order, and tried again until it is.
+//! What a bucket still lacks, or still has: done in order, and retried until it is.
 
 use std::collections::VecDeque;
 

@@ -10,7 +10,7 @@ use super::cron::{TimeZone, translate};
 
 /// The shortest interval; robfig/cron rounds a shorter one up to it too.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
-/// The longest: a clock cannot be added more to for ever.
+/// The longest: a clock cannot be added more to forever.
 const MAX_INTERVAL: Duration = Duration::from_secs(10 * 366 * 24 * 3600);
 
 /// Clocks are set: they are looked at so often while a time is waited for.

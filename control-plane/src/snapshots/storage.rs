@@ -10,10 +10,10 @@ use skiff_backup::{Info, Repository, Result};
 use super::S3;
 use super::s3_url::S3Url;
 
-/// A folder, and a bucket beside it where one is set.
+/// A directory, and a bucket beside it where one is set.
 #[derive(Debug, Clone)]
 pub struct SnapshotStorage {
-    /// The folder.
+    /// The directory.
     pub dir: PathBuf,
     /// How new snapshots are compressed.
     pub compression: Compression,
@@ -24,11 +24,10 @@ pub struct SnapshotStorage {
 }
 
 impl SnapshotStorage {
-    /// The snapshots in all of them; the folder is asked first.
+    /// The snapshots in all of them; the directory is asked first.
     ///
     /// # Errors
-    /// [`skiff_backup::Error::Refused`] where a setting cannot be; a file with a key that
-    /// cannot be read.
+    /// [`skiff_backup::Error::Refused`] where a setting cannot be; a file with a key that cannot be read.
     pub fn repository(&self) -> Result<Repository> {
         Ok(self.open()?.all())
     }
@@ -77,7 +76,7 @@ impl Backends {
         std::iter::once(&self.folder).chain(&self.bucket)
     }
 
-    /// The folder alone.
+    /// The directory alone.
     pub(super) fn without_bucket(&self) -> Backends {
         Backends { bucket: None, ..self.clone() }
     }

@@ -14,7 +14,7 @@ use crate::faulty::FaultyStore;
 use crate::records::Records;
 use crate::token::{Secrets, SharedSecrets};
 
-/// A server that keeps snapshots in a folder of its own.
+/// A server that keeps snapshots in a directory of its own.
 pub(crate) fn manager(store: &Arc<FaultyStore>, dir: &Path, node: &str) -> Arc<SnapshotManager> {
     let settings = Settings {
         places: SnapshotStorage {
@@ -126,7 +126,7 @@ async fn the_oldest_go_and_a_failure_is_told_until_it_is_over() {
     );
     assert_eq!(list(&manager).await, [&names[2..], &other].concat());
 
-    // A folder that cannot be written to.
+    // A directory that cannot be written to.
     let blocked = dir.path().join("file");
     std::fs::write(&blocked, "").unwrap();
     let error = ask(&manager, json!({"operation": "save", "dir": blocked})).await.unwrap_err();

@@ -23,9 +23,8 @@ const NODES: &str = "system:nodes";
 /// What begins the name of a node's user.
 const NODE_USER: &str = "system:node:";
 
-/// The certificate a client showed; the port has verified that it is by the
-/// cluster's authority for clients. Whoever serves the router puts it among the
-/// extensions of a request.
+/// The certificate a client showed; the port has verified that it is by the cluster's CA for clients. Whoever
+/// serves the router puts it among the extensions of a request.
 #[derive(Debug, Clone)]
 pub struct ClientCertificate(pub CertificateDer<'static>);
 

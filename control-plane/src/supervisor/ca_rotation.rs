@@ -1,4 +1,4 @@
-//! Replaces the cluster's authorities, over HTTPS: what `skiff certificate rotate-ca` asks for.
+//! Replaces the cluster's CAs, over HTTPS: what `skiff certificate rotate-ca` asks for.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,10 +15,10 @@ use super::{HttpError, Supervisor, members, node_password, tokens};
 use crate::bootstrap::ca_rotation::{self, NodeKind};
 use crate::pki::Files;
 
-/// What shall become of the authorities.
+/// What shall become of the CAs.
 #[derive(Default, Serialize, Deserialize)]
 pub struct CaRotationRequest {
-    /// New ones, as files below `server/tls`, in base64; all are made anew if there are none.
+    /// New ones, as files below `server/tls`, in base64; all are regenerated if there are none.
     #[serde(default)]
     pub files: BTreeMap<String, String>,
     /// Do it though some would be cut off.
@@ -29,8 +29,7 @@ pub struct CaRotationRequest {
     pub drop_old: bool,
 }
 
-/// Replaces the authorities, or drops the old ones; answers the token that goes with those in
-/// use.
+/// Replaces the CAs, or drops the old ones; returns the token that goes with those in use.
 pub(super) async fn replace(
     access: ServerAccess,
     Json(wanted): Json<CaRotationRequest>,
@@ -70,11 +69,11 @@ impl Supervisor {
         tokens::token_for(&files, &secrets.current()).map_err(HttpError::internal)
     }
 
-    /// Takes over authorities that were replaced, here or by another server, and makes this
-    /// server's certificates anew; answers whether old ones are there to be dropped.
+    /// Takes over CAs that were replaced, here or by another server, and makes this server's certificates
+    /// again; returns whether old ones are there to be dropped.
     ///
     /// # Errors
-    /// A sentence. It can be tried again at any time.
+    /// A sentence. It can be retried at any time.
     pub async fn sync_cas(&self) -> Result<bool, String> {
         let followed = ca_rotation::sync(&self.records, &self.pki, &self.secrets).await?;
         if followed.news {
@@ -88,7 +87,7 @@ impl Supervisor {
         Ok(followed.has_old)
     }
 
-    /// Brings certificates and the files with tokens to what the authorities are.
+    /// Brings certificates and the files with tokens to what the CAs are.
     async fn settle(&self) -> Result<(), String> {
         let pki = self.pki.clone();
         let renewed = tokio::task::spawn_blocking(move || pki.ensure_leaves(SystemTime::now()));
@@ -99,7 +98,7 @@ impl Supervisor {
         tokens::write_files(&self.layout, &self.pki, &self.secrets.current())
     }
 
-    /// Notes that this server, or a node, has the authorities of now.
+    /// Notes that this server, or a node, has the current CAs.
     ///
     /// # Errors
     /// A sentence.
@@ -107,7 +106,7 @@ impl Supervisor {
         ca_rotation::record_rotated(&self.records, &self.pki, caller, name).await
     }
 
-    /// Who knows the old authorities alone.
+    /// Who knows the old CAs alone.
     async fn behind(&self) -> Result<Vec<String>, HttpError> {
         let mut behind = Vec::new();
         for (kind, caller, names) in [
@@ -131,8 +130,8 @@ impl Supervisor {
     }
 }
 
-/// Notes in the background that a node has a certificate by the authorities of now: a
-/// datastore that does not answer keeps no node from its certificate.
+/// Notes in the background that a node has a certificate by the current CAs: a datastore that does not answer
+/// keeps no node from its certificate.
 pub(super) fn record_node_rotated(supervisor: Arc<Supervisor>, node: String) {
     tokio::spawn(async move {
         if let Err(problem) = supervisor.record_rotated(NodeKind::Node, &node).await {

@@ -17,8 +17,8 @@ use crate::token::encryption::{Encryption, Stage, Step};
 /// Which keys each server uses, by its name.
 const USED: &str = "/skiff/encryption/used/";
 
-/// What the supervisor asks of the API server beside it: to write all secrets anew that are not
-/// encrypted as they would be now. Answers how many that were, or a sentence.
+/// What the supervisor asks of the API server beside it: to write all secrets again that are not encrypted as
+/// they would be now. Returns how many that were, or a sentence.
 pub type EncryptAgain = Box<dyn Fn() -> BoxFuture<'static, Result<u64, String>> + Send + Sync>;
 
 /// What shall be done.
@@ -29,7 +29,7 @@ pub struct EncryptionChange {
     /// Whatever the order of the steps, and whether all servers know the keys or not.
     #[serde(default)]
     pub force: bool,
-    /// With the last step: do not write anything anew, and keep all keys.
+    /// With the last step: do not write anything again, and keep all keys.
     #[serde(default)]
     pub skip: bool,
 }

@@ -64,11 +64,11 @@ pub struct MemberReply {
 pub struct Member {
     /// Which server of that name.
     pub instance: String,
-    /// Its id in the store; 0 until it is added, and over a database.
+    /// Its ID in the store; 0 until it is added, and over a database.
     pub id: u64,
     /// Where its supervisor is reached.
     pub address: String,
-    /// When it was written, in seconds since 1970.
+    /// When it was written, in Unix seconds.
     pub written: u64,
     /// What it is there for.
     #[serde(default)]
@@ -102,7 +102,7 @@ fn now() -> u64 {
 /// Writes down that this server is there, as a part of the cluster.
 ///
 /// # Errors
-/// The store's.
+/// The datastore request failed.
 pub async fn announce(
     records: &Records,
     node: &str,
@@ -129,7 +129,7 @@ pub async fn known_servers(records: &Records, own: &str) -> Vec<ServerUrl> {
 /// The names of all servers that were written down, by [`announce`].
 ///
 /// # Errors
-/// The store's.
+/// The datastore request failed.
 pub(crate) async fn announced(records: &Records) -> Result<BTreeSet<String>, Error> {
     Ok(records.list(PREFIX).await?.into_iter().map(|(node, _)| node).collect())
 }
@@ -139,8 +139,7 @@ pub(super) fn key_of(node: &str) -> String {
     format!("{PREFIX}{node}")
 }
 
-/// The names of all servers, those that join among them. A member without a record has its id
-/// for a name.
+/// The names of all servers, those that join among them. A member without a record has its ID for a name.
 pub(super) async fn names(supervisor: &Supervisor) -> Result<Vec<String>, HttpError> {
     let records = supervisor.records.list(PREFIX).await.map_err(|e| HttpError::from_store(&e))?;
     let mut known = Vec::new();
@@ -249,7 +248,7 @@ fn unanswered(known: Option<&Member>, members: &[pb::Member], request: &MemberRe
     members.iter().find(own).map(|member| member.id)
 }
 
-/// Notes the id of an added store, and answers.
+/// Notes the ID of an added store, and answers.
 async fn added(
     records: &Records,
     key: String,

@@ -1,5 +1,4 @@
-//! What others ask of a server over HTTPS: K3s's routes, below `/v1-skiff` and
-//! below `/v1-k3s`.
+//! What others ask of a server over HTTPS: K3s's routes, below `/v1-skiff` and below `/v1-k3s`.
 //!
 //! | who | what |
 //! |---|---|
@@ -9,10 +8,9 @@
 //! | a server, an administrator | `nodes`, `server-bootstrap`, `members`, `token`, `tokens`, `cert/cacerts`, `encrypt`, `/metrics`, `/db/info`, `/db/snapshot` |
 //! | an administrator, by his certificate | CONNECT to a port of a node |
 //!
-//! An agent shows a password (basic authentication) or a bootstrap token (bearer);
-//! whoever has a certificate by the cluster's authority for clients may show that.
-//! Few requests are worked on at a time, few wait, and the rest are told to come
-//! back.
+//! An agent shows a password (basic authentication) or a bootstrap token (bearer); whoever has a certificate
+//! by the cluster's CA for clients may show that. Few requests are worked on at a time, few wait, and the
+//! rest are told to come back.
 
 mod access;
 mod body;
@@ -98,10 +96,10 @@ pub struct Supervisor {
     pub tunnels: Arc<NodeTunnels>,
     /// Takes snapshots, once it is set.
     pub snapshots: OnceLock<Arc<SnapshotManager>>,
-    /// Encrypts all secrets anew, on a server with the Kubernetes API.
+    /// Encrypts all secrets again, on a server with the Kubernetes API.
     pub encrypt_again: OnceLock<EncryptAgain>,
     throttle: Throttle,
-    /// Certificates and tokens on the disk go with the authorities.
+    /// Certificates and tokens on the disk go with the CAs.
     settled: AtomicBool,
 }
 

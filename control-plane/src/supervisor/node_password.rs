@@ -1,5 +1,5 @@
-//! Keeps a node's name for the node that had it first: the hash of its password
-//! stands in the datastore until the node is deleted. K3s: `pkg/nodepassword`.
+//! Keeps a node's name for the node that had it first: the hash of its password is stored in the datastore
+//! until the node is deleted. K3s: `pkg/nodepassword`.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

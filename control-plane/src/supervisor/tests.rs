@@ -180,7 +180,7 @@ async fn keys_are_changed_where_all_servers_know_them() {
     let again: EncryptAgain = Box::new(|| Box::pin(async { Err("it fails".to_owned()) }));
     assert!(supervisor.encrypt_again.set(again).is_ok());
     assert_eq!(step("reencrypt").await.0, StatusCode::OK);
-    // What failed can be tried again.
+    // What failed can be retried.
     while supervisor.secrets.current().encryption.stage != crate::token::encryption::Stage::Rotate {
         tokio::task::yield_now().await;
     }

@@ -15,7 +15,7 @@ use crate::layout::Layout;
 use crate::pki::{Ca, Files, Pki};
 use crate::token::{self, BootstrapToken, Secrets, bootstrap, full, full_bootstrap};
 
-/// What the servers' token shall be.
+/// What the server token shall be.
 #[derive(Default, Serialize, Deserialize)]
 pub struct TokenRotationRequest {
     /// The new one; made if not given.
@@ -23,7 +23,7 @@ pub struct TokenRotationRequest {
     pub new_token: Option<String>,
 }
 
-/// Replaces the servers' token; answers its full form.
+/// Replaces the server token; returns its full form.
 pub(super) async fn rotate(
     access: ServerAccess,
     Json(rotation): Json<TokenRotationRequest>,
@@ -38,7 +38,7 @@ pub(super) async fn rotate(
     .await;
     let secrets = rotated.map_err(HttpError::conflict)?;
     tracing::info!("rotated the server token");
-    // It is the token of now, whether the file can be written or not.
+    // It is the current token, whether the file can be written or not.
     if let Err(problem) = write_files(&supervisor.layout, &supervisor.pki, &secrets) {
         tracing::warn!(problem, "failed to write the new token");
     }
@@ -50,7 +50,7 @@ pub(super) async fn list(access: ServerAccess) -> Result<Json<Vec<BootstrapToken
     bootstrap::list(&access.supervisor.records).await.map(Json).map_err(HttpError::unavailable)
 }
 
-/// Creates a bootstrap token; answers its full form.
+/// Creates a bootstrap token; returns its full form.
 pub(super) async fn create(
     access: ServerAccess,
     Json(wanted): Json<bootstrap::TokenSpec>,
@@ -78,7 +78,7 @@ fn ca_bundle(pki: &Pki) -> Result<CaBundle, String> {
     CaBundle::from_pem(pki.bundle(Ca::Server)?).map_err(|e| e.to_string())
 }
 
-/// The full form of the servers' token with these authorities.
+/// The full form of the server token with these CAs.
 pub(super) fn token_for(shared: &Files, secrets: &Secrets) -> Result<String, String> {
     let pem = shared.get(&format!("{}.crt", Ca::Server.path())).cloned().unwrap_or_default();
     let bundle = CaBundle::from_pem(pem).map_err(|e| e.to_string())?;
@@ -92,7 +92,7 @@ fn full_token(pki: &Pki, secrets: &Secrets) -> Result<String, String> {
 /// Writes the files that hold the secrets in their full form.
 ///
 /// # Errors
-/// A sentence with the path.
+/// A file operation failed; the message names the path.
 pub fn write_files(layout: &Layout, pki: &Pki, secrets: &Secrets) -> Result<(), String> {
     let hash = ca_bundle(pki)?.hash();
     let server = full(&hash, token::SERVER_USER, &secrets.server);

@@ -1,5 +1,5 @@
-//! Tokens that are given out for a while, as Kubernetes' bootstrap tokens. They
-//! stand in the datastore until the API server keeps them as Secrets.
+//! Tokens that are given out for a while, as Kubernetes' bootstrap tokens. They are stored in the datastore
+//! until the API server keeps them as Secrets.
 
 use std::time::{Duration, SystemTime};
 
@@ -39,7 +39,7 @@ pub struct BootstrapToken {
     /// The secret part. Empty where tokens are listed.
     #[serde(default)]
     pub secret: String,
-    /// When it ends, in seconds since 1970; never, if not given.
+    /// When it ends, in Unix seconds; never, if not given.
     pub expires: Option<u64>,
     /// What it may be used for.
     pub usages: Vec<String>,
@@ -60,7 +60,7 @@ impl std::fmt::Debug for BootstrapToken {
 pub struct TokenSpec {
     /// The token itself; made if not given.
     pub token: Option<String>,
-    /// Seconds it lasts; 0 for ever.
+    /// Seconds it lasts; 0 forever.
     pub ttl_seconds: u64,
     /// What it may be used for; everything if empty.
     pub usages: Vec<String>,
@@ -74,7 +74,7 @@ impl BootstrapToken {
     /// One as it is wanted.
     ///
     /// # Errors
-    /// A sentence: the token, a usage or a group has the wrong form.
+    /// The token, a usage or a group has the wrong form.
     pub fn new(spec: TokenSpec, now: SystemTime) -> Result<BootstrapToken, String> {
         let text = match spec.token {
             Some(text) => text,
@@ -121,14 +121,14 @@ fn seconds(at: SystemTime) -> u64 {
     at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
 }
 
-/// Writes a new one down; answers whether its id was free.
+/// Writes a new one down; returns whether its ID was free.
 ///
 /// # Errors
-/// The store's.
+/// The datastore request failed.
 pub async fn create(records: &Records, token: &BootstrapToken) -> Result<bool, Error> {
     let text = Bytes::from(serde_json::to_vec(token).map_err(|e| Error::Other(e.to_string()))?);
     let key = format!("{PREFIX}{}", token.id);
-    // One that has ended is kept for a while, but its id is free.
+    // One that has ended is kept for a while, but its ID is free.
     let ended = records.get(&key).await?.filter(|record| {
         BootstrapToken::read(&record.value).is_ok_and(|known| known.is_expired(SystemTime::now()))
     });
@@ -153,10 +153,10 @@ pub async fn list(records: &Records) -> Result<Vec<BootstrapToken>, String> {
     Ok(tokens)
 }
 
-/// Deletes one, by its id; answers whether it was there.
+/// Deletes one, by its ID; returns whether it was there.
 ///
 /// # Errors
-/// The store's.
+/// The datastore request failed.
 pub async fn delete(records: &Records, id: &str) -> Result<bool, Error> {
     records.delete(&format!("{PREFIX}{id}")).await
 }

@@ -1,8 +1,8 @@
-//! The keys that Kubernetes' secrets are encrypted with in the datastore. Servers share them as
-//! they share their token.
+//! The keys that Kubernetes' secrets are encrypted with in the datastore. Servers share them as they share
+//! their token.
 //!
-//! Keys change in steps, so that no server meets what it cannot read: a new key is first known to
-//! all, then written with, and then everything is written anew. The steps go by K3s's names.
+//! Keys change in steps, so that no server meets what it cannot read: a new key is first known to all, then
+//! written with, and then everything is rewritten. The steps go by K3s's names.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -11,8 +11,8 @@ use sha2::{Digest, Sha256};
 
 use super::random;
 
-/// Keys that are kept once everything is written anew: the one of now, and the one before, by
-/// which a write that was under way then is read.
+/// Keys that are kept once everything is rewritten: the current one, and the one before, by which a write
+/// that was under way then is read.
 const KEPT: usize = 2;
 
 /// How far a change of keys is.
@@ -26,7 +26,7 @@ pub enum Stage {
     Prepare,
     /// Whatever is written is as it shall be.
     Rotate,
-    /// What was written before is being written anew.
+    /// What was written before is being rewritten.
     ReencryptActive,
     /// Everything is as it shall be.
     ReencryptFinished,
@@ -40,7 +40,7 @@ pub enum Step {
     Prepare,
     /// Writes with the new key.
     Rotate,
-    /// Writes everything anew.
+    /// Writes everything again.
     Reencrypt,
     /// Encrypts what is written.
     Enable,
@@ -68,7 +68,7 @@ impl Key {
     /// What it encrypts with.
     ///
     /// # Errors
-    /// A sentence: it is damaged.
+    /// It is corrupt.
     pub fn secret(&self) -> Result<[u8; 32], String> {
         let bytes = STANDARD.decode(&self.secret).ok();
         bytes
@@ -92,7 +92,7 @@ impl Encryption {
     /// Encryption from a cluster's beginning.
     ///
     /// # Errors
-    /// A sentence: no random numbers.
+    /// No random numbers.
     pub fn from_the_beginning() -> Result<Encryption, String> {
         Ok(Encryption { enabled: true, keys: vec![Key::new(&[])?], stage: Stage::Start })
     }
@@ -111,7 +111,7 @@ impl Encryption {
     /// Goes a step further. With `force` the order of the steps does not matter.
     ///
     /// # Errors
-    /// A sentence: it is not the time for this step.
+    /// It is not the time for this step.
     pub fn step(&self, step: Step, force: bool) -> Result<Encryption, String> {
         let mut next = self.clone();
         let at_rest = matches!(self.stage, Stage::Start | Stage::ReencryptFinished);
@@ -153,7 +153,7 @@ impl Encryption {
         Ok(next)
     }
 
-    /// As it is once everything was written anew. With `keep` old keys stay.
+    /// As it is once everything was rewritten. With `keep` old keys stay.
     #[must_use]
     pub fn finished(&self, keep: bool) -> Encryption {
         let mut next = self.clone();

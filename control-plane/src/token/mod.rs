@@ -25,8 +25,7 @@ pub const SERVER_USER: &str = "server";
 /// The user whose password lets an agent join.
 pub const NODE_USER: &str = "node";
 
-/// The full form of a token: whoever holds it talks to the servers of these
-/// authorities only.
+/// The full form of a token: whoever holds it talks to the servers of these CAs only.
 #[must_use]
 pub fn full(hash: &CaHash, user: &str, password: &str) -> String {
     format!("K10{hash}::{user}:{password}")

@@ -8,7 +8,7 @@ const LETTERS: &[u8] = b"abcdefghijklmnopqrstuvwxyz0123456789";
 /// Random bytes.
 ///
 /// # Errors
-/// A sentence: the system gives none.
+/// The system gives none.
 pub fn bytes<const N: usize>() -> Result<[u8; N], String> {
     let mut bytes = [0; N];
     SystemRandom::new()
@@ -42,7 +42,7 @@ pub fn bootstrap_token() -> Result<String, String> {
 }
 
 fn letters(count: usize) -> Result<String, String> {
-    // Bytes that would make some letters likelier are passed over.
+    // Bytes that would make some letters likelier are skipped.
     let fair = u8::MAX - u8::MAX % LETTERS.len() as u8;
     let mut text = String::new();
     while text.len() < count {

@@ -1,9 +1,8 @@
 //! The secrets that last, as all servers know them.
 //!
-//! They stand in the datastore, sealed with a key that follows from the servers'
-//! authority: whoever is a server can read them, and sees it when one of the
-//! others has replaced them. The token itself seals only what a new server needs
-//! (see [`crate::bootstrap`]).
+//! They are stored in the datastore, sealed with a key that follows from the servers' CA: whoever is a server
+//! can read them, and sees it when one of the others has replaced them. The token itself seals only what a
+//! new server needs (see [`crate::bootstrap`]).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -56,10 +55,10 @@ impl Secrets {
         self.agent.as_deref().unwrap_or(&self.server)
     }
 
-    /// As it stands in the datastore.
+    /// As it is stored in the datastore.
     ///
     /// # Errors
-    /// A sentence: no random numbers.
+    /// No random numbers.
     pub fn sealed(&self, key: &SealKey) -> Result<Bytes, String> {
         let text = serde_json::to_vec(self).map_err(|e| e.to_string())?;
         seal_with(key, KEY, &text).map(Bytes::from)
@@ -70,10 +69,10 @@ impl Secrets {
         serde_json::from_slice(&text).map_err(|e| format!("the cluster secrets are corrupt: {e}"))
     }
 
-    /// Reads what stands in the datastore.
+    /// Reads what is stored in the datastore.
     ///
     /// # Errors
-    /// A sentence: it cannot be read, or not by this server's authority.
+    /// It cannot be read, or not by this server's CA.
     pub async fn stored(records: &Records, key: &SealKey) -> Result<Option<Secrets>, String> {
         match records.get(KEY).await.map_err(|e| format!("failed to read the cluster secrets: {e}"))? {
             Some(record) => Secrets::open(key, &record.value).map(Some),
@@ -89,7 +88,7 @@ pub enum Right {
     Server,
     /// That of an agent.
     Agent,
-    /// That of who was given a bootstrap token, named by its id.
+    /// That of who was given a bootstrap token, named by its ID.
     Bootstrapper(String),
 }
 
@@ -126,7 +125,7 @@ impl SharedSecrets {
         }
     }
 
-    /// The secrets of now.
+    /// The current secrets.
     #[must_use]
     pub fn current(&self) -> Arc<Secrets> {
         self.current.lock().clone()
@@ -155,7 +154,7 @@ impl SharedSecrets {
         self.changed.notified().await;
     }
 
-    /// Takes over what stands in the datastore; answers whether that is news.
+    /// Takes over what is stored in the datastore; returns whether that is news.
     ///
     /// # Errors
     /// As [`Secrets::stored`].

@@ -17,15 +17,15 @@ use crate::cli::{Settings, value};
 use crate::component_args::{ArgError, KubeletArgs};
 use crate::server::config::addresses;
 
-/// Where a node's password and id are with the default data folder: outside of it, so that
-/// they outlive it.
+/// Where a node's password and ID are with the default data directory: outside of it, so that they outlive
+/// it.
 const NODE_DIR: &str = "/etc/skiff/node";
 
-/// The folders and flags of a node.
+/// The directories and flags of a node.
 pub(crate) struct Options {
     /// The agent's files.
     pub(crate) dir: PathBuf,
-    /// The node's password and id.
+    /// The node's password and ID.
     pub(crate) node_dir: PathBuf,
     /// Where the kubelet is told to listen.
     pub(super) listen: SocketAddr,
@@ -74,7 +74,7 @@ impl Options {
     /// Types and checks them, for a node of a cluster.
     ///
     /// # Errors
-    /// A sentence that names the flag.
+    /// A flag is invalid; the message names it.
     pub(super) fn config(&self, node: &Node, cluster: &ClusterSettings) -> Result<Config, String> {
         let kubelet = self.kubelet(node, cluster)?;
         let socket = |flag: &str| {

@@ -289,7 +289,7 @@ fn pod_cidrs(node: &Node) -> Vec<IpNet> {
     cidrs.iter().filter_map(|cidr| cidr.parse().ok()).collect()
 }
 
-/// Waits for the next value; for ever where none can come.
+/// Waits for the next value; forever where none can come.
 async fn changed<T>(receiver: &mut watch::Receiver<T>) {
     if receiver.changed().await.is_err() {
         std::future::pending().await

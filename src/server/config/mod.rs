@@ -45,7 +45,7 @@ pub(super) struct Config {
     pub(super) layout: Layout,
     /// The node's name.
     pub(super) node: String,
-    /// Append this machine's id to it.
+    /// Append this machine's ID to it.
     pub(super) with_node_id: bool,
     /// The node's addresses; empty to find out.
     pub(super) node_ips: Vec<IpAddr>,
@@ -65,7 +65,7 @@ pub(super) struct Config {
     pub(super) advertise_port: u16,
     /// More names in its certificate.
     pub(super) names: Vec<String>,
-    /// The servers' token.
+    /// The server token.
     pub(super) token: Option<Token>,
     /// The agents' secret.
     pub(super) agent_token: Option<String>,
@@ -95,7 +95,7 @@ pub(super) struct Config {
     pub(super) node_ports: String,
     /// The cluster's domain.
     pub(super) cluster_domain: String,
-    /// Where an administrator finds his kubeconfig, beside the data folder; and its mode.
+    /// Where an administrator finds his kubeconfig, beside the data directory; and its mode.
     pub(super) kubeconfig: Option<(PathBuf, u32)>,
     /// Flags for the store.
     pub(super) etcd_args: Vec<String>,
@@ -128,7 +128,7 @@ fn components(settings: &Settings) -> Vec<Component> {
     all.into_iter().filter(|(flag, _)| !settings.bool(flag)).map(|(_, component)| component).collect()
 }
 
-/// Judges the arguments of the scheduler and the controller manager; answers `terminated-pod-gc-threshold`.
+/// Judges the arguments of the scheduler and the controller manager; returns `terminated-pod-gc-threshold`.
 fn controller_args(settings: &Settings, warnings: &mut Vec<String>) -> Result<Option<usize>, ArgError> {
     SCHEDULER.args(settings).iter().try_for_each(|arg| SCHEDULER.ignore(arg, warnings))?;
     let mut threshold = None;
@@ -157,7 +157,7 @@ impl Config {
     /// Types and checks the settings.
     ///
     /// # Errors
-    /// A sentence for the user, naming the flag.
+    /// A flag is invalid; the message names it.
     pub(super) fn from_settings(settings: &Settings) -> Result<Config, String> {
         check_conflicts(settings)?;
         let data_dir = PathBuf::from(settings.text("data-dir"));
