@@ -1,4 +1,5 @@
-//! `skiff secrets-encrypt`: encryption of Kubernetes' secrets in the datastore of a running cluster.
+//! `skiff secrets-encrypt`: manages encryption of Secrets at rest in a running cluster. K3s:
+//! `pkg/cli/secretsencrypt`.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -13,10 +14,10 @@ use crate::cli::upkeep::SECRETS_ENCRYPT;
 use crate::cli::{Settings, help};
 use crate::remote;
 
-/// All servers have so long to take over what was changed; they look every few seconds.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// Pause between two questions.
-const PAUSE: Duration = Duration::from_millis(250);
+/// How long all servers have to apply a change; they sync every few seconds.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(60);
+/// The interval between requests.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Runs the command with these arguments.
 pub(crate) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
@@ -32,16 +33,16 @@ async fn run(settings: &Settings, words: &[String]) -> Result<String, String> {
         ["enable"] => {
             // Twice where there is no key yet: all servers have to know it first.
             while !cluster.step(Step::Enable).await?.enable {}
-            cluster.encrypt_again().await?;
+            cluster.reencrypt().await?;
         }
         ["disable"] => {
             cluster.step(Step::Disable).await?;
-            cluster.encrypt_again().await?;
+            cluster.reencrypt().await?;
         }
         ["rotate-keys"] => cluster.rotate_keys().await?,
         ["prepare"] => drop(cluster.step(Step::Prepare).await?),
         ["rotate"] => drop(cluster.step(Step::Rotate).await?),
-        ["reencrypt"] => cluster.encrypt_again().await?,
+        ["reencrypt"] => cluster.reencrypt().await?,
         _ => {
             return Err(format!(
                 "unknown subcommand {:?}; expected status, enable, disable, rotate-keys, prepare, rotate or \
@@ -53,7 +54,7 @@ async fn run(settings: &Settings, words: &[String]) -> Result<String, String> {
     shown(&cluster.status().await?, false)
 }
 
-/// The server that is asked.
+/// The server that handles the requests.
 struct Cluster {
     client: Client,
     force: bool,
@@ -66,28 +67,28 @@ impl Cluster {
         if status.is_success() { read(&text) } else { Err(text) }
     }
 
-    /// Goes a step, as soon as all servers have gone the one before.
+    /// Runs a step, once all servers have applied the previous one.
     async fn step(&self, stage: Step) -> Result<EncryptionStatus, String> {
         let change = EncryptionChange { stage, force: self.force, skip: self.skip };
         let body = serde_json::to_vec(&change).map_err(|e| e.to_string())?;
-        let began = Instant::now();
+        let started = Instant::now();
         loop {
             let (status, text) = self.ask(Method::PUT, "/encrypt/config", Some(body.clone())).await?;
             match status {
                 status if status.is_success() => return read(&text),
-                StatusCode::SERVICE_UNAVAILABLE if began.elapsed() < PATIENCE => {
-                    tokio::time::sleep(PAUSE).await
+                StatusCode::SERVICE_UNAVAILABLE if started.elapsed() < SYNC_TIMEOUT => {
+                    tokio::time::sleep(POLL_INTERVAL).await
                 }
                 _ => return Err(text),
             }
         }
     }
 
-    /// Has all secrets rewritten, and waits for the end.
-    async fn encrypt_again(&self) -> Result<(), String> {
+    /// Re-encrypts all Secrets, and waits for completion.
+    async fn reencrypt(&self) -> Result<(), String> {
         let mut now = self.step(Step::Reencrypt).await?;
         while now.stage == Stage::ReencryptActive {
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             now = self.status().await?;
         }
         match now.stage {
@@ -98,7 +99,7 @@ impl Cluster {
         }
     }
 
-    /// A new key from the first step to the last; goes on where it was interrupted.
+    /// Runs all stages of a key rotation, resuming an interrupted one.
     async fn rotate_keys(&self) -> Result<(), String> {
         let stage = self.status().await?.stage;
         if matches!(stage, Stage::Start | Stage::ReencryptFinished) {
@@ -107,7 +108,7 @@ impl Cluster {
         if !matches!(stage, Stage::Rotate | Stage::ReencryptActive) {
             self.step(Step::Rotate).await?;
         }
-        self.encrypt_again().await
+        self.reencrypt().await
     }
 
     async fn ask(

@@ -21,16 +21,16 @@ use crate::{USAGE, process};
 const CANNOT_RUN: u8 = 126;
 const NOT_FOUND: u8 = 127;
 
-/// A program that skiff runs in its own place.
+/// A program that skiff execs.
 pub(crate) struct Tool {
     /// Its name, which is that of the command too.
     pub(crate) name: &'static str,
     summary: &'static str,
-    /// What it is given, for its help.
+    /// The environment that it gets, for its help.
     given: &'static str,
     /// How to get it.
     install: &'static str,
-    configure: fn(&mut Command, &Place),
+    configure: fn(&mut Command, &ClusterPaths),
 }
 
 /// All of them.
@@ -63,8 +63,8 @@ pub(crate) fn find(name: &str) -> Option<&'static Tool> {
     TOOLS.iter().find(|tool| tool.name == name)
 }
 
-/// Where the cluster's files are, as the server's own settings say.
-struct Place {
+/// The locations of the cluster's files, from the server's configuration.
+struct ClusterPaths {
     data_dir: PathBuf,
     /// Nothing names another directory than the default one.
     is_default: bool,
@@ -83,17 +83,17 @@ impl Tool {
         )
     }
 
-    /// Becomes the real program; returns only where that fails.
+    /// Execs the program; returns only on failure.
     pub(crate) fn run(&self, arguments: impl Iterator<Item = OsString>) -> ExitCode {
         let name = self.name;
         let mut arguments = arguments.peekable();
         let leading =
             arguments.next_if(|first| first == "--data-dir" || first.as_bytes().starts_with(b"--data-dir="));
         let data_dir = leading.map(|flag| match flag.as_bytes().strip_prefix(b"--data-dir=") {
-            Some(folder) => std::ffi::OsStr::from_bytes(folder).to_owned(),
+            Some(dir) => std::ffi::OsStr::from_bytes(dir).to_owned(),
             None => arguments.next().unwrap_or_default(),
         });
-        if data_dir.as_ref().is_some_and(|folder| folder.is_empty()) {
+        if data_dir.as_ref().is_some_and(|dir| dir.is_empty()) {
             eprintln!("skiff {name}: flag --data-dir needs a value\nSee skiff help {name}.");
             return ExitCode::from(USAGE);
         }
@@ -103,14 +103,14 @@ impl Tool {
         };
         let mut command = Command::new(&program);
         command.args(arguments);
-        (self.configure)(&mut command, &Place::find(name, data_dir.map(PathBuf::from)));
+        (self.configure)(&mut command, &ClusterPaths::find(name, data_dir.map(PathBuf::from)));
         eprintln!("skiff {name}: failed to run {}: {}", program.display(), command.exec());
         ExitCode::from(CANNOT_RUN)
     }
 }
 
-impl Place {
-    fn find(tool: &str, given: Option<PathBuf>) -> Place {
+impl ClusterPaths {
+    fn find(tool: &str, given: Option<PathBuf>) -> ClusterPaths {
         let given = given.or_else(|| variable("SKIFF_DATA_DIR").map(PathBuf::from));
         // Other variables are for a server, and may not be good ones.
         let environment = process::environment().filter(|(name, _)| name.starts_with("SKIFF_CONFIG"));
@@ -124,7 +124,7 @@ impl Place {
         };
         let setting = |flag| settings.as_ref().filter(|s| s.given(flag)).map(|s| PathBuf::from(s.text(flag)));
         let named = given.or_else(|| setting("data-dir"));
-        Place {
+        ClusterPaths {
             is_default: named.is_none(),
             data_dir: named.unwrap_or_else(|| SERVER.find("data-dir").map_or("", |flag| flag.default).into()),
             kubeconfig_copy: setting("write-kubeconfig"),
@@ -145,21 +145,21 @@ fn default(command: &mut Command, name: &str, value: impl Into<OsString>) {
     command.env(name, variable(name).unwrap_or_else(|| value.into()));
 }
 
-fn kubectl(command: &mut Command, place: &Place) {
+fn kubectl(command: &mut Command, paths: &ClusterPaths) {
     let mut flags = command.get_args().take_while(|argument| *argument != "--");
     let has_flag = flags.any(|flag| flag == "--kubeconfig" || flag.as_bytes().starts_with(b"--kubeconfig="));
     drop(flags);
     if has_flag || variable("KUBECONFIG").is_some() {
         return;
     }
-    let mut path = Layout::new(&place.data_dir).kubeconfig();
+    let mut path = Layout::new(&paths.data_dir).kubeconfig();
     if let Err(error) = File::open(&path) {
         let has_own = std::env::home_dir().is_some_and(|home| home.join(".kube/config").exists());
         let shown = path.display();
-        match (error.kind(), &place.kubeconfig_copy) {
+        match (error.kind(), &paths.kubeconfig_copy) {
             (_, Some(copy)) if File::open(copy).is_ok() => path.clone_from(copy),
             // No server here, so the user's own cannot be mistaken for it.
-            (ErrorKind::NotFound, _) if place.is_default && has_own => return,
+            (ErrorKind::NotFound, _) if paths.is_default && has_own => return,
             (ErrorKind::NotFound, _) => eprintln!(
                 "skiff kubectl: {shown} not found: start skiff server, pass its data directory with --data-dir, or \
                  set KUBECONFIG"
@@ -173,8 +173,8 @@ fn kubectl(command: &mut Command, place: &Place) {
     command.env("KUBECONFIG", path);
 }
 
-fn crictl(command: &mut Command, place: &Place) {
-    let containerd = place.containerd();
+fn crictl(command: &mut Command, paths: &ClusterPaths) {
+    let containerd = paths.containerd();
     if containerd.crictl_config().exists() {
         default(command, "CRI_CONFIG_FILE", containerd.crictl_config());
     } else if variable("CRI_CONFIG_FILE").is_none() {
@@ -182,8 +182,8 @@ fn crictl(command: &mut Command, place: &Place) {
     }
 }
 
-fn ctr(command: &mut Command, place: &Place) {
-    let containerd = place.containerd();
+fn ctr(command: &mut Command, paths: &ClusterPaths) {
+    let containerd = paths.containerd();
     let socket = runtime_socket(&containerd.crictl_config()).unwrap_or_else(|| containerd.socket());
     default(command, "CONTAINERD_ADDRESS", socket);
     default(command, "CONTAINERD_NAMESPACE", "k8s.io");

@@ -1,11 +1,11 @@
-//! Which clusters this one has replaced.
+//! The history of cluster IDs: which clusters this one has replaced. K3s has no counterpart.
 //!
-//! A cluster that is reset, or made from a snapshot, goes on under a new ID. Its data names the old one, in a
-//! record that the first start under the new ID corrects. A server that still has data of the old cluster
-//! asks, and learns that it has been replaced.
+//! A cluster that is reset or restored continues under a new ID. Its data still names the old one, in a
+//! record that the first start under the new ID updates. A server with data of the old cluster fetches that
+//! record and learns that it was replaced.
 //!
-//! What it is told decides whether it gives up its data, so the answer bears a proof that only the cluster's
-//! own servers can make: a code by the key of their CA.
+//! The response decides whether the server discards its data, so it carries an HMAC keyed by the server CA's
+//! key, which only the cluster's servers have.
 
 use std::time::Duration;
 
@@ -28,27 +28,27 @@ pub use self::fetch as ask;
 #[doc(hidden)]
 pub use self::record as settle;
 
-/// Where the record stands.
+/// The datastore key of the record.
 const KEY: &str = "/skiff/cluster/lineage";
-/// Below the supervisor's routes: what [`ClusterHistory::told`] says.
+/// The supervisor route that serves [`ClusterHistory::sign`].
 pub const ROUTE: &str = "/lineage";
-/// Replaced clusters that are remembered; the oldest are forgotten first.
+/// The number of replaced clusters to remember; the oldest are dropped first.
 const MAX_REPLACED: usize = 64;
-/// How long a server that is asked may take: it may be down, as all may be.
+/// Short, because the other server may be down.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
-/// Authenticated with the text, so that no other use of the key can stand for this one.
+/// Domain separation for the HMAC.
 const PURPOSE: &str = "skiff lineage v1";
 
-/// A cluster, and those it came after.
+/// A cluster and its predecessors.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterHistory {
     /// Its ID.
     pub current: u64,
-    /// Ids of those it replaced, oldest first.
+    /// The IDs of the clusters it replaced, oldest first.
     pub replaced: Vec<u64>,
 }
 
-/// What a server answers.
+/// The response of [`ROUTE`].
 #[derive(Serialize, Deserialize)]
 struct SignedHistory {
     /// A [`ClusterHistory`] as JSON.
@@ -57,7 +57,7 @@ struct SignedHistory {
 }
 
 impl ClusterHistory {
-    /// True where this is a later cluster than `id`.
+    /// Whether this cluster replaced the cluster `id`.
     #[must_use]
     pub fn has_replaced(&self, id: u64) -> bool {
         self.current != id && self.replaced.contains(&id)
@@ -70,22 +70,22 @@ impl ClusterHistory {
                 self.replaced.push(id);
             }
         }
-        // One that an operator has gone back to is no past one.
+        // A cluster that an operator rolled back to is no longer a predecessor.
         self.replaced.retain(|id| *id != current);
         let surplus = self.replaced.len().saturating_sub(MAX_REPLACED);
         self.replaced.drain(..surplus);
         self
     }
 
-    /// Reads what is stored in the datastore.
+    /// Reads the stored history.
     ///
     /// # Errors
-    /// The datastore request failed, or that the record is corrupt.
+    /// The datastore request failed, or the record is corrupt.
     pub async fn stored(records: &Records) -> Result<ClusterHistory, Error> {
         read(records).await.map(|(lineage, _)| lineage)
     }
 
-    /// This lineage as a server tells it to others.
+    /// Serializes and signs it for other servers.
     ///
     /// # Errors
     /// The CA's key cannot be read.
@@ -95,7 +95,8 @@ impl ClusterHistory {
         serde_json::to_vec(&SignedHistory { lineage, proof }).map_err(|e| e.to_string())
     }
 
-    /// Reads [`ClusterHistory::told`]; `None` where a server of another cluster said it, or nobody.
+    /// Parses the output of [`ClusterHistory::sign`]; `None` if it is malformed or not signed by this
+    /// cluster.
     fn verify(text: &[u8], key: &hmac::Key) -> Option<ClusterHistory> {
         let told: SignedHistory = serde_json::from_slice(text).ok()?;
         let proof = STANDARD.decode(&told.proof).ok()?;
@@ -121,11 +122,11 @@ async fn read(records: &Records) -> Result<(ClusterHistory, i64), Error> {
     Ok((lineage, record.revision))
 }
 
-/// Writes down that the data is that of the cluster `current` now, which came after whichever stood there,
-/// and after `before`.
+/// Records that the data now belongs to the cluster `current`, which replaced the stored one and those in
+/// `before`.
 ///
 /// # Errors
-/// The datastore request failed, or that the record is corrupt.
+/// The datastore request failed, or the record is corrupt.
 pub async fn record(records: &Records, current: u64, before: &[u64]) -> Result<(), Error> {
     loop {
         let (found, revision) = read(records).await?;
@@ -141,8 +142,7 @@ pub async fn record(records: &Records, current: u64, before: &[u64]) -> Result<(
     }
 }
 
-/// Asks a server for its cluster's lineage; `None` where it does not answer, or does not have the CA on this
-/// server's disk.
+/// Fetches a server's cluster history; `None` if it does not respond or has a different CA than this server.
 pub async fn fetch(server: &ServerUrl, pki: &Pki) -> Option<ClusterHistory> {
     let key = proof_key(pki).ok()?;
     let path = format!("{}{ROUTE}", skiff_token::wire::PREFIX);

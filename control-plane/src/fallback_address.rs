@@ -1,5 +1,5 @@
-//! A server on a host without a default route. It serves on another address of the host, or on
-//! loopback, unless that would cut it off from other servers that know it by the address it had.
+//! The node IP on a host without a default route, where K3s refuses to start. The server uses another address
+//! of the host, or loopback, unless that would cut it off from servers that know it by its previous address.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
@@ -12,23 +12,23 @@ use crate::node_address::{own_address, source_towards};
 use crate::records::Records;
 use crate::supervisor::known_servers;
 
-/// Interfaces of containers, whose addresses no other host reaches.
+/// Container interfaces, whose addresses other hosts cannot reach.
 const LOCAL_INTERFACES: [&str; 7] = ["lo", "cni", "flannel", "docker", "podman", "veth", "br-"];
-/// How often the host's addresses are looked at while the server waits for one.
+/// How often the host's addresses are checked while waiting.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The address that a server needs before it can go on.
+/// The address that a server needs before it can continue.
 #[derive(Debug, Clone, Copy)]
 pub enum RequiredAddress {
-    /// Its member is known to the others by this one.
+    /// The address that the other members have for it.
     Known(IpAddr),
-    /// One that leads to the server of `--server`.
+    /// One with a route to the server to join.
     TowardsServer,
     /// Any but loopback.
     Any,
 }
 
-/// An address of the host on a network that it has a route to, else loopback.
+/// Chooses an address of the host on a directly routed network, or else loopback.
 pub fn choose() -> IpAddr {
     let table = |name| std::fs::read_to_string(format!("/proc/net/{name}")).unwrap_or_default();
     let v4 = ipv4_networks(&table("route"));

@@ -1,4 +1,4 @@
-//! A store that fails when a test wants it to.
+//! A store with fault injection, for tests.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,11 +1,11 @@
-//! Small files that hold secrets: for their owner alone, and replaced whole.
+//! Atomic, owner-only I/O for small files that contain secrets.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-/// The largest file that is read.
+/// The maximum size of a file to read.
 pub const MAX_BYTES: u64 = 1 << 20;
 
 /// The directory that a file is in. The parent of a bare name is empty, and cannot be opened.
@@ -13,7 +13,7 @@ pub fn folder_of(file: &Path) -> &Path {
     file.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new("."))
 }
 
-/// Makes a directory, and those above it, for their owner alone.
+/// Creates a directory and its parents with mode 0700.
 ///
 /// # Errors
 /// A file operation failed; the message names the path.
@@ -22,7 +22,7 @@ pub fn make_dir(dir: &Path) -> Result<(), String> {
     made.map_err(|e| format!("failed to create {}: {e}", dir.display()))
 }
 
-/// Writes a file with mode 0600 that is there whole or not at all, and makes its directory if need be.
+/// Atomically writes a file with mode 0600, creating its directory if needed.
 ///
 /// # Errors
 /// A file operation failed; the message names the path.
@@ -30,9 +30,8 @@ pub fn write(path: &Path, bytes: &[u8]) -> Result<(), String> {
     write_together(&[(path, bytes)])
 }
 
-/// The same for files that go together, such as a key and its certificate. Who reads one just
-/// now and another a moment later may still get an old and a new one, but the moment is short:
-/// everything slow is done before.
+/// Writes related files, such as a key and its certificate. A concurrent reader can still see one old and one
+/// new file, but only briefly: all slow work happens before the renames.
 ///
 /// # Errors
 /// As [`write()`].
@@ -51,7 +50,7 @@ pub fn write_together(files: &[(&Path, &[u8])]) -> Result<(), String> {
     Ok(())
 }
 
-/// Where a file is until it is whole.
+/// The temporary path of a file being written.
 fn beside(path: &Path) -> PathBuf {
     let mut beside = path.as_os_str().to_owned();
     beside.push(".new");
@@ -60,7 +59,7 @@ fn beside(path: &Path) -> PathBuf {
 
 fn prepare(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let beside = beside(path);
-    // One that a killed process left may have another mode.
+    // A leftover of a killed process may have a different mode.
     match fs::remove_file(&beside) {
         Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
         _ => {}
@@ -70,7 +69,7 @@ fn prepare(path: &Path, bytes: &[u8]) -> io::Result<()> {
     file.sync_all()
 }
 
-/// Reads a file; `None` if it is not there.
+/// Reads a file; `None` if it does not exist.
 ///
 /// # Errors
 /// It cannot be read, or is larger than [`MAX_BYTES`].

@@ -1,4 +1,4 @@
-//! Recognises a database of K3s before anything is written to it.
+//! Detects a K3s database before anything is written to it.
 
 use skiff_sql::db::{self, Database, DbError, DbErrorKind, PoolOptions, Row};
 use skiff_sql::endpoint::{Endpoint, TlsFiles};
@@ -10,10 +10,10 @@ use crate::layout::Layout;
 const BOOTSTRAP: &str = "SELECT value FROM kine k WHERE name LIKE '/bootstrap/%' AND deleted = 0 AND id = \
      (SELECT MAX(id) FROM kine WHERE name = k.name) LIMIT 16";
 
-/// Refuses a database that K3s has written, so that it stays as K3s left it.
+/// Refuses a database that K3s has written, leaving it unchanged.
 ///
 /// # Errors
-/// A sentence with the way to move; or the database failed.
+/// It belongs to K3s (the message explains the migration), or the query failed.
 pub async fn refuse_database(db: &dyn Database, endpoint: &Endpoint) -> Result<(), String> {
     match belongs_to_k3s(db).await {
         Ok(true) => Err(format!("{endpoint}: {K3S_DATASTORE}")),
@@ -22,11 +22,11 @@ pub async fn refuse_database(db: &dyn Database, endpoint: &Endpoint) -> Result<(
     }
 }
 
-/// For a server without `--datastore-endpoint`: `server/db/state.db`, K3s's default datastore, is not read.
-/// A new cluster is not founded beside K3s's; any other such file is warned of.
+/// For a server without `--datastore-endpoint`, which does not use `server/db/state.db`, K3s's default
+/// datastore. Refuses to create a new cluster next to K3s's, and warns of any other such file.
 ///
 /// # Errors
-/// A sentence with the way to move.
+/// The file belongs to K3s, or cannot be opened.
 pub async fn check_state_db(layout: &Layout, creates_cluster: bool) -> Result<(), String> {
     let path = layout.sqlite();
     if !path.exists() {
@@ -60,7 +60,7 @@ async fn rows(db: &dyn Database, sql: &str) -> Result<Vec<Row>, DbError> {
 }
 
 async fn belongs_to_k3s(db: &dyn Database) -> Result<bool, DbError> {
-    // Of a store of ours kine's table is only a part; the bootstrap looks at the whole.
+    // In a Skiff database kine's table is only part of the store; the bootstrap checks all of it.
     if !rows(db, "SELECT id FROM skiff_head").await?.is_empty() {
         return Ok(false);
     }

@@ -27,7 +27,7 @@ pub struct KubeconfigOptions<'a> {
     pub copy: Option<&'a (PathBuf, u32)>,
 }
 
-/// Writes what kubectl needs to be this server's administrator, and tells of it.
+/// Writes the admin kubeconfig and logs its path.
 ///
 /// # Errors
 /// A file operation failed; the message names the path.

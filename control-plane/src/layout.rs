@@ -1,21 +1,21 @@
-//! Where a server's files are: K3s's places below the data directory.
+//! The paths of a server's files under the data directory; the same as in K3s.
 
 use std::path::{Path, PathBuf};
 
-/// The places below one data directory.
+/// The paths under one data directory.
 #[derive(Debug, Clone)]
 pub struct Layout {
     server: PathBuf,
 }
 
 impl Layout {
-    /// Those of this data directory.
+    /// The layout of this data directory.
     #[must_use]
     pub fn new(data_dir: &Path) -> Layout {
         Layout { server: data_dir.join("server") }
     }
 
-    /// Everything of the server.
+    /// The server directory.
     #[must_use]
     pub fn server(&self) -> &Path {
         &self.server
@@ -27,86 +27,85 @@ impl Layout {
         self.server.join("tls")
     }
 
-    /// The secret that servers join with.
+    /// The server token.
     #[must_use]
     pub fn token(&self) -> PathBuf {
         self.server.join("token")
     }
 
-    /// A link to it, by an older name.
+    /// A symlink to the server token, under its older name.
     #[must_use]
     pub fn node_token(&self) -> PathBuf {
         self.server.join("node-token")
     }
 
-    /// The secret that agents join with.
+    /// The agent token.
     #[must_use]
     pub fn agent_token(&self) -> PathBuf {
         self.server.join("agent-token")
     }
 
-    /// The store's data.
+    /// The embedded etcd's data directory.
     #[must_use]
     pub fn etcd(&self) -> PathBuf {
         self.server.join("db/etcd")
     }
 
-    /// The databases of this server: of now, and of before a reset.
+    /// The parent of the current and pre-reset data directories.
     #[must_use]
     pub fn db(&self) -> PathBuf {
         self.server.join("db")
     }
 
-    /// There from a reset of the cluster to the next start without one.
+    /// Exists from a cluster reset until the next normal start.
     #[must_use]
     pub fn reset_flag(&self) -> PathBuf {
         self.db().join("reset-flag")
     }
 
-    /// There while what a reset has made is put in place.
+    /// Exists while a reset moves the new data into place.
     #[must_use]
     pub fn reset_switch(&self) -> PathBuf {
         self.db().join("reset-switch")
     }
 
-    /// Ids of clusters that the store's data comes after, until the data itself says so.
+    /// The IDs of the clusters that this data replaces, until the datastore records them.
     #[must_use]
     pub fn replaced(&self) -> PathBuf {
         self.etcd().join("replaced")
     }
 
-    /// The store's name in its cluster.
+    /// The etcd member name.
     #[must_use]
     pub fn member_name(&self) -> PathBuf {
         self.etcd().join("name")
     }
 
-    /// The store's own part of its data.
+    /// etcd's `member` directory.
     #[must_use]
     pub fn member(&self) -> PathBuf {
         self.etcd().join("member")
     }
 
-    /// There from when the store was added to a cluster until it has a vote.
+    /// Exists from when the member is added as a learner until it is promoted.
     #[must_use]
     pub fn joining(&self) -> PathBuf {
         self.etcd().join("joining")
     }
 
-    /// True once this server has a store of its own.
+    /// Whether this server has an etcd member.
     #[must_use]
     pub fn has_member(&self) -> bool {
         self.member().join("metadata").exists()
     }
 
-    /// Where the members of the store are that this server uses, a URL a line; only
-    /// where it has none of its own.
+    /// The saved etcd endpoints of a server with `--disable-etcd`, one URL per line.
     #[must_use]
     pub fn endpoints(&self) -> PathBuf {
         self.server.join("etcd-endpoints")
     }
 
-    /// The SQLite database that is used if one is asked for without a path.
+    /// The default SQLite database.
     #[must_use]
     pub fn sqlite(&self) -> PathBuf {
         self.server.join("db/state.db")
@@ -118,25 +117,25 @@ impl Layout {
         self.server.join("db/snapshots")
     }
 
-    /// What the cluster is to have, as files.
+    /// The auto-deploying manifests.
     #[must_use]
     pub fn manifests(&self) -> PathBuf {
         self.server.join("manifests")
     }
 
-    /// What kubectl needs to be an administrator.
+    /// The admin kubeconfig.
     #[must_use]
     pub fn kubeconfig(&self) -> PathBuf {
         self.server.join("cred/admin.kubeconfig")
     }
 
-    /// What to source in a shell to use etcdctl.
+    /// The environment file for etcdctl.
     #[must_use]
     pub fn etcdctl(&self) -> PathBuf {
         self.server.join("etcdctl.env")
     }
 
-    /// A fixed random ID of this machine.
+    /// The persistent random ID of this host.
     #[must_use]
     pub fn node_id(&self) -> PathBuf {
         self.server.join("node-id")

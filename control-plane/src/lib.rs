@@ -1,19 +1,21 @@
-//! What makes servers a cluster.
+//! Cluster management for servers. K3s: `pkg/cluster`, `pkg/etcd`, `pkg/server` and
+//! `pkg/daemons/control/deps`.
 //!
-//! * [`layout`]: where a server's files are.
-//! * [`pki`]: CAs and the certificates by them.
-//! * [`records`]: what servers keep in the datastore beside Kubernetes' objects.
-//! * [`token`]: the secrets that servers and nodes join with.
-//! * [`bootstrap`]: the CAs' keys, sealed in the datastore with the token.
-//! * [`cluster_history`]: which clusters this one has replaced.
-//! * [`supervisor`]: what others ask of a server over HTTPS.
-//! * [`snapshots`]: copies of the datastore, taken while it runs.
-//! * [`tunnels`]: the nodes that are connected, and the way to what listens on them.
-//! * [`join`]: how a server becomes part of a running cluster; learners.
+//! * [`layout`], [`files`], [`records`]: a server's files, and its own keys in the datastore.
+//! * [`pki`], [`token`], [`kubeconfig`]: CAs and certificates, join tokens, the admin kubeconfig.
+//! * [`bootstrap`]: the CA keys, stored in the datastore and encrypted with the token; CA and token rotation.
+//! * [`node_address`], [`fallback_address`], [`node_roles`]: the node name, IP and role labels.
+//! * [`join`], [`etcd`], [`startup`]: joining a cluster, the etcd member or client, and the steps of a start.
+//! * [`supervisor`], [`tunnels`]: the HTTPS API for servers, agents and the CLI, and the agent tunnels.
+//! * [`maintenance`], [`snapshots`]: background tasks, and scheduled and on-demand snapshots.
+//! * [`reset`], [`replacement`], [`cluster_history`]: cluster reset and restore, and how the other servers
+//!   detect it.
+//! * [`k3s_datastore`]: refuses a database of K3s.
 //!
-//! Errors for the user are sentences: what is wrong, and what to do.
+//! Errors are mostly messages for the user that name the cause and the remedy.
 //!
-//! Not here: flags, ports and processes (the binary), and yet the API server.
+//! Flags, listeners and the process belong to the binary. This crate imports neither the API server nor the
+//! controllers, so that they compile in parallel.
 
 pub mod bootstrap;
 pub mod cluster_history;

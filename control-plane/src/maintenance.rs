@@ -1,5 +1,6 @@
-//! What a server does by itself while it runs: certificates are renewed, the servers' secrets and CAs
-//! followed, ended tokens deleted.
+//! A server's background tasks: certificate renewal, syncing tokens, CAs and encryption keys from the
+//! datastore, and deleting expired bootstrap tokens. K3s: `pkg/certmonitor`; it needs a restart for the
+//! others.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -15,11 +16,10 @@ use crate::token::Encryption;
 use crate::token::bootstrap;
 use crate::tunnels::NodeTunnels;
 
-/// Pause between two looks at the secrets and CAs, which another server may replace.
+/// How often the secrets and CAs, which another server may rotate, are synced.
 const SYNC_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Connections that nodes were making when they heard of the stop have this long to send
-/// their request.
+/// Grace period for connections that nodes were opening when they learned of the shutdown.
 const DRAIN_DELAY: Duration = Duration::from_millis(250);
 
 /// The key material of the API server in this process, which must follow rotations.
@@ -37,8 +37,8 @@ pub trait ApiServerKeys: Send + Sync {
     fn set_encryption(&self, encryption: &Encryption) -> Result<(), String>;
 }
 
-/// The word to stop for the port that nodes use: given once they know of it and use other
-/// servers. The task ends when no connection to a node is carried any more.
+/// Returns the stop signal for the supervisor port, which fires once the nodes have been told to use other
+/// servers. The spawned task ends when no proxied connection is left.
 pub fn stop_after_nodes(tunnels: Arc<NodeTunnels>, mut stop: Stop, tasks: &mut JoinSet<()>) -> Stop {
     let (port, later) = Stop::new();
     tasks.spawn(async move {
@@ -52,7 +52,7 @@ pub fn stop_after_nodes(tunnels: Arc<NodeTunnels>, mut stop: Stop, tasks: &mut J
     later
 }
 
-/// Frees the names of deleted Nodes.
+/// Releases the names of deleted Nodes.
 pub async fn release_node_names(supervisor: Arc<Supervisor>, mut stop: Stop) {
     tokio::select! {
         () = stop.wait() => {}
@@ -60,7 +60,7 @@ pub async fn release_node_names(supervisor: Arc<Supervisor>, mut stop: Stop) {
     }
 }
 
-/// Follows what servers share, as this node.
+/// Keeps the CAs, tokens and encryption keys in sync with the datastore.
 pub async fn sync_secrets(
     supervisor: Arc<Supervisor>,
     api: Option<Arc<dyn ApiServerKeys>>,
@@ -94,8 +94,8 @@ pub async fn sync_secrets(
     }
 }
 
-/// Uses the current keys for what is encrypted in the datastore, and tells the other servers; `recorded` is
-/// what they were told last.
+/// Applies the current encryption keys and records that for the other servers; `recorded` is the digest
+/// recorded last.
 async fn sync_encryption(
     supervisor: &Supervisor,
     api: Option<&Arc<dyn ApiServerKeys>>,
@@ -133,7 +133,7 @@ async fn sync_tokens(supervisor: &Supervisor) {
     }
 }
 
-/// Looks after snapshots.
+/// Runs the snapshot manager.
 pub async fn run_snapshots(manager: Arc<SnapshotManager>, zone: TimeZone, mut stop: Stop) {
     tokio::select! {
         () = stop.wait() => {}
@@ -141,8 +141,8 @@ pub async fn run_snapshots(manager: Arc<SnapshotManager>, zone: TimeZone, mut st
     }
 }
 
-/// Renews certificates well before they end, tells of those that end all the same, and deletes
-/// ended tokens.
+/// Renews certificates ahead of expiry, warns of those that expire anyway, and deletes expired bootstrap
+/// tokens.
 pub async fn renew_certificates(supervisor: Arc<Supervisor>, mut stop: Stop) {
     let mut expiry = ExpiryMonitor::default();
     loop {

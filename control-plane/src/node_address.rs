@@ -1,4 +1,4 @@
-//! Who and where this node is, where the settings do not say.
+//! Detects the node name and IP when they are not configured. K3s: `GetHostnameAndIPs` of `pkg/util/net.go`.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::path::Path;
@@ -8,14 +8,13 @@ use crate::join::{ServerUrl, check_node_name};
 use crate::layout::Layout;
 use crate::token::random;
 
-/// An address of nobody: a datagram to it would take the default route. None is
-/// sent.
+/// An unassigned address that selects the default route. Nothing is sent to it.
 const TEST_NET_ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 
-/// The name of this node: as given, or the host's.
+/// The node name: `given`, or the hostname if that is empty.
 ///
 /// # Errors
-/// There is none, or it is no DNS name.
+/// The hostname is unreadable, or the name is invalid.
 pub fn node_name(given: &str) -> Result<String, String> {
     let name = match given {
         "" => std::fs::read_to_string(Path::new("/proc/sys/kernel/hostname"))
@@ -27,10 +26,10 @@ pub fn node_name(given: &str) -> Result<String, String> {
     Ok(name)
 }
 
-/// The name with this machine's fixed random ID.
+/// Appends this host's persistent random ID to the name.
 ///
 /// # Errors
-/// The ID can be neither read nor written.
+/// The ID file cannot be read or written.
 pub fn with_node_id(name: &str, layout: &Layout) -> Result<String, String> {
     let id = match files::read_line(&layout.node_id())? {
         Some(id) => id,
@@ -45,7 +44,7 @@ pub fn with_node_id(name: &str, layout: &Layout) -> Result<String, String> {
     Ok(name)
 }
 
-/// The address of this node towards a server, or towards the default route.
+/// The source address of the route to a server, or of the default route.
 ///
 /// # Errors
 /// There is no such route.

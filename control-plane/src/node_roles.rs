@@ -23,13 +23,13 @@ const ETCD: &str = "node-role.kubernetes.io/etcd";
 const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
 
-/// What a server is, and what it needs to say so.
+/// A server's roles, and the credentials for labelling its Node.
 pub struct NodeRoles {
     /// Whether the server runs the API server.
     pub control_plane: bool,
     /// Whether the server is an etcd member.
     pub etcd: bool,
-    /// The balancer.
+    /// The URL of the node's load balancer.
     pub url: String,
     /// Returns the node's current TLS configuration, for its trusted CAs.
     pub tls: Arc<dyn Fn() -> Arc<ClientConfig> + Send + Sync>,
@@ -38,8 +38,8 @@ pub struct NodeRoles {
 }
 
 impl NodeRoles {
-    /// Keeps the labels on the Node, also on one that was deleted and registered again. Those of roles
-    /// that the server no longer has are removed once, at its start.
+    /// Keeps the labels on the Node, even if it is deleted and registered again. Labels of former roles are
+    /// removed once, at startup.
     pub async fn reconcile(&self, mut nodes: watch::Receiver<Option<Arc<Node>>>) {
         let mut backoff = Backoff::new(INITIAL_BACKOFF, MAX_BACKOFF);
         let mut remove_others = true;

@@ -1,5 +1,5 @@
-//! What servers keep in the datastore beside Kubernetes' objects: small values
-//! under keys of their own, changed by compare-and-swap.
+//! The servers' own keys in the datastore, next to the Kubernetes objects: small values updated by
+//! compare-and-swap.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use skiff_store::{Error, Store, StoreExt};
 
 use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 
-/// The most records that are read at once.
+/// The maximum number of records in a list.
 const MAX_LISTED: i64 = 10_000;
 
 /// A value and the revision it was written at.
@@ -18,22 +18,22 @@ const MAX_LISTED: i64 = 10_000;
 pub struct Record {
     /// The value.
     pub value: Bytes,
-    /// Compared when it is replaced.
+    /// Its mod revision, for compare-and-swap.
     pub revision: i64,
 }
 
-/// A change that happens together with others, or not at all.
+/// One operation of an atomic transaction.
 #[derive(Debug, Clone)]
 pub enum Change {
-    /// Writes a key that must not be there.
+    /// Puts a key that must not exist.
     Create(String, Bytes),
-    /// Writes a key, whatever is there.
+    /// Puts a key unconditionally.
     Put(String, Bytes),
-    /// Deletes a key, if it is there.
+    /// Deletes a key, if it exists.
     Delete(String),
     /// Deletes a key that must be at this revision.
     DeleteAt(String, i64),
-    /// Changes nothing, but the key must be at this revision; 0 for not there.
+    /// Requires a key to be at this revision; 0 means absent.
     Expect(String, i64),
 }
 
@@ -44,7 +44,7 @@ pub struct Records {
 }
 
 impl Records {
-    /// Those in this store.
+    /// The records in this store.
     #[must_use]
     pub fn new(store: Arc<dyn Store>) -> Records {
         Records { store }
@@ -60,7 +60,7 @@ impl Records {
         Ok(reply.kvs.pop().map(|kv| Record { value: kv.value, revision: kv.mod_revision }))
     }
 
-    /// Reads all below a prefix, by the rest of their keys.
+    /// Lists the records under a prefix, with the prefix stripped from their keys.
     ///
     /// # Errors
     /// The datastore request failed, or there are too many.
@@ -68,7 +68,7 @@ impl Records {
         self.list_with(prefix, false).await
     }
 
-    /// The same as this server has them, without asking the others: they may be old.
+    /// Like [`Records::list`], but serializable: it needs no quorum and may be stale.
     ///
     /// # Errors
     /// As [`Records::list`].
@@ -102,7 +102,7 @@ impl Records {
         self.store.watch(WatchSpec { key, range_end, start_revision, no_put: true, ..WatchSpec::default() })
     }
 
-    /// Makes all changes, or none; returns whether they were made.
+    /// Applies the changes in one transaction; returns whether its comparisons succeeded.
     ///
     /// # Errors
     /// The datastore request failed.
@@ -126,11 +126,11 @@ impl Records {
         Ok(self.store.txn(request).await?.succeeded)
     }
 
-    /// As [`Records::change`], for changes that write a value nobody else writes. Where the answer is lost,
-    /// that value tells what became of them.
+    /// Like [`Records::change`], for a transaction that writes a unique value. If the response is lost,
+    /// reading that value reveals the outcome.
     ///
     /// # Errors
-    /// The datastore request failed, or then it is not known whether they were made.
+    /// The datastore request failed, and the outcome is unknown.
     pub async fn change_surely(&self, changes: &[Change], key: &str, value: &Bytes) -> Result<bool, Error> {
         let lost = match self.change(changes).await {
             Err(lost) => lost,
@@ -142,7 +142,7 @@ impl Records {
         }
     }
 
-    /// Deletes a key; returns whether it was there.
+    /// Deletes a key; returns whether it existed.
     ///
     /// # Errors
     /// The datastore request failed.

@@ -1,13 +1,13 @@
-//! Whether the cluster that this server's data is of has been replaced by another, as after a reset or a
-//! restore on another server.
+//! Detects that this server's cluster was replaced by a reset or restore on another server. K3s has no
+//! counterpart: there the operator must delete the other servers' data.
 //!
-//! The others are asked before this server takes part: first the one it is told to join, then all that its
-//! own data names, for as long as it waits for a majority. One that was replaced must not go on: with others
-//! like it, it would be a second cluster beside the new one. Told to join a server, it moves its data aside
-//! and joins the new cluster; else it says how to.
+//! Before it starts serving, the server probes the others: first the one it is configured to join, then all
+//! that its data names, for as long as it waits for a quorum. A replaced server must not continue, since with
+//! others like it, it would form a second cluster. If it is configured to join a server, it moves its data
+//! aside and joins the new cluster; otherwise it explains how.
 //!
-//! Only a server that has the key of the same CA is believed ([`crate::cluster_history`]), and only where it
-//! names this very cluster. A server that takes part already is never stopped.
+//! Only a response signed with the same CA key is trusted ([`crate::cluster_history`]), and only if it names
+//! this very cluster. A server that is already serving is never stopped.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,11 +27,11 @@ use crate::records::Records;
 use crate::reset;
 use crate::supervisor::known_servers;
 
-/// Pause between two rounds.
+/// The interval between probe rounds.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
-/// Reading who they are may take this long.
+/// The timeout for reading the server list.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
-/// Servers asked in a round, at most.
+/// The maximum number of servers in a round.
 const MAX_PROBED: usize = 32;
 
 /// Why a server must not start with its data.
@@ -45,16 +45,16 @@ pub enum Error {
     Failed(String),
 }
 
-/// Checks data on the disk before anything is started with it.
+/// Checks the data on disk against `server` before the member is started.
 ///
 /// # Errors
-/// [`Error::Replaced`], by the cluster of `server`; or the data cannot be read.
+/// Its cluster replaced this one or is a different one, or the data is unreadable.
 pub async fn check(layout: &Layout, server: &ServerUrl, pki: &Pki) -> Result<(), Error> {
     let metadata = Metadata::load(&layout.member()).map_err(|error| Error::Failed(error.to_string()))?;
     let Some(own) = metadata.map(|metadata| metadata.cluster_id) else { return Ok(()) };
     match cluster_history::fetch(server, pki).await {
         Some(history) if history.has_replaced(own) => Err(Error::Replaced(server.clone())),
-        // Both would go on beside each other, and nodes would meet either.
+        // Two clusters would run side by side, and nodes could reach either.
         Some(history) if history.current != 0 && history.current != own => Err(Error::Failed(format!(
             "{server} has the same CAs but belongs to a different cluster than the local data. To join it, move {} \
              away; to keep the local data, stop that cluster and start this server without --server",
@@ -64,13 +64,13 @@ pub async fn check(layout: &Layout, server: &ServerUrl, pki: &Pki) -> Result<(),
     }
 }
 
-/// Who asks, and where it learns whom.
+/// The probing server, and its sources for the list of other servers.
 pub struct Probe<'a> {
-    /// This server's member of the cluster of its data.
+    /// This server's etcd member.
     pub member: &'a Node,
-    /// The name of its node.
+    /// Its node name.
     pub node: &'a str,
-    /// The supervisors' port, where nothing else is known.
+    /// The supervisor port to assume for members known only by peer URL.
     pub port: u16,
     /// The server to join.
     pub server: Option<&'a ServerUrl>,
@@ -80,10 +80,10 @@ pub struct Probe<'a> {
     pub pki: &'a Arc<Pki>,
 }
 
-/// Does what makes this server take part, unless its cluster turns out to be replaced.
+/// Runs `work` while probing, and fails if the cluster turns out to be replaced.
 ///
 /// # Errors
-/// [`Error::Replaced`]; or what the work says.
+/// [`Error::Replaced`], or the error of `work`.
 pub async fn unless_replaced<T>(
     work: impl Future<Output = Result<T, String>>,
     probe: &Probe<'_>,
@@ -93,7 +93,7 @@ pub async fn unless_replaced<T>(
     loop {
         let round = probe.round();
         tokio::pin!(round);
-        // The work may be done first: the round counts all the same.
+        // Finish the round even if the work completes first.
         let successor = loop {
             tokio::select! {
                 finished = &mut work, if done.is_none() => done = Some(finished),
@@ -113,7 +113,7 @@ pub async fn unless_replaced<T>(
 }
 
 impl Probe<'_> {
-    /// Asks everybody at once; returns a server whose cluster has replaced this one.
+    /// Probes all servers concurrently; returns one whose cluster replaced this one.
     async fn round(&self) -> Option<ServerUrl> {
         let mut probes = JoinSet::new();
         for server in self.others().await {
@@ -131,14 +131,14 @@ impl Probe<'_> {
         None
     }
 
-    /// Everybody who may know.
+    /// The servers to probe.
     async fn others(&self) -> Vec<ServerUrl> {
         let mut servers: Vec<ServerUrl> = self.server.cloned().into_iter().collect();
         let members = self.member.members(false).await.unwrap_or_default();
         let others = members.iter().filter(|member| member.id != self.member.id());
         let hosts = others.flat_map(|member| &member.peer_ur_ls).filter_map(|url| ServerUrl::parse(url).ok());
         servers.extend(hosts.map(|url| ServerUrl::new(url.host(), self.port)));
-        // Without a majority the data may not be readable.
+        // The data may be unreadable without a quorum.
         let known = tokio::time::timeout(READ_TIMEOUT, known_servers(self.records, self.node)).await;
         servers.extend(known.unwrap_or_default());
         let mut seen = Vec::new();
@@ -153,10 +153,11 @@ impl Probe<'_> {
     }
 }
 
-/// Leaves the cluster that was replaced, so that the next start joins the new one.
+/// Moves the data of the replaced cluster aside, so that the next start joins `successor`. `token` is `None`
+/// unless the server is configured to join.
 ///
 /// # Errors
-/// It is not told to join, or would not be let in; nothing was changed then.
+/// There is no token, the successor refuses it, or the WAL is in a separate directory. Nothing was changed.
 pub async fn leave(layout: &Layout, token: Option<Token>, successor: &ServerUrl) -> Result<(), String> {
     let reason =
         format!("this server's cluster was reset or restored, and continues without it at {successor}");

@@ -66,8 +66,8 @@ pub async fn record_cluster_id(layout: &Layout, records: &Records, own: u64) -> 
     }
 }
 
-/// Tells the others where this server's store is, if it has moved since. Without that it would not hear from
-/// them, and wait for its datastore forever.
+/// Updates this member's peer URL if its address changed. Otherwise the other members could not reach it, and
+/// it would wait for a quorum forever.
 pub async fn update_peer_url(node: Arc<Node>, url: String) {
     if let Ok(Some(before)) = node.move_to(vec![url.clone()]).await {
         tracing::warn!(

@@ -1,4 +1,4 @@
-//! What `skiff agent` runs with: the settings, typed and checked.
+//! The validated configuration of `skiff agent`.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -15,16 +15,16 @@ use crate::server::config::{addresses, port, secret};
 
 /// Everything `skiff agent` runs with.
 pub(super) struct Config {
-    /// The server to join by, as it was given, and where that is.
+    /// The server to join, as a URL and as an address.
     pub(super) url: ServerUrl,
     pub(super) server: ServerAddress,
-    /// The right to join.
+    /// The join token.
     pub(super) token: Token,
     /// The node's name.
     pub(super) node: String,
     /// Append this machine's ID to it.
     pub(super) with_node_id: bool,
-    /// The node's addresses; empty to find out.
+    /// The node IPs; empty to detect one.
     pub(super) node_ips: Vec<IpAddr>,
     /// The balancer's port.
     pub(super) balancer_port: u16,
@@ -32,7 +32,7 @@ pub(super) struct Config {
     pub(super) options: Arc<node::Options>,
     /// Logs.
     pub(super) log: LogOptions,
-    /// What to tell once there is a logger.
+    /// Warnings to log once there is a logger.
     pub(super) warnings: Vec<String>,
 }
 

@@ -1,4 +1,5 @@
-//! A joined node's way to the servers, and theirs to it: the balancer, and a tunnel to each server.
+//! A node's connections to the servers: the client-side load balancer, and a tunnel to each server. K3s:
+//! `pkg/agent/loadbalancer`.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -28,10 +29,10 @@ pub(crate) async fn balancer(port: u16, options: BalancerOptions) -> Result<Bala
     Balancer::start(listener, options).map_err(failed)
 }
 
-/// Where a node joins: at the balancer, so that any server that is known will do.
+/// The address to join through: the load balancer, so that any known server will do.
 ///
 /// # Errors
-/// A sentence.
+/// The address does not parse.
 pub(crate) fn join_address(balancer: &Balancer) -> Result<ServerAddress, String> {
     balancer.local_addr().to_string().parse().map_err(|e| format!("invalid load balancer address: {e}"))
 }

@@ -1,4 +1,4 @@
-//! From the first lock to the last byte of an agent.
+//! The lifecycle of `skiff agent`: join, run and shutdown. K3s: `pkg/cli/agent`.
 
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ pub(super) async fn run(config: Config) -> Result<(), String> {
             false => problem,
         }
     })?;
-    // Mostly it is not there.
+    // Usually it does not exist.
     let _ = std::fs::remove_file(dir.join(EMBEDDED_MARK));
     let node = node(&config)?;
     tracing::info!(
@@ -80,7 +80,7 @@ pub(super) async fn run(config: Config) -> Result<(), String> {
     Ok(())
 }
 
-/// Who this node is.
+/// This node's name and addresses.
 fn node(config: &Config) -> Result<Node, String> {
     let node_dir = &config.options.node_dir;
     let name = match config.with_node_id {

@@ -47,17 +47,17 @@ pub(super) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
 
 async fn run(settings: &Settings) -> Result<String, String> {
     let (path, drop_old) = (settings.text("path"), settings.bool("drop-old"));
-    let placed = match path {
+    let files = match path {
         "" => BTreeMap::new(),
         _ if drop_old => {
             return Err(
                 "--path and --drop-old cannot be used together: rotate first, then drop the old CAs".into()
             );
         }
-        path => placed(Path::new(path))?,
+        path => read_cas(Path::new(path))?,
     };
-    let wanted = CaRotationRequest { files: placed, force: settings.bool("force"), drop_old };
-    let body = serde_json::to_vec(&wanted).map_err(|e| e.to_string())?;
+    let request = CaRotationRequest { files, force: settings.bool("force"), drop_old };
+    let body = serde_json::to_vec(&request).map_err(|e| e.to_string())?;
     let token = ask(settings, Method::PUT, "/cert/cacerts", Some(body)).await?;
     Ok(match drop_old {
         true => "The old CAs are no longer trusted, and old tokens can no longer be used to join. The current tokens are \
@@ -73,19 +73,19 @@ async fn run(settings: &Settings) -> Result<String, String> {
 }
 
 /// The files of a directory that hold CAs, in base64.
-fn placed(dir: &Path) -> Result<BTreeMap<String, String>, String> {
+fn read_cas(dir: &Path) -> Result<BTreeMap<String, String>, String> {
     let tls = Some(dir.join("tls")).filter(|tls| tls.is_dir()).unwrap_or_else(|| dir.to_owned());
-    let mut placed = BTreeMap::new();
+    let mut found = BTreeMap::new();
     for name in shared_files() {
         if let Some(bytes) = files::read(&tls.join(&name))? {
-            placed.insert(name, STANDARD.encode(bytes));
+            found.insert(name, STANDARD.encode(bytes));
         }
     }
-    match placed.is_empty() {
+    match found.is_empty() {
         true => Err(format!(
             "--path: no CA found in {}: expected server-ca.crt with server-ca.key, and so on, as in server/tls",
             tls.display()
         )),
-        false => Ok(placed),
+        false => Ok(found),
     }
 }

@@ -1,5 +1,5 @@
-//! The flags of `skiff agent`: K3s's, with K3s's defaults. What waits for parts that are
-//! not built yet is accepted without effect.
+//! The flags of `skiff agent`, with K3s's names and defaults. Flags of unimplemented features are accepted
+//! without effect.
 
 use super::flag::{Flag, Group, Kind, Table};
 use super::node;

@@ -14,7 +14,7 @@ const MAX_FILE_BYTES: usize = 1 << 20;
 /// Deepest nesting; settings need three levels.
 const MAX_DEPTH: usize = 16;
 
-/// The text of a file, which may be anything, a device without end too.
+/// Reads a file up to the size limit; it may be an endless device.
 pub(crate) fn read(path: &str) -> Result<String, String> {
     let failed = |e: std::io::Error| format!("failed to read: {e}");
     let file = std::fs::File::open(path).map_err(failed)?;
@@ -59,8 +59,7 @@ pub(crate) fn lists(text: &str) -> Result<Vec<(String, Vec<String>)>, String> {
     Ok(entries)
 }
 
-/// Refuses what would make the loader take the stack (deep nesting, which it
-/// follows by calling itself) or the memory (aliases, which it copies).
+/// Refuses input that would exhaust the loader's stack (deep nesting) or memory (aliases, which it copies).
 fn check_shape(text: &str) -> Result<(), String> {
     let mut depth = 0_usize;
     for token in Scanner::new(text.chars()) {

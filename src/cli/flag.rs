@@ -1,4 +1,4 @@
-//! What a flag is.
+//! The definition of a flag and of a command's flag table.
 
 /// The shape of a flag's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,10 +40,9 @@ impl Kind {
 pub(crate) enum Effect {
     /// It is honoured.
     Applies,
-    /// Accepted with a warning: nothing here corresponds to it. Why.
+    /// Accepted with a warning that gives this reason.
     Ignored(&'static str),
-    /// Refused when it is given: without it something would not happen that the
-    /// user counts on. Why.
+    /// Refused with this reason, because ignoring it would break something that the user relies on.
     Refused(&'static str),
 }
 
@@ -148,7 +147,7 @@ pub(crate) struct Flag {
     pub(crate) file_key: Option<&'static str>,
     /// What it does here.
     pub(crate) effect: Effect,
-    /// Another program's environment variable that counts where nothing else says anything.
+    /// Another program's environment variable, used as a last resort.
     pub(crate) variable: Option<&'static str>,
 }
 

@@ -1,9 +1,8 @@
-//! Settings in layers, as K3s has them: defaults, then the config file, then the files of the directory
-//! beside it in the order of their names, then the environment, then the command line.
+//! Layered settings, as in K3s's `pkg/configfilearg`: defaults, the config file, its drop-in files in name
+//! order, the environment, and the command line.
 //!
-//! A key in a file replaces what earlier files said, lists too; `key+` adds to it. The environment and the
-//! command line replace what the files say. On the command line alone, a list that is given several times
-//! adds up.
+//! A key in a file replaces the value from earlier files, even a list; `key+` appends. The environment and
+//! the command line override the files. Only on the command line does a repeated list flag accumulate.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -12,17 +11,17 @@ use super::file;
 use super::flag::{Flag, Kind, Table};
 use super::settings::{Origin, Request, SEPARATOR, Settings, UsageError, unknown};
 
-/// Most files beside the config file.
+/// The maximum number of drop-in files.
 const MAX_DROP_INS: usize = 1024;
 
 /// A flag's values, and where they come from, for errors.
 #[derive(Debug, Clone)]
-struct Given {
+struct Values {
     values: Vec<String>,
     place: String,
 }
 
-type Layer = BTreeMap<&'static str, Given>;
+type Layer = BTreeMap<&'static str, Values>;
 
 impl Settings {
     /// Reads arguments (without the program's name), environment and files. The
@@ -81,7 +80,7 @@ impl Settings {
             let text = join(flag, &given)?;
             settings.set(flag, text, &given.place)?;
         }
-        settings.look_at_effects()?;
+        settings.check_effects()?;
         Ok((Request::Run(settings), words))
     }
 }
@@ -121,19 +120,19 @@ fn command_line(
             (None, _) => arguments.next().ok_or_else(|| UsageError::MissingValue(name.to_owned()))?,
         };
         let place = format!("flag --{name}");
-        layer.entry(flag.name).or_insert_with(|| Given { values: Vec::new(), place }).values.push(text);
+        layer.entry(flag.name).or_insert_with(|| Values { values: Vec::new(), place }).values.push(text);
     }
     Ok(Line::Flags(layer))
 }
 
-/// What the environment says. Variables of other names are other programs'.
+/// The settings in the environment. Unknown variables are ignored.
 fn variables(table: &'static Table, environment: &BTreeMap<String, String>) -> Layer {
     let mut layer = Layer::new();
     for flag in table.flags {
         let spellings = std::iter::once(&flag.name).chain(flag.aliases).filter(|name| name.len() > 1);
         for variable in spellings.map(|spelling| table.env_name(spelling)) {
             if let Some(text) = environment.get(&variable) {
-                layer.insert(flag.name, Given { values: vec![text.clone()], place: variable });
+                layer.insert(flag.name, Values { values: vec![text.clone()], place: variable });
                 break;
             }
         }
@@ -141,17 +140,17 @@ fn variables(table: &'static Table, environment: &BTreeMap<String, String>) -> L
     layer
 }
 
-/// What the variables of other programs say that some flags follow.
+/// The settings in other programs' variables, such as `AWS_ACCESS_KEY_ID`.
 fn foreign_variables(table: &'static Table, environment: &BTreeMap<String, String>) -> Layer {
     let given = |flag: &'static Flag| {
         let variable = flag.variable?;
         let values = vec![environment.get(variable)?.clone()];
-        Some((flag.name, Given { values, place: variable.to_owned() }))
+        Some((flag.name, Values { values, place: variable.to_owned() }))
     };
     table.flags.iter().filter_map(given).collect()
 }
 
-/// What the file and the directory beside it say.
+/// The settings in the config file and its drop-ins.
 fn files(
     table: &'static Table,
     path: &Path,
@@ -175,11 +174,11 @@ fn files(
 
 /// The files `<path>.d/*.yaml`, in the order of their names.
 fn drop_ins(path: &Path) -> Result<Vec<PathBuf>, UsageError> {
-    let mut folder = path.as_os_str().to_owned();
-    folder.push(".d");
-    let folder = PathBuf::from(folder);
-    let failed = |problem: String| UsageError::File { path: folder.display().to_string(), problem };
-    let entries = match std::fs::read_dir(&folder) {
+    let mut dir = path.as_os_str().to_owned();
+    dir.push(".d");
+    let dir = PathBuf::from(dir);
+    let failed = |problem: String| UsageError::File { path: dir.display().to_string(), problem };
+    let entries = match std::fs::read_dir(&dir) {
         Ok(entries) => entries,
         Err(e) if matches!(e.kind(), std::io::ErrorKind::NotFound | std::io::ErrorKind::NotADirectory) => {
             return Ok(Vec::new());
@@ -221,7 +220,7 @@ fn read(
         };
         let place = format!("key {key} in {shown}");
         let given =
-            layer.entry(flag.name).or_insert_with(|| Given { values: Vec::new(), place: place.clone() });
+            layer.entry(flag.name).or_insert_with(|| Values { values: Vec::new(), place: place.clone() });
         if !adds {
             given.values.clear();
         }
@@ -232,7 +231,7 @@ fn read(
 }
 
 /// The values as one text: all of a list, the last of anything else.
-fn join(flag: &Flag, given: &Given) -> Result<String, UsageError> {
+fn join(flag: &Flag, given: &Values) -> Result<String, UsageError> {
     match flag.kind {
         Kind::List => Ok(given.values.join(",")),
         Kind::Strings => match given.values.iter().find(|value| value.contains(SEPARATOR)) {

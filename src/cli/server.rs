@@ -1,6 +1,5 @@
-//! The flags of `skiff server`: K3s's, with K3s's defaults. What waits for parts
-//! that are not built yet is accepted without effect where that does no harm,
-//! and refused by name where it would promise what does not happen.
+//! The flags of `skiff server`, with K3s's names and defaults. A flag of an unimplemented feature is accepted
+//! without effect if that is harmless, and otherwise refused by name.
 
 use super::flag::{Effect, Flag, Group, Kind, Table};
 use super::table::{off, on};

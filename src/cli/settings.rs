@@ -1,5 +1,5 @@
-//! The settings of one start: flags over environment over defaults, or a file
-//! alone.
+//! Parsed settings: flags override the environment, which overrides the defaults; etcd's config file replaces
+//! both.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -154,7 +154,7 @@ impl Settings {
         if let Some(path) = settings.values.get("config-file").filter(|path| !path.is_empty()).cloned() {
             settings = Settings::from_file(&path, settings)?;
         }
-        settings.look_at_effects()?;
+        settings.check_effects()?;
         Ok((Request::Run(settings), words))
     }
 
@@ -162,7 +162,7 @@ impl Settings {
         Settings { table, values: BTreeMap::new(), origins: BTreeMap::new(), warnings: Vec::new() }
     }
 
-    /// The file rules alone, as with etcd; what else was given is named.
+    /// As in etcd, the file replaces all other settings, which are named in warnings.
     fn from_file(path: &str, given: Settings) -> Result<Settings, UsageError> {
         let problem = |problem| UsageError::File { path: path.to_owned(), problem };
         let text = file::read(path).map_err(problem)?;
@@ -224,14 +224,14 @@ impl Settings {
     }
 
     /// Warns of flags without effect; refuses those that must not be ignored.
-    pub(super) fn look_at_effects(&mut self) -> Result<(), UsageError> {
+    pub(super) fn check_effects(&mut self) -> Result<(), UsageError> {
         for flag in self.table.flags.iter().filter(|flag| self.values.contains_key(flag.name)) {
             match flag.effect {
                 Effect::Applies => {}
                 Effect::Ignored(why) => {
                     self.warnings.push(format!("--{} has no effect: {why}", flag.name));
                 }
-                // Off is what it is anyway.
+                // Explicitly disabling it is fine.
                 Effect::Refused(_) if flag.kind == Kind::Bool && !self.bool(flag.name) => {}
                 Effect::Refused(_) if self.text(flag.name) == flag.default => {}
                 Effect::Refused(why) => return Err(UsageError::Refused { name: flag.name, why }),

@@ -22,7 +22,7 @@ const fn flag(name: &'static str, kind: Kind, default: &'static str, help: &'sta
 
 // When snapshots are taken, and how many are kept.
 #[rustfmt::skip] // one line a flag reads better than eight
-mod when {
+mod schedule {
     use super::{Bool, Duration, Flag, Int, Text, flag};
 
     pub(in crate::cli) const DISABLE: Flag = flag("etcd-disable-snapshots", Bool, "false", "Disable scheduled snapshots; skiff etcd-snapshot save still works.");
@@ -36,7 +36,7 @@ mod when {
 
 // Where they are, and what they are wrapped in.
 #[rustfmt::skip]
-mod places {
+mod storage {
     use super::{Bool, COMPRESSIONS, Choice, Duration, Flag, List, Text, flag, no};
 
     pub(in crate::cli) const DIR: Flag = flag("etcd-snapshot-dir", Text, "", "Snapshot directory. Defaults to <data-dir>/server/db/snapshots.");
@@ -60,13 +60,13 @@ mod places {
     pub(in crate::cli) const S3_CONFIG_SECRET: Flag = no("etcd-s3-config-secret", Text, "", "reading S3 settings from a Secret is not supported; put them in the config file, or in a drop-in file in <config>.d with mode 0600");
 }
 
-pub(super) use places::*;
-pub(super) use when::*;
+pub(super) use schedule::*;
+pub(super) use storage::*;
 
 #[rustfmt::skip]
 const FLAGS: &[Flag] = &[
     on(Cluster, "data-dir", Text, "/var/lib/skiff", "The server's data directory.").or(&["d"]),
-    // Not "server" and "token": those of the config file say whom this server joined.
+    // Not "server" and "token": in the config file those name the server that this one joined.
     on(Cluster, "etcd-token", Text, "", "Server token. Defaults to the contents of <data-dir>/server/token.").or(&["t"]),
     on(Server, "etcd-server", Text, "https://127.0.0.1:6443", "URL of the server to connect to.").or(&["s"]),
 

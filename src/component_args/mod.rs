@@ -1,7 +1,8 @@
-//! The flags of upstream's components, as `--kube-apiserver-arg` and its like pass them on.
+//! Flags for upstream's components, passed through `--kube-apiserver-arg` and the like.
 //!
-//! A flag is honoured, or else judged by its component's table: one whose being ignored would weaken safety is
-//! refused, any other is named in a warning. No message holds a flag's value, unless that must be a number.
+//! A flag is either supported or classified by its component's table: it is refused if ignoring it would
+//! weaken security, and otherwise logged as a warning. No message contains a flag's value, unless that must
+//! be a number.
 //!
 //! K3s: `util.GetArgs`.
 
@@ -137,7 +138,7 @@ impl Component {
                 let names = refused
                     .flat_map(|(names, _)| names.split_whitespace())
                     .chain(self.honoured.iter().copied());
-                if let Some(meant) = nearest(&arg.name, names).filter(|meant| is_slip(&arg.name, meant)) {
+                if let Some(meant) = nearest(&arg.name, names).filter(|meant| is_typo(&arg.name, meant)) {
                     return Err(arg.refused(format!("unknown flag; did you mean {meant}?")));
                 }
             }
@@ -148,7 +149,7 @@ impl Component {
 }
 
 /// Whether a similar name is a typing error, and not another flag such as one of an older release.
-fn is_slip(typed: &str, meant: &str) -> bool {
+fn is_typo(typed: &str, meant: &str) -> bool {
     let words = |name: &str| name.split('-').map(str::to_owned).collect::<Vec<_>>();
     let (typed, meant) = (words(typed), words(meant));
     typed.len() == meant.len()

@@ -9,8 +9,8 @@ const OWN_CA: &str =
 const OWN_KEYS: &str = "service account tokens are issued and verified with the cluster's own keys";
 const AUTHORIZERS: &str = "requests are authorized by the Node authorizer and RBAC";
 
-/// Feature gates that give users or pods more reach. Turning any other off is warned of.
-const GATES_OF_REACH: &[&str] = &[
+/// Feature gates that grant users or pods more privileges. Disabling any other only causes a warning.
+const PRIVILEGE_GATES: &[&str] = &[
     "AllBeta",
     "ConstrainedImpersonation",
     "ImageVolume",
@@ -33,8 +33,8 @@ fn has_false(list: &str) -> bool {
     turned_off(list).next().is_some()
 }
 
-fn closes_a_gate_of_reach(list: &str) -> bool {
-    turned_off(list).any(|gate| GATES_OF_REACH.contains(&gate.trim_start_matches("kube:")))
+fn disables_a_privilege_gate(list: &str) -> bool {
+    turned_off(list).any(|gate| PRIVILEGE_GATES.contains(&gate.trim_start_matches("kube:")))
 }
 
 /// Whether `--controllers` leaves one out, other than those of a cloud provider, which Skiff does not have.
@@ -48,7 +48,7 @@ fn disables_a_controller(list: &str) -> bool {
 
 /// What all of them have.
 pub(super) const COMMON: &[(&str, Rule)] = &[
-    ("feature-gates", Switches(closes_a_gate_of_reach)),
+    ("feature-gates", Switches(disables_a_privilege_gate)),
     ("profiling contention-profiling", Stricter("false")),
     (
         "allow-metric-labels* disabled-metrics emulated-version help log-* logging-format min-compatibility-version \

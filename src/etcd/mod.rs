@@ -17,11 +17,12 @@ use crate::{USAGE, logging, process, util};
 /// scripts look for it there.
 pub(crate) fn version() -> String {
     format!(
-        "etcd Version: {}\nSkiff Version: {}\nOS/Arch: {}/{}\n",
+        "etcd Version: {}\nSkiff Version: {}\nOS/Arch: {}/{}\nKubernetes Version: {}\n",
         skiff_kine_api::ETCD_VERSION,
         env!("CARGO_PKG_VERSION"),
         std::env::consts::OS,
         std::env::consts::ARCH,
+        skiff_kubelet::VERSION,
     )
 }
 

@@ -1,4 +1,4 @@
-//! `skiff node`: tells of the cluster's nodes, and frees their names.
+//! `skiff node`: lists the cluster's nodes, and releases their names.
 
 use std::process::ExitCode;
 

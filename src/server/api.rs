@@ -1,4 +1,5 @@
-//! The Kubernetes API of a server, on the port of its supervisor.
+//! Wires the API server to the supervisor's port, PKI and encryption keys. K3s: `apiServer` of
+//! `pkg/daemons/control/server.go`.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -22,7 +23,7 @@ use super::audit::AuditLog;
 use super::config::Config;
 use crate::serve::Stop;
 
-/// Puts the API together; `None` on a server that is only a store.
+/// Creates the API server; `None` on an etcd-only server.
 ///
 /// # Errors
 /// A key or a setting cannot be used.
@@ -82,7 +83,7 @@ fn server_ca(pki: &Pki) -> Result<String, String> {
     String::from_utf8(pki.bundle(Ca::Server)?).map_err(|e| format!("the CA bundle is not valid UTF-8: {e}"))
 }
 
-/// Who this server is to programs that serve APIs behind it.
+/// The front proxy identity, for aggregated API servers.
 fn proxy(pki: &Pki) -> Result<FrontProxy, String> {
     let text = |bytes| {
         String::from_utf8(bytes).map_err(|error| format!("a certificate is not valid UTF-8: {error}"))
@@ -114,7 +115,8 @@ impl ApiServerKeys for KeyUpdater {
     }
 }
 
-/// The API, told who a client is by its certificate. One that cannot be read is nobody's.
+/// The API server's router, with the client certificate's identity. A certificate that does not parse
+/// identifies no one.
 pub(super) fn router(api: &Arc<ApiServer>) -> Router {
     api.router().layer(from_fn(async |mut request: Request, next: Next| {
         if let Some(ClientCertificate(der)) = request.extensions().get::<ClientCertificate>() {
@@ -126,7 +128,7 @@ pub(super) fn router(api: &Arc<ApiServer>) -> Router {
     }))
 }
 
-/// Signs what users ask to be certified.
+/// Signs approved CertificateSigningRequests.
 pub(super) struct CsrSigner(pub(super) Arc<Pki>);
 
 impl Signer for CsrSigner {
@@ -145,7 +147,7 @@ impl Signer for CsrSigner {
     }
 }
 
-/// What services get their addresses and ports from.
+/// The Service CIDR and NodePort range.
 fn ranges(config: &Config) -> Result<Ranges, String> {
     let network = config.service_cidr.split(',').next().unwrap_or_default();
     let network = network.parse().map_err(|problem| format!("--service-cidr: {problem}"))?;
@@ -162,8 +164,7 @@ fn ranges(config: &Config) -> Result<Ranges, String> {
     Ok(Ranges { network, ports })
 }
 
-/// The address that programs in the cluster reach the API at. `None` where the settings are
-/// wrong, of which [`start`] tells.
+/// The ClusterIP of the `kubernetes` Service; `None` if the flags are invalid, which [`start`] reports.
 pub(super) fn service_address(config: &Config) -> Option<IpAddr> {
     ranges(config).ok().map(|ranges| ranges.network.first())
 }

@@ -10,7 +10,7 @@ use skiff_control_plane::files;
 use crate::component_args::{Arg, ArgError};
 use crate::logging::{Rotated, Rotation};
 
-/// Where to write what.
+/// The audit log's configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct AuditLog {
     /// The file; `-` for standard output.
@@ -30,10 +30,10 @@ pub(super) struct AuditArgs {
 }
 
 impl AuditArgs {
-    /// Takes an argument; returns whether it is one of these.
+    /// Consumes an audit flag; returns whether it was one.
     ///
     /// # Errors
-    /// A number is none.
+    /// A number is invalid.
     pub(super) fn take(&mut self, arg: &Arg) -> Result<bool, ArgError> {
         match arg.name.as_str() {
             "audit-log-path" => self.path.clone_from(&arg.value),
@@ -46,7 +46,7 @@ impl AuditArgs {
         Ok(true)
     }
 
-    /// The log that they ask for; a warning where they ask for half of one.
+    /// The configured log; warns if only one of path and policy is set.
     pub(super) fn log(self, warnings: &mut Vec<String>) -> Option<AuditLog> {
         if self.path.is_empty() != self.policy.is_empty() {
             warnings.push(
@@ -63,10 +63,10 @@ impl AuditArgs {
 }
 
 impl AuditLog {
-    /// Opens it.
+    /// Opens the log.
     ///
     /// # Errors
-    /// The policy is none, or the file cannot be written.
+    /// The policy is invalid, or the file cannot be written.
     pub(super) fn open(&self) -> Result<Audit, String> {
         let failed = |path: &Path, error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
         let policy = std::fs::read(&self.policy).map_err(|e| failed(&self.policy, &e))?;

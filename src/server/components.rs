@@ -29,8 +29,7 @@ use crate::process;
 use crate::serve::{Access, ConnectionOptions, Listener, Port, Stop, serve};
 use crate::tls::{KeyFiles, ServerTls, TlsOptions};
 
-/// From an open datastore to a server that takes part: what servers share is
-/// brought together, then the port is served.
+/// Bootstraps from the open datastore, then starts all components and reports readiness.
 pub(super) async fn start(
     config: &Config,
     identity: &ServerIdentity,

@@ -1,5 +1,4 @@
-//! Where a server keeps its data: a store of its own, that of other servers, a
-//! database, or an etcd elsewhere.
+//! A server's datastore: embedded, that of other servers, an SQL database or an external etcd.
 
 use std::sync::Arc;
 
@@ -17,24 +16,23 @@ use tokio::sync::watch;
 use crate::etcd::Running;
 use crate::kine::{self, upstream};
 
-/// What a server keeps its data in.
+/// An open datastore.
 pub(super) enum Data {
-    /// A store of its own, one of the cluster's.
+    /// This server's own etcd member.
     Embedded(Box<Running>),
-    /// The store of other servers of the cluster.
+    /// The other servers' members, with `--disable-etcd`.
     Remote(RemoteDatastore),
     /// A database.
     Sql(Arc<SqlStore>),
-    /// An etcd elsewhere.
+    /// An external etcd.
     Etcd(Arc<RemoteStore>),
 }
 
 impl Data {
-    /// Opens a datastore that is not the servers' own. Waits for a database; an etcd
-    /// is connected to meanwhile.
+    /// Opens an external datastore. Waits for an SQL database; an etcd is connected in the background.
     ///
     /// # Errors
-    /// A sentence.
+    /// The connection settings are invalid, or the database is unusable or K3s's.
     pub(super) async fn external(datastore: &Datastore, pool: &PoolOptions) -> Result<Data, String> {
         if let Datastore::Etcd(etcd) = datastore {
             return Data::etcd(etcd).map(Data::Etcd);
@@ -77,7 +75,7 @@ impl Data {
         }
     }
 
-    /// Waits until it has ended by itself.
+    /// Waits until the embedded member stops on its own.
     pub(super) async fn ended(&self) -> Result<(), String> {
         match self {
             Data::Embedded(running) => running.ended().await,
@@ -85,7 +83,7 @@ impl Data {
         }
     }
 
-    /// Ends it in order.
+    /// Shuts it down gracefully.
     pub(super) async fn stop(&mut self) {
         match self {
             Data::Embedded(running) => running.stop().await,

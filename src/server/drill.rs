@@ -33,7 +33,7 @@ pub(crate) async fn drill(
     Ok(drill.report(comparison?))
 }
 
-/// A member of its own cluster, which nobody reaches.
+/// A single-member cluster that listens only on Unix sockets.
 fn settings(data_dir: &Path, sockets: &Path) -> Result<EtcdConfig, String> {
     let flags = [
         format!("--data-dir={}", data_dir.display()),

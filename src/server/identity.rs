@@ -8,13 +8,13 @@ use skiff_control_plane::{fallback_address, node_address};
 use super::api;
 use super::config::Config;
 
-/// Who this server is.
+/// This server's name and addresses.
 pub(super) struct ServerIdentity {
     pub(super) node: String,
     pub(super) address: IpAddr,
-    /// The address was picked for want of a default route.
+    /// Whether the address is a fallback, for lack of a default route.
     pub(super) is_fallback: bool,
-    /// Where its supervisor is reached: host and port.
+    /// The advertised host and port of its supervisor.
     pub(super) supervisor: String,
 }
 
@@ -32,7 +32,7 @@ impl ServerIdentity {
         Ok(ServerIdentity { node, address, is_fallback: found.is_none(), supervisor })
     }
 
-    /// The names and addresses in this server's certificates.
+    /// The SANs of this server's certificates.
     pub(super) fn certificate_names(&self, config: &Config) -> Names {
         let mut own =
             vec!["127.0.0.1".to_owned(), "::1".to_owned(), "localhost".to_owned(), self.node.clone()];

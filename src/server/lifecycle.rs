@@ -1,4 +1,5 @@
-//! From the first lock to the last byte of a server.
+//! The lifecycle of `skiff server`: start, restart after a rejoin or an address change, and shutdown. K3s:
+//! `pkg/cli/server`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +19,7 @@ use super::open::open;
 use crate::process;
 use crate::serve::{Stop, bind};
 
-/// Requests under way have this long to end.
+/// How long in-flight requests may take at shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why a run of the server ended, other than by a signal.
@@ -51,7 +52,7 @@ pub(super) async fn run(mut config: Config) -> Result<(), String> {
         return super::reset::run(&config, request).await;
     }
     if config.role != Role::Store {
-        // Before a cluster is founded or joined, which would then lack this server.
+        // Fail before creating or joining a cluster, which would otherwise have a dead member.
         config.apiserver.load()?;
     }
     loop {
@@ -69,7 +70,7 @@ pub(super) async fn run(mut config: Config) -> Result<(), String> {
                 };
                 config.node_ips = vec![address];
             }
-            // Without a server to join it would found a cluster of its own.
+            // Without a server to join, it would create a cluster of its own.
             Err(Ended::Failed(problem))
                 if config.server.is_some()
                     && was_removed(&problem)
@@ -151,7 +152,7 @@ async fn run_once(config: &Config) -> Result<(), Ended> {
         () = ending => {}
         name = signals.next() => {
             tracing::warn!(signal = name, "received a second signal; stopping immediately");
-            // Whoever wants it to end does not want it to rejoin.
+            // The user wants it to stop, not to rejoin.
             if matches!(ended, Err(Ended::Replaced(_) | Ended::Offline(_))) {
                 return Ok(());
             }
@@ -175,7 +176,7 @@ fn with_remedy(problem: String) -> String {
     }
 }
 
-/// What to do with a server whose store was removed.
+/// Adds the remedy for a server whose member was removed.
 fn removed(problem: &str) -> String {
     format!(
         "{problem}; to join again as a new member, delete server/db/etcd in the data directory and start with \

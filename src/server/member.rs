@@ -1,5 +1,5 @@
-//! The store as a part of a server: `skiff etcd` with the server's own
-//! certificates, at K3s's ports.
+//! The embedded etcd's flags: `skiff etcd` with the server's certificates, on K3s's ports. K3s: `cluster` of
+//! `pkg/etcd/etcd.go`.
 
 use std::net::SocketAddr;
 
@@ -11,10 +11,10 @@ use skiff_control_plane::supervisor::JoinedMember;
 use crate::cli::{Request, Settings};
 use crate::config::Config as EtcdConfig;
 
-/// The settings of the store. `members` are those of the cluster it joins.
+/// The member's configuration. `members` are those of the cluster it joins.
 ///
 /// # Errors
-/// A sentence, naming --etcd-arg where that is wrong.
+/// It is invalid, possibly because of `--etcd-arg`.
 pub(super) fn settings(
     layout: &Layout,
     pki: &Pki,
@@ -49,7 +49,7 @@ pub(super) fn settings(
         ("listen-metrics-urls", metrics),
         ("initial-cluster", cluster),
         ("initial-cluster-state", state.to_owned()),
-        // K3s's. Its heartbeat interval of 500 ms is not taken over: a crashed leader is missed sooner at 100.
+        // As in K3s. Its 500 ms heartbeat is not adopted: 100 ms detects a crashed leader sooner.
         ("election-timeout", "5000".to_owned()),
         ("cert-file", file("etcd/server-client", "crt")),
         ("key-file", file("etcd/server-client", "key")),
@@ -59,8 +59,7 @@ pub(super) fn settings(
         ("peer-key-file", file("etcd/peer-server-client", "key")),
         ("peer-trusted-ca-file", file(Ca::EtcdPeer.path(), "crt")),
         ("peer-client-cert-auth", "true".to_owned()),
-        // That CA certifies nobody but servers, which may come from any of their addresses, or through a
-        // gateway.
+        // The peer CA signs only servers, which may connect from any of their addresses or through a gateway.
         ("peer-skip-client-san-verification", "true".to_owned()),
     ];
     let own = flags.iter().map(|(flag, value)| format!("--{flag}={value}"));

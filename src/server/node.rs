@@ -1,5 +1,5 @@
-//! The server's own node. It joins this server's supervisor as an agent does, and nothing that
-//! becomes of it ends the server.
+//! The server's own node. It joins this server's supervisor as an agent does, and its failures never stop the
+//! server.
 //!
 //! K3s: the agent that `pkg/cli/server` starts.
 

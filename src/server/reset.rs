@@ -57,10 +57,10 @@ pub(super) fn member_builder(config: EtcdConfig, bump: Option<i64>) -> impl rese
     }
 }
 
-/// Reads the flags; `None` where no reset is asked for.
+/// Reads the flags; `None` without `--cluster-reset`.
 ///
 /// # Errors
-/// A sentence naming the flags that cannot be together.
+/// The flags conflict.
 pub(super) fn from_settings(settings: &Settings) -> Result<Option<Reset>, String> {
     let path = settings.text("cluster-reset-restore-path");
     let until = until(settings)?;

@@ -1,5 +1,4 @@
-//! The settings of snapshots, typed and checked: of the server, of a restore, and of
-//! `skiff etcd-snapshot`.
+//! The snapshot flags of the server, of a restore and of `skiff etcd-snapshot`.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -14,9 +13,9 @@ use skiff_control_plane::snapshots::{
 
 use crate::cli::{Origin, Settings, value};
 
-/// The list that servers share is not compared more often.
+/// The minimum reconcile interval.
 const MIN_RECONCILE: Duration = Duration::from_secs(1);
-/// Changes are not archived more often.
+/// The minimum archive interval.
 const MIN_ARCHIVE: Duration = Duration::from_secs(1);
 
 /// This server's snapshot settings, and the time zone of their schedule.
@@ -24,7 +23,7 @@ const MIN_ARCHIVE: Duration = Duration::from_secs(1);
 /// # Errors
 /// A flag is invalid; the message names it.
 pub(super) fn snapshots(settings: &Settings, layout: &Layout) -> Result<(Snapshots, TimeZone), String> {
-    // Whoever keeps the data takes the snapshots of the schedule.
+    // Only servers that run the datastore take scheduled snapshots.
     let keeps_data = !settings.bool("disable-etcd");
     let name = settings.text("etcd-snapshot-name");
     check_name(name).map_err(|problem| format!("--etcd-snapshot-name: {problem}"))?;
@@ -78,20 +77,20 @@ pub(crate) fn places_of(
         key_files: settings.list("etcd-snapshot-key-file").iter().map(PathBuf::from).collect(),
         s3: s3_at(settings, url)?,
     };
-    // What cannot be is told now, and not when a snapshot is due.
+    // Report an invalid configuration now, and not when a snapshot is due.
     places.repository().map_err(|problem| format!("snapshots: {problem}"))?;
     Ok(places)
 }
 
-/// A path as it is from everywhere.
+/// Makes a flag's path absolute.
 pub(crate) fn absolute(path: &str, flag: &str) -> Result<PathBuf, String> {
     std::path::absolute(Path::new(path)).map_err(|e| format!("--{flag}: {e}"))
 }
 
-/// How snapshots are to be compressed, where anything was said.
+/// The compression, if either flag is set.
 ///
 /// # Errors
-/// Two flags say different things.
+/// The two flags conflict.
 pub(crate) fn compression(settings: &Settings) -> Result<Option<Compression>, String> {
     let named = match settings.text("etcd-snapshot-compression") {
         "zip" => Compression::Zip,
@@ -127,7 +126,7 @@ pub(crate) fn s3(settings: &Settings) -> Result<Option<S3>, String> {
 }
 
 fn s3_at(settings: &Settings, url: Option<S3Url<'_>>) -> Result<Option<S3>, String> {
-    // A URL with a way to get there needs no --etcd-s3.
+    // A URL with an endpoint or credentials implies --etcd-s3.
     let is_reachable = ["etcd-s3-endpoint", "etcd-s3-access-key"].iter().any(|flag| settings.given(flag));
     let is_implied = url.is_some() && is_reachable && !is_s3_turned_off(settings);
     if !settings.bool("etcd-s3") && !is_implied {
@@ -162,7 +161,7 @@ fn s3_at(settings: &Settings, url: Option<S3Url<'_>>) -> Result<Option<S3>, Stri
     }))
 }
 
-/// The value of a flag that counts from 0.
+/// The value of a flag that must not be negative.
 pub(crate) fn count(settings: &Settings, flag: &str) -> Result<usize, String> {
     usize::try_from(settings.int(flag)).map_err(|_| format!("--{flag} must not be negative"))
 }

@@ -1,4 +1,4 @@
-//! `skiff token`: looks after tokens, on a running server.
+//! `skiff token`: manages join tokens on a running server. K3s: `pkg/cli/token`.
 
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
@@ -81,7 +81,7 @@ fn left(expires: Option<u64>) -> String {
 async fn delete(settings: &Settings, ids: &[String]) -> Result<String, String> {
     let mut done = String::new();
     for text in ids {
-        // The whole token does too; the secret is not sent.
+        // A full token is accepted too; its secret is not sent.
         let id = text.split('.').next().unwrap_or(text);
         if id.is_empty() || !id.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
             return Err(format!("invalid token ID {id:?}"));

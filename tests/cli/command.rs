@@ -130,6 +130,7 @@ fn the_version_begins_with_that_of_etcd() {
         assert!(output.status.success());
         assert!(shown.lines().next().unwrap().starts_with("etcd Version: 3."), "{shown}");
         assert!(shown.contains("Skiff Version: "), "{shown}");
+        assert!(shown.contains("\nKubernetes Version: v1."), "{shown}");
     }
 }
 

@@ -1,36 +1,36 @@
-//! What was found, and how it is told.
+//! Findings, and the report in text and JSON.
 
 use serde_json::{Value, json};
 
-/// Where a finding stands.
+/// How important a finding is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Need {
     /// Nodes do not work without it.
     Necessary,
-    /// Some things do not.
+    /// Only some features need it.
     Optional,
 }
 
-/// What is the matter with it.
+/// The outcome of a check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum State {
-    /// As it should be.
+    /// It passed.
     Good,
-    /// It is not there, or not as it should be.
+    /// It is missing or misconfigured.
     Missing,
-    /// It cannot be told.
+    /// It cannot be determined.
     Unknown,
 }
 
-/// One thing that was looked at.
+/// The result of one check.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Finding {
     pub(super) need: Need,
     pub(super) state: State,
     pub(super) name: String,
-    /// What is there.
+    /// What was found.
     pub(super) found: String,
-    /// What to do where it is missing, or what it is for.
+    /// The remedy, or the feature's purpose.
     pub(super) advice: String,
 }
 
@@ -69,7 +69,7 @@ impl Finding {
     }
 }
 
-/// Everything that was found.
+/// The results of all checks.
 pub struct Report {
     /// The kernel's release.
     pub(super) kernel: String,
@@ -79,12 +79,12 @@ pub struct Report {
 }
 
 impl Report {
-    /// How much is missing that is necessary.
+    /// The number of necessary features that are missing.
     pub fn missing(&self) -> usize {
         self.findings.iter().filter(|finding| finding.fails()).count()
     }
 
-    /// For people.
+    /// The human-readable report.
     pub fn text(&self) -> String {
         let mut page = format!("Kernel {}, configuration: {}\n", self.kernel, self.source);
         for (need, title) in [(Need::Necessary, "Generally necessary"), (Need::Optional, "Optional")] {
@@ -99,7 +99,7 @@ impl Report {
         page
     }
 
-    /// For programs.
+    /// The JSON report.
     pub fn json(&self) -> Value {
         json!({
             "status": if self.missing() == 0 { "pass" } else { "fail" },

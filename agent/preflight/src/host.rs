@@ -1,28 +1,28 @@
-//! The files of a machine.
+//! Read-only access to a host's files.
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-/// More is read of no file.
+/// The maximum number of bytes to read from a file.
 const MAX_FILE: u64 = 16 << 20;
 
-/// A machine, by its files.
+/// A host, as the root of its file system.
 pub(super) struct Host {
     root: PathBuf,
 }
 
 impl Host {
-    /// This one.
+    /// This host.
     pub(super) fn local() -> Host {
         Host::at(Path::new("/"))
     }
 
-    /// One whose files are below a directory.
+    /// A host whose files are under `root`.
     pub(super) fn at(root: &Path) -> Host {
         Host { root: root.to_owned() }
     }
 
-    /// The place of a file.
+    /// The path of a file under the root.
     pub(super) fn path(&self, name: &str) -> PathBuf {
         self.root.join(name.trim_start_matches('/'))
     }
@@ -42,14 +42,14 @@ impl Host {
         self.text("/proc/sys/kernel/osrelease").trim().to_owned()
     }
 
-    /// Where a program is.
+    /// Finds a program.
     pub(super) fn program(&self, name: &str) -> Option<PathBuf> {
-        // Services are started with these, whatever the user's own PATH is.
+        // The PATH of services, regardless of the user's own.
         let dirs = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
         dirs.iter().map(|dir| self.path(dir).join(name)).find(|path| path.is_file())
     }
 
-    /// The names of the processes that run.
+    /// The names of the running processes.
     pub(super) fn processes(&self) -> Vec<String> {
         let entries = std::fs::read_dir(self.path("/proc")).into_iter().flatten().flatten();
         let names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
@@ -58,7 +58,7 @@ impl Host {
     }
 }
 
-/// The bytes of a file, but not without end.
+/// Reads up to [`MAX_FILE`] bytes of a file.
 pub(super) fn read(path: &Path) -> std::io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     std::fs::File::open(path)?.take(MAX_FILE).read_to_end(&mut bytes)?;

@@ -1,4 +1,4 @@
-//! How the kernel was built.
+//! Checks of the kernel config.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -7,20 +7,20 @@ use std::path::Path;
 use super::finding::{Finding, Need, State};
 use super::host::{self, Host};
 
-/// What is built in or can be loaded, by option: `y` or `m`. Nothing if it cannot be told.
+/// The kernel options and their values, such as `y` or `m`; `None` if the config was not found.
 pub(super) type Config = Option<BTreeMap<String, String>>;
 
-/// Most that a packed configuration may hold.
+/// The maximum size of a decompressed config.
 const MAX_DECOMPRESSED: u64 = 16 << 20;
 
-/// Options of which one will do, without `CONFIG_`, and what they are for.
+/// Alternative options, without `CONFIG_`, and their purpose.
 type Requirement = (&'static str, &'static str);
 
 const CONTAINERS: &str = "required for container isolation";
 const LIMITS: &str = "required for pod CPU and memory limits and accounting";
 const SERVICES: &str = "required for Service routing";
 
-/// What nodes do not work without. Kernels from 6.17 on may have no filter but nftables.
+/// Options that every node needs. Kernels from 6.17 on may support only nftables.
 const NECESSARY: &[Requirement] = &[
     ("NAMESPACES", CONTAINERS),
     ("NET_NS", CONTAINERS),
@@ -59,7 +59,7 @@ const NECESSARY: &[Requirement] = &[
     ("NETFILTER_XT_MARK", SERVICES),
 ];
 
-/// What some things need.
+/// Options that only some features need.
 const OPTIONAL: &[Requirement] = &[
     ("VXLAN", "cross-node pod traffic, unless another flannel backend is used"),
     ("WIREGUARD", "the wireguard-native backend"),
@@ -78,7 +78,7 @@ const OPTIONAL: &[Requirement] = &[
     ("IP_VS_RR", "kube-proxy in IPVS mode"),
 ];
 
-/// The configuration of the kernel that runs, and where it was read.
+/// The path and contents of the running kernel's config.
 pub(super) fn of_host(host: &Host) -> (String, Config) {
     let release = host.kernel();
     let paths = [
@@ -96,7 +96,7 @@ pub(super) fn of_host(host: &Host) -> (String, Config) {
     ("not found; pass its path as an argument if you have it".to_owned(), None)
 }
 
-/// Reads a configuration, packed or not.
+/// Reads a config, gzipped or plain.
 pub(super) fn read(path: &Path) -> std::io::Result<Config> {
     let bytes = host::read(path)?;
     let mut text = String::new();
@@ -115,7 +115,7 @@ pub(super) fn read(path: &Path) -> std::io::Result<Config> {
     }
 }
 
-/// What is there of all that is wanted.
+/// Checks all necessary and optional options.
 pub(super) fn findings(config: &Config) -> Vec<Finding> {
     let of = |need: Need, required: &[Requirement]| -> Vec<Finding> {
         required.iter().map(|required| finding(config, need, required)).collect()
@@ -198,7 +198,7 @@ mod tests {
         std::fs::write(root.path().join("proc/config.gz"), compressed.finish().unwrap()).unwrap();
         let (path, config) = of_host(&host);
         assert_eq!((path.as_str(), config.unwrap()["B"].as_str()), ("/proc/config.gz", "m"));
-        // No configuration at all is no configuration without options.
+        // A file without options is an error, not an empty config.
         std::fs::write(root.path().join("other"), "hello\n").unwrap();
         assert!(read(&root.path().join("other")).is_err());
     }

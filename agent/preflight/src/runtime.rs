@@ -1,9 +1,9 @@
-//! The programs of the container runtime, where a node would find them.
+//! Checks for the container runtime's programs, with the search that a node uses.
 
 use super::finding::Finding;
 use super::finding::Need::Optional;
 
-/// Optional, since the control plane needs none, nor does a node with a runtime of its own.
+/// Optional, since neither the control plane nor a node with an external runtime needs them.
 pub(super) fn findings() -> Vec<Finding> {
     let advice = "pods need it, unless --container-runtime-endpoint is given; install the packages containerd, runc \
                   and containernetworking-plugins";

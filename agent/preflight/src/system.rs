@@ -1,4 +1,4 @@
-//! How the machine is set up.
+//! Checks of the host's setup: cgroups, programs, routes and limits.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -8,21 +8,21 @@ use super::finding::Need::{Necessary, Optional};
 use super::host::Host;
 use crate::ClusterCidr;
 
-/// Without these, pods can be neither limited nor counted.
+/// The cgroup controllers for pod limits and accounting.
 const CONTROLLERS: [&str; 4] = ["cpu", "cpuset", "memory", "pids"];
-/// Interfaces that a cluster itself has made.
+/// Interfaces that a cluster itself creates.
 const OWN_INTERFACES: [&str; 3] = ["cni", "flannel", "kube"];
-/// Each pod takes a few keys; the kernel's old default is spent by some hundred of them.
+/// Each pod uses a few keys; a few hundred pods exhaust the kernel's old default.
 const MIN_KEYS: u64 = 10_001;
 /// A node watches a few files for each pod.
 const MIN_INOTIFY_INSTANCES: u64 = 256;
 /// Connections and files of a server, or of a node with many pods.
 const MIN_FILES: u64 = 16_384;
-/// Programs that keep the clock, as the kernel shortens their names.
+/// Time daemons, by their names as truncated in `/proc/PID/comm`.
 const TIME_DAEMONS: [&str; 8] =
     ["chronyd", "ntpd", "systemd-timesyn", "openntpd", "ntpd-rs", "ntp-daemon", "phc2sys", "timemaster"];
 
-/// Everything that is looked at.
+/// Runs all checks.
 pub(super) fn findings(host: &Host, cidrs: &[ClusterCidr]) -> Vec<Finding> {
     vec![
         cgroups(host),
@@ -93,7 +93,7 @@ fn swap(host: &Host) -> Finding {
     Finding::new(Optional, "swap", off, if off { "off" } else { "on" }, advice)
 }
 
-/// Routes that would take the traffic of pods and services.
+/// Finds routes that overlap the pod or Service CIDRs.
 fn routes(host: &Host, cidrs: &[ClusterCidr]) -> Finding {
     let table = host.text("/proc/net/route");
     let mut taken = Vec::new();
@@ -117,7 +117,7 @@ fn routes(host: &Host, cidrs: &[ClusterCidr]) -> Finding {
     Finding::new(Optional, "networks of pods and services", taken.is_empty(), found, advice)
 }
 
-/// A number that must not be too small.
+/// Checks a lower bound.
 fn at_least(name: &str, number: Option<u64>, min: u64, advice: &str) -> Finding {
     let found = number.map_or("unknown".to_owned(), |number| number.to_string());
     Finding::new(Optional, name, number.is_none_or(|number| number >= min), found, advice)
@@ -139,7 +139,7 @@ fn watchers(host: &Host) -> Finding {
     at_least("fs.inotify.max_user_instances", instances, MIN_INOTIFY_INSTANCES, advice)
 }
 
-/// What a service can be given, whatever this shell has.
+/// The system-wide limit that a service can be granted, regardless of this shell's.
 fn files(host: &Host) -> Finding {
     at_least(
         "fs.nr_open",
@@ -192,7 +192,7 @@ mod tests {
         std::fs::write(path, text).unwrap();
     }
 
-    /// A machine with nothing to complain of.
+    /// A host that passes every check.
     fn good() -> tempfile::TempDir {
         let dir = tempfile::tempdir().unwrap();
         for (name, text) in [

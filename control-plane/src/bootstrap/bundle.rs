@@ -1,4 +1,5 @@
-//! The bundle itself: files and secrets, as JSON.
+//! The bootstrap bundle: the shared TLS files and the cluster secrets, as JSON. K3s:
+//! `ControlRuntimeBootstrap`.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,7 @@ use crate::token::Secrets;
 /// The version that is written.
 const VERSION: u32 = 1;
 
-/// What servers share.
+/// The CAs, keys and secrets that all servers share.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Bundle {
     version: u32,
@@ -24,7 +25,7 @@ pub struct Bundle {
 }
 
 impl Bundle {
-    /// What this server has.
+    /// The bundle of this server's files.
     ///
     /// # Errors
     /// A file is missing or cannot be read.
@@ -32,25 +33,25 @@ impl Bundle {
         Ok(Bundle::new(&pki.shared()?, secrets))
     }
 
-    /// What servers shall have.
+    /// A bundle of these files and secrets.
     #[must_use]
     pub fn new(files: &Files, secrets: &Secrets) -> Bundle {
         let files = files.iter().map(|(name, bytes)| (name.clone(), STANDARD.encode(bytes))).collect();
         Bundle { version: VERSION, secrets: secrets.clone(), files }
     }
 
-    /// As text; holds every secret.
+    /// Serializes it, secrets included, in plain text.
     ///
     /// # Errors
-    /// A sentence.
+    /// Serialization failed.
     pub fn text(&self) -> Result<Vec<u8>, String> {
         serde_json::to_vec(self).map_err(|e| e.to_string())
     }
 
-    /// Reads what [`Bundle::text`] wrote.
+    /// Parses the output of [`Bundle::text`].
     ///
     /// # Errors
-    /// It is of another version, or corrupt.
+    /// Its version is unsupported, or it is corrupt.
     pub fn read(text: &[u8]) -> Result<Bundle, OpenError> {
         #[derive(Deserialize)]
         struct Version {
@@ -72,9 +73,8 @@ impl Bundle {
         STANDARD.decode(self.files.get(name)?).ok()
     }
 
-    /// Writes the files that are not the same on the disk; moves what was there into a directory beside.
-    /// Returns which were there and different. No other files are written than those that servers share,
-    /// whatever the bundle holds.
+    /// Writes the files that differ on disk, moving the old ones aside, and returns their names. Only the
+    /// known shared files are written, whatever else the bundle contains.
     ///
     /// # Errors
     /// A file operation failed; the message names the path.
@@ -82,7 +82,7 @@ impl Bundle {
         pki.install(&self.files()?)
     }
 
-    /// The files that servers share, by their names below `server/tls`.
+    /// The shared files, by their paths under `server/tls`.
     ///
     /// # Errors
     /// One is missing.

@@ -1,12 +1,12 @@
-//! Replaces the CAs of a running cluster.
+//! CA rotation in a running cluster. K3s: `pkg/server/handlers/cert.go`, which needs restarts.
 //!
-//! One transaction puts the new files into the bundle, seals the servers' secrets with the key that follows
-//! from them, and notes what the files are. Every server compares that with its disk, all the time and at its
-//! start, and takes the files over; in what order does not matter, see `pki/rotation.rs`. One that was away
-//! finds the new key sealed with the old.
+//! One transaction puts the new files into the bundle, re-encrypts the cluster secrets with the key derived
+//! from them, and records the files' digest. Every server compares that digest with its disk, at startup and
+//! periodically, and installs the files; the order does not matter (see `pki/rotation.rs`). A server that was
+//! offline finds the new key encrypted with the old one.
 //!
-//! Who has moved is noted too. When all have, the old CAs may be dropped: the same transaction with shorter
-//! files.
+//! Each node's progress is recorded. Once all have rotated, the old CAs can be dropped by the same
+//! transaction with shorter files.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -32,12 +32,12 @@ pub use self::record_rotated as note_moved;
 #[doc(hidden)]
 pub use self::sync as follow;
 
-/// The new key for the servers' secrets, sealed with the old one.
+/// The new key for the cluster secrets, encrypted with the old one.
 const FORWARD: &str = "/skiff/authorities/forward";
-/// Who has taken the files over, by kind and name.
+/// Records which servers and nodes have rotated, by kind and name.
 const ROTATED_PREFIX: &str = "/skiff/authorities/moved/";
 
-/// Who takes files over.
+/// The kind of node whose rotation progress is recorded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NodeKind {
     /// A server.
@@ -58,7 +58,7 @@ fn key_from(files: &Files) -> Result<SealKey, String> {
     files.get(&name).map(|bytes| SealKey::derived(bytes)).ok_or_else(|| format!("{name} is missing"))
 }
 
-/// Writes new files for all servers, or changes nothing.
+/// Atomically publishes new files to all servers.
 async fn commit(
     records: &Records,
     state: &BootstrapState,
@@ -80,11 +80,11 @@ async fn commit(
     state::commit_result(records.change_surely(&changes, &bundle, &sealed).await)
 }
 
-/// Replaces CAs by those that were placed, or all by new ones where none was. The old ones stay trusted.
-/// Returns the files; this server too has yet to [`sync`].
+/// Rotates to the provided CAs, or to generated ones if none is provided. The old CAs stay trusted. Returns
+/// the new files, which this server too must still [`sync`].
 ///
 /// # Errors
-/// The new ones cannot be used, or those of the last time are not dropped yet. Nothing was changed then.
+/// The new CAs are unusable, or those of the previous rotation are not dropped yet. Nothing was changed.
 pub async fn replace(
     records: &Records,
     pki: &Pki,
@@ -108,11 +108,10 @@ pub async fn replace(
     Ok(rotation.files)
 }
 
-/// Drops the CAs that were replaced: what they have certified is believed no more. Whether everybody has
-/// moved is for the caller to ask, see [`has_rotated`].
+/// Stops trusting the old CAs. The caller checks that every node has rotated; see [`has_rotated`].
 ///
 /// # Errors
-/// There are none, and whatever [`replace`] says.
+/// There are no old CAs, or as [`replace`].
 pub async fn drop_old(records: &Records, pki: &Pki, shared: &SharedSecrets) -> Result<Files, String> {
     let state = BootstrapState::read(records, pki, shared).await?;
     let own = state.current.as_ref().map(|current| current.own.clone()).unwrap_or_default();
@@ -125,19 +124,19 @@ pub async fn drop_old(records: &Records, pki: &Pki, shared: &SharedSecrets) -> R
     Ok(files)
 }
 
-/// Where a server stands.
+/// The result of a [`sync`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SyncStatus {
-    /// Its files were replaced just now. What the old CAs have certified has yet to be regenerated.
+    /// This server's files were just replaced; certificates from the old CAs must still be reissued.
     pub news: bool,
     /// Old CAs are there to be dropped, once everybody has [moved](record_rotated).
     pub has_old: bool,
 }
 
-/// Takes over what other servers have changed, or this one.
+/// Installs the CAs that any server has published.
 ///
 /// # Errors
-/// A sentence. It can be retried at any time.
+/// The datastore or a file operation failed. Retrying is safe.
 pub async fn sync(records: &Records, pki: &Pki, shared: &SharedSecrets) -> Result<SyncStatus, String> {
     let Some((current, _)) = CaState::read(records).await? else {
         return Ok(SyncStatus { news: false, has_old: false });
@@ -154,17 +153,17 @@ pub async fn sync(records: &Records, pki: &Pki, shared: &SharedSecrets) -> Resul
     Ok(SyncStatus { news: true, has_old })
 }
 
-/// The key for the servers' secrets that came after this one.
+/// The key for the cluster secrets that replaced `key`.
 pub(super) async fn key_after(records: &Records, key: &SealKey) -> Option<SealKey> {
     let record = records.get(FORWARD).await.ok()??;
     open_with(key, FORWARD, &record.value).ok().map(|secret| SealKey::derived(&secret))
 }
 
-/// Notes that somebody has the current files, on the word of the server that has them on its disk. Does
-/// nothing while no old CAs are there to be dropped.
+/// Records that a node has the current CAs. It is a no-op unless this server has them on disk and there are
+/// old CAs to drop.
 ///
 /// # Errors
-/// A sentence.
+/// The datastore or a file operation failed.
 pub async fn record_rotated(records: &Records, pki: &Pki, who: NodeKind, name: &str) -> Result<(), String> {
     let Some((current, _)) = CaState::read(records).await? else { return Ok(()) };
     if current.own.is_empty()
@@ -181,11 +180,11 @@ pub async fn record_rotated(records: &Records, pki: &Pki, who: NodeKind, name: &
         .map_err(|error| format!("failed to record CA rotation progress: {error}"))
 }
 
-/// Whether somebody has the current files; who does not is cut off when old CAs are dropped. True for all
-/// where there are none.
+/// Whether a node has the current CAs; otherwise dropping the old ones locks it out. Always true if there are
+/// no old CAs.
 ///
 /// # Errors
-/// A sentence.
+/// The datastore request failed.
 pub async fn has_rotated(records: &Records, who: NodeKind, name: &str) -> Result<bool, String> {
     match CaState::read(records).await? {
         Some((current, _)) if !current.own.is_empty() => is_recorded(records, &current, who, name).await,

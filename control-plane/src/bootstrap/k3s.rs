@@ -1,6 +1,6 @@
-//! K3s's own bootstrap data, which stands under the same keys as ours (its `pkg/cluster/encrypt.go`).
+//! Detects K3s's bootstrap data, which uses the same keys as Skiff's. K3s: `pkg/cluster/encrypt.go`.
 
-/// Why a datastore of K3s is refused, and the way to move.
+/// The error for a K3s datastore, with the migration steps.
 pub const K3S_DATASTORE: &str = "this is a K3s datastore, which skiff server cannot use in place; its data is unchanged. To migrate, stop K3s, \
      run `skiff datastore migrate --from ENDPOINT --to snapshot:k3s.db`, then `skiff etcd-snapshot restore ./k3s.db`";
 

@@ -1,8 +1,8 @@
-//! What a new server needs to be one of the others: the CAs with their keys and the secrets. It is stored in
-//! the datastore, sealed with the token.
+//! Bootstrap data: the CAs, their keys and the cluster secrets, stored in the datastore and encrypted with
+//! the token. K3s: `ReconcileBootstrapData` of `pkg/cluster/bootstrap.go`.
 //!
-//! The datastore is right, always: what is different on the disk is moved aside and replaced, whichever is
-//! newer. Nothing is changed where the token is wrong.
+//! The datastore always wins: files that differ on disk are moved aside and replaced, even if they are newer.
+//! A wrong token changes nothing.
 
 pub mod bundle;
 pub mod ca_rotation;
@@ -39,40 +39,39 @@ pub use self::ca_rotation as authorities;
 #[doc(hidden)]
 pub use self::reconcile as establish;
 
-/// Where sealed bundles stand.
+/// The key prefix of encrypted bundles.
 const PREFIX: &str = "/bootstrap/";
 
-/// What this server was told.
+/// The secrets that this server was configured with.
 #[derive(Debug, Clone, Default)]
 pub struct BootstrapConfig {
-    /// Passwords that may be the servers', best first: what was given, what was
-    /// kept.
+    /// Candidates for the server token's password, best first: the configured one, then the saved one.
     pub passwords: Vec<String>,
-    /// The agents', if it was given.
+    /// The agent token, if configured.
     pub agent: Option<String>,
-    /// Encrypt Kubernetes' secrets in the datastore.
+    /// Encrypt Secrets at rest in a new cluster.
     pub encrypted: bool,
 }
 
-/// What stands after a start.
+/// The result of [`reconcile`].
 pub struct BootstrapData {
     /// The secrets.
     pub secrets: Secrets,
-    /// The key that seals them.
+    /// The key that encrypts them in the datastore.
     pub key: SealKey,
     /// The files that were replaced on the disk.
     pub replaced: Vec<String>,
-    /// What to tell the user.
+    /// Warnings to log.
     pub warnings: Vec<String>,
 }
 
-/// Why it does not stand.
+/// Why [`reconcile`] failed.
 #[derive(Debug, thiserror::Error)]
 pub enum BootstrapError {
-    /// The datastore does not answer; it may later.
+    /// The datastore is unavailable; retry.
     #[error("{0}")]
     Later(String),
-    /// It cannot be, as things are.
+    /// A permanent failure.
     #[error("{0}")]
     Refused(String),
 }
@@ -80,7 +79,7 @@ pub enum BootstrapError {
 impl From<Error> for BootstrapError {
     fn from(error: Error) -> Self {
         match error {
-            // An etcd of others, with users of its own: waiting does not help.
+            // An external etcd with authentication enabled: retrying does not help.
             Error::Api(ApiError::UserEmpty | ApiError::PermissionDenied | ApiError::AuthFailed) => {
                 refused(format!(
                     "the datastore denied access ({error}): set --datastore-certfile and --datastore-keyfile to the \
@@ -96,22 +95,21 @@ fn refused(problem: impl ToString) -> BootstrapError {
     BootstrapError::Refused(problem.to_string())
 }
 
-/// The key of the bundle that a password seals.
+/// The datastore key of the bundle that this password encrypts.
 fn key_of(password: &str) -> String {
     format!("{PREFIX}{}", token_hash(password))
 }
 
-/// Tells a password from others, as K3s does: the beginning of its hash.
+/// The short hash that identifies a password, as in K3s.
 pub(crate) fn token_hash(password: &str) -> String {
     Sha256::digest(password).iter().take(6).map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Brings disk and datastore together: the first server of a datastore writes
-/// what it has, every later start takes what stands there.
+/// Reconciles the disk with the datastore: the first server stores its files, and every later start installs
+/// the stored ones.
 ///
 /// # Errors
-/// The datastore does not answer; or the token is another one, and then nothing
-/// was changed.
+/// The datastore is unavailable, or the token is wrong, in which case nothing was changed.
 pub async fn reconcile(
     records: &Records,
     pki: &Pki,
@@ -125,7 +123,7 @@ pub async fn reconcile(
             }
             return take(records, pki, config, found).await;
         }
-        // Another server may be faster; then its bundle counts.
+        // Another server may win the race; its bundle is then used.
         if let Some(established) = initialize(records, pki, config).await? {
             return Ok(established);
         }
@@ -151,7 +149,7 @@ async fn initialize(
     let bundle = Bundle::of(pki, &secrets).map_err(refused)?;
     let key = seal_key(pki)?;
     let sealed = bundle.seal(&secrets.server).await.map_err(refused)?;
-    // The second key is the same whatever the token is: one server alone is first.
+    // The second key does not depend on the token, so exactly one server wins.
     let changes = [
         Change::Create(key_of(&secrets.server), sealed),
         Change::Create(secrets::KEY.to_owned(), secrets.sealed(&key).map_err(refused)?),
@@ -169,8 +167,8 @@ async fn initialize(
     Ok(Some(BootstrapData { secrets, key, replaced: Vec::new(), warnings: Vec::new() }))
 }
 
-/// A later start: the token opens what stands there, or this server's CA tells which token is the current
-/// one.
+/// A later start: decrypts the stored bundle with the token, or finds the current token with this server's CA
+/// key.
 async fn take(
     records: &Records,
     pki: &Pki,
@@ -206,8 +204,8 @@ async fn take(
     Ok(BootstrapData { secrets, key, replaced, warnings })
 }
 
-/// Opens what stands sealed in the datastore by a password that was given, or by the one that the CA on the
-/// disk knows; `None` where none of them fits.
+/// Decrypts the stored bundle with a configured password, or with the one that the CA key on disk reveals;
+/// `None` if none matches.
 async fn unseal(
     records: &Records,
     pki: Option<&Pki>,
@@ -235,11 +233,11 @@ async fn unseal(
     }
 }
 
-/// The current token, told by the CA on the disk.
+/// The current token, decrypted with the CA key on disk.
 async fn current_of_disk(records: &Records, pki: &Pki) -> Option<String> {
     let mut key = seal_key(pki).ok()?;
     if Secrets::stored(records, &key).await.is_err() {
-        // CAs were replaced while this server was away.
+        // The CAs were rotated while this server was offline.
         key = ca_rotation::key_after(records, &key).await?;
     }
     Secrets::stored(records, &key).await.ok().flatten().map(|secrets| secrets.server)
@@ -258,7 +256,7 @@ fn wrong_token(config: &BootstrapConfig) -> BootstrapError {
     })
 }
 
-/// The key that follows from the CA on the disk.
+/// The key derived from the server CA's key on disk.
 fn seal_key(pki: &Pki) -> Result<SealKey, BootstrapError> {
     let path = pki.file(Ca::Server.path(), "key");
     let bytes = crate::files::read(&path).map_err(refused)?;
@@ -268,14 +266,14 @@ fn seal_key(pki: &Pki) -> Result<SealKey, BootstrapError> {
 }
 
 impl Bundle {
-    /// Seals it, off the request threads.
+    /// Encrypts it on a blocking thread.
     async fn seal(&self, password: &str) -> Result<Bytes, String> {
         let (text, password) = (self.text()?, password.to_owned());
         let sealed = tokio::task::spawn_blocking(move || seal::seal(&password, &text));
         sealed.await.map_err(|e| e.to_string())?.map(Bytes::from)
     }
 
-    /// Opens one, off the request threads.
+    /// Decrypts one on a blocking thread.
     async fn open(password: &str, sealed: &[u8]) -> Result<Bundle, OpenError> {
         let sealed = String::from_utf8(sealed.to_vec()).map_err(|_| OpenError::Damaged("not valid UTF-8"))?;
         let password = password.to_owned();

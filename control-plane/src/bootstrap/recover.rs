@@ -1,4 +1,4 @@
-//! What servers share, out of a copy of their datastore.
+//! Reads the bootstrap data from a copy of the datastore, for a restore.
 
 use super::seal::{MAGIC, SealKey};
 use super::{BootstrapConfig, BootstrapError, Bundle, PREFIX, unseal};
@@ -6,22 +6,22 @@ use crate::pki::{Ca, Pki};
 use crate::records::Records;
 use crate::token::Secrets;
 
-/// What a copy held sealed.
+/// The decrypted bootstrap data of a copy.
 pub struct Recovered {
     /// The CAs.
     pub bundle: Bundle,
-    /// The secrets as of then.
+    /// The secrets at the time of the copy.
     pub secrets: Secrets,
-    /// The password that opened it.
+    /// The password that decrypted it.
     pub password: String,
 }
 
-/// Opens what stands sealed in a copy of a datastore, and changes nothing. `pki` is that of a server whose CA
-/// may tell the token, where the one given may be newer than the copy. `None` where nothing of ours stands
-/// there.
+/// Decrypts the bootstrap data in a copy of a datastore, without changing it. If the configured token may be
+/// newer than the copy, the CA key of `pki` is used to find the older one. `None` if the copy has no Skiff
+/// bootstrap data.
 ///
 /// # Errors
-/// [`BootstrapError::Refused`]: no token that was given opens it.
+/// [`BootstrapError::Refused`]: no available token decrypts it.
 pub async fn recover(
     records: &Records,
     pki: Option<&Pki>,
@@ -45,13 +45,13 @@ pub async fn recover(
     let key = format!("{}.key", Ca::Server.path());
     let files = bundle.files().map_err(BootstrapError::Refused)?;
     let key = SealKey::derived(files.get(&key).map_or(&[], Vec::as_slice));
-    // Sealed again at every change, unlike the bundle's own.
+    // These are rewritten on every change, unlike those in the bundle.
     let secrets = Secrets::stored(records, &key).await.ok().flatten();
     let secrets = secrets.unwrap_or_else(|| bundle.secrets.clone());
     Ok(Some(Recovered { bundle, secrets, password }))
 }
 
-/// Whether we have sealed a value below `/bootstrap/`. K3s keeps its own under the same keys.
+/// Whether Skiff encrypted a value under `/bootstrap/`. K3s uses the same keys.
 #[must_use]
 pub fn is_ours(value: &[u8]) -> bool {
     value.starts_with(MAGIC.as_bytes())

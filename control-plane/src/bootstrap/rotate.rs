@@ -1,4 +1,4 @@
-//! Replaces the server token.
+//! Server token rotation. K3s: `pkg/server/handlers/token.go`.
 
 use super::state::{BootstrapState, commit_result};
 use super::{Bundle, key_of};
@@ -6,16 +6,16 @@ use crate::pki::Pki;
 use crate::records::{Change, Records};
 use crate::token::{Secrets, SharedSecrets, random, secrets};
 
-/// Shortest token that is taken.
+/// The minimum token length.
 const MIN_LENGTH: usize = 8;
-/// Longest one.
+/// The maximum token length.
 const MAX_LENGTH: usize = 1024;
 
-/// Replaces the server token by this one, or by one that is made, at once for all servers: they see it in the
+/// Atomically replaces the server token with this one or a generated one; the other servers see it in the
 /// datastore. Nothing is changed on failure.
 ///
 /// # Errors
-/// The token cannot be used, or another server was faster.
+/// The token is invalid, or another server changed it concurrently.
 pub async fn rotate(
     records: &Records,
     pki: &Pki,
@@ -35,10 +35,10 @@ pub async fn rotate(
     .await
 }
 
-/// Replaces the servers' secrets, at once for all servers. Nothing is changed on failure.
+/// Atomically replaces the cluster secrets. Nothing is changed on failure.
 ///
 /// # Errors
-/// That of `make`, or another server was faster.
+/// `make` failed, or another server changed them concurrently.
 pub(crate) async fn change(
     records: &Records,
     pki: &Pki,

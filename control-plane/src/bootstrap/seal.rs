@@ -1,9 +1,8 @@
-//! Seals texts for the datastore: AES-256 in GCM, with a key from a password by
-//! scrypt, or from another secret.
+//! Authenticated encryption for datastore values: AES-256-GCM, with a key derived from a password by scrypt
+//! or from another secret by HKDF. K3s: `pkg/cluster/encrypt.go`.
 //!
-//! The form is `skiff-seal:v1:<log2 n>:<r>:<p>:<salt>:<nonce and ciphertext>`; what
-//! stands before the ciphertext is authenticated with it. Another version is
-//! refused by name.
+//! The format is `skiff-seal:v1:<log2 n>:<r>:<p>:<salt>:<nonce and ciphertext>`; the header is authenticated
+//! as associated data. Any other version is rejected by name.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
@@ -18,33 +17,33 @@ const VERSION: &str = "v1";
 const LOG_N: u8 = 15;
 const R: u32 = 8;
 const P: u32 = 1;
-/// Costs beyond these are not paid for what others wrote.
+/// Upper bounds on the scrypt parameters of stored values.
 const MAX_LOG_N: u8 = 20;
 const MAX_R: u32 = 16;
 const MAX_P: u32 = 4;
 const SALT_BYTES: usize = 16;
-/// The largest sealed text that is opened.
+/// The maximum size of a value to decrypt.
 const MAX_BYTES: usize = 1 << 20;
 
-/// Why a sealed text cannot be opened.
+/// Why decryption failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum OpenError {
-    /// The password is another one, or the text was changed.
+    /// The password is wrong, or the value was tampered with.
     #[error("the token does not decrypt it")]
     Wrong,
-    /// Written by another version of us, or by something else.
+    /// The format version is unsupported.
     #[error("unsupported format version {0:?}")]
     Version(String),
-    /// Not what we write.
+    /// The value is malformed.
     #[error("corrupt data: {0}")]
     Damaged(&'static str),
 }
 
-/// A key for texts, from a secret that is long and random itself.
+/// An encryption key derived from a high-entropy secret.
 pub struct SealKey(LessSafeKey);
 
 impl SealKey {
-    /// The key that follows from a secret: the private key of a CA.
+    /// Derives the key from a secret, the private key of a CA.
     #[must_use]
     pub fn derived(secret: &[u8]) -> SealKey {
         let material = Salt::new(HKDF_SHA256, b"skiff servers").extract(secret);
@@ -57,20 +56,20 @@ impl SealKey {
     }
 }
 
-/// Seals a text with a key; `place` must be the same when it is opened.
+/// Encrypts with a key; `place` is associated data and must match on decryption.
 ///
 /// # Errors
-/// No random numbers.
+/// The system provides no random bytes.
 pub fn seal_with(key: &SealKey, place: &str, text: &[u8]) -> Result<Vec<u8>, String> {
     let header = format!("{MAGIC}:{VERSION}:key:");
     let body = encrypt(&key.0, &format!("{header}{place}"), text)?;
     Ok(format!("{header}{}", STANDARD_NO_PAD.encode(body)).into_bytes())
 }
 
-/// Opens what [`seal_with`] sealed.
+/// Decrypts the output of [`seal_with`].
 ///
 /// # Errors
-/// A sentence.
+/// The key or `place` is wrong, or the value is corrupt.
 pub fn open_with(key: &SealKey, place: &str, sealed: &[u8]) -> Result<Vec<u8>, String> {
     let header = format!("{MAGIC}:{VERSION}:key:");
     let wrong =
@@ -81,10 +80,10 @@ pub fn open_with(key: &SealKey, place: &str, sealed: &[u8]) -> Result<Vec<u8>, S
     decrypt(&key.0, &format!("{header}{place}"), body).map_err(|_| wrong())
 }
 
-/// Seals a text with a password. Takes a while: not for request threads.
+/// Encrypts with a password. Slow: do not call it on an async worker.
 ///
 /// # Errors
-/// No random numbers.
+/// The system provides no random bytes.
 pub fn seal(password: &str, text: &[u8]) -> Result<String, String> {
     let salt = STANDARD_NO_PAD.encode(random::bytes::<SALT_BYTES>()?);
     let header = format!("{MAGIC}:{VERSION}:{LOG_N}:{R}:{P}:{salt}:");
@@ -93,7 +92,7 @@ pub fn seal(password: &str, text: &[u8]) -> Result<String, String> {
     Ok(format!("{header}{}", STANDARD_NO_PAD.encode(body)))
 }
 
-/// Opens what [`seal`] sealed. Takes a while.
+/// Decrypts the output of [`seal`]. Slow.
 ///
 /// # Errors
 /// See [`OpenError`].

@@ -1,4 +1,4 @@
-//! What is stored in the datastore of what servers share, as a change of it must find it.
+//! The stored bootstrap state, with the revisions that a compare-and-swap of it must match.
 
 use std::collections::BTreeMap;
 
@@ -11,12 +11,12 @@ use crate::pki::{Files, Pki};
 use crate::records::{Change, Records};
 use crate::token::{Secrets, SharedSecrets, secrets};
 
-/// What the files are that servers share. Not there until CAs are replaced.
+/// The key of [`CaState`]; absent until the first CA rotation.
 pub(super) const CURRENT: &str = "/skiff/authorities/current";
 
 const VERSION: u32 = 1;
 
-/// What the files are that servers share.
+/// Identifies the current shared files.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct CaState {
     version: u32,
@@ -42,7 +42,7 @@ impl CaState {
         }
     }
 
-    /// True if these are the files.
+    /// Whether it describes these files.
     pub(super) fn is_of(&self, files: &Files) -> bool {
         self.digest == digest(files)
     }
@@ -57,17 +57,17 @@ fn digest(files: &Files) -> String {
     hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Why what was to be read was not.
+/// The error for a failed read.
 pub(super) fn unavailable(error: Error) -> String {
     format!("the datastore is unavailable ({error}); nothing was changed")
 }
 
-/// What is stored in the datastore, and on this server's disk, which is the same.
+/// The bootstrap state, verified to be the same in the datastore and on this server's disk.
 pub(super) struct BootstrapState {
     pub(super) secrets: Secrets,
     pub(super) files: Files,
     pub(super) current: Option<CaState>,
-    /// Revisions of the record above, of the secrets, and of the bundle.
+    /// The revisions of the CA state, the secrets and the bundle.
     revisions: [i64; 3],
 }
 
@@ -78,7 +78,7 @@ impl BootstrapState {
         shared: &SharedSecrets,
     ) -> Result<BootstrapState, String> {
         let behind = "a token or CA rotation is in progress; nothing was changed, retry in a few seconds";
-        // First what a change must find, then what it is made from.
+        // Read the revisions before the data that a change is based on.
         let (current, at) =
             CaState::read(records).await?.map_or((None, 0), |(current, at)| (Some(current), at));
         let sealed = records.get(secrets::KEY).await.map_err(unavailable)?.ok_or(behind)?;
@@ -91,14 +91,14 @@ impl BootstrapState {
         Ok(BootstrapState { secrets, files, current, revisions: [at, sealed.revision, bundle.revision] })
     }
 
-    /// That nothing has changed since.
+    /// The comparisons that nothing has changed since.
     pub(super) fn expected(&self) -> Vec<Change> {
         let keys = [CURRENT.to_owned(), secrets::KEY.to_owned(), key_of(&self.secrets.server)];
         keys.into_iter().zip(self.revisions).map(|(key, revision)| Change::Expect(key, revision)).collect()
     }
 }
 
-/// What came of a change.
+/// Translates the outcome of a transaction.
 pub(super) fn commit_result(made: Result<bool, Error>) -> Result<(), String> {
     match made {
         Ok(true) => Ok(()),

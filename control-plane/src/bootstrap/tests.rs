@@ -126,7 +126,7 @@ async fn running(records: &Records, pki: &Pki, token: &str) -> SharedSecrets {
 }
 
 #[tokio::test]
-async fn replaced_authorities_reach_every_server_and_the_old_ones_go_last() {
+async fn rotated_cas_reach_every_server_and_the_old_ones_are_dropped_last() {
     let dir = tempfile::tempdir().unwrap();
     let records = in_memory();
     let [first, second, away] = ["a", "b", "c"].map(|name| pki(dir.path(), name));
@@ -194,7 +194,7 @@ async fn a_datastore_that_fails_at_any_step_has_changed_nothing_or_all() {
     let change_token = async |records: &Records, pki: &Pki, shared: &SharedSecrets| {
         rotate(records, pki, shared, Some("new-token".into())).await.map(drop)
     };
-    let change_authorities = async |records: &Records, pki: &Pki, shared: &SharedSecrets| {
+    let rotate_cas = async |records: &Records, pki: &Pki, shared: &SharedSecrets| {
         replace(records, pki, shared, &Files::new(), false).await.map(drop)
     };
     for fault in [Fault::Refused, Fault::AnswerLost, Fault::GoneAfter] {
@@ -209,7 +209,7 @@ async fn a_datastore_that_fails_at_any_step_has_changed_nothing_or_all() {
                 store.arm(step, fault);
                 let done = match of_token {
                     true => change_token(&records, &first, &shared).await,
-                    false => change_authorities(&records, &first, &shared).await,
+                    false => rotate_cas(&records, &first, &shared).await,
                 };
                 let failed = store.heal();
                 let changed = state(&records).await != before;

@@ -1,10 +1,10 @@
-//! How to reach the store with etcdctl: a file to source.
+//! `server/etcdctl.env`: the environment for using etcdctl against the cluster's etcd.
 
 use crate::files;
 use crate::layout::Layout;
 use crate::pki::{Ca, Pki};
 
-/// Writes the file, and tells of it.
+/// Writes the file and logs its path.
 ///
 /// # Errors
 /// A file operation failed; the message names the path.
@@ -35,7 +35,7 @@ pub(crate) fn endpoints(layout: &Layout) -> Option<Vec<String>> {
     Some(urls.trim_matches(['\'', '"']).split(',').map(str::to_owned).collect())
 }
 
-/// A text as a shell reads it back.
+/// Quotes a string for a POSIX shell.
 fn quoted(text: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "/._-:,@%+=[]".contains(c);
     match text.chars().all(plain) {

@@ -14,7 +14,7 @@ pub const PEER_PORT: u16 = 2380;
 /// The metrics port.
 pub const METRICS_PORT: u16 = 2381;
 
-/// Where a store is.
+/// A server's etcd member.
 pub struct EtcdMember {
     /// Its name.
     pub name: String,
@@ -23,26 +23,26 @@ pub struct EtcdMember {
 }
 
 impl EtcdMember {
-    /// Where clients reach it.
+    /// Its client URL.
     pub fn client_url(&self) -> String {
         format!("https://{}", SocketAddr::new(self.address, CLIENT_PORT))
     }
 
-    /// Where peers reach it.
+    /// Its peer URL.
     pub fn peer_url(&self) -> String {
         peer_url(self.address)
     }
 }
 
-/// Where peers reach the store of a host.
+/// The peer URL of a member at this address.
 pub fn peer_url(address: IpAddr) -> String {
     format!("https://{}", SocketAddr::new(address, PEER_PORT))
 }
 
-/// The name of this server's store: the node's and a random part, the same at every start.
+/// The name of this server's member, generated on first use and then saved.
 ///
 /// # Errors
-/// It can be neither read nor written.
+/// The name file cannot be read or written.
 pub fn name(layout: &Layout, node: &str) -> Result<String, String> {
     if let Some(name) = files::read_line(&layout.member_name())?.filter(|name| !name.is_empty()) {
         return Ok(name);
@@ -65,7 +65,7 @@ pub fn initial_cluster(members: &[JoinedMember]) -> String {
     let mut parts = Vec::new();
     for (index, member) in members.iter().enumerate() {
         for url in &member.peer_urls {
-            // One that has not started yet has no name.
+            // A member that has not started yet has no name.
             match member.name.as_str() {
                 "" => parts.push(format!("unnamed-{index}={url}")),
                 name => parts.push(format!("{name}={url}")),

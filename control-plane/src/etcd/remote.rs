@@ -1,6 +1,6 @@
-//! The store of a server that has none of its own: that of the servers it has
-//! joined. Their members come and go; the list of them is kept on the disk, so that
-//! a start needs no particular server.
+//! The datastore of a server with `--disable-etcd`: a client of the other servers' etcd members. The
+//! endpoints follow membership changes and are saved on disk, so that a restart depends on no particular
+//! server. K3s: `pkg/etcd/etcdproxy.go`.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -23,10 +23,10 @@ use crate::pki::{Ca, Pki};
 use crate::startup::{ensure_certificates, warn_replaced};
 use crate::supervisor::{JoinedMember, MemberRequest};
 
-/// Pause between two looks at the members.
+/// How often the member list is fetched.
 const SYNC_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The store, as long as it is followed.
+/// The etcd client. Its endpoints are kept up to date until it is dropped.
 pub struct RemoteDatastore {
     store: Arc<RemoteStore>,
     urls: watch::Receiver<Vec<String>>,
@@ -34,8 +34,8 @@ pub struct RemoteDatastore {
 }
 
 impl RemoteDatastore {
-    /// Uses the store of these members, and of those that come after them. `server` is asked where none of
-    /// the members answers.
+    /// Connects to these members and their successors. `server` provides the member list when no member
+    /// responds.
     ///
     /// # Errors
     /// There is no member, or a file cannot be read or written.
@@ -67,7 +67,7 @@ impl RemoteDatastore {
         self.store.clone()
     }
 
-    /// Where the members are now.
+    /// The current client URLs.
     pub fn urls(&self) -> Vec<String> {
         self.urls.borrow().clone()
     }
@@ -141,10 +141,10 @@ pub async fn join(options: JoinOptions<'_>, pki: &Arc<Pki>) -> Result<RemoteData
     RemoteDatastore::open(layout, pki, urls, server, token)
 }
 
-/// Checks that a server which is to begin a cluster has not been a part of one.
+/// Checks that a server that is about to create a cluster never ran with `--disable-etcd`.
 ///
 /// # Errors
-/// It has used the store of others.
+/// It has saved etcd endpoints.
 pub fn check_never_remote(layout: &Layout) -> Result<(), String> {
     match saved_urls(layout)?.is_empty() {
         true => Ok(()),
@@ -156,7 +156,7 @@ pub fn check_never_remote(layout: &Layout) -> Result<(), String> {
     }
 }
 
-/// The members that an earlier start has kept; none before the first.
+/// The endpoints that an earlier start saved, if any.
 ///
 /// # Errors
 /// A file operation failed; the message names the path.
@@ -169,7 +169,7 @@ fn save_urls(path: &Path, urls: &[String]) -> Result<(), String> {
     files::write(path, (urls.join("\n") + "\n").as_bytes())
 }
 
-/// Where clients reach these members, sorted.
+/// The members' client URLs, sorted.
 fn urls_of(members: &[JoinedMember]) -> Vec<String> {
     sorted(members.iter().flat_map(|member| member.client_urls.clone()).collect())
 }
@@ -180,7 +180,7 @@ fn sorted(mut urls: Vec<String>) -> Vec<String> {
     urls
 }
 
-/// Follows the members.
+/// Keeps the endpoints in sync with the member list.
 struct EndpointSync {
     store: Arc<RemoteStore>,
     client_endpoints: watch::Sender<Vec<Endpoint>>,
@@ -214,7 +214,7 @@ impl EndpointSync {
         }
     }
 
-    /// Where the members are; nothing if nobody tells.
+    /// The current client URLs; empty if neither a member nor the server responds.
     async fn fetch_urls(&self) -> Vec<String> {
         match self.store.members(true).await {
             Ok(members) => {
@@ -223,7 +223,7 @@ impl EndpointSync {
             }
             Err(error) => {
                 tracing::debug!(%error, server = %self.server, "no etcd member responded; fetching the member list from the server");
-                // The one on the disk is right where tokens were rotated since.
+                // Prefer the saved token, which follows rotations.
                 let token =
                     crate::token::saved(&self.layout).ok().flatten().unwrap_or_else(|| self.token.clone());
                 members(&self.server, &token).await.map(|members| urls_of(&members)).unwrap_or_default()

@@ -1,8 +1,8 @@
-//! Joins a running cluster, and tries again as long as it may go later.
+//! Joining with retries, and the marker file of a join in progress. K3s: `join` of `pkg/etcd/etcd.go`.
 //!
-//! From when its store is added until it has a vote, a server is marked as one that joins. Where its store is
-//! removed in that time, as it made no progress, its data is of no worth to anybody, and it begins again. One
-//! that took part before stays away.
+//! A server is marked as joining from when its member is added until it is promoted. If it is removed in that
+//! time for making no progress, its data is worthless and it joins from scratch. A server that was removed
+//! after its promotion stays out.
 
 use std::time::Duration;
 
@@ -15,16 +15,16 @@ use crate::layout::Layout;
 use crate::pki::Pki;
 use crate::supervisor::{JoinedMember, MemberRequest};
 
-/// Pauses between attempts: the first, and the longest.
+/// The bounds of the retry backoff.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
-/// Before a server rejoins that made no progress: all that wait try in this time.
+/// How long a server that stalled waits before rejoining, so that other waiting servers go first.
 const REJOIN_DELAY: Duration = Duration::from_secs(10);
 
-/// Joins the cluster of a server.
+/// Joins a server's cluster, retrying temporary failures.
 ///
 /// # Errors
-/// It cannot be, as things are.
+/// The join was refused.
 pub async fn run(
     layout: &Layout,
     settings: &Settings,
@@ -41,7 +41,7 @@ pub async fn run(
     retry(async || join(&options).await).await
 }
 
-/// Fetches the files that servers share, for one that has lost its own.
+/// Fetches and installs the shared CA files, for a server that has lost them.
 ///
 /// # Errors
 /// As [`run`].
@@ -51,7 +51,7 @@ pub async fn fetch_cas(server: &ServerUrl, token: &Token, pki: &Pki) -> Result<(
     bundle.write(pki).map(drop)
 }
 
-/// Marks this server as one that joins these members.
+/// Writes the join marker with these members.
 ///
 /// # Errors
 /// A file operation failed; the message names the path.
@@ -60,7 +60,7 @@ pub fn mark_joining(layout: &Layout, members: &[JoinedMember]) -> Result<(), Str
     files::write(&layout.joining(), &text)
 }
 
-/// The members that this server was joining when it ended.
+/// The members in the join marker, if an earlier start did not finish joining.
 ///
 /// # Errors
 /// A file operation failed; the message names the path.
@@ -69,7 +69,7 @@ pub fn unfinished(layout: &Layout) -> Result<Option<Vec<JoinedMember>>, String> 
     serde_json::from_slice(&text).map(Some).map_err(|e| format!("{}: {e}", layout.joining().display()))
 }
 
-/// This server takes part.
+/// Removes the join marker.
 pub fn mark_joined(layout: &Layout) {
     match std::fs::remove_file(layout.joining()) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
@@ -79,7 +79,7 @@ pub fn mark_joined(layout: &Layout) {
     }
 }
 
-/// Forgets the data of a store that was removed while it joined; returns whether it was one.
+/// Deletes the data of a member that was removed while joining; returns whether it did.
 pub fn discard_unfinished(layout: &Layout) -> bool {
     if !layout.joining().exists() {
         return false;
@@ -107,7 +107,7 @@ async fn retry<T>(attempt: impl AsyncFn() -> Result<T, JoinError>) -> Result<T, 
                 );
             }
         }
-        // Some chance in it, so that many that join together spread.
+        // Jitter spreads out servers that join at the same time.
         let jitter = rand::random_range(0.75..1.25);
         tokio::time::sleep(backoff.mul_f64(jitter)).await;
         backoff = (backoff * 2).min(MAX_BACKOFF);

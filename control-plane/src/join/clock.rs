@@ -1,18 +1,18 @@
-//! Whether the clock of a server that joins is the cluster's.
+//! The clock skew check of a joining server.
 
 use std::time::{Duration, SystemTime};
 
 use super::{JoinError, ServerUrl, client};
 
-/// What is told: HTTP has whole seconds, and the answer takes a while.
+/// Less skew is not measurable: HTTP dates have whole seconds, and the response takes time.
 const WARN_SKEW: Duration = Duration::from_secs(3);
-/// Certificates begin an hour before they are made. With clocks that are further apart
-/// than this, one of this server's would soon not be good for the others, or theirs here.
+/// Certificates are backdated by an hour. With more skew than this, one server's certificates would soon be
+/// invalid on the other.
 const MAX_SKEW: Duration = Duration::from_secs(45 * 60);
 
 /// Compares the clocks before anything that needs them to agree.
 pub(super) async fn check(server: &ServerUrl) -> Result<(), JoinError> {
-    // A server that does not tell the time is no reason not to join.
+    // A server that sends no date is no reason to refuse.
     let Some(theirs) = client::time(server).await? else { return Ok(()) };
     match difference(SystemTime::now(), theirs) {
         (apart, _) if apart < WARN_SKEW => Ok(()),
@@ -35,7 +35,7 @@ fn difference(ours: SystemTime, theirs: SystemTime) -> (Duration, &'static str) 
     }
 }
 
-/// A time in its two largest units.
+/// Formats a duration in its two largest units.
 fn shown(time: Duration) -> String {
     let units = [("day", 86_400), ("hour", 3_600), ("minute", 60), ("second", 1)];
     let mut rest = time.as_secs();

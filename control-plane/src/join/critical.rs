@@ -1,4 +1,4 @@
-//! Settings that must be the same on every server.
+//! The configuration that must match on all servers. K3s: `CriticalControlArgs`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,17 +6,17 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-/// The name of the agent token among the settings, where its hash stands.
+/// The setting that holds the hash of the agent token.
 const AGENT_TOKEN: &str = "agent-token";
-/// Served to agents among the settings, though servers may differ in it.
+/// Served to agents with the others, but allowed to differ between servers.
 const NOT_COMPARED: &str = "system-default-registry";
 
-/// The settings, by the names of their flags.
+/// The values, by flag name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Settings(BTreeMap<String, String>);
 
-/// A setting that is not the same.
+/// A setting that differs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Difference {
     /// Its flag.
@@ -37,17 +37,17 @@ impl fmt::Display for Difference {
 }
 
 impl Settings {
-    /// Adds one.
+    /// Sets a value.
     pub fn set(&mut self, flag: &str, value: &str) {
         self.0.insert(flag.to_owned(), value.to_owned());
     }
 
-    /// The value of one.
+    /// Gets a value.
     pub(crate) fn get(&self, flag: &str) -> Option<&str> {
         self.0.get(flag).map(String::as_str)
     }
 
-    /// Adds one whose order does not count.
+    /// Sets a list whose order is irrelevant.
     pub fn set_list(&mut self, flag: &str, values: &[String]) {
         let mut sorted = values.to_vec();
         sorted.sort();
@@ -55,7 +55,7 @@ impl Settings {
         self.set(flag, &sorted.join(","));
     }
 
-    /// Adds what stands for the agent token.
+    /// Sets the hash of the agent token.
     pub fn set_agent_token(&mut self, token: Option<&str>) {
         match token {
             Some(token) => {
@@ -68,9 +68,8 @@ impl Settings {
         }
     }
 
-    /// What is not the same in a cluster of these settings. Who brings no agents'
-    /// token takes over the cluster's; what only one of both versions knows is not
-    /// compared.
+    /// The settings that differ from the cluster's. A server without an agent token adopts the cluster's; a
+    /// setting that only one version knows is not compared.
     #[must_use]
     pub fn differences(&self, cluster: &Settings) -> Vec<Difference> {
         let both = self.0.iter().filter_map(|(flag, ours)| Some((flag, ours, cluster.0.get(flag)?)));

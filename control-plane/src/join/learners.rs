@@ -1,5 +1,5 @@
-//! The leader's care for learners: those that have caught up get their vote, those
-//! that make no progress are removed, so that others can join.
+//! Learner management on the leader: promotes learners that have caught up and removes stalled ones, so that
+//! others can join. K3s: `manageLearners` of `pkg/etcd/etcd.go`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,19 +13,19 @@ use tokio::time::Instant;
 #[doc(hidden)]
 pub use self::StallDetector as Watch;
 
-/// Pause between two looks, unless the members change.
+/// The poll interval, unless the membership changes first.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The same while there is a learner, whose server waits for its vote.
+/// The poll interval while a learner is waiting for promotion.
 const LEARNER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What is known of a learner.
+/// A learner's replication progress.
 #[derive(Debug, Clone, Copy)]
 struct Progress {
     matched: Option<u64>,
     since: Instant,
 }
 
-/// Tells who makes no progress. Decides without doing.
+/// Detects stalled learners, without acting on them.
 #[derive(Debug)]
 pub struct StallDetector {
     seen: BTreeMap<u64, Progress>,
@@ -33,13 +33,13 @@ pub struct StallDetector {
 }
 
 impl StallDetector {
-    /// One that gives up on learners that have got nothing new for this long.
+    /// Treats a learner as stalled after this long without progress.
     #[must_use]
     pub fn new(stalled: Duration) -> StallDetector {
         StallDetector { seen: BTreeMap::new(), stalled }
     }
 
-    /// Takes in how far each learner has come; returns those that have stalled.
+    /// Records each learner's match index; returns the stalled learners.
     pub fn step(&mut self, now: Instant, learners: &[(u64, Option<u64>)]) -> Vec<u64> {
         self.seen.retain(|id, _| learners.iter().any(|(learner, _)| learner == id));
         let mut stalled = Vec::new();
@@ -55,16 +55,16 @@ impl StallDetector {
     }
 }
 
-/// Looks after learners until dropped; does something only while this member leads.
-/// One that has got nothing new for the time `stalled` is removed.
+/// Manages learners whenever this member is the leader, until dropped. A learner without progress for
+/// `stalled` is removed.
 pub async fn run(node: Arc<Node>, stalled: Duration) {
     let mut watch = StallDetector::new(stalled);
     loop {
         let pause = if watch.seen.is_empty() { POLL_INTERVAL } else { LEARNER_POLL_INTERVAL };
-        // Whether they changed or the time is over: it is time to look.
+        // Check on a membership change and on a timeout alike.
         let _ = tokio::time::timeout(pause, node.members_changed()).await;
         if !node.leads() {
-            // Another leader counts again.
+            // A new leader starts counting from zero.
             watch.seen.clear();
             continue;
         }

@@ -1,13 +1,13 @@
-//! How a server becomes part of a running cluster.
+//! Joining a server to a running cluster. K3s: `pkg/cluster/bootstrap.go` and `pkg/clientaccess`.
 //!
-//! 1. The clocks are compared, and the CAs of the server named fetched, without trust; the token's hash
-//!    vouches for these. From here on every call is checked by them.
-//! 2. The versions, and the settings that must be the same everywhere, are compared.
-//! 3. The bundle with the CAs' keys is fetched.
-//! 4. The cluster is asked to add this server's store as a learner.
+//! 1. Compare the clocks, fetch the server's CA bundle without verification, and check it against the token's
+//!    hash. All later requests are verified with it.
+//! 2. Compare the versions and the critical configuration.
+//! 3. Fetch the bootstrap bundle with the CA keys.
+//! 4. Ask the cluster to add this server's member as a learner.
 //!
-//! Only then anything is written. Whatever fails before leaves both sides as they were; what may go later is
-//! retried by the caller.
+//! Nothing is written before that, so an earlier failure leaves both sides unchanged. [`attempt`] retries
+//! temporary failures.
 
 pub mod attempt;
 pub mod client;
@@ -33,10 +33,10 @@ use crate::token::SERVER_USER;
 #[doc(hidden)]
 pub use self::have_common_ca as share_one;
 
-/// Longest name of a node: DNS's limit.
+/// The maximum length of a node name, as in DNS.
 const MAX_NODE_NAME: usize = 253;
 
-/// Who wants to join, and how.
+/// The parameters of a join.
 pub struct Join<'a> {
     /// A server of the cluster.
     pub server: &'a ServerUrl,
@@ -44,25 +44,25 @@ pub struct Join<'a> {
     pub token: &'a Token,
     /// This server's settings.
     pub settings: &'a Settings,
-    /// What the cluster shall know of it.
+    /// The member to add.
     pub member: MemberRequest,
 }
 
-/// What came of it.
+/// The result of a join.
 pub struct Joined {
-    /// What servers share.
+    /// The bootstrap bundle.
     pub bundle: Bundle,
-    /// The members of the store, this one among them.
+    /// The etcd members, including this one.
     pub members: Vec<JoinedMember>,
 }
 
-/// Why this server has not joined.
+/// Why a join failed.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
-    /// It may go later.
+    /// A temporary failure; retry.
     #[error("{0}")]
     Later(String),
-    /// It cannot, as things are.
+    /// A permanent failure.
     #[error("{0}")]
     Refused(String),
 }
@@ -90,8 +90,7 @@ pub async fn join(options: &Join<'_>) -> Result<Joined, JoinError> {
     Ok(Joined { bundle, members: members_in(options.server, &reply)? })
 }
 
-/// Fetches what servers share, for one whose store is there but whose files are
-/// not.
+/// Fetches the bootstrap bundle, for an existing member that has lost its TLS files.
 ///
 /// # Errors
 /// See [`JoinError`].
@@ -99,7 +98,7 @@ pub async fn fetch_bundle(server: &ServerUrl, token: &Token) -> Result<Bundle, J
     fetch(&trusted(server, token).await?).await
 }
 
-/// Asks a server for the members of the store.
+/// Fetches the etcd member list from a server.
 ///
 /// # Errors
 /// See [`JoinError`].
@@ -115,7 +114,7 @@ fn members_in(server: &ServerUrl, reply: &[u8]) -> Result<Vec<JoinedMember>, Joi
         .map_err(|e| JoinError::Refused(format!("invalid member list from {server}: {e}")))
 }
 
-/// A client that trusts what the token vouches for.
+/// A client that trusts the CA bundle that matches the token's hash.
 ///
 /// # Errors
 /// See [`JoinError`].
@@ -189,7 +188,7 @@ async fn request(
     response_body(client.call(method, &format!("{PREFIX}{path}"), body).await?)
 }
 
-/// What a server answers, or why it does not.
+/// The body of a successful response, or the error for its status.
 fn response_body(reply: client::Reply) -> Result<bytes::Bytes, JoinError> {
     match reply.status {
         StatusCode::OK => Ok(reply.body),
@@ -204,10 +203,10 @@ fn response_body(reply: client::Reply) -> Result<bytes::Bytes, JoinError> {
     }
 }
 
-/// Checks that a node's name is a DNS name in lower case, as Kubernetes has it.
+/// Checks that a node name is a lower-case DNS subdomain, as Kubernetes requires.
 ///
 /// # Errors
-/// A sentence.
+/// It is not.
 pub fn check_node_name(name: &str) -> Result<(), String> {
     let good = |label: &str| {
         let bytes = label.as_bytes();

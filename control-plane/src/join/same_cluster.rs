@@ -1,4 +1,4 @@
-//! Whether the data on a server's disk is of the cluster that its settings name.
+//! Checks that a server's local data belongs to the cluster that it is configured to join.
 
 use std::time::Duration;
 
@@ -8,12 +8,11 @@ use skiff_token::{CaBundle, Token};
 
 use super::{ServerUrl, client};
 
-/// How long the server that is named may take to answer: it may be down, as all may be
-/// after a power cut.
+/// Short, because after a power failure all servers may be down.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Returns a sentence where `server` is certainly not of the cluster that these CAs are of. The token tells
-/// without a question, unless it is a password alone or the CAs were replaced since it was made.
+/// Fails only if `server` certainly belongs to another cluster than the CA bundle `own`. The token's hash
+/// decides without a request, unless it has none or predates a CA rotation.
 pub async fn check_same_cluster(server: &ServerUrl, token: &Token, own: &[u8]) -> Result<(), String> {
     let is_own = |hash| CaBundle::from_pem(own.to_vec()).is_ok_and(|bundle| bundle.hash() == hash);
     if token.ca_hash.is_some_and(is_own) {
@@ -35,7 +34,7 @@ pub async fn check_same_cluster(server: &ServerUrl, token: &Token, own: &[u8]) -
     }
 }
 
-/// Whether two bundles of CAs have one in common.
+/// Whether two CA bundles share a certificate.
 #[must_use]
 pub fn have_common_ca(own: &[u8], theirs: &[u8]) -> bool {
     let theirs: Vec<CertificateDer<'_>> = CertificateDer::pem_slice_iter(theirs).flatten().collect();

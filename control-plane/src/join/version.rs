@@ -1,9 +1,9 @@
-//! Whether servers of two versions may be of one cluster.
+//! The version skew check of a joining server.
 
-/// Compares the version of a server that joins with that of the cluster: answers what is worth a warning.
+/// Compares a joining server's version with the cluster's; returns a warning if they differ.
 ///
 /// # Errors
-/// They are too far apart, or one is no version.
+/// They are too far apart, or one cannot be parsed.
 pub(super) fn compare(own: &str, cluster: &str) -> Result<Option<String>, String> {
     if own == cluster {
         return Ok(None);

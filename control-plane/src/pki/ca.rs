@@ -1,4 +1,4 @@
-//! A CA: its certificate, what is above it, and its key.
+//! A certificate authority: its certificate, chain and key.
 
 use std::path::Path;
 use std::time::{Duration, SystemTime};
@@ -16,31 +16,30 @@ use super::subjects::{self, Request, Use};
 use super::{CertificateInfo, DAY, keys};
 use crate::files;
 
-/// How long a CA is made for.
+/// The validity period of a generated CA.
 const CA_VALIDITY_DAYS: u32 = 3650;
-/// Certificates begin a while ago, for clocks that go wrong: this long, or this part of
-/// their life.
+/// Certificates are backdated to tolerate clock skew: by this much, or by this fraction of a short lifetime.
 const BACKDATE: Duration = Duration::from_secs(60 * 60);
 const BACKDATE_DIVISOR: u32 = 20;
-/// What a CA may do.
+/// The key usages of a CA.
 const CA_KEY_USAGES: [KeyUsagePurpose; 3] =
     [KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
 
 /// A CA, with its key.
 pub struct CertificateAuthority {
-    /// What is shown with the certificates that it issues, as PEM.
+    /// The PEM chain to append to the certificates that it issues.
     pub(super) chain: String,
     pub(super) der: CertificateDer<'static>,
     pub(super) key: KeyPair,
-    /// When it ends.
+    /// When it expires.
     pub(super) not_after: SystemTime,
 }
 
 impl CertificateAuthority {
-    /// Reads and checks one.
+    /// Loads and validates a CA.
     ///
     /// # Errors
-    /// It cannot be read, is no CA, has ended, or the key is not its own.
+    /// It is unreadable, not a CA or expired, or the key does not match.
     pub fn load(cert: &Path, key: &Path) -> Result<CertificateAuthority, String> {
         let missing = |path: &Path| format!("{} is missing", path.display());
         let pem = files::read(cert)?.ok_or_else(|| missing(cert))?;
@@ -48,7 +47,7 @@ impl CertificateAuthority {
         CertificateAuthority::read(pem, &key_pem, cert, key)
     }
 
-    /// Checks one whose files hold this; the paths are for errors.
+    /// Validates a CA from its files' contents; the paths are for errors.
     pub(super) fn read(
         pem: Vec<u8>,
         key_pem: &[u8],
@@ -72,7 +71,7 @@ impl CertificateAuthority {
         Ok(CertificateAuthority { chain: chain(&pem, &facts), der, key: pair, not_after: own.not_after })
     }
 
-    /// Certifies a key for a lifetime; returns the certificate and the CAs above it, as PEM.
+    /// Issues a certificate for a key; returns it with its chain, as PEM.
     pub(super) fn issue(
         &self,
         request: &Request,
@@ -102,14 +101,13 @@ impl CertificateAuthority {
         Ok(format!("{}{}", certificate.pem(), self.chain))
     }
 
-    /// Begin and end of a certificate that is to last so long.
+    /// NotBefore and NotAfter for this lifetime.
     pub(super) fn term(&self, now: SystemTime, lifetime: Duration) -> (OffsetDateTime, OffsetDateTime) {
         let begin = now - BACKDATE.min(lifetime / BACKDATE_DIVISOR);
         (keys::calendar(begin), keys::calendar((now + lifetime).min(self.not_after)))
     }
 
-    /// Certifies another CA too: who trusts this one alone believes what that one certifies, if he is shown
-    /// this certificate.
+    /// Cross-signs another CA, so that clients that trust only this one accept its certificates.
     pub(super) fn cross_sign(&self, other: &CertificateAuthority, now: SystemTime) -> Result<String, String> {
         let failed = |e: rcgen::Error| format!("failed to cross-sign the new CA with the current one: {e}");
         let (_, parsed) = X509Certificate::from_der(&other.der).map_err(|e| e.to_string())?;
@@ -131,12 +129,12 @@ impl CertificateAuthority {
         params.signed_by(&other.key, &issuer).map(|certificate| certificate.pem()).map_err(failed)
     }
 
-    /// True if both are of the same certificate.
+    /// Whether both have the same certificate.
     pub(super) fn is(&self, other: &CertificateAuthority) -> bool {
         self.der == other.der
     }
 
-    /// True if the first of these certificates is by this CA.
+    /// Whether this CA issued the first of these certificates.
     pub(super) fn issued(&self, pem: &[u8]) -> bool {
         let Ok(leaf) = CertificateDer::from_pem_slice(pem) else { return false };
         let Ok((_, leaf)) = X509Certificate::from_der(&leaf) else { return false };
@@ -145,9 +143,9 @@ impl CertificateAuthority {
     }
 }
 
-/// The certificates of a CA's file in the order in which they are shown: one of it by another CA comes before
-/// its own. OpenSSL follows the first one of the name it looks for and no other; who trusts the new CA
-/// already stops before either.
+/// A CA file's certificates in the order to send them: a cross-signed certificate before the self-signed one.
+/// OpenSSL follows only the first certificate with the issuer's name; clients that already trust the new CA
+/// stop before either.
 fn chain(pem: &[u8], facts: &[CertificateInfo]) -> String {
     let by_others = |at: usize| at > 0 && facts[at].public_key == facts[0].public_key;
     let (mut first, mut then) = (String::new(), String::new());
@@ -160,12 +158,12 @@ fn chain(pem: &[u8], facts: &[CertificateInfo]) -> String {
     first + &then
 }
 
-/// Makes a CA that certifies itself; returns it and its key, as PEM.
+/// Generates a self-signed CA; returns the certificate and key as PEM.
 pub(super) fn make(title: &str, now: SystemTime) -> Result<(String, String), String> {
     let failed = |e: rcgen::Error| format!("failed to generate a CA: {e}");
     let mut params = CertificateParams::new(Vec::new()).map_err(failed)?;
     let mut name = DistinguishedName::new();
-    // The time tells CAs of the same title apart.
+    // The timestamp distinguishes CAs with the same title.
     let made = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
     name.push(DnType::CommonName, format!("{title}@{made}"));
     params.distinguished_name = name;

@@ -1,4 +1,4 @@
-//! What stands in a certificate.
+//! The fields of an X.509 certificate.
 
 use std::net::IpAddr;
 use std::time::{Duration, SystemTime};
@@ -7,18 +7,18 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use x509_parser::prelude::{ASN1Time, FromDer, GeneralName, X509Certificate};
 
-/// The most certificates that are read of a file.
+/// The maximum number of certificates in a file.
 const MAX_CERTIFICATES: usize = 32;
 
-/// A certificate is renewed this long before its end.
+/// How long before expiry a certificate is renewed.
 const RENEW_BEFORE: Duration = Duration::from_secs(120 * 24 * 60 * 60);
 
-/// How long before its end a certificate of such a life is renewed.
+/// The renewal window for this lifetime.
 pub(super) fn renewal_time(life: Duration) -> Duration {
     RENEW_BEFORE.min(life / 3)
 }
 
-/// What stands in a certificate.
+/// The fields of an X.509 certificate.
 #[derive(Debug, Clone)]
 pub struct CertificateInfo {
     /// Its subject, in full.
@@ -27,25 +27,25 @@ pub struct CertificateInfo {
     pub common_name: Option<String>,
     /// The organizations of its subject: Kubernetes' groups.
     pub organizations: Vec<String>,
-    /// Names and addresses it is for.
+    /// Its subject alternative names.
     pub names: Vec<String>,
-    /// When it begins.
+    /// The start of its validity.
     pub not_before: SystemTime,
-    /// When it ends.
+    /// When it expires.
     pub not_after: SystemTime,
-    /// It certifies others.
+    /// Whether it is a CA certificate.
     pub is_authority: bool,
-    /// What it may be used for: `ServerAuth`, `ClientAuth`.
+    /// Its extended key usages: `ServerAuth`, `ClientAuth`.
     pub usages: Vec<&'static str>,
-    /// The public key, as it stands in it.
+    /// The raw public key.
     pub(super) public_key: Vec<u8>,
 }
 
 impl CertificateInfo {
-    /// Those of every certificate in a PEM file.
+    /// Parses every certificate in a PEM file.
     ///
     /// # Errors
-    /// Not PEM, or a certificate cannot be read.
+    /// The PEM or a certificate is malformed.
     pub fn all(pem: &[u8]) -> Result<Vec<CertificateInfo>, String> {
         let mut facts = Vec::new();
         for der in CertificateDer::pem_slice_iter(pem) {
@@ -57,10 +57,10 @@ impl CertificateInfo {
         Ok(facts)
     }
 
-    /// Those of one.
+    /// Parses one certificate.
     ///
     /// # Errors
-    /// It cannot be read.
+    /// It is malformed.
     pub fn of(der: &CertificateDer<'_>) -> Result<CertificateInfo, String> {
         let (_, parsed) = X509Certificate::from_der(der).map_err(|e| format!("invalid certificate: {e}"))?;
         let text =
@@ -84,15 +84,14 @@ impl CertificateInfo {
         })
     }
 
-    /// True if it is time for a new one: 120 days before its end, or for the last third of a
-    /// shorter life.
+    /// Whether it is due for renewal: 120 days before expiry, or in the last third of a shorter lifetime.
     #[must_use]
     pub fn is_due(&self, now: SystemTime) -> bool {
         let life = self.not_after.duration_since(self.not_before).unwrap_or_default();
         self.ends_within(now, renewal_time(life))
     }
 
-    /// What it may be used for, as one text.
+    /// Its usages, comma-separated.
     #[must_use]
     pub fn usage_text(&self) -> String {
         match self.is_authority {
@@ -101,7 +100,7 @@ impl CertificateInfo {
         }
     }
 
-    /// True if it ends within this time.
+    /// Whether it expires within this time.
     #[must_use]
     pub fn ends_within(&self, now: SystemTime, time: Duration) -> bool {
         self.not_after <= now + time

@@ -1,5 +1,5 @@
-//! Certificates that users ask for: what stands in a request is certified as it is, since
-//! somebody has approved it.
+//! Signs approved CertificateSigningRequests, with the subject and SANs as requested. Upstream:
+//! `pkg/controller/certificates/authority`.
 
 use std::net::IpAddr;
 use std::time::{Duration, SystemTime};
@@ -18,11 +18,11 @@ use super::keys::{self, BITS, SEQUENCE, element};
 use super::{Ca, CertificateAuthority, Pki};
 
 impl Pki {
-    /// Certifies a request, in PEM, with its subject and names, for these usages (as Kubernetes calls them);
-    /// at most so long, and no longer than certificates are made for here.
+    /// Signs a PEM CSR with its subject and SANs for these usages (by Kubernetes' names). The lifetime is
+    /// capped at that of this server's certificates.
     ///
     /// # Errors
-    /// The request is malformed or not signed by its own key, or it or a usage cannot be used.
+    /// The CSR is malformed or not signed by its own key, or its key or a usage is unsupported.
     pub fn certify(
         &self,
         ca: Ca,
@@ -65,8 +65,8 @@ impl CertificateAuthority {
         Ok(format!("{}{}", keys::pem("CERTIFICATE", &certificate), self.chain))
     }
 
-    /// The same certificate for another subject, byte for byte: a user may be in several groups, which
-    /// are attributes of one kind, of which the library knows one each.
+    /// Re-signs the certificate with this raw subject: a user may be in several groups, and rcgen supports
+    /// only one attribute of each type.
     fn rename(&self, certificate: &[u8], subject: &[u8]) -> Result<Vec<u8>, String> {
         let unread =
             |error: &dyn std::fmt::Display| format!("failed to parse the issued certificate: {error}");
@@ -90,7 +90,7 @@ impl CertificateAuthority {
     }
 }
 
-/// How many bytes of an element of DER come before its content.
+/// The length of a DER element's header.
 fn header_len(element: &[u8]) -> usize {
     match element.get(1) {
         Some(length) if length & 0x80 != 0 => 2 + usize::from(length & 0x7f),
@@ -98,7 +98,7 @@ fn header_len(element: &[u8]) -> usize {
     }
 }
 
-/// The names and addresses that a request is for.
+/// The SANs of a CSR.
 fn names(request: &X509CertificationRequest<'_>) -> Result<Vec<SanType>, String> {
     let mut all = Vec::new();
     for extension in request.requested_extensions().into_iter().flatten() {
@@ -145,7 +145,7 @@ fn add_usages(params: &mut CertificateParams, usages: &[String]) -> Result<(), S
             "email protection" | "s/mime" => Err(Purpose::EmailProtection),
             "timestamping" => Err(Purpose::TimeStamping),
             "ocsp signing" => Err(Purpose::OcspSigning),
-            // To sign others is a CA's.
+            // Certificate signing is reserved for CAs.
             other => return Err(format!("unsupported key usage {other:?}")),
         };
         match usage {

@@ -1,5 +1,5 @@
-//! Tells how long certificates are good: as a metric, and in the log when one that should have been renewed
-//! was not, or a CA needs a successor.
+//! Certificate expiry monitoring: a metric, and warnings for a certificate that was not renewed or a CA that
+//! needs rotation. K3s: `pkg/certmonitor`.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -9,9 +9,9 @@ use prometheus::{GaugeVec, Opts};
 
 use super::{Ca, CertificateFile, DAY, Pki};
 
-/// A CA is told of this long before its end, or for the last third of a shorter life.
+/// How long before a CA's expiry warnings start, or in the last third of a shorter lifetime.
 const CA_WARNING_PERIOD: Duration = Duration::from_secs(365 * 24 * 60 * 60);
-/// The same is told again after this time.
+/// How often a warning is repeated.
 const WARNING_INTERVAL: Duration = DAY;
 
 /// Under K3s's name, which dashboards know.
@@ -27,17 +27,17 @@ static REMAINING: LazyLock<GaugeVec> = LazyLock::new(|| {
     gauge
 });
 
-/// What needs attention: a file, and what Kubernetes' events call the reason.
+/// A file that needs attention, and the event reason.
 type Notice = (String, &'static str);
 
-/// Looks at the certificates of a server, again and again.
+/// Checks a server's certificates for expiry.
 #[derive(Debug, Default)]
 pub struct ExpiryMonitor {
     warned: BTreeMap<Notice, SystemTime>,
 }
 
 impl ExpiryMonitor {
-    /// Sets the metric, and warns of what is new or was told long ago.
+    /// Updates the metric, and logs the warnings that are new or due again.
     ///
     /// # Errors
     /// A file cannot be read.
@@ -78,7 +78,7 @@ const LEAF: &str = "CertificateExpirationWarning";
 const AUTHORITY: &str = "CACertificateExpirationWarning";
 
 fn measure(checked: &[CertificateFile], now: SystemTime) {
-    // A CA stands in several files; one that is replaced has a second certificate.
+    // A CA appears in several files, and a rotated one has a second certificate.
     let mut soonest: BTreeMap<(String, String), f64> = BTreeMap::new();
     for facts in checked.iter().flat_map(|checked| &checked.facts) {
         let left = match facts.not_after.duration_since(now) {

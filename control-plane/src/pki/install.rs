@@ -1,7 +1,7 @@
-//! Replaces several files as one: what belongs together is never there in part after a crash.
+//! Crash-safe replacement of several related files.
 //!
-//! The new files are written into a directory beside, whose name then says that they are whole; from there
-//! they are put in place. A start finishes what a crash has left.
+//! The new files are written to a staging directory, which is renamed once complete; they are installed from
+//! there. The next start finishes an interrupted installation.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -14,13 +14,12 @@ use crate::files;
 /// Files by their names below `server/tls`.
 pub type Files = BTreeMap<String, Vec<u8>>;
 
-/// Whole and to be put in place.
+/// The complete staging directory.
 const NEXT: &str = "next";
-/// Not whole yet.
+/// The staging directory while it is being written.
 const UNFINISHED: &str = "next.unfinished";
 
-/// Writes the files that are not the same; moves what was there into a directory beside. Returns which were
-/// there and different.
+/// Writes the files that differ, moving the old ones aside, and returns the names of those replaced.
 pub(super) fn install(tls: &Path, wanted: &Files) -> Result<Vec<String>, String> {
     finish(tls)?;
     let mut changed = Vec::new();
@@ -42,7 +41,7 @@ pub(super) fn install(tls: &Path, wanted: &Files) -> Result<Vec<String>, String>
     finish(tls)
 }
 
-/// Puts files in place that are whole and wait for it. Returns which were there and different.
+/// Installs the files of a complete staging directory, and returns the names of those replaced.
 pub(super) fn finish(tls: &Path) -> Result<Vec<String>, String> {
     let next = tls.join(NEXT);
     let mut replaced = Vec::new();

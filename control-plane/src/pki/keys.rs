@@ -1,4 +1,4 @@
-//! Private keys in the forms that tools write, and requests for certificates.
+//! Parsing of private keys, PEM and CSRs.
 
 use std::time::{Duration, SystemTime};
 
@@ -10,7 +10,7 @@ use rustls::pki_types::{
     CertificateSigningRequestDer, PrivateKeyDer, PrivatePkcs8KeyDer, SubjectPublicKeyInfoDer,
 };
 
-/// OIDs, as DER: what kind of key, and which curve.
+/// DER-encoded OIDs of key algorithms and curves.
 const EC: &[u8] = &[0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01];
 const P256: &[u8] = &[0x06, 0x08, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07];
 const P384: &[u8] = &[0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x22];
@@ -38,7 +38,7 @@ fn of_der(key: &PrivateKeyDer<'_>) -> Result<KeyPair, String> {
         .map_err(|_| "unsupported private key: expected RSA, P-256, P-384 or Ed25519".to_owned())
 }
 
-/// Checks the key for service accounts. A file of public keys alone signs nothing.
+/// Checks that the service account key file contains a private key.
 pub(super) fn check_service_key(pem: &[u8]) -> Result<(), String> {
     if PrivateKeyDer::from_pem_slice(pem).is_err() {
         return Err(match SubjectPublicKeyInfoDer::from_pem_slice(pem) {
@@ -49,7 +49,7 @@ pub(super) fn check_service_key(pem: &[u8]) -> Result<(), String> {
     read(pem).map(drop)
 }
 
-/// The public part of every key in a file, in order; some are there without the private one.
+/// The public key of every key in a file, in order; retired keys have no private part.
 pub(super) fn public_parts(pem: &[u8]) -> Result<Vec<String>, String> {
     let mut parts = Vec::new();
     for key in PrivateKeyDer::pem_slice_iter(pem) {
@@ -60,8 +60,7 @@ pub(super) fn public_parts(pem: &[u8]) -> Result<Vec<String>, String> {
     Ok(parts)
 }
 
-/// A new key for service accounts, with the public parts of those in use behind it: what they
-/// have signed stays good.
+/// A new service account key, followed by the current public keys so that issued tokens stay valid.
 pub(super) fn rotate_service_key(new: &[u8], in_use: &[u8]) -> Result<Vec<u8>, String> {
     check_service_key(new)?;
     let mut text = lines_of(new, |_| true);
@@ -99,7 +98,7 @@ fn lines_of(pem: &[u8], wanted: impl Fn(&str) -> bool) -> String {
     text
 }
 
-/// The curve that such a key names: what stands in it, since nothing else says.
+/// The curve of a SEC1 key, found by searching for its OID.
 fn curve(sec1: &[u8]) -> Result<&'static [u8], String> {
     let has = |oid: &[u8]| sec1.windows(oid.len()).any(|window| window == oid);
     match (has(P256), has(P384)) {
@@ -141,8 +140,7 @@ pub(super) fn pem(label: &str, der: &[u8]) -> String {
     lines + &format!("-----END {label}-----\n")
 }
 
-/// The key that a request for a certificate is about, in DER or PEM; the request
-/// must be signed by it.
+/// The public key of a DER or PEM CSR, whose signature is verified.
 pub(super) fn requested(csr: &[u8]) -> Result<PublicKey, String> {
     let der = match csr.starts_with(b"-----BEGIN") {
         true => CertificateSigningRequestDer::from_pem_slice(csr)
@@ -154,7 +152,7 @@ pub(super) fn requested(csr: &[u8]) -> Result<PublicKey, String> {
         .map_err(|e| format!("invalid CSR: {e}"))
 }
 
-/// A time as certificates hold it.
+/// Converts a time for rcgen.
 pub(super) fn calendar(at: SystemTime) -> time::OffsetDateTime {
     let epoch = rcgen::date_time_ymd(1970, 1, 1);
     let since: Duration = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();

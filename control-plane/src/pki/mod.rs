@@ -1,9 +1,8 @@
-//! CAs and certificates: K3s's files below `server/tls`.
+//! CAs and certificates, in K3s's files under `server/tls`. K3s: `pkg/daemons/control/deps`.
 //!
-//! Whatever is there before the first start is used: an operator may place own CAs, alone or below a root.
-//! What is missing is made. Certificates are regenerated well before they end, while the server runs; whoever
-//! serves by them reads changed files again. A CA is replaced while it is in use by one that it vouches for;
-//! see `rotation.rs`.
+//! Files that exist before the first start are used, so an operator can provide custom root or intermediate
+//! CAs; missing ones are generated. Certificates are renewed at runtime, well before expiry, and listeners
+//! reload changed files. A CA is rotated online by cross-signing; see `rotation.rs`.
 
 mod ca;
 mod certificate_info;
@@ -47,18 +46,18 @@ pub use self::ExpiryMonitor as Expiry;
 
 /// A day.
 pub const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-/// How long certificates are made for, unless told otherwise.
+/// The default certificate lifetime.
 pub const LIFETIME: Duration = Duration::from_secs(365 * 24 * 60 * 60);
-/// The shortest time to make them for.
+/// The minimum certificate lifetime.
 pub const MIN_LIFETIME: Duration = Duration::from_secs(60);
-/// The longest: a century.
+/// The maximum certificate lifetime: a century.
 pub const MAX_LIFETIME: Duration = Duration::from_secs(36_500 * 24 * 60 * 60);
 /// The key that signs service accounts' tokens.
 pub const SERVICE_KEY: &str = "service.key";
 
-/// Looks at the certificates while one is due for renewal, if they live that short.
+/// How many checks fall within the renewal window of a short-lived certificate.
 const CHECKS_PER_RENEWAL_WINDOW: u32 = 10;
-/// The pauses between two looks.
+/// The bounds of the check interval.
 const CHECK_INTERVAL_RANGE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60 * 60));
 
 /// The files that servers share, below `server/tls`.
@@ -67,13 +66,12 @@ pub fn shared_files() -> impl Iterator<Item = String> {
     pairs.chain([SERVICE_KEY.to_owned()])
 }
 
-/// Who this server is, in its certificates.
+/// The SANs of this server's certificates.
 #[derive(Debug, Clone, Default)]
 pub struct Names {
     /// Its own names and addresses.
     pub own: Vec<String>,
-    /// More names of the port that clients and nodes use: load balancers, the
-    /// cluster's own names for its API.
+    /// Additional SANs of the supervisor port: load balancers and the API server's in-cluster names.
     pub public: Vec<String>,
 }
 
@@ -90,12 +88,12 @@ pub enum NodeCertificate {
     ClientController,
 }
 
-/// The state of a certificate, for who looks after it.
+/// A parsed certificate file.
 #[derive(Debug, Clone)]
 pub struct CertificateFile {
     /// Its file, below `server/tls`.
     pub file: String,
-    /// What is in it: the certificate itself, then the CAs above it.
+    /// The certificate, followed by its chain.
     pub facts: Vec<CertificateInfo>,
 }
 
@@ -110,20 +108,19 @@ pub struct Pki {
 }
 
 impl Pki {
-    /// Those in this directory, for a server of these names.
+    /// The PKI in this directory, for a server with these SANs.
     #[must_use]
     pub fn new(dir: PathBuf, names: Names) -> Pki {
         Pki { dir, names: Mutex::new(names), lifetime: LIFETIME, writing: Mutex::new(()) }
     }
 
-    /// Makes certificates for this long, between [`MIN_LIFETIME`] and [`MAX_LIFETIME`].
+    /// Sets the certificate lifetime, clamped to [`MIN_LIFETIME`] and [`MAX_LIFETIME`].
     #[must_use]
     pub fn with_lifetime(self, lifetime: Duration) -> Pki {
         Pki { lifetime: lifetime.clamp(MIN_LIFETIME, MAX_LIFETIME), ..self }
     }
 
-    /// The pause between two looks at the certificates: several fall into the time in which
-    /// one is due for renewal.
+    /// How often to check the certificates, so that several checks fall within the renewal window.
     #[must_use]
     pub fn check_interval(&self) -> Duration {
         (certificate_info::renewal_time(self.lifetime) / CHECKS_PER_RENEWAL_WINDOW)
@@ -136,22 +133,22 @@ impl Pki {
         &self.dir
     }
 
-    /// A file in it: `path` without its ending, which is `.crt` or `.key`.
+    /// The path of a file; `ending` is `crt` or `key`.
     #[must_use]
     pub fn file(&self, path: &str, ending: &str) -> PathBuf {
         self.dir.join(format!("{path}.{ending}"))
     }
 
-    /// True if the CAs are all there.
+    /// Whether all CA files exist.
     #[must_use]
     pub fn has_cas(&self) -> bool {
         Ca::ALL.iter().all(|ca| self.file(ca.path(), "crt").exists() && self.file(ca.path(), "key").exists())
     }
 
-    /// Makes the CAs that are missing, and the key for service accounts; checks those that are there.
+    /// Generates missing CAs and the service account key, and validates existing ones.
     ///
     /// # Errors
-    /// Half of a pair is missing, or one cannot be used.
+    /// A certificate lacks its key or the reverse, or a CA is unusable.
     pub fn ensure_cas(&self) -> Result<(), String> {
         let _writing = self.writing.lock();
         install::finish(&self.dir)?;
@@ -163,12 +160,12 @@ impl Pki {
                 }
                 (false, false) => {
                     let (cert_pem, key_pem) = ca::make(ca.title(), SystemTime::now())?;
-                    // The certificate last: both are there, or the pair is regenerated.
+                    // Write the certificate last, so that its presence implies the key's.
                     files::write(&key, key_pem.as_bytes())?;
                     files::write(&cert, cert_pem.as_bytes())?;
                 }
-                // Ours write the key first: one without a certificate was not used yet,
-                // unless it was placed by hand, and then its other half is missed too.
+                // A key without a certificate is either unused or half of a custom CA, so the operator
+                // decides.
                 (true, false) => return Err(half(&cert, &key)),
                 (false, true) => return Err(half(&key, &cert)),
             }
@@ -180,8 +177,8 @@ impl Pki {
         }
     }
 
-    /// Puts what servers share in place, all of it or, after a crash, at the next start. What was there and
-    /// different is moved into a directory beside; returns which files these are.
+    /// Installs the shared files; after a crash the next start finishes that. Files that differ are moved
+    /// aside, and their names are returned.
     ///
     /// # Errors
     /// A file operation failed; the message names the path.
@@ -199,7 +196,7 @@ impl Pki {
         self.renew(now, |_| false)
     }
 
-    /// Makes these certificates again, whatever their age; all if `only` is empty.
+    /// Reissues the certificates of these services regardless of age; all if `only` is empty.
     ///
     /// # Errors
     /// As [`Pki::ensure_leaves`].
@@ -207,8 +204,7 @@ impl Pki {
         self.renew(now, |leaf| only.is_empty() || only.iter().any(|name| name == leaf.service))
     }
 
-    /// The same by one who does not know the server's names: each certificate keeps
-    /// those that it has. One that is not there is not made.
+    /// Like [`Pki::rotate`], but each certificate keeps its SANs, and missing certificates are not created.
     ///
     /// # Errors
     /// As [`Pki::ensure_leaves`].
@@ -256,8 +252,7 @@ impl Pki {
     ) -> Result<(), String> {
         let key = KeyPair::generate().map_err(|e| format!("failed to generate a key: {e}"))?;
         let pem = authority.issue(&leaf.request(names), &key, now, self.lifetime)?;
-        // A reader that meets the new key with the old certificate keeps what it has,
-        // and looks again.
+        // A reader that sees the new key with the old certificate keeps its current pair and retries.
         let (key_file, certificate) = (self.file(leaf.path, "key"), self.file(leaf.path, "crt"));
         files::write_together(&[(&key_file, key.serialize_pem().as_bytes()), (&certificate, pem.as_bytes())])
     }
@@ -275,7 +270,7 @@ impl Pki {
         let Some(own) = facts.first() else { return false };
         let names: BTreeSet<&str> = own.names.iter().map(String::as_str).collect();
         let fits = keys::read(&key).is_ok_and(|key| own.public_key == key.public_key_raw());
-        // One that an ending CA makes would not last longer than this one.
+        // Renewing is pointless if the CA expires as early as the certificate.
         let ends_early = own.is_due(now) && authority.not_after > own.not_after + DAY;
         fits && authority.issued(&pem)
             && !ends_early
@@ -291,7 +286,7 @@ impl Pki {
         CertificateAuthority::load(&self.file(ca.path(), "crt"), &self.file(ca.path(), "key"))
     }
 
-    /// The CAs of the port that clients and nodes use, as PEM.
+    /// The PEM bundle of a CA.
     ///
     /// # Errors
     /// A file operation failed; the message names the path.
@@ -300,13 +295,12 @@ impl Pki {
         files::read(&path)?.ok_or_else(|| format!("{} is missing", path.display()))
     }
 
-    /// The names that this server's certificates are made for.
+    /// The SANs of this server's certificates.
     pub(crate) fn names(&self) -> Names {
         self.names.lock().clone()
     }
 
-    /// Signs what a node asks for. Only the key is taken from its request: name, rights and end are the
-    /// server's to say.
+    /// Signs a node's CSR. Only the key is taken from it: the server decides the subject, usages and expiry.
     ///
     /// # Errors
     /// The request is malformed or not signed by its own key.
@@ -324,7 +318,7 @@ impl Pki {
         self.authority(ca)?.issue(&request, &key, now, self.lifetime)
     }
 
-    /// What is in every file of certificates.
+    /// Parses every certificate file.
     ///
     /// # Errors
     /// A file operation failed; the message names the path.

@@ -1,8 +1,9 @@
-//! CAs that take over from those in use.
+//! Builds the files of a CA rotation. K3s: `contrib/util/rotate-default-ca-certs.sh`.
 //!
-//! The new CA stands first in its file and certifies from then on. Behind it stand a certificate of it by the
-//! old one, and the old one itself. So it does not matter who takes over the files when: who has them trusts
-//! both, and shows a chain that also leads to the old CA, which is all that the others know.
+//! The new CA comes first in its file and signs from then on. It is followed by its cross-signed certificate
+//! and by the old CA. The order in which nodes install the files is therefore irrelevant: a node that has
+//! them trusts both CAs, and presents a chain that also leads to the old CA, the only one that the others
+//! know.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -21,22 +22,22 @@ use super::subjects::{Request, Use};
 use super::{Ca, CertificateAuthority, Pki, SERVICE_KEY, ca, keys};
 use crate::files;
 
-/// What servers share from now on.
+/// The shared files after a rotation.
 #[derive(Debug)]
 pub struct CaRotation {
-    /// The files: all of them.
+    /// All shared files.
     pub files: Files,
-    /// The files with an old CA, and how many certificates stay when that goes.
+    /// For each file with an old CA, how many certificates remain once that is dropped.
     pub own: BTreeMap<String, usize>,
 }
 
 impl Pki {
-    /// CAs in place of those in use: the ones that were placed, the others staying as they are; all
-    /// regenerated where none was placed. Changes nothing.
+    /// Plans a rotation to the provided CAs, keeping the others; if none is provided, all are generated.
+    /// Changes nothing.
     ///
     /// # Errors
-    /// Half of a pair is missing, or one cannot be used. Without `force` also where who trusts the CA in use
-    /// would not believe the new one.
+    /// A certificate lacks its key or the reverse, or a CA is unusable. Without `force`, also if clients that
+    /// trust the current CA would reject the new one.
     pub fn plan_rotation(&self, placed: &Files, force: bool, now: SystemTime) -> Result<CaRotation, String> {
         let mut rotation = CaRotation { files: self.shared()?, own: BTreeMap::new() };
         for ca in Ca::ALL {
@@ -69,7 +70,7 @@ impl Pki {
         Ok(rotation)
     }
 
-    /// The certificates of a new CA, with the one in use behind them; `None` if that is the same.
+    /// The new CA's certificates, followed by the current CA; `None` if they are the same CA.
     fn with_old_ca(
         &self,
         ca: Ca,
@@ -136,7 +137,7 @@ pub(super) fn service_key() -> Result<Vec<u8>, String> {
     Ok(key.serialize_pem().into_bytes())
 }
 
-/// Checks that who trusts these certificates alone believes what a CA certifies.
+/// Checks that a client that trusts only `trusted` accepts certificates from this CA.
 fn verify_trust(trusted: &[u8], authority: &CertificateAuthority, now: SystemTime) -> Result<(), String> {
     let request = Request {
         common_name: "trial".to_owned(),

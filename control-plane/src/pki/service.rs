@@ -1,4 +1,4 @@
-//! The keys of service accounts' tokens: one signs, and what older ones have signed stays good.
+//! Service account token keys: one signs, and older ones still verify.
 
 use super::{Pki, SERVICE_KEY, keys};
 use crate::files;

@@ -1,5 +1,5 @@
-//! Who there is: the CAs, and whom they certify. The names are frozen: Kubernetes' rights and K3s's tools go
-//! by them.
+//! The CAs and the subjects of their certificates. The names are frozen: Kubernetes RBAC and K3s's tools
+//! depend on them.
 
 use std::net::IpAddr;
 
@@ -12,15 +12,15 @@ use super::{Names, NodeCertificate};
 /// A CA.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ca {
-    /// Certifies the ports that clients and nodes use.
+    /// Signs serving certificates.
     Server,
-    /// Certifies clients.
+    /// Signs client certificates.
     Client,
-    /// Certifies the proxy in front of extension API servers.
+    /// Signs the front proxy's certificate for aggregated API servers.
     RequestHeader,
-    /// Certifies the store's client port, and its clients.
+    /// Signs etcd's serving and client certificates.
     EtcdServer,
-    /// Certifies members of the store to each other.
+    /// Signs etcd's peer certificates.
     EtcdPeer,
 }
 
@@ -28,7 +28,7 @@ impl Ca {
     /// All of them.
     pub const ALL: [Ca; 5] = [Ca::Server, Ca::Client, Ca::RequestHeader, Ca::EtcdServer, Ca::EtcdPeer];
 
-    /// Its files below `server/tls`, without their endings.
+    /// The path of its files under `server/tls`, without the extension.
     #[must_use]
     pub fn path(self) -> &'static str {
         match self {
@@ -40,7 +40,7 @@ impl Ca {
         }
     }
 
-    /// What one that is made is called.
+    /// The common name prefix of a generated CA.
     #[must_use]
     pub fn title(self) -> &'static str {
         match self {
@@ -53,18 +53,18 @@ impl Ca {
     }
 }
 
-/// What a certificate is for.
+/// The extended key usage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Use {
-    /// To be connected to.
+    /// Server authentication.
     Server,
-    /// To connect.
+    /// Client authentication.
     Client,
     /// Both.
     Both,
 }
 
-/// Which names stand in a certificate.
+/// Which SANs a certificate has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Sans {
     None,
@@ -72,14 +72,14 @@ enum Sans {
     OwnAndPublic,
 }
 
-/// A certificate of the server's own.
+/// One of the server's own leaf certificates.
 #[derive(Debug)]
 pub struct Leaf {
-    /// Its files below `server/tls`, without their endings.
+    /// The path of its files under `server/tls`, without the extension.
     pub path: &'static str,
     /// What `certificate rotate --service` calls it.
     pub service: &'static str,
-    /// Who certifies it.
+    /// Its issuer.
     pub ca: Ca,
     common_name: &'static str,
     organization: Option<&'static str>,
@@ -87,7 +87,7 @@ pub struct Leaf {
     sans: Sans,
 }
 
-/// What shall stand in a certificate.
+/// The contents of a certificate to issue.
 #[derive(Debug)]
 pub(super) struct Request {
     pub(super) common_name: String,
@@ -161,7 +161,7 @@ impl Leaf {
     }
 }
 
-/// What stands in a certificate for a node.
+/// The issuer and contents of a node's certificate.
 pub(super) fn for_node(kind: NodeCertificate, node: &str, addresses: &[IpAddr]) -> (Ca, Request) {
     let request = |common_name: &str, organization: Option<&str>| Request {
         common_name: common_name.to_owned(),
@@ -183,7 +183,7 @@ pub(super) fn for_node(kind: NodeCertificate, node: &str, addresses: &[IpAddr]) 
     }
 }
 
-/// The subject of a certificate, for another one of the same subject.
+/// Copies a certificate's subject.
 pub(super) fn of(certificate: &X509Certificate<'_>) -> Result<DistinguishedName, String> {
     let unknown = || format!("the subject {} has unsupported attributes", certificate.subject());
     let mut name = DistinguishedName::new();

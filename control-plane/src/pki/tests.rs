@@ -82,7 +82,7 @@ fn rotation_takes_those_that_are_asked_for() {
 }
 
 #[test]
-fn own_authorities_are_used() {
+fn custom_cas_are_used() {
     let dir = tempfile::tempdir().unwrap();
     let tls = dir.path().join("tls");
     let (cert, key) = ca::make("of-the-house", SystemTime::now()).unwrap();
@@ -201,7 +201,7 @@ fn openssl_believes(dir: &Path, trusted: &[u8], shown: &[u8]) -> bool {
 }
 
 #[test]
-fn servers_believe_each_other_whoever_has_the_new_authorities() {
+fn servers_trust_each_other_during_a_ca_rotation() {
     let dir = tempfile::tempdir().unwrap();
     let (moved, behind) = (pki(&dir.path().join("a")), pki(&dir.path().join("b")));
     behind.install(&moved.shared().unwrap()).unwrap();
@@ -241,7 +241,7 @@ fn servers_believe_each_other_whoever_has_the_new_authorities() {
 }
 
 #[test]
-fn placed_authorities_are_checked_before_anything_changes() {
+fn provided_cas_are_validated_before_anything_changes() {
     let dir = tempfile::tempdir().unwrap();
     let pki = pki(dir.path());
     let now = SystemTime::now();

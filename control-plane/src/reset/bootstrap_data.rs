@@ -1,4 +1,4 @@
-//! What servers share stands sealed in the data itself: it must open with the token.
+//! Validates the bootstrap data in the restored datastore: the token must decrypt it.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -20,17 +20,17 @@ use crate::records::Records;
 use crate::supervisor::known_servers;
 use crate::token::{self, password_of};
 
-/// Servers asked whether they run, at most.
+/// The maximum number of servers to probe.
 const MAX_PROBED: usize = 32;
-/// Pauses until a store is closed, at most, and how long each is.
+/// How often, and at what interval, to poll for the store to close.
 const CLOSE_ATTEMPTS: u32 = 500;
 const CLOSE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Opens what stands sealed in the data of a member that was made; `None` where it has nothing of ours.
+/// Decrypts the bootstrap data in a new member's directory; `None` if it has no Skiff data. `is_own` is true
+/// if the data is this server's and not from a snapshot.
 ///
 /// # Errors
-/// The token is another one, the data is another cluster's than that of this server, or a cluster of it still
-/// runs.
+/// The token is wrong, the data belongs to another cluster, or its cluster is still running.
 pub(super) async fn open(
     layout: &Layout,
     options: &ResetOptions<'_>,
@@ -40,8 +40,7 @@ pub(super) async fn open(
     let pki = Pki::new(layout.tls(), Names::default());
     let saved = token::saved(layout)?.map(|token| password_of(&token));
     let given = options.token.map(password_of);
-    // A token that is the cluster's of now may be newer than a snapshot: then this server's CA tells the one
-    // of then.
+    // The current token may be newer than the snapshot; this server's CA key then reveals the older one.
     let is_current = is_own || given.is_none() || given == saved;
     let passwords = given.into_iter().chain(saved.clone().filter(|_| is_current)).collect();
     let given = BootstrapConfig { passwords, ..BootstrapConfig::default() };
@@ -50,7 +49,7 @@ pub(super) async fn open(
     let recovered = recover(&records, pki.as_ref().filter(|_| is_current), &given).await;
     let others = known_servers(&records, options.node).await;
     drop(records);
-    // The store's own thread ends a moment later, and files must not be deleted under it.
+    // The store's thread exits a moment later, and its files must not be deleted before that.
     for _ in 0..CLOSE_ATTEMPTS {
         if Arc::strong_count(&engine) == 1 {
             break;
@@ -82,8 +81,8 @@ pub(super) async fn open(
     Ok(recovered)
 }
 
-/// Refuses a reset beside a cluster that goes on: its servers would give up what they wrote
-/// since, for the older data here. One that has lost its majority does not answer.
+/// Refuses a reset while the cluster is running: its servers would discard their newer writes for this older
+/// data. A server without a quorum does not respond.
 async fn check_not_running(others: &[ServerUrl], pki: &Pki) -> Result<(), String> {
     let asked = others
         .iter()

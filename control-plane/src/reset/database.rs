@@ -1,4 +1,4 @@
-//! The new data becomes that of the servers' database.
+//! Restores into an external SQL datastore.
 
 use std::path::Path;
 
@@ -10,11 +10,10 @@ use super::{COPY, free_name};
 use crate::files;
 use crate::layout::Layout;
 
-/// Writes what a member holds beside the store of a database, and puts it in its place. Returns where the old
-/// tables are.
+/// Copies a member's data into new tables and swaps them in. Returns where the old tables are.
 ///
 /// # Errors
-/// A sentence; the old tables are in place.
+/// A database operation failed; the old tables are still in place.
 pub(super) async fn replace(
     layout: &Layout,
     datastore: &Endpoint,

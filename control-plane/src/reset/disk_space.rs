@@ -1,14 +1,14 @@
-//! Whether there is room for what is to be made.
+//! The free disk space check of a reset.
 
 use std::path::Path;
 
-/// Left free beside it: as much as a member needs to start.
+/// Headroom that a member needs to start.
 const RESERVE: u64 = 128 << 20;
 
-/// Checks that so many bytes fit on the disk of a directory, which exists.
+/// Checks that `bytes` fit on the file system of an existing directory.
 ///
 /// # Errors
-/// A sentence with both numbers.
+/// They do not, or the file system cannot be queried.
 pub(super) fn check(dir: &Path, bytes: u64) -> Result<(), String> {
     let stat = rustix::fs::statvfs(dir).map_err(|e| format!("failed to stat {}: {e}", dir.display()))?;
     let (free, needed) = (stat.f_bavail.saturating_mul(stat.f_frsize), bytes.saturating_add(RESERVE));

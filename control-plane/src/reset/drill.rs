@@ -1,8 +1,8 @@
-//! `skiff etcd-snapshot drill`: whether a snapshot can be restored, by restoring it.
+//! `skiff etcd-snapshot drill`: verifies a snapshot by test-restoring it. K3s has no counterpart.
 //!
-//! A member is made of it in a scratch directory and started, on Unix sockets alone. What it then serves is
-//! compared with what stands in the snapshot, and with the running cluster, if this server takes part in one
-//! and its history still reaches back that far. Nothing is left.
+//! The snapshot is restored into a scratch directory, where the caller starts a member. What that serves is
+//! compared with the snapshot, and with the running cluster if this server is part of one that has not
+//! compacted that revision. Nothing is left behind.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -24,15 +24,15 @@ use crate::etcd::{etcdctl, remote};
 use crate::layout::Layout;
 use crate::pki::{Names, Pki};
 
-/// Below the server's databases.
+/// The scratch directory, under `server/db`.
 const DIR: &str = "drill";
-/// The member has this long until it answers.
+/// The timeout for the restored member to respond.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
-/// The running cluster has this long to answer.
+/// The timeout for the running cluster to respond.
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What a store holds at a revision.
+/// A summary of a store's contents at a revision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct StoreState {
     revision: i64,
@@ -127,7 +127,7 @@ impl Drill {
     }
 }
 
-/// Deletes what a drill left that was killed.
+/// Deletes the leftovers of a killed drill.
 fn clear(dir: &Path) -> Result<(), String> {
     for name in ["fetched", "etcd", "etcd.restoring", "look"] {
         match std::fs::remove_dir_all(dir.join(name)) {
@@ -140,7 +140,7 @@ fn clear(dir: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// What a member holds that does not run.
+/// The state in the files of a stopped member.
 fn offline_state(data_dir: &Path) -> Result<StoreState, skiff_store::Error> {
     let copy = Scratch::new(data_dir.with_file_name("look"));
     let files = MemberFiles::open(data_dir)?;
@@ -159,7 +159,7 @@ fn offline_state(data_dir: &Path) -> Result<StoreState, skiff_store::Error> {
     })
 }
 
-/// What a store serves at a revision, as soon as it answers.
+/// Polls a store until it returns its state at a revision.
 async fn wait_for_state(store: &dyn Store, revision: i64) -> StoreState {
     loop {
         match state_at(store, revision).await {
@@ -190,7 +190,7 @@ async fn compare(layout: &Layout, member: &dyn Store, expected: StoreState) -> R
     let live = tokio::time::timeout(CLUSTER_TIMEOUT, state_at(&*cluster, expected.revision)).await;
     cluster.stop();
     let Ok(Ok(live)) = live else { return Ok(Comparison::Skipped) };
-    // A hash covers what compaction leaves: the copy is brought to where the cluster is.
+    // The hash depends on the compact revision, so compact the copy to match the cluster.
     if live.compacted > expected.compacted {
         let request = pb::CompactionRequest { revision: live.compacted, ..Default::default() };
         member.compact(request).await.map_err(|error| error.to_string())?;
@@ -206,7 +206,7 @@ async fn compare(layout: &Layout, member: &dyn Store, expected: StoreState) -> R
     }
 }
 
-/// The store of the server that runs here, if there is one.
+/// A client of the etcd that the local server uses, if there is one.
 fn connect_to_cluster(layout: &Layout) -> Option<Arc<RemoteStore>> {
     let pki = Pki::new(layout.tls(), Names::default());
     remote::connect(&pki, &etcdctl::endpoints(layout)?).ok().map(|(store, _)| store)

@@ -1,5 +1,5 @@
-//! Objects that another API server has encrypted at rest. Its keys are in a file of its own, or in
-//! K3s's bootstrap data, and so are not restored.
+//! Detects objects that another API server encrypted at rest. Its keys are in its own config file or in K3s's
+//! bootstrap data, and so are not restored.
 
 use std::fmt;
 
@@ -8,10 +8,10 @@ use skiff_store::mvcc::Mvcc;
 use skiff_store::pb::etcdserverpb as pb;
 use skiff_store::{Error, Read, ReadReply};
 
-/// Where Kubernetes keeps its objects, and how every encryption provider begins a value.
+/// The key range of Kubernetes objects, and the value prefix of every encryption provider.
 const REGISTRY: (&[u8], &[u8]) = (b"/registry/", b"/registry0");
 const PREFIX: &[u8] = b"k8s:enc:";
-/// Objects read at once.
+/// The page size of the scan.
 const PAGE: i64 = 1000;
 
 /// The encrypted objects of a snapshot.

@@ -1,5 +1,5 @@
-//! K3s's `reset-flag`: a service whose settings still say `--cluster-reset` after the reset
-//! must not do it again each time it is started. It is there until a start without.
+//! K3s's `reset-flag` file, which keeps a service that is still configured with `--cluster-reset` from
+//! resetting on every restart. A normal start deletes it.
 
 use std::fs;
 
@@ -7,7 +7,7 @@ use super::request::Reset;
 use crate::files;
 use crate::layout::Layout;
 
-/// What the flag says after this reset.
+/// The flag file's contents after this reset.
 pub(super) fn text(request: &Reset) -> String {
     match &request.restore {
         Some(restore) => format!("restored {} {:?} {:?}\n", restore.path, restore.until, request.bump),
@@ -15,10 +15,10 @@ pub(super) fn text(request: &Reset) -> String {
     }
 }
 
-/// Refuses to do again what was done last. As with K3s, another snapshot may follow at once.
+/// Refuses to repeat the last reset. As in K3s, a different snapshot may be restored right away.
 ///
 /// # Errors
-/// It was done.
+/// The same reset was just done.
 pub(super) fn check(layout: &Layout, request: &Reset) -> Result<(), String> {
     let path = layout.reset_flag();
     let again = match files::read(&path)? {
@@ -35,7 +35,7 @@ pub(super) fn check(layout: &Layout, request: &Reset) -> Result<(), String> {
     }
 }
 
-/// There is a start without a reset.
+/// Deletes the flag file, on a normal start.
 ///
 /// # Errors
 /// A file operation failed; the message names the path.

@@ -1,18 +1,19 @@
-//! `skiff server --cluster-reset`: a cluster of this server alone, from its own data or from a snapshot.
+//! `skiff server --cluster-reset`: makes this server the only member of its cluster, from its own data or
+//! from a snapshot. K3s: `Reset` and `Restore` of `pkg/etcd/etcd.go`.
 //!
-//! 1. Nothing runs, and nothing contradicts itself (`request`, [`Flag`](flag)).
-//! 2. The new data is made beside the old (`source`), whole and audited.
-//! 3. What stands sealed in it must open with the token (`seals`).
-//! 4. A database is filled beside the old tables, which are swapped in one step (`database`). Else the switch
-//!    is written down, in one file, and done (`switch`); a start or another reset finishes one that was
-//!    interrupted. Before that file is there the old data counts, from then on the new.
-//! 5. The user is told what to do next (`advice`).
+//! 1. Check that the server is stopped and that this is not a repeat ([`prepare`], `flag`).
+//! 2. Build and audit the new data next to the old (`source`).
+//! 3. Check that the token decrypts its bootstrap data (`bootstrap_data`).
+//! 4. With an SQL datastore, fill new tables and swap them in atomically (`database`). Otherwise write a
+//!    journal file and apply it (`switch`); the next start or reset completes an interrupted switch. The
+//!    journal is the commit point.
+//! 5. Tell the user what to do next (`report`).
 //!
-//! The new cluster has an ID of its own, so that members of the old one never take it for theirs; how these
-//! come back is `succession`'s.
+//! The new cluster has its own ID, so members of the old one never mistake it for theirs;
+//! [`crate::replacement`] is how they rejoin.
 //!
-//! - Nothing that was there must be changed before the new data is complete.
-//! - The old data must never be deleted.
+//! - Never change existing data before the new data is complete.
+//! - Never delete the old data.
 
 mod bootstrap_data;
 mod database;
@@ -44,13 +45,13 @@ use crate::layout::Layout;
 use crate::snapshots::{SnapshotStorage, repository_of};
 use crate::{blocking, files};
 
-/// The data directory to be, below `server/db`, until it is put in place.
+/// The new data directory under `server/db`, until it is moved into place.
 const STAGING: &str = "etcd-new";
-/// What is needed meanwhile, beside it; all of these begin with its name.
+/// Temporary directories next to it, all prefixed with its name.
 const FETCHED: &str = "etcd-new.fetched";
 const INSPECTION_COPY: &str = "etcd-new.look";
 const COPY: &str = "etcd-new.copy";
-/// Beginning of the names of data that was moved aside, as K3s has it.
+/// The name prefix of data that was moved aside, as in K3s.
 const OLD_DATA_PREFIX: &str = "etcd-old-";
 
 /// Creates a member's data directory from a source, and returns its revision. It may block. The caller
@@ -124,7 +125,7 @@ impl PreparedReset<'_> {
     }
 }
 
-/// Before a start without a reset: finishes what a reset began, and forgets that there was one.
+/// Before a normal start: completes an interrupted reset, and deletes the reset flag.
 ///
 /// # Errors
 /// A file operation failed; the message names the path.
@@ -188,7 +189,7 @@ async fn replace_data(
     })
 }
 
-/// Refuses what would keep the new data from its place.
+/// Refuses a data directory that is a mount point or symlink.
 fn check_renamable(layout: &Layout) -> Result<(), String> {
     let (etcd, db) = (layout.etcd(), layout.db());
     if let (Ok(etcd_data), Ok(db_data)) = (fs::symlink_metadata(&etcd), fs::metadata(&db))
@@ -204,29 +205,29 @@ fn check_renamable(layout: &Layout) -> Result<(), String> {
     Ok(())
 }
 
-/// Names the new member, and the cluster whose data it replaces, which a snapshot may not know.
+/// Writes the new member's name and the ID of the cluster it replaces, which a snapshot may not know.
 fn write_identity(layout: &Layout, staging: &Path, name: &str) -> Result<(), String> {
     let below = |path: PathBuf| path.file_name().map(|name| staging.join(name)).unwrap_or(path);
     files::write(&below(layout.member_name()), name.as_bytes())?;
     if !layout.has_member() {
         return Ok(());
     }
-    // Data that is too corrupt to name its cluster is replaced all the same.
+    // Data that is too corrupt to name its cluster is replaced anyway.
     let Ok(Some(before)) = Metadata::load(&layout.member()) else { return Ok(()) };
-    // It may have replaced others, and not have been started since.
+    // It may itself have replaced others without being started since.
     let mut ids = files::read_line(&layout.replaced())?.map(|ids| format!("{ids},")).unwrap_or_default();
     ids.push_str(&before.cluster_id.to_string());
     files::write(&below(layout.replaced()), ids.as_bytes())
 }
 
-/// A name that nothing in the directory has.
+/// An unused name for the old data directory.
 fn free_name(layout: &Layout) -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let mut names = (now..).map(|number| format!("{OLD_DATA_PREFIX}{number}"));
     names.find(|name| !layout.db().join(name).exists()).unwrap_or_default()
 }
 
-/// Moves the store's data aside; returns where it is now.
+/// Moves the etcd data directory aside, and returns its new path.
 ///
 /// # Errors
 /// A file operation failed; the message names the path.
@@ -236,7 +237,7 @@ pub(crate) fn set_aside(layout: &Layout) -> Result<PathBuf, String> {
     Ok(aside)
 }
 
-/// Deletes what a reset left that did not come to its end.
+/// Deletes the leftovers of an unfinished reset.
 fn clean(layout: &Layout) -> Result<(), String> {
     let Ok(entries) = fs::read_dir(layout.db()) else { return Ok(()) };
     for entry in entries.flatten() {

@@ -1,30 +1,30 @@
-//! What a reset tells the user: what stands now, and what to do next.
+//! The report of a reset: the new state and the next steps.
 
 use std::fmt;
 use std::path::PathBuf;
 
 use super::source::Source;
 
-/// A reset that is done.
+/// A completed reset; its `Display` is the report for the user.
 pub struct ResetReport {
     pub(super) source: Source,
     pub(super) revision: i64,
     pub(super) bumped: bool,
-    /// Name of the one member.
+    /// The name of the only member.
     pub(super) member: String,
-    /// Where this server's supervisor will be: host and port.
+    /// The advertised host and port of this server's supervisor.
     pub(super) supervisor: String,
     pub(super) aside: PreviousData,
-    /// CAs and token came with the data.
+    /// Whether the CAs and token were restored with the data.
     pub(super) sealed: bool,
     pub(super) token: PathBuf,
 }
 
-/// Where the data is that was here.
+/// Where the previous data is.
 pub(super) enum PreviousData {
-    /// In a directory, if there was any; and where it was.
+    /// Its new path, if there was any data, and its former path.
     Directory(Option<PathBuf>, PathBuf),
-    /// In the datastore, in these words.
+    /// A description of the old tables' location.
     Database(String),
 }
 
@@ -66,7 +66,7 @@ impl fmt::Display for ResetReport {
 }
 
 impl ResetReport {
-    /// CAs and token: those of the snapshot, or of whom else.
+    /// Says where the CAs and token come from.
     fn origin(&self, f: &mut fmt::Formatter<'_>, k3s_records: usize) -> fmt::Result {
         if self.sealed {
             return writeln!(
@@ -106,7 +106,7 @@ impl ResetReport {
         )
     }
 
-    /// Watches go on from revisions that the old cluster may have given out for something else.
+    /// Warns that watches may resume from revisions that the old cluster used for other changes.
     fn caches(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&self.source, self.bumped) {
             (Source::Snapshot(_), false) => write!(

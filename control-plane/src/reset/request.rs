@@ -1,9 +1,9 @@
 //! What a reset should do.
 
-/// A cluster to reset.
+/// A reset request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reset {
-    /// The snapshot to restore; the server's own data stays if there is none.
+    /// The snapshot to restore; `None` keeps the server's own data.
     pub restore: Option<Restore>,
     /// Raise the revision by this much, and mark everything before as compacted.
     pub bump: Option<i64>,
@@ -12,19 +12,19 @@ pub struct Reset {
 /// A snapshot to restore.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Restore {
-    /// A name in the configured places, a file, or a URL.
+    /// A snapshot name in the configured storage, a file path or a URL.
     pub path: String,
-    /// How far to go.
+    /// The point in time to restore to.
     pub until: Until,
 }
 
-/// The state of a chain of snapshots that is wanted.
+/// The target of a point-in-time restore. Its `Debug` output is stored in the reset flag.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Until {
-    /// All that the snapshot holds.
+    /// Everything in the snapshot.
     End,
-    /// That at a revision.
+    /// Up to a revision.
     Revision(i64),
-    /// That at a moment, in Unix milliseconds.
+    /// Up to a time, in Unix milliseconds.
     Time(i64),
 }

@@ -1,4 +1,4 @@
-//! What the new data is made from: this server's own, or snapshots.
+//! The source of a reset: this server's own data, or a chain of snapshots.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -26,12 +26,12 @@ use crate::bootstrap::is_ours;
 use crate::files;
 use crate::layout::Layout;
 
-/// Where K3s keeps what its servers share, and we ours.
+/// The key range of bootstrap data, in both K3s and Skiff.
 const BOOTSTRAP: (&[u8], &[u8]) = (b"/bootstrap/", b"/bootstrap0");
 
-/// What new data is made from.
+/// The data that a new member is created from.
 pub enum Source {
-    /// The data of this server, to which nobody writes.
+    /// This server's own data, locked against writers.
     Own {
         /// Its data directory.
         dir: PathBuf,
@@ -44,13 +44,13 @@ pub enum Source {
     Snapshot(Box<SnapshotChain>),
 }
 
-/// A full snapshot and what goes on from it, in files that nobody else changes.
+/// Private copies of a full snapshot and its increments.
 pub struct SnapshotChain {
-    /// Where the last of them is.
+    /// The location of the last one.
     pub(super) name: String,
     files: Vec<(String, PathBuf)>,
     until: Until,
-    /// Records of K3s's that were left out.
+    /// The number of K3s bootstrap records that were dropped.
     pub(super) k3s_records: usize,
     /// Objects whose key is not restored.
     pub(super) encrypted: Option<EncryptedObjects>,
@@ -58,10 +58,10 @@ pub struct SnapshotChain {
 }
 
 impl Source {
-    /// This server's own data; `scratch` is a directory that does not exist.
+    /// This server's own data; `scratch` must not exist yet.
     ///
     /// # Errors
-    /// There is none.
+    /// There is no complete data, it is in use, or the disk is too full.
     pub(super) fn own(layout: &Layout, scratch: &Path) -> Result<Source, String> {
         if !layout.has_member() {
             return Err(format!(
@@ -80,11 +80,11 @@ impl Source {
         Ok(Source::Own { dir: layout.etcd(), stand_in: Scratch::new(scratch.to_owned()), _lock: lock })
     }
 
-    /// Gets what a snapshot needs, from the places of `repository` or from a file, into `scratch`, a
-    /// directory that does not exist. There must be room beside it for what is made of that.
+    /// Fetches a snapshot chain from `repository` or from a file into `scratch`, which must not exist yet,
+    /// and checks that there is disk space to restore it.
     ///
     /// # Errors
-    /// It is not there, or does not fit.
+    /// The snapshot is not found, or does not fit.
     pub(crate) async fn snapshot(
         repository: &Repository,
         scratch: &Path,
@@ -94,7 +94,7 @@ impl Source {
         files::make_dir(scratch)?;
         let (repository, chain) = find(repository, scratch, restore).await?;
         let name = chain.last().map(|info| info.location.clone()).unwrap_or_default();
-        // Out of its envelope a file may be larger by far; most is seen once it is.
+        // A compressed file can be much larger once unpacked, so check again afterwards.
         disk_space::check(scratch, chain.iter().map(|info| info.size).sum())?;
         let (mut files, mut size) = (Vec::new(), 0);
         for (number, info) in chain.into_iter().enumerate() {
@@ -115,7 +115,7 @@ impl Source {
         })))
     }
 
-    /// What it is called.
+    /// Its path or URL, for messages.
     pub(crate) fn name(&self) -> String {
         match self {
             Source::Own { dir, .. } => dir.display().to_string(),
@@ -123,15 +123,15 @@ impl Source {
         }
     }
 
-    /// An error in the words of who knows the source alone.
+    /// Prefixes an error with the source's name.
     pub fn explain(&self, error: &Error) -> String {
         format!("{}: {error}; nothing was changed", self.name())
     }
 
-    /// Makes the database in a directory that does not exist. Blocks.
+    /// Creates the database in `dir`, which must not exist yet. Blocks.
     ///
     /// # Errors
-    /// It is corrupt, or the disk fails.
+    /// The source is corrupt, or a write failed.
     pub fn fill(&mut self, dir: &Path) -> Result<(), Error> {
         match self {
             Source::Own { dir: own, stand_in, .. } => {
@@ -145,7 +145,7 @@ impl Source {
     }
 }
 
-/// The snapshots that lead to what is wanted, oldest first, and where they are.
+/// The snapshots that lead to the target, oldest first, and their repository.
 async fn find(
     repository: &Repository,
     scratch: &Path,
@@ -156,7 +156,7 @@ async fn find(
     if path.is_file() {
         let path = std::path::absolute(path).map_err(failed)?;
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        // What it goes on from lies beside it. Other tools give names that a place would not.
+        // Its parents are in the same directory. Other tools may use names that a backend rejects.
         let (folder, name) = match check_name(&name) {
             Ok(()) => (path.parent().unwrap_or(Path::new("/")).to_owned(), name),
             Err(_) => {
@@ -189,8 +189,7 @@ async fn find(
     Ok((repository.clone(), chain))
 }
 
-/// What stands for a name where the newest snapshot is meant, or whichever leads to a revision or
-/// a moment.
+/// The snapshot name that selects the newest snapshot, or whichever reaches the target revision or time.
 pub const NEWEST: &str = "newest";
 
 impl SnapshotChain {
@@ -220,7 +219,7 @@ impl SnapshotChain {
         let mvcc = Mvcc::open(engine.clone(), MvccConfig::default())?;
         let (ours, k3s_records) =
             bootstrap(&mvcc)?.into_iter().partition::<Vec<_>, _>(|kv| is_ours(&kv.value));
-        // Our own keys of encryption come with the data.
+        // Skiff's own encryption keys are restored with the data.
         if ours.is_empty() {
             self.encrypted = EncryptedObjects::find(&mvcc)?;
         }
@@ -230,11 +229,10 @@ impl SnapshotChain {
     }
 }
 
-/// Milliseconds after which all of a snapshot was there for sure: it may have waited for its turn
-/// since it was asked for.
+/// How long after its creation time a snapshot is certainly complete; it may have been queued.
 const MAX_QUEUE_MILLIS: i64 = 5 * 60 * 1000;
 
-/// The newest revision that there was at a moment.
+/// The latest revision at a point in time.
 fn revision_at(moments: &[(i64, i64)], at: i64) -> Result<i64, Error> {
     let before = moments.iter().filter(|(then, _)| *then <= at).map(|(_, revision)| *revision);
     before.max().ok_or_else(|| {
@@ -247,7 +245,7 @@ fn open(dir: &Path) -> Result<Arc<RocksEngine>, Error> {
     RocksEngine::open(dir, &options).map(Arc::new)
 }
 
-/// The records that servers share: ours, or K3s's.
+/// The bootstrap records, whether Skiff's or K3s's.
 fn bootstrap(mvcc: &Mvcc) -> Result<Vec<KeyValue>, Error> {
     let (key, range_end) = (Bytes::from_static(BOOTSTRAP.0), Bytes::from_static(BOOTSTRAP.1));
     let request = pb::RangeRequest { key, range_end, ..Default::default() };
@@ -255,8 +253,7 @@ fn bootstrap(mvcc: &Mvcc) -> Result<Vec<KeyValue>, Error> {
     Ok(found.kvs)
 }
 
-/// Deletes what K3s's servers share among themselves: it stands where ours will, and only K3s
-/// can open it.
+/// Deletes K3s's bootstrap data, which occupies the same keys as Skiff's and only K3s can decrypt.
 fn delete_k3s_bootstrap(mvcc: &Mvcc, engine: &RocksEngine, k3s_records: Vec<KeyValue>) -> Result<(), Error> {
     let delete = |kv: KeyValue| {
         Command::from(Op::DeleteRange(pb::DeleteRangeRequest { key: kv.key, ..Default::default() }))

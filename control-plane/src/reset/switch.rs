@@ -1,5 +1,5 @@
-//! Puts the new data in place of the old: written down first, then done, and finished by
-//! whoever comes next if it was interrupted.
+//! Replaces the old data with the new through a journal file, which the next start or reset replays after an
+//! interruption.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -14,20 +14,20 @@ use crate::pki::{Names, Pki};
 use crate::supervisor::write_files;
 use crate::token::Secrets;
 
-/// Version of the file.
+/// The journal's format version.
 const VERSION: u32 = 1;
 
 type Step = fn(&Switch, &Layout) -> Result<(), String>;
 
-/// What is to be done.
+/// The journal.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Switch {
     version: u32,
-    /// What the old data is called from then on; none where there is none.
+    /// The new name of the old data directory, if there is one.
     aside: Option<String>,
-    /// CAs and secrets that go with the new data, where it holds ours.
+    /// The CAs and secrets to install, if the new data contains Skiff's.
     shared: Option<(Bundle, Secrets)>,
-    /// The reset, for the flag.
+    /// The contents of the reset flag.
     flag: String,
 }
 
@@ -42,16 +42,16 @@ impl Switch {
         self.shared.is_some()
     }
 
-    /// From here on the new data counts.
+    /// Writes the journal: the commit point of the reset.
     ///
     /// # Errors
-    /// The old data counts.
+    /// The write failed, and the old data stays in effect.
     pub(super) fn commit(&self, layout: &Layout) -> Result<(), String> {
         let text = serde_json::to_vec(self).map_err(|e| e.to_string())?;
         files::write(&layout.reset_switch(), &text)
     }
 
-    /// Each step may be done again.
+    /// Each step is idempotent.
     fn steps(&self) -> [Step; 4] {
         [Switch::move_aside, Switch::move_in, Switch::install_secrets, Switch::write_flag]
     }
@@ -91,10 +91,10 @@ impl Switch {
     }
 }
 
-/// Does what is written down; returns whether there was something.
+/// Replays the journal; returns whether there was one.
 ///
 /// # Errors
-/// A sentence with the path; done again it goes on.
+/// A file operation failed; calling this again resumes.
 pub(super) fn finish(layout: &Layout) -> Result<bool, String> {
     let path = layout.reset_switch();
     let Some(text) = files::read(&path)? else { return Ok(false) };
@@ -113,10 +113,10 @@ pub(super) fn finish(layout: &Layout) -> Result<bool, String> {
     Ok(true)
 }
 
-/// Renames a directory of `server/db`, durably.
+/// Durably renames a directory in `server/db`.
 ///
 /// # Errors
-/// A sentence with both paths.
+/// The rename or the sync failed.
 pub(super) fn rename(from: &Path, to: &Path) -> Result<(), String> {
     let parent = to.parent().unwrap_or(Path::new("/"));
     let renamed = fs::rename(from, to).and_then(|()| File::open(parent)?.sync_all());

@@ -1,9 +1,9 @@
-//! Every change, soon after it was made: increments on top of a full snapshot, from which a restore can go to
-//! any revision and moment.
+//! Continuous archiving: incremental snapshots on top of a full one, for point-in-time restore. K3s has no
+//! counterpart.
 //!
-//! An increment is taken at each interval in which something changed. From time to time a longer one replaces
-//! those of the last minutes, so that there are few. A full snapshot by the schedule takes over as what the
-//! next ones go on from. Where there is none, at the start and where compaction was faster, one is taken.
+//! An increment is taken in each interval with changes. Recent increments are periodically merged into one,
+//! to limit their number. A scheduled full snapshot becomes the new base. If there is no base, at startup or
+//! after compaction overtook the archive, a full snapshot is taken.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -17,18 +17,18 @@ use super::retention::{prune_archives, remove};
 use super::s3_queue::S3Task;
 use super::{SnapshotManager, metrics, now};
 
-/// What the names begin with.
+/// The name prefix of archives.
 const NAME: &str = "archive";
-/// Increments that a longer one replaces.
+/// The number of increments that are merged into one.
 const MERGE_THRESHOLD: usize = 12;
-/// Increments on top of one full snapshot; then another one is taken.
+/// The maximum number of increments on one full snapshot.
 const MAX_CHAIN_LENGTH: usize = 1000;
-/// Looks at the revision for each increment, as far as they are not more often than each second.
+/// How often the revision is sampled per interval, but at most once a second.
 const SAMPLES_PER_INTERVAL: u32 = 5;
-/// Moments of one increment; beyond, every other one is forgotten.
+/// The maximum number of samples per increment; above it, every other one is dropped.
 const MAX_MOMENTS: usize = 4096;
 
-/// A snapshot that others go on from.
+/// A snapshot that increments can build on.
 #[derive(Clone)]
 struct Link {
     name: String,
@@ -44,11 +44,11 @@ impl Link {
 /// What has been archived since a full snapshot.
 struct Chain {
     whole: Link,
-    /// What the next longer increment goes on from.
+    /// The parent of the next merged increment.
     base: Link,
-    /// The increments since.
+    /// The unmerged increments since `base`.
     short: Vec<Link>,
-    /// Increments in all.
+    /// The total number of increments.
     length: usize,
 }
 
@@ -67,9 +67,9 @@ pub(super) struct Archive<'a> {
     manager: &'a SnapshotManager,
     interval: Duration,
     chain: Option<Chain>,
-    /// When revisions were the newest ones, from the base of the chain on.
+    /// Revisions and when they were sampled, from the chain's base on.
     moments: Vec<Moment>,
-    /// Since when something has waited to be archived.
+    /// When the oldest unarchived change was seen.
     waiting: Option<Instant>,
     moved: bool,
 }
@@ -91,12 +91,12 @@ impl<'a> Archive<'a> {
         }
     }
 
-    /// True if something went well since [`Archive::run`] was called last.
+    /// Whether the last [`Archive::run`] made progress.
     pub(super) fn has_moved(&self) -> bool {
         self.moved
     }
 
-    /// Waits, and notes meanwhile when which revision is the newest one.
+    /// Waits, sampling the revision in the meantime.
     pub(super) async fn watch_for(&mut self, time: Duration) {
         let end = Instant::now() + time;
         let pause = (self.interval / SAMPLES_PER_INTERVAL).max(Duration::from_secs(1));
@@ -170,7 +170,7 @@ impl<'a> Archive<'a> {
         self.take_over().await
     }
 
-    /// Takes what changed since another one, into the directory. The bucket gets it from there.
+    /// Saves the changes since `parent` locally, and queues the upload.
     async fn increment(&self, parent: &Link) -> Result<Link> {
         let manager = self.manager;
         let (now, second) = manager.stamp();
@@ -203,14 +203,14 @@ impl<'a> Archive<'a> {
         }
     }
 
-    /// Replaces the last increments by a longer one, once there are enough.
+    /// Merges the recent increments once there are enough.
     async fn shorten(&mut self) -> Result<()> {
         let Some(chain) = self.chain.as_ref().filter(|chain| chain.short.len() >= MERGE_THRESHOLD) else {
             return Ok(());
         };
         let long = match self.increment(&chain.base).await {
             Ok(long) => Some(long),
-            // Then they stay as they are.
+            // Keep the increments unmerged.
             Err(error) if is_compacted(&error) => None,
             Err(error) => return Err(error),
         };
@@ -227,14 +227,14 @@ impl<'a> Archive<'a> {
             self.manager.s3_queue.replace(names.clone());
         }
         remove(self.manager.own.folder.as_ref(), &[], &names).await?;
-        // A full snapshot may take over next.
+        // Keep the samples that a newer full snapshot would need as the base.
         let whole = self.manager.newest.borrow().as_ref().map_or(i64::MAX, |info| info.revision);
         let base = chain.base.revision.min(whole.max(chain.whole.revision));
         self.moments.retain(|moment| moment.revision >= base);
         Ok(())
     }
 
-    /// Goes on from a newer full snapshot, once the increments have reached it.
+    /// Rebases on a newer full snapshot, once the increments have reached it.
     async fn take_over(&mut self) -> Result<()> {
         let Some(chain) = &self.chain else { return Ok(()) };
         let newest = self.manager.newest.borrow().as_ref().map(Link::of);
@@ -248,7 +248,7 @@ impl<'a> Archive<'a> {
         Ok(())
     }
 
-    /// Begins with a full snapshot.
+    /// Starts a new chain with a full snapshot.
     async fn begin(&mut self) -> Result<()> {
         let manager = self.manager;
         let compression = manager.settings.places.compression;

@@ -1,5 +1,5 @@
-//! What a server does about snapshots by itself. Nothing of it ever stops the server: what fails is told, and
-//! retried after a pause.
+//! The snapshot manager's background tasks. They never stop the server: failures are logged and retried with
+//! backoff. K3s: `setSnapshotFunction` of `pkg/etcd/snapshot.go`.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,14 +13,13 @@ use super::retention::is_full;
 use super::s3_queue::S3Task;
 use super::{Schedule, SnapshotManager, TimeZone, index};
 
-/// The pause after the first failure; each one doubles it.
+/// The backoff after the first failure; it doubles with each further one.
 const INITIAL_BACKOFF: Duration = Duration::from_secs(5);
-/// The longest pause.
+/// The maximum backoff.
 const MAX_BACKOFF: Duration = Duration::from_secs(10 * 60);
 
 impl SnapshotManager {
-    /// Takes snapshots by the schedule, archives changes, thins out, and keeps the shared list
-    /// right, for as long as it is polled.
+    /// Takes scheduled snapshots, archives changes, prunes and reconciles the index, until dropped.
     pub async fn run(&self) {
         self.run_in(TimeZone::default()).await;
     }
@@ -71,7 +70,7 @@ impl SnapshotManager {
                 problems = taken.problems.join("; "),
                 "failed to store a snapshot in every location"
             );
-            // The bucket gets it later, from the directory.
+            // Upload the local copy later.
             if let Some(copy) = taken.copies.iter().find(|copy| in_folder(&copy.name)) {
                 self.s3_queue.push(S3Task::Upload(copy.name.clone()));
             }
@@ -142,8 +141,8 @@ impl SnapshotManager {
         }
     }
 
-    /// What this server took while the bucket was away, before it was started again. Older ones than the
-    /// newest there may have been deleted there.
+    /// Queues the uploads that were pending before a restart. Snapshots older than the bucket's newest are
+    /// skipped, since they may have been deleted there.
     async fn requeue_uploads(&self) -> Result<()> {
         let Some(bucket) = &self.own.bucket else { return Ok(()) };
         let is_ours = |info: &&Info| info.node == self.node && info.kind != Kind::OnDemand;
@@ -160,7 +159,8 @@ impl SnapshotManager {
             S3Task::Remove(names) => {
                 for name in names.iter().rev() {
                     if let Err(error) = bucket.delete(name).await {
-                        // Some may write there, and not delete. It goes with the full snapshot below it.
+                        // The credentials may allow writes but not deletes. It is deleted later with its full
+                        // snapshot.
                         tracing::warn!(%error, snapshot = name, "failed to delete a superseded archive");
                         break;
                     }
@@ -196,7 +196,7 @@ impl SnapshotManager {
     }
 }
 
-/// Waits for the next time, or for the end of the pause after a failure.
+/// Waits for the next scheduled time, or for the backoff after a failure.
 async fn wait(schedule: &Schedule, zone: TimeZone, failures: u32) {
     match failures {
         0 => schedule.next_in(zone).await,

@@ -24,7 +24,7 @@ impl TimeZone {
             return Ok((TimeZone(None), schedule));
         };
         let (name, rest) = rest.split_once(char::is_whitespace).unwrap_or((rest, ""));
-        // The first two as Go's time.LoadLocation has them.
+        // The first two as in Go's time.LoadLocation.
         let zone = match name {
             "Local" => None,
             "" => Some(Tz::UTC),

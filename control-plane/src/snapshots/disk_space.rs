@@ -1,23 +1,23 @@
-//! Whether a snapshot fits on the disk. The datastore is often on the same one, and stops
-//! where that is full.
+//! The free disk space check before a snapshot. The datastore often shares the disk, and stops if it fills
+//! up.
 
 use std::path::Path;
 
 use skiff_backup::{Error, Result};
 
-/// Left free beside a snapshot.
+/// Headroom to leave free.
 const RESERVE: u64 = 64 << 20;
 
-/// Checks that so many bytes fit on the disk of a directory.
+/// Checks that `bytes` fit on a directory's file system.
 ///
 /// # Errors
-/// [`Error::Refused`] with both numbers.
+/// [`Error::Refused`] with the free and the required space.
 pub(super) fn check(dir: &Path, bytes: u64) -> Result<()> {
-    // One that is not there yet will be on the disk of what is above it.
+    // A directory that does not exist yet will be on its parent's file system.
     let there = dir.ancestors().find(|dir| dir.is_dir()).unwrap_or(dir);
     let stat = match rustix::fs::statvfs(there) {
         Ok(stat) => stat,
-        // Whoever writes there will tell.
+        // The write itself will report any problem.
         Err(error) => {
             tracing::debug!(%error, dir = %there.display(), "failed to determine free disk space");
             return Ok(());

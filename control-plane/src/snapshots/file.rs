@@ -1,5 +1,4 @@
-//! What servers tell each other of a snapshot: K3s's `ETCDSnapshotFile`, with the revision and
-//! why it was taken beside it.
+//! A snapshot's record: K3s's `ETCDSnapshotFile`, extended with the revision and the kind of snapshot.
 
 use std::collections::BTreeMap;
 
@@ -10,31 +9,31 @@ use skiff_backup::{Info, Kind};
 
 /// K3s's label: the node whose directory has the file, or [`BUCKET`].
 const STORAGE: &str = "etcd.k3s.cattle.io/snapshot-storage-node";
-/// K3s's annotation: which token opens what stands sealed in the snapshot.
+/// K3s's annotation: the hash of the token that decrypts the snapshot's bootstrap data.
 const TOKEN: &str = "etcd.k3s.cattle.io/snapshot-token-hash";
-/// The storage of what lies in a bucket.
+/// The storage node label of snapshots in S3.
 const BUCKET: &str = "s3";
 
-/// A snapshot in one place.
+/// One copy of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotFile {
-    /// Its name among the others, and marks.
+    /// Its name, labels and annotations.
     pub metadata: Metadata,
     /// Which file it is.
     pub spec: Spec,
-    /// What is known of it.
+    /// Its size, age and usability.
     pub status: Status,
 }
 
 /// See [`SnapshotFile`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Metadata {
-    /// Unique among all.
+    /// Unique across the cluster.
     pub name: String,
-    /// K3s's.
+    /// As in K3s.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
-    /// K3s's.
+    /// As in K3s.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub annotations: BTreeMap<String, String>,
 }
@@ -47,7 +46,7 @@ pub struct Spec {
     pub snapshot_name: String,
     /// The node that took it.
     pub node_name: String,
-    /// Its URL; empty where there is no file, because it failed.
+    /// Its URL; empty for a failed snapshot.
     pub location: String,
 }
 
@@ -61,7 +60,7 @@ pub struct Status {
     pub creation_time: String,
     /// It can be restored.
     pub ready_to_use: bool,
-    /// Why not.
+    /// Why it cannot be restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<SnapshotError>,
     /// Revision of the store in it; 0 where that is not known.
@@ -81,11 +80,11 @@ pub struct SnapshotError {
 }
 
 impl SnapshotFile {
-    /// Of a file in a place of `node`.
+    /// The record of a file that `node` has listed.
     pub(super) fn of(info: &Info, node: &str) -> SnapshotFile {
         let in_bucket = !info.location.starts_with("file:");
         let storage = if in_bucket { BUCKET } else { node };
-        // In a bucket it may be anybody's, and every server must say the same of it.
+        // A file in S3 may be any node's, and all servers must produce the same record.
         let taker = if info.node.is_empty() && !in_bucket { node } else { &info.node };
         SnapshotFile {
             metadata: metadata(storage, &info.name, &info.location),
@@ -105,7 +104,7 @@ impl SnapshotFile {
         }
     }
 
-    /// Of one that was not taken: a node has one such entry, whatever it tried.
+    /// The record of a failed snapshot; a node has at most one.
     pub(super) fn failed(node: &str, name: &str, kind: Kind, at: i64, message: &str) -> SnapshotFile {
         SnapshotFile {
             metadata: metadata(node, "failed", ""),
@@ -125,30 +124,30 @@ impl SnapshotFile {
         }
     }
 
-    /// Notes which token it goes with.
+    /// Sets the token hash.
     pub(super) fn with_token(mut self, hash: &str) -> SnapshotFile {
         self.metadata.annotations.insert(TOKEN.to_owned(), hash.to_owned());
         self
     }
 
-    /// Which token it goes with, where that is known.
+    /// The token hash, if known.
     pub(super) fn token(&self) -> Option<&str> {
         self.metadata.annotations.get(TOKEN).map(String::as_str)
     }
 
-    /// For people and programs: without what hints at the token.
+    /// The record without the token hash, for output.
     pub(super) fn shown(mut self) -> SnapshotFile {
         self.metadata.annotations.remove(TOKEN);
         self
     }
 
-    /// It lies in a bucket.
+    /// Whether it is in S3.
     #[must_use]
     pub fn is_in_bucket(&self) -> bool {
         self.storage() == BUCKET
     }
 
-    /// The node whose directory has it, or K3s's word for a bucket.
+    /// The node that stores it, or `s3`.
     #[must_use]
     pub fn storage(&self) -> &str {
         self.metadata.labels.get(STORAGE).map_or("", String::as_str)

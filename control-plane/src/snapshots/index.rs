@@ -1,5 +1,5 @@
-//! The list of snapshots that all servers share. It is stored in the datastore, so that each server can tell
-//! of all; what is right is what lies in the places.
+//! The cluster-wide snapshot index. It is stored in the datastore so that any server can list all snapshots;
+//! the storage backends are the source of truth. K3s: `ReconcileSnapshotData` of `pkg/etcd/snapshot.go`.
 
 use bytes::Bytes;
 use skiff_store::Error;
@@ -7,21 +7,21 @@ use skiff_store::Error;
 use super::file::SnapshotFile;
 use crate::records::{Change, Record, Records};
 
-/// Where it stands.
+/// The key prefix of the entries.
 const PREFIX: &str = "/skiff/snapshots/";
-/// Entries of one place; older ones are not told of.
+/// The maximum number of entries per backend; older snapshots are not listed.
 pub(super) const MAX_ENTRIES: usize = 500;
-/// Changes made together.
+/// The maximum number of changes per transaction.
 const BATCH: usize = 64;
 
-/// The list, as it was read.
+/// The index at the time it was read.
 pub(super) struct SnapshotIndex {
     records: Records,
     entries: Vec<(SnapshotFile, Record)>,
 }
 
 impl SnapshotIndex {
-    /// Reads it. What cannot be understood is skipped: another version may have written it.
+    /// Reads the index, skipping entries that do not parse: another version may have written them.
     ///
     /// # Errors
     /// The datastore request failed.
@@ -45,11 +45,11 @@ impl SnapshotIndex {
         self.entries.iter().map(|(file, _)| file)
     }
 
-    /// Makes the entries that are `ours` those of `found`. Writes only what is different. Returns how many
-    /// were.
+    /// Replaces the entries selected by `ours` with `found`, writing only differences. Returns the number of
+    /// changes.
     ///
     /// # Errors
-    /// The datastore request failed, or some may be written.
+    /// The datastore request failed; some changes may have been written.
     pub(super) async fn settle(
         &self,
         found: Vec<SnapshotFile>,
@@ -58,7 +58,7 @@ impl SnapshotIndex {
         let mut changes = Vec::new();
         for (file, record) in self.entries.iter().filter(|(file, _)| ours(file)) {
             if !found.iter().any(|other| other.metadata.name == file.metadata.name) {
-                // Whoever wrote it again meanwhile knows better.
+                // A concurrent update of the entry wins.
                 changes.push(Change::DeleteAt(key_of(file), record.revision));
             }
         }
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_entry_that_was_written_anew_stays() {
+    async fn a_concurrently_rewritten_entry_stays() {
         let records = in_memory();
         add(&records, &[file("s3", "a")]).await.unwrap();
         let index = SnapshotIndex::read(&records).await.unwrap();

@@ -1,4 +1,5 @@
-//! Snapshots of a running server: one at a time, read back, written down.
+//! The snapshot manager: takes snapshots one at a time, verifies them and records them. K3s: `Snapshot` of
+//! `pkg/etcd/snapshot.go`.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -22,9 +23,9 @@ use crate::records::Records;
 use crate::supervisor::announced;
 use crate::token::SharedSecrets;
 
-/// Snapshots that wait until another one is taken; more are refused.
+/// The maximum number of queued snapshots; more are refused.
 const MAX_WAITING: usize = 4;
-/// How long a bucket may take to tell what it has when somebody waits for the list.
+/// The timeout for listing a bucket while a client waits.
 const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Takes, lists and deletes snapshots.
@@ -37,36 +38,36 @@ pub struct SnapshotManager {
     pub(super) own: Backends,
     turn: tokio::sync::Mutex<()>,
     waiting: AtomicUsize,
-    /// The second in the name of the last one.
+    /// The timestamp in the latest snapshot's name.
     last_second: Mutex<i64>,
-    /// The newest one by the schedule in the own directory, of those that this process has taken.
+    /// The latest local scheduled snapshot that this process took.
     pub(super) newest: watch::Sender<Option<Info>>,
     pub(super) s3_queue: S3Queue,
-    /// The bucket will never get something that the archive goes on from.
+    /// Set if S3 will never receive a snapshot that the archive builds on.
     pub(super) gap: AtomicBool,
 }
 
-/// A snapshot that somebody wants.
+/// A snapshot to take.
 pub(super) struct SaveOptions<'a> {
-    /// What its name begins with.
+    /// Its name prefix.
     pub(super) name: &'a str,
     pub(super) kind: Kind,
     pub(super) places: &'a Backends,
     pub(super) compression: Compression,
 }
 
-/// What became of it.
+/// The outcome of a snapshot.
 #[derive(Debug, Default)]
 pub(super) struct SaveResult {
     /// Each copy; at least one.
     pub(super) copies: Vec<Info>,
-    /// Why a place has none.
+    /// Why a backend has no copy.
     pub(super) problems: Vec<String>,
-    /// A copy was not read to its end, so that older ones must stay.
+    /// A copy could not be verified, so older snapshots must not be pruned.
     pub(super) unread: bool,
 }
 
-/// Counts who waits, however the wait ends.
+/// Decrements the queue length on drop.
 struct Waiter<'a>(&'a AtomicUsize);
 
 impl Drop for Waiter<'_> {
@@ -76,10 +77,10 @@ impl Drop for Waiter<'_> {
 }
 
 impl SnapshotManager {
-    /// One that keeps snapshots of this store, as this node.
+    /// A manager for snapshots of this store, taken as this node.
     ///
     /// # Errors
-    /// A setting cannot be, or a key cannot be read.
+    /// The configuration is invalid, or a key file is unreadable.
     pub fn new(
         store: Arc<dyn Store>,
         records: Records,
@@ -105,11 +106,10 @@ impl SnapshotManager {
         }))
     }
 
-    /// Takes a snapshot, reads it back and tells the other servers of it.
+    /// Takes a snapshot, verifies it and adds it to the index.
     ///
     /// # Errors
-    /// [`Error::Refused`] where it cannot be; what the store said, or the first place where
-    /// none took it.
+    /// [`Error::Refused`] if it cannot be taken now; the store's error; or the first backend's if all failed.
     pub(super) async fn save(
         &self,
         options: &SaveOptions<'_>,
@@ -127,7 +127,7 @@ impl SnapshotManager {
         taken
     }
 
-    /// Refuses what a store without a vote must not do: it may be far behind.
+    /// Refuses on a learner, which may be far behind.
     pub(super) fn check_member(&self) -> Result<()> {
         match self.store.vitals().is_learner {
             false => Ok(()),
@@ -154,7 +154,7 @@ impl SnapshotManager {
         Ok(self.turn.lock().await)
     }
 
-    /// The time in milliseconds, and a second that no name of this process has yet.
+    /// The time in milliseconds, and a timestamp in seconds that is unique within this process.
     pub(super) fn stamp(&self) -> (i64, i64) {
         let now = now();
         let mut last = self.last_second.lock();
@@ -207,14 +207,15 @@ impl SnapshotManager {
         }
     }
 
-    /// What goes into a snapshot that is begun now.
+    /// The metadata of a snapshot that starts now.
     fn notes(&self, now: i64) -> Notes {
         let mut notes = Notes::new(&self.node, now);
         notes.moments = vec![Moment { revision: self.store.vitals().revision, at: now }];
         notes
     }
 
-    /// Reads a copy to its end. One that is corrupt is deleted: it would push out a good one.
+    /// Verifies a copy by reading all of it. A corrupt copy is deleted, or retention would prune a good one
+    /// instead.
     pub(super) async fn verify(&self, places: &Backends, copy: &Info, progress: &dyn Progress) -> Result<()> {
         let Some(place) = places.place_of(copy) else { return Ok(()) };
         let read = places.only(place).verify(&copy.name, progress).await;
@@ -226,7 +227,7 @@ impl SnapshotManager {
         read.map(drop)
     }
 
-    /// A snapshot is about as large as the last one, or as the data in use.
+    /// Estimates the size from the last snapshot, or from the data in use.
     async fn check_disk_space(&self, options: &SaveOptions<'_>) -> Result<()> {
         let listed = options.places.folder.list().await.unwrap_or_default();
         let like = |info: &&Info| is_full(info) && info.compression == options.compression;
@@ -238,8 +239,7 @@ impl SnapshotManager {
         disk_space::check(&options.places.dir, last.max(used))
     }
 
-    /// Tells the other servers, the log and the metrics. The snapshot is there, whether they
-    /// hear of it or not.
+    /// Updates the index, the log and the metrics. A failure here does not fail the snapshot.
     async fn record(&self, options: &SaveOptions<'_>, name: &str, now: i64, taken: &Result<SaveResult>) {
         let failed = |why: &str| SnapshotFile::failed(&self.node, name, options.kind, now, why);
         let told = match taken {
@@ -270,7 +270,7 @@ impl SnapshotManager {
                 }
                 index::add(&self.records, &files).await
             }
-            // Nothing went wrong: it must not be.
+            // A refusal is not a failure.
             Err(Error::Refused(_)) if options.kind == Kind::OnDemand => Ok(()),
             Err(error) => index::add(&self.records, &[failed(&error.to_string())]).await,
         };
@@ -291,11 +291,11 @@ impl SnapshotManager {
         }
     }
 
-    /// Deletes the oldest snapshots whose names begin like this, in each place until as many are left as it
-    /// is to keep; 0 for all. Returns the names of those deleted.
+    /// Deletes the oldest snapshots with this name prefix in each backend, down to its retention; 0 keeps
+    /// all. Returns the deleted names.
     ///
     /// # Errors
-    /// What the first place said that failed; the others were thinned out all the same.
+    /// The first backend's error; the other backends were still pruned.
     pub(super) async fn prune(
         &self,
         places: &Backends,
@@ -326,21 +326,20 @@ impl SnapshotManager {
         problem.map_or(Ok(gone), Err)
     }
 
-    /// Whether a snapshot is this node's and called like this, with a time behind it: other nodes
-    /// may have names that begin like this one's.
+    /// Whether a snapshot is this node's and is named by this prefix and a timestamp. Another node's name may
+    /// start with this node's.
     fn is_called(&self, info: &Info, begins: &str) -> bool {
         let rest = info.name.strip_prefix(begins).and_then(|rest| rest.split('.').next());
         let has_time =
             rest.is_some_and(|time| !time.is_empty() && time.bytes().all(|byte| byte.is_ascii_digit()));
-        // K3s does not tell the node.
+        // K3s's snapshots do not record the node.
         has_time && (info.node.is_empty() || info.node == self.node)
     }
 
-    /// Deletes snapshots with what goes on from them, in all places. Returns the names of those that were
-    /// there.
+    /// Deletes snapshots and their increments in all backends. Returns the names of those that existed.
     ///
     /// # Errors
-    /// What a place said; some may be gone.
+    /// A backend failed; some may have been deleted.
     pub(super) async fn delete(&self, places: &Backends, names: &[String]) -> Result<Vec<String>> {
         let mut gone = Vec::new();
         for place in places.places() {
@@ -358,7 +357,8 @@ impl SnapshotManager {
         Ok(gone)
     }
 
-    /// Makes the shared list say what lies in this server's places. Returns why a place did not tell.
+    /// Reconciles the index with this server's backends. Returns the errors of backends that could not be
+    /// listed.
     ///
     /// # Errors
     /// The datastore request failed.
@@ -378,10 +378,10 @@ impl SnapshotManager {
     ) -> std::result::Result<Vec<String>, skiff_store::Error> {
         let mut problems = Vec::new();
         let mut newest = 0;
-        // Read first: what others write meanwhile stays.
+        // Read the index first, so that concurrent additions are kept.
         let index = SnapshotIndex::read(&self.records).await?;
         let servers = announced(&self.records).await?;
-        // Nobody else will delete what stands there of a server that was removed.
+        // No other server would delete the entries of a removed server.
         let is_removed = |file: &SnapshotFile| {
             !file.is_in_bucket() && servers.contains(&self.node) && !servers.contains(file.storage())
         };
@@ -416,8 +416,8 @@ impl SnapshotManager {
         Ok(problems)
     }
 
-    /// Whether an entry is of a place at this URL, or of a file of this node that was
-    /// somewhere else and is gone.
+    /// Whether an entry belongs to the backend at this URL, or to a file of this node in another directory
+    /// that no longer exists.
     fn is_of(&self, file: &SnapshotFile, here: &str) -> bool {
         let location = &file.spec.location;
         if location.is_empty() {
@@ -432,7 +432,7 @@ impl SnapshotManager {
         same_storage && is_here || here.starts_with("file:") && gone()
     }
 
-    /// The snapshots of all servers, oldest first, and what could not be asked.
+    /// The snapshots of all servers, oldest first, and the errors of backends that could not be listed.
     ///
     /// # Errors
     /// The datastore request failed.

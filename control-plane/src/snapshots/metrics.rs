@@ -1,4 +1,4 @@
-//! How snapshots go, as metrics: under K3s's names where it has them.
+//! Snapshot metrics, under K3s's names where it has them.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -58,7 +58,7 @@ fn status(good: bool) -> [&'static str; 1] {
     [if good { "success" } else { "failure" }]
 }
 
-/// Exports all, as nothing yet.
+/// Registers all metrics with zero values.
 pub(super) fn begin() {
     for good in [true, false] {
         SAVED.with_label_values(&status(good));
@@ -69,12 +69,12 @@ pub(super) fn begin() {
     }
 }
 
-/// A snapshot was taken, or not.
+/// Records an attempt to take a snapshot.
 pub(super) fn saved(took: Duration, good: bool) {
     SAVED.with_label_values(&status(good)).observe(took.as_secs_f64());
 }
 
-/// The list was compared, or not.
+/// Records an attempt to reconcile the index.
 pub(super) fn reconciled(took: Duration, good: bool) {
     RECONCILED.with_label_values(&status(good)).observe(took.as_secs_f64());
 }
@@ -85,12 +85,12 @@ pub(super) fn newest(created: i64, size: u64) {
     SIZE.set(size as f64);
 }
 
-/// For how long changes have waited to be archived.
+/// Sets the age of the oldest unarchived change.
 pub(super) fn lag(waited: Duration) {
     LAG.set(waited.as_secs_f64());
 }
 
-/// Snapshots that the bucket is to get.
+/// Sets the number of pending uploads.
 pub(super) fn pending_uploads(count: usize) {
     PENDING_UPLOADS.set(count as f64);
 }

@@ -1,16 +1,16 @@
-//! What a running server does about snapshots: takes them by a schedule and when it is asked, reads each one
-//! back, thins them out, archives changes in between, and tells the other servers of them.
+//! Snapshots on a running server: scheduled and on demand, verified, pruned, with changes archived in
+//! between, and listed cluster-wide. K3s: `pkg/etcd/snapshot.go` and `pkg/etcd/s3`.
 //!
-//! * [`SnapshotManager`]: all of it; `upkeep` is what it does by itself, `request` what others ask.
-//! * [`SnapshotStorage`]: where snapshots are kept.
-//! * `index`: the list that servers share, in the datastore; `file`: an entry.
-//! * `archive`: increments between full snapshots; `tasks`: what the bucket lacks of them.
+//! * [`SnapshotManager`]: the entry point; `background` has its tasks, and `request` serves the CLI.
+//! * [`SnapshotStorage`]: the local directory and S3.
+//! * `index`: the cluster-wide list in the datastore; `file`: one entry.
+//! * `archive`: increments between full snapshots; `s3_queue`: pending uploads and deletions.
 //!
-//! - A snapshot must never be deleted before a newer one was read back.
-//! - The shared list must never be written to where nothing changed, nor tell of increments: each entry is
-//!   itself a change that is archived.
+//! - Never prune a snapshot before a newer one is verified.
+//! - Never write to the index if nothing changed, and never list increments in it: each write is itself a
+//!   change to archive.
 //!
-//! Not here: restoring, which is done without a running server.
+//! Restoring needs a stopped server; see [`crate::reset`].
 
 mod archive;
 mod background;
@@ -53,20 +53,20 @@ pub use self::SnapshotStorage as Places;
 #[doc(hidden)]
 pub use self::list_offline as look;
 
-/// How a server looks after snapshots.
+/// A server's snapshot configuration.
 #[derive(Debug, Clone)]
 pub struct Settings {
-    /// Where they are.
+    /// Where snapshots are stored.
     pub places: SnapshotStorage,
-    /// When they are taken; none for on demand alone.
+    /// The schedule; `None` disables scheduled snapshots.
     pub schedule: Option<Schedule>,
-    /// What the names of scheduled ones begin with.
+    /// The name prefix of scheduled snapshots.
     pub name: String,
-    /// Scheduled ones to keep in the directory; 0 for all.
+    /// The number of scheduled snapshots to retain locally; 0 retains all.
     pub retention: usize,
-    /// How often what has changed is archived; none for never.
+    /// The archive interval; `None` disables archiving.
     pub archive: Option<Duration>,
-    /// How often the list that servers share is compared with what is there.
+    /// How often the index is reconciled with the backends.
     pub reconcile: Duration,
 }
 

@@ -1,4 +1,4 @@
-//! What `skiff etcd-snapshot` asks of a running server: K3s's request and answers.
+//! The requests of `skiff etcd-snapshot` and their responses. K3s: `pkg/etcd/snapshot_handler.go`.
 
 use std::path::PathBuf;
 
@@ -14,47 +14,47 @@ use super::retention::is_full;
 use super::storage::Backends;
 use super::{S3, SnapshotManager, SnapshotStorage};
 
-/// Names in one request.
+/// The maximum number of names in a request.
 const MAX_NAMES: usize = 1000;
-/// What the names of snapshots begin with that somebody asked for.
+/// The default name prefix of on-demand snapshots.
 const ON_DEMAND: &str = "on-demand";
-/// The bucket's retention that older clients send although their user gave none. It never
-/// lowers the one that the user did give.
+/// The S3 retention that older clients send when the user set none. It never lowers a retention that the user
+/// did set.
 const CLIENT_DEFAULT: usize = 5;
 
-/// What is to be done.
+/// The operation to perform.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Operation {
-    /// Take one.
+    /// Take a snapshot.
     Save,
-    /// Tell of all.
+    /// List all snapshots.
     List,
-    /// Delete some.
+    /// Delete the named snapshots.
     Delete,
-    /// Delete the oldest.
+    /// Delete the oldest snapshots.
     Prune,
 }
 
-/// A request. What is not given is as the server's own settings have it.
+/// A request. Unset fields default to the server's configuration.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Request {
-    /// What is to be done.
+    /// The operation to perform.
     pub operation: Operation,
-    /// To delete: snapshots. Otherwise one: what the names begin with.
+    /// The snapshots to delete, or for other operations one name prefix.
     #[serde(default)]
     pub name: Vec<String>,
-    /// Another directory.
+    /// Overrides the snapshot directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dir: Option<PathBuf>,
-    /// With zip or not.
+    /// Whether to compress with zip.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compress: Option<bool>,
-    /// Ours: how to compress.
+    /// The compression format; a Skiff extension.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compression: Option<Compression>,
-    /// To prune: how many to keep.
+    /// For prune: the number to retain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<i64>,
     /// A bucket, or [`S3::disabled`].
@@ -62,19 +62,19 @@ pub struct Request {
     pub s3: Option<S3>,
 }
 
-/// What was done.
+/// The response to any operation but list.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Response {
     /// Names of new snapshots.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub created: Vec<String>,
-    /// Names of those that are gone.
+    /// Names of deleted snapshots.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deleted: Vec<String>,
-    /// Ours: where the new ones are.
+    /// The locations of new snapshots; a Skiff extension.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub locations: Vec<String>,
-    /// Ours: what did not go as it should.
+    /// Partial failures; a Skiff extension.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<String>,
 }
@@ -84,17 +84,17 @@ pub struct Response {
 pub struct FileList {
     /// Oldest first.
     pub items: Vec<SnapshotFile>,
-    /// Ours: places that did not tell, so that the list may be old there.
+    /// Backends that could not be listed, whose entries may be stale; a Skiff extension.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<String>,
 }
 
 impl SnapshotManager {
-    /// Does what is asked. The answer is a [`FileList`] for a list, as Kubernetes writes
-    /// lists, and a [`Response`] for anything else.
+    /// Handles a request. Returns a [`FileList`] in Kubernetes list format for a list, and otherwise a
+    /// [`Response`].
     ///
     /// # Errors
-    /// [`Error::Refused`] where it cannot be; what a place or the store said.
+    /// [`Error::Refused`] for an invalid request, or the error of a backend or the store.
     pub async fn answer(&self, request: Request, progress: &dyn Progress) -> Result<Value> {
         if request.name.len() > MAX_NAMES {
             return Err(Error::Refused(format!("specify at most {MAX_NAMES} snapshots at a time")));
@@ -175,7 +175,7 @@ impl SnapshotManager {
         Ok(Response { deleted, ..Response::default() })
     }
 
-    /// The server's places, but for what the request says.
+    /// The server's backends, with the request's overrides.
     fn requested_backends(&self, request: &Request) -> Result<(Backends, Compression)> {
         let own = &self.settings.places;
         let compression = match (request.compression, request.compress) {
@@ -198,21 +198,21 @@ impl SnapshotManager {
             places.s3 = (!s3.is_disabled()).then(|| s3.clone().over(own.s3.as_ref()));
         }
         match places.dir == own.dir && places.s3 == own.s3 {
-            // What was read of a bucket before need not be read again.
+            // Reuse the open bucket and its cached metadata.
             true => Ok((self.own.clone(), compression)),
             false => Ok((places.open()?, compression)),
         }
     }
 }
 
-/// A retention where it stands for another that was not given: it raises the default, and never lowers it.
+/// A retention used in place of an unset one: it can raise the default but never lower it.
 #[must_use]
 pub fn inherited_retention(retention: usize) -> usize {
     if retention == 0 { 0 } else { retention.max(CLIENT_DEFAULT) }
 }
 
-/// How many a prune keeps in the bucket: what the request says of the bucket (0 where it says nothing), or
-/// else of the directory, or else the server's own setting.
+/// The S3 retention of a prune: the request's for S3 (0 if unset), else the request's local one, else the
+/// server's.
 pub(super) fn bucket_retention(for_bucket: usize, for_folder: Option<usize>, own: usize) -> usize {
     match (for_bucket, for_folder) {
         (0, _) => for_folder.unwrap_or(own),
@@ -221,10 +221,10 @@ pub(super) fn bucket_retention(for_bucket: usize, for_folder: Option<usize>, own
     }
 }
 
-/// The full snapshots in some places, for who cannot ask a server.
+/// Lists the full snapshots in the storage directly, without a server.
 ///
 /// # Errors
-/// A setting cannot be.
+/// The configuration is invalid.
 pub async fn list_offline(places: &SnapshotStorage) -> std::result::Result<FileList, String> {
     let listing = places.repository().map_err(|error| error.to_string())?.list().await;
     let whole = listing.found.iter().filter(|info| is_full(info));

@@ -1,4 +1,5 @@
-//! Which snapshots go. Increments go with the full snapshot that they stand on.
+//! Snapshot retention. Increments are deleted with the full snapshot that they build on. K3s:
+//! `snapshotRetention` of `pkg/etcd/snapshot.go`.
 
 use std::collections::BTreeSet;
 
@@ -7,11 +8,11 @@ use skiff_backup::{Info, Kind, Result};
 
 use super::now;
 
-/// Deletes in one place the oldest full snapshots of those that `chosen` names, until `keep` are left.
-/// Returns the names of the whole ones.
+/// Deletes the oldest full snapshots selected by `chosen` in one backend, until `keep` are left. Returns
+/// their names.
 ///
 /// # Errors
-/// What the place said; some may be gone.
+/// The backend failed; some may have been deleted.
 pub(super) async fn prune_oldest(
     place: &dyn Place,
     keep: usize,
@@ -24,19 +25,18 @@ pub(super) async fn prune_oldest(
     Ok(surplus)
 }
 
-/// The same of the full snapshots that archives of a node begin with. One that nothing goes on from was taken
-/// at a start, and the next one has all that it had: those go first. What has lost what it went on from goes
-/// too.
+/// Prunes the full snapshots at the base of a node's archives. One without increments was taken at a start
+/// and is superseded by the next, so those go first. Orphaned increments are deleted too.
 ///
 /// # Errors
-/// What the place said; some may be gone.
+/// The backend failed; some may have been deleted.
 pub(super) async fn prune_archives(place: &dyn Place, keep: usize, node: &str) -> Result<()> {
     let listed = place.list().await?;
     let names: BTreeSet<&str> = listed.iter().map(|info| info.name.as_str()).collect();
     let parents: BTreeSet<&str> = listed.iter().filter_map(|info| info.parent.as_deref()).collect();
     let ours = || listed.iter().filter(|info| info.kind == Kind::Archive && info.node == node);
     let whole: Vec<&Info> = ours().filter(|info| is_full(info)).collect();
-    // What the next changes go on from.
+    // The base of the next increments.
     let newest = by_age(whole.clone(), now()).last().map(|info| info.name.clone());
     let (used, lonely): (Vec<&Info>, Vec<&Info>) =
         whole.into_iter().partition(|info| parents.contains(info.name.as_str()));
@@ -56,17 +56,16 @@ fn surplus(whole: Vec<&Info>, keep: usize, now: i64) -> Vec<String> {
     by_age(whole, now).into_iter().take(surplus).map(|info| info.name.clone()).collect()
 }
 
-/// The oldest first. Those from the future were taken while the clock was wrong: they must not
-/// push out what is taken since.
+/// Oldest first. Snapshots dated in the future come from a wrong clock and must not displace later ones.
 fn by_age(mut whole: Vec<&Info>, now: i64) -> Vec<&Info> {
     whole.sort_by_key(|info| (info.created <= now, info.created));
     whole
 }
 
-/// Deletes snapshots of a place's list, and all that goes on from them.
+/// Deletes the named snapshots and all increments that build on them.
 ///
 /// # Errors
-/// What the place said; some may be gone.
+/// The backend failed; some may have been deleted.
 pub(super) async fn remove(place: &dyn Place, listed: &[Info], names: &[String]) -> Result<()> {
     if names.is_empty() {
         return Ok(());
@@ -85,7 +84,7 @@ pub(super) async fn remove(place: &dyn Place, listed: &[Info], names: &[String])
         to_delete.extend(&more);
         order.extend(more);
     }
-    // The last ones first: what is left after a fault still leads somewhere.
+    // Children first, so that what remains after a failure can still be restored.
     for name in order.into_iter().rev() {
         place.delete(name).await?;
     }

@@ -1,4 +1,4 @@
-//! A bucket of S3, as K3s's flags and its requests describe it.
+//! The S3 configuration of flags and requests. K3s: `EtcdS3` of `pkg/daemons/config`.
 
 use std::time::Duration;
 
@@ -6,34 +6,34 @@ use serde::{Deserialize, Serialize};
 use skiff_backup::Result;
 use skiff_backup::place::{Bucket, BucketConfig};
 
-/// How long a request may take where nobody says otherwise.
+/// The default request timeout.
 const TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
 /// No bucket can have this name, so a server that does not know it refuses the request.
 const DISABLED: &str = "(disabled)";
 
-/// Settings of a bucket; texts are empty where nothing was given.
+/// An S3 bucket's configuration; unset strings are empty.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct S3 {
     /// Host, and port if it is not the usual one.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub endpoint: String,
-    /// CAs of its certificate: see [`BucketConfig::endpoint_ca`].
+    /// The endpoint's CA bundle; see [`BucketConfig::endpoint_ca`].
     #[serde(rename = "endpointCA", skip_serializing_if = "String::is_empty")]
     pub endpoint_ca: String,
-    /// Believe any certificate.
+    /// Skip TLS certificate verification.
     #[serde(rename = "skipSSLVerify")]
     pub skip_ssl_verify: bool,
     /// Without TLS.
     pub insecure: bool,
-    /// Who asks.
+    /// The access key ID.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub access_key: String,
-    /// How he proves it.
+    /// The secret access key.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub secret_key: String,
-    /// Of an access key that counts for a while.
+    /// The session token of temporary credentials.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub session_token: String,
     /// The bucket's name.
@@ -45,13 +45,13 @@ pub struct S3 {
     /// Its region.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub region: String,
-    /// Directory in the bucket.
+    /// The key prefix.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub folder: String,
     /// URL of a proxy.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub proxy: String,
-    /// How long a request may take. Not sent: that is each server's own.
+    /// The request timeout. It is not serialized: each server uses its own.
     #[serde(skip)]
     pub timeout: Duration,
     /// Scheduled snapshots to keep; 0 for all.
@@ -59,7 +59,7 @@ pub struct S3 {
 }
 
 impl std::fmt::Debug for S3 {
-    /// Without keys: it may get into a log.
+    /// Omits the credentials, since this may be logged.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let place = (&self.endpoint, &self.bucket, &self.folder);
         f.debug_tuple("S3").field(&place).finish_non_exhaustive()
@@ -77,10 +77,10 @@ impl S3 {
         self.bucket == DISABLED
     }
 
-    /// The bucket. Nothing is asked of it yet.
+    /// Creates the bucket's client, without sending a request.
     ///
     /// # Errors
-    /// [`skiff_backup::Error::Refused`] where a setting cannot be.
+    /// [`skiff_backup::Error::Refused`] if the configuration is invalid.
     pub fn open(&self) -> Result<Bucket> {
         Bucket::new(BucketConfig {
             endpoint: self.endpoint.clone(),
@@ -99,11 +99,11 @@ impl S3 {
         })
     }
 
-    /// These settings, with those of the server where nothing was given.
+    /// Fills unset fields from the server's configuration.
     #[must_use]
     pub(super) fn over(mut self, own: Option<&S3>) -> S3 {
         let Some(own) = own else { return self };
-        // Keys go with the endpoint that they are for: another one must not see them.
+        // Never send the server's credentials to a different endpoint.
         let same = self.endpoint.is_empty() || self.endpoint == own.endpoint;
         let fill = |text: &mut String, own: &String| {
             if text.is_empty() {

@@ -1,4 +1,4 @@
-//! What a bucket still lacks, or still has: done in order, and retried until it is.
+//! The queue of S3 uploads and deletions, run in order and retried until they succeed.
 
 use std::collections::VecDeque;
 
@@ -7,19 +7,19 @@ use tokio::sync::Notify;
 
 use super::metrics;
 
-/// More would be those of days; then the oldest are given up.
+/// Days' worth of tasks; beyond this the oldest are dropped.
 const MAX_TASKS: usize = 10_000;
 
-/// Something to do in the bucket.
+/// A pending S3 operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum S3Task {
-    /// Copy a snapshot there.
+    /// Upload a local snapshot.
     Upload(String),
-    /// Delete increments that a longer one has replaced.
+    /// Delete increments that were merged.
     Remove(Vec<String>),
 }
 
-/// A queue of them.
+/// A FIFO queue of [`S3Task`]s.
 #[derive(Default)]
 pub(super) struct S3Queue {
     queue: Mutex<Queue>,
@@ -29,7 +29,7 @@ pub(super) struct S3Queue {
 #[derive(Default)]
 struct Queue {
     tasks: VecDeque<S3Task>,
-    /// The first one is being done.
+    /// Whether the first task is running.
     in_progress: bool,
 }
 
@@ -47,7 +47,7 @@ impl S3Queue {
         self.pushed.notify_one();
     }
 
-    /// Puts copies that were to be made before a restart in front of all others.
+    /// Puts uploads that were pending before a restart at the front.
     pub(super) fn requeue(&self, names: impl DoubleEndedIterator<Item = String>) {
         let mut queue = self.queue.lock();
         for upload in names.rev().map(S3Task::Upload) {
@@ -59,13 +59,13 @@ impl S3Queue {
         self.pushed.notify_one();
     }
 
-    /// Adds the deletion of these, but for those that the bucket never got.
+    /// Queues the deletion of these snapshots, cancelling instead the uploads that have not started.
     pub(super) fn replace(&self, mut names: Vec<String>) {
         let mut queue = self.queue.lock();
         let mut in_progress = std::mem::take(&mut queue.in_progress);
         let first_begun = in_progress;
         queue.tasks.retain(|task| match task {
-            // What is on its way may arrive.
+            // An upload in progress may still succeed.
             _ if std::mem::take(&mut in_progress) => true,
             S3Task::Upload(name) if names.contains(name) => {
                 names.retain(|other| other != name);
@@ -80,7 +80,7 @@ impl S3Queue {
         }
     }
 
-    /// The oldest one, as soon as there is one. It stays until [`S3Queue::done`].
+    /// Waits for the oldest task, which stays queued until [`S3Queue::done`].
     pub(super) async fn next(&self) -> S3Task {
         loop {
             {
@@ -94,7 +94,7 @@ impl S3Queue {
         }
     }
 
-    /// Takes one out.
+    /// Removes a finished task.
     pub(super) fn done(&self, task: &S3Task) {
         let mut queue = self.queue.lock();
         if let Some(at) = queue.tasks.iter().position(|other| other == task) {

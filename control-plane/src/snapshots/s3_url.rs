@@ -19,7 +19,7 @@ pub struct S3Url<'a> {
 pub struct IncompleteS3Url(String);
 
 impl<'a> S3Url<'a> {
-    /// `None` for a text that is no `s3://` URL.
+    /// `None` if the text is not an `s3://` URL.
     pub fn parse(text: &'a str) -> Result<Option<Self>, IncompleteS3Url> {
         let Some((_, rest)) = text.split_once("://").filter(|(scheme, _)| scheme.eq_ignore_ascii_case("s3"))
         else {

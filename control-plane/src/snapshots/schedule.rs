@@ -1,4 +1,4 @@
-//! When snapshots are taken: cron's five fields, or an interval.
+//! The snapshot schedule: a five-field cron expression, or an interval.
 
 use std::time::Duration;
 
@@ -10,30 +10,30 @@ use super::cron::{TimeZone, translate};
 
 /// The shortest interval; robfig/cron rounds a shorter one up to it too.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
-/// The longest: a clock cannot be added more to forever.
+/// The maximum interval, which keeps time arithmetic from overflowing.
 const MAX_INTERVAL: Duration = Duration::from_secs(10 * 366 * 24 * 3600);
 
-/// Clocks are set: they are looked at so often while a time is waited for.
+/// How often the wall clock is checked while waiting, since it can be changed.
 const CLOCK_POLL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// What begins an interval: `@every 30m`.
 const EVERY: &str = "@every ";
 
-/// Times that come again and again.
+/// A recurring schedule.
 #[derive(Debug, Clone)]
 pub enum Schedule {
-    /// So long after the last one.
+    /// A fixed interval.
     Every(Duration),
     /// By the machine's clock, in its time zone unless another one is given.
     Cron(Box<Cron>),
 }
 
 impl Schedule {
-    /// Reads a schedule; `duration` reads the interval behind `@every`. A time zone in front is
-    /// for [`TimeZone::split`] to take off.
+    /// Parses a schedule, using `duration` for the interval after `@every`. Strip any time zone prefix with
+    /// [`TimeZone::split`] first.
     ///
     /// # Errors
-    /// A sentence.
+    /// The schedule is invalid.
     pub fn parse(
         text: &str,
         duration: impl FnOnce(&str) -> Result<Duration, String>,
@@ -53,7 +53,7 @@ impl Schedule {
         Ok(Schedule::Cron(Box::new(cron)))
     }
 
-    /// Whether its time never comes. K3s takes the 30th of February, and users turn snapshots off with it.
+    /// Whether it never matches. K3s accepts February 30, which users rely on to disable snapshots.
     pub(super) fn is_never(&self) -> bool {
         matches!(self, Schedule::Cron(cron) if cron.find_next_occurrence(&Utc::now(), false).is_err())
     }
@@ -77,7 +77,7 @@ impl Schedule {
                 return;
             }
             tokio::time::sleep(left.min(CLOCK_POLL_INTERVAL)).await;
-            // A clock that was set back brings an earlier time.
+            // If the clock was set back, an earlier time may now be next.
             due = due.min(next_of(cron, zone, now));
         }
     }

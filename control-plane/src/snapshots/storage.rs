@@ -1,4 +1,4 @@
-//! Where snapshots are kept, and what they are wrapped in.
+//! Where snapshots are stored, and how they are compressed and encrypted.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -10,29 +10,29 @@ use skiff_backup::{Info, Repository, Result};
 use super::S3;
 use super::s3_url::S3Url;
 
-/// A directory, and a bucket beside it where one is set.
+/// A local directory, and optionally an S3 bucket.
 #[derive(Debug, Clone)]
 pub struct SnapshotStorage {
     /// The directory.
     pub dir: PathBuf,
     /// How new snapshots are compressed.
     pub compression: Compression,
-    /// Files with keys: the first one encrypts new snapshots, each opens those of its own.
+    /// Encryption key files: the first encrypts new snapshots, and any of them can decrypt.
     pub key_files: Vec<PathBuf>,
     /// The bucket.
     pub s3: Option<S3>,
 }
 
 impl SnapshotStorage {
-    /// The snapshots in all of them; the directory is asked first.
+    /// A repository of all backends; the directory is searched first.
     ///
     /// # Errors
-    /// [`skiff_backup::Error::Refused`] where a setting cannot be; a file with a key that cannot be read.
+    /// The configuration is invalid, or a key file is unreadable.
     pub fn repository(&self) -> Result<Repository> {
         Ok(self.open()?.all())
     }
 
-    /// The snapshots in the bucket alone; none where there is no bucket.
+    /// A repository of only the bucket, if there is one.
     ///
     /// # Errors
     /// As [`SnapshotStorage::repository`].
@@ -52,7 +52,7 @@ impl SnapshotStorage {
     }
 }
 
-/// The places, ready to be used.
+/// The opened storage backends.
 #[derive(Clone)]
 pub(super) struct Backends {
     pub(super) dir: PathBuf,
@@ -62,12 +62,12 @@ pub(super) struct Backends {
 }
 
 impl Backends {
-    /// The snapshots in all places.
+    /// A repository of all backends.
     pub(super) fn all(&self) -> Repository {
         self.of(self.places().cloned().collect())
     }
 
-    /// Those in one place.
+    /// A repository of one backend.
     pub(super) fn only(&self, place: &Arc<dyn Place>) -> Repository {
         self.of(vec![place.clone()])
     }
@@ -81,14 +81,14 @@ impl Backends {
         Backends { bucket: None, ..self.clone() }
     }
 
-    /// The place that a copy lies in.
+    /// The backend that holds a copy.
     pub(super) fn place_of(&self, copy: &Info) -> Option<&Arc<dyn Place>> {
         self.places().find(|place| place.location(&copy.name) == copy.location)
     }
 
     fn of(&self, places: Vec<Arc<dyn Place>>) -> Repository {
         let repository = Repository::new(places).with_keys(self.keys.clone());
-        // The system's own may be in memory. This one is there once it is written to.
+        // The system's temporary directory may be a tmpfs. This one exists after the first write.
         match self.dir.is_dir() {
             true => repository.with_scratch(&self.dir),
             false => repository,

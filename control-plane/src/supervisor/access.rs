@@ -1,5 +1,5 @@
-//! Who asks, and whether he may. A handler says what it needs by the type of its
-//! argument: one that asks for [`ServerAccess`] is never called for others.
+//! Authentication and authorization of supervisor requests. A handler declares its requirement by its
+//! extractor: one that takes [`ServerAccess`] is never called for other callers. K3s: `pkg/server/auth`.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -16,37 +16,37 @@ use super::{HttpError, Supervisor};
 use crate::pki::CertificateInfo;
 use crate::token::secrets::{Denied, Right};
 
-/// Whoever is in it may everything.
+/// The superuser group.
 const MASTERS: &str = "system:masters";
-/// Nodes are in it.
+/// The group of nodes.
 const NODES: &str = "system:nodes";
-/// What begins the name of a node's user.
+/// The prefix of a node's user name.
 const NODE_USER: &str = "system:node:";
 
-/// The certificate a client showed; the port has verified that it is by the cluster's CA for clients. Whoever
-/// serves the router puts it among the extensions of a request.
+/// A client certificate that the listener verified against the client CA. The listener adds it to the
+/// request's extensions.
 #[derive(Debug, Clone)]
 pub struct ClientCertificate(pub CertificateDer<'static>);
 
-/// Who asks.
+/// The authenticated caller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Caller {
-    /// A server, by the servers' secret.
+    /// A server, by the server token.
     Server,
-    /// Whoever has a certificate of the group of masters: a server, an administrator.
+    /// A server or admin, by a certificate in `system:masters`.
     Master,
     /// A node, by its certificate: its name.
     Node(String),
-    /// An agent, by the agents' secret.
+    /// An agent, by the agent token.
     Agent,
     /// The holder of a bootstrap token.
     Bootstrapper(String),
 }
 
-/// A request of somebody who may what agents may.
+/// A request authorized for what agents may do.
 pub(super) struct AgentAccess {
     pub(super) caller: Caller,
-    /// Where the connection comes from.
+    /// The peer address.
     pub(super) remote: Option<IpAddr>,
     pub(super) supervisor: Arc<Supervisor>,
     _permit: OwnedSemaphorePermit,
@@ -59,13 +59,13 @@ impl AgentAccess {
     }
 }
 
-/// A request of somebody who may what servers may.
+/// A request authorized for what servers may do.
 pub(super) struct ServerAccess {
     pub(super) supervisor: Arc<Supervisor>,
     _permit: OwnedSemaphorePermit,
 }
 
-/// A request of somebody whose certificate is of the group of masters.
+/// A request with a certificate in `system:masters`.
 pub(super) struct MasterAccess {
     pub(super) supervisor: Arc<Supervisor>,
     _permit: OwnedSemaphorePermit,
@@ -111,7 +111,7 @@ impl FromRequestParts<Arc<Supervisor>> for MasterAccess {
     }
 }
 
-/// Finds out who asks: by what he says of himself, else by his certificate.
+/// Authenticates by the Authorization header, or else by the client certificate.
 async fn identify(parts: &Parts, supervisor: &Supervisor) -> Result<Caller, HttpError> {
     if let Some(header) = parts.headers.get(AUTHORIZATION) {
         let credentials = header.to_str().ok().and_then(Credentials::from_authorization);

@@ -1,5 +1,5 @@
-//! JSON in requests and answers. axum's own would be one more feature for what is
-//! a page, and would answer malformed requests in other words than ours.
+//! JSON request and response bodies. axum's `Json` would need another feature, and would report malformed
+//! requests in a different format.
 
 use axum::body::Bytes;
 use axum::extract::{FromRequest, Request};

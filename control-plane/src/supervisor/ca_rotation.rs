@@ -1,4 +1,4 @@
-//! Replaces the cluster's CAs, over HTTPS: what `skiff certificate rotate-ca` asks for.
+//! The endpoint of `skiff certificate rotate-ca`. K3s: `CACertReplace` of `pkg/server/handlers/cert.go`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,27 +15,27 @@ use super::{HttpError, Supervisor, members, node_password, tokens};
 use crate::bootstrap::ca_rotation::{self, NodeKind};
 use crate::pki::Files;
 
-/// What shall become of the CAs.
+/// A request to rotate the CAs or to drop the old ones.
 #[derive(Default, Serialize, Deserialize)]
 pub struct CaRotationRequest {
-    /// New ones, as files below `server/tls`, in base64; all are regenerated if there are none.
+    /// The new CAs in base64, by path under `server/tls`; if empty, all are generated.
     #[serde(default)]
     pub files: BTreeMap<String, String>,
-    /// Do it though some would be cut off.
+    /// Proceed even if nodes would lose access.
     #[serde(default)]
     pub force: bool,
-    /// Do not replace them, but drop those that were replaced before.
+    /// Drop the old CAs instead of rotating.
     #[serde(default)]
     pub drop_old: bool,
 }
 
-/// Replaces the CAs, or drops the old ones; returns the token that goes with those in use.
+/// Rotates the CAs or drops the old ones; returns the token for the current CAs.
 pub(super) async fn replace(
     access: ServerAccess,
     Json(wanted): Json<CaRotationRequest>,
 ) -> Result<String, HttpError> {
     let supervisor = access.supervisor.clone();
-    // It goes on though the client does not wait.
+    // Continue even if the client disconnects.
     let replacing = tokio::spawn(async move { supervisor.rotate_cas(wanted).await });
     replacing.await.map_err(HttpError::internal)?
 }
@@ -69,11 +69,11 @@ impl Supervisor {
         tokens::token_for(&files, &secrets.current()).map_err(HttpError::internal)
     }
 
-    /// Takes over CAs that were replaced, here or by another server, and makes this server's certificates
-    /// again; returns whether old ones are there to be dropped.
+    /// Installs CAs that any server has rotated, and reissues this server's certificates. Returns whether
+    /// there are old CAs to drop.
     ///
     /// # Errors
-    /// A sentence. It can be retried at any time.
+    /// The datastore or a file operation failed. Retrying is safe.
     pub async fn sync_cas(&self) -> Result<bool, String> {
         let followed = ca_rotation::sync(&self.records, &self.pki, &self.secrets).await?;
         if followed.news {
@@ -87,7 +87,7 @@ impl Supervisor {
         Ok(followed.has_old)
     }
 
-    /// Brings certificates and the files with tokens to what the CAs are.
+    /// Updates the certificates and token files to match the CAs.
     async fn settle(&self) -> Result<(), String> {
         let pki = self.pki.clone();
         let renewed = tokio::task::spawn_blocking(move || pki.ensure_leaves(SystemTime::now()));
@@ -98,15 +98,15 @@ impl Supervisor {
         tokens::write_files(&self.layout, &self.pki, &self.secrets.current())
     }
 
-    /// Notes that this server, or a node, has the current CAs.
+    /// Records that this server, or a node, has the current CAs.
     ///
     /// # Errors
-    /// A sentence.
+    /// The datastore or a file operation failed.
     pub async fn record_rotated(&self, caller: NodeKind, name: &str) -> Result<(), String> {
         ca_rotation::record_rotated(&self.records, &self.pki, caller, name).await
     }
 
-    /// Who knows the old CAs alone.
+    /// The servers and nodes that have only the old CAs.
     async fn behind(&self) -> Result<Vec<String>, HttpError> {
         let mut behind = Vec::new();
         for (kind, caller, names) in [
@@ -130,8 +130,8 @@ impl Supervisor {
     }
 }
 
-/// Notes in the background that a node has a certificate by the current CAs: a datastore that does not answer
-/// keeps no node from its certificate.
+/// Records in the background that a node has a certificate from the current CAs, so that an unavailable
+/// datastore does not delay its certificate.
 pub(super) fn record_node_rotated(supervisor: Arc<Supervisor>, node: String) {
     tokio::spawn(async move {
         if let Err(problem) = supervisor.record_rotated(NodeKind::Node, &node).await {

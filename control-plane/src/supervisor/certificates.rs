@@ -1,5 +1,5 @@
-//! Certificates for nodes: a node sends a request signed by its own key, and gets
-//! a certificate of the name and rights that the server decides on.
+//! Node certificates: a node sends a CSR, and the server decides the subject and usages. K3s:
+//! `pkg/server/handlers/handlers.go`.
 
 use std::net::IpAddr;
 use std::time::SystemTime;
@@ -16,7 +16,7 @@ use super::node_password::Holder;
 use super::{HttpError, PEM, ca_rotation, node_password};
 use crate::pki::NodeCertificate;
 
-/// The paths and what is certified there.
+/// The routes, and the certificate that each issues.
 pub(super) const ROUTES: &[(&str, NodeCertificate)] = &[
     ("/serving-kubelet.crt", NodeCertificate::ServingKubelet),
     ("/client-kubelet.crt", NodeCertificate::ClientKubelet),
@@ -32,10 +32,10 @@ const K3S_IP: &str = "k3s-node-ip";
 
 const NO_PASSWORD: &str = "the node's password is missing";
 
-/// The most addresses of a node.
+/// The maximum number of addresses of a node.
 const MAX_ADDRESSES: usize = 16;
 
-/// Signs what a node asks for at the path of this kind.
+/// Signs a node's CSR for this kind of certificate.
 pub(super) async fn sign(
     kind: NodeCertificate,
     access: AgentAccess,
@@ -44,7 +44,7 @@ pub(super) async fn sign(
 ) -> Result<Response, HttpError> {
     let supervisor = access.supervisor.clone();
     let mut addresses = addresses(header(&headers, wire::NODE_IP, K3S_IP).as_deref().unwrap_or_default())?;
-    // A name counts where it stands in the certificate, or is the right to it.
+    // The name is checked if it appears in the certificate or is what authorizes the request.
     let named = matches!(kind, NodeCertificate::ServingKubelet | NodeCertificate::ClientKubelet)
         || matches!(access.caller, Caller::Node(_));
     let mut node = String::new();
@@ -53,7 +53,8 @@ pub(super) async fn sign(
         let holder;
         (node, holder) = authorize(&access, &headers, &reserved).await?;
         if kind == NodeCertificate::ServingKubelet && holder == Holder::Agent {
-            // Left out, not refused: behind NAT a node may well share an address, and servers verify it by name.
+            // Omit instead of refusing: behind NAT nodes may share an address, and servers verify them by
+            // name.
             let requester = Requester { name: &node, remote: access.remote };
             addresses.retain(|address| {
                 let is_own = reserved.is_own(&requester, *address);
@@ -74,7 +75,7 @@ pub(super) async fn sign(
     Ok(([(CONTENT_TYPE, PEM)], pem).into_response())
 }
 
-/// Keeps a name for a node that has its certificates already.
+/// Reserves the name of a node that already has its certificates.
 pub(super) async fn claim_name(access: AgentAccess, headers: HeaderMap) -> Result<StatusCode, HttpError> {
     authorize(&access, &headers, &Reserved::of(&access.supervisor).await?).await?;
     Ok(StatusCode::OK)
@@ -85,8 +86,8 @@ fn header(headers: &HeaderMap, ours: &str, k3s: &str) -> Option<String> {
     found.and_then(|value| value.to_str().ok()).map(str::to_owned).filter(|text| !text.is_empty())
 }
 
-/// The name that a request is for, if it is the requester's. A token may take a free name. A certificate counts for its
-/// own name alone, and only with the password: it outlives the node's deletion.
+/// The node name of a request, if the caller may use it. A token may claim a free name. A certificate is
+/// valid only for its own name, and only with the node password, since it outlives the node's deletion.
 async fn authorize(
     access: &AgentAccess,
     headers: &HeaderMap,

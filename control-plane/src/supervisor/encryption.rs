@@ -1,5 +1,4 @@
-//! Encryption of Kubernetes' secrets in the datastore, over HTTPS: what `skiff secrets-encrypt`
-//! asks for, at K3s's routes.
+//! The endpoints of `skiff secrets-encrypt`. K3s: `pkg/server/handlers/secrets-encrypt.go`.
 
 use std::sync::Arc;
 
@@ -17,56 +16,56 @@ use crate::token::encryption::{Encryption, Stage, Step};
 /// Which keys each server uses, by its name.
 const USED: &str = "/skiff/encryption/used/";
 
-/// What the supervisor asks of the API server beside it: to write all secrets again that are not encrypted as
-/// they would be now. Returns how many that were, or a sentence.
+/// A callback into the local API server that rewrites all Secrets not encrypted with the current
+/// configuration, and returns their number.
 pub type EncryptAgain = Box<dyn Fn() -> BoxFuture<'static, Result<u64, String>> + Send + Sync>;
 
-/// What shall be done.
+/// A request to advance the key rotation.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct EncryptionChange {
     /// The step.
     pub stage: Step,
-    /// Whatever the order of the steps, and whether all servers know the keys or not.
+    /// Ignore the order of the stages, and servers that lack the current keys.
     #[serde(default)]
     pub force: bool,
-    /// With the last step: do not write anything again, and keep all keys.
+    /// For reencrypt: skip the rewrite and keep all keys.
     #[serde(default)]
     pub skip: bool,
 }
 
-/// How things are.
+/// The status of encryption at rest.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct EncryptionStatus {
-    /// Whether what is written is encrypted.
+    /// Whether new writes are encrypted.
     pub enable: bool,
-    /// How far a change is.
+    /// The rotation stage.
     pub stage: Stage,
     /// The name of the key that encrypts.
     #[serde(rename = "activekey", default)]
     pub active_key: String,
-    /// The names of those that are known beside it.
+    /// The names of the other known keys.
     #[serde(rename = "inactivekeys", default)]
     pub inactive_keys: Vec<String>,
     /// Whether all servers use these keys in this way.
     #[serde(rename = "hashmatch")]
     pub hash_match: bool,
-    /// Which do not yet.
+    /// Names the servers that do not.
     #[serde(rename = "hasherror", default)]
     pub hash_error: String,
 }
 
-/// Tells how things are.
+/// Returns the status.
 pub(super) async fn status(access: ServerAccess) -> Result<Json<EncryptionStatus>, HttpError> {
     access.supervisor.encryption_status().await.map(Json)
 }
 
-/// Goes a step further; what takes long goes on behind the answer.
+/// Advances the rotation; re-encryption continues in the background.
 pub(super) async fn change(
     access: ServerAccess,
     Json(wanted): Json<EncryptionChange>,
 ) -> Result<Json<EncryptionStatus>, HttpError> {
     let supervisor = access.supervisor.clone();
-    // It goes on though the client does not wait.
+    // Continue even if the client disconnects.
     let changing = tokio::spawn(async move {
         supervisor.change_encryption(&wanted).await?;
         supervisor.encryption_status().await
@@ -125,7 +124,7 @@ impl Supervisor {
         crate::bootstrap::change(&self.records, &self.pki, &self.secrets, make).await.map(drop)
     }
 
-    /// The last step: all secrets as they shall be, then old keys are forgotten.
+    /// Re-encrypts all Secrets, then drops the old keys.
     async fn finish_encryption(self: Arc<Self>, skip: bool) {
         let Some(encrypt_again) = self.encrypt_again.get() else { return };
         let written = if skip { Ok(0) } else { encrypt_again().await };
@@ -148,7 +147,7 @@ impl Supervisor {
         }
     }
 
-    /// The servers that do not do the same with the same keys.
+    /// The servers whose encryption configuration differs.
     async fn with_other_keys(&self, encryption: &Encryption) -> Result<Vec<String>, HttpError> {
         let digest = encryption.digest();
         let used = self.records.list(USED).await.map_err(|e| HttpError::from_store(&e))?;
@@ -158,10 +157,10 @@ impl Supervisor {
         Ok(members::names(self).await?.into_iter().filter(|name| !is_same(name)).collect())
     }
 
-    /// Notes that the server of this name uses these keys.
+    /// Records that the named server uses these keys.
     ///
     /// # Errors
-    /// A sentence.
+    /// The datastore request failed.
     pub async fn record_encryption(&self, name: &str, encryption: &Encryption) -> Result<(), String> {
         let note = Change::Put(format!("{USED}{name}"), Bytes::from(encryption.digest()));
         let noted = self.records.change(&[note]).await;

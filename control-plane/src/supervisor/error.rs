@@ -1,5 +1,4 @@
-//! Why a request is refused: a status, and a sentence in the shape of Kubernetes'
-//! own errors.
+//! The supervisor's error responses, as Kubernetes `Status` objects.
 
 use axum::http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderName, HeaderValue, StatusCode};
@@ -9,10 +8,10 @@ use skiff_token::wire::{self, Refused};
 
 use super::body::Json;
 
-/// Seconds after which to try again what did not go now.
+/// The `Retry-After` of temporary errors.
 const RETRY_SECONDS: u64 = 2;
 
-/// Why a request is refused.
+/// An HTTP error response.
 #[derive(Debug, thiserror::Error)]
 #[error("{text}")]
 pub struct HttpError {
@@ -26,47 +25,47 @@ impl HttpError {
         HttpError { status, text: text.into(), reason: None }
     }
 
-    /// Who asks has shown nothing that counts.
+    /// 401: missing or invalid credentials.
     pub(super) fn unauthorized(reason: Refused, text: &str) -> HttpError {
         HttpError { reason: Some(reason), ..HttpError::new(StatusCode::UNAUTHORIZED, text) }
     }
 
-    /// Who asks may not.
+    /// 403: not authorized.
     pub(super) fn forbidden(text: impl Into<String>) -> HttpError {
         HttpError::new(StatusCode::FORBIDDEN, text)
     }
 
-    /// The node's password is another one.
+    /// 403: wrong node password.
     pub(super) fn node_password(text: impl Into<String>) -> HttpError {
         HttpError { reason: Some(Refused::NodePassword), ..HttpError::forbidden(text) }
     }
 
-    /// The request makes no sense.
+    /// 400: a malformed request.
     pub(super) fn bad_request(text: impl Into<String>) -> HttpError {
         HttpError::new(StatusCode::BAD_REQUEST, text)
     }
 
-    /// There is nothing here.
+    /// 404: not found.
     pub(super) fn not_found(text: impl Into<String>) -> HttpError {
         HttpError::new(StatusCode::NOT_FOUND, text)
     }
 
-    /// It contradicts what there is.
+    /// 409: a conflict with the current state.
     pub(super) fn conflict(text: impl Into<String>) -> HttpError {
         HttpError::new(StatusCode::CONFLICT, text)
     }
 
-    /// It may go later.
+    /// 503: a temporary failure.
     pub(super) fn unavailable(text: impl Into<String>) -> HttpError {
         HttpError::new(StatusCode::SERVICE_UNAVAILABLE, text)
     }
 
-    /// Too many ask.
+    /// 429: too many requests.
     pub(super) fn too_many() -> HttpError {
         HttpError::new(StatusCode::TOO_MANY_REQUESTS, "too many requests; try again")
     }
 
-    /// Something is wrong with this server. The reason goes to its log alone.
+    /// 500. The cause is only logged.
     pub(super) fn internal(problem: impl std::fmt::Display) -> HttpError {
         tracing::warn!(%problem, "supervisor request failed");
         HttpError::new(StatusCode::INTERNAL_SERVER_ERROR, "internal server error; see the server log")

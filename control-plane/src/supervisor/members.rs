@@ -1,8 +1,8 @@
-//! Servers that join, and which there are.
+//! The server registry, and the endpoint that adds a joining server's etcd member. In K3s the joining server
+//! adds itself (`pkg/etcd/etcd.go`).
 //!
-//! A server's name is kept for it by a record, from before it is added until it
-//! is no member any more. `instance` tells the same server that asks again from
-//! another one of its name.
+//! A record reserves a server's name from before its member is added until it is removed. `instance`
+//! distinguishes a retry of the same server from another server with that name.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
@@ -20,57 +20,57 @@ use crate::bootstrap::Bundle;
 use crate::join::ServerUrl;
 use crate::records::{Change, Record, Records};
 
-/// Where the records stand, by the nodes' names.
+/// The key prefix of the records, followed by the node name.
 const PREFIX: &str = "/skiff/server/";
-/// A name that was kept for a server which was not added then is free again.
+/// How long a name stays reserved for a server that was never added.
 const RESERVATION_TTL: Duration = Duration::from_secs(30);
-/// Most URLs of a member.
+/// The maximum number of peer URLs.
 const MAX_URLS: usize = 8;
 
-/// What a server that wants to join says of itself.
+/// A server's join request.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct MemberRequest {
     /// The node's name.
     pub node: String,
-    /// The name of its store: it stays the same however often it asks.
+    /// Its etcd member name, which is stable across retries.
     pub instance: String,
-    /// Where its store is reached by the others; none where it has no store.
+    /// Its peer URLs; empty with `--disable-etcd`.
     pub peer_urls: Vec<String>,
-    /// Where its supervisor is reached: host and port.
+    /// The advertised host and port of its supervisor.
     pub address: String,
 }
 
-/// A member of the store, as one that joins must know it.
+/// An etcd member, as a joining server needs it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct JoinedMember {
     /// Its name; empty until it has started.
     pub name: String,
-    /// Where it is reached.
+    /// Its peer URLs.
     pub peer_urls: Vec<String>,
-    /// Where clients reach it; none until it has started.
+    /// Its client URLs; empty until it has started.
     #[serde(default)]
     pub client_urls: Vec<String>,
 }
 
-/// The answer to one that may join.
+/// The response to a successful join.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct MemberReply {
     /// All members, the new one among them.
     pub members: Vec<JoinedMember>,
 }
 
-/// What is kept of a server.
+/// A server's registry record.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Member {
-    /// Which server of that name.
+    /// Distinguishes servers with the same name.
     pub instance: String,
-    /// Its ID in the store; 0 until it is added, and over a database.
+    /// Its etcd member ID; 0 until it is added, and with an external datastore.
     pub id: u64,
-    /// Where its supervisor is reached.
+    /// The advertised address of its supervisor.
     pub address: String,
     /// When it was written, in Unix seconds.
     pub written: u64,
-    /// What it is there for.
+    /// Its role.
     #[serde(default)]
     pub role: Role,
 }
@@ -99,7 +99,7 @@ fn now() -> u64 {
     SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
 }
 
-/// Writes down that this server is there, as a part of the cluster.
+/// Registers this server as part of the cluster.
 ///
 /// # Errors
 /// The datastore request failed.
@@ -115,7 +115,7 @@ pub async fn announce(
     records.change(&[Change::Put(key_of(node), member.text()?)]).await.map(drop)
 }
 
-/// Where the other servers' supervisors are, as far as this server's own copy of the data tells.
+/// The other servers' supervisor URLs, from this server's possibly stale copy of the data.
 pub async fn known_servers(records: &Records, own: &str) -> Vec<ServerUrl> {
     let known = records.list_here(PREFIX).await.unwrap_or_default();
     let others = known.iter().filter(|(node, _)| node != own);
@@ -126,7 +126,7 @@ pub async fn known_servers(records: &Records, own: &str) -> Vec<ServerUrl> {
         .collect()
 }
 
-/// The names of all servers that were written down, by [`announce`].
+/// The names of all servers registered by [`announce`].
 ///
 /// # Errors
 /// The datastore request failed.
@@ -134,12 +134,12 @@ pub(crate) async fn announced(records: &Records) -> Result<BTreeSet<String>, Err
     Ok(records.list(PREFIX).await?.into_iter().map(|(node, _)| node).collect())
 }
 
-/// Where the record of a server stands.
+/// The key of a server's record.
 pub(super) fn key_of(node: &str) -> String {
     format!("{PREFIX}{node}")
 }
 
-/// The names of all servers, those that join among them. A member without a record has its ID for a name.
+/// The names of all servers, including joining ones. A member without a record is named by its ID.
 pub(super) async fn names(supervisor: &Supervisor) -> Result<Vec<String>, HttpError> {
     let records = supervisor.records.list(PREFIX).await.map_err(|e| HttpError::from_store(&e))?;
     let mut known = Vec::new();
@@ -154,7 +154,7 @@ pub(super) async fn names(supervisor: &Supervisor) -> Result<Vec<String>, HttpEr
     Ok(members.iter().map(|member| name(member.id).unwrap_or_else(|| format!("{:x}", member.id))).collect())
 }
 
-/// The servers that take part, by their nodes' names.
+/// The active servers, by node name.
 pub(super) async fn registered(supervisor: &Supervisor) -> Result<BTreeMap<String, Member>, HttpError> {
     let records = supervisor.records.list(PREFIX).await.map_err(|e| HttpError::from_store(&e))?;
     let members = match &supervisor.cluster {
@@ -171,7 +171,7 @@ pub(super) async fn registered(supervisor: &Supervisor) -> Result<BTreeMap<Strin
     Ok(registered)
 }
 
-/// Tells the store's members.
+/// Lists the etcd members.
 pub(super) async fn list(access: ServerAccess) -> Result<Json<MemberReply>, HttpError> {
     let cluster = access.supervisor.cluster.as_ref().ok_or_else(no_members)?;
     let members = cluster.members(true).await.map_err(|e| HttpError::from_store(&e))?;
@@ -185,15 +185,14 @@ fn no_members() -> HttpError {
     )
 }
 
-/// Gives what servers share.
+/// Returns the bootstrap bundle.
 pub(super) async fn bootstrap(access: ServerAccess) -> Result<Vec<u8>, HttpError> {
     let supervisor = &access.supervisor;
     let bundle = Bundle::of(&supervisor.pki, &supervisor.secrets.current()).map_err(HttpError::internal)?;
     bundle.text().map_err(HttpError::internal)
 }
 
-/// Adds a server's store as a learner. Asked again by the same server it answers
-/// the same.
+/// Adds a server's member as a learner. Idempotent for the same server.
 pub(super) async fn join(
     access: ServerAccess,
     Json(request): Json<MemberRequest>,
@@ -240,15 +239,15 @@ pub(super) async fn join(
     }
 }
 
-/// The store that an earlier attempt of the same server added without an answer: the leader
-/// changed, or the server that was asked ended. It has never started.
+/// The never-started member that an earlier attempt of this server added before its response was lost,
+/// because the leader changed or the responding server stopped.
 fn unanswered(known: Option<&Member>, members: &[pb::Member], request: &MemberRequest) -> Option<u64> {
     known.filter(|known| known.id == 0 && known.instance == request.instance)?;
     let own = |member: &&pb::Member| member.name.is_empty() && member.peer_ur_ls == request.peer_urls;
     members.iter().find(own).map(|member| member.id)
 }
 
-/// Notes the ID of an added store, and answers.
+/// Records the new member's ID, and builds the response.
 async fn added(
     records: &Records,
     key: String,
@@ -264,7 +263,7 @@ async fn added(
     Ok(Json(reply(members, &request.peer_urls, &request.instance)))
 }
 
-/// Keeps the name for this server, unless another one was faster.
+/// Reserves the name for this server, unless another one did so first.
 pub(super) async fn reserve_name(
     records: &Records,
     key: &str,
@@ -287,15 +286,14 @@ fn check(request: &MemberRequest) -> Result<(), HttpError> {
     if !good_urls || !sane(&request.instance) || !sane(&request.address) {
         return Err(HttpError::bad_request("malformed join request"));
     }
-    // As the store keeps them, so that they compare.
+    // etcd stores them sorted, and they are compared as lists.
     if !urls.is_sorted() {
         return Err(HttpError::bad_request("the peer URLs must be sorted"));
     }
     Ok(())
 }
 
-/// A store of that address, or begun under that name without a record, is another
-/// server's.
+/// Refuses a peer URL that an existing member has.
 fn check_free(members: &[pb::Member], request: &MemberRequest) -> Result<(), HttpError> {
     let at =
         members.iter().find(|member| member.peer_ur_ls.iter().any(|url| request.peer_urls.contains(url)));

@@ -1,16 +1,16 @@
-//! What others ask of a server over HTTPS: K3s's routes, below `/v1-skiff` and below `/v1-k3s`.
+//! The supervisor: a server's HTTPS API for other servers, agents and the CLI, under `/v1-skiff` and
+//! `/v1-k3s`. K3s: `pkg/server/handlers/router.go`.
 //!
-//! | who | what |
+//! | caller | routes |
 //! |---|---|
-//! | anybody | `/ping`, `/cacerts`, `/readyz`, `/livez`, `lineage` |
-//! | an agent, a node, the holder of a bootstrap token | certificates by request, `node-name`, `config`, `apiservers`, `readyz` |
-//! | a node, by its certificate | `connect`: its tunnel to this server |
-//! | a server, an administrator | `nodes`, `server-bootstrap`, `members`, `token`, `tokens`, `cert/cacerts`, `encrypt`, `/metrics`, `/db/info`, `/db/snapshot` |
-//! | an administrator, by his certificate | CONNECT to a port of a node |
+//! | anonymous | `/ping`, `/cacerts`, `/readyz`, `/livez`, `lineage` |
+//! | agent token, bootstrap token or node certificate | certificate signing, `node-name`, `config`, `apiservers`, `readyz` |
+//! | node certificate | `connect`: the node's tunnel to this server |
+//! | server token or admin certificate | `nodes`, `server-bootstrap`, `members`, `token`, `tokens`, `cert/cacerts`, `encrypt`, `/metrics`, `/db/info`, `/db/snapshot` |
+//! | admin certificate | CONNECT to a port of a node |
 //!
-//! An agent shows a password (basic authentication) or a bootstrap token (bearer); whoever has a certificate
-//! by the cluster's CA for clients may show that. Few requests are worked on at a time, few wait, and the
-//! rest are told to come back.
+//! Callers authenticate with a password (basic), a bootstrap token (bearer) or a certificate from the client
+//! CA. In-flight and queued requests are limited; the rest get 429.
 
 mod access;
 mod body;
@@ -74,21 +74,21 @@ pub use self::HttpError as Refusal;
 #[doc(hidden)]
 pub use self::TokenRotationRequest as Rotation;
 
-/// What a supervisor stands on.
+/// The supervisor's state.
 pub struct Supervisor {
     /// Where the server's files are.
     pub layout: Layout,
     /// Its certificates.
     pub pki: Arc<Pki>,
-    /// What servers share.
+    /// The servers' records in the datastore.
     pub records: Records,
-    /// The secrets to join with.
+    /// The join tokens and encryption keys.
     pub secrets: Arc<SharedSecrets>,
-    /// The store's members; none where it is a database.
+    /// The etcd membership; `None` with an external datastore.
     pub cluster: Option<Arc<dyn Cluster>>,
     /// The settings that must be the same on every server.
     pub settings: Settings,
-    /// What this server is.
+    /// This server's version.
     pub version: String,
     /// Serve `/metrics`.
     pub metrics: bool,
@@ -96,14 +96,14 @@ pub struct Supervisor {
     pub tunnels: Arc<NodeTunnels>,
     /// Takes snapshots, once it is set.
     pub snapshots: OnceLock<Arc<SnapshotManager>>,
-    /// Encrypts all secrets again, on a server with the Kubernetes API.
+    /// Re-encrypts all Secrets; set if this server runs the API server.
     pub encrypt_again: OnceLock<EncryptAgain>,
     throttle: Throttle,
-    /// Certificates and tokens on the disk go with the CAs.
+    /// Whether the certificates and token files on disk match the CAs.
     settled: AtomicBool,
 }
 
-/// What `config` answers.
+/// The response of `config`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Config {
     /// The server's version.
@@ -113,7 +113,7 @@ pub struct Config {
 }
 
 impl Supervisor {
-    /// Puts one together.
+    /// Creates a supervisor.
     #[must_use]
     #[allow(clippy::too_many_arguments)] // each is named by its type, and given once
     pub fn new(
@@ -146,16 +146,16 @@ impl Supervisor {
         })
     }
 
-    /// Everything it serves, on a server without the Kubernetes API.
+    /// The router of a server without an API server.
     pub fn router(self: &Arc<Self>) -> Router {
         let nothing = async || HttpError::not_found("not found: this server has no API server");
         let health = Router::new().route("/livez", get(async || "ok")).route("/readyz", get(ready));
         self.routes(health, connect(nodes::carry).fallback(nothing))
     }
 
-    /// The same with the Kubernetes API at all other paths. It tells of its health itself.
+    /// The router with the API server as the fallback, which also serves the health endpoints.
     pub fn router_with(self: &Arc<Self>, api: Router) -> Router {
-        // Begun with `connect`, every answer of the API would say that nothing else is allowed.
+        // Starting from `connect` would add `Allow: CONNECT` to every API response.
         self.routes(Router::new(), any_service(api).connect(nodes::carry))
     }
 
@@ -229,9 +229,9 @@ async fn server_ca(access: AgentAccess) -> Result<Response, HttpError> {
     pem(&access.supervisor, Ca::Server)
 }
 
-/// Whether the datastore answers.
+/// Checks that the datastore responds.
 async fn ready(State(supervisor): State<Arc<Supervisor>>) -> Result<&'static str, HttpError> {
-    // Anybody may ask: not more often than the throttle lets pass.
+    // Unauthenticated, so throttle it.
     let _permit = supervisor.throttle.enter().await?;
     match supervisor.records.get("/skiff/ready").await {
         Ok(_) => Ok("ok"),
@@ -242,7 +242,7 @@ async fn ready(State(supervisor): State<Arc<Supervisor>>) -> Result<&'static str
     }
 }
 
-/// Which clusters this one has replaced. Servers that ask may not have its token any more.
+/// The signed cluster history. Unauthenticated, since a replaced server may not have the current token.
 async fn cluster_history_handler(State(supervisor): State<Arc<Supervisor>>) -> Result<Vec<u8>, HttpError> {
     let _permit = supervisor.throttle.enter().await?;
     let history = ClusterHistory::stored(&supervisor.records).await.map_err(|e| HttpError::from_store(&e))?;
@@ -257,14 +257,14 @@ async fn ready_for_nodes(access: AgentAccess) -> Result<&'static str, HttpError>
 async fn config(access: AgentAccess) -> Json<Config> {
     let supervisor = &access.supervisor;
     let mut settings = supervisor.settings.clone();
-    // Its hash tells servers whether theirs is the same. It is none of a node's business.
+    // Only servers get the agent token's hash, to compare it with theirs.
     settings.set_agent_token(
         access.is_server().then(|| supervisor.secrets.current().agent().to_owned()).as_deref(),
     );
     Json(Config { version: supervisor.version.clone(), settings })
 }
 
-/// Where the API servers are: the servers that take part.
+/// The addresses of the active API servers.
 async fn api_servers(access: AgentAccess) -> Result<Json<Vec<String>>, HttpError> {
     let supervisor = &access.supervisor;
     let addresses: BTreeMap<String, Member> = members::registered(supervisor).await?;
@@ -276,7 +276,7 @@ async fn metrics(_access: ServerAccess) -> Result<String, HttpError> {
 }
 
 impl HttpError {
-    /// What the store's error means to who asked.
+    /// Maps a datastore error to 503.
     fn from_store(error: &Error) -> HttpError {
         HttpError::unavailable(format!("the datastore is unavailable: {error}"))
     }

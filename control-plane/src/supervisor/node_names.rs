@@ -14,7 +14,7 @@ pub(super) struct Requester<'a> {
     pub(super) remote: Option<IpAddr>,
 }
 
-/// What is not a node's to take.
+/// The names and addresses that a node may not claim.
 pub(super) struct Reserved {
     cluster_domain: String,
     service_cidrs: Vec<IpNet>,
@@ -29,7 +29,7 @@ pub(super) struct Reserved {
 }
 
 struct Server {
-    /// None where its record outlives it: the name could never be used again.
+    /// `None` if its record outlives it, or the name could never be reused.
     name: Option<String>,
     address: Option<IpAddr>,
 }
@@ -101,7 +101,7 @@ impl Reserved {
         self.service_cidrs.iter().any(|cidr| cidr.contains(&address))
     }
 
-    /// Whether nothing speaks against an address being this node's.
+    /// Whether this node may claim the address.
     pub(super) fn is_own(&self, node: &Requester<'_>, address: IpAddr) -> bool {
         let address = address.to_canonical();
         if self.is_service(address) {

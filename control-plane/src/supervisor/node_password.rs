@@ -15,15 +15,15 @@ use super::{HttpError, Supervisor};
 use crate::records::{Change, Record, Records};
 use crate::token::random;
 
-/// Where the hashes stand, by the nodes' names.
+/// The key prefix of the hashes, followed by the node name.
 const PREFIX: &str = "/skiff/node-password/";
 /// Where the API server stores Nodes.
 const NODES: &str = "/registry/minions/";
-/// Between two attempts to watch them.
+/// The delay before restarting a failed watch.
 const WATCH_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// scrypt's cost for new ones: 16 MiB and about 50 ms.
 const LOG_N: u8 = 14;
-/// The highest cost that is paid for a stored one.
+/// The maximum scrypt cost of a stored hash.
 const MAX_LOG_N: u8 = 18;
 /// Longest password, in bytes.
 const MAX_LENGTH: usize = 512;
@@ -119,7 +119,7 @@ pub(super) async fn release_before(records: &Records, node: &str, revision: i64)
     Ok(())
 }
 
-/// Who has a name.
+/// The kind of node that holds a name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Holder {
     Agent,
@@ -142,7 +142,8 @@ pub(super) async fn verify(
     }
 }
 
-/// What a node is told that shows its certificate after its name was freed. An agent tries its token then.
+/// The error for a node that presents its certificate after its name was released. An agent then falls back
+/// to its token.
 pub(super) fn deleted(node: &str) -> HttpError {
     HttpError::unauthorized(
         Refused::Token,
@@ -150,7 +151,7 @@ pub(super) fn deleted(node: &str) -> HttpError {
     )
 }
 
-/// Makes sure that the name is this node's: takes it, or compares.
+/// Claims a free name, or verifies the password of a claimed one.
 pub(super) async fn ensure(records: &Records, node: &str, password: String) -> Result<(), HttpError> {
     if verify(records, node, password.clone()).await?.is_some() {
         return Ok(());
@@ -174,7 +175,7 @@ async fn compare(node: &str, found: &Record, password: String) -> Result<Holder,
         )));
     }
     let computed = hash(password, stored.salt, stored.log_n).await?;
-    // Of hashes of hashes an early end of the comparison tells nothing.
+    // Comparing digests of the hashes leaks nothing through timing.
     match Sha256::digest(computed) == Sha256::digest(stored.hash) {
         true => Ok(if stored.server { Holder::Server } else { Holder::Agent }),
         false => Err(HttpError::node_password(format!(

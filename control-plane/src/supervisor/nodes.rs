@@ -1,4 +1,5 @@
-//! Nodes: their tunnels to this server, connections to what listens on them, and their names.
+//! The node endpoints: agent tunnels, CONNECT proxying to nodes, and node names. K3s:
+//! `pkg/daemons/control/tunnel.go`.
 
 use std::net::IpAddr;
 use std::time::{Duration, SystemTime};
@@ -19,12 +20,12 @@ use super::body::Json;
 use super::{HttpError, certificates, node_password};
 use crate::tunnels::{AdmitError, DialError, Node};
 
-/// How long a connection may take to become one of another protocol.
+/// The timeout of a protocol upgrade.
 const UPGRADE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Bytes that are held for each way of a carried connection, beside the tunnel's own.
+/// The buffer size per direction of a proxied connection.
 const COPY_BYTES: usize = 16 << 10;
 
-/// What is told of a node.
+/// A node in `skiff node list`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct NodeEntry {
     /// Its name.
@@ -35,8 +36,8 @@ pub struct NodeEntry {
     pub addresses: Vec<IpAddr>,
 }
 
-/// Begins the tunnel of a node, which shows its certificate. It outlives the request, and
-/// with that the request's turn.
+/// Accepts the tunnel of a node with a client certificate. The tunnel outlives the request and its throttle
+/// permit.
 pub(super) async fn connect(access: AgentAccess, mut request: Request) -> Result<Response, HttpError> {
     let Caller::Node(name) = &access.caller else {
         return Err(HttpError::forbidden("a tunnel requires a node certificate"));
@@ -73,11 +74,10 @@ async fn upgraded(upgrade: OnUpgrade) -> Option<Upgraded> {
     }
 }
 
-/// Carries a connection to a port of a node: `CONNECT node:port`, the node by its name or by
-/// an address.
+/// Proxies `CONNECT node:port` to a node, given by name or address.
 pub(super) async fn carry(access: MasterAccess, mut request: Request) -> Result<Response, HttpError> {
     let tunnels = access.supervisor.tunnels.clone();
-    // A node may take its time, which is no reason to keep others waiting.
+    // Release the throttle permit: dialing a node can be slow.
     drop(access);
     let place = tunnels.carry().ok_or_else(HttpError::too_many)?;
     let target = request.uri().authority().and_then(|target| Some((target.host(), target.port_u16()?)));
@@ -101,7 +101,7 @@ pub(super) async fn carry(access: MasterAccess, mut request: Request) -> Result<
     Ok(StatusCode::OK.into_response())
 }
 
-/// Tells the nodes that ever joined, and which are connected to this server.
+/// Lists all nodes that have joined, and their tunnels to this server.
 pub(super) async fn list(access: ServerAccess) -> Result<Json<Vec<NodeEntry>>, HttpError> {
     let supervisor = &access.supervisor;
     let names = node_password::names(&supervisor.records).await.map_err(|e| HttpError::from_store(&e))?;
@@ -119,7 +119,7 @@ pub(super) async fn list(access: ServerAccess) -> Result<Json<Vec<NodeEntry>>, H
     Ok(Json(names.into_iter().map(entry).collect()))
 }
 
-/// Frees a node's name: the next one that joins by it has it.
+/// Releases a node name, so that another host can join with it.
 pub(super) async fn remove(access: ServerAccess, Path(name): Path<String>) -> Result<StatusCode, HttpError> {
     let forgotten = node_password::forget(&access.supervisor.records, &name).await;
     match forgotten.map_err(|e| HttpError::from_store(&e))? {

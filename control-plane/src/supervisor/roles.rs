@@ -1,4 +1,5 @@
-//! What a server is there for, where it is not everything.
+//! Server roles: etcd-only and control-plane-only servers, as with K3s's `--disable-apiserver` and
+//! `--disable-etcd`.
 
 use serde::{Deserialize, Serialize};
 use skiff_store::pb::etcdserverpb as pb;
@@ -6,30 +7,28 @@ use skiff_store::pb::etcdserverpb as pb;
 use super::members::{self, Member, MemberReply, MemberRequest};
 use super::{HttpError, Supervisor};
 
-/// What a server takes part in.
+/// A server's role.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Role {
-    /// Everything.
+    /// Both datastore and control plane.
     #[default]
     All,
-    /// The store: it is no API server.
+    /// etcd only, without an API server.
     Store,
-    /// The API: it uses the store of others.
+    /// Control plane only, using the other servers' etcd.
     ControlPlane,
 }
 
 impl Member {
-    /// Whether it takes part in the cluster, given the store's members; none over a
-    /// database.
+    /// Whether it is an active part of the cluster; `members` is `None` with an external datastore.
     pub(super) fn is_active(&self, members: Option<&[pb::Member]>) -> bool {
         self.role == Role::ControlPlane
             || members.is_none_or(|all| all.iter().any(|m| m.id == self.id && !m.is_learner))
     }
 }
 
-/// The addresses of those that are API servers; of all as long as there is none, so
-/// that nodes find somebody.
+/// The addresses of the API servers, or of all servers while there is none, so that nodes can still connect.
 pub(super) fn api_servers(servers: impl IntoIterator<Item = Member>) -> Vec<String> {
     let there = servers.into_iter().filter(|server| !server.address.is_empty());
     let (stores, apis): (Vec<Member>, Vec<Member>) = there.partition(|server| server.role == Role::Store);
@@ -37,7 +36,7 @@ pub(super) fn api_servers(servers: impl IntoIterator<Item = Member>) -> Vec<Stri
     listed.into_iter().map(|server| server.address).collect()
 }
 
-/// The name of another server without a store is its own, whether it is there or not.
+/// The name of a server without etcd stays reserved even while it is down.
 pub(super) fn check_name(known: &Member, request: &MemberRequest) -> Result<(), HttpError> {
     if known.role != Role::ControlPlane || known.instance == request.instance {
         return Ok(());
@@ -50,7 +49,7 @@ pub(super) fn check_name(known: &Member, request: &MemberRequest) -> Result<(), 
     )))
 }
 
-/// Lets a server take part that has no store of its own: its name is kept for it.
+/// Joins a server without an etcd member, reserving its name.
 pub(super) async fn join_without_store(
     supervisor: &Supervisor,
     request: &MemberRequest,

@@ -1,5 +1,5 @@
-//! What `skiff etcd-snapshot` asks for, at K3s's route: one answer, or lines of JSON that tell
-//! how far it is and end with the answer.
+//! The endpoint of `skiff etcd-snapshot`, on K3s's route. It responds with one JSON object, or with JSON
+//! lines of progress that end with the result.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -20,25 +20,25 @@ use super::access::ServerAccess;
 use super::body::Json;
 use crate::snapshots::{Operation, Request, SnapshotManager};
 
-/// Lines that wait for a slow reader; then some that tell how far it is are left out.
+/// Lines buffered for a slow reader; further progress lines are dropped.
 const MAX_BUFFERED_LINES: usize = 16;
-/// A line at least so often, so that the other end knows that this one lives.
+/// The maximum time between lines, so that the client knows the server is alive.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A line of an answer.
+/// One line of a streamed response.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Line {
-    /// It goes on: what is done, and so many bytes of so many, 0 where that is not known.
+    /// The current step, and its bytes done and total; 0 if unknown.
     Progress(String, u64, u64),
-    /// It is done: the answer.
+    /// The result.
     Done(Value),
-    /// It was refused, or it failed. A sentence.
+    /// The error message.
     Failed(String),
 }
 
-/// Does what is asked. It goes on where the connection ends, as one who pulls out a cable
-/// does not mean to lose his snapshot.
+/// Handles a request. It continues if the client disconnects, so that a dropped connection does not lose a
+/// snapshot.
 pub(super) async fn answer(
     access: ServerAccess,
     headers: HeaderMap,
@@ -46,8 +46,7 @@ pub(super) async fn answer(
 ) -> Result<Response, HttpError> {
     let manager = access.supervisor.snapshots.get().cloned();
     let manager = manager.ok_or_else(|| HttpError::unavailable("this server is still starting"))?;
-    // A snapshot may take long, which is no reason to keep others waiting: they have a queue
-    // of their own.
+    // A save can be slow and has its own queue, so release the throttle permit.
     let permit = (request.operation != Operation::Save).then_some(access);
     if headers.get(ACCEPT).is_some_and(|accept| accept == LINES) {
         return Ok(lines(manager, request, permit));
@@ -65,7 +64,7 @@ pub(super) async fn answer(
 fn refusal(error: &Error) -> HttpError {
     match error {
         Error::Refused(why) => HttpError::conflict(why.clone()),
-        // Who asks is a server's administrator: he may know, and needs to.
+        // The caller is an admin, and needs the cause.
         error => HttpError::unavailable(error.to_string()),
     }
 }
@@ -79,7 +78,7 @@ fn lines(manager: Arc<SnapshotManager>, request: Request, permit: Option<ServerA
             Ok(value) => Line::Done(value),
             Err(error) => Line::Failed(error.to_string()),
         };
-        // Nobody waits any more where it cannot be sent.
+        // A failed send means that the client is gone.
         let _ = send.send(last).await;
     });
     let (pieces, mut body) = mpsc::channel::<Bytes>(1);
@@ -101,12 +100,12 @@ fn lines(manager: Arc<SnapshotManager>, request: Request, permit: Option<ServerA
     ([(CONTENT_TYPE, LINES)], Body::from_stream(stream)).into_response()
 }
 
-/// Tells whoever asked how far it is.
+/// Streams progress to the client.
 struct ProgressSender(mpsc::Sender<Line>);
 
 impl Progress for ProgressSender {
     fn at(&self, step: &'static str, done: u64, total: u64) {
-        // One that is late misses nothing: the next one says more.
+        // Dropping a line is harmless: the next one supersedes it.
         let _ = self.0.try_send(Line::Progress(step.to_owned(), done, total));
     }
 }

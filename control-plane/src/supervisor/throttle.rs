@@ -1,4 +1,4 @@
-//! Few requests at a time: the datastore and the processor are others' too.
+//! Limits in-flight supervisor requests, which share the datastore and the CPU with the API server.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -8,14 +8,14 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::HttpError;
 
-/// Requests that are worked on at a time.
+/// The maximum number of requests in flight.
 const MAX_IN_FLIGHT: usize = 16;
-/// Requests that wait.
+/// The maximum number of queued requests.
 const MAX_QUEUED: usize = 512;
-/// How long one waits.
+/// The maximum time in the queue.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Lets few pass at a time, in the order they came.
+/// A FIFO concurrency limiter.
 pub(super) struct Throttle {
     slots: Arc<Semaphore>,
     waiting: AtomicUsize,
@@ -27,7 +27,7 @@ impl Default for Throttle {
     }
 }
 
-/// Counts who waits, however the wait ends.
+/// Decrements the queue length on drop.
 struct Waiter<'a>(&'a AtomicUsize);
 
 impl Drop for Waiter<'_> {
@@ -37,7 +37,7 @@ impl Drop for Waiter<'_> {
 }
 
 impl Throttle {
-    /// Waits for a turn, which lasts until the answer is dropped.
+    /// Waits for a permit.
     pub(super) async fn enter(&self) -> Result<OwnedSemaphorePermit, HttpError> {
         let before = self.waiting.fetch_add(1, Ordering::Relaxed);
         let _waiter = Waiter(&self.waiting);

@@ -1,4 +1,4 @@
-//! Tokens, over HTTPS: what `skiff token` asks for.
+//! The endpoints of `skiff token`. K3s: `pkg/server/handlers/token.go`.
 
 use std::time::SystemTime;
 
@@ -15,10 +15,10 @@ use crate::layout::Layout;
 use crate::pki::{Ca, Files, Pki};
 use crate::token::{self, BootstrapToken, Secrets, bootstrap, full, full_bootstrap};
 
-/// What the server token shall be.
+/// A request to rotate the server token.
 #[derive(Default, Serialize, Deserialize)]
 pub struct TokenRotationRequest {
-    /// The new one; made if not given.
+    /// The new token; generated if unset.
     #[serde(default, rename = "newToken")]
     pub new_token: Option<String>,
 }
@@ -38,7 +38,7 @@ pub(super) async fn rotate(
     .await;
     let secrets = rotated.map_err(HttpError::conflict)?;
     tracing::info!("rotated the server token");
-    // It is the current token, whether the file can be written or not.
+    // The rotation has happened even if the file cannot be written.
     if let Err(problem) = write_files(&supervisor.layout, &supervisor.pki, &secrets) {
         tracing::warn!(problem, "failed to write the new token");
     }
@@ -89,7 +89,7 @@ fn full_token(pki: &Pki, secrets: &Secrets) -> Result<String, String> {
     Ok(full(&ca_bundle(pki)?.hash(), token::SERVER_USER, &secrets.server))
 }
 
-/// Writes the files that hold the secrets in their full form.
+/// Writes `server/token` and `server/agent-token`, in the full format with the CA hash.
 ///
 /// # Errors
 /// A file operation failed; the message names the path.

@@ -1,5 +1,5 @@
-//! Tokens that are given out for a while, as Kubernetes' bootstrap tokens. They are stored in the datastore
-//! until the API server keeps them as Secrets.
+//! Expiring join tokens, in the format of Kubernetes bootstrap tokens but stored as the servers' own records.
+//! K3s: `pkg/kubeadm`.
 
 use std::time::{Duration, SystemTime};
 
@@ -16,22 +16,22 @@ use crate::records::{Change, Records};
 #[doc(hidden)]
 pub use self::TokenSpec as Wanted;
 
-/// Where they stand.
+/// The key prefix of the records.
 const PREFIX: &str = "/skiff/token/bootstrap/";
-/// How long one lasts unless told otherwise.
+/// The default lifetime.
 pub const DEFAULT_TTL: Duration = Duration::from_secs(24 * 60 * 60);
-/// The usages there are; each token has some of them.
+/// The valid usages.
 pub const USAGES: [&str; 2] = ["authentication", "signing"];
-/// What begins the names of groups for such tokens.
+/// The required prefix of extra groups.
 const GROUP_PREFIX: &str = "system:bootstrappers:";
-/// The group of those that let a node join.
+/// The default group, which lets a node join.
 pub const DEFAULT_GROUP: &str = "system:bootstrappers:skiff:default-node-token";
-/// How long one that has ended is kept.
+/// How long an expired token is kept.
 const KEPT: Duration = Duration::from_secs(24 * 60 * 60);
 /// Longest description, in bytes.
 const MAX_DESCRIPTION: usize = 1024;
 
-/// A token that is given out for a while.
+/// A bootstrap token.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct BootstrapToken {
     /// The public part.
@@ -39,13 +39,13 @@ pub struct BootstrapToken {
     /// The secret part. Empty where tokens are listed.
     #[serde(default)]
     pub secret: String,
-    /// When it ends, in Unix seconds; never, if not given.
+    /// When it expires, in Unix seconds; `None` for never.
     pub expires: Option<u64>,
     /// What it may be used for.
     pub usages: Vec<String>,
-    /// The groups of whoever shows it.
+    /// The groups that it authenticates as.
     pub groups: Vec<String>,
-    /// What it is for, in the words of who made it.
+    /// A free-form description.
     pub description: String,
 }
 
@@ -55,23 +55,23 @@ impl std::fmt::Debug for BootstrapToken {
     }
 }
 
-/// What a new one shall be.
+/// The parameters of a new token.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct TokenSpec {
-    /// The token itself; made if not given.
+    /// The token itself; generated if unset.
     pub token: Option<String>,
-    /// Seconds it lasts; 0 forever.
+    /// Its lifetime in seconds; 0 never expires.
     pub ttl_seconds: u64,
     /// What it may be used for; everything if empty.
     pub usages: Vec<String>,
-    /// Groups of whoever shows it; the default one if empty.
+    /// The groups that it authenticates as; [`DEFAULT_GROUP`] if empty.
     pub groups: Vec<String>,
     /// What it is for.
     pub description: String,
 }
 
 impl BootstrapToken {
-    /// One as it is wanted.
+    /// Validates the parameters and builds the token.
     ///
     /// # Errors
     /// The token, a usage or a group has the wrong form.
@@ -121,14 +121,14 @@ fn seconds(at: SystemTime) -> u64 {
     at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
 }
 
-/// Writes a new one down; returns whether its ID was free.
+/// Stores a new token; returns false if its ID is in use.
 ///
 /// # Errors
 /// The datastore request failed.
 pub async fn create(records: &Records, token: &BootstrapToken) -> Result<bool, Error> {
     let text = Bytes::from(serde_json::to_vec(token).map_err(|e| Error::Other(e.to_string()))?);
     let key = format!("{PREFIX}{}", token.id);
-    // One that has ended is kept for a while, but its ID is free.
+    // An expired token is kept for a while, but its ID can be reused.
     let ended = records.get(&key).await?.filter(|record| {
         BootstrapToken::read(&record.value).is_ok_and(|known| known.is_expired(SystemTime::now()))
     });
@@ -136,10 +136,10 @@ pub async fn create(records: &Records, token: &BootstrapToken) -> Result<bool, E
     records.change(&[free, Change::Put(key, text)]).await
 }
 
-/// All that have not ended, without their secrets.
+/// Lists the unexpired tokens, without their secrets.
 ///
 /// # Errors
-/// A sentence.
+/// The datastore request failed, or a record is corrupt.
 pub async fn list(records: &Records) -> Result<Vec<BootstrapToken>, String> {
     let found = records.list(PREFIX).await.map_err(|e| e.to_string())?;
     let now = SystemTime::now();
@@ -161,10 +161,10 @@ pub async fn delete(records: &Records, id: &str) -> Result<bool, Error> {
     records.delete(&format!("{PREFIX}{id}")).await
 }
 
-/// Deletes those that have ended a day ago: until then whoever shows one is told that it has.
+/// Deletes tokens that expired more than a day ago; until then a client gets "expired" and not "invalid".
 ///
 /// # Errors
-/// A sentence.
+/// The datastore request failed, or a record is corrupt.
 pub async fn sweep(records: &Records, now: SystemTime) -> Result<usize, String> {
     let mut deleted = 0;
     for (id, record) in records.list(PREFIX).await.map_err(|e| e.to_string())? {
@@ -176,7 +176,7 @@ pub async fn sweep(records: &Records, now: SystemTime) -> Result<usize, String> 
     Ok(deleted)
 }
 
-/// Whether one lets somebody in.
+/// Authenticates a bootstrap token.
 pub(super) async fn check(records: &Records, shown: &Bootstrap) -> Result<(), Denied> {
     let found = records.get(&format!("{PREFIX}{}", shown.id)).await;
     let Some(record) = found.map_err(|e| Denied::Unknown(e.to_string()))? else { return Err(Denied::Wrong) };

@@ -1,8 +1,8 @@
-//! The keys that Kubernetes' secrets are encrypted with in the datastore. Servers share them as they share
-//! their token.
+//! The keys for encryption of Secrets at rest, shared between servers like the token. K3s:
+//! `pkg/secretsencrypt`.
 //!
-//! Keys change in steps, so that no server meets what it cannot read: a new key is first known to all, then
-//! written with, and then everything is rewritten. The steps go by K3s's names.
+//! Keys rotate in K3s's stages, so that no server meets data that it cannot decrypt: a new key is first
+//! distributed, then used for writes, and then everything is rewritten.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -11,61 +11,60 @@ use sha2::{Digest, Sha256};
 
 use super::random;
 
-/// Keys that are kept once everything is rewritten: the current one, and the one before, by which a write
-/// that was under way then is read.
+/// The keys kept after re-encryption: the current one, and the previous one for writes that were in flight.
 const KEPT: usize = 2;
 
-/// How far a change of keys is.
+/// The stage of a key rotation.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Stage {
-    /// Nothing was ever changed.
+    /// No rotation has happened.
     #[default]
     Start,
-    /// There is a new key, and nobody writes with it.
+    /// A new key is distributed but not used for writes.
     Prepare,
-    /// Whatever is written is as it shall be.
+    /// New writes use the new configuration.
     Rotate,
-    /// What was written before is being rewritten.
+    /// Existing data is being rewritten.
     ReencryptActive,
-    /// Everything is as it shall be.
+    /// All data uses the new configuration.
     ReencryptFinished,
 }
 
-/// A step of a change.
+/// A step of a key rotation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Step {
-    /// Makes a new key, for reading.
+    /// Generates a new key, for reading only.
     Prepare,
     /// Writes with the new key.
     Rotate,
-    /// Writes everything again.
+    /// Rewrites all Secrets.
     Reencrypt,
     /// Encrypts what is written.
     Enable,
-    /// Does not encrypt it any more.
+    /// Stops encrypting writes.
     Disable,
 }
 
 /// A key, by its name.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Key {
-    /// Its name, which stands before what it has encrypted.
+    /// Its name, which prefixes the values that it encrypts.
     pub name: String,
     /// 32 bytes, in base64.
     secret: String,
 }
 
 impl Key {
-    /// A new one. They are counted, so that no name comes again.
+    /// Generates a key; names are numbered so that none is reused.
     fn new(others: &[Key]) -> Result<Key, String> {
         let number = |key: &Key| key.name.strip_prefix("key")?.parse::<u64>().ok();
         let last = others.iter().filter_map(number).max().unwrap_or(0);
         Ok(Key { name: format!("key{}", last + 1), secret: STANDARD.encode(random::bytes::<32>()?) })
     }
 
-    /// What it encrypts with.
+    /// The raw key.
     ///
     /// # Errors
     /// It is corrupt.
@@ -77,19 +76,19 @@ impl Key {
     }
 }
 
-/// The keys, and what is done with them.
+/// The configuration of encryption at rest.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Encryption {
     /// What is written is encrypted, with the first key.
     pub enabled: bool,
-    /// All that are known: what any of them has encrypted can be read.
+    /// All keys that can decrypt.
     pub keys: Vec<Key>,
-    /// How far a change is.
+    /// The rotation stage.
     pub stage: Stage,
 }
 
 impl Encryption {
-    /// Encryption from a cluster's beginning.
+    /// The configuration of a cluster that is created with encryption.
     ///
     /// # Errors
     /// No random numbers.
@@ -97,7 +96,7 @@ impl Encryption {
         Ok(Encryption { enabled: true, keys: vec![Key::new(&[])?], stage: Stage::Start })
     }
 
-    /// Tells whether servers do the same with the same keys.
+    /// A digest for comparing the servers' configurations.
     #[must_use]
     pub fn digest(&self) -> String {
         let mut hash = Sha256::new();
@@ -108,10 +107,10 @@ impl Encryption {
         hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect()
     }
 
-    /// Goes a step further. With `force` the order of the steps does not matter.
+    /// Applies a step; `force` allows it out of order.
     ///
     /// # Errors
-    /// It is not the time for this step.
+    /// The step is out of order.
     pub fn step(&self, step: Step, force: bool) -> Result<Encryption, String> {
         let mut next = self.clone();
         let at_rest = matches!(self.stage, Stage::Start | Stage::ReencryptFinished);
@@ -120,7 +119,7 @@ impl Encryption {
                 let state = if self.enabled { "enabled" } else { "disabled" };
                 return Err(format!("encryption is already {state}"));
             }
-            // The first key has to be known to all before somebody writes with it.
+            // The first key must reach all servers before any of them writes with it.
             Step::Enable if self.keys.is_empty() => {
                 next.keys.push(Key::new(&self.keys)?);
                 next.stage = Stage::Prepare;
@@ -153,7 +152,7 @@ impl Encryption {
         Ok(next)
     }
 
-    /// As it is once everything was rewritten. With `keep` old keys stay.
+    /// The configuration after re-encryption; `keep` retains all old keys.
     #[must_use]
     pub fn finished(&self, keep: bool) -> Encryption {
         let mut next = self.clone();

@@ -1,10 +1,9 @@
-//! The secrets that servers and nodes join with.
+//! Join tokens and the other cluster secrets. K3s: `pkg/clientaccess/token.go`.
 //!
-//! * [`secrets`]: the two that last: the servers' and, if it is another one, the
-//!   agents'. The servers share them through the datastore.
-//! * [`bootstrap`]: those that are given out for a while.
-//! * [`encryption`]: the keys of what is encrypted in the datastore.
-//! * [`random`]: makes them.
+//! * [`secrets`]: the server token and the optional agent token, shared through the datastore.
+//! * [`bootstrap`]: expiring bootstrap tokens.
+//! * [`encryption`]: the keys for encryption at rest.
+//! * [`random`]: generates them.
 
 pub mod bootstrap;
 pub mod encryption;
@@ -25,13 +24,13 @@ pub const SERVER_USER: &str = "server";
 /// The user whose password lets an agent join.
 pub const NODE_USER: &str = "node";
 
-/// The full form of a token: whoever holds it talks to the servers of these CAs only.
+/// The full format of a token, whose CA hash pins the servers' identity.
 #[must_use]
 pub fn full(hash: &CaHash, user: &str, password: &str) -> String {
     format!("K10{hash}::{user}:{password}")
 }
 
-/// The same of a bootstrap token.
+/// The full format of a bootstrap token.
 #[must_use]
 pub fn full_bootstrap(hash: &CaHash, token: &str) -> String {
     format!("K10{hash}::{token}")

@@ -1,8 +1,8 @@
-//! Secrets nobody can guess.
+//! Cryptographically random secrets.
 
 use ring::rand::{SecureRandom, SystemRandom};
 
-/// What bootstrap tokens are made of.
+/// The alphabet of bootstrap tokens.
 const LETTERS: &[u8] = b"abcdefghijklmnopqrstuvwxyz0123456789";
 
 /// Random bytes.
@@ -42,7 +42,7 @@ pub fn bootstrap_token() -> Result<String, String> {
 }
 
 fn letters(count: usize) -> Result<String, String> {
-    // Bytes that would make some letters likelier are skipped.
+    // Rejection sampling avoids modulo bias.
     let fair = u8::MAX - u8::MAX % LETTERS.len() as u8;
     let mut text = String::new();
     while text.len() < count {

@@ -1,8 +1,8 @@
-//! The secrets that last, as all servers know them.
+//! The long-lived cluster secrets.
 //!
-//! They are stored in the datastore, sealed with a key that follows from the servers' CA: whoever is a server
-//! can read them, and sees it when one of the others has replaced them. The token itself seals only what a
-//! new server needs (see [`crate::bootstrap`]).
+//! They are stored in the datastore, encrypted with a key derived from the server CA's key, so every server
+//! can read them and sees another server's rotation. The token itself encrypts only what a new server needs
+//! (see [`crate::bootstrap`]).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,20 +18,20 @@ use super::{Encryption, NODE_USER, SERVER_USER};
 use crate::bootstrap::seal::{SealKey, open_with, seal_with};
 use crate::records::Records;
 
-/// Where they stand.
+/// Their datastore key.
 pub const KEY: &str = "/skiff/token/current";
 
-/// Looked at no more often than this where a password is refused.
+/// The minimum interval between refreshes caused by a rejected password.
 const MIN_REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The secrets that last.
+/// The long-lived cluster secrets.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Secrets {
-    /// Lets servers join, and agents.
+    /// The server token's password, which agents may use too.
     pub server: String,
-    /// Lets agents join; the servers' where there is none.
+    /// The agent token's password; `None` to use the server's.
     pub agent: Option<String>,
-    /// The keys of what is encrypted in the datastore.
+    /// The keys for encryption at rest.
     #[serde(default)]
     pub encryption: Encryption,
 }
@@ -43,7 +43,7 @@ impl std::fmt::Debug for Secrets {
 }
 
 impl Secrets {
-    /// Those to join with alone.
+    /// Secrets without encryption keys.
     #[must_use]
     pub fn new(server: impl Into<String>, agent: Option<String>) -> Secrets {
         Secrets { server: server.into(), agent, encryption: Encryption::default() }
@@ -55,7 +55,7 @@ impl Secrets {
         self.agent.as_deref().unwrap_or(&self.server)
     }
 
-    /// As it is stored in the datastore.
+    /// Encrypts them for the datastore.
     ///
     /// # Errors
     /// No random numbers.
@@ -69,10 +69,10 @@ impl Secrets {
         serde_json::from_slice(&text).map_err(|e| format!("the cluster secrets are corrupt: {e}"))
     }
 
-    /// Reads what is stored in the datastore.
+    /// Reads and decrypts the stored secrets.
     ///
     /// # Errors
-    /// It cannot be read, or not by this server's CA.
+    /// The datastore request failed, or `key` does not decrypt them.
     pub async fn stored(records: &Records, key: &SealKey) -> Result<Option<Secrets>, String> {
         match records.get(KEY).await.map_err(|e| format!("failed to read the cluster secrets: {e}"))? {
             Some(record) => Secrets::open(key, &record.value).map(Some),
@@ -81,29 +81,29 @@ impl Secrets {
     }
 }
 
-/// By what right a request comes, of those that need a secret.
+/// The role that a token authenticates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Right {
-    /// That of a server.
+    /// A server.
     Server,
-    /// That of an agent.
+    /// An agent.
     Agent,
-    /// That of who was given a bootstrap token, named by its ID.
+    /// The holder of the bootstrap token with this ID.
     Bootstrapper(String),
 }
 
-/// Why a secret gives no right.
+/// Why authentication failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Denied {
-    /// Nobody's, or not for this.
+    /// The token is unknown, or not valid for this use.
     Wrong,
-    /// Its time is over.
+    /// The token has expired.
     Expired,
-    /// It cannot be told now. Why.
+    /// The token could not be checked, for this reason.
     Unknown(String),
 }
 
-/// The secrets of a running server, kept as new as the datastore's.
+/// A running server's cache of the cluster secrets.
 pub struct SharedSecrets {
     records: Records,
     key: Mutex<Arc<SealKey>>,
@@ -113,7 +113,7 @@ pub struct SharedSecrets {
 }
 
 impl SharedSecrets {
-    /// Begins with what this server knows.
+    /// Starts from the secrets that this server has.
     #[must_use]
     pub fn new(records: Records, key: SealKey, current: Secrets) -> SharedSecrets {
         SharedSecrets {
@@ -137,13 +137,13 @@ impl SharedSecrets {
         self.key.lock().clone()
     }
 
-    /// Goes on with another key, and the secrets it seals.
+    /// Switches to another key and its secrets.
     pub fn replace(&self, key: SealKey, current: Secrets) {
         *self.key.lock() = Arc::new(key);
         self.take(current);
     }
 
-    /// Goes on with these secrets.
+    /// Switches to these secrets.
     pub(crate) fn take(&self, current: Secrets) {
         *self.current.lock() = Arc::new(current);
         self.changed.notify_one();
@@ -154,7 +154,7 @@ impl SharedSecrets {
         self.changed.notified().await;
     }
 
-    /// Takes over what is stored in the datastore; returns whether that is news.
+    /// Reloads the stored secrets; returns whether they changed.
     ///
     /// # Errors
     /// As [`Secrets::stored`].
@@ -168,10 +168,10 @@ impl SharedSecrets {
         Ok(news)
     }
 
-    /// The right that credentials give.
+    /// Authenticates credentials.
     ///
     /// # Errors
-    /// None; or it cannot be told.
+    /// See [`Denied`].
     pub async fn right(&self, credentials: &Credentials) -> Result<Right, Denied> {
         let password = match credentials {
             Credentials::Bootstrap(token) => return self.bootstrapper(token).await,

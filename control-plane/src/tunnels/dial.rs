@@ -1,4 +1,4 @@
-//! Connects to what listens on a node.
+//! Dials a node's port through its tunnel.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -7,7 +7,7 @@ use skiff_tunnel::{OpenError, RefusalCode, Target, TunnelStream};
 use super::NodeTunnels;
 use crate::supervisor::node_password;
 
-/// Why a port of a node is not reached.
+/// Why a dial failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DialError {
     /// No node of that name ever joined.
@@ -43,17 +43,17 @@ pub enum DialError {
         /// What happened.
         problem: String,
     },
-    /// Whether there is such a node cannot be told.
+    /// The node is not connected, and looking it up failed.
     #[error("node {0} is not connected to this server, and looking it up in the datastore failed")]
     Unknown(String),
 }
 
 impl NodeTunnels {
-    /// Connects to a port on a node's loopback address: a kubelet's, say. Dropping the stream
-    /// resets it; shutting it down ends one way alone.
+    /// Connects to a port on a node's loopback address, such as the kubelet's. Dropping the stream resets it;
+    /// shutting it down half-closes it.
     ///
     /// # Errors
-    /// Says what is wrong, and what to do where that is known.
+    /// See [`DialError`].
     pub async fn dial(&self, node: &str, port: u16) -> Result<TunnelStream, DialError> {
         self.dial_address(node, SocketAddr::from((Ipv4Addr::LOCALHOST, port))).await
     }
@@ -73,7 +73,7 @@ impl NodeTunnels {
             let Some(tunnel) = tunnel else { return Err(self.missing(node).await) };
             return match tunnel.open(target.clone()).await {
                 Ok(stream) => Ok(stream),
-                // A node that came back has a newer one.
+                // A node that reconnected has a newer tunnel.
                 Err(OpenError::Ended(_)) if std::mem::take(&mut again) => continue,
                 Err(OpenError::Refused(refusal)) if refusal.code() == RefusalCode::Forbidden => {
                     match address.ip().is_loopback() {

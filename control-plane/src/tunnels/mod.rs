@@ -1,10 +1,9 @@
-//! Tunnels from nodes to this server, and the way through them to what listens on a node.
+//! The server side of the agent tunnels. K3s: `pkg/daemons/control/tunnel.go`, on remotedialer.
 //!
-//! Every agent keeps a tunnel to every server, since a server often cannot connect to a
-//! node. [`NodeTunnels::dial`] is how logs, exec, proxies and the API server reach a
-//! kubelet.
+//! Every agent keeps a tunnel to every server, since a server often cannot connect to a node.
+//! [`NodeTunnels::dial`] is how logs, exec, proxies and the API server reach a kubelet.
 //!
-//! Not here: HTTP (the supervisor's routes), and what a node allows (its agent's policy).
+//! The HTTP routes are the supervisor's, and the agent's policy decides what a node allows.
 
 mod dial;
 mod registry;
@@ -26,13 +25,13 @@ use registry::{Connected, Registry};
 
 use crate::records::Records;
 
-/// The most nodes: Kubernetes' own bound for a cluster.
+/// The maximum number of nodes: Kubernetes' own limit for a cluster.
 const MAX_NODES: usize = 5000;
-/// Tunnels that are begun at a time.
+/// The maximum number of concurrent tunnel handshakes.
 const MAX_STARTING: usize = 256;
-/// Connections that are carried for others at a time.
+/// The maximum number of proxied connections.
 const MAX_CARRIED: usize = 8192;
-/// How long nodes have to say that they know of this server's end.
+/// How long nodes have to acknowledge this server's shutdown.
 const LEAVE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The tunnels of all nodes to this server.
@@ -70,25 +69,25 @@ pub struct NodeStatus {
 /// Why a node gets no tunnel now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum AdmitError {
-    /// So many nodes are connected.
+    /// The node limit is reached.
     #[error("this server has reached its limit of {} connected nodes", MAX_NODES)]
     Full,
-    /// So many are being connected.
+    /// Too many handshakes are in progress.
     #[error("too many nodes are connecting; try again")]
     Busy,
-    /// The server is about to end.
+    /// The server is shutting down.
     #[error("this server is shutting down")]
     Leaving,
 }
 
-/// The right to begin a tunnel, for the time that takes.
+/// A permit for one tunnel handshake.
 #[derive(Debug)]
 pub struct Admission {
     _place: OwnedSemaphorePermit,
 }
 
 impl NodeTunnels {
-    /// None yet. The records tell which nodes there are.
+    /// Starts without tunnels. `records` is used to look up nodes that are not connected.
     #[must_use]
     pub fn new(records: Records) -> Arc<NodeTunnels> {
         Arc::new(NodeTunnels {
@@ -110,8 +109,7 @@ impl NodeTunnels {
         Ok(Admission { _place: place })
     }
 
-    /// Begins a node's tunnel over a connection on which the websocket's handshake is done, in
-    /// place of an older one of that node, and returns at its end.
+    /// Runs a node's tunnel on an upgraded WebSocket connection, replacing any older one, until it closes.
     pub async fn keep<S>(&self, node: Node, io: S, admission: Admission)
     where
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
@@ -166,16 +164,14 @@ impl NodeTunnels {
         self.registry.lock().status()
     }
 
-    /// A place for a connection that is carried for somebody, held as long as that lasts.
-    /// `None` where all are taken.
+    /// A permit for one proxied connection; `None` if the limit is reached.
     #[must_use]
     pub fn carry(&self) -> Option<OwnedSemaphorePermit> {
         self.carried.clone().try_acquire_owned().ok()
     }
 
-    /// Tells every node that this server will be gone soon, and waits for a moment until they
-    /// use others. Tunnels stay up for what is under way; new ones are refused. False where no
-    /// node is connected.
+    /// Announces this server's shutdown to every node, and waits briefly for them to switch servers. Existing
+    /// tunnels stay up; new ones are refused. Returns false if no node is connected.
     pub async fn leave(&self) -> bool {
         let tunnels = self.registry.lock().leave();
         tunnels.iter().for_each(Tunnel::leave);
@@ -190,7 +186,7 @@ impl NodeTunnels {
         !tunnels.is_empty()
     }
 
-    /// Waits until no connection is carried any more. The caller bounds the time.
+    /// Waits until no proxied connection is left. The caller sets the timeout.
     pub async fn drained(&self) {
         // Nobody closes the semaphore.
         let _ = self.carried.acquire_many(MAX_CARRIED as u32).await;

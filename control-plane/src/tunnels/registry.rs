@@ -95,8 +95,8 @@ impl Registry {
         self.nodes.get(node).map(|(_, connected)| connected.tunnel.clone())
     }
 
-    /// The one node that has an address. Two that claim it are none: neither shall get what
-    /// is meant for the other.
+    /// The only node with this address. If two claim it neither is chosen, so that one cannot get the other's
+    /// traffic.
     pub(super) fn at(&self, address: IpAddr) -> Result<String, DialError> {
         let address = address.to_canonical();
         let has = |connected: &Connected| connected.node.addresses.contains(&address);
@@ -119,7 +119,7 @@ impl Registry {
         nodes
     }
 
-    /// Takes no more tunnels; those that there are.
+    /// Stops admitting tunnels, and returns the existing ones.
     pub(super) fn leave(&mut self) -> Vec<Tunnel> {
         self.leaving = true;
         self.nodes.values().map(|(_, connected)| connected.tunnel.clone()).collect()

@@ -1,13 +1,10 @@
-//! What runs a node's pods, put together once for `skiff agent` and `skiff server`.
+//! The wiring that runs a node's pods, shared by `skiff agent` and `skiff server`.
 //!
-//! ```text
-//! options     the flags, as the settings of the kubelet and of containerd
-//! preflight   what must be there before anything is made: root, a runtime, the kubelet's port
-//! programs    whether the runtime's programs are installed
-//! run         containerd, images, the kubelet, its HTTPS port, the pod network, in that order
-//! policy      what servers may reach through the tunnel
-//! retry       one line in the log for a fault, and the next attempt
-//! ```
+//! * `options`: the flags, as kubelet and containerd configuration.
+//! * `preflight`: the checks before anything is created.
+//! * `run`: starts containerd, the image import, the kubelet, its HTTPS port and the pod network, in that order.
+//! * `policy`: what servers may reach through the tunnel.
+//! * `retry`: logs a failure once, and retries.
 //!
 //! K3s: `pkg/agent/run.go`.
 

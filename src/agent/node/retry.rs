@@ -1,5 +1,4 @@
-//! Keeps a failure of the node from the process around it: one line in the log, and another attempt
-//! where the cause may go away.
+//! Isolates the node's failures from the process: each is logged once, and retried if it may be temporary.
 
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
@@ -7,15 +6,15 @@ use std::time::{Duration, Instant};
 use skiff_kube::Backoff;
 use tokio::task::JoinSet;
 
-const RETRY_FIRST: Duration = Duration::from_secs(1);
-const RETRY_MOST: Duration = Duration::from_secs(30);
-/// An attempt that lasted this long has worked: its end is news, whatever was logged before.
+const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
+/// An attempt that lasted this long succeeded, so its failure is logged even if it repeats an earlier one.
 const STEADY_AFTER: Duration = Duration::from_secs(120);
 
 /// Why the node does not run. The texts say what is missing and what to do.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Fault {
-    /// It stays as it is until the process is started in another way.
+    /// It persists until the process is restarted differently.
     #[error("{0}")]
     Permanent(String),
     /// It may go away.
@@ -33,12 +32,12 @@ impl Fault {
     }
 }
 
-/// Makes attempts, each as a task of its own so that a panic ends nothing else, until it is dropped.
+/// Runs attempts until dropped, each in its own task so that a panic affects nothing else.
 pub(crate) async fn keep_running<F>(mut attempt: impl FnMut() -> F) -> Infallible
 where
     F: Future<Output = Result<Infallible, Fault>> + Send + 'static,
 {
-    let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MOST);
+    let mut backoff = Backoff::new(INITIAL_BACKOFF, MAX_BACKOFF);
     let mut logged = None;
     let mut task = JoinSet::new();
     loop {

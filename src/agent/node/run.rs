@@ -247,7 +247,7 @@ impl Joined {
     }
 }
 
-/// A runtime that somebody else runs. crictl's configuration is how `skiff crictl` and `skiff ctr` find it.
+/// An external runtime. `skiff crictl` and `skiff ctr` find it through crictl's configuration.
 async fn external_runtime(config: &Config, socket: &Path) -> Result<Runtime, Fault> {
     let images = config.image_socket.as_deref();
     let endpoint = |socket: &Path| serde_json::Value::from(format!("unix://{}", socket.display()));

@@ -23,11 +23,11 @@ pub(super) const CRITICAL: &[&str] = &[
 ];
 pub(super) const CRITICAL_LISTS: &[&str] = &["cluster-cidr", "service-cidr", "cluster-dns", "disable"];
 
-/// What can be left out.
+/// The components that `--disable` accepts.
 const PACKAGED: [&str; 6] =
     ["coredns", "servicelb", "traefik", "local-storage", "metrics-server", "runtimes"];
 
-/// What nodes get the addresses of their pods from, never those of services.
+/// The CIDRs that nodes get their pod CIDRs from, excluding the Service CIDRs.
 pub(super) fn pod_networks(settings: &Settings) -> Result<PodNetworks, String> {
     let networks = PodNetworks::new(&settings.list("cluster-cidr"));
     let networks = networks.map_err(|problem| format!("--cluster-cidr: {problem}"))?;

@@ -1,4 +1,4 @@
-//! What `skiff server` runs with: the settings, typed and checked.
+//! The validated configuration of `skiff server`.
 
 mod cluster;
 mod datastore;
@@ -47,9 +47,9 @@ pub(super) struct Config {
     pub(super) node: String,
     /// Append this machine's ID to it.
     pub(super) with_node_id: bool,
-    /// The node's addresses; empty to find out.
+    /// The node IPs; empty to detect one.
     pub(super) node_ips: Vec<IpAddr>,
-    /// Its addresses outside of its network.
+    /// The node's external IPs.
     pub(super) external_ips: Vec<IpAddr>,
     /// The settings of its node; none with `--disable-agent`.
     pub(super) agent: Option<Arc<node::Options>>,
@@ -59,11 +59,11 @@ pub(super) struct Config {
     pub(super) listen: Endpoint,
     /// Its number.
     pub(super) listen_port: u16,
-    /// Where it is reached, if not at the node's address.
+    /// The advertised address, if not the node IP.
     pub(super) advertise: Option<IpAddr>,
-    /// The port it is reached at.
+    /// The advertised port.
     pub(super) advertise_port: u16,
-    /// More names in its certificate.
+    /// Additional SANs.
     pub(super) names: Vec<String>,
     /// The server token.
     pub(super) token: Option<Token>,
@@ -71,37 +71,37 @@ pub(super) struct Config {
     pub(super) agent_token: Option<String>,
     /// Encrypt Kubernetes' secrets in a datastore that is new.
     pub(super) encrypts_secrets: bool,
-    /// How long certificates are made for.
+    /// The certificate lifetime.
     pub(super) certificate_lifetime: Duration,
     /// The server to join.
     pub(super) server: Option<ServerUrl>,
-    /// A datastore instead of a store of its own.
+    /// An external datastore.
     pub(super) datastore: Option<Datastore>,
     /// The connections to a database.
     pub(super) pool: PoolOptions,
-    /// What this server is there for.
+    /// The server's role.
     pub(super) role: Role,
-    /// What must be the same on every server.
+    /// The configuration that must match on all servers.
     pub(super) settings: critical::Settings,
-    /// What it does for the cluster, where it is an API server.
+    /// The controllers and scheduler to run next to the API server.
     pub(super) components: Vec<Component>,
     /// The packaged components that are not wanted.
     pub(super) disabled: Vec<String>,
-    /// The networks of pods.
+    /// The pod CIDRs.
     pub(super) pod_networks: PodNetworks,
-    /// The networks of services.
+    /// The Service CIDRs.
     pub(super) service_cidr: String,
-    /// Their ports on nodes.
+    /// The NodePort range.
     pub(super) node_ports: String,
     /// The cluster's domain.
     pub(super) cluster_domain: String,
-    /// Where an administrator finds his kubeconfig, beside the data directory; and its mode.
+    /// The path and mode of an additional admin kubeconfig.
     pub(super) kubeconfig: Option<(PathBuf, u32)>,
     /// Flags for the store.
     pub(super) etcd_args: Vec<String>,
-    /// A store that joins and gets nothing new for this long is removed.
+    /// How long a learner may make no progress before it is removed.
     pub(super) learner_timeout: Duration,
-    /// How it looks after snapshots.
+    /// The snapshot configuration.
     pub(super) snapshots: Snapshots,
     /// The time zone of their schedule.
     pub(super) snapshot_zone: TimeZone,
@@ -109,7 +109,7 @@ pub(super) struct Config {
     pub(super) expose_metrics: bool,
     /// Serve the supervisor's.
     pub(super) metrics: bool,
-    /// Make a cluster of this server alone, and end.
+    /// Reset the cluster and exit.
     pub(super) reset: Option<Reset>,
     /// Logs.
     pub(super) log: LogOptions,
@@ -117,7 +117,7 @@ pub(super) struct Config {
     pub(super) apiserver: ApiServerArgs,
     /// The controller manager's flag of that name; 0 keeps all pods.
     pub(super) terminated_pod_gc_threshold: Option<usize>,
-    /// What to tell once there is a logger.
+    /// Warnings to log once there is a logger.
     pub(super) warnings: Vec<String>,
 }
 

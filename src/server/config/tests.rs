@@ -1,4 +1,3 @@
-
 use std::path::Path;
 
 use super::cluster::{CRITICAL, CRITICAL_LISTS};

@@ -25,7 +25,7 @@ pub(crate) fn secret(settings: &Settings, flag: &str) -> Result<Option<Token>, S
     text.parse().map(Some).map_err(|problem| format!("--{flag}: {problem}"))
 }
 
-/// How long certificates are to be made for.
+/// The validated `--certificate-lifetime`.
 pub(crate) fn certificate_lifetime(settings: &Settings) -> Result<Duration, String> {
     let lifetime = settings.duration("certificate-lifetime");
     match (MIN_LIFETIME..=MAX_LIFETIME).contains(&lifetime) {
