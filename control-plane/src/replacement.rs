@@ -12,7 +12,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use skiff_net::lock_dir;
+use skiff_net::process::lock_dir;
 use skiff_raft::Node;
 use skiff_raft::metadata::Metadata;
 use skiff_store::Cluster;
