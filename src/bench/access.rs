@@ -1,113 +1,132 @@
-//! Where the servers are and who to be there: etcdctl's flags, and its variables.
+//! Endpoints, TLS and credentials: etcdctl's flags and its `ETCDCTL_*` variables.
+//!
+//! Values stay text until they are used, because a flag at its default yields to its variable.
 
 use std::time::Duration;
 
+use clap::Args;
 use skiff_benches::{Access, Address, Login};
 use skiff_sql::endpoint::{EtcdEndpoint, TlsFiles};
 
-use crate::cli::flag::Kind;
 use crate::cli::value;
 use crate::kine::upstream;
-use crate::process;
-use crate::util::Problem;
-use crate::util::arguments::{Arguments, Flag};
+use crate::util::Exit;
 
-pub(super) const fn flag(name: &'static str, kind: Kind, default: &'static str, help: &'static str) -> Flag {
-    Flag { name, short: None, kind, default, help }
+const ENDPOINTS: &str = "127.0.0.1:2379";
+const DIAL_TIMEOUT: &str = "5s";
+const COMMAND_TIMEOUT: &str = "10s";
+
+#[derive(Debug, Args)]
+pub(super) struct ServerArgs {
+    /// Server endpoints; connections are distributed round-robin
+    #[arg(long, value_name = "LIST", default_value = ENDPOINTS)]
+    endpoints: String,
+    /// CA bundle (PEM) for the servers; required for https://
+    #[arg(long, value_name = "FILE")]
+    cacert: Option<String>,
+    /// Client certificate (PEM)
+    #[arg(long, value_name = "FILE")]
+    cert: Option<String>,
+    /// Private key of --cert
+    #[arg(long, value_name = "FILE")]
+    key: Option<String>,
+    /// Do not verify the servers' certificates
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    insecure_skip_tls_verify: Option<String>,
+    /// Timeout for connecting
+    #[arg(long, value_name = "DURATION", default_value = DIAL_TIMEOUT)]
+    dial_timeout: String,
 }
 
-pub(super) static ENDPOINTS: Flag =
-    flag("endpoints", Kind::List, "127.0.0.1:2379", "Servers; connections go round over them.");
-pub(super) static CACERT: Flag =
-    flag("cacert", Kind::Text, "", "Authorities that certify the servers, PEM: needed for https://.");
-pub(super) static CERT: Flag = flag("cert", Kind::Text, "", "Certificate to show to them, PEM.");
-pub(super) static KEY: Flag = flag("key", Kind::Text, "", "Its key.");
-pub(super) static SKIP_VERIFY: Flag =
-    flag("insecure-skip-tls-verify", Kind::Bool, "false", "Trust any certificate.");
-pub(super) static USER: Flag = flag("user", Kind::Text, "", "User, as name or name:password.");
-pub(super) static PASSWORD: Flag =
-    flag("password", Kind::Text, "", "Its password; better in ETCDCTL_PASSWORD, which others do not see.");
-pub(super) static DIAL_TIMEOUT: Flag =
-    flag("dial-timeout", Kind::Duration, "5s", "How long a connection may take to be made.");
-pub(super) static COMMAND_TIMEOUT: Flag = flag(
-    "command-timeout",
-    Kind::Duration,
-    "10s",
-    "How long an answer may take; then the request has failed.",
-);
+#[derive(Debug, Args)]
+pub(super) struct ClientArgs {
+    #[command(flatten)]
+    server: ServerArgs,
+    /// User, as name or name:password
+    #[arg(long)]
+    user: Option<String>,
+    /// Password; prefer ETCDCTL_PASSWORD, which other users cannot see
+    #[arg(long)]
+    password: Option<String>,
+    /// Timeout for a request
+    #[arg(long, value_name = "DURATION", default_value = COMMAND_TIMEOUT)]
+    command_timeout: String,
+}
 
-/// A flag's value; where none is given, that of etcdctl's variable.
-struct Values<'a>(&'a Arguments);
+/// The value of a flag or, if the flag is at its default, of etcdctl's variable.
+struct Setting {
+    /// The flag or variable, for errors.
+    origin: String,
+    text: String,
+}
 
-impl Values<'_> {
-    fn text(&self, flag: &Flag) -> Result<String, Problem> {
-        let given = self.0.text(flag.name);
-        if given != flag.default {
-            return Ok(given.to_owned());
+impl Setting {
+    fn new(flag: &str, given: &str, default: &str) -> Self {
+        let variable = format!("ETCDCTL_{}", flag.to_ascii_uppercase().replace('-', "_"));
+        match std::env::var(&variable) {
+            Ok(text) if given == default => Self { origin: format!("variable {variable}"), text },
+            _ => Self { origin: format!("--{flag}"), text: given.to_owned() },
         }
-        let variable = format!("ETCDCTL_{}", flag.name.to_ascii_uppercase().replace('-', "_"));
-        let Some((_, text)) = process::environment().find(|(name, _)| *name == variable) else {
-            return Ok(given.to_owned());
+    }
+
+    /// For a flag without a default.
+    fn text(flag: &str, given: &Option<String>) -> String {
+        Self::new(flag, given.as_deref().unwrap_or_default(), "").text
+    }
+
+    fn parse<T>(&self, parse: fn(&str) -> Result<T, String>) -> Result<T, Exit> {
+        parse(&self.text).map_err(|error| Exit::Usage(format!("{}: {error}", self.origin)))
+    }
+}
+
+fn timeout(flag: &str, given: &str, default: &str) -> Result<Duration, Exit> {
+    Setting::new(flag, given, default).parse(value::duration)
+}
+
+impl ServerArgs {
+    pub(super) fn access(&self) -> Result<Access, Exit> {
+        let connect_timeout = timeout("dial-timeout", &self.dial_timeout, DIAL_TIMEOUT)?;
+        let file = |flag, given| Some(Setting::text(flag, given)).filter(|text| !text.is_empty()).map(Into::into);
+        let skip_verify = self.insecure_skip_tls_verify.as_deref().unwrap_or("false");
+        let tls = TlsFiles {
+            ca_file: file("cacert", &self.cacert),
+            cert_file: file("cert", &self.cert),
+            key_file: file("key", &self.key),
+            skip_verify: Setting::new("insecure-skip-tls-verify", skip_verify, "false").parse(value::bool)?,
         };
-        // The text is not shown: it may be a password.
-        value::check(flag.kind, &text).map_err(|e| Problem::Usage(format!("variable {variable}: {e}")))?;
-        Ok(text)
-    }
-
-    fn duration(&self, flag: &Flag) -> Result<Duration, Problem> {
-        value::duration(&self.text(flag)?).map_err(Problem::Usage)
+        let has_tls = tls.ca_file.is_some() || tls.skip_verify;
+        let addresses = addresses(&Setting::new("endpoints", &self.endpoints, ENDPOINTS).text, has_tls)?;
+        if addresses.is_empty() {
+            return Err(Exit::Usage("--endpoints is empty".to_owned()));
+        }
+        let urls: Vec<String> = addresses.iter().map(ToString::to_string).collect();
+        if urls.iter().any(|url| url.starts_with("https://")) && !has_tls {
+            return Err(Exit::Usage("https:// requires --cacert, the CA bundle to trust".to_owned()));
+        }
+        let (_, tls) = upstream::endpoints(&EtcdEndpoint { addresses: urls, tls })?;
+        Ok(Access { tls: tls.map(|source| source()), connect_timeout, ..Access::plain(addresses) })
     }
 }
 
-/// Reads the flags.
-pub(super) fn read(arguments: &Arguments) -> Result<Access, Problem> {
-    let values = Values(arguments);
-    let call_timeout = values.duration(&COMMAND_TIMEOUT)?;
-    Ok(Access { login: login(&values)?, call_timeout, ..servers(arguments)? })
+impl ClientArgs {
+    pub(super) fn access(&self) -> Result<Access, Exit> {
+        let call_timeout = timeout("command-timeout", &self.command_timeout, COMMAND_TIMEOUT)?;
+        let (user, password) = (Setting::text("user", &self.user), Setting::text("password", &self.password));
+        let (name, password) = match user.split_once(':') {
+            Some((name, inline)) if password.is_empty() => (name.to_owned(), inline.to_owned()),
+            _ => (user, password),
+        };
+        let login = (!name.is_empty()).then_some(Login { name, password });
+        Ok(Access { login, call_timeout, ..self.server.access()? })
+    }
 }
 
-/// Reads those that say where the servers are, and which certificate to show them.
-pub(super) fn servers(arguments: &Arguments) -> Result<Access, Problem> {
-    let values = Values(arguments);
-    let file = |flag: &Flag| values.text(flag).map(|text| (!text.is_empty()).then(|| text.into()));
-    let tls = TlsFiles {
-        ca_file: file(&CACERT)?,
-        cert_file: file(&CERT)?,
-        key_file: file(&KEY)?,
-        skip_verify: value::bool(&values.text(&SKIP_VERIFY)?).unwrap_or(false),
-    };
-    let trusts = tls.ca_file.is_some() || tls.skip_verify;
-    let addresses = addresses(&values.text(&ENDPOINTS)?, trusts)?;
-    if addresses.is_empty() {
-        return Err(Problem::Usage("--endpoints names no server".to_owned()));
-    }
-    let texts: Vec<String> = addresses.iter().map(ToString::to_string).collect();
-    if texts.iter().any(|text| text.starts_with("https://")) && !trusts {
-        return Err(Problem::Usage("https:// needs --cacert, the authorities to trust".to_owned()));
-    }
-    let (_, tls) = upstream::endpoints(&EtcdEndpoint { addresses: texts, tls })?;
-    Ok(Access {
-        tls: tls.map(|source| source()),
-        connect_timeout: values.duration(&DIAL_TIMEOUT)?,
-        ..Access::plain(addresses)
-    })
-}
-
-/// Reads a list of endpoints; those without a scheme are encrypted where that can be.
-pub(super) fn addresses(list: &str, trusts: bool) -> Result<Vec<Address>, Problem> {
-    let whole = |endpoint: String| match trusts && !endpoint.contains("://") {
+/// Parses a list of endpoints. Those without a scheme use https:// if TLS is configured.
+pub(super) fn addresses(list: &str, has_tls: bool) -> Result<Vec<Address>, Exit> {
+    let url = |endpoint: String| match has_tls && !endpoint.contains("://") {
         true => format!("https://{endpoint}"),
         false => endpoint,
     };
-    let parsed = value::list(list).into_iter().map(|endpoint| whole(endpoint).parse());
-    parsed.collect::<Result<_, String>>().map_err(Problem::Usage)
-}
-
-fn login(values: &Values<'_>) -> Result<Option<Login>, Problem> {
-    let (user, password) = (values.text(&USER)?, values.text(&PASSWORD)?);
-    let (name, password) = match user.split_once(':') {
-        Some((name, inline)) if password.is_empty() => (name.to_owned(), inline.to_owned()),
-        _ => (user, password),
-    };
-    Ok((!name.is_empty()).then_some(Login { name, password }))
+    let parsed = value::list(list).into_iter().map(|endpoint| url(endpoint).parse());
+    parsed.collect::<Result<_, String>>().map_err(Exit::Usage)
 }

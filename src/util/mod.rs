@@ -1,68 +1,59 @@
-//! `skiff etcd util`: works on the files of a member that does not run, and on
-//! snapshots. What etcd's `etcdutl` does, and a bit more.
-//!
-//! Whatever only looks, looks at a stand-in: the member's files stay as they
-//! are. Only `defrag` writes to them, only `snapshot restore` makes new ones,
-//! and only `snapshot export` makes a snapshot. All of them refuse a data directory that a process has locked.
+//! `skiff etcd util` (etcd's `etcdutl`), and what the commands that clap parses share: argument parsing,
+//! output formats and exit codes. The tools themselves are in `skiff_store_tools::etcdutl`.
 
-pub(crate) mod arguments;
-pub(crate) mod command;
-mod defrag;
-mod dump_keys;
-mod dump_log;
-pub(crate) mod export;
-mod hashkv;
-pub(crate) mod help;
-mod json;
+pub(crate) mod etcdutl;
 pub(crate) mod output;
+pub(crate) mod parse;
 pub(crate) mod restore;
-pub(crate) mod scratch;
 pub(crate) mod source;
-mod status;
-mod verify;
 
 use std::process::ExitCode;
 
-use crate::USAGE;
-use command::Chosen;
+pub(crate) use etcdutl::main;
+use skiff_store_tools::etcdutl::Error;
 
-/// Why a tool did not do what it should.
-pub(crate) enum Problem {
-    /// The command line cannot be used.
+use crate::USAGE;
+
+/// Why a command ended early.
+#[derive(Debug)]
+pub(crate) enum Exit {
+    /// Help was requested: print this text. Exit code 0.
+    Help(String),
+    /// The command line is invalid. Exit code 2.
     Usage(String),
-    /// It failed, or found damage.
+    /// The command failed, or found corruption. Exit code 1.
     Failed(String),
-    /// Nobody reads the output any more.
-    Unread,
+    /// Standard output was closed, as by `| head`. Exit code 0.
+    BrokenPipe,
 }
 
-impl From<String> for Problem {
-    fn from(text: String) -> Self {
-        Problem::Failed(text)
+impl From<String> for Exit {
+    fn from(message: String) -> Self {
+        Exit::Failed(message)
     }
 }
 
-/// Runs the tool that the arguments name.
-pub(crate) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
-    let arguments: Vec<String> = arguments.collect();
-    let outcome = match command::choose(&arguments) {
-        Ok(Chosen::Help(page)) => output::print(&page),
-        Ok(Chosen::Run(command, arguments)) => (command.run)(&arguments),
-        Err(problem) => Err(problem),
-    };
-    finish("skiff etcd util", outcome)
+impl From<Error> for Exit {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::Output(error) => output::write_failed(error),
+            Error::InvalidFileName(_) => Exit::Usage(error.to_string()),
+            error => Exit::Failed(error.to_string()),
+        }
+    }
 }
 
-/// Tells why a tool failed, if it did, and answers its exit code.
-pub(crate) fn finish(command: &str, outcome: Result<(), Problem>) -> ExitCode {
-    match outcome {
-        Ok(()) | Err(Problem::Unread) => ExitCode::SUCCESS,
-        Err(Problem::Usage(text)) => {
-            eprintln!("{command}: {text}\nSee {command} --help.");
+/// Prints help or the error, if there is one, and returns the exit code.
+pub(crate) fn finish(command: &str, result: Result<(), Exit>) -> ExitCode {
+    match result {
+        Ok(()) | Err(Exit::BrokenPipe) => ExitCode::SUCCESS,
+        Err(Exit::Help(text)) => finish(command, output::print(&text)),
+        Err(Exit::Usage(message)) => {
+            eprintln!("{command}: {message}\nSee {command} --help.");
             ExitCode::from(USAGE)
         }
-        Err(Problem::Failed(text)) => {
-            eprintln!("{command}: {text}");
+        Err(Exit::Failed(message)) => {
+            eprintln!("{command}: {message}");
             ExitCode::FAILURE
         }
     }

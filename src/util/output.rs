@@ -1,110 +1,101 @@
-//! Writing answers out.
+//! Standard output, and the formats of `--write-out`.
 
-use std::io::{self, BufWriter, StdoutLock, Write};
+use std::io::{self, BufWriter, Write};
 
+use serde::Serialize;
 use serde_json::{Map, Value};
+use skiff_console::table;
 
-use super::Problem;
-use super::arguments::Arguments;
+use super::Exit;
 
-/// Prints a text.
-pub(crate) fn print(text: &str) -> Result<(), Problem> {
-    let mut out = Output::new();
-    out.write(text.as_bytes())?;
-    out.end()
+const BUFFER_BYTES: usize = 64 << 10;
+
+/// Prints text.
+pub(crate) fn print(text: &str) -> Result<(), Exit> {
+    stream(|out| out.write_all(text.as_bytes()).map_err(write_failed))
 }
 
-/// The standard output, buffered.
-pub(super) struct Output(BufWriter<StdoutLock<'static>>);
+/// Runs `write` on buffered standard output, and flushes it.
+pub(super) fn stream(write: impl FnOnce(&mut dyn Write) -> Result<(), Exit>) -> Result<(), Exit> {
+    let mut out = BufWriter::with_capacity(BUFFER_BYTES, io::stdout().lock());
+    write(&mut out)?;
+    out.flush().map_err(write_failed)
+}
 
-impl Output {
-    pub(super) fn new() -> Self {
-        Self(BufWriter::with_capacity(64 << 10, io::stdout().lock()))
-    }
-
-    pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), Problem> {
-        self.0.write_all(bytes).map_err(unwritten)
-    }
-
-    /// Writes a value as one line.
-    pub(super) fn line(&mut self, value: &Value) -> Result<(), Problem> {
-        self.write(format!("{value}\n").as_bytes())
-    }
-
-    /// Writes out what is buffered.
-    pub(super) fn end(mut self) -> Result<(), Problem> {
-        self.0.flush().map_err(unwritten)
+pub(super) fn write_failed(error: io::Error) -> Exit {
+    match error.kind() {
+        io::ErrorKind::BrokenPipe => Exit::BrokenPipe,
+        _ => Exit::Failed(format!("failed to write output: {error}")),
     }
 }
 
-fn unwritten(error: io::Error) -> Problem {
-    if error.kind() == io::ErrorKind::BrokenPipe {
-        return Problem::Unread;
-    }
-    Problem::Failed(format!("cannot write the output: {error}"))
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+enum Format {
+    Simple,
+    Json,
+    Table,
+    Fields,
 }
 
-/// Prints an answer in the format asked for by `--write-out`. `simple` is its
-/// short form, `columns` the names and places of what its table shows; without,
-/// the table shows everything below each other.
-pub(crate) fn answer(
-    arguments: &Arguments,
-    answer: &Map<String, Value>,
-    simple: &str,
-    columns: &[(&str, &str)],
-) -> Result<(), Problem> {
-    match arguments.text("write-out") {
-        "json" => print(&format!("{}\n", Value::Object(answer.clone()))),
-        "table" if columns.is_empty() => {
-            let rows: Vec<Vec<String>> =
-                answer.iter().map(|(name, value)| vec![name.clone(), shown(value)]).collect();
-            print(&table(&["name".to_owned(), "value".to_owned()], &rows))
+#[derive(Debug, clap::Args)]
+pub(crate) struct WriteOut {
+    /// Output format
+    #[arg(short = 'w', long, value_name = "FORMAT", default_value = "simple")]
+    write_out: Format,
+}
+
+impl WriteOut {
+    /// Prints a result. `simple` is its default form. `columns` are the header and field name of each column
+    /// of its table; without them the table has one row per field.
+    pub(crate) fn print(&self, result: &impl Serialize, simple: &str, columns: &[(&str, &str)]) -> Result<(), Exit> {
+        let fields = fields(result)?;
+        print(&match self.write_out {
+            Format::Simple => simple.to_owned(),
+            Format::Json => format!("{}\n", Value::Object(fields)),
+            Format::Fields => fields.iter().map(|(name, value)| format!("{name:?} : {value}\n")).collect(),
+            Format::Table if columns.is_empty() => table::bordered(&["name", "value"], &rows(&fields)),
+            Format::Table => {
+                let header: Vec<&str> = columns.iter().map(|(header, _)| *header).collect();
+                let row = columns.iter().map(|(_, name)| fields.get(*name).map(cell).unwrap_or_default());
+                table::bordered(&header, &[row.collect::<Vec<_>>()])
+            }
+        })
+    }
+}
+
+/// Every field of a result, one per line.
+pub(super) fn key_values(result: &impl Serialize) -> Result<String, Exit> {
+    Ok(table::key_values(&rows(&fields(result)?)))
+}
+
+/// Formats a size in decimal units, as etcdutl does.
+pub(super) fn human_bytes(bytes: u64) -> String {
+    let mut size = bytes as f64;
+    for unit in ["B", "kB", "MB", "GB"] {
+        if size < 1000.0 {
+            return if unit == "B" { format!("{bytes} B") } else { format!("{size:.1} {unit}") };
         }
-        "table" => {
-            let titles: Vec<String> = columns.iter().map(|(title, _)| (*title).to_owned()).collect();
-            let row =
-                columns.iter().map(|(_, name)| answer.get(*name).map(shown).unwrap_or_default()).collect();
-            print(&table(&titles, &[row]))
-        }
-        "fields" => {
-            let lines: Vec<String> =
-                answer.iter().map(|(name, value)| format!("{name:?} : {value}\n")).collect();
-            print(&lines.concat())
-        }
-        _ => print(simple),
+        size /= 1000.0;
     }
+    format!("{size:.1} TB")
 }
 
-/// Everything of an answer, a line each.
-pub(super) fn lines(answer: &Map<String, Value>) -> String {
-    let width = answer.keys().map(String::len).max().unwrap_or(0);
-    answer.iter().map(|(name, value)| format!("{name:<width$}  {}\n", shown(value))).collect()
+fn fields(result: &impl Serialize) -> Result<Map<String, Value>, Exit> {
+    let fields = serde_json::to_value(result).and_then(serde_json::from_value);
+    fields.map_err(|error| Exit::Failed(format!("failed to encode the result: {error}")))
 }
 
-fn shown(value: &Value) -> String {
+fn rows(fields: &Map<String, Value>) -> Vec<[String; 2]> {
+    fields.iter().map(|(name, value)| [name.clone(), cell(value)]).collect()
+}
+
+fn cell(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),
-        Value::Array(values) => values.iter().map(shown).collect::<Vec<_>>().join("; "),
-        Value::Object(fields) => fields
-            .iter()
-            .map(|(name, value)| format!("{name} {}", shown(value)))
-            .collect::<Vec<_>>()
-            .join(", "),
+        Value::Array(values) => values.iter().map(cell).collect::<Vec<_>>().join("; "),
+        Value::Object(fields) => {
+            fields.iter().map(|(name, value)| format!("{name} {}", cell(value))).collect::<Vec<_>>().join(", ")
+        }
         other => other.to_string(),
     }
-}
-
-fn table(titles: &[String], rows: &[Vec<String>]) -> String {
-    let width = |at: usize| {
-        let cells = rows.iter().filter_map(|row| row.get(at));
-        cells.chain(titles.get(at)).map(|cell| cell.chars().count()).max().unwrap_or(0)
-    };
-    let widths: Vec<usize> = (0..titles.len()).map(width).collect();
-    let rule: String = widths.iter().map(|width| format!("+{}", "-".repeat(width + 2))).collect();
-    let line = |cells: &[String]| {
-        let cells = cells.iter().zip(&widths).map(|(cell, width)| format!("| {cell:<width$} "));
-        format!("{}|\n", cells.collect::<String>())
-    };
-    let rows: String = rows.iter().map(|row| line(row)).collect();
-    format!("{rule}+\n{}{rule}+\n{rows}{rule}+\n", line(titles))
 }

@@ -1,41 +1,54 @@
-//! `dump keys`: the key space, written out.
+//! `dump keys`: writes out the keyspace.
+//!
+//! Upstream: `iterate-bucket` of etcd's `tools/etcd-dump-db`.
+
+use std::io::Write;
 
 use bytes::Bytes;
-use skiff_store::Error;
 use skiff_store::mvcc::{Export, KeyRange};
 
-use super::arguments::Arguments;
-use super::output::Output;
-use super::source::Source;
-use super::{Problem, json};
+use super::{Error, Input, ReadOptions, Source, json};
 
-pub(super) fn run(arguments: &Arguments) -> Result<(), Problem> {
-    let export = Export {
-        range: with_prefix(arguments.text("prefix").as_bytes()),
-        revision: arguments.count("rev")?,
-        history: arguments.bool("history"),
-    };
-    let source = Source::of(arguments)?;
+/// Which keys to dump.
+#[derive(Debug, Clone, Default)]
+pub struct DumpKeysOptions {
+    /// Only keys with this prefix.
+    pub prefix: Vec<u8>,
+    /// The revision to read at; 0 means the latest.
+    pub revision: i64,
+    /// Includes every retained version and tombstone, newest first within a key.
+    pub history: bool,
+}
+
+/// Writes keys to `out` in key order, one JSON object per line.
+///
+/// # Errors
+/// The input cannot be read, the revision is not available, or `out` fails ([`Error::Output`]).
+pub fn dump_keys(
+    input: &Input,
+    read: &ReadOptions,
+    options: &DumpKeysOptions,
+    out: &mut dyn Write,
+) -> Result<(), Error> {
+    let export =
+        Export { range: prefix_range(&options.prefix), revision: options.revision, history: options.history };
+    let source = Source::open(input, read)?;
     let state = source.state()?;
-    let mut out = Output::new();
-    let mut unwritten = None;
-    let walked = state.mvcc.export(&export, &mut |version| {
-        out.line(&json::version(&version)).map_err(|problem| {
-            unwritten = Some(problem);
-            Error::Other("the output ended".to_owned())
+    let mut write_error = None;
+    let result = state.mvcc.export(&export, &mut |version| {
+        out.write_all(format!("{}\n", json::version(&version)).as_bytes()).map_err(|error| {
+            write_error = Some(error);
+            skiff_store::Error::Other("output closed".to_owned())
         })
     });
-    match (unwritten, walked) {
-        (Some(problem), _) => Err(problem),
-        (None, walked) => {
-            walked.map_err(|error| source.explain(error))?;
-            out.end()
-        }
+    match write_error {
+        Some(error) => Err(Error::Output(error)),
+        None => result.map(drop).map_err(|error| source.translate(error).into()),
     }
 }
 
-/// The range of the keys that begin with a prefix.
-fn with_prefix(prefix: &[u8]) -> KeyRange {
+/// The range of the keys with a prefix.
+fn prefix_range(prefix: &[u8]) -> KeyRange {
     let mut end = prefix.to_vec();
     while let Some(last) = end.pop() {
         if last < u8::MAX {
@@ -51,10 +64,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_prefix_ends_behind_its_last_key() {
-        let range = with_prefix(b"a\xff");
+    fn a_prefix_range_ends_after_its_last_key() {
+        let range = prefix_range(b"a\xff");
         assert!(range.contains(b"a\xff") && range.contains(b"a\xff\xffz"));
         assert!(!range.contains(b"a\xfe") && !range.contains(b"b"));
-        assert!(with_prefix(b"").contains(b"") && with_prefix(b"\xff").contains(b"\xff\xff"));
+        assert!(prefix_range(b"").contains(b"") && prefix_range(b"\xff").contains(b"\xff\xff"));
     }
 }

@@ -13,24 +13,24 @@ use skiff_store::pb::skiff::v1::Command;
 use skiff_store::pb::skiff::v1::auth_change::Change;
 use skiff_store::pb::skiff::v1::command::Op;
 
-use super::status::hex;
+use super::hex;
 
-/// Longest printed form of a value, in bytes; the base64 is always whole.
-const SHOWN_BYTES: usize = 256;
+/// Limit for the text form of a value, in bytes. The base64 form is never truncated.
+const MAX_TEXT_BYTES: usize = 256;
 
-/// Bytes, whole and as people read them.
+/// Bytes as base64 and as readable text.
 fn bytes(bytes: &[u8]) -> Value {
     json!({"base64": STANDARD.encode(bytes), "text": text(bytes)})
 }
 
 fn text(bytes: &[u8]) -> String {
     if let Ok(text) = std::str::from_utf8(bytes)
-        && text.len() <= SHOWN_BYTES
+        && text.len() <= MAX_TEXT_BYTES
         && !text.chars().any(char::is_control)
     {
         return text.to_owned();
     }
-    let shown = &bytes[..bytes.len().min(SHOWN_BYTES)];
+    let shown = &bytes[..bytes.len().min(MAX_TEXT_BYTES)];
     let more = if shown.len() < bytes.len() { "..." } else { "" };
     format!("{}{more}", shown.escape_ascii())
 }
@@ -54,7 +54,7 @@ pub(super) fn version(version: &Version) -> Value {
 /// A log entry.
 ///
 /// # Errors
-/// Its commands do not decode.
+/// Its commands cannot be decoded.
 pub(super) fn entry(entry: &Entry) -> Result<Value> {
     let at = entry.log_id;
     let mut line = json!({"index": at.index, "term": at.committed_leader_id().term});
@@ -130,7 +130,7 @@ fn op(command: &Command) -> Value {
             Some(change) => auth(change),
             None => json!({"op": "none"}),
         },
-        // Neither tokens nor hashes of passwords are shown.
+        // Tokens and password hashes are never shown.
         Some(Op::Authenticate(request)) => json!({"op": "authenticate", "name": request.user}),
         None => json!({"op": "none"}),
     }
@@ -178,7 +178,7 @@ fn delete_range(request: &pb::DeleteRangeRequest) -> Value {
     json!({"op": "deleteRange", "key": bytes(&request.key), "rangeEnd": bytes(&request.range_end)})
 }
 
-/// Nested as deep as the message, whose depth its decoder bounds.
+/// Recursion is bounded by the protobuf decoder's depth limit.
 fn txn(request: &pb::TxnRequest) -> Value {
     let branch = |operations: &[pb::RequestOp]| operations.iter().map(operation).collect::<Value>();
     json!({
@@ -223,7 +223,7 @@ fn compare(compare: &pb::Compare) -> Value {
     })
 }
 
-/// A lease as etcdctl writes it; "0" for none.
+/// A lease ID as etcdctl formats it; "0" for none.
 fn lease(id: i64) -> Value {
     format!("{id:x}").into()
 }
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_are_whole_and_readable() {
+    fn bytes_are_complete_and_readable() {
         assert_eq!(bytes(b"a/b"), json!({"base64": "YS9i", "text": "a/b"}));
         assert_eq!(bytes(&[0, 0xff]), json!({"base64": "AP8=", "text": "\\x00\\xff"}));
         assert_eq!(text("ä".as_bytes()), "ä");

@@ -1,4 +1,4 @@
-//! Folders for temporary files.
+//! Temporary directories.
 
 use std::fs::{self, File};
 use std::io;
@@ -7,49 +7,49 @@ use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 
-use super::arguments::Arguments;
+use super::Error;
 
 const PREFIX: &str = "skiff-util-";
-/// Locked by the process that uses the folder.
+/// Locked by the process that uses the directory.
 const LOCK: &str = "in-use";
 
-/// A folder for its owner alone. It is deleted at the end; where its process was killed, when the next one is
-/// made beside it.
-pub(crate) struct Scratch {
-    folder: TempDir,
+/// A private temporary directory, deleted on drop. If its process is killed, it is deleted when the next
+/// one is created in the same parent.
+pub struct ScratchDir {
+    dir: TempDir,
     _lock: File,
 }
 
-impl Scratch {
-    /// A new one, in the place that `--scratch-dir` says.
-    pub(crate) fn new(arguments: &Arguments) -> Result<Self, String> {
-        let parent = match arguments.text("scratch-dir") {
-            "" => std::env::temp_dir(),
-            dir => PathBuf::from(dir),
-        };
-        Self::within(&parent)
-            .map_err(|e| format!("cannot make a folder for temporary files in {}: {e}", parent.display()))
+impl ScratchDir {
+    /// Creates one in `parent`, or in the system's temporary directory.
+    ///
+    /// # Errors
+    /// [`Error::ScratchDir`].
+    pub fn new(parent: Option<&Path>) -> Result<Self, Error> {
+        let parent = parent.map_or_else(std::env::temp_dir, PathBuf::from);
+        Self::within(&parent).map_err(|error| Error::ScratchDir(parent, error))
     }
 
     fn within(parent: &Path) -> io::Result<Self> {
-        let folder = tempfile::Builder::new().prefix(PREFIX).tempdir_in(parent)?;
-        sweep(parent, fs::metadata(folder.path())?.uid());
-        // Locked before it has its name: else it could be taken for one that was left.
-        let new = folder.path().join("new");
+        let dir = tempfile::Builder::new().prefix(PREFIX).tempdir_in(parent)?;
+        sweep(parent, fs::metadata(dir.path())?.uid());
+        // Lock before renaming, or a concurrent sweep could take the directory for a stale one.
+        let new = dir.path().join("new");
         let lock = File::create_new(&new)?;
-        // Where files cannot be locked nobody may guess whether it is used.
+        // Without file locking, leave no lock file: the directory is then never swept.
         if lock.lock().is_ok() {
-            fs::rename(new, folder.path().join(LOCK))?;
+            fs::rename(new, dir.path().join(LOCK))?;
         }
-        Ok(Self { folder, _lock: lock })
+        Ok(Self { dir, _lock: lock })
     }
 
-    pub(crate) fn path(&self) -> &Path {
-        self.folder.path()
+    /// The path of the directory.
+    pub fn path(&self) -> &Path {
+        self.dir.path()
     }
 }
 
-/// Deletes what killed processes of a user have left.
+/// Deletes the directories that killed processes of this user left behind.
 fn sweep(parent: &Path, user: u32) {
     let entries = fs::read_dir(parent).into_iter().flatten().flatten();
     for entry in entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(PREFIX)) {
@@ -68,13 +68,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_killed_process_has_left_goes_with_the_next() {
+    fn stale_directories_are_swept() {
         let parent = tempfile::tempdir().unwrap();
-        let used = Scratch::within(parent.path()).unwrap();
-        let Scratch { folder, _lock } = Scratch::within(parent.path()).unwrap();
-        let left = folder.keep();
+        let used = ScratchDir::within(parent.path()).unwrap();
+        let ScratchDir { dir, _lock } = ScratchDir::within(parent.path()).unwrap();
+        let left = dir.keep();
         drop(_lock);
-        let next = Scratch::within(parent.path()).unwrap();
+        let next = ScratchDir::within(parent.path()).unwrap();
         assert!(used.path().exists() && next.path().exists() && !left.exists());
     }
 }

@@ -1,78 +1,63 @@
-//! `verify`: reads everything and says where it is damaged.
+//! `verify`: reads everything and reports the first corruption.
+//!
+//! Upstream: etcd's `server/verify`, which checks less.
 
-use std::path::Path;
-
-use serde_json::{Map, Value, json};
+use serde::Serialize;
 use skiff_raft::offline::MemberFiles;
-use skiff_raft::types::Payload;
+use skiff_raft::types::{LogId, Payload};
 use skiff_store::mvcc::{IndexFile, audit};
 
-use super::Problem;
-use super::arguments::Arguments;
-use super::output;
-use super::source::{Place, Source};
-use super::status::hex;
+use super::{Error, Input, ReadOptions, Source, hex};
 
-/// What was found whole, in order.
-#[derive(Default)]
-struct Report(Vec<(&'static str, String)>);
-
-impl Report {
-    fn ok(&mut self, what: &'static str, text: String) {
-        self.0.push((what, text));
-    }
+/// A check that passed.
+#[derive(Debug, Clone, Serialize)]
+pub struct Check {
+    /// The part that was checked.
+    pub what: &'static str,
+    /// A description of its contents.
+    pub found: String,
 }
 
-pub(super) fn run(arguments: &Arguments) -> Result<(), Problem> {
-    let place = arguments.place()?;
-    let mut report = Report::default();
-    let damage = check(&place, arguments, &mut report).err();
-    let mut answer = Map::new();
-    answer.insert("path".into(), place.path().display().to_string().into());
-    answer.insert("verified".into(), damage.is_none().into());
-    let checked = report.0.iter().map(|(what, text)| json!({"what": what, "found": text}));
-    answer.insert("checked".into(), checked.collect());
-    answer.insert("problem".into(), damage.clone().map_or(Value::Null, Value::from));
-    let mut simple: String = report.0.iter().map(|(what, text)| format!("ok  {what:<10} {text}\n")).collect();
-    if damage.is_none() {
-        simple.push_str(&format!("{}: everything is whole\n", place.path().display()));
-    }
-    output::answer(arguments, &answer, &simple, &[])?;
-    damage.map_or(Ok(()), |damage| Err(Problem::Failed(damage)))
+/// The result of [`verify`].
+#[derive(Debug)]
+pub struct Verification {
+    /// The checks that passed, in order.
+    pub passed: Vec<Check>,
+    /// The error that stopped verification; `None` if everything is intact.
+    pub error: Option<Error>,
 }
 
-fn check(place: &Place, arguments: &Arguments, report: &mut Report) -> Result<(), String> {
-    let source = Source::open(place, arguments)?;
-    if let Some(files) = &source.files {
-        check_files(files, report).map_err(|error| source.explain(error))?;
-    } else {
-        report.ok("snapshot", "its checksum fits".to_owned());
+/// Verifies every checksum and the consistency of the data. Changes nothing.
+pub fn verify(input: &Input, options: &ReadOptions) -> Verification {
+    let mut passed = Vec::new();
+    let error = check_all(input, options, &mut |what, found| passed.push(Check { what, found })).err();
+    Verification { passed, error }
+}
+
+/// Records a check that passed.
+type Pass<'a> = &'a mut dyn FnMut(&'static str, String);
+
+fn check_all(input: &Input, options: &ReadOptions, pass: Pass<'_>) -> Result<(), Error> {
+    let source = Source::open(input, options)?;
+    match &source.files {
+        Some(files) => check_files(files, pass).map_err(|error| source.translate(error))?,
+        None => pass("snapshot", "checksum matches".to_owned()),
     }
-    source.engine.verify().map_err(|error| source.explain(error))?;
-    report.ok("tables", format!("{} bytes", source.size));
-    let index = source.files.as_ref().map(|files| files.index.as_path());
-    check_store(&source, index, report)?;
+    source.engine.verify().map_err(|error| source.translate(error))?;
+    pass("tables", format!("{} bytes", source.size));
+    check_store(&source, pass)?;
     let state = source.state()?;
-    let applied = |id: Option<skiff_raft::types::LogId>| id.map_or(0, |id| id.index);
     if source.files.is_some() {
-        report.ok(
-            "state",
-            format!(
-                "log entry {} is in the tables, {} with the log",
-                applied(state.on_disk),
-                applied(state.applied)
-            ),
-        );
+        let index = |id: Option<LogId>| id.map_or(0, |id| id.index);
+        let (on_disk, applied) = (index(state.on_disk), index(state.applied));
+        pass("state", format!("applied index {on_disk} on disk, {applied} after replaying the log"));
     }
     Ok(())
 }
 
-fn check_files(files: &MemberFiles, report: &mut Report) -> Result<(), skiff_store::Error> {
+fn check_files(files: &MemberFiles, pass: Pass<'_>) -> skiff_store::Result<()> {
     let metadata = &files.metadata;
-    report.ok(
-        "metadata",
-        format!("member {} of cluster {}", hex(metadata.member_id), hex(metadata.cluster_id)),
-    );
+    pass("metadata", format!("member {} of cluster {}", hex(metadata.member_id), hex(metadata.cluster_id)));
     files.vote()?;
     let range = files.log.range();
     for index in range.clone() {
@@ -88,35 +73,34 @@ fn check_files(files: &MemberFiles, report: &mut Report) -> Result<(), skiff_sto
         Some(last) if !range.is_empty() => format!("entries {} to {last}", range.start),
         _ => "no entries".to_owned(),
     };
-    report.ok("log", format!("{} segments, {entries}", files.log.segments()));
+    pass("log", format!("{} segments, {entries}", files.log.segments()));
     Ok(())
 }
 
-fn check_store(source: &Source, index: Option<&Path>, report: &mut Report) -> Result<(), String> {
+fn check_store(source: &Source, pass: Pass<'_>) -> Result<(), Error> {
+    let index = source.files.as_ref().map(|files| files.index.as_path());
     let audit = audit(source.engine.as_ref(), index).map_err(|error| {
-        // A table's file is named by its checksum; a contradiction by its row.
-        let text = source.explain(error);
+        // A checksum error names its file; an inconsistency only names a row, so add the directory.
+        let error = source.translate(error);
+        let text = error.to_string();
+        let lacks_path = !text.contains('/') || text.contains(" row ") || text.contains("column family");
         match &source.files {
-            Some(files)
-                if !text.contains('/') || text.contains(" row ") || text.contains("column family") =>
-            {
-                format!("{}: {text}", files.state.display())
-            }
-            _ => text,
+            Some(files) if lacks_path => Error::StoreAt(files.state.clone(), error),
+            _ => Error::Store(error),
         }
     })?;
-    report.ok(
+    pass(
         "store",
         format!(
-            "revision {}, compacted at {}; {} keys, {} versions, {} changes, {} leases agree",
+            "revision {}, compacted at {}; {} keys, {} versions, {} events, {} leases are consistent",
             audit.revision, audit.compact_revision, audit.keys, audit.versions, audit.events, audit.leases
         ),
     );
     let index = match audit.index_file {
-        IndexFile::Absent => "there is none (the next start makes it)",
-        IndexFile::Unused => "whole, but not of this state (the next start makes it again)",
-        IndexFile::Agrees => "agrees with the keys",
+        IndexFile::Absent => "not present (created at the next start)",
+        IndexFile::Unused => "intact but stale (rebuilt at the next start)",
+        IndexFile::Agrees => "consistent with the keys",
     };
-    report.ok("index file", index.to_owned());
+    pass("index file", index.to_owned());
     Ok(())
 }

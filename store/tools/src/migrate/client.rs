@@ -1,10 +1,14 @@
-//! A client of a running etcd.
+//! A client for a running etcd, with retries and authentication.
+//!
+//! Upstream: etcd's `client/v3` and its retry interceptor.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
 use parking_lot::Mutex;
+use skiff_kine_api::pass_through;
 use skiff_kine_api::services::auth_client::AuthClient;
 use skiff_kine_api::services::kv_client::KvClient;
 use skiff_kine_api::services::lease_client::LeaseClient;
@@ -12,30 +16,29 @@ use skiff_kine_api::services::maintenance_client::MaintenanceClient;
 use skiff_kine_api::services::watch_client::WatchClient;
 use skiff_sql::endpoint::EtcdEndpoint;
 use skiff_store::pb::etcdserverpb as pb;
-use std::sync::Arc;
 use tokio::io::AsyncWriteExt;
+use tokio::sync::watch;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Code, Request, Status};
 
-use super::place::Login;
-use crate::kine::upstream;
-use crate::serve::Stop;
+use super::{Credentials, Error, EtcdAccess};
+use crate::etcdutl;
 
-/// Largest message taken.
+/// Maximum size of a response.
 const MAX_MESSAGE: usize = 512 << 20;
-/// How long one call may take.
-const CALL: Duration = Duration::from_secs(30);
-/// Attempts while nobody answers.
-const ATTEMPTS: u32 = 30;
-/// Pause before the next.
-const PAUSE: Duration = Duration::from_secs(1);
+/// Timeout of one call.
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// Attempts of one call.
+const MAX_ATTEMPTS: u32 = 30;
+/// Delay between attempts.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// The connections, with a token where there is a user.
+/// The connection pool, with the auth token attached.
 pub(super) type Service = InterceptedService<Router, Token>;
 
-/// Puts the token into every call.
+/// Adds the auth token to every call.
 #[derive(Clone, Default)]
 pub(super) struct Token(Arc<Mutex<Option<MetadataValue<Ascii>>>>);
 
@@ -48,86 +51,88 @@ impl Interceptor for Token {
     }
 }
 
-/// A client; the connections are shared by its clones.
+/// A client. Clones share its connections.
 #[derive(Clone)]
-pub(super) struct Etcd {
+pub(super) struct Client {
     service: Service,
     token: Token,
-    login: Login,
-    _stop: Arc<tokio::sync::watch::Sender<bool>>,
+    credentials: Credentials,
+    /// The connections close when the last clone drops this.
+    _shutdown: Arc<watch::Sender<bool>>,
 }
 
-impl Etcd {
-    /// Connects, and logs in where there is a user.
-    ///
-    /// # Errors
-    /// A sentence.
-    pub(super) async fn connect(endpoint: &EtcdEndpoint, login: &Login) -> Result<Self, String> {
-        let (stopper, stop) = Stop::new();
-        let router = upstream::router(endpoint, &stop)?;
+impl Client {
+    /// Connects, and authenticates if there is a user.
+    pub(super) async fn connect(endpoint: &EtcdEndpoint, access: &EtcdAccess) -> Result<Self, Error> {
+        let (endpoints, tls) = (access.resolve)(endpoint).map_err(Error::Connect)?;
+        let options = pass_through::Options { tls, ..Default::default() };
+        let (shutdown, stopped) = watch::channel(false);
+        let router =
+            pass_through::router(watch::channel(endpoints).1, options, stopped).map_err(Error::Connect)?;
         let token = Token::default();
         let service = InterceptedService::new(router, token.clone());
-        let client = Self { service, token, login: login.clone(), _stop: Arc::new(stopper) };
-        client.log_in().await.map_err(|status| told(&status))?;
+        let client =
+            Self { service, token, credentials: access.credentials.clone(), _shutdown: Arc::new(shutdown) };
+        client.authenticate().await?;
         client.status().await?;
         Ok(client)
     }
 
-    async fn log_in(&self) -> Result<(), Status> {
-        if self.login.name.is_empty() {
+    async fn authenticate(&self) -> Result<(), Status> {
+        if self.credentials.name.is_empty() {
             return Ok(());
         }
         *self.token.0.lock() = None;
-        let request =
-            pb::AuthenticateRequest { name: self.login.name.clone(), password: self.login.password.clone() };
-        let answer = AuthClient::new(self.service.clone()).authenticate(request).await?.into_inner();
-        let token = answer.token.parse().map_err(|_| Status::internal("the token is no header"))?;
+        let request = pb::AuthenticateRequest {
+            name: self.credentials.name.clone(),
+            password: self.credentials.password.clone(),
+        };
+        let response = AuthClient::new(self.service.clone()).authenticate(request).await?.into_inner();
+        let token = response.token.parse().map_err(|_| Status::internal("invalid auth token"))?;
         *self.token.0.lock() = Some(token);
         Ok(())
     }
 
-    /// Makes a call that may be made twice, until it is answered.
-    pub(super) async fn again<T, F: Future<Output = Result<tonic::Response<T>, Status>>>(
+    /// Makes an idempotent call, and retries it on transient errors.
+    pub(super) async fn retry<T, F: Future<Output = Result<tonic::Response<T>, Status>>>(
         &self,
         call: impl Fn(Service) -> F,
     ) -> Result<T, Status> {
         let mut attempt = 0;
         loop {
             attempt += 1;
-            let status = match Self::once(call(self.service.clone())).await {
-                Ok(answer) => return Ok(answer),
+            let status = match Self::call_once(call(self.service.clone())).await {
+                Ok(response) => return Ok(response),
                 Err(status) => status,
             };
-            if attempt >= ATTEMPTS || !self.passes(&status).await {
+            if attempt >= MAX_ATTEMPTS || !self.should_retry(&status).await {
                 return Err(status);
             }
-            tracing::warn!(%status, attempt, "a call to etcd failed; it is tried again");
-            tokio::time::sleep(PAUSE).await;
+            tracing::warn!(%status, attempt, "etcd request failed; retrying");
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
-    /// Makes a call once.
-    pub(super) async fn once<T>(
+    /// Makes one attempt, with a timeout.
+    pub(super) async fn call_once<T>(
         call: impl Future<Output = Result<tonic::Response<T>, Status>>,
     ) -> Result<T, Status> {
-        match tokio::time::timeout(CALL, call).await {
-            Ok(answer) => answer.map(tonic::Response::into_inner),
-            Err(_) => Err(Status::deadline_exceeded("no answer in time")),
+        match tokio::time::timeout(CALL_TIMEOUT, call).await {
+            Ok(response) => response.map(tonic::Response::into_inner),
+            Err(_) => Err(Status::deadline_exceeded("request timed out")),
         }
     }
 
-    /// Whether a failed call may succeed a moment later; logs in again where
-    /// that was the reason.
-    pub(super) async fn passes(&self, status: &Status) -> bool {
+    /// Whether a failed call may succeed on retry. Authenticates again if the token has expired.
+    pub(super) async fn should_retry(&self, status: &Status) -> bool {
         match status.code() {
-            Code::Unauthenticated => self.log_in().await.is_ok(),
+            Code::Unauthenticated => self.authenticate().await.is_ok(),
             Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled => true,
             Code::ResourceExhausted => status.message().contains("too many requests"),
             _ => false,
         }
     }
 
-    /// The service for a client of one's own.
     pub(super) fn kv(&self) -> KvClient<Service> {
         KvClient::new(self.service.clone()).max_decoding_message_size(MAX_MESSAGE)
     }
@@ -144,14 +149,14 @@ impl Etcd {
         AuthClient::new(self.service.clone())
     }
 
-    /// Who answers, and where it stands.
-    pub(super) async fn status(&self) -> Result<pb::StatusResponse, String> {
+    /// The status of the member that responds.
+    pub(super) async fn status(&self) -> Result<pb::StatusResponse, Error> {
         let call = |service| async { MaintenanceClient::new(service).status(pb::StatusRequest {}).await };
-        self.again(call).await.map_err(|status| told(&status))
+        self.retry(call).await.map_err(Error::Etcd)
     }
 
-    /// The revision, as of after this was called, and how many keys there are.
-    pub(super) async fn revision(&self) -> Result<(i64, i64), String> {
+    /// The current revision (a linearizable read) and the number of keys.
+    pub(super) async fn revision(&self) -> Result<(i64, i64), Error> {
         let request = pb::RangeRequest {
             key: vec![0].into(),
             range_end: vec![0].into(),
@@ -162,75 +167,68 @@ impl Etcd {
             let request = request.clone();
             async { KvClient::new(service).range(request).await }
         };
-        let answer = self.again(call).await.map_err(|status| told(&status))?;
-        Ok((answer.header.map_or(0, |header| header.revision), answer.count))
+        let response = self.retry(call).await?;
+        Ok((response.header.map_or(0, |header| header.revision), response.count))
     }
 
-    /// The ids of all leases.
-    pub(super) async fn lease_ids(&self) -> Result<Vec<i64>, String> {
+    /// The IDs of all leases.
+    pub(super) async fn lease_ids(&self) -> Result<Vec<i64>, Error> {
         let call =
             |service| async { LeaseClient::new(service).lease_leases(pb::LeaseLeasesRequest {}).await };
-        let answer = self.again(call).await.map_err(|status| told(&status))?;
-        Ok(answer.leases.into_iter().map(|lease| lease.id).collect())
+        let response = self.retry(call).await?;
+        Ok(response.leases.into_iter().map(|lease| lease.id).collect())
     }
 
-    /// The granted TTL of a lease; `None` where it is gone.
-    pub(super) async fn lease_ttl(&self, id: i64) -> Result<Option<i64>, String> {
+    /// The granted TTL of a lease; `None` if it has expired.
+    pub(super) async fn lease_ttl(&self, id: i64) -> Result<Option<i64>, Error> {
         let call = |service| async move {
             let request = pb::LeaseTimeToLiveRequest { id, keys: false };
             LeaseClient::new(service).lease_time_to_live(request).await
         };
-        match self.again(call).await {
-            Ok(answer) => Ok((answer.ttl >= 0).then_some(answer.granted_ttl)),
+        match self.retry(call).await {
+            Ok(response) => Ok((response.ttl >= 0).then_some(response.granted_ttl)),
             Err(status) if status.code() == Code::NotFound => Ok(None),
-            Err(status) => Err(told(&status)),
+            Err(status) => Err(Error::Etcd(status)),
         }
     }
 
-    /// Whether keys would go with a lease.
-    pub(super) async fn lease_has_keys(&self, id: i64) -> Result<bool, String> {
+    /// Whether keys are attached to a lease.
+    pub(super) async fn lease_has_keys(&self, id: i64) -> Result<bool, Error> {
         let call = |service| async move {
             let request = pb::LeaseTimeToLiveRequest { id, keys: true };
             LeaseClient::new(service).lease_time_to_live(request).await
         };
-        match self.again(call).await {
-            Ok(answer) => Ok(!answer.keys.is_empty()),
+        match self.retry(call).await {
+            Ok(response) => Ok(!response.keys.is_empty()),
             Err(status) if status.code() == Code::NotFound => Ok(false),
-            Err(status) => Err(told(&status)),
+            Err(status) => Err(Error::Etcd(status)),
         }
     }
 
-    /// The revision of users and roles; `None` where this etcd does not tell it.
-    pub(super) async fn auth_revision(&self) -> Result<Option<u64>, String> {
+    /// The auth revision; `None` if this etcd does not report it.
+    pub(super) async fn auth_revision(&self) -> Result<Option<u64>, Error> {
         let call = |service| async { AuthClient::new(service).auth_status(pb::AuthStatusRequest {}).await };
-        match self.again(call).await {
-            Ok(answer) => Ok(Some(answer.auth_revision)),
+        match self.retry(call).await {
+            Ok(response) => Ok(Some(response.auth_revision)),
             Err(status) if status.code() == Code::Unimplemented => Ok(None),
-            Err(status) => Err(told(&status)),
+            Err(status) => Err(Error::Etcd(status)),
         }
     }
 
-    /// Writes a snapshot into a new file.
-    pub(super) async fn snapshot(&self, path: &Path, told_bytes: impl Fn(u64)) -> Result<(), String> {
-        let failed = |error: std::io::Error| format!("{}: {error}", path.display());
+    /// Downloads a snapshot to a new file.
+    pub(super) async fn snapshot(&self, path: &Path) -> Result<(), Error> {
+        let failed = etcdutl::Error::io(path);
         let mut maintenance =
             MaintenanceClient::new(self.service.clone()).max_decoding_message_size(MAX_MESSAGE);
-        let answer = maintenance.snapshot(pb::SnapshotRequest {}).await;
-        let mut stream = answer.map_err(|status| told(&status))?.into_inner();
+        let response = maintenance.snapshot(pb::SnapshotRequest {}).await;
+        let mut stream = response?.into_inner();
         let mut options = tokio::fs::OpenOptions::new();
         let mut file =
             options.write(true).create(true).truncate(true).mode(0o600).open(path).await.map_err(failed)?;
-        let mut bytes = 0;
-        while let Some(piece) = stream.message().await.map_err(|status| told(&status))? {
-            bytes += piece.blob.len() as u64;
-            file.write_all(&piece.blob).await.map_err(failed)?;
-            told_bytes(bytes);
-        }
-        file.flush().await.map_err(failed)
-    }
-}
 
-/// An answer that is an error, in words.
-pub(super) fn told(status: &Status) -> String {
-    format!("etcd answered: {} ({})", status.message(), status.code())
+        while let Some(chunk) = stream.message().await? {
+            file.write_all(&chunk.blob).await.map_err(failed)?;
+        }
+        Ok(file.flush().await.map_err(failed)?)
+    }
 }

@@ -1,8 +1,7 @@
-//! Writing into a running etcd, which counts revisions by itself.
+//! Writes into a running etcd, which assigns its own revisions.
 //!
-//! A lease without keys marks the etcd as ours: its id tells of which source.
-//! It comes and goes without a revision. How far a migration has come is the
-//! etcd's own revision.
+//! A lease without keys marks the etcd as the target of a migration, and its ID identifies the source.
+//! Granting and revoking it consumes no revision. The etcd's own revision records the progress.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -10,103 +9,89 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{self, StreamExt};
+use skiff_kine_api::services::kv_client::KvClient;
+use skiff_kine_api::services::lease_client::LeaseClient;
 use skiff_store::mvcc::Chronicle;
 use skiff_store::pb::etcdserverpb as pb;
-use skiff_store::pb::skiff::v1::{StoredRole, StoredUser};
-use skiff_store::{Error, Result as StoreResult};
 use tokio::sync::mpsc;
 use tonic::{Code, Status};
 
-use super::blocking;
-use super::etcd::{Etcd, told};
-use super::following::Following;
-use super::place::Login;
+use super::client::Client;
+use super::keepalive::keep_alive;
 use super::replay::{Change, FILLER, Step, steps};
-use skiff_kine_api::services::auth_client::AuthClient;
-use skiff_kine_api::services::kv_client::KvClient;
-use skiff_kine_api::services::lease_client::LeaseClient;
-use skiff_sql::endpoint::EtcdEndpoint;
+use super::replica::EtcdReplica;
+use super::{Error, auth, blocking};
 
-/// Steps that are ready before they are written.
-const AHEAD: usize = 256;
-/// Writes of the filler under way at once, and until progress is looked at.
-const AT_ONCE: (usize, i64) = (64, 4096);
-/// Operations of one transaction, as etcd bounds it by default; more are nested.
-const OPERATIONS: usize = 128;
-/// TTL of the mark: about what etcd takes at most.
-const MARK_TTL: i64 = 9_000_000_000;
-/// TTL of a lease that has ended at the source.
-const ENDED_TTL: i64 = 600;
-/// How often leases are looked at that must not end meanwhile.
-const RENEWAL: Duration = Duration::from_millis(300);
-/// Attempts for one write whose outcome is unknown.
-const ATTEMPTS: u32 = 30;
-/// Pause before the next.
-const PAUSE: Duration = Duration::from_secs(1);
+/// Steps that are prepared ahead of the writer.
+const READ_AHEAD: usize = 256;
+/// Concurrent writes of the filler key.
+const FILLER_CONCURRENCY: usize = 64;
+/// Writes of the filler key between two checks of the revision.
+const FILLER_BATCH: i64 = 4096;
+/// etcd's default `--max-txn-ops`. More operations are nested.
+const MAX_TXN_OPS: usize = 128;
+/// TTL of the marker lease: etcd's maximum.
+const MARKER_TTL: i64 = 9_000_000_000;
+/// TTL given to a lease that has expired at the source.
+const EXPIRED_TTL: i64 = 600;
+/// Attempts of one write whose outcome is unknown.
+const MAX_ATTEMPTS: u32 = 30;
+/// Delay between attempts.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// An etcd that is being filled.
+/// A running etcd as the target.
 pub(super) struct EtcdTarget {
-    client: Etcd,
-    mark: i64,
+    client: Client,
+    marker: i64,
     revision: i64,
-    /// The filler exists there.
+    /// Whether the filler key currently exists.
     filler: bool,
-    /// Leases that must not end, and their TTLs.
+    /// The leases that are kept alive, and their TTLs.
     leases: Arc<parking_lot::Mutex<BTreeMap<i64, i64>>>,
-    /// The TTLs that were asked for, by this attempt.
-    asked: BTreeMap<i64, i64>,
-    renewal: Option<tokio::task::JoinHandle<()>>,
-    /// TTLs that the etcd raised to its shortest.
+    /// The TTLs that this attempt requested.
+    requested: BTreeMap<i64, i64>,
+    keepalive: Option<tokio::task::JoinHandle<()>>,
+    /// Leases whose TTL the etcd raised to its minimum.
     pub(super) raised: Vec<i64>,
-    /// What was read back before the switch, and goes on with the etcd.
-    mirror: Option<Following>,
+    /// The replica that verification reads; may be started before the switchover.
+    replica: Option<EtcdReplica>,
     compacted: i64,
 }
 
 impl Drop for EtcdTarget {
     fn drop(&mut self) {
-        if let Some(renewal) = &self.renewal {
-            renewal.abort();
+        if let Some(keepalive) = &self.keepalive {
+            keepalive.abort();
         }
     }
 }
 
 impl EtcdTarget {
-    /// Connects, and finds an empty etcd or one where this migration goes on.
-    pub(super) async fn begin(
-        etcd: &EtcdEndpoint,
-        login: &Login,
-        identity: u64,
-        compacted: i64,
-    ) -> Result<Self, String> {
-        let client = Etcd::connect(etcd, login).await?;
-        // What was made up for a compacted history differs with it.
-        let mark = ((identity ^ (compacted.max(0) as u64).rotate_left(20)) & (i64::MAX as u64)).max(1) as i64;
+    /// Checks that the etcd is empty or holds an unfinished run of this migration, and marks it.
+    pub(super) async fn open(client: Client, identity: u64, compacted: i64) -> Result<Self, Error> {
+        // The synthetic history depends on the compacted revision, so the marker does too.
+        let marker =
+            ((identity ^ (compacted.max(0) as u64).rotate_left(20)) & (i64::MAX as u64)).max(1) as i64;
         let (revision, keys) = client.revision().await?;
         let leases = client.lease_ids().await?;
-        let marked = leases.contains(&mark);
+        let marked = leases.contains(&marker);
         if !marked && (revision > 1 || keys > 0 || !leases.is_empty()) {
-            return Err(format!(
-                "the target is not empty: it is at revision {revision} with {keys} keys and {} leases, and no \
-                 unfinished migration of this state; revisions can only be kept in an etcd that was never \
-                 written to",
-                leases.len()
-            ));
+            return Err(Error::TargetNotEmpty { revision, keys, leases: leases.len() });
         }
         let target = Self {
             filler: exists(&client, FILLER).await?,
             client,
-            mark,
+            marker,
             revision,
             leases: Arc::default(),
-            asked: BTreeMap::new(),
-            renewal: None,
+            requested: BTreeMap::new(),
+            keepalive: None,
             raised: Vec::new(),
-            mirror: None,
+            replica: None,
             compacted: 0,
         };
         if !marked {
-            target.grant(mark, MARK_TTL).await?;
+            target.grant(marker, MARKER_TTL).await?;
         }
         Ok(target)
     }
@@ -115,41 +100,43 @@ impl EtcdTarget {
         self.revision
     }
 
-    /// Grants a lease; answers its TTL, and whether it was there already.
-    async fn grant(&self, id: i64, ttl: i64) -> Result<(i64, bool), String> {
+    /// Grants a lease. Returns its TTL, and whether it already existed.
+    async fn grant(&self, id: i64, ttl: i64) -> Result<(i64, bool), Error> {
         let call = |service| async move {
             LeaseClient::new(service).lease_grant(pb::LeaseGrantRequest { ttl, id }).await
         };
-        match self.client.again(call).await {
+        match self.client.retry(call).await {
             Ok(granted) => Ok((granted.ttl, false)),
-            // By an earlier attempt.
+            // Granted by an earlier attempt.
             Err(status) if status.message().contains("lease already exists") => {
                 Ok((self.client.lease_ttl(id).await?.unwrap_or(ttl), true))
             }
-            Err(status) => Err(told(&status)),
+            Err(status) => Err(Error::Etcd(status)),
         }
     }
 
-    /// Writes everything that a state has beyond the etcd's revision.
+    /// Writes all revisions after the etcd's current one.
     pub(super) async fn append(
         &mut self,
         chronicle: Arc<Chronicle>,
         report: impl Fn(i64),
-    ) -> Result<(), String> {
-        self.keep_leases(&chronicle).await?;
-        let (sender, mut ready) = mpsc::channel(AHEAD);
+    ) -> Result<(), Error> {
+        self.grant_leases(&chronicle).await?;
+        let (sender, mut ready) = mpsc::channel(READ_AHEAD);
         let after = self.revision;
         let reading = tokio::spawn(blocking(move || {
-            let mut send = |step| -> StoreResult<()> {
-                sender.blocking_send(step).map_err(|_| Error::Other("the migration ended".to_owned()))
+            let mut send = |step| -> skiff_store::Result<()> {
+                sender
+                    .blocking_send(step)
+                    .map_err(|_| skiff_store::Error::Other("migration stopped".to_owned()))
             };
-            steps(&chronicle, after, &mut send).map_err(|error| error.to_string())
+            Ok(steps(&chronicle, after, &mut send)?)
         }));
         let mut written = Ok(());
         while let Some(step) = ready.recv().await {
             written = match step {
-                Step::Idle(through) => self.idle(through, &report).await,
-                Step::Change(revision, changes) => self.change(revision, &changes).await,
+                Step::Idle(through) => self.fill_to(through, &report).await,
+                Step::Change(revision, changes) => self.write_revision(revision, &changes).await,
             };
             if written.is_err() {
                 break;
@@ -158,53 +145,52 @@ impl EtcdTarget {
         }
         drop(ready);
         written?;
-        reading.await.map_err(|error| format!("reading the state: {error}"))?
+        reading.await?
     }
 
-    /// Grants the leases that are missing, and keeps them from ending.
-    async fn keep_leases(&mut self, chronicle: &Chronicle) -> Result<(), String> {
+    /// Grants the missing leases, and keeps them alive.
+    async fn grant_leases(&mut self, chronicle: &Chronicle) -> Result<(), Error> {
         for lease in chronicle.leases() {
             if self.leases.lock().contains_key(&lease.id) {
                 continue;
             }
-            let (ttl, there) = self.grant(lease.id, lease.ttl).await?;
-            // An earlier attempt may have granted it for keys of one that had ended.
-            let other = there && ttl == ENDED_TTL;
+            let (ttl, existed) = self.grant(lease.id, lease.ttl).await?;
+            // An earlier attempt may have granted this ID in place of an expired lease.
+            let other = existed && ttl == EXPIRED_TTL;
             if ttl > lease.ttl && !other {
                 self.raised.push(lease.id);
             }
-            self.asked.insert(lease.id, if other { ENDED_TTL } else { lease.ttl });
+            self.requested.insert(lease.id, if other { EXPIRED_TTL } else { lease.ttl });
             self.leases.lock().insert(lease.id, ttl);
         }
-        if self.renewal.is_none() {
-            self.renewal = Some(tokio::spawn(renew(self.client.clone(), self.leases.clone())));
+        if self.keepalive.is_none() {
+            self.keepalive = Some(tokio::spawn(keep_alive(self.client.clone(), self.leases.clone())));
         }
         Ok(())
     }
 
-    /// Writes the filler until the etcd is at a revision; of more than one write
-    /// the last removes it.
-    async fn idle(&mut self, through: i64, report: &impl Fn(i64)) -> Result<(), String> {
+    /// Writes the filler key until the etcd reaches a revision. The last of several writes deletes it.
+    async fn fill_to(&mut self, through: i64, report: &impl Fn(i64)) -> Result<(), Error> {
         let mut failures = 0;
         while self.revision < through {
             let left = through - self.revision;
             let written = match left {
                 1 if self.filler => self.delete_filler().await,
                 1 => self.put_fillers(1).await,
-                _ => self.put_fillers((left - 1).min(AT_ONCE.1)).await,
+                _ => self.put_fillers((left - 1).min(FILLER_BATCH)).await,
             };
             let (revision, _) = self.client.revision().await?;
             if revision > through {
-                return Err(foreign(through, revision));
+                return Err(Error::TargetModified { expected: through, found: revision });
             }
             match written {
                 Ok(()) => failures = 0,
-                Err(status) if failures < ATTEMPTS && self.client.passes(&status).await => {
+                Err(status) if failures < MAX_ATTEMPTS && self.client.should_retry(&status).await => {
                     failures += 1;
-                    tracing::warn!(%status, "a write to the target failed; it goes on from where it is");
-                    tokio::time::sleep(PAUSE).await;
+                    tracing::warn!(%status, "write to the target failed; resuming from its current revision");
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
-                Err(status) => return Err(told(&status)),
+                Err(status) => return Err(Error::Etcd(status)),
             }
             self.filler = exists(&self.client, FILLER).await?;
             self.revision = revision;
@@ -219,10 +205,11 @@ impl EtcdTarget {
             .map(|_| {
                 let mut kv = kv.clone();
                 async move {
-                    Etcd::once(kv.put(pb::PutRequest { key: FILLER.into(), ..Default::default() })).await
+                    Client::call_once(kv.put(pb::PutRequest { key: FILLER.into(), ..Default::default() }))
+                        .await
                 }
             })
-            .buffer_unordered(AT_ONCE.0);
+            .buffer_unordered(FILLER_CONCURRENCY);
         while let Some(written) = writes.next().await {
             written?;
         }
@@ -231,18 +218,18 @@ impl EtcdTarget {
 
     async fn delete_filler(&self) -> Result<(), Status> {
         let request = pb::DeleteRangeRequest { key: FILLER.into(), ..Default::default() };
-        Etcd::once(self.client.kv().delete_range(request)).await.map(drop)
+        Client::call_once(self.client.kv().delete_range(request)).await.map(drop)
     }
 
-    /// Makes the changes of one revision.
-    async fn change(&mut self, revision: i64, changes: &[Change]) -> Result<(), String> {
+    /// Writes the changes of one revision.
+    async fn write_revision(&mut self, revision: i64, changes: &[Change]) -> Result<(), Error> {
         if self.revision != revision - 1 {
-            return Err(foreign(revision - 1, self.revision));
+            return Err(Error::TargetModified { expected: revision - 1, found: self.revision });
         }
-        self.grant_ended_leases(changes).await?;
+        self.grant_expired_leases(changes).await?;
         let mut operations: Vec<pb::RequestOp> = changes.iter().map(operation).collect();
         if self.filler {
-            // It goes along, so that it takes no revision.
+            // Deleted in the same transaction, so that it consumes no revision.
             operations.push(operation(&Change::Delete(FILLER.into())));
         }
         let txn = pb::TxnRequest { success: nested(operations), ..Default::default() };
@@ -250,218 +237,156 @@ impl EtcdTarget {
         loop {
             attempt += 1;
             let mut kv = self.client.kv();
-            let status = match Etcd::once(kv.txn(txn.clone())).await {
-                Ok(answer) => {
-                    let at = answer.header.map_or(0, |header| header.revision);
-                    return self.arrived(revision, at);
+            let status = match Client::call_once(kv.txn(txn.clone())).await {
+                Ok(response) => {
+                    let at = response.header.map_or(0, |header| header.revision);
+                    return self.confirm_revision(revision, at);
                 }
                 Err(status) => status,
             };
-            if attempt >= ATTEMPTS || !self.client.passes(&status).await {
-                return Err(format!("revision {revision} of {} changes: {}", changes.len(), told(&status)));
+            if attempt >= MAX_ATTEMPTS || !self.client.should_retry(&status).await {
+                return Err(Error::Write { revision, changes: changes.len(), status });
             }
-            tracing::warn!(%status, attempt, revision, "the outcome of a write is unknown; asking the target");
-            tokio::time::sleep(PAUSE).await;
+            tracing::warn!(%status, attempt, revision, "write outcome unknown; checking the target's revision");
+            tokio::time::sleep(RETRY_DELAY).await;
             let (at, _) = self.client.revision().await?;
             if at >= revision {
-                return self.arrived(revision, at);
+                return self.confirm_revision(revision, at);
             }
         }
     }
 
-    /// A key may have had a lease that has ended since. It is there as long as
-    /// the key is, and gone in the end.
-    async fn grant_ended_leases(&mut self, changes: &[Change]) -> Result<(), String> {
+    /// An old version of a key may refer to a lease that has since expired. Such a lease is granted for
+    /// the replay, and revoked at the end.
+    async fn grant_expired_leases(&mut self, changes: &[Change]) -> Result<(), Error> {
         for change in changes {
             if let Change::Put(_, _, lease) = change
                 && *lease != 0
                 && !self.leases.lock().contains_key(lease)
             {
-                let (ttl, _) = self.grant(*lease, ENDED_TTL).await?;
-                self.asked.insert(*lease, ENDED_TTL);
+                let (ttl, _) = self.grant(*lease, EXPIRED_TTL).await?;
+                self.requested.insert(*lease, EXPIRED_TTL);
                 self.leases.lock().insert(*lease, ttl);
             }
         }
         Ok(())
     }
 
-    fn arrived(&mut self, expected: i64, at: i64) -> Result<(), String> {
+    fn confirm_revision(&mut self, expected: i64, at: i64) -> Result<(), Error> {
         if at != expected {
-            return Err(foreign(expected, at));
+            return Err(Error::TargetModified { expected, found: at });
         }
         (self.revision, self.filler) = (at, false);
         Ok(())
     }
 
-    /// What comes after the last revision: compaction, leases that are gone,
-    /// users and roles where these go along.
-    pub(super) async fn finish(&mut self, chronicle: &Chronicle, with_auth: bool) -> Result<(), String> {
+    /// The steps after the last revision: compaction, expired leases and, if `with_auth`, users and roles.
+    pub(super) async fn finish(&mut self, chronicle: &Chronicle, with_auth: bool) -> Result<(), Error> {
         let compacted = chronicle.stored().compact_revision;
         if compacted >= 1 {
             let call = |service| async move {
                 let request = pb::CompactionRequest { revision: compacted, physical: true };
                 KvClient::new(service).compact(request).await
             };
-            match self.client.again(call).await {
-                Err(status) if !status.message().contains("has been compacted") => return Err(told(&status)),
+            match self.client.retry(call).await {
+                Err(status) if !status.message().contains("has been compacted") => {
+                    return Err(Error::Etcd(status));
+                }
                 _ => self.compacted = compacted,
             }
         }
-        self.settle_leases(chronicle).await?;
+        self.sync_leases(chronicle).await?;
         if !with_auth {
             return Ok(());
         }
-        for role in chronicle.roles() {
-            self.add_role(role).await?;
-        }
-        for user in chronicle.users() {
-            self.add_user(user).await?;
-        }
-        Ok(())
+        auth::import(&self.client, chronicle).await
     }
 
-    /// Brings the leases to where they are in the state. Those that are not there
-    /// any more have no keys by now; nor has one in whose place another of the
-    /// same id came meanwhile.
-    async fn settle_leases(&mut self, chronicle: &Chronicle) -> Result<(), String> {
+    /// Makes the leases equal to those of the source. A lease that has expired there has no keys by now,
+    /// nor has one whose ID was granted again.
+    async fn sync_leases(&mut self, chronicle: &Chronicle) -> Result<(), Error> {
         let wanted: BTreeMap<i64, i64> =
             chronicle.leases().into_iter().map(|lease| (lease.id, lease.ttl)).collect();
-        for id in self.client.lease_ids().await?.into_iter().filter(|id| *id != self.mark) {
-            let asked = self.asked.get(&id).copied();
+        for id in self.client.lease_ids().await?.into_iter().filter(|id| *id != self.marker) {
+            let requested = self.requested.get(&id).copied();
             match wanted.get(&id) {
-                Some(ttl) if asked.is_none_or(|asked| asked == *ttl) => {}
+                Some(ttl) if requested.is_none_or(|requested| requested == *ttl) => {}
                 _ => {
                     if self.client.lease_has_keys(id).await? {
-                        return Err(format!(
-                            "lease {id:016x} has keys at the target, and ended at the source or was granted anew \
-                             with another TTL: begin again with an empty target"
-                        ));
+                        return Err(Error::LeaseConflict(id));
                     }
                     self.leases.lock().remove(&id);
                     self.revoke(id).await?;
-                    self.asked.remove(&id);
+                    self.requested.remove(&id);
                 }
             }
         }
-        self.keep_leases(chronicle).await?;
+        self.grant_leases(chronicle).await?;
         match self.client.revision().await? {
             (at, _) if at == self.revision => Ok(()),
-            (at, _) => Err(foreign(self.revision, at)),
+            (at, _) => Err(Error::TargetModified { expected: self.revision, found: at }),
         }
     }
 
-    /// Takes the mark away, and lets users and roles count where they did.
-    pub(super) async fn release(&mut self, chronicle: &Chronicle, with_auth: bool) -> Result<(), String> {
-        self.revoke(self.mark).await?;
+    /// Revokes the marker, and enables authentication if the source had it enabled.
+    pub(super) async fn release(&mut self, chronicle: &Chronicle, with_auth: bool) -> Result<(), Error> {
+        self.revoke(self.marker).await?;
         if !with_auth || !chronicle.stored().auth_enabled {
             return Ok(());
         }
-        self.accept(self.client.auth().auth_enable(pb::AuthEnableRequest {}).await)
+        auth::ignore_exists(self.client.auth().auth_enable(pb::AuthEnableRequest {}).await)
     }
 
-    async fn revoke(&self, id: i64) -> Result<(), String> {
+    async fn revoke(&self, id: i64) -> Result<(), Error> {
         let call = |service| async move {
             LeaseClient::new(service).lease_revoke(pb::LeaseRevokeRequest { id }).await
         };
-        match self.client.again(call).await {
-            Err(status) if status.code() != Code::NotFound => Err(told(&status)),
+        match self.client.retry(call).await {
+            Err(status) if status.code() != Code::NotFound => Err(Error::Etcd(status)),
             _ => Ok(()),
         }
     }
 
-    async fn add_role(&self, role: &StoredRole) -> Result<(), String> {
-        let name = &role.name;
-        let call = |service| async {
-            AuthClient::new(service).role_add(pb::AuthRoleAddRequest { name: name.clone() }).await
+    /// Reads the etcd back: fully the first time and incrementally afterwards, so that the switchover pause
+    /// does not grow with the data. Returns true after a full read.
+    pub(super) async fn read_ahead(&mut self, scratch: &Path) -> Result<bool, Error> {
+        let is_first = self.replica.is_none();
+        self.update_replica(scratch).await?;
+        Ok(is_first)
+    }
+
+    async fn update_replica(&mut self, scratch: &Path) -> Result<&mut EtcdReplica, Error> {
+        let replica = match self.replica.take() {
+            Some(mut replica) => {
+                replica.advance().await?;
+                replica
+            }
+            None => EtcdReplica::start(self.client.clone(), scratch.join("target")).await?,
         };
-        self.accept(self.client.again(call).await)?;
-        for permission in &role.permissions {
-            let request =
-                pb::AuthRoleGrantPermissionRequest { name: name.clone(), perm: Some(permission.clone()) };
-            let call =
-                |service| async { AuthClient::new(service).role_grant_permission(request.clone()).await };
-            self.accept(self.client.again(call).await)?;
-        }
-        Ok(())
+        Ok(self.replica.insert(replica))
     }
 
-    async fn add_user(&self, user: &StoredUser) -> Result<(), String> {
-        let request = pb::AuthUserAddRequest {
-            name: user.name.clone(),
-            options: Some(skiff_store::pb::authpb::UserAddOptions { no_password: user.no_password }),
-            ..Default::default()
-        };
-        let call = |service| async { AuthClient::new(service).user_add(request.clone()).await };
-        self.accept(self.client.again(call).await)?;
-        for role in &user.roles {
-            let request = pb::AuthUserGrantRoleRequest { user: user.name.clone(), role: role.clone() };
-            let call = |service| async { AuthClient::new(service).user_grant_role(request.clone()).await };
-            self.accept(self.client.again(call).await)?;
-        }
-        Ok(())
+    /// The current contents of the etcd, as read through its API.
+    pub(super) async fn read_back(&mut self, scratch: &Path) -> Result<Chronicle, Error> {
+        let compacted = self.compacted;
+        let replica = self.update_replica(scratch).await?;
+        replica.sync_leases().await?;
+        replica.compact(compacted).await?;
+        Ok(replica.mvcc().chronicle())
     }
 
-    /// An earlier attempt may have come this far.
-    fn accept<T>(&self, answer: Result<T, Status>) -> Result<(), String> {
-        match answer {
-            Err(status) if !status.message().contains("already exist") => Err(told(&status)),
-            _ => Ok(()),
-        }
-    }
-
-    /// Reads back what is there so far, and from then on only what came since: so that the pause of a
-    /// switch does not grow with the data. Answers whether all was read.
-    pub(super) async fn mirror(&mut self, scratch: &Path) -> Result<bool, String> {
-        if let Some(mirror) = &mut self.mirror {
-            mirror.advance().await?;
-            return Ok(false);
-        }
-        self.mirror = Some(Following::of(self.client.clone(), scratch.join("target")).await?);
-        Ok(true)
-    }
-
-    /// What the etcd holds now, as it tells it.
-    pub(super) async fn read_back(&mut self, scratch: &Path) -> Result<Chronicle, String> {
-        self.mirror(scratch).await?;
-        let Some(mirror) = &mut self.mirror else { return Err("it was not read".to_owned()) };
-        mirror.settle().await?;
-        mirror.compact(self.compacted).await?;
-        Ok(mirror.mvcc().chronicle())
-    }
-
-    /// The id of the mark, which is no lease of the state.
-    pub(super) fn mark(&self) -> i64 {
-        self.mark
+    /// The ID of the marker lease, which is not part of the migrated state.
+    pub(super) fn marker(&self) -> i64 {
+        self.marker
     }
 }
 
-/// Refuses users that an etcd does not take.
-///
-/// # Errors
-/// There are some; a sentence.
-pub(super) fn check_users(chronicle: &Chronicle) -> Result<(), String> {
-    match chronicle.users().filter(|user| !user.no_password).count() {
-        0 => Ok(()),
-        count => Err(format!(
-            "{count} users have passwords, whose hashes no running etcd takes: move to snapshot:PATH and make the \
-             etcd of that, or leave users and roles behind with --skip-auth"
-        )),
-    }
-}
-
-async fn exists(client: &Etcd, key: &'static [u8]) -> Result<bool, String> {
+async fn exists(client: &Client, key: &'static [u8]) -> Result<bool, Error> {
     let call = |service| async move {
         let request = pb::RangeRequest { key: key.into(), count_only: true, ..Default::default() };
         KvClient::new(service).range(request).await
     };
-    client.again(call).await.map(|answer| answer.count > 0).map_err(|status| told(&status))
-}
-
-fn foreign(expected: i64, found: i64) -> String {
-    format!(
-        "the target is at revision {found} where {expected} was expected: something else writes to it; stop that, \
-         and begin with an empty target"
-    )
+    client.retry(call).await.map(|response| response.count > 0).map_err(Error::Etcd)
 }
 
 fn operation(change: &Change) -> pb::RequestOp {
@@ -480,55 +405,14 @@ fn operation(change: &Change) -> pb::RequestOp {
     pb::RequestOp { request: Some(request) }
 }
 
-/// Operations as few enough for one level of a transaction.
+/// Nests operations until one level of a transaction can hold them.
 fn nested(mut operations: Vec<pb::RequestOp>) -> Vec<pb::RequestOp> {
-    while operations.len() > OPERATIONS {
-        let inner = |piece: &[pb::RequestOp]| {
-            let txn = pb::TxnRequest { success: piece.to_vec(), ..Default::default() };
+    while operations.len() > MAX_TXN_OPS {
+        let inner = |chunk: &[pb::RequestOp]| {
+            let txn = pb::TxnRequest { success: chunk.to_vec(), ..Default::default() };
             pb::RequestOp { request: Some(pb::request_op::Request::RequestTxn(txn)) }
         };
-        operations = operations.chunks(OPERATIONS).map(inner).collect();
+        operations = operations.chunks(MAX_TXN_OPS).map(inner).collect();
     }
     operations
-}
-
-/// Renews leases until told to stop.
-async fn renew(client: Etcd, leases: Arc<parking_lot::Mutex<BTreeMap<i64, i64>>>) {
-    let mut due: BTreeMap<i64, tokio::time::Instant> = BTreeMap::new();
-    loop {
-        let (requests, outgoing) = mpsc::channel::<pb::LeaseKeepAliveRequest>(64);
-        let outgoing = stream::unfold(outgoing, async |mut outgoing| {
-            outgoing.recv().await.map(|request| (request, outgoing))
-        });
-        let mut service = client.leases();
-        let answers = service.lease_keep_alive(Box::pin(outgoing));
-        let sending = async {
-            loop {
-                let now = tokio::time::Instant::now();
-                let all: Vec<(i64, i64)> = leases.lock().iter().map(|(id, ttl)| (*id, *ttl)).collect();
-                for (id, ttl) in all {
-                    if due.get(&id).is_some_and(|due| *due > now) {
-                        continue;
-                    }
-                    if requests.send(pb::LeaseKeepAliveRequest { id }).await.is_err() {
-                        return;
-                    }
-                    let third = Duration::from_millis((ttl.max(1) as u64).saturating_mul(333));
-                    due.insert(id, now + third.min(Duration::from_secs(3600)));
-                }
-                tokio::time::sleep(RENEWAL).await;
-            }
-        };
-        let receiving = async {
-            let Ok(answers) = answers.await else { return };
-            let mut answers = answers.into_inner();
-            while let Ok(Some(_)) = answers.message().await {}
-        };
-        tokio::select! {
-            () = sending => {}
-            () = receiving => {}
-        }
-        due.clear();
-        tokio::time::sleep(PAUSE).await;
-    }
 }

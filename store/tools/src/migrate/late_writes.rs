@@ -1,11 +1,11 @@
-//! What a source did while its copy was completed and compared.
+//! Detects writes to the source during the switchover.
 
 use skiff_store::Result;
 use skiff_store::mvcc::Mvcc;
 
-/// Whether nothing but the end of leases came after a revision: keys that were attached to a
-/// lease are gone, and so is the lease. The target has both, and ends them by itself.
-pub(super) fn only_leases_ended(mvcc: &Mvcc, revision: i64) -> Result<bool> {
+/// Whether the only changes after a revision are lease expirations: deleted keys whose lease is gone too.
+/// The target has the same keys and leases, and expires them itself.
+pub(super) fn only_leases_expired(mvcc: &Mvcc, revision: i64) -> Result<bool> {
     let chronicle = mvcc.chronicle();
     let mut only = true;
     chronicle.since(revision, &mut |version| {
@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ended_lease_is_no_write_and_everything_else_is() {
+    fn only_lease_expiry_is_not_a_late_write() {
         let mvcc = Mvcc::open(Arc::new(MemEngine::new()), MvccConfig::default()).unwrap();
         let mut source = Source { mvcc, index: 0 };
         for id in [1, 2] {
@@ -69,12 +69,12 @@ mod tests {
             source.put(key, lease);
         }
         let switched = source.mvcc.revision();
-        let only = |source: &Source, after: i64| only_leases_ended(&source.mvcc, after).unwrap();
+        let only = |source: &Source, after: i64| only_leases_expired(&source.mvcc, after).unwrap();
         assert!(only(&source, switched));
         source.apply(Op::LeaseRevoke(LeaseRevoke { id: 1, ..Default::default() }));
         assert!(source.mvcc.revision() > switched && only(&source, switched));
         source.delete("two");
-        assert!(!only(&source, switched), "its lease is still there: somebody has deleted it");
+        assert!(!only(&source, switched), "the lease still exists, so a client deleted the key");
         let later = source.mvcc.revision();
         source.delete("free");
         assert!(!only(&source, later));

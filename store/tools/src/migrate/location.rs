@@ -1,123 +1,155 @@
-//! Where a store is, or is to be.
+//! The source or target of a migration, as a user writes it.
 
 use std::fmt;
 use std::path::PathBuf;
 
 use sha2::{Digest, Sha256};
-use skiff_sql::endpoint::{Endpoint, EtcdEndpoint, TlsFiles};
+use skiff_kine_api::pass_through::{self, TlsSource};
+use skiff_sql::endpoint::{Endpoint, EndpointError, EtcdEndpoint, TlsFiles};
 
-/// A place from which or to which a store can be moved.
+/// Path prefixes that select the kind of a location.
+const DATA_DIR: &str = "data-dir:";
+const SNAPSHOT: &str = "snapshot:";
+
+/// Where a store is, or will be.
 #[derive(Debug, Clone)]
-pub(super) enum Place {
-    /// A database: of `skiff kine`, or of kine.
+pub enum Location {
+    /// A database of `skiff kine` or of kine.
     Database(Endpoint),
-    /// A running etcd, `skiff etcd` or `skiff kine`, and who to be there.
-    Etcd(EtcdEndpoint, Login),
-    /// The data directory of a `skiff etcd` that does not run.
+    /// A running etcd, `skiff etcd` or `skiff kine`.
+    Etcd(EtcdEndpoint, EtcdAccess),
+    /// The data directory of a stopped `skiff etcd`.
     DataDir(PathBuf),
-    /// A snapshot of etcd, or of ours.
+    /// A snapshot in etcd's or the native format.
     Snapshot(PathBuf),
 }
 
-/// A user of an etcd; none where the name is empty.
-#[derive(Clone, Default)]
-pub(super) struct Login {
-    pub(super) name: String,
-    pub(super) password: String,
+/// Parses the addresses of an etcd and loads its TLS files. The error is shown to the user.
+pub type ResolveEndpoints =
+    fn(&EtcdEndpoint) -> Result<(Vec<pass_through::Endpoint>, Option<TlsSource>), String>;
+
+/// How to connect and authenticate to a running etcd.
+#[derive(Debug, Clone)]
+pub struct EtcdAccess {
+    /// The user.
+    pub credentials: Credentials,
+    /// Called before each connection.
+    pub resolve: ResolveEndpoints,
 }
 
-impl fmt::Debug for Login {
+/// An etcd user. An empty name means no authentication.
+#[derive(Clone, Default)]
+pub struct Credentials {
+    /// The user name.
+    pub name: String,
+    /// The password; omitted from `Debug` output.
+    pub password: String,
+}
+
+impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}", self.name)
     }
 }
 
-/// Words before a path that say what it is.
-const DATA_DIR: &str = "data-dir:";
-const SNAPSHOT: &str = "snapshot:";
+/// Why a location is invalid. Never contains a password.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum LocationError {
+    /// The text is empty.
+    #[error("the location is empty")]
+    Empty,
+    /// Nothing follows this prefix.
+    #[error("missing path after {0}")]
+    MissingPath(&'static str),
+    /// A source path cannot be accessed.
+    #[error("{0}: {1}")]
+    Path(String, std::io::Error),
+    /// A target path has no prefix.
+    #[error(
+        "{0:?} could be a data directory or a snapshot: write data-dir:{0} or snapshot:{0}; a database or a \
+         server needs a scheme, such as postgres:// or http://"
+    )]
+    Ambiguous(String),
+    /// The URL is invalid.
+    #[error(transparent)]
+    Endpoint(#[from] EndpointError),
+}
 
-impl Place {
-    /// Reads a place that is there.
+impl Location {
+    /// Parses a source. A plain path is a data directory or a snapshot, depending on what is there.
     ///
     /// # Errors
-    /// A sentence for the user, without a password.
-    pub(super) fn source(text: &str, tls: TlsFiles, login: Login) -> Result<Self, String> {
-        if let Some(place) = Self::named(text, tls, login)? {
-            return Ok(place);
+    /// The text is invalid, or the path does not exist.
+    pub fn source(text: &str, tls: TlsFiles, access: EtcdAccess) -> Result<Self, LocationError> {
+        if let Some(location) = Self::explicit(text, tls, access)? {
+            return Ok(location);
         }
         let path = PathBuf::from(text);
         match path.metadata() {
-            Ok(found) if found.is_dir() => Ok(Place::DataDir(path)),
-            Ok(_) => Ok(Place::Snapshot(path)),
-            Err(error) => Err(format!("{text}: {error}")),
+            Ok(found) if found.is_dir() => Ok(Location::DataDir(path)),
+            Ok(_) => Ok(Location::Snapshot(path)),
+            Err(error) => Err(LocationError::Path(text.to_owned(), error)),
         }
     }
 
-    /// Reads a place that is to be.
+    /// Parses a target.
     ///
     /// # Errors
-    /// As [`Place::source`].
-    pub(super) fn target(text: &str, tls: TlsFiles, login: Login) -> Result<Self, String> {
-        Self::named(text, tls, login)?.ok_or_else(|| {
-            format!(
-                "{text:?} could be a data directory or a snapshot: write {DATA_DIR}{text} or {SNAPSHOT}{text}; \
-                 a database or a server has a scheme, such as postgres:// or http://"
-            )
-        })
+    /// The text is invalid, or is a path without a prefix.
+    pub fn target(text: &str, tls: TlsFiles, access: EtcdAccess) -> Result<Self, LocationError> {
+        Self::explicit(text, tls, access)?.ok_or_else(|| LocationError::Ambiguous(text.to_owned()))
     }
 
-    /// What says itself what it is.
-    fn named(text: &str, tls: TlsFiles, login: Login) -> Result<Option<Self>, String> {
-        for (word, place) in [(DATA_DIR, Place::DataDir as fn(PathBuf) -> Place), (SNAPSHOT, Place::Snapshot)]
-        {
-            match text.strip_prefix(word) {
-                Some("") => return Err(format!("a path is missing behind {word}")),
-                Some(path) => return Ok(Some(place(PathBuf::from(path)))),
+    /// Parses a location with a prefix or a URL scheme; `None` for a plain path.
+    fn explicit(text: &str, tls: TlsFiles, access: EtcdAccess) -> Result<Option<Self>, LocationError> {
+        for (prefix, kind) in [(DATA_DIR, Self::DataDir as fn(PathBuf) -> Self), (SNAPSHOT, Self::Snapshot)] {
+            match text.strip_prefix(prefix) {
+                Some("") => return Err(LocationError::MissingPath(prefix)),
+                Some(path) => return Ok(Some(kind(PathBuf::from(path)))),
                 None => {}
             }
         }
         if text.is_empty() {
-            return Err("it names no place".to_owned());
+            return Err(LocationError::Empty);
         }
         if !Endpoint::is_one(text) {
             return Ok(None);
         }
-        match Endpoint::parse(text, tls).map_err(|problem| problem.to_string())? {
-            Endpoint::Etcd(etcd) => {
-                crate::kine::upstream::check(&etcd)?;
-                Ok(Some(Place::Etcd(etcd, login)))
-            }
-            endpoint => Ok(Some(Place::Database(endpoint))),
-        }
+        Ok(Some(match Endpoint::parse(text, tls)? {
+            Endpoint::Etcd(etcd) => Location::Etcd(etcd, access),
+            endpoint => Location::Database(endpoint),
+        }))
     }
 
-    /// Tells this place from others, and `what` it holds from what it held.
-    pub(super) fn identity(&self, what: u64) -> u64 {
+    /// Identifies a source across attempts, by the ID of its store or, if that is 0, by its location.
+    /// Targets store the value, so it must never change.
+    pub(super) fn identity(&self, store_id: u64) -> u64 {
         let kind = match self {
-            Place::Database(_) => "database",
-            Place::Etcd(..) => "etcd",
-            Place::DataDir(_) | Place::Snapshot(_) => "file",
+            Location::Database(_) => "database",
+            Location::Etcd(..) => "etcd",
+            Location::DataDir(_) | Location::Snapshot(_) => "file",
         };
         let mut hash = Sha256::new();
         hash.update(kind);
-        // A cluster is the same by whichever of its members it is reached.
-        match what {
+        // A cluster has one identity, whichever member is contacted.
+        match store_id {
             0 => hash.update(self.to_string()),
-            what => hash.update(what.to_be_bytes()),
+            id => hash.update(id.to_be_bytes()),
         }
         let hash: [u8; 32] = hash.finalize().into();
-        // Positive, as it becomes the id of a lease; never 0.
+        // It becomes a lease ID, so it must be positive.
         hash.first_chunk::<8>().map_or(1, |first| (u64::from_be_bytes(*first) >> 1).max(1))
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Place::Database(endpoint) => endpoint.fmt(f),
-            Place::Etcd(etcd, _) => f.write_str(&etcd.addresses.join(",")),
-            Place::DataDir(path) => write!(f, "{DATA_DIR}{}", path.display()),
-            Place::Snapshot(path) => write!(f, "{SNAPSHOT}{}", path.display()),
+            Location::Database(endpoint) => endpoint.fmt(f),
+            Location::Etcd(etcd, _) => f.write_str(&etcd.addresses.join(",")),
+            Location::DataDir(path) => write!(f, "{DATA_DIR}{}", path.display()),
+            Location::Snapshot(path) => write!(f, "{SNAPSHOT}{}", path.display()),
         }
     }
 }

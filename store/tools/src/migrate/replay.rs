@@ -1,11 +1,8 @@
-//! Doing a history over again, for a target whose revisions count on by
-//! themselves: one write for each revision of the source.
+//! Replays a history into a target that assigns its own revisions: one write per revision of the source.
 //!
-//! Of what was compacted only the outcome is known: when a key was created, when
-//! it was changed last, and how often. The writes in between are made up, in
-//! such a way that revisions and versions come out the same. At revisions at
-//! which nothing is known to have happened another key is written, [`FILLER`],
-//! which is gone in the end.
+//! For compacted history only the result is known: each key's create revision, mod revision and version.
+//! The writes in between are synthesized so that those three come out the same. Revisions without a known
+//! change are consumed by writing the [`FILLER`] key, which is deleted at the end.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -14,33 +11,33 @@ use bytes::Bytes;
 use skiff_store::mvcc::{Chronicle, Version};
 use skiff_store::{Error, Result};
 
-/// The key that is written where nothing else is.
+/// The key that is written to consume a revision.
 pub(super) const FILLER: &[u8] = b"\0skiff-datastore-migrate";
 
-/// The first revision that a write makes.
+/// The revision of the first write to an empty store.
 const FIRST: i64 = 2;
 
 /// What to write.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Step {
-    /// At every revision up to this one: anything.
+    /// Consume all revisions up to this one.
     Idle(i64),
-    /// At this revision: these changes, in this order.
+    /// Apply these changes, in order, at this revision.
     Change(i64, Vec<Change>),
 }
 
 /// A change of a key.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Change {
-    /// A pair as it is from now on: key, value, lease.
+    /// A put: key, value, lease.
     Put(Bytes, Bytes, i64),
-    /// A key is deleted.
+    /// A delete.
     Delete(Bytes),
 }
 
-/// A key as a compaction left it.
+/// A key at the compacted revision.
 #[derive(Debug)]
-struct Early {
+struct CompactedKey {
     key: Bytes,
     created: i64,
     changed: i64,
@@ -48,11 +45,10 @@ struct Early {
     deleted: bool,
 }
 
-/// Gives `visit` what to write behind revision `after`.
+/// Passes the steps after revision `after` to `visit`.
 ///
 /// # Errors
-/// Faults of the state, or that it cannot have come about by writes; what
-/// `visit` fails with.
+/// The state is corrupt, no sequence of writes can produce it, or `visit` fails.
 pub(super) fn steps(
     chronicle: &Chronicle,
     after: i64,
@@ -62,14 +58,14 @@ pub(super) fn steps(
     let compacted = stored.compact_revision.max(0);
     let mut out = Steps { at: FIRST - 1, after, visit };
     if compacted > after {
-        let mut early = Vec::new();
+        let mut keys = Vec::new();
         chronicle.versions(&mut |version| {
             if version.kv.mod_revision <= compacted {
-                early.push(Early::of(&version)?);
+                keys.push(CompactedKey::of(&version)?);
             }
             Ok(())
         })?;
-        replay_early(chronicle, early, compacted, &mut out)?;
+        replay_compacted(chronicle, keys, compacted, &mut out)?;
     } else {
         out.at = after;
     }
@@ -93,7 +89,7 @@ pub(super) fn steps(
     out.idle_through(stored.revision)
 }
 
-/// Steps in order, those up to `after` left out.
+/// Emits steps in order, and skips those up to `after`.
 struct Steps<'a> {
     at: i64,
     after: i64,
@@ -116,56 +112,60 @@ impl Steps<'_> {
     }
 }
 
-impl Early {
+impl CompactedKey {
     fn of(version: &Version) -> Result<Self> {
         let kv = &version.kv;
-        let early = Self {
+        let key = Self {
             key: kv.key.clone(),
-            // A deletion at the compacted revision tells no more than itself.
+            // A tombstone at the compacted revision records nothing about its key's past.
             created: if version.deleted { kv.mod_revision - 1 } else { kv.create_revision },
             changed: kv.mod_revision,
             version: if version.deleted { 2 } else { kv.version },
             deleted: version.deleted,
         };
-        let between = early.changed - early.created;
-        let possible = early.created >= FIRST
-            && match early.version {
+        let between = key.changed - key.created;
+        let possible = key.created >= FIRST
+            && match key.version {
                 1 => between == 0,
                 version => version > 1 && between >= version - 1,
             };
         if possible {
-            return Ok(early);
+            return Ok(key);
         }
         Err(Error::Other(format!(
-            "key {:?} of revision {}, created at {}, is of version {}: no etcd can come to that; choose a snapshot \
-             or a database as the target",
-            String::from_utf8_lossy(&early.key),
-            early.changed,
-            early.created,
-            early.version
+            "key {:?} has mod revision {}, create revision {} and version {}, which no sequence of etcd writes \
+             can produce; use a snapshot or a database as the target",
+            String::from_utf8_lossy(&key.key),
+            key.changed,
+            key.created,
+            key.version
         )))
     }
 
-    /// Puts between the first and the last that are still to be made, where
-    /// `made` have been.
+    /// How many puts between the first and the last remain after `made` of them.
     fn left(&self, made: i64) -> i64 {
         self.version - 2 - made
     }
 }
 
-/// What led to what a compaction left.
-fn replay_early(chronicle: &Chronicle, early: Vec<Early>, compacted: i64, out: &mut Steps<'_>) -> Result<()> {
-    let (mut firsts, mut lasts) = (by(&early, |key| key.created), by(&early, |key| key.changed));
-    // Keys with puts in between, by the revision at which these must begin at
-    // the latest, one at each revision.
+/// Synthesizes the history up to the compacted revision.
+fn replay_compacted(
+    chronicle: &Chronicle,
+    keys: Vec<CompactedKey>,
+    compacted: i64,
+    out: &mut Steps<'_>,
+) -> Result<()> {
+    let (mut firsts, mut lasts) = (by(&keys, |key| key.created), by(&keys, |key| key.changed));
+    // Keys that need intermediate puts (at most one per revision), by the latest revision at which
+    // those must start.
     let mut between: BinaryHeap<Reverse<(i64, usize)>> = BinaryHeap::new();
-    let mut made = vec![0; early.len()];
+    let mut made = vec![0; keys.len()];
     let mut revision = FIRST;
     while revision <= compacted {
         let mut changes = Vec::new();
         let mut added = Vec::new();
         for index in firsts.remove(&revision).unwrap_or_default() {
-            let key = &early[index];
+            let key = &keys[index];
             if key.version == 1 {
                 // Its first put is its last.
                 continue;
@@ -174,18 +174,18 @@ fn replay_early(chronicle: &Chronicle, early: Vec<Early>, compacted: i64, out: &
             added.push(index);
         }
         for index in lasts.remove(&revision).unwrap_or_default() {
-            changes.push(last_change(chronicle, &early[index])?);
+            changes.push(last_change(chronicle, &keys[index])?);
         }
         while let Some(Reverse((latest, index))) = between.peek().copied()
             && (latest <= revision || changes.is_empty())
         {
             between.pop();
             made[index] += 1;
-            changes.push(Change::Put(early[index].key.clone(), Bytes::new(), 0));
+            changes.push(Change::Put(keys[index].key.clone(), Bytes::new(), 0));
             added.push(index);
         }
         for index in added {
-            let key = &early[index];
+            let key = &keys[index];
             let left = key.left(made[index]);
             if left > 0 {
                 between.push(Reverse((key.changed - left, index)));
@@ -205,22 +205,21 @@ fn replay_early(chronicle: &Chronicle, early: Vec<Early>, compacted: i64, out: &
     Ok(())
 }
 
-fn by(early: &[Early], revision: impl Fn(&Early) -> i64) -> BTreeMap<i64, Vec<usize>> {
+fn by(keys: &[CompactedKey], revision: impl Fn(&CompactedKey) -> i64) -> BTreeMap<i64, Vec<usize>> {
     let mut found: BTreeMap<i64, Vec<usize>> = BTreeMap::new();
-    for (index, key) in early.iter().enumerate() {
+    for (index, key) in keys.iter().enumerate() {
         found.entry(revision(key)).or_default().push(index);
     }
     found
 }
 
-fn last_change(chronicle: &Chronicle, early: &Early) -> Result<Change> {
-    if early.deleted {
-        return Ok(Change::Delete(early.key.clone()));
+fn last_change(chronicle: &Chronicle, key: &CompactedKey) -> Result<Change> {
+    if key.deleted {
+        return Ok(Change::Delete(key.key.clone()));
     }
-    let found = chronicle.before(&early.key, early.changed + 1)?;
-    let (kv, _) = found.ok_or_else(|| {
-        Error::Corruption(format!("key {:?} vanished", String::from_utf8_lossy(&early.key)))
-    })?;
+    let found = chronicle.before(&key.key, key.changed + 1)?;
+    let (kv, _) = found
+        .ok_or_else(|| Error::Corruption(format!("key {:?} not found", String::from_utf8_lossy(&key.key))))?;
     Ok(Change::Put(kv.key, kv.value, kv.lease))
 }
 
@@ -253,7 +252,7 @@ mod tests {
         pb::RequestOp { request: Some(request) }
     }
 
-    /// A store that counts revisions as an etcd does.
+    /// A store that assigns revisions as etcd does.
     struct Store {
         mvcc: Arc<Mvcc>,
         index: u64,
@@ -281,8 +280,8 @@ mod tests {
             self.run(Op::Compact(pb::CompactionRequest { revision, physical: true }));
         }
 
-        /// Does a step over, as one who writes into an etcd does it.
-        fn follow(&mut self, step: &Step) {
+        /// Applies a step as the etcd target does.
+        fn replay(&mut self, step: &Step) {
             match step {
                 Step::Idle(through) => {
                     while self.mvcc.revision() < *through {
@@ -300,7 +299,7 @@ mod tests {
         }
     }
 
-    /// Changes of one revision: each of another key.
+    /// The changes of one revision, each to a different key.
     fn changes() -> impl Strategy<Value = Vec<Change>> {
         proptest::collection::btree_map(0..6u8, proptest::option::of(0..9u8), 1..4).prop_map(|changes| {
             let change = |(key, value): (u8, Option<u8>)| {
@@ -315,13 +314,12 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever happened and wherever it was compacted: what is done over,
-        /// in one go or in two, is the same to everyone who looks.
+        /// For any history and compaction, a replay has the same digest, even if it is interrupted once.
         #[test]
-        fn what_is_done_over_is_the_same(
+        fn replay_preserves_the_digest(
             history in proptest::collection::vec(changes(), 1..60),
             compacted in proptest::option::of(0.0..1.0f64),
-            broken_off in 0.0..1.0f64,
+            interrupted_at in 0.0..1.0f64,
         ) {
             let mut origin = Store::new();
             for changes in &history {
@@ -335,16 +333,16 @@ mod tests {
             }
             let chronicle = origin.mvcc.chronicle();
             let mut copy = Store::new();
-            let stop = (revision as f64 * broken_off) as i64;
+            let stop = (revision as f64 * interrupted_at) as i64;
             steps(&chronicle, 1, &mut |step| {
                 let at = match &step { Step::Idle(at) | Step::Change(at, _) => *at };
                 if at <= stop {
-                    copy.follow(&step);
+                    copy.replay(&step);
                 }
                 Ok(())
             }).expect("steps");
             steps(&chronicle, copy.mvcc.revision(), &mut |step| {
-                copy.follow(&step);
+                copy.replay(&step);
                 Ok(())
             }).expect("steps");
             if let Some(at) = compacted {

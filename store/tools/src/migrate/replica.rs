@@ -1,4 +1,6 @@
-//! A replica of a running etcd: its snapshot, and a watch of everything since.
+//! A local replica of a running etcd: a snapshot, then a watch on all keys.
+//!
+//! Upstream: etcd's `client/v3/mirror`.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -7,7 +9,6 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
-use skiff_sql::endpoint::EtcdEndpoint;
 use skiff_store::mvcc::{Entry, Mvcc};
 use skiff_store::pb::etcdserverpb as pb;
 use skiff_store::pb::mvccpb::{Event, event::EventType};
@@ -16,110 +17,101 @@ use skiff_store::pb::skiff::v1::{Adopt, Command, LeaseRevoke};
 use tokio::sync::mpsc;
 use tonic::Streaming;
 
-use super::blocking;
-use super::etcd::{Etcd, told};
-use super::place::Login;
-use super::source::unpacked;
+use super::client::Client;
+use super::source::open_unpacked;
+use super::{Error, blocking};
 
-/// Commands applied at once, at most.
-const BATCH: usize = 500;
-/// How long the watch may be behind what a read has seen.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// How long to wait for news before progress is asked for.
-const ASK: Duration = Duration::from_millis(500);
-/// Leases that are asked for at once.
-const AT_ONCE: usize = 32;
-/// TTL of a lease that ended before its TTL could be asked for.
-const ENDED_TTL: i64 = 600;
+/// Maximum number of commands applied at once.
+const MAX_BATCH: usize = 500;
+/// How long the watch may lag behind a read.
+const WATCH_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long to wait for events before requesting a progress notification.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
+/// Concurrent LeaseTimeToLive requests.
+const LEASE_CONCURRENCY: usize = 32;
+/// TTL given to a lease that expired before its TTL could be read.
+const EXPIRED_TTL: i64 = 600;
 
-/// A replica that follows an etcd.
-pub(super) struct Following {
-    client: Etcd,
+/// A replica that is kept up to date with an etcd.
+pub(super) struct EtcdReplica {
+    client: Client,
     mvcc: Arc<Mvcc>,
-    identity: u64,
+    cluster_id: u64,
     index: u64,
     auth_revision: Option<u64>,
     watch: Option<Watch>,
-    /// Events whose revision is not whole yet.
+    /// Events of a fragmented response that is not complete yet.
     pending: Vec<Event>,
-    /// Leases that had ended before their TTL could be asked for.
-    ended: BTreeSet<i64>,
+    /// Leases that expired before their TTL could be read.
+    expired: BTreeSet<i64>,
 }
 
-/// A watch of all keys.
+/// A watch on all keys.
 struct Watch {
     requests: mpsc::Sender<pb::WatchRequest>,
-    answers: Streaming<pb::WatchResponse>,
+    responses: Streaming<pb::WatchResponse>,
 }
 
-impl Following {
-    /// As [`Following::of`], by a client of its own.
-    pub(super) async fn start(etcd: &EtcdEndpoint, login: &Login, dir: PathBuf) -> Result<Self, String> {
-        Self::of(Etcd::connect(etcd, login).await?, dir).await
-    }
-
-    /// Takes a snapshot, and begins to watch from there. The replica lies in `dir`.
-    pub(super) async fn of(client: Etcd, dir: PathBuf) -> Result<Self, String> {
+impl EtcdReplica {
+    /// Takes a snapshot and unpacks it into `dir`. The watch starts from its revision.
+    pub(super) async fn start(client: Client, dir: PathBuf) -> Result<Self, Error> {
         let status = client.status().await?;
-        let identity = status.header.map_or(0, |header| header.cluster_id);
+        let cluster_id = status.header.map_or(0, |header| header.cluster_id);
         let auth_revision = client.auth_revision().await?;
         let file = dir.with_extension("snapshot");
-        client.snapshot(&file, |_| {}).await?;
+        client.snapshot(&file).await?;
         let mvcc = blocking(move || {
-            let mvcc = unpacked(&file, &dir)?;
+            let mvcc = open_unpacked(&file, &dir)?;
             // Its contents are in the replica now.
             let _ = std::fs::remove_file(&file);
             Ok(mvcc)
         })
         .await?;
         let index = mvcc.applied_index();
-        let mut following = Self {
+        let mut replica = Self {
             client,
             mvcc,
-            identity,
+            cluster_id,
             index,
             auth_revision,
             watch: None,
             pending: Vec::new(),
-            ended: BTreeSet::new(),
+            expired: BTreeSet::new(),
         };
-        following.check_auth().await?;
-        Ok(following)
+        replica.check_auth().await?;
+        Ok(replica)
     }
 
     pub(super) fn mvcc(&self) -> &Arc<Mvcc> {
         &self.mvcc
     }
 
-    pub(super) fn identity(&self) -> u64 {
-        self.identity
+    pub(super) fn cluster_id(&self) -> u64 {
+        self.cluster_id
     }
 
-    /// Takes everything that was written before this was called.
-    pub(super) async fn advance(&mut self) -> Result<(), String> {
+    /// Applies everything that was written before this call.
+    pub(super) async fn advance(&mut self) -> Result<(), Error> {
         let (revision, _) = self.client.revision().await?;
-        let begun = Instant::now();
+        let started = Instant::now();
         while self.mvcc.revision() < revision {
-            if begun.elapsed() > PATIENCE {
-                return Err(format!(
-                    "the watch of the source is at revision {}, a read there saw {revision}",
-                    self.mvcc.revision()
-                ));
+            if started.elapsed() > WATCH_TIMEOUT {
+                return Err(Error::WatchTimeout(self.mvcc.revision(), revision));
             }
-            self.take_news().await?;
+            self.poll_watch().await?;
         }
         Ok(())
     }
 
-    /// Waits for news, for a while, and applies them.
-    async fn take_news(&mut self) -> Result<(), String> {
+    /// Waits briefly for one watch response, and applies it.
+    async fn poll_watch(&mut self) -> Result<(), Error> {
         if self.watch.is_none() {
             self.watch = Some(self.start_watch().await?);
         }
         let Some(watch) = &mut self.watch else { return Ok(()) };
-        let answer = match tokio::time::timeout(ASK, watch.answers.message()).await {
+        let response = match tokio::time::timeout(PROGRESS_INTERVAL, watch.responses.message()).await {
             Err(_) => {
-                // It may be that nothing changed at the last revisions.
+                // The last revisions may have no events.
                 let request = pb::watch_request::RequestUnion::ProgressRequest(Default::default());
                 let request = pb::WatchRequest { request_union: Some(request) };
                 if watch.requests.try_send(request).is_err() {
@@ -127,22 +119,22 @@ impl Following {
                 }
                 return Ok(());
             }
-            Ok(Ok(Some(answer))) => answer,
+            Ok(Ok(Some(response))) => response,
             Ok(Ok(None)) => {
                 self.drop_watch();
                 return Ok(());
             }
             Ok(Err(status)) => {
                 self.drop_watch();
-                if !self.client.passes(&status).await {
-                    return Err(told(&status));
+                if !self.client.should_retry(&status).await {
+                    return Err(Error::Etcd(status));
                 }
-                tracing::warn!(%status, "the watch of the source broke; it is started again");
-                tokio::time::sleep(ASK).await;
+                tracing::warn!(%status, "watch on the source failed; restarting it");
+                tokio::time::sleep(PROGRESS_INTERVAL).await;
                 return Ok(());
             }
         };
-        self.take(answer).await
+        self.handle(response).await
     }
 
     fn drop_watch(&mut self) {
@@ -150,7 +142,7 @@ impl Following {
         self.pending.clear();
     }
 
-    async fn start_watch(&self) -> Result<Watch, String> {
+    async fn start_watch(&self) -> Result<Watch, Error> {
         let (requests, outgoing) = mpsc::channel(4);
         let create = pb::WatchCreateRequest {
             key: vec![0].into(),
@@ -165,41 +157,38 @@ impl Following {
         let outgoing = stream::unfold(outgoing, async |mut outgoing| {
             outgoing.recv().await.map(|request| (request, outgoing))
         });
-        let answer = self.client.watches().watch(Box::pin(outgoing)).await;
-        let answers = answer.map_err(|status| told(&status))?.into_inner();
-        Ok(Watch { requests, answers })
+        let response = self.client.watches().watch(Box::pin(outgoing)).await;
+        let responses = response?.into_inner();
+        Ok(Watch { requests, responses })
     }
 
-    async fn take(&mut self, answer: pb::WatchResponse) -> Result<(), String> {
-        if answer.canceled {
-            return Err(match answer.compact_revision {
-                0 => format!("the source ended the watch: {}", answer.cancel_reason),
-                at => format!(
-                    "the source was compacted at revision {at} before it was copied up to there: run again with \
-                     --restart, with compactions paused meanwhile"
-                ),
+    async fn handle(&mut self, response: pb::WatchResponse) -> Result<(), Error> {
+        if response.canceled {
+            return Err(match response.compact_revision {
+                0 => Error::WatchCancelled(response.cancel_reason),
+                at => Error::Compacted(at),
             });
         }
-        let progress = answer.events.is_empty() && !answer.created;
-        self.pending.extend(answer.events);
-        if answer.fragment {
+        let progress = response.events.is_empty() && !response.created;
+        self.pending.extend(response.events);
+        if response.fragment {
             return Ok(());
         }
         let events = std::mem::take(&mut self.pending);
         let mut commands = self.commands(events).await?;
-        let through = answer.header.map_or(0, |header| header.revision);
+        let through = response.header.map_or(0, |header| header.revision);
         if progress && through > self.mvcc.revision() {
             commands.push(skip_to(through));
         }
         while !commands.is_empty() {
-            let rest = commands.split_off(commands.len().min(BATCH));
+            let rest = commands.split_off(commands.len().min(MAX_BATCH));
             self.apply(std::mem::replace(&mut commands, rest)).await?;
         }
         Ok(())
     }
 
-    /// The commands that do what the events tell.
-    async fn commands(&mut self, events: Vec<Event>) -> Result<Vec<Command>, String> {
+    /// Converts watch events to commands.
+    async fn commands(&mut self, events: Vec<Event>) -> Result<Vec<Command>, Error> {
         let mut commands = Vec::new();
         let mut granted = BTreeSet::new();
         let mut at = self.mvcc.revision();
@@ -210,7 +199,7 @@ impl Following {
             while let Some(next) = events.next_if(|next| revision_of(next) == revision) {
                 ops.push(next);
             }
-            // A watch that was started again may tell again.
+            // A restarted watch may repeat events.
             if revision <= at {
                 continue;
             }
@@ -230,50 +219,50 @@ impl Following {
         Ok(commands)
     }
 
-    /// The commands after which a lease is there that a key has now.
+    /// Adds the commands that grant a lease which a key is attached to.
     async fn grant_for(
         &mut self,
         lease: i64,
         granted: &mut BTreeSet<i64>,
         commands: &mut Vec<Command>,
-    ) -> Result<(), String> {
-        let there = self.mvcc.lease(lease).is_some() || granted.contains(&lease);
-        if there && !self.ended.contains(&lease) {
+    ) -> Result<(), Error> {
+        let exists = self.mvcc.lease(lease).is_some() || granted.contains(&lease);
+        if exists && !self.expired.contains(&lease) {
             return Ok(());
         }
         let ttl = self.client.lease_ttl(lease).await?;
-        match (ttl, there) {
-            // The one that had ended has no keys any more: this is another one.
+        match (ttl, exists) {
+            // The expired lease has no keys left, so this is a new lease with the same ID.
             (Some(ttl), true) => {
-                self.ended.remove(&lease);
+                self.expired.remove(&lease);
                 commands.extend([revoke(lease), grant(lease, ttl)]);
             }
             (Some(ttl), false) => commands.push(grant(lease, ttl)),
             (None, true) => {}
             (None, false) => {
-                self.ended.insert(lease);
-                commands.push(grant(lease, ENDED_TTL));
+                self.expired.insert(lease);
+                commands.push(grant(lease, EXPIRED_TTL));
             }
         }
         granted.insert(lease);
         Ok(())
     }
 
-    async fn apply(&mut self, commands: Vec<Command>) -> Result<(), String> {
+    async fn apply(&mut self, commands: Vec<Command>) -> Result<(), Error> {
         self.index += 1;
         let position: Bytes = self.mvcc.position();
         let entry = Entry { term: 1, index: self.index, position, commands };
         let mvcc = self.mvcc.clone();
         blocking(move || {
-            let outcomes = mvcc.apply(&[entry]).map_err(|error| error.to_string())?;
+            let outcomes = mvcc.apply(&[entry])?;
             let mut replies = outcomes.into_iter().flat_map(|outcome| outcome.replies);
-            replies.find_map(Result::err).map_or(Ok(()), |error| Err(error.to_string()))
+            replies.find_map(Result::err).map_or(Ok(()), |error| Err(Error::Store(error)))
         })
         .await
     }
 
-    /// The etcd was compacted, which no watch tells.
-    pub(super) async fn compact(&mut self, revision: i64) -> Result<(), String> {
+    /// Applies a compaction of the etcd, which no watch reports.
+    pub(super) async fn compact(&mut self, revision: i64) -> Result<(), Error> {
         if self.mvcc.chronicle().stored().compact_revision >= revision {
             return Ok(());
         }
@@ -281,49 +270,49 @@ impl Following {
         self.apply(vec![Command::from(Op::Compact(request))]).await
     }
 
-    /// Brings the leases to where they are there.
-    pub(super) async fn settle(&mut self) -> Result<(), String> {
+    /// Makes the leases equal to those of the etcd.
+    pub(super) async fn sync_leases(&mut self) -> Result<(), Error> {
         self.check_auth().await?;
-        let there = self.client.lease_ids().await?;
-        // What an ended lease took with it has been seen when this is done.
+        let remote = self.client.lease_ids().await?;
+        // Afterwards the deletions caused by expired leases have been applied.
         self.advance().await?;
         let client = &self.client;
-        let ask = |lease: i64| async move { client.lease_ttl(lease).await.map(|ttl| (lease, ttl)) };
-        let ttls: Vec<(i64, Option<i64>)> =
-            stream::iter(there.iter().copied()).map(ask).buffered(AT_ONCE).try_collect().await?;
+        let read_ttl = |lease: i64| async move { client.lease_ttl(lease).await.map(|ttl| (lease, ttl)) };
+        let ttls: Vec<(i64, Option<i64>)> = stream::iter(remote.iter().copied())
+            .map(read_ttl)
+            .buffered(LEASE_CONCURRENCY)
+            .try_collect()
+            .await?;
         let mut commands = Vec::new();
         for (lease, ttl) in ttls {
             match (ttl, self.mvcc.lease(lease).map(|lease| lease.ttl)) {
                 (Some(ttl), None) => commands.push(grant(lease, ttl)),
-                // Another one of the same id; the old one's keys are gone.
+                // A new lease with the same ID; the keys of the old one are gone.
                 (Some(ttl), Some(found)) if ttl != found => {
                     commands.extend([revoke(lease), grant(lease, ttl)]);
                 }
                 _ => {}
             }
         }
-        let gone = self.mvcc.leases().into_iter().filter(|lease| !there.contains(&lease.id));
+        let gone = self.mvcc.leases().into_iter().filter(|lease| !remote.contains(&lease.id));
         commands.extend(gone.map(|lease| revoke(lease.id)));
         let revision = self.mvcc.revision();
         if !commands.is_empty() {
             self.apply(commands).await?;
         }
         if self.mvcc.revision() != revision {
-            return Err(
-                "keys of a lease that has ended were still there; run again with --restart".to_owned()
-            );
+            return Err(Error::OrphanedKeys);
         }
         Ok(())
     }
 
     /// Users and roles cannot be watched.
-    async fn check_auth(&mut self) -> Result<(), String> {
+    async fn check_auth(&mut self) -> Result<(), Error> {
         let now = self.client.auth_revision().await?;
         if now == self.auth_revision {
             return Ok(());
         }
-        Err("users or roles were changed at the source while it was copied: run again with --restart"
-            .to_owned())
+        Err(Error::AuthChanged)
     }
 }
 
@@ -339,7 +328,7 @@ fn revoke(id: i64) -> Command {
     Command::from(Op::LeaseRevoke(LeaseRevoke { id, ..Default::default() }))
 }
 
-/// Nothing changed up to a revision.
+/// Advances to a revision without changing any key.
 fn skip_to(through: i64) -> Command {
     Command::from(Op::Adopt(Adopt { changes: Vec::new(), through }))
 }

@@ -1,258 +1,238 @@
-//! The way from one place to another.
+//! The steps of a migration: copy, catch up, switch over, verify.
 
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use serde_json::{Map, Value};
+use serde::Serialize;
+use skiff_console::Progress;
+use skiff_net::process::Signals;
 use skiff_store::mvcc::{Chronicle, Digest, Mvcc};
-use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::signal::unix::{SignalKind, signal};
 
-use super::place::Place;
-use super::progress::Progress;
+use super::late_writes::only_leases_expired;
 use super::replay::FILLER;
 use super::source::Source;
 use super::target::Target;
-use super::{blocking, later, progress};
-use crate::process::Signals;
-use crate::util::arguments::Arguments;
+use super::{Error, Options, blocking};
 
-/// Between looks at a source that is followed.
-const LOOK: Duration = Duration::from_millis(100);
+/// Interval between polls of the source in an online migration.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The target is in step where it takes no longer than this to take what came
-/// since the last look.
-const IN_STEP: Duration = Duration::from_secs(1);
+/// The target has caught up once it takes less than this to copy what arrived since the last poll.
+const MAX_LAG: Duration = Duration::from_secs(1);
 
-/// What is asked for.
-pub(super) struct Migration {
-    pub(super) from: Place,
-    pub(super) to: Place,
-    pub(super) online: bool,
-    pub(super) dry_run: bool,
-    /// How long a source that is followed must be quiet before the switch.
-    pub(super) switch_after: Duration,
-    pub(super) arguments: Arguments,
+/// What was migrated or, in a dry run, would be. Fields are printed in declaration order.
+#[derive(Debug, Clone, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Report {
+    /// The latest revision.
+    pub revision: i64,
+    /// The compacted revision; 0 if there was no compaction.
+    pub compact_revision: i64,
+    /// Number of keys.
+    pub keys: u64,
+    /// Number of retained versions.
+    pub versions: u64,
+    /// Number of leases.
+    pub leases: u64,
+    /// Size of the keys and values of those versions.
+    pub bytes: u64,
+    /// Hash of the current key-values, in hexadecimal.
+    pub pairs_hash: String,
+    /// Hash of the history, in hexadecimal.
+    pub history_hash: String,
+    /// How long writers had to pause for the switchover; `None` in a dry run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pause_millis: Option<u64>,
 }
 
-/// What came of it.
-pub(super) enum Outcome {
-    /// Everything is there.
-    Moved(Map<String, Value>),
-    /// What would be moved.
-    Looked(Map<String, Value>),
-}
-
-impl Migration {
-    /// Does it.
-    ///
-    /// # Errors
-    /// A sentence for the user.
-    pub(super) async fn run(self, scratch: &Path) -> Result<Outcome, String> {
-        let progress = Arc::new(progress::Progress::new());
-        progress.say(&format!("reading {}", self.from));
-        let mut source = Source::open(&self.from, scratch, &self.arguments)
-            .await
-            .map_err(|problem| format!("--from: {problem}"))?;
-        let mvcc = source.mvcc().clone();
-        let found = digest(mvcc.chronicle()).await?;
-        progress.say(&format!(
-            "{} keys in {} versions, {} leases; revision {}, compacted at {}",
-            found.keys,
-            found.versions,
-            found.lease_count,
-            found.revision,
-            found.compact_revision.max(0)
-        ));
-        if self.dry_run {
-            let target = Target::look(&self.to, &self.arguments).await;
-            progress.say(&target.map_err(|problem| format!("--to: {problem}"))?);
-            return Ok(Outcome::Looked(described(&found)));
-        }
-        let identity = self.from.identity(source.identity());
-        let mut target = Target::open(&self.to, &self.arguments, identity, &mvcc.chronicle())
-            .await
-            .map_err(|problem| format!("--to: {problem}"))?;
-        if target.through() > 1 {
-            progress.say(&format!("going on behind revision {} of an earlier attempt", target.through()));
-        }
-        let mut signals = Signals::new().map_err(|error| format!("cannot handle signals: {error}"))?;
-        let work = self.work(&mut source, &mut target, scratch, &progress);
-        tokio::select! {
-            done = work => done.map(Outcome::Moved),
-            name = signals.next() => Err(format!(
-                "{name}: stopped half-way; the source is as it was, and the same command goes on where this one was"
-            )),
+impl Report {
+    fn new(digest: &Digest, pause: Option<Duration>) -> Self {
+        let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+        Self {
+            revision: digest.revision,
+            compact_revision: digest.compact_revision.max(0),
+            keys: digest.keys,
+            versions: digest.versions,
+            leases: digest.lease_count,
+            bytes: digest.bytes,
+            pairs_hash: hex(&digest.pairs),
+            history_hash: hex(&digest.history),
+            pause_millis: pause.map(|pause| pause.as_millis() as u64),
         }
     }
+}
 
-    async fn work(
-        &self,
-        source: &mut Source,
-        target: &mut Target,
-        scratch: &Path,
-        progress: &Arc<Progress>,
-    ) -> Result<Map<String, Value>, String> {
-        copy(source.mvcc(), target, progress, "copying").await?;
-        let begun = match self.online && source.is_live() {
-            true => self.follow(source, target, scratch, progress).await?,
-            false => Instant::now(),
+/// Runs a migration. Replicas of the source and the target are created in the directory `scratch`.
+///
+/// Once the target is open, SIGINT and SIGTERM end the migration with [`Error::Interrupted`].
+///
+/// # Errors
+/// The source is always unchanged. A database or an etcd keeps what was written, so that the same
+/// migration can resume.
+pub async fn migrate(options: &Options, scratch: &Path, progress: &Progress) -> Result<Report, Error> {
+    progress.println(&format!("reading {}", options.from));
+    let source = Source::open(&options.from, scratch, &options.read).await.map_err(Error::at_source)?;
+    let mvcc = source.mvcc().clone();
+    let found = digest(mvcc.chronicle()).await?;
+    progress.println(&format!(
+        "{} keys in {} versions, {} leases; revision {}, compacted at {}",
+        found.keys,
+        found.versions,
+        found.lease_count,
+        found.revision,
+        found.compact_revision.max(0)
+    ));
+    if options.dry_run {
+        progress.println(&Target::probe(options).await.map_err(Error::at_target)?);
+        return Ok(Report::new(&found, None));
+    }
+    let identity = options.from.identity(source.identity());
+    let target = Target::open(options, identity, &mvcc.chronicle()).await.map_err(Error::at_target)?;
+    if target.revision() > 1 {
+        progress.println(&format!("resuming an earlier attempt after revision {}", target.revision()));
+    }
+    let mut signals = Signals::new().map_err(Error::Signals)?;
+    let mut migration = Migration { options, target, source, scratch, progress };
+    tokio::select! {
+        report = migration.run() => report,
+        name = signals.next() => Err(Error::Interrupted(name)),
+    }
+}
+
+/// A migration whose source and target are open.
+struct Migration<'a> {
+    options: &'a Options,
+    target: Target,
+    source: Source,
+    scratch: &'a Path,
+    progress: &'a Progress,
+}
+
+impl Migration<'_> {
+    async fn run(&mut self) -> Result<Report, Error> {
+        self.copy("copying").await?;
+        let paused_at = match self.options.online {
+            Some(idle) if self.source.is_live() => self.replicate_until_idle(idle).await?,
+            _ => Instant::now(),
         };
-        source.settle().await.map_err(|problem| format!("--from: {problem}"))?;
-        if !self.online && target.is_gradual() && source.mvcc().revision() != target.through() {
-            return Err(format!(
-                "the source went on from revision {} to {} while it was copied: stop what writes to it and run \
-                 the same again, or run with --online",
-                target.through(),
-                source.mvcc().revision()
-            ));
+        self.source.sync_all().await.map_err(Error::at_source)?;
+        let (copied, revision) = (self.target.revision(), self.source.mvcc().revision());
+        if self.options.online.is_none() && self.target.is_incremental() && revision != copied {
+            return Err(Error::SourceChanged(copied, revision));
         }
-        copy(source.mvcc(), target, progress, "switching").await?;
-        let with_auth = !(self.arguments.bool("skip-auth") && matches!(target, Target::Etcd(_)));
-        let revision = source.mvcc().revision();
-        target.finish(source.mvcc(), with_auth).await.map_err(|problem| format!("--to: {problem}"))?;
-        progress.say("comparing what is there now with the source");
-        let found = verify(source.mvcc(), target, scratch, &self.arguments, with_auth).await?;
-        target.release(&source.mvcc().chronicle(), with_auth).await?;
-        source.arrive().await.map_err(|problem| format!("--from: {problem}"))?;
-        if source.mvcc().revision() != revision {
-            source.settle().await.map_err(|problem| format!("--from: {problem}"))?;
+        self.copy("switching").await?;
+        let with_auth = !(self.options.skip_auth && matches!(self.target, Target::Etcd(_)));
+        let revision = self.source.mvcc().revision();
+        self.target.finish(self.source.mvcc(), with_auth).await.map_err(Error::at_target)?;
+        self.progress.println("verifying the target against the source");
+        let found = self.verify(with_auth).await?;
+        self.target.release(&self.source.mvcc().chronicle(), with_auth).await?;
+        self.source.drain().await.map_err(Error::at_source)?;
+        if self.source.mvcc().revision() != revision {
+            self.source.sync_all().await.map_err(Error::at_source)?;
         }
-        let mvcc = source.mvcc().clone();
-        // A source that waits to be switched off still ends leases, as of events in Kubernetes.
-        let quiet =
-            blocking(move || later::only_leases_ended(&mvcc, revision).map_err(|error| error.to_string()));
-        if !quiet.await? {
-            return Err(format!(
-                "the target is complete up to revision {revision}, but the source was written to after that (it \
-                 is at {}): what came later is not in the target",
-                source.mvcc().revision()
-            ));
+        let mvcc = self.source.mvcc().clone();
+        // An idle source still expires leases, such as those of Kubernetes events.
+        if !blocking(move || Ok(only_leases_expired(&mvcc, revision)?)).await? {
+            return Err(Error::LateWrites(revision, self.source.mvcc().revision()));
         }
-        let mut told = described(&found);
-        told.insert("pauseMillis".into(), (begun.elapsed().as_millis() as u64).into());
-        Ok(told)
+        Ok(Report::new(&found, Some(paused_at.elapsed())))
     }
 
-    /// Goes on with the source until it is quiet, or until a signal says that
-    /// the time has come. Answers when the pause began.
-    async fn follow(
-        &self,
-        source: &mut Source,
-        target: &mut Target,
-        scratch: &Path,
-        progress: &Arc<Progress>,
-    ) -> Result<Instant, String> {
-        let mut now = signal(SignalKind::user_defined1()).map_err(|error| error.to_string())?;
-        let mut in_step = false;
-        let mut quiet_since = Instant::now();
+    /// Replicates until the source has been idle for `idle`, or until SIGUSR1. Returns when the pause began.
+    async fn replicate_until_idle(&mut self, idle: Duration) -> Result<Instant, Error> {
+        let mut switch_now = signal(SignalKind::user_defined1()).map_err(Error::Signals)?;
+        let mut caught_up = false;
+        let mut idle_since = Instant::now();
         loop {
-            let before = source.mvcc().revision();
-            let begun = Instant::now();
-            source.advance().await.map_err(|problem| format!("--from: {problem}"))?;
-            let revision = source.mvcc().revision();
-            copy(source.mvcc(), target, progress, "following").await?;
-            let quick = begun.elapsed() < IN_STEP;
+            let before = self.source.mvcc().revision();
+            let started = Instant::now();
+            self.source.advance().await.map_err(Error::at_source)?;
+            let revision = self.source.mvcc().revision();
+            self.copy("following").await?;
+            let fast = started.elapsed() < MAX_LAG;
             if revision != before {
-                quiet_since = Instant::now();
+                idle_since = Instant::now();
             }
-            if (in_step || quick) && target.read_ahead(&source.mvcc().chronicle(), scratch).await? {
-                // The source went on meanwhile.
+            if (caught_up || fast)
+                && self.target.read_ahead(&self.source.mvcc().chronicle(), self.scratch).await?
+            {
+                // That took a while, and the source may have advanced.
                 continue;
             }
-            if !in_step && quick {
-                in_step = true;
-                progress.say(&format!(
-                    "in step at revision {revision}: stop what writes to the source now; the switch comes when it \
-                     was quiet for {:?}, or on SIGUSR1 (process {})",
-                    self.switch_after,
+            if !caught_up && fast {
+                caught_up = true;
+                // Scripts wait for "in step".
+                self.progress.println(&format!(
+                    "in step at revision {revision}: stop all writers to the source now; the switchover happens \
+                     once it has been idle for {idle:?}, or on SIGUSR1 (process {})",
                     std::process::id()
                 ));
             }
-            if quiet_since.elapsed() >= self.switch_after {
-                return Ok(quiet_since);
+            if idle_since.elapsed() >= idle {
+                return Ok(idle_since);
             }
-            if was_told(&mut now).await {
+            if tokio::time::timeout(POLL_INTERVAL, switch_now.recv()).await.is_ok() {
                 return Ok(Instant::now());
             }
         }
     }
-}
 
-/// Waits a moment; true where the signal came.
-async fn was_told(signal: &mut Signal) -> bool {
-    tokio::select! {
-        _ = signal.recv() => true,
-        () = tokio::time::sleep(LOOK) => false,
+    /// Brings an incremental target up to the revision of the replica.
+    async fn copy(&mut self, phase: &'static str) -> Result<(), Error> {
+        let chronicle = Arc::new(self.source.mvcc().chronicle());
+        let (from, goal) = (self.target.revision(), chronicle.stored().revision);
+        if !self.target.is_incremental() || from >= goal {
+            return Ok(());
+        }
+        let (progress, started) = (self.progress, Instant::now());
+        progress.start_phase();
+        let report = move |revision: i64| {
+            let done = (revision - from).max(0);
+            let percent = (done.saturating_mul(100) / (goal - from)).clamp(0, 100) as u64;
+            progress.update(percent, || {
+                let seconds = started.elapsed().as_secs_f64();
+                let rate = if seconds > 0.0 { done as f64 / seconds } else { 0.0 };
+                format!("{phase} revision {revision} of {goal} ({percent}%, {rate:.0}/s)")
+            });
+        };
+        self.target.append(chronicle, report).await.map_err(Error::at_target)
+    }
+
+    /// Reads the target back and compares it with the replica.
+    async fn verify(&mut self, with_auth: bool) -> Result<Digest, Error> {
+        let mvcc: Arc<Mvcc> = self.source.mvcc().clone();
+        let expected = digest(mvcc.chronicle()).await?;
+        let back = self.target.read_back(self.scratch, &self.options.read).await;
+        let back = back.map_err(|error| Error::ReadBack(Box::new(error)))?;
+        let leases_match = leases_match(&mvcc.chronicle(), &back.chronicle, &self.target);
+        let found = digest(back.chronicle).await?;
+        let parts = [
+            ("revision", expected.revision == found.revision),
+            ("key-values", expected.pairs == found.pairs),
+            ("history", expected.history == found.history),
+            ("leases", leases_match),
+            ("users and roles", !with_auth || expected.auth == found.auth),
+        ];
+        let parts: Vec<&str> = parts.iter().filter(|(_, equal)| !equal).map(|(name, _)| *name).collect();
+        if parts.is_empty() {
+            return Ok(found);
+        }
+        Err(Error::Mismatch { parts, expected: Box::new(expected), found: Box::new(found) })
     }
 }
 
-/// Brings a target that is written gradually to where the replica is.
-async fn copy(
-    mvcc: &Arc<Mvcc>,
-    target: &mut Target,
-    progress: &Arc<Progress>,
-    phase: &'static str,
-) -> Result<(), String> {
-    let chronicle = Arc::new(mvcc.chronicle());
-    let goal = chronicle.stored().revision;
-    if !target.is_gradual() || target.through() >= goal {
-        return Ok(());
-    }
-    progress.begin(phase, target.through());
-    let told = progress.clone();
-    target
-        .append(chronicle, move |revision| told.at(revision, goal))
-        .await
-        .map_err(|problem| format!("--to: {problem}"))
-}
-
-/// Reads the target back and compares it with the replica.
-async fn verify(
-    mvcc: &Arc<Mvcc>,
-    target: &mut Target,
-    scratch: &Path,
-    arguments: &Arguments,
-    with_auth: bool,
-) -> Result<Digest, String> {
-    let failed = |problem| format!("the target cannot be read back: {problem}");
-    let expected = digest(mvcc.chronicle()).await?;
-    let back = target.read_back(scratch.to_owned(), arguments).await.map_err(failed)?;
-    let leases_agree = leases_agree(&mvcc.chronicle(), &back.chronicle, target);
-    let found = digest(back.chronicle).await?;
-    let parts = [
-        ("revision", expected.revision == found.revision),
-        ("pairs", expected.pairs == found.pairs),
-        ("history", expected.history == found.history),
-        ("leases", leases_agree),
-        ("users and roles", !with_auth || expected.auth == found.auth),
-    ];
-    let wrong: Vec<&str> = parts.iter().filter(|(_, equal)| !equal).map(|(name, _)| *name).collect();
-    if wrong.is_empty() {
-        return Ok(found);
-    }
-    Err(format!(
-        "the target differs from the source in: {}; do not use it, and begin again with --restart or an empty target (source: revision {}, {} keys, {} versions; \
-         target: revision {}, {} keys, {} versions)",
-        wrong.join(", "),
-        expected.revision,
-        expected.keys,
-        expected.versions,
-        found.revision,
-        found.keys,
-        found.versions
-    ))
-}
-
-/// The leases and their TTLs; a running etcd raises short ones, and has one of
-/// this migration.
-fn leases_agree(expected: &Chronicle, found: &Chronicle, target: &Target) -> bool {
-    let (raised, mark) = match target {
-        Target::Etcd(etcd) => (etcd.raised.clone(), Some(etcd.mark())),
+/// Compares leases and their TTLs. A running etcd raises short TTLs to its minimum, and also holds the
+/// marker lease of this migration.
+fn leases_match(expected: &Chronicle, found: &Chronicle, target: &Target) -> bool {
+    let (raised, marker) = match target {
+        Target::Etcd(etcd) => (etcd.raised.clone(), Some(etcd.marker())),
         _ => (Vec::new(), None),
     };
     let sorted = |chronicle: &Chronicle| {
-        let leases = chronicle.leases().into_iter().filter(|lease| Some(lease.id) != mark);
+        let leases = chronicle.leases().into_iter().filter(|lease| Some(lease.id) != marker);
         let mut leases: Vec<(i64, i64)> =
             leases.map(|lease| (lease.id, if raised.contains(&lease.id) { 0 } else { lease.ttl })).collect();
         leases.sort_unstable();
@@ -261,20 +241,6 @@ fn leases_agree(expected: &Chronicle, found: &Chronicle, target: &Target) -> boo
     sorted(expected) == sorted(found)
 }
 
-async fn digest(chronicle: Chronicle) -> Result<Digest, String> {
-    blocking(move || chronicle.digest(FILLER).map_err(|error| error.to_string())).await
-}
-
-fn described(digest: &Digest) -> Map<String, Value> {
-    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-    let mut told = Map::new();
-    told.insert("revision".into(), digest.revision.into());
-    told.insert("compactRevision".into(), digest.compact_revision.max(0).into());
-    told.insert("keys".into(), digest.keys.into());
-    told.insert("versions".into(), digest.versions.into());
-    told.insert("leases".into(), digest.lease_count.into());
-    told.insert("bytes".into(), digest.bytes.into());
-    told.insert("pairsHash".into(), hex(&digest.pairs).into());
-    told.insert("historyHash".into(), hex(&digest.history).into());
-    told
+async fn digest(chronicle: Chronicle) -> Result<Digest, Error> {
+    blocking(move || Ok(chronicle.digest(FILLER)?)).await
 }

@@ -1,4 +1,4 @@
-//! What is moved: a replica of the source that nobody else knows.
+//! The source of a migration, read into a private local replica.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -9,41 +9,38 @@ use skiff_store::engine::rocks::{RocksEngine, RocksOptions};
 use skiff_store::etcd_snapshot::Checksum;
 use skiff_store::mvcc::{Mvcc, MvccConfig};
 
-use super::blocking;
-use super::following::Following;
-use super::place::Place;
-use crate::util::arguments::Arguments;
-use crate::util::source as files;
+use super::client::Client;
+use super::replica::EtcdReplica;
+use super::{Error, Location, blocking};
+use crate::etcdutl::{self, Input, ReadOptions};
 
-/// A source that is open.
+/// An open source.
 pub(super) enum Source {
-    /// A database, and what follows it.
+    /// An SQL database.
     Database(Reader),
     /// A running etcd.
-    Etcd(Box<Following>),
-    /// Files, which do not change.
-    Files { mvcc: Arc<Mvcc>, _opened: Box<files::Source> },
+    Etcd(Box<EtcdReplica>),
+    /// A data directory or a snapshot, which does not change.
+    Files { mvcc: Arc<Mvcc>, _opened: Box<etcdutl::Source> },
 }
 
 impl Source {
-    /// Reads all that the place holds into a replica below `scratch`.
-    ///
-    /// # Errors
-    /// A sentence.
-    pub(super) async fn open(place: &Place, scratch: &Path, arguments: &Arguments) -> Result<Self, String> {
+    /// Reads everything at `location` into a replica under `scratch`.
+    pub(super) async fn open(location: &Location, scratch: &Path, read: &ReadOptions) -> Result<Self, Error> {
         let dir = scratch.join("source");
-        match place {
-            Place::Database(endpoint) => {
-                // A database that is to be read is not to be made.
+        match location {
+            Location::Database(endpoint) => {
+                // A missing source database is an error; never create it.
                 let options = PoolOptions { create: false, ..PoolOptions::default() };
-                let db = db::connect(endpoint, &options).await.map_err(|e| e.to_string())?;
-                Reader::open(db, dir).await.map(Source::Database).map_err(|error| error.to_string())
+                let db = db::connect(endpoint, &options).await?;
+                Ok(Source::Database(Reader::open(db, dir).await?))
             }
-            Place::Etcd(etcd, login) => {
-                Following::start(etcd, login, dir).await.map(Box::new).map(Source::Etcd)
+            Location::Etcd(endpoint, access) => {
+                let client = Client::connect(endpoint, access).await?;
+                Ok(Source::Etcd(Box::new(EtcdReplica::start(client, dir).await?)))
             }
-            Place::DataDir(path) => opened(files::Place::DataDir(path.clone()), arguments).await,
-            Place::Snapshot(path) => opened(files::Place::Snapshot(path.clone()), arguments).await,
+            Location::DataDir(path) => open_files(Input::DataDir(path.clone()), read.clone()).await,
+            Location::Snapshot(path) => open_files(Input::Snapshot(path.clone()), read.clone()).await,
         }
     }
 
@@ -51,77 +48,65 @@ impl Source {
     pub(super) fn mvcc(&self) -> &Arc<Mvcc> {
         match self {
             Source::Database(reader) => reader.mvcc(),
-            Source::Etcd(following) => following.mvcc(),
+            Source::Etcd(replica) => replica.mvcc(),
             Source::Files { mvcc, .. } => mvcc,
         }
     }
 
-    /// What tells this store from others; 0 where nothing does.
+    /// The ID that distinguishes this store from others; 0 if it has none.
     pub(super) fn identity(&self) -> u64 {
         match self {
             Source::Database(reader) => reader.identity(),
-            Source::Etcd(following) => following.identity(),
+            Source::Etcd(replica) => replica.cluster_id(),
             Source::Files { .. } => 0,
         }
     }
 
-    /// Brings the replica to where the source is now.
-    ///
-    /// # Errors
-    /// A sentence; what passes has been tried again before.
-    pub(super) async fn advance(&mut self) -> Result<(), String> {
+    /// Brings the replica up to the source's current revision. Transient errors are retried.
+    pub(super) async fn advance(&mut self) -> Result<(), Error> {
         match self {
-            Source::Database(reader) => reader.advance().await.map_err(|error| error.to_string()),
-            Source::Etcd(following) => following.advance().await,
+            Source::Database(reader) => Ok(reader.advance().await?),
+            Source::Etcd(replica) => replica.advance().await,
             Source::Files { .. } => Ok(()),
         }
     }
 
-    /// As [`Source::advance`], with what a source does not tell by the way:
-    /// leases without keys.
-    ///
-    /// # Errors
-    /// As [`Source::advance`].
-    pub(super) async fn settle(&mut self) -> Result<(), String> {
-        self.arrive().await?;
+    /// Like [`Source::advance`], and also waits for writes that may still be in flight.
+    pub(super) async fn drain(&mut self) -> Result<(), Error> {
         match self {
-            Source::Etcd(following) => following.settle().await,
-            _ => Ok(()),
-        }
-    }
-
-    /// As [`Source::advance`], and waits for what may still be on its way.
-    ///
-    /// # Errors
-    /// As [`Source::advance`].
-    pub(super) async fn arrive(&mut self) -> Result<(), String> {
-        match self {
-            Source::Database(reader) => reader.settle().await.map_err(|error| error.to_string()),
+            Source::Database(reader) => Ok(reader.settle().await?),
             _ => self.advance().await,
         }
     }
 
-    /// Whether something may still be written to it.
+    /// Like [`Source::drain`], and also fetches what a watch does not report: leases without keys.
+    pub(super) async fn sync_all(&mut self) -> Result<(), Error> {
+        self.drain().await?;
+        match self {
+            Source::Etcd(replica) => replica.sync_leases().await,
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether the source can still be written to.
     pub(super) fn is_live(&self) -> bool {
         !matches!(self, Source::Files { .. })
     }
 }
 
-/// The state in files.
-async fn opened(place: files::Place, arguments: &Arguments) -> Result<Source, String> {
-    let arguments = arguments.clone();
+async fn open_files(input: Input, read: ReadOptions) -> Result<Source, Error> {
     blocking(move || {
-        let opened = files::Source::open(&place, &arguments)?;
+        let opened = etcdutl::Source::open(&input, &read)?;
         Ok(Source::Files { mvcc: opened.state()?.mvcc, _opened: Box::new(opened) })
     })
     .await
 }
 
-/// The state in a snapshot, unpacked in `dir`.
-pub(super) fn unpacked(path: &Path, dir: &Path) -> Result<Arc<Mvcc>, String> {
-    let failed = |error: skiff_store::Error| format!("{}: {error}", path.display());
-    let file = files::open_snapshot(path)?;
-    files::unpack_snapshot(file, Checksum::Compare, dir).map_err(failed)?;
+/// Unpacks a snapshot into `dir` and opens it.
+pub(super) fn open_unpacked(path: &Path, dir: &Path) -> Result<Arc<Mvcc>, etcdutl::Error> {
+    let failed = |error| etcdutl::Error::StoreAt(path.to_owned(), error);
+    let file = etcdutl::open_snapshot(path)?;
+    etcdutl::unpack_snapshot(file, Checksum::Compare, dir).map_err(failed)?;
     let options = RocksOptions { compact: false, ..RocksOptions::default() };
     let engine = RocksEngine::open(dir, &options).map_err(failed)?;
     Mvcc::open(Arc::new(engine), MvccConfig::default()).map_err(failed)
