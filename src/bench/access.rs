@@ -86,7 +86,8 @@ fn timeout(flag: &str, given: &str, default: &str) -> Result<Duration, Exit> {
 impl ServerArgs {
     pub(super) fn access(&self) -> Result<Access, Exit> {
         let connect_timeout = timeout("dial-timeout", &self.dial_timeout, DIAL_TIMEOUT)?;
-        let file = |flag, given| Some(Setting::text(flag, given)).filter(|text| !text.is_empty()).map(Into::into);
+        let file =
+            |flag, given| Some(Setting::text(flag, given)).filter(|text| !text.is_empty()).map(Into::into);
         let skip_verify = self.insecure_skip_tls_verify.as_deref().unwrap_or("false");
         let tls = TlsFiles {
             ca_file: file("cacert", &self.cacert),

@@ -136,7 +136,9 @@ fn peers(args: &CompareArgs) -> Result<(Peer, Peer), Exit> {
     };
     let own = match non_empty(&args.own) {
         Some(path) => existing("own", path)?,
-        None => std::env::current_exe().map_err(|e| format!("failed to locate this binary: {e}; set --own"))?,
+        None => {
+            std::env::current_exe().map_err(|e| format!("failed to locate this binary: {e}; set --own"))?
+        }
     };
     let name = if name == "skiff" { "other skiff" } else { name };
     let theirs = Peer { name: name.to_owned(), program: theirs, binary };

@@ -182,7 +182,10 @@ fn base_plan(workload: Workload, args: &LoadArgs, access: &Access) -> Result<Pla
             0 if workload == Workload::Watch => DEFAULT_WATCHERS,
             count => count,
         },
-        watched_at: access::addresses(args.watch_endpoints.as_deref().unwrap_or_default(), access.tls.is_some())?,
+        watched_at: access::addresses(
+            args.watch_endpoints.as_deref().unwrap_or_default(),
+            access.tls.is_some(),
+        )?,
         prefix: args.prefix.clone(),
         nodes,
         compact: Some(args.compact).filter(|interval| !interval.is_zero()),

@@ -144,12 +144,16 @@ fn prepare(arguments: &[String]) -> Result<(Options, WriteOut), Exit> {
 
 async fn run(options: Options, out: WriteOut) -> Result<(), String> {
     let scratch = ScratchDir::new(options.read.scratch_dir.as_deref()).map_err(|error| error.to_string())?;
-    let report = migrate(&options, scratch.path(), &Progress::new()).await.map_err(|error| error.to_string())?;
+    let report =
+        migrate(&options, scratch.path(), &Progress::new()).await.map_err(|error| error.to_string())?;
     let (keys, versions, revision) = (report.keys, report.versions, report.revision);
     let simple = if options.dry_run {
         format!("would move {keys} keys in {versions} versions at revision {revision}; nothing was changed\n")
     } else {
-        format!("moved {} to {}: {keys} keys at revision {revision}, hashes equal\n", options.from, options.to)
+        format!(
+            "moved {} to {}: {keys} keys at revision {revision}, hashes equal\n",
+            options.from, options.to
+        )
     };
     match out.print(&report, &simple, &[]) {
         Err(Exit::Failed(message)) => Err(message),
@@ -159,10 +163,14 @@ async fn run(options: Options, out: WriteOut) -> Result<(), String> {
 
 impl MigrateArgs {
     fn options(&self) -> Result<Options, Exit> {
-        let from_tls = tls([&self.from_cacert, &self.from_cert, &self.from_key], self.from_insecure_skip_tls_verify);
+        let from_tls =
+            tls([&self.from_cacert, &self.from_cert, &self.from_key], self.from_insecure_skip_tls_verify);
         let to_tls = tls([&self.to_cacert, &self.to_cert, &self.to_key], self.to_insecure_skip_tls_verify);
-        let from = location("from", &self.from, |text| Location::source(text, from_tls, access("FROM", &self.from_user)))?;
-        let to = location("to", &self.to, |text| Location::target(text, to_tls, access("TO", &self.to_user)))?;
+        let from = location("from", &self.from, |text| {
+            Location::source(text, from_tls, access("FROM", &self.from_user))
+        })?;
+        let to =
+            location("to", &self.to, |text| Location::target(text, to_tls, access("TO", &self.to_user)))?;
         let member = matches!(to, Location::DataDir(_))
             .then(|| self.member.node_config(self.data_dir.as_deref().unwrap_or_default()))
             .transpose()

@@ -1,4 +1,4 @@
-//! Asking a running server, and telling how far it is.
+//! Sends a request to a running server, and shows its progress.
 
 use serde::de::DeserializeOwned;
 use skiff_control_plane::join::JoinError;
@@ -6,61 +6,62 @@ use skiff_control_plane::snapshots::{Done, Operation, Request, S3};
 use skiff_control_plane::supervisor::Line;
 use skiff_token::wire::SNAPSHOT;
 
-use super::Asked;
+use super::Invocation;
 use super::progress::Bar;
 use crate::cli::Origin;
 use crate::remote;
 use crate::server::snapshots::{absolute, compression, is_s3_turned_off, s3};
 
-/// Why there is no answer.
-pub(super) enum Failed {
-    /// No server answers.
+/// Why a request failed.
+pub(super) enum CallError {
+    /// No server is reachable.
     Unreachable(String),
-    /// One refused, or it did not work.
-    Told(String),
+    /// The server refused the request, or the operation failed.
+    Other(String),
 }
 
-impl From<Failed> for String {
-    fn from(failed: Failed) -> String {
+impl From<CallError> for String {
+    fn from(failed: CallError) -> String {
         match failed {
-            Failed::Unreachable(problem) => format!(
-                "{problem}; this needs a running server: start it, or name another one with --etcd-server"
+            CallError::Unreachable(error) => format!(
+                "{error}; this needs a running server: start it, or specify another one with --etcd-server"
             ),
-            Failed::Told(problem) => problem,
+            CallError::Other(error) => error,
         }
     }
 }
 
-impl Asked {
-    /// Asks the server; what is not given is as it is set there.
-    pub(super) async fn ask<T: DeserializeOwned>(
+impl Invocation {
+    /// Sends a request. Settings that are not given keep the server's values.
+    pub(super) async fn call<T: DeserializeOwned>(
         &self,
         operation: Operation,
         name: Vec<String>,
         retention: Option<i64>,
-    ) -> Result<T, Failed> {
-        let request = self.request(operation, name, retention).map_err(Failed::Told)?;
-        let body = serde_json::to_vec(&request).map_err(|e| Failed::Told(e.to_string()))?;
+    ) -> Result<T, CallError> {
+        let request = self.request(operation, name, retention).map_err(CallError::Other)?;
+        let body = serde_json::to_vec(&request).map_err(|e| CallError::Other(e.to_string()))?;
         let client = remote::client(&self.settings, "etcd-server", "etcd-token").await.map_err(failed)?;
         let bar = Bar::new();
         let mut last = None;
-        let mut told = |line: &[u8]| match serde_json::from_slice(line) {
+        let mut on_line = |line: &[u8]| match serde_json::from_slice(line) {
             Ok(Line::Progress(step, done, total)) => bar.step(&step, done, total),
             Ok(line) => last = Some(line),
-            // An empty one says that the server lives; one of a newer server nothing to us.
+            // Empty lines are keepalives; unknown lines come from a newer server.
             Err(_) => {}
         };
-        let refused =
-            client.lines(SNAPSHOT, body, &mut told).await.map_err(|e| failed(JoinError::from(e).into()))?;
+        let refused = client
+            .lines(SNAPSHOT, body, &mut on_line)
+            .await
+            .map_err(|e| failed(JoinError::from(e).into()))?;
         drop(bar);
         match (refused, last) {
-            (Some(reply), _) => Err(Failed::Told(reply.message())),
-            (None, Some(Line::Done(value))) => {
-                serde_json::from_value(value).map_err(|e| Failed::Told(format!("the answer is not understood: {e}")))
-            }
-            (None, Some(Line::Failed(problem))) => Err(Failed::Told(problem)),
-            (None, _) => Err(Failed::Told(
-                "the server ended before it was done; its log tells more, and skiff etcd-snapshot ls what there is"
+            (Some(reply), _) => Err(CallError::Other(reply.message())),
+            (None, Some(Line::Done(value))) => serde_json::from_value(value)
+                .map_err(|e| CallError::Other(format!("invalid response from the server: {e}"))),
+            (None, Some(Line::Failed(error))) => Err(CallError::Other(error)),
+            (None, _) => Err(CallError::Other(
+                "the server closed the connection before finishing; check its log and skiff etcd-snapshot ls"
                     .to_owned(),
             )),
         }
@@ -83,7 +84,7 @@ impl Asked {
             }
         }
         if let Some(bucket) = bucket.as_mut().filter(|_| operation == Operation::Prune) {
-            // In a request 0 says that none was given, so "all" is the largest number.
+            // In a request 0 means unset, so "keep all" is sent as the largest number.
             bucket.retention = match (self.settings.given("etcd-s3-retention"), bucket.retention) {
                 (false, _) => 0,
                 (true, 0) => usize::MAX,
@@ -102,25 +103,25 @@ impl Asked {
     }
 }
 
-fn failed(failed: remote::Failed) -> Failed {
+fn failed(failed: remote::Failed) -> CallError {
     match failed {
-        remote::Failed::Call(JoinError::Later(problem)) => Failed::Unreachable(problem),
-        other => Failed::Told(other.to_string()),
+        remote::Failed::Call(JoinError::Later(error)) => CallError::Unreachable(error),
+        other => CallError::Other(other.to_string()),
     }
 }
 
-/// What was done, a line each; what did not go is an error beside it.
-pub(super) fn told(done: Done) -> Result<String, String> {
-    let mut page = String::new();
+/// One line for each saved or deleted snapshot. After a partial failure, prints those and returns the errors.
+pub(super) fn summarize(done: Done) -> Result<String, String> {
+    let mut text = String::new();
     match done.locations.is_empty() {
-        true => done.created.iter().for_each(|name| page.push_str(&format!("{name} saved\n"))),
-        false => done.locations.iter().for_each(|place| page.push_str(&format!("saved {place}\n"))),
+        true => done.created.iter().for_each(|name| text.push_str(&format!("{name} saved\n"))),
+        false => done.locations.iter().for_each(|location| text.push_str(&format!("saved {location}\n"))),
     }
-    done.deleted.iter().for_each(|name| page.push_str(&format!("{name} deleted\n")));
+    done.deleted.iter().for_each(|name| text.push_str(&format!("{name} deleted\n")));
     match done.problems.is_empty() {
-        true => Ok(page),
+        true => Ok(text),
         false => {
-            print!("{page}");
+            print!("{text}");
             Err(done.problems.join("\n"))
         }
     }

@@ -2,20 +2,20 @@
 
 use skiff_control_plane::snapshots::{Done, Operation};
 
-use super::ask::told;
-use super::{Asked, Subcommand};
+use super::client::summarize;
+use super::{Invocation, Subcommand};
 
 pub(super) const DELETE: Subcommand = Subcommand {
     names: &["delete"],
     usage: "<name>...",
     summary: "Delete snapshots, and the changes archived on top of them.",
-    run: |asked| Box::pin(delete(asked)),
+    run: |invocation| Box::pin(delete(invocation)),
 };
 
-async fn delete(asked: &Asked) -> Result<String, String> {
-    if asked.words.is_empty() {
-        return Err("name the snapshots to delete; skiff etcd-snapshot ls tells of them".to_owned());
+async fn delete(invocation: &Invocation) -> Result<String, String> {
+    if invocation.args.is_empty() {
+        return Err("specify the snapshots to delete; skiff etcd-snapshot ls lists them".to_owned());
     }
-    let done: Done = asked.ask(Operation::Delete, asked.words.clone(), None).await?;
-    told(done)
+    let done: Done = invocation.call(Operation::Delete, invocation.args.clone(), None).await?;
+    summarize(done)
 }

@@ -6,22 +6,22 @@ use serde_json::json;
 use skiff_backup::{Change, Error};
 
 use super::progress::Bar;
-use super::{Asked, Subcommand};
+use super::{Invocation, Subcommand};
 
 pub(super) const DIFF: Subcommand = Subcommand {
     names: &["diff"],
     usage: "<older> <newer>",
-    summary: "Tell which keys differ between two snapshots; not their values.",
-    run: |asked| Box::pin(diff(asked)),
+    summary: "List the keys that differ between two snapshots, without their values.",
+    run: |invocation| Box::pin(diff(invocation)),
 };
 
-async fn diff(asked: &Asked) -> Result<String, String> {
-    let [older, newer] = &asked.words[..] else {
-        return Err("name two snapshots; skiff etcd-snapshot ls tells of them".to_owned());
+async fn diff(invocation: &Invocation) -> Result<String, String> {
+    let [older, newer] = &invocation.args[..] else {
+        return Err("specify two snapshots; skiff etcd-snapshot ls lists them".to_owned());
     };
-    let as_json = asked.settings.text("output") == "json";
+    let as_json = invocation.settings.text("output") == "json";
     let (mut added, mut changed, mut removed) = (0_u64, 0_u64, 0_u64);
-    // There may be millions: each is written as it is found.
+    // There may be millions of changes, so they are streamed.
     let mut out = std::io::BufWriter::new(std::io::stdout());
     let mut visit = |change: Change| {
         let (sign, word, pair, count) = match &change {
@@ -37,11 +37,11 @@ async fn diff(asked: &Asked) -> Result<String, String> {
             }
             false => writeln!(out, "{sign} {}", key.escape_debug()),
         };
-        written.map_err(|error| Error::Refused(format!("cannot write the output: {error}")))
+        written.map_err(|error| Error::Refused(format!("failed to write output: {error}")))
     };
-    let compared = asked.repository()?.diff(older, newer, &Bar::new(), &mut visit).await;
+    let compared = invocation.repository()?.diff(older, newer, &Bar::new(), &mut visit).await;
     compared.map_err(|error| error.to_string())?;
-    out.flush().map_err(|error| format!("cannot write the output: {error}"))?;
+    out.flush().map_err(|error| format!("failed to write output: {error}"))?;
     eprintln!("{added} added, {changed} changed, {removed} removed");
     Ok(String::new())
 }

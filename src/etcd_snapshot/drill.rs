@@ -1,25 +1,25 @@
 //! `skiff etcd-snapshot drill`
 
-use super::{Asked, Subcommand, output};
+use super::{Invocation, Subcommand, output};
 use crate::server::drill::drill;
 use crate::server::reset::{NEWEST, Restore, Until};
 
 pub(super) const DRILL: Subcommand = Subcommand {
     names: &["drill"],
     usage: "[<name>]",
-    summary: "Restore the newest snapshot, or this one, on trial, start it and compare what it holds.",
-    run: |asked| Box::pin(run(asked)),
+    summary: "Test a restore: start a temporary member from a snapshot (default: the newest) and verify it.",
+    run: |invocation| Box::pin(run(invocation)),
 };
 
-async fn run(asked: &Asked) -> Result<String, String> {
-    let name = match &asked.words[..] {
+async fn run(invocation: &Invocation) -> Result<String, String> {
+    let name = match &invocation.args[..] {
         [] => NEWEST,
         [name] => name,
-        _ => return Err("name one snapshot, or none for the newest".to_owned()),
+        _ => return Err("specify one snapshot, or none for the newest".to_owned()),
     };
     let wanted = Restore { path: name.to_owned(), until: Until::End };
-    let report = drill(&asked.repository_of(name)?, &asked.layout(), &wanted).await?;
-    Ok(match asked.settings.text("output") {
+    let report = drill(&invocation.repository_of(name)?, &invocation.layout(), &wanted).await?;
+    Ok(match invocation.settings.text("output") {
         "json" => format!("{report:#}\n"),
         "yaml" => output::yaml(&report),
         _ => format!(

@@ -1,47 +1,48 @@
 //! `skiff etcd-snapshot ls`
 
 use serde_json::{Value, json};
+use skiff_console::table;
 use skiff_control_plane::snapshots::{FileList, Operation, SnapshotFile, look};
 
-use super::ask::Failed;
-use super::{Asked, Subcommand, output};
+use super::client::CallError;
+use super::{Invocation, Subcommand, output};
 use crate::server::snapshots::places;
 
 pub(super) const LS: Subcommand = Subcommand {
     names: &["ls", "list", "l"],
     usage: "[-o json|yaml]",
-    summary: "Tell of the snapshots of all servers; of those here if none runs.",
-    run: |asked| Box::pin(ls(asked)),
+    summary: "List the snapshots of all servers, or of this one if no server is running.",
+    run: |invocation| Box::pin(ls(invocation)),
 };
 
-async fn ls(asked: &Asked) -> Result<String, String> {
-    asked.no_words()?;
-    let token = asked.layout().token();
-    let names_a_server = ["etcd-server", "etcd-token"].iter().any(|flag| asked.settings.given(flag));
-    let answer = match token.try_exists() {
+async fn ls(invocation: &Invocation) -> Result<String, String> {
+    invocation.no_args()?;
+    let token = invocation.layout().token();
+    let names_a_server = ["etcd-server", "etcd-token"].iter().any(|flag| invocation.settings.given(flag));
+    let response = match token.try_exists() {
         // A new machine, before a restore.
         Ok(false) if !names_a_server => {
-            Err(Failed::Unreachable(format!("no server is asked: {} is not there", token.display())))
+            Err(CallError::Unreachable(format!("no server was contacted: {} not found", token.display())))
         }
-        _ => asked.ask::<Value>(Operation::List, Vec::new(), None).await,
+        _ => invocation.call::<Value>(Operation::List, Vec::new(), None).await,
     };
-    let (listed, list) = match answer {
+    let (listed, list) = match response {
         Ok(value) => {
             let list = serde_json::from_value(value.clone());
-            (value, list.map_err(|e| format!("the answer is not understood: {e}"))?)
+            (value, list.map_err(|e| format!("invalid response from the server: {e}"))?)
         }
-        // The list is needed most when nothing runs any more.
-        Err(Failed::Unreachable(problem)) => {
-            eprintln!("{problem}\nThese are the snapshots in this server's own places:");
-            let list: FileList = look(&places(&asked.settings, &asked.layout())?).await?;
+        // The list is needed most when no server is running.
+        Err(CallError::Unreachable(error)) => {
+            eprintln!("{error}\nListing this server's snapshot directory and bucket instead:");
+            let list: FileList = look(&places(&invocation.settings, &invocation.layout())?).await?;
             (json!(list), list)
         }
         Err(failed) => return Err(failed.into()),
     };
-    for problem in &list.problems {
-        eprintln!("not asked: {problem}");
+    for error in &list.problems {
+        eprintln!("failed to list: {error}");
     }
-    Ok(match asked.settings.text("output") {
+    Ok(match invocation.settings.text("output") {
         "json" => format!("{listed:#}\n"),
         "yaml" => output::yaml(&listed),
         _ => table(&list.items),
@@ -61,15 +62,15 @@ fn table(files: &[SnapshotFile]) -> String {
             if file.status.revision > 0 { file.status.revision.to_string() } else { "-".to_owned() },
         ]
     }));
-    let mut page = output::columns(&rows);
+    let mut text = table::aligned(&rows);
     for file in failed {
-        let why = file.status.error.as_ref().map_or("", |error| error.message.as_str());
-        page.push_str(&format!(
-            "\nFAILED on {} at {}: {why}\n",
+        let reason = file.status.error.as_ref().map_or("", |error| error.message.as_str());
+        text.push_str(&format!(
+            "\nFAILED on {} at {}: {reason}\n",
             file.spec.node_name, file.status.creation_time
         ));
     }
-    page
+    text
 }
 
 #[cfg(test)]
@@ -77,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn failures_stand_below_what_can_be_restored() {
+    fn failures_are_listed_below_the_table() {
         let file = |ready: bool| {
             json!({
                 "metadata": {"name": "x"},
@@ -87,8 +88,8 @@ mod tests {
             })
         };
         let files: Vec<SnapshotFile> = serde_json::from_value(json!([file(false), file(true)])).unwrap();
-        let page = table(&files);
-        let lines: Vec<&str> = page.lines().collect();
+        let text = table(&files);
+        let lines: Vec<&str> = text.lines().collect();
         assert_eq!(
             lines[1].split_whitespace().collect::<Vec<_>>(),
             ["a-s1-7", "file:///a-s1-7", "5", "2026-01-01T00:00:00Z", "9"]

@@ -1,11 +1,11 @@
-//! `skiff etcd-snapshot`: takes, lists, deletes and checks snapshots of a cluster's data.
+//! `skiff etcd-snapshot`: saves, lists, deletes and verifies snapshots of a cluster's datastore.
 //!
-//! A running server does the work: it is asked as by `skiff token`, with K3s's request. What
-//! only reads snapshots reads them where they are, whether a server runs or not.
+//! Upstream: K3s's `pkg/cli/etcdsnapshot`. Changes are made by a running server, which receives K3s's
+//! request. Subcommands that only read snapshots access the directory or bucket directly, and need no server.
 //!
-//! A subcommand is a file here and a line in [`SUBCOMMANDS`].
+//! Each subcommand has a file here and an entry in [`SUBCOMMANDS`].
 
-mod ask;
+mod client;
 mod delete;
 mod diff;
 mod drill;
@@ -29,7 +29,7 @@ use crate::cli::{Request, Settings, help, nearest};
 use crate::server::snapshots::{places, places_of, repository_of};
 use crate::{USAGE, etcd, process, remote};
 
-/// All of them, as `--help` lists them.
+/// All subcommands, in the order of `--help`.
 pub(crate) const SUBCOMMANDS: &[&Subcommand] = &[
     &save::SAVE,
     &ls::LS,
@@ -41,31 +41,31 @@ pub(crate) const SUBCOMMANDS: &[&Subcommand] = &[
     &restore::RESTORE,
 ];
 
-/// Something that the command does.
+/// A subcommand.
 pub(crate) struct Subcommand {
-    /// Its name, then others.
+    /// Its name, then its aliases.
     pub(crate) names: &'static [&'static str],
-    /// What comes behind its name.
+    /// Its arguments.
     pub(crate) usage: &'static str,
     /// What it does, in one line.
     pub(crate) summary: &'static str,
-    /// Does it; answers what to print.
-    run: for<'a> fn(&'a Asked) -> LocalBoxFuture<'a, Result<String, String>>,
+    /// Runs it, and returns what to print.
+    run: for<'a> fn(&'a Invocation) -> LocalBoxFuture<'a, Result<String, String>>,
 }
 
-/// What was asked for.
-struct Asked {
+/// The parsed command line.
+struct Invocation {
     settings: Settings,
-    /// The words behind the subcommand's name.
-    words: Vec<String>,
+    /// The positional arguments after the subcommand.
+    args: Vec<String>,
 }
 
-impl Asked {
-    /// Refuses words where there are none to be.
-    fn no_words(&self) -> Result<(), String> {
-        match self.words.first() {
+impl Invocation {
+    /// Refuses positional arguments.
+    fn no_args(&self) -> Result<(), String> {
+        match self.args.first() {
             None => Ok(()),
-            Some(word) => Err(format!("{word:?} is no flag; see skiff etcd-snapshot --help")),
+            Some(word) => Err(format!("unexpected argument {word:?}; see skiff etcd-snapshot --help")),
         }
     }
 
@@ -73,12 +73,12 @@ impl Asked {
         Layout::new(Path::new(self.settings.text("data-dir")))
     }
 
-    /// The snapshots where they are, by the settings.
+    /// The configured snapshot directory and bucket.
     fn repository(&self) -> Result<Repository, String> {
-        places(&self.settings, &self.layout())?.repository().map_err(|problem| problem.to_string())
+        places(&self.settings, &self.layout())?.repository().map_err(|error| error.to_string())
     }
 
-    /// Where one snapshot is, by the settings and its name or `s3://` URL.
+    /// The repository that holds one snapshot, given by name or `s3://` URL.
     fn repository_of(&self, snapshot: &str) -> Result<Repository, String> {
         repository_of(&places_of(&self.settings, &self.layout(), snapshot)?, snapshot)
     }
@@ -101,7 +101,7 @@ pub(crate) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
             print!("{}", help::etcd_snapshot());
             return ExitCode::SUCCESS;
         }
-        Err(problem) => return misused(&problem.to_string()),
+        Err(error) => return usage_error(&error.to_string()),
     };
     let Some(name) = words.next() else {
         eprint!("{}", help::etcd_snapshot());
@@ -111,22 +111,22 @@ pub(crate) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
     let Some(subcommand) = SUBCOMMANDS.iter().find(|subcommand| subcommand.names.contains(&name.as_str()))
     else {
         let hint = nearest(&name, names()).map(|name| format!("; did you mean {name}?")).unwrap_or_default();
-        return misused(&format!("there is no subcommand {name:?}{hint}"));
+        return usage_error(&format!("unknown subcommand {name:?}{hint}"));
     };
-    let asked = Asked { settings, words: words.collect() };
-    match remote::wait_for(unless_interrupted((subcommand.run)(&asked))) {
+    let invocation = Invocation { settings, args: words.collect() };
+    match remote::wait_for(unless_interrupted((subcommand.run)(&invocation))) {
         Ok(text) => {
             print!("{text}");
             ExitCode::SUCCESS
         }
-        Err(problem) => {
-            eprintln!("skiff etcd-snapshot {name}: {problem}");
+        Err(error) => {
+            eprintln!("skiff etcd-snapshot {name}: {error}");
             ExitCode::FAILURE
         }
     }
 }
 
-/// Ends with Ctrl-C what it was asked for, and so deletes what that has unpacked.
+/// Cancels the work on Ctrl-C, which deletes its temporary files.
 async fn unless_interrupted(work: LocalBoxFuture<'_, Result<String, String>>) -> Result<String, String> {
     tokio::select! {
         done = work => done,
@@ -134,7 +134,7 @@ async fn unless_interrupted(work: LocalBoxFuture<'_, Result<String, String>>) ->
     }
 }
 
-fn misused(problem: &str) -> ExitCode {
-    eprintln!("skiff etcd-snapshot: {problem}\nSee skiff etcd-snapshot --help.");
+fn usage_error(error: &str) -> ExitCode {
+    eprintln!("skiff etcd-snapshot: {error}\nSee skiff etcd-snapshot --help.");
     ExitCode::from(USAGE)
 }

@@ -1,27 +1,15 @@
-//! Forms of what is told.
+//! YAML output.
 
 use serde_json::Value;
 
-/// Rows as columns that stand below each other.
-pub(super) fn columns<const N: usize>(rows: &[[String; N]]) -> String {
-    let width = |at: usize| rows.iter().map(|row| row[at].chars().count()).max().unwrap_or(0);
-    let widths: [usize; N] = std::array::from_fn(width);
-    let line = |row: &[String; N]| {
-        let cells: Vec<String> =
-            row.iter().zip(widths).map(|(cell, width)| format!("{cell:<width$}")).collect();
-        format!("{}\n", cells.join(" ").trim_end())
-    };
-    rows.iter().map(line).collect()
-}
-
-/// A value as YAML, whose texts may be in JSON's quotes.
+/// Formats a value as YAML, with strings quoted as in JSON.
 pub(super) fn yaml(value: &Value) -> String {
-    let mut page = String::new();
-    block(value, 0, &mut page);
-    page
+    let mut text = String::new();
+    block(value, 0, &mut text);
+    text
 }
 
-fn block(value: &Value, depth: usize, page: &mut String) {
+fn block(value: &Value, depth: usize, text: &mut String) {
     let indent = "  ".repeat(depth);
     let mut entry = |start: String, value: &Value| {
         let inside = match value {
@@ -30,16 +18,16 @@ fn block(value: &Value, depth: usize, page: &mut String) {
             _ => false,
         };
         if inside {
-            page.push_str(&format!("{indent}{start}\n"));
-            block(value, depth + 1, page);
+            text.push_str(&format!("{indent}{start}\n"));
+            block(value, depth + 1, text);
         } else {
-            page.push_str(&format!("{indent}{start} {value}\n"));
+            text.push_str(&format!("{indent}{start} {value}\n"));
         }
     };
     match value {
         Value::Object(fields) => fields.iter().for_each(|(name, value)| entry(format!("{name}:"), value)),
         Value::Array(items) => items.iter().for_each(|item| entry("-".to_owned(), item)),
-        value => page.push_str(&format!("{indent}{value}\n")),
+        value => text.push_str(&format!("{indent}{value}\n")),
     }
 }
 
@@ -51,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn yaml_is_what_the_value_is() {
+    fn yaml_round_trips() {
         let text = yaml(&json!({"a": [], "b": [{"c": "x: \"y\"", "d": {"e": 1}}, true], "f": {}}));
         let read = &YamlLoader::load_from_str(&text).unwrap()[0];
         assert_eq!(read["b"][0]["c"].as_str(), Some("x: \"y\""));

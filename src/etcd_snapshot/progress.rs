@@ -1,25 +1,23 @@
-//! How far something is with a snapshot: a bar on a terminal, lines elsewhere.
+//! The progress of a snapshot operation.
 
 use std::sync::Mutex;
 
 use skiff_backup::Progress;
 
-use crate::datastore::Progress as Shown;
-
-/// Tells it on the standard error.
+/// Reports progress on standard error.
 pub(crate) struct Bar {
-    shown: Shown,
+    progress: skiff_console::Progress,
     step: Mutex<String>,
 }
 
 impl Bar {
     pub(crate) fn new() -> Bar {
-        Bar { shown: Shown::new(), step: Mutex::default() }
+        Bar { progress: skiff_console::Progress::new(), step: Mutex::default() }
     }
 
-    /// So many bytes of so many; 0 for a total that is not known.
+    /// Reports `done` of `total` bytes; a total of 0 is unknown.
     pub(crate) fn step(&self, step: &str, done: u64, total: u64) {
-        let words = match step {
+        let label = match step {
             "wait" => "waiting for another snapshot to end",
             "write" => "writing",
             "copy" => "copying to the bucket",
@@ -27,13 +25,13 @@ impl Bar {
             other => other,
         };
         let mut last = self.step.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-        if *last != words {
-            words.clone_into(&mut last);
-            self.shown.say(words);
+        if *last != label {
+            label.clone_into(&mut last);
+            self.progress.println(label);
         }
         if let Some(percent) = done.min(total).saturating_mul(100).checked_div(total) {
-            self.shown
-                .show(percent, || format!("{words} {} of {} MiB ({percent}%)", done >> 20, total >> 20));
+            self.progress
+                .update(percent, || format!("{label} {} of {} MiB ({percent}%)", done >> 20, total >> 20));
         }
     }
 }

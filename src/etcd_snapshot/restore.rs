@@ -1,9 +1,9 @@
-//! `skiff etcd-snapshot restore`: another name of `skiff server --cluster-reset`. It takes the server's
-//! flags, and the names that `save` has for them.
+//! `skiff etcd-snapshot restore`: an alias of `skiff server --cluster-reset`. It takes the server's flags,
+//! also under the short names that `save` has for them.
 
 use std::process::ExitCode;
 
-use super::{Subcommand, misused};
+use super::{Subcommand, usage_error};
 use crate::cli::flag::Kind;
 use crate::cli::server::SERVER;
 use crate::cli::snapshots::ETCD_SNAPSHOT;
@@ -12,30 +12,30 @@ use crate::server;
 pub(super) const RESTORE: Subcommand = Subcommand {
     names: &["restore"],
     usage: "<name> [flags of skiff server]",
-    summary: "Make a snapshot the cluster's data again: skiff server --cluster-reset \
-              --cluster-reset-restore-path=<name>. \"newest\" is a name too.",
-    run: |_| Box::pin(async { Err(format!("write it before all flags: {USAGE}")) }),
+    summary: "Restore a snapshot; the same as skiff server --cluster-reset \
+              --cluster-reset-restore-path=<name>. <name> may be \"newest\".",
+    run: |_| Box::pin(async { Err(format!("restore must come before all flags: {USAGE}")) }),
 };
 
 const USAGE: &str = "skiff etcd-snapshot restore <name> [flags]";
 
 const HELP: &str = "\
-Restores a snapshot: replaces the cluster's data, and keeps the old data beside it. Stop
+Restores a snapshot: replaces the cluster's data, and keeps the old data next to it. Stop
 all servers first. The same as skiff server --cluster-reset --cluster-reset-restore-path.
 
 Usage:
-  skiff etcd-snapshot restore <name> [flags]   One that ls shows, or \"newest\".
-  skiff etcd-snapshot restore <file> [flags]   A file, also of etcd, K3s and RKE2.
+  skiff etcd-snapshot restore <name> [flags]   A name that ls shows, or \"newest\".
+  skiff etcd-snapshot restore <file> [flags]   A file from Skiff, etcd, K3s or RKE2.
   skiff etcd-snapshot restore s3://BUCKET/FOLDER/NAME --s3 [flags]
-                                               One in a bucket; NAME may be \"newest\".
+                                               An object in S3; NAME may be \"newest\".
 
 It reads the server's config file and takes all flags of skiff server. On a new machine
-it needs --token or --token-file: the token that the cluster had at the snapshot. With
---to-revision or --to-time it stops at an earlier state. The flags of snapshots and S3
-also have the short names that skiff etcd-snapshot --help lists, such as --s3-endpoint.
+it needs --token or --token-file: the cluster's token at the time of the snapshot. With
+--to-revision or --to-time it restores to that point in time. The snapshot and S3 flags
+also accept the short names that skiff etcd-snapshot --help lists, such as --s3-endpoint.
 ";
 
-/// Runs it with what stands behind its name.
+/// Runs the subcommand with the arguments after its name.
 pub(super) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
     let (flags, words) = server_flags(arguments);
     if flags.iter().any(|flag| ["-h", "--help", "-help"].contains(&flag.as_str())) {
@@ -44,13 +44,13 @@ pub(super) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
     }
     let mut words = words.into_iter();
     let Some(path) = words.next() else {
-        return misused(&format!("name the snapshot: {USAGE}; skiff etcd-snapshot ls tells of them"));
+        return usage_error(&format!("specify the snapshot: {USAGE}; skiff etcd-snapshot ls lists them"));
     };
     let reset = ["--cluster-reset".to_owned(), format!("--cluster-reset-restore-path={path}")];
     server::main(reset.into_iter().chain(flags).chain(words))
 }
 
-/// Splits arguments into flags with their values, under the server's names, and other words.
+/// Splits arguments into flags with their values, under the server's names, and positional arguments.
 fn server_flags(mut arguments: impl Iterator<Item = String>) -> (Vec<String>, Vec<String>) {
     let (mut flags, mut words) = (Vec::new(), Vec::new());
     while let Some(argument) = arguments.next() {
@@ -70,7 +70,7 @@ fn server_flags(mut arguments: impl Iterator<Item = String>) -> (Vec<String>, Ve
                     flags.extend(arguments.next());
                 }
             }
-            // The server names it as unknown.
+            // The server reports it as unknown.
             None => flags.push(argument),
         }
     }
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn every_short_name_of_save_is_taken() {
+    fn every_short_flag_of_save_is_accepted() {
         for flag in ETCD_SNAPSHOT.flags.iter().filter(|flag| flag.name.starts_with("etcd-s")) {
             for alias in flag.aliases.iter().filter(|alias| alias.len() > 1) {
                 assert_eq!(split(&format!("--{alias}=x")).0, format!("--{}=x", flag.name));
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn values_stay_as_they_are_and_the_name_may_stand_anywhere() {
+    fn values_are_unchanged_and_the_name_may_be_anywhere() {
         let (flags, words) = split("--s3 name --s3-secret-key --dir --etcd-token=a=b -d x --nonsense");
         assert_eq!(flags, "--etcd-s3 --etcd-s3-secret-key --dir --token=a=b --data-dir x --nonsense");
         assert_eq!(words, "name");

@@ -2,19 +2,19 @@
 
 use skiff_control_plane::snapshots::{Done, Operation};
 
-use super::ask::told;
-use super::{Asked, Subcommand};
+use super::client::summarize;
+use super::{Invocation, Subcommand};
 
 pub(super) const SAVE: Subcommand = Subcommand {
     names: &["save"],
     usage: "[--name NAME]",
-    summary: "Take a snapshot now, and read it back.",
-    run: |asked| Box::pin(save(asked)),
+    summary: "Take a snapshot now, and verify it.",
+    run: |invocation| Box::pin(save(invocation)),
 };
 
-async fn save(asked: &Asked) -> Result<String, String> {
-    asked.no_words()?;
-    let name = asked.settings.text("name").to_owned();
-    let done: Done = asked.ask(Operation::Save, vec![name], None).await?;
-    told(done)
+async fn save(invocation: &Invocation) -> Result<String, String> {
+    invocation.no_args()?;
+    let name = invocation.settings.text("name").to_owned();
+    let done: Done = invocation.call(Operation::Save, vec![name], None).await?;
+    summarize(done)
 }

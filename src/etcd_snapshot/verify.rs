@@ -3,26 +3,26 @@
 use serde_json::json;
 
 use super::progress::Bar;
-use super::{Asked, Subcommand, output};
+use super::{Invocation, Subcommand, output};
 
 pub(super) const VERIFY: Subcommand = Subcommand {
     names: &["verify"],
     usage: "<name>...",
-    summary: "Read snapshots to their end, in the folder and the bucket, and check them.",
-    run: |asked| Box::pin(verify(asked)),
+    summary: "Read and verify every copy of the snapshots, local and in S3.",
+    run: |invocation| Box::pin(verify(invocation)),
 };
 
-async fn verify(asked: &Asked) -> Result<String, String> {
-    if asked.words.is_empty() {
-        return Err("name the snapshots to check; skiff etcd-snapshot ls tells of them".to_owned());
+async fn verify(invocation: &Invocation) -> Result<String, String> {
+    if invocation.args.is_empty() {
+        return Err("specify the snapshots to verify; skiff etcd-snapshot ls lists them".to_owned());
     }
-    let repository = asked.repository()?;
+    let repository = invocation.repository()?;
     let mut reports = Vec::new();
-    let mut problems = Vec::new();
-    for name in &asked.words {
+    let mut errors = Vec::new();
+    for name in &invocation.args {
         match repository.verify(name, &Bar::new()).await {
             Ok(report) => reports.push((name, report)),
-            Err(error) => problems.push(format!("{name}: {error}")),
+            Err(error) => errors.push(format!("{name}: {error}")),
         }
     }
     let values = reports.iter().map(|(name, report)| {
@@ -35,7 +35,7 @@ async fn verify(asked: &Asked) -> Result<String, String> {
             "totalSize": report.total_size,
         })
     });
-    let page = match asked.settings.text("output") {
+    let text = match invocation.settings.text("output") {
         "json" => format!("{:#}\n", json!(values.collect::<Vec<_>>())),
         "yaml" => output::yaml(&json!(values.collect::<Vec<_>>())),
         _ => reports
@@ -52,11 +52,11 @@ async fn verify(asked: &Asked) -> Result<String, String> {
             })
             .collect(),
     };
-    match problems.is_empty() {
-        true => Ok(page),
+    match errors.is_empty() {
+        true => Ok(text),
         false => {
-            print!("{page}");
-            Err(problems.join("\n"))
+            print!("{text}");
+            Err(errors.join("\n"))
         }
     }
 }

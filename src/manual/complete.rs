@@ -1,45 +1,53 @@
-//! What may come next on a command line.
+//! Computes completions at run time, from the clap tree.
 
-use super::catalogue::{Command, Described, commands, words};
-use crate::cli::flag::Kind;
+use clap::builder::StyledStr;
+use clap::{Arg, Command};
 
-/// A way to go on.
+use super::tree::{self, Flags};
+use crate::util::parse::{find_flag, takes_next};
+
+/// A possible completion.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Candidate {
-    /// What replaces the word that is being typed.
+    /// What replaces the current word.
     pub(super) text: String,
-    /// What it does; may be empty.
+    /// Its description; may be empty.
     pub(super) about: String,
 }
 
-/// The candidates for the last of the words behind `skiff`, which may be empty. None
-/// where a file or a text of the user's own is wanted.
+impl Candidate {
+    fn new(text: String, about: Option<&StyledStr>) -> Self {
+        Self { text, about: about.map(ToString::to_string).unwrap_or_default() }
+    }
+}
+
+/// The candidates for the last of the words after `skiff`, which may be empty. There are none where a file
+/// name or free text is expected.
 pub(super) fn candidates(typed: &[String]) -> Vec<Candidate> {
     let (typed, split) = join_values(typed);
     let Some((current, before)) = typed.split_last() else { return Vec::new() };
-    let commands = commands();
-    let (name, at_words) = command_of(&commands, before);
-    let command = commands.iter().find(|command| command.name == name);
-    let found = match (value_of(command, before, current), command) {
-        (Some((flag, typed)), _) => {
-            // Where the shell sees a flag and its value as one word, both are replaced.
-            let prefix = current.strip_suffix(typed).filter(|_| !split).unwrap_or_default();
-            let values = values(flag).iter().filter(|value| value.starts_with(typed));
-            return values
-                .map(|value| Candidate { text: format!("{prefix}{value}"), about: String::new() })
-                .collect();
-        }
-        (None, Some(command)) if current.starts_with('-') => flags(command),
-        (None, _) if at_words => {
-            words(&commands, &name).into_iter().map(|(text, about)| Candidate { text, about }).collect()
-        }
-        (None, _) => Vec::new(),
-    };
-    found.into_iter().filter(|candidate| candidate.text.starts_with(current.as_str())).collect()
+    let root = tree::skiff(Flags::Effective);
+    let (command, only_names) = command_of(&root, before);
+    if let Some((flag, typed)) = value_of(command, before, current) {
+        // If the shell sees `--flag=value` as one word, the candidate replaces all of it.
+        let prefix = current.strip_suffix(typed).filter(|_| !split).unwrap_or_default();
+        let values = values(flag).into_iter().filter(|value| value.starts_with(typed));
+        return values.map(|value| Candidate::new(format!("{prefix}{value}"), None)).collect();
+    }
+    let mut found = Vec::new();
+    if current.starts_with('-') {
+        let flag = |arg: &Arg| Some(Candidate::new(format!("--{}", arg.get_long()?), arg.get_help()));
+        found.extend(command.get_arguments().filter_map(flag));
+        found.push(Candidate { text: "--help".to_owned(), about: "Print help".to_owned() });
+    } else if only_names {
+        found.extend(command.get_subcommands().map(|sub| Candidate::new(sub.to_string(), sub.get_about())));
+        found.extend(command.get_positionals().flat_map(choices).map(|text| Candidate::new(text, None)));
+    }
+    found.retain(|candidate| candidate.text.starts_with(current.as_str()));
+    found
 }
 
-/// bash makes three words of `--flag=value`. Puts them together, and tells if the last
-/// one was such.
+/// bash splits `--flag=value` into three words. Joins them, and returns whether the last word was split.
 fn join_values(typed: &[String]) -> (Vec<String>, bool) {
     let mut joined: Vec<String> = Vec::new();
     let mut split = false;
@@ -59,56 +67,37 @@ fn join_values(typed: &[String]) -> (Vec<String>, bool) {
     (joined, split)
 }
 
-/// The command that the words begin with, and whether nothing but its words was typed.
-fn command_of(commands: &[Command], typed: &[String]) -> (String, bool) {
-    let mut name = "skiff".to_owned();
-    // `skiff help etcd` asks about `skiff etcd`.
-    let typed = typed.strip_prefix(&["help".to_owned()]).unwrap_or(typed);
-    for word in typed {
-        let longer = format!("{name} {word}");
-        let below = format!("{longer} ");
-        if !commands.iter().any(|command| command.name == longer || command.name.starts_with(&below)) {
-            return (name, false);
+/// The command that the words start with, and whether all of them are command names.
+fn command_of<'a>(root: &'a Command, typed: &[String]) -> (&'a Command, bool) {
+    let mut command = root;
+    // `skiff help etcd` completes like `skiff etcd`.
+    for word in typed.strip_prefix(&["help".to_owned()]).unwrap_or(typed) {
+        match command.find_subcommand(word) {
+            Some(subcommand) => command = subcommand,
+            None => return (command, false),
         }
-        name = longer;
     }
-    (name, true)
+    (command, true)
 }
 
-/// The flag whose value is being typed, and what there is of the value.
-fn value_of<'a>(
-    command: Option<&'a Command>,
-    before: &[String],
-    current: &'a str,
-) -> Option<(&'a Described, &'a str)> {
-    let find = |typed: &str| {
-        let name = typed.strip_prefix("--").or_else(|| typed.strip_prefix('-'))?;
-        command?.flags.iter().find(|flag| flag.names.contains(&name))
-    };
-    if let Some((flag, value)) = current.split_once('=') {
-        return find(flag).map(|flag| (flag, value));
-    }
-    let flag = find(before.last()?)?;
-    // As with Go's flags, a switch never takes the next word.
-    (flag.kind != Kind::Bool).then_some((flag, current))
-}
-
-fn values(flag: &Described) -> &'static [&'static str] {
-    match flag.kind {
-        Kind::Choice(words) => words,
-        Kind::Bool => &["true", "false"],
-        _ => &[],
+/// The flag whose value is being typed, and the value so far.
+fn value_of<'a>(command: &'a Command, before: &[String], current: &'a str) -> Option<(&'a Arg, &'a str)> {
+    let find =
+        |typed: &str| find_flag(command, typed.strip_prefix("--").or_else(|| typed.strip_prefix('-'))?);
+    match current.split_once('=') {
+        Some((flag, value)) => Some((find(flag)?, value)),
+        None => find(before.last()?).filter(|flag| takes_next(flag)).map(|flag| (flag, current)),
     }
 }
 
-/// The flags that do something.
-fn flags(command: &Command) -> Vec<Candidate> {
-    let flags = command.flags.iter().filter(|flag| flag.applies);
-    let shown =
-        flags.map(|flag| Candidate { text: format!("--{}", flag.names[0]), about: flag.text.clone() });
-    shown
-        .chain([Candidate { text: "--help".to_owned(), about: "Tell what the command does.".to_owned() }])
-        .collect()
+fn values(flag: &Arg) -> Vec<String> {
+    if takes_next(flag) { choices(flag) } else { vec!["true".to_owned(), "false".to_owned()] }
+}
+
+/// The values that an argument accepts, if it has a fixed set.
+pub(super) fn choices(arg: &Arg) -> Vec<String> {
+    let values = arg.get_value_parser().possible_values().into_iter().flatten();
+    values.map(|value| value.get_name().to_owned()).collect()
 }
 
 #[cfg(test)]
@@ -125,6 +114,7 @@ mod tests {
         assert_eq!(texts("cert"), ["certificate"]);
         assert_eq!(texts("help cert"), ["certificate"]);
         assert_eq!(texts("etcd util snapshot re"), ["restore"]);
+        assert_eq!(texts("completion "), ["bash", "zsh", "fish"]);
         assert_eq!(texts("token de"), ["delete"]);
         assert!(texts("").contains(&"server".to_owned()));
     }
@@ -134,7 +124,7 @@ mod tests {
         assert_eq!(texts("etcd --heartb"), ["--heartbeat-interval"]);
         assert_eq!(texts("server --heartb"), [""; 0]);
         assert_eq!(texts("token create --tt"), ["--ttl"]);
-        // What only is accepted is not offered.
+        // Flags without an effect are not offered.
         assert_eq!(texts("server --vmod"), [""; 0]);
         assert_eq!(texts("agent --server x --node-n"), ["--node-name"]);
     }
@@ -146,7 +136,7 @@ mod tests {
         assert_eq!(texts("certificate check --output = ya"), ["yaml"], "as bash splits it");
         assert_eq!(texts("certificate check --output ="), ["text", "table", "json", "yaml"]);
         assert_eq!(texts("etcd --pre-vote=f"), ["--pre-vote=false"]);
-        // A value is no command, and a file is the shell's business.
+        // A value is not a command, and file names are left to the shell.
         assert_eq!(texts("etcd --name ut"), [""; 0]);
         assert_eq!(texts("etcd --data-dir "), [""; 0]);
         assert_eq!(texts("etcd --data-dir x ut"), [""; 0]);

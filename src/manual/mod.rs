@@ -1,89 +1,81 @@
-//! What `skiff` knows of its own commands, for shells and readers: completion, and
-//! manual pages. Both come from the tables of flags and from what `--help` prints.
+//! `skiff completion` and `skiff man`, both generated from one clap tree.
 //!
-//! * `catalogue`: all commands in one form.
-//! * `complete`: what may come next on a command line. Shells ask at each press of the
-//!   key, so that they never know of another version than the one that runs.
-//! * `shells`: the few lines with which each asks.
-//! * `page`: a manual page.
+//! * `tree`: all commands, from the flag tables and from the commands that clap parses.
+//! * `shells`: completion scripts (`clap_complete`), and their installation.
+//! * `complete`: the hidden command that computes completions at run time.
+//! * `page`: manual pages (`clap_mangen`).
 
-mod catalogue;
 mod complete;
 mod page;
 mod shells;
+mod tree;
 
 use std::path::Path;
 use std::process::ExitCode;
 
+use clap::{Args, Command};
 pub(crate) use shells::{COMPLETE, complete};
 
-use crate::cli::flag::Kind;
-use crate::util::arguments::{Arguments, Flag};
-use crate::util::{self, Problem, output};
+use self::shells::Shell;
+use crate::util::parse::parse;
+use crate::util::{self, Exit, output};
 
-/// The flags of `skiff completion`.
-static COMPLETION_FLAGS: &[&Flag] = &[&Flag {
-    name: "install",
-    short: Some("i"),
-    kind: Kind::Bool,
-    default: "false",
-    help: "Load it in every new shell of this user: adds a line to the shell's own file.",
-}];
-
-fn completion_help() -> String {
-    let usage = "\
-Prints what a shell needs to complete the commands and flags of skiff.
-
-Usage:
-  skiff completion bash            For bash: source <(skiff completion bash)
+const COMPLETION_USAGE: &str = "\
+skiff completion bash            For bash: source <(skiff completion bash)
   skiff completion zsh             For zsh: source <(skiff completion zsh)
   skiff completion fish            For fish: skiff completion fish | source
-  skiff completion bash --install  For all shells from now on.
-";
-    format!("{usage}\nFlags:\n{}", util::help::flags(COMPLETION_FLAGS))
+  skiff completion bash --install  Load it in every new shell.";
+
+#[derive(Debug, Args)]
+struct CompletionArgs {
+    /// The shell
+    shell: Shell,
+    /// Add a line to the user's shell startup file, so that new shells load the script
+    #[arg(short, long)]
+    install: bool,
 }
 
-fn man_help() -> String {
-    "\
-Writes the manual pages of skiff and of each of its commands.
+#[derive(Debug, Args)]
+struct ManArgs {
+    /// Output directory, such as /usr/local/share/man/man1
+    directory: String,
+}
 
-Usage:
-  skiff man <folder>                   Such as /usr/local/share/man/man1.
-"
-    .to_owned()
+fn completion_command() -> Command {
+    CompletionArgs::augment_args(Command::new("completion"))
+        .about("Print a shell completion script for the commands and flags of skiff")
+        .override_usage(COMPLETION_USAGE)
+}
+
+fn man_command() -> Command {
+    ManArgs::augment_args(Command::new("man"))
+        .about("Write the manual pages of skiff and its commands")
+        .override_usage("skiff man <directory>")
 }
 
 /// Runs `skiff completion`.
 pub(crate) fn completion(arguments: impl Iterator<Item = String>) -> ExitCode {
-    let run = || {
-        let arguments = Arguments::parse(&arguments.collect::<Vec<_>>(), COMPLETION_FLAGS)?;
-        if arguments.help() {
-            return output::print(&completion_help());
-        }
-        let shell = shells::find(arguments.word("a shell: bash, zsh or fish")?)?;
-        match arguments.bool("install") {
-            true => output::print(&shell.install()?),
-            false => output::print(shell.script),
-        }
+    let run = |args: CompletionArgs| match args.install {
+        true => output::print(&args.shell.install()?),
+        false => output::print(&args.shell.script()),
     };
-    util::finish("skiff completion", run())
+    util::finish(
+        "skiff completion",
+        parse(completion_command(), &arguments.collect::<Vec<_>>()).and_then(run),
+    )
 }
 
 /// Runs `skiff man`.
 pub(crate) fn pages(arguments: impl Iterator<Item = String>) -> ExitCode {
-    let run = || {
-        let arguments = Arguments::parse(&arguments.collect::<Vec<_>>(), &[])?;
-        if arguments.help() {
-            return output::print(&man_help());
+    let run = |ManArgs { directory }| {
+        let root = tree::skiff(tree::Flags::All);
+        let pages = page::pages(&root);
+        for page in &pages {
+            let path = Path::new(&directory).join(format!("{}.1", page.name));
+            let written = page.render(&pages).and_then(|source| std::fs::write(&path, source));
+            written.map_err(|e| Exit::Failed(format!("failed to write {}: {e}", path.display())))?;
         }
-        let folder = Path::new(arguments.word("the folder to write to")?);
-        let commands = catalogue::commands();
-        for command in &commands {
-            let path = folder.join(format!("{}.1", command.page_name()));
-            std::fs::write(&path, page::page(command, &commands))
-                .map_err(|e| Problem::Failed(format!("cannot write {}: {e}", path.display())))?;
-        }
-        output::print(&format!("{} pages are in {}\n", commands.len(), folder.display()))
+        output::print(&format!("{} pages written to {directory}\n", pages.len()))
     };
-    util::finish("skiff man", run())
+    util::finish("skiff man", parse(man_command(), &arguments.collect::<Vec<_>>()).and_then(run))
 }

@@ -1,129 +1,110 @@
-//! A manual page, in the form `man` reads.
+//! Manual pages, rendered by `clap_mangen`.
 
-use super::catalogue::{Command, Described, words};
+use std::io;
 
-/// The page of a command.
-pub(super) fn page(command: &Command, all: &[Command]) -> String {
-    let title = command.page_name();
-    let mut page = format!(
-        ".TH {} 1 \"\" \"skiff {}\" \"Skiff\"\n.SH NAME\n{} \\- {}\n",
-        escaped(&title.to_uppercase()),
-        env!("CARGO_PKG_VERSION"),
-        escaped(&title),
-        escaped(&command.summary())
-    );
-    let (usage, texts): (Vec<&str>, Vec<&str>) =
-        command.about.split("\n\n").partition(|part| part.starts_with("Usage:\n"));
-    page.push_str(".SH SYNOPSIS\n");
-    for part in usage {
-        page.push_str(&verbatim(part.trim_start_matches("Usage:\n")));
-    }
-    page.push_str(".SH DESCRIPTION\n");
-    for (number, text) in texts.into_iter().enumerate() {
-        if number > 0 {
-            page.push_str(".PP\n");
-        }
-        page.push_str(&paragraph(text));
-    }
-    let mut heading = "";
-    for flag in &command.flags {
-        if heading.is_empty() {
-            page.push_str(".SH OPTIONS\n");
-        }
-        if heading != flag.heading {
-            heading = flag.heading;
-            page.push_str(&format!(".SS {}\n", escaped(heading)));
-        }
-        page.push_str(&option(flag));
-    }
-    page.push_str(&see_also(command, all));
-    page
+use clap::{Arg, Command};
+use clap_mangen::Man;
+use clap_mangen::roff::Roff;
+
+use super::complete::choices;
+use crate::util::parse::takes_next;
+
+/// A manual page.
+pub(super) struct Page<'a> {
+    /// Such as `skiff-etcd-util-status`.
+    pub(super) name: String,
+    command: &'a Command,
+    /// The name of the nearest page above this one.
+    parent: Option<String>,
 }
 
-fn option(flag: &Described) -> String {
-    let variable =
-        flag.variable.as_ref().map(|name| format!("\nVariable: {}.", escaped(name))).unwrap_or_default();
-    format!(
-        ".TP\n.BI \\-\\-{} \" {}\"\n{}{variable}\n",
-        escaped(flag.names[0]),
-        flag.kind.placeholder(),
-        escaped(&flag.text)
-    )
+/// The pages of a command and of everything below it.
+pub(super) fn pages(root: &Command) -> Vec<Page<'_>> {
+    let mut pages = Vec::new();
+    collect(root, root.get_name().to_owned(), None, &mut pages);
+    pages
 }
 
-/// The command above, and those below.
-fn see_also(command: &Command, all: &[Command]) -> String {
-    let above = all.iter().rfind(|other| command.name.starts_with(&format!("{} ", other.name)));
-    let below = words(all, &command.name).into_iter().flat_map(|(word, _)| {
-        let name = format!("{} {word}", command.name);
-        let group = format!("{name} ");
-        all.iter().filter(move |other| other.name == name || other.name.starts_with(&group))
-    });
-    // Those two levels below are in the pages between.
-    let below: Vec<&Command> = below.collect();
-    let direct =
-        below.iter().filter(|one| !below.iter().any(|two| one.name.starts_with(&format!("{} ", two.name))));
-    let pages: Vec<String> = above
-        .into_iter()
-        .chain(direct.copied())
-        .map(|other| format!(".BR {} (1)", escaped(&other.page_name())))
-        .collect();
-    format!(".SH SEE ALSO\n{}\n", pages.join(" ,\n"))
-}
-
-/// A heading's examples and tables stay as they are; text flows.
-fn paragraph(text: &str) -> String {
-    let mut out = String::new();
-    let mut lines = text.lines().peekable();
-    while let Some(line) = lines.next() {
-        if !line.starts_with(' ') {
-            out.push_str(&format!("{}\n", escaped(line)));
-            continue;
-        }
-        let mut block = format!("{line}\n");
-        while let Some(line) = lines.next_if(|line| line.starts_with(' ')) {
-            block.push_str(&format!("{line}\n"));
-        }
-        out.push_str(&verbatim(&block));
+fn collect<'a>(command: &'a Command, name: String, mut parent: Option<String>, pages: &mut Vec<Page<'a>>) {
+    // A command has a page if it has a usage of its own and is more than a group of subcommands.
+    if command.get_overridden_usage().is_some() && !command.is_subcommand_required_set() {
+        pages.push(Page { name: name.clone(), command, parent: parent.replace(name.clone()) });
     }
-    out
-}
-
-fn verbatim(text: &str) -> String {
-    let lines: String = text.lines().map(|line| format!("{}\n", escaped(line))).collect();
-    format!(".nf\n{lines}.fi\n")
-}
-
-/// Text as text: no requests, and dashes that can be copied.
-fn escaped(text: &str) -> String {
-    let text = text.replace('\\', "\\e").replace('-', "\\-");
-    match text.starts_with(['.', '\'']) {
-        true => format!("\\&{text}"),
-        false => text,
+    for subcommand in command.get_subcommands() {
+        collect(subcommand, format!("{name}-{}", subcommand.get_name()), parent.clone(), pages);
     }
+}
+
+impl Page<'_> {
+    /// The roff source. `all` are the pages that it may refer to.
+    pub(super) fn render(&self, all: &[Page<'_>]) -> io::Result<Vec<u8>> {
+        let mut command = self.command.clone().display_name(&self.name).mut_args(inline_choices);
+        if command.get_long_about().is_none() {
+            let about = command.get_about().map(|about| format!("{about}.")).unwrap_or_default();
+            let details = command.get_after_help().map(|text| format!("\n\n{text}")).unwrap_or_default();
+            command = command.long_about(about + &details);
+        }
+        let man = Man::new(command.disable_help_flag(true))
+            .title(self.name.to_uppercase())
+            // No date, so that builds are reproducible. roff needs the quotes to keep the empty field.
+            .date("\"\"")
+            .source(concat!("skiff ", env!("CARGO_PKG_VERSION")))
+            .manual("Skiff");
+        let mut out = Vec::new();
+        man.render_title(&mut out)?;
+        man.render_name_section(&mut out)?;
+        man.render_synopsis_section(&mut out)?;
+        man.render_description_section(&mut out)?;
+        man.render_options_section(&mut out)?;
+        let mut see_also = Roff::new();
+        see_also.control("SH", ["SEE ALSO"]);
+        let related = self.related(all);
+        for (index, name) in related.iter().enumerate() {
+            see_also.control("BR", [*name, if index + 1 < related.len() { "(1)," } else { "(1)" }]);
+        }
+        see_also.to_writer(&mut out)?;
+        Ok(out)
+    }
+
+    /// The page above, and those directly below.
+    fn related<'a>(&'a self, all: &'a [Page<'_>]) -> Vec<&'a str> {
+        let children = all.iter().filter(|page| page.parent.as_ref() == Some(&self.name));
+        self.parent.iter().chain(children.map(|page| &page.name)).map(String::as_str).collect()
+    }
+}
+
+/// Lists the choices of an argument in its text, as the flag tables do, instead of as bullets.
+fn inline_choices(arg: Arg) -> Arg {
+    let choices = choices(&arg);
+    if choices.is_empty() || !takes_next(&arg) || arg.is_hide_possible_values_set() {
+        return arg;
+    }
+    let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
+    arg.help(format!("{help}. One of {}.", choices.join(", "))).hide_possible_values(true)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::catalogue::commands;
+    use super::super::tree::{Flags, skiff};
     use super::*;
 
     #[test]
-    fn no_line_of_text_is_taken_for_a_request() {
-        assert_eq!(escaped(".SH x"), "\\&.SH x");
-        assert_eq!(escaped("a\\b --c"), "a\\eb \\-\\-c");
+    fn pages_refer_to_those_above_and_below() {
+        let root = skiff(Flags::All);
+        let all = pages(&root);
+        let related = |name: &str| all.iter().find(|page| page.name == name).expect("a page").related(&all);
+        assert_eq!(related("skiff-server"), ["skiff"]);
+        assert_eq!(related("skiff-etcd"), ["skiff", "skiff-etcd-util"]);
+        assert_eq!(related("skiff-etcd-util-dump-log"), ["skiff-etcd-util"]);
+        assert!(related("skiff").contains(&"skiff-datastore-migrate"));
+        assert!(!related("skiff").iter().any(|name| name.contains("util")));
     }
 
     #[test]
-    fn pages_name_those_above_and_below() {
-        let all = commands();
-        let of = |name: &str| {
-            let command = all.iter().find(|command| command.name == name).expect("a command");
-            let page = page(command, &all);
-            page.split_once(".SH SEE ALSO\n").expect("a chapter").1.to_owned()
-        };
-        assert_eq!(of("skiff server"), ".BR skiff (1)\n");
-        assert_eq!(of("skiff etcd"), ".BR skiff (1) ,\n.BR skiff\\-etcd\\-util (1)\n");
-        assert!(of("skiff").contains("datastore\\-migrate") && !of("skiff").contains("util"));
+    fn text_is_never_taken_for_a_request() {
+        let command = Command::new("x").override_usage("x").about("x").long_about(".SH y\na\\b --c");
+        let all = pages(&command);
+        let page = String::from_utf8(all[0].render(&all).unwrap()).unwrap();
+        assert!(page.contains("\n\\&.SH y\n") && page.contains("b \\-\\-c"), "{page}");
     }
 }

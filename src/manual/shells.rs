@@ -1,126 +1,117 @@
-//! Shells, and how each asks for completion.
+//! Completion scripts, and their installation.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use super::complete::{Candidate, candidates};
-use crate::cli::nearest;
-use crate::util::{self, Problem, output};
+use clap::ValueEnum;
+use clap_complete::aot;
 
-/// The command by which shells ask: the shell's name and the words typed so far follow.
+use super::complete::{Candidate, candidates};
+use super::tree::{self, Flags};
+use crate::util::{self, Exit, output};
+
+/// The hidden command that takes a shell's name and the words typed so far, and prints the candidates.
+/// Scripts that earlier releases installed call it for every completion.
 pub(crate) const COMPLETE: &str = "__complete";
 
-/// A shell.
-pub(super) struct Shell {
-    name: &'static str,
-    /// What makes it ask.
-    pub(super) script: &'static str,
-    /// The file it reads when it starts, below the user's home.
-    file: &'static str,
-    /// What loads the script there.
-    load: &'static str,
-    /// How a candidate is told.
-    shown: fn(&Candidate) -> String,
+/// `clap_complete`'s bash script does not complete `--flag=value`, which bash splits at the `=`.
+const BASH_EXTRA: &str = r#"
+_skiff_dispatch() {
+    if [[ "${COMP_WORDS[COMP_CWORD]}" == = || "${COMP_WORDS[COMP_CWORD-1]}" == = ]]; then
+        mapfile -t COMPREPLY < <("$1" __complete bash "${COMP_WORDS[@]:1:COMP_CWORD}" 2>/dev/null)
+    else
+        _skiff "$@"
+    fi
 }
+complete -o default -F _skiff_dispatch skiff
+"#;
 
-static SHELLS: [Shell; 3] = [
-    Shell {
-        name: "bash",
-        script: r#"# Completion of skiff for bash: source <(skiff completion bash)
-_skiff() {
-    mapfile -t COMPREPLY < <("$1" __complete bash "${COMP_WORDS[@]:1:COMP_CWORD}" 2>/dev/null)
-}
-complete -o default -F _skiff skiff
-"#,
-        file: ".bashrc",
-        load: "source <(skiff completion bash)",
-        shown: |candidate| candidate.text.clone(),
-    },
-    Shell {
-        name: "zsh",
-        script: r#"#compdef skiff
-# Completion of skiff for zsh: source <(skiff completion zsh), behind compinit; or this
-# as a file _skiff in a folder of $fpath.
-_skiff() {
-    local -a found
-    found=("${(@f)$("${words[1]}" __complete zsh "${(@)words[2,CURRENT]}" 2>/dev/null)}")
-    if [[ -n "$found" ]]; then _describe skiff found; else _files; fi
-}
-if [[ "$funcstack[1]" == _skiff ]]; then _skiff "$@"; else compdef _skiff skiff; fi
-"#,
-        file: ".zshrc",
-        load: "source <(skiff completion zsh)",
-        shown: |candidate| match candidate.about.as_str() {
-            "" => candidate.text.replace(':', "\\:"),
-            about => format!("{}:{about}", candidate.text.replace(':', "\\:")),
-        },
-    },
-    Shell {
-        name: "fish",
-        script: r#"# Completion of skiff for fish: skiff completion fish | source
+/// `clap_complete`'s fish script handles this many levels of subcommands.
+const FISH_DEPTH: usize = 2;
+
+/// Adds what that script lacks: deeper subcommands, positional choices and `--switch=false`.
+const FISH_EXTRA: &str = r#"
 function __skiff_complete
     set -l words (commandline -opc)
     set -l current (commandline -ct)
-    set -l found ($words[1] __complete fish $words[2..-1] "$current" 2>/dev/null)
-    if test (count $found) -gt 0
-        printf '%s\n' $found
-    else
-        __fish_complete_path "$current"
-    end
+    $words[1] __complete fish $words[2..-1] "$current" 2>/dev/null
 end
-complete -c skiff -f -a '(__skiff_complete)'
-"#,
-        file: ".config/fish/config.fish",
-        load: "skiff completion fish | source",
-        shown: |candidate| format!("{}\t{}", candidate.text, candidate.about),
-    },
-];
+complete -c skiff -n '__fish_seen_subcommand_from util completion; or string match -q -- "-*=*" (commandline -ct)' -a '(__skiff_complete)'
+"#;
 
-/// The shell of a name.
-pub(super) fn find(name: &str) -> Result<&'static Shell, Problem> {
-    SHELLS.iter().find(|shell| shell.name == name).ok_or_else(|| {
-        let meant = nearest(name, SHELLS.iter().map(|shell| shell.name));
-        let hint = meant.map(|name| format!("; did you mean {name}?")).unwrap_or_default();
-        Problem::Usage(format!("{name:?} is none of bash, zsh and fish{hint}"))
-    })
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub(super) enum Shell {
+    Bash,
+    Zsh,
+    Fish,
 }
 
 impl Shell {
-    /// Adds the line that loads the script to the shell's own file, once.
-    pub(super) fn install(&self) -> Result<String, Problem> {
+    /// The completion script.
+    pub(super) fn script(self) -> String {
+        let root = tree::skiff(Flags::Effective);
+        let (generator, mut root, extra) = match self {
+            Shell::Bash => (aot::Shell::Bash, root, BASH_EXTRA),
+            Shell::Zsh => (aot::Shell::Zsh, root, ""),
+            Shell::Fish => (aot::Shell::Fish, tree::truncate(&root, FISH_DEPTH), FISH_EXTRA),
+        };
+        let mut script = Vec::new();
+        aot::generate(generator, &mut root, "skiff", &mut script);
+        String::from_utf8_lossy(&script).into_owned() + extra
+    }
+
+    /// The startup file, relative to the home directory, and the line that loads the script.
+    fn startup(self) -> (&'static str, &'static str) {
+        match self {
+            Shell::Bash => (".bashrc", "source <(skiff completion bash)"),
+            Shell::Zsh => (".zshrc", "source <(skiff completion zsh)"),
+            Shell::Fish => (".config/fish/config.fish", "skiff completion fish | source"),
+        }
+    }
+
+    /// Adds the line that loads the script to the startup file, unless it is there. Returns what to print.
+    pub(super) fn install(self) -> Result<String, Exit> {
+        let (file, load) = self.startup();
         let home = std::env::var_os("HOME").filter(|home| !home.is_empty());
-        let home =
-            home.ok_or_else(|| Problem::Failed("HOME does not say where your files are".to_owned()))?;
-        let path = PathBuf::from(home).join(self.file);
+        let path = PathBuf::from(home.ok_or_else(|| "HOME is not set".to_owned())?).join(file);
         let shown = path.display();
-        let failed = |error: std::io::Error| Problem::Failed(format!("cannot change {shown}: {error}"));
+        let failed = |error: std::io::Error| Exit::Failed(format!("failed to update {shown}: {error}"));
         let text = match fs::read_to_string(&path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
             read => read.map_err(failed)?,
         };
-        if text.lines().any(|line| line.trim() == self.load) {
-            return Ok(format!("{shown} loads it already\n"));
+        if text.lines().any(|line| line.trim() == load) {
+            return Ok(format!("completion is already installed in {shown}\n"));
         }
-        if let Some(folder) = path.parent() {
-            fs::create_dir_all(folder).map_err(failed)?;
+        if let Some(dir) = path.parent() {
+            fs::create_dir_all(dir).map_err(failed)?;
         }
         let mut file = OpenOptions::new().create(true).append(true).open(&path).map_err(failed)?;
         let gap = if text.is_empty() || text.ends_with('\n') { "" } else { "\n" };
-        writeln!(file, "{gap}{}", self.load).map_err(failed)?;
-        Ok(format!("{shown} loads it from now on\n"))
+        writeln!(file, "{gap}{load}").map_err(failed)?;
+        Ok(format!("completion installed in {shown}\n"))
+    }
+
+    /// A candidate as a line in this shell's format.
+    fn line(self, Candidate { text, about }: &Candidate) -> String {
+        match self {
+            Shell::Bash => format!("{text}\n"),
+            Shell::Zsh if about.is_empty() => format!("{}\n", text.replace(':', "\\:")),
+            Shell::Zsh => format!("{}:{about}\n", text.replace(':', "\\:")),
+            Shell::Fish => format!("{text}\t{about}\n"),
+        }
     }
 }
 
-/// Answers a shell: a line for each candidate.
+/// Runs [`COMPLETE`].
 pub(crate) fn complete(mut arguments: impl Iterator<Item = String>) -> ExitCode {
-    let answer = || {
-        let shell = find(&arguments.next().unwrap_or_default())?;
-        let typed: Vec<String> = arguments.collect();
-        let lines =
-            candidates(&typed).iter().map(|candidate| (shell.shown)(candidate) + "\n").collect::<String>();
-        output::print(&lines)
-    };
-    util::finish("skiff completion", answer())
+    let name = arguments.next().unwrap_or_default();
+    let shell = Shell::from_str(&name, false).map_err(|_| Exit::Usage(format!("unknown shell {name:?}")));
+    let result = shell.and_then(|shell| {
+        let found = candidates(&arguments.collect::<Vec<_>>());
+        output::print(&found.iter().map(|candidate| shell.line(candidate)).collect::<String>())
+    });
+    util::finish("skiff completion", result)
 }

@@ -1,149 +1,138 @@
-//! All commands in one form, whichever table their flags stand in.
+//! One clap tree of all commands. Commands with Go-style flags are generated from their flag tables and
+//! their `--help` text; the others contribute the `Command` that parses them.
 
-use crate::cli::flag::{Effect, Kind, Table};
+use clap::builder::PossibleValuesParser;
+use clap::{Arg, ArgAction, Command};
+
+use crate::cli::flag::{Effect, Flag, Kind, Table};
 use crate::cli::{agent, help, kine, server, snapshots, table, upkeep};
-use crate::util::arguments::Flag;
-use crate::util::command::COMMANDS as TOOLS;
 use crate::{bench, check_config, datastore, tools, util};
 
-/// The heading of the flags of tools.
-const FLAGS: &str = "Flags";
-
-/// A command.
-pub(super) struct Command {
-    /// As one types it: `skiff etcd util status`.
-    pub(super) name: String,
-    /// What its `--help` says before the flags.
-    pub(super) about: String,
-    pub(super) flags: Vec<Described>,
+/// Which flags the tree contains.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Flags {
+    /// All of them, for manual pages.
+    All,
+    /// Only those that have an effect, for completion.
+    Effective,
 }
 
-/// A flag.
-pub(super) struct Described {
-    /// What it stands under.
-    pub(super) heading: &'static str,
-    /// Its name, then others; without dashes.
-    pub(super) names: Vec<&'static str>,
-    pub(super) kind: Kind,
-    /// What it does.
-    pub(super) text: String,
-    /// Its environment variable.
-    pub(super) variable: Option<String>,
-    /// It does something, and is not only accepted or refused.
-    pub(super) applies: bool,
-}
-
-impl Command {
-    fn new(name: &str, page: &str, flags: Vec<Described>) -> Command {
-        let about = match flags.first() {
-            Some(first) => page.split(&format!("\n{}:\n", first.heading)).next().unwrap_or_default(),
-            None => page,
-        };
-        Command { name: name.to_owned(), about: about.trim_end().to_owned(), flags }
-    }
-
-    fn from_table(table: &'static Table, page: &str) -> Command {
-        let described = |(group, flags): (crate::cli::flag::Group, Vec<&'static crate::cli::flag::Flag>)| {
-            flags.into_iter().map(move |flag| Described {
-                heading: group.title(),
-                names: std::iter::once(flag.name).chain(flag.aliases.iter().copied()).collect(),
-                kind: flag.kind,
-                text: help::sentence(flag),
-                variable: Some(table.env_name(flag.name)),
-                applies: flag.effect == Effect::Applies,
-            })
-        };
-        Command::new(table.command, page, help::grouped(table).into_iter().flat_map(described).collect())
-    }
-
-    fn from_tool(name: &str, flags: &[&'static Flag], page: &str) -> Command {
-        let described = |flag: &&'static Flag| Described {
-            heading: FLAGS,
-            names: std::iter::once(flag.name).chain(flag.short).collect(),
-            kind: flag.kind,
-            text: util::help::sentence(flag),
-            variable: None,
-            applies: true,
-        };
-        Command::new(name, page, flags.iter().map(described).collect())
-    }
-
-    /// What its manual page is called: `skiff-etcd-util-status`.
-    pub(super) fn page_name(&self) -> String {
-        self.name.replace(' ', "-")
-    }
-
-    /// What it does: the first sentence, without its full stop.
-    pub(super) fn summary(&self) -> String {
-        let first = self.about.split("\n\n").next().unwrap_or_default().replace('\n', " ");
-        let sentence = first.split_once(". ").map_or(first.as_str(), |(sentence, _)| sentence);
-        sentence.trim_end_matches('.').to_owned()
-    }
-}
-
-/// The words that may follow the words of a command, with what they do: the commands
-/// below it, and what the lines of its usage name.
-pub(super) fn words(commands: &[Command], name: &str) -> Vec<(String, String)> {
-    let mut words: Vec<(String, String)> = Vec::new();
-    let mut add = |word: &str, about: &str| {
-        let is_word = word.starts_with(|c: char| c.is_ascii_lowercase())
-            && word.chars().all(|c| c.is_ascii_lowercase() || c == '-');
-        if is_word && !words.iter().any(|(known, _)| known == word) {
-            words.push((word.to_owned(), about.to_owned()));
-        }
+/// The command `skiff`.
+pub(super) fn skiff(flags: Flags) -> Command {
+    let go_style = |table: &'static Table, page: String, subcommands: Vec<Command>| {
+        with_usage_words(from_table(table, &page, flags).subcommands(subcommands), table.command)
     };
-    for command in commands {
-        match behind(&command.name, name).map(|rest| rest.split_once(' ').unwrap_or((rest, ""))) {
-            Some((word, "")) => add(word, &command.summary()),
-            Some((group, _)) => add(group, "More than one command."),
-            None => {}
+    let rotate_ca = go_style(&upkeep::ROTATE_CA, help::rotate_ca(), vec![]);
+    let (bench, benchmarks) = bench::commands();
+    let external = |tool: &tools::Tool| from_help(tool.name, &tool.help(), None).arg(any_arguments());
+    let root = from_help("skiff", help::SKIFF, None)
+        .disable_help_subcommand(true)
+        .subcommands([
+            go_style(&server::SERVER, help::server(), vec![]),
+            go_style(&agent::AGENT, help::agent(), vec![]),
+            go_style(&upkeep::NODE, help::node(), vec![]),
+            go_style(&upkeep::TOKEN, help::token(), vec![]),
+            go_style(&upkeep::CERTIFICATE, help::certificate(), vec![rotate_ca]),
+            go_style(&snapshots::ETCD_SNAPSHOT, help::etcd_snapshot(), vec![]),
+            go_style(&upkeep::SECRETS_ENCRYPT, help::secrets_encrypt(), vec![]),
+            check_config::command(),
+            Command::new("datastore").about("Migrate a datastore").subcommand(datastore::command()),
+            go_style(&table::ETCD, help::etcd(), vec![util::etcdutl::command()]),
+        ])
+        .subcommands(tools::TOOLS.iter().map(external))
+        .subcommands([
+            go_style(&kine::KINE, help::kine(), vec![]),
+            with_usage_words(bench.subcommands(benchmarks), "skiff bench"),
+            super::completion_command(),
+            super::man_command(),
+        ]);
+    let topics: Vec<Command> = root.get_subcommands().map(name_and_about).collect();
+    root.subcommand(Command::new("help").about("Show the help of a command").subcommands(topics))
+}
+
+/// A copy without flags and subcommands.
+fn name_and_about(command: &Command) -> Command {
+    Command::new(command.get_name().to_owned()).about(command.get_about().cloned().unwrap_or_default())
+}
+
+/// A copy with only `depth` levels of subcommands.
+pub(super) fn truncate(command: &Command, depth: usize) -> Command {
+    let subcommands = command.get_subcommands().filter(|_| depth > 0).map(|sub| truncate(sub, depth - 1));
+    name_and_about(command)
+        .disable_help_subcommand(true)
+        .args(command.get_arguments())
+        .subcommands(subcommands)
+}
+
+/// A command without flags, described by its `--help` text up to the heading of its first flags.
+fn from_help(name: &'static str, page: &str, first_heading: Option<&str>) -> Command {
+    let text =
+        first_heading.and_then(|heading| page.split(&format!("\n{heading}:\n")).next()).unwrap_or(page);
+    let (usage, paragraphs): (Vec<&str>, Vec<&str>) =
+        text.trim_end().split("\n\n").partition(|part| part.starts_with("Usage:\n"));
+    let first = paragraphs.first().map(|text| text.replace('\n', " ")).unwrap_or_default();
+    let summary = first.split(". ").next().unwrap_or_default().trim_end_matches('.').to_owned();
+    Command::new(name)
+        .about(summary)
+        .long_about(paragraphs.join("\n\n"))
+        .override_usage(usage.join("\n").replace("Usage:\n", ""))
+}
+
+fn from_table(table: &'static Table, page: &str, which: Flags) -> Command {
+    let groups = help::grouped(table);
+    let name = table.command.rsplit(' ').next().unwrap_or(table.command);
+    let command = from_help(name, page, groups.first().map(|(group, _)| group.title()));
+    let flags = groups.into_iter().flat_map(|(_, flags)| flags);
+    let flags = flags.filter(|flag| which == Flags::All || flag.effect == Effect::Applies);
+    command.args(flags.map(|flag| to_arg(table, flag)))
+}
+
+fn to_arg(table: &Table, flag: &'static Flag) -> Arg {
+    let mut arg = Arg::new(flag.name)
+        .long(flag.name)
+        .help(help::sentence(flag))
+        .help_heading(flag.group.title())
+        .env(table.env_name(flag.name))
+        .hide_env_values(true);
+    for alias in flag.aliases {
+        arg = match alias.parse::<char>() {
+            Ok(letter) => arg.short(letter),
+            Err(_) => arg.alias(alias),
+        };
+    }
+    match flag.kind {
+        Kind::Bool => arg.action(ArgAction::SetTrue),
+        // The help text already lists the choices.
+        Kind::Choice(words) => arg
+            .value_name(flag.kind.placeholder())
+            .value_parser(PossibleValuesParser::new(words.iter().filter(|word| !word.is_empty())))
+            .hide_possible_values(true),
+        kind => arg.value_name(kind.placeholder()),
+    }
+}
+
+/// Adds a subcommand, with the flags of `command`, for each word that its usage names after `path`:
+/// `create` for `skiff token create [id.secret]  Create a token.`
+fn with_usage_words(mut command: Command, path: &str) -> Command {
+    let texts = [command.get_overridden_usage(), command.get_long_about()];
+    let text: String = texts.into_iter().flatten().map(|text| format!("{text}\n")).collect();
+    for line in text.lines().filter_map(|line| line.trim_start().strip_prefix(path)?.strip_prefix(' ')) {
+        let (usage, about) = line.split_once("  ").unwrap_or((line, ""));
+        let word = usage.split(' ').next().unwrap_or_default();
+        let is_name = word.starts_with(|c: char| c.is_ascii_lowercase())
+            && word.chars().all(|c| c.is_ascii_lowercase() || c == '-');
+        if is_name && command.find_subcommand(word).is_none() {
+            let subcommand = Command::new(word.to_owned()).about(about.trim().to_owned());
+            let subcommand = subcommand.args(command.get_arguments()).arg(any_arguments());
+            command = command.subcommand(subcommand);
         }
     }
-    let about = commands.iter().find(|command| command.name == name).map_or("", |command| &command.about);
-    for usage in about.lines().filter_map(|line| behind(line.trim_start(), name)) {
-        let (usage, about) = usage.split_once("  ").unwrap_or((usage, ""));
-        add(usage.split(' ').next().unwrap_or_default(), about.trim());
-    }
-    words
+    command
 }
 
-/// What follows a command's words in a text.
-fn behind<'a>(text: &'a str, name: &str) -> Option<&'a str> {
-    text.strip_prefix(name).and_then(|rest| rest.strip_prefix(' '))
-}
-
-/// All commands; each comes after the one it is below.
-pub(super) fn commands() -> Vec<Command> {
-    let mut commands = vec![
-        Command::from_tool("skiff", &[], help::SKIFF),
-        Command::from_table(&server::SERVER, &help::server()),
-        Command::from_table(&agent::AGENT, &help::agent()),
-        Command::from_table(&upkeep::NODE, &help::node()),
-        Command::from_table(&upkeep::TOKEN, &help::token()),
-        Command::from_table(&upkeep::CERTIFICATE, &help::certificate()),
-        Command::from_table(&upkeep::ROTATE_CA, &help::rotate_ca()),
-        Command::from_table(&snapshots::ETCD_SNAPSHOT, &help::etcd_snapshot()),
-        Command::from_table(&upkeep::SECRETS_ENCRYPT, &help::secrets_encrypt()),
-        Command::from_tool("skiff check-config", check_config::FLAGS, &check_config::help()),
-        Command::from_tool("skiff datastore migrate", datastore::FLAGS, &datastore::help()),
-        Command::from_table(&table::ETCD, &help::etcd()),
-        Command::from_tool("skiff etcd util", &[], &util::help::overview(None)),
-    ];
-    commands.extend(TOOLS.iter().map(|tool| {
-        Command::from_tool(&format!("skiff etcd util {}", tool.name), tool.flags, &util::help::page(tool))
-    }));
-    let passed_through =
-        |tool: &tools::Tool| Command::from_tool(&format!("skiff {}", tool.name), &[], &tool.help());
-    commands.extend(tools::TOOLS.iter().map(passed_through));
-    commands.extend([
-        Command::from_table(&kine::KINE, &help::kine()),
-        Command::from_tool("skiff bench", bench::FLAGS, &bench::help()),
-        Command::from_tool("skiff bench compare", bench::compare::FLAGS, &bench::compare::help()),
-        Command::from_tool("skiff bench cluster", bench::cluster::FLAGS, &bench::cluster::help()),
-        Command::from_tool("skiff completion", super::COMPLETION_FLAGS, &super::completion_help()),
-        Command::from_tool("skiff man", &[], &super::man_help()),
-    ]);
-    commands
+/// Positional arguments of any kind; shells complete them as file names.
+fn any_arguments() -> Arg {
+    Arg::new("ARGUMENTS").num_args(0..).hide(true)
 }
 
 #[cfg(test)]
@@ -151,29 +140,40 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_command_is_described_with_its_flags() {
-        let commands = commands();
+    fn the_tree_is_valid() {
+        skiff(Flags::All).debug_assert();
+        truncate(&skiff(Flags::Effective), 2).debug_assert();
+    }
+
+    #[test]
+    fn every_command_is_described() {
+        let root = skiff(Flags::All);
         for (name, _) in crate::COMMANDS {
-            let whole = format!("skiff {name}");
-            let found = commands.iter().find(|command| command.name.starts_with(&whole));
-            let command = found.unwrap_or_else(|| panic!("{whole} is not described"));
-            assert!(help::SKIFF.contains(&whole), "skiff --help does not name {whole}");
-            assert!(!command.summary().is_empty() && !command.about.contains("  --data-dir "), "{whole}");
+            let command = root.find_subcommand(name).unwrap_or_else(|| panic!("{name} is not in the tree"));
+            assert!(help::SKIFF.contains(&format!("skiff {name}")), "skiff --help does not list {name}");
+            assert!(command.get_about().is_some_and(|about| !about.to_string().is_empty()), "{name}");
+            let description = command.get_long_about().map(ToString::to_string).unwrap_or_default();
+            assert!(!description.contains("  --data-dir "), "{name}");
         }
     }
 
     #[test]
-    fn words_are_found_in_the_usage() {
-        let commands = commands();
-        let words = |name: &str| words(&commands, name).into_iter().map(|(word, _)| word).collect::<Vec<_>>();
-        assert_eq!(words("skiff token"), ["create", "list", "delete", "generate", "rotate"]);
-        assert!(words("skiff certificate").contains(&"check".to_owned()));
-        assert_eq!(words("skiff etcd-snapshot")[..3], ["save", "ls", "delete"]);
-        assert_eq!(words("skiff etcd"), ["util"]);
-        assert_eq!(words("skiff etcd util snapshot"), ["status", "restore", "export"]);
-        assert_eq!(words("skiff completion"), ["bash", "zsh", "fish"]);
-        for name in crate::COMMANDS.map(|(name, _)| name).into_iter().chain(["kubectl", "crictl", "ctr"]) {
-            assert!(words("skiff").contains(&name.to_owned()), "{name}");
+    fn subcommands_are_found_in_the_usage() {
+        let root = skiff(Flags::Effective);
+        let below = |path: &str| {
+            let command = path.split_whitespace().fold(&root, |at, word| at.find_subcommand(word).unwrap());
+            command.get_subcommands().map(Command::get_name).collect::<Vec<_>>()
+        };
+        assert_eq!(below("token"), ["create", "list", "delete", "generate", "rotate"]);
+        assert!(below("certificate").contains(&"check"));
+        assert_eq!(below("etcd-snapshot")[..3], ["save", "ls", "delete"]);
+        assert_eq!(below("etcd"), ["util"]);
+        assert_eq!(below("etcd util snapshot"), ["status", "restore", "export"]);
+        for name in ["kubectl", "crictl", "ctr"] {
+            assert!(below("").contains(&name), "{name}");
+        }
+        for (workload, _) in skiff_benches::Workload::ALL {
+            assert!(below("bench").contains(&workload), "{workload}");
         }
     }
 }

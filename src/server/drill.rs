@@ -7,13 +7,12 @@ use skiff_backup::Repository;
 use skiff_control_plane::layout::Layout;
 use skiff_control_plane::reset::Restore;
 use skiff_control_plane::reset::drill::{Drill, data_dir};
+use skiff_store_tools::etcdutl::ScratchDir;
 
 use super::reset::member_builder;
 use crate::cli::{Request, Settings};
 use crate::config::Config as EtcdConfig;
 use crate::etcd::Running;
-use crate::util::arguments::Arguments;
-use crate::util::scratch;
 
 /// Test-restores a snapshot, and returns the report.
 ///
@@ -24,7 +23,7 @@ pub(crate) async fn drill(
     layout: &Layout,
     request: &Restore,
 ) -> Result<Value, String> {
-    let sockets = scratch::Scratch::new(&Arguments::default())?;
+    let sockets = ScratchDir::new(None).map_err(|error| error.to_string())?;
     let config = || settings(&data_dir(layout), sockets.path());
     let drill = Drill::restore(repository, layout, request, member_builder(config()?, None)).await?;
     let mut member = Running::start(config()?).await?;

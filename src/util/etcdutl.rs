@@ -229,7 +229,9 @@ impl InputArgs {
         match (non_empty(&self.data_dir), &self.path) {
             (Some(dir), None) => Ok(Input::DataDir(dir.into())),
             (None, Some(path)) => Ok(Input::detect(path)),
-            (Some(_), Some(path)) => Err(Exit::Usage(format!("unexpected argument {path:?} with --data-dir"))),
+            (Some(_), Some(path)) => {
+                Err(Exit::Usage(format!("unexpected argument {path:?} with --data-dir")))
+            }
             (None, None) => Err(usage("specify a data directory (--data-dir) or a snapshot")),
         }
     }
@@ -281,12 +283,17 @@ fn run(tool: Tool) -> Result<(), Exit> {
         Tool::Hashkv { inspect, rev } => {
             let hash = etcdutl::hashkv(&inspect.input.input()?, &inspect.read.options(), rev)?;
             let simple = format!("{}, {}, {}\n", hash.hash, hash.hash_revision, hash.compact_revision);
-            let columns =
-                [("HASH", "hash"), ("HASH REVISION", "hashRevision"), ("COMPACT REVISION", "compactRevision")];
+            let columns = [
+                ("HASH", "hash"),
+                ("HASH REVISION", "hashRevision"),
+                ("COMPACT REVISION", "compactRevision"),
+            ];
             inspect.out.print(&hash, &simple, &columns)
         }
         Tool::Verify(args) => verify(&args),
-        Tool::Defrag(input) => defrag(&input.data_dir("specify the data directory of a member (--data-dir)")?),
+        Tool::Defrag(input) => {
+            defrag(&input.data_dir("specify the data directory of a member (--data-dir)")?)
+        }
         Tool::Dump(Dump::Log { input, from, to, format }) => {
             let dir = input.data_dir("a snapshot contains no log; specify a data directory (--data-dir)")?;
             let format = match format {
@@ -297,15 +304,20 @@ fn run(tool: Tool) -> Result<(), Exit> {
             output::stream(|out| Ok(etcdutl::dump_log(&dir, &options, out)?))
         }
         Tool::Dump(Dump::Keys { input, prefix, rev, history, read }) => {
-            let options = DumpKeysOptions { prefix: prefix.unwrap_or_default().into(), revision: rev, history };
+            let options =
+                DumpKeysOptions { prefix: prefix.unwrap_or_default().into(), revision: rev, history };
             output::stream(|out| Ok(etcdutl::dump_keys(&input.input()?, &read.options(), &options, out)?))
         }
         Tool::Snapshot(Snapshot::Status { snapshot, read, out }) => {
             let status = etcdutl::snapshot_status(Path::new(&snapshot), &read.options())?;
             let size = human_bytes(status.total_size);
             let simple = format!("{:x}, {}, {}, {size}\n", status.hash, status.revision, status.total_key);
-            let columns =
-                [("HASH", "hash"), ("REVISION", "revision"), ("TOTAL KEYS", "totalKey"), ("TOTAL SIZE", "totalSize")];
+            let columns = [
+                ("HASH", "hash"),
+                ("REVISION", "revision"),
+                ("TOTAL KEYS", "totalKey"),
+                ("TOTAL SIZE", "totalSize"),
+            ];
             out.print(&status, &simple, &columns)
         }
         Tool::Snapshot(Snapshot::Restore(args)) => restore(&args),
@@ -313,13 +325,16 @@ fn run(tool: Tool) -> Result<(), Exit> {
             let (input, file) = match (non_empty(&data_dir), &paths[..]) {
                 (None, [input, file]) => (Input::detect(input), file),
                 (Some(dir), [file]) => (Input::DataDir(dir.into()), file),
-                (None, _) => return Err(usage("specify a data directory or a snapshot, and the file to write")),
+                (None, _) => {
+                    return Err(usage("specify a data directory or a snapshot, and the file to write"));
+                }
                 (Some(_), _) => return Err(usage("with --data-dir, specify only the file to write")),
             };
             let exported = etcdutl::export(&input, &read.options(), Path::new(file))?;
             let (revision, size) = (exported.revision, human_bytes(exported.size));
-            let simple =
-                format!("wrote {file} at revision {revision} ({size}): etcdutl snapshot restore {file} --data-dir ...\n");
+            let simple = format!(
+                "wrote {file} at revision {revision} ({size}): etcdutl snapshot restore {file} --data-dir ...\n"
+            );
             out.print(&exported, &simple, &[])
         }
         Tool::Version => output::print(&crate::etcd::version()),
@@ -329,14 +344,19 @@ fn run(tool: Tool) -> Result<(), Exit> {
 fn verify(args: &InspectArgs) -> Result<(), Exit> {
     let input = args.input.input()?;
     let verification = etcdutl::verify(&input, &args.read.options());
-    let (path, error) = (input.path().display().to_string(), verification.error.map(|error| error.to_string()));
+    let (path, error) =
+        (input.path().display().to_string(), verification.error.map(|error| error.to_string()));
     let columns = [Column::left(2).gap(2), Column::left(10)];
-    let mut simple: String =
-        verification.passed.iter().map(|check| table::row(&columns, &[&"ok", &check.what, &check.found])).collect();
+    let mut simple: String = verification
+        .passed
+        .iter()
+        .map(|check| table::row(&columns, &[&"ok", &check.what, &check.found]))
+        .collect();
     if error.is_none() {
         simple.push_str(&format!("{path}: no corruption found\n"));
     }
-    let result = json!({"path": path, "verified": error.is_none(), "checked": verification.passed, "problem": error});
+    let result =
+        json!({"path": path, "verified": error.is_none(), "checked": verification.passed, "problem": error});
     args.out.print(&result, &simple, &[])?;
     error.map_or(Ok(()), |error| Err(Exit::Failed(error)))
 }

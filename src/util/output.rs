@@ -47,7 +47,12 @@ pub(crate) struct WriteOut {
 impl WriteOut {
     /// Prints a result. `simple` is its default form. `columns` are the header and field name of each column
     /// of its table; without them the table has one row per field.
-    pub(crate) fn print(&self, result: &impl Serialize, simple: &str, columns: &[(&str, &str)]) -> Result<(), Exit> {
+    pub(crate) fn print(
+        &self,
+        result: &impl Serialize,
+        simple: &str,
+        columns: &[(&str, &str)],
+    ) -> Result<(), Exit> {
         let fields = fields(result)?;
         print(&match self.write_out {
             Format::Simple => simple.to_owned(),
@@ -93,9 +98,11 @@ fn cell(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),
         Value::Array(values) => values.iter().map(cell).collect::<Vec<_>>().join("; "),
-        Value::Object(fields) => {
-            fields.iter().map(|(name, value)| format!("{name} {}", cell(value))).collect::<Vec<_>>().join(", ")
-        }
+        Value::Object(fields) => fields
+            .iter()
+            .map(|(name, value)| format!("{name} {}", cell(value)))
+            .collect::<Vec<_>>()
+            .join(", "),
         other => other.to_string(),
     }
 }

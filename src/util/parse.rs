@@ -74,7 +74,7 @@ fn configure(command: Command) -> Command {
 }
 
 /// Makes a flag accept `--flag` and `--flag=BOOL`.
-pub(crate) fn switch(arg: Arg) -> Arg {
+fn switch(arg: Arg) -> Arg {
     arg.action(ArgAction::Set)
         .value_name("BOOL")
         .num_args(0..=1)

@@ -170,10 +170,10 @@ async fn certificates_are_given_as_to_etcdctl() {
 #[test]
 fn mistakes_are_explained() {
     let table: &[(&[&str], i32, &str)] = &[
-        (&[], 2, "name a workload"),
+        (&[], 2, "missing workload"),
         (&["putt"], 2, "did you mean \"put\"?"),
         (&["put", "--client", "1"], 2, "did you mean --clients?"),
-        (&["put", "--clients", "1,0"], 2, "\"0\" is no number from 1 to 10000"),
+        (&["put", "--clients", "1,0"], 2, "\"0\" is not a number from 1 to 10000"),
         (&["put", "--endpoints", "ftp://x"], 2, "want http://"),
         (&["put", "--prefix="], 2, "prefix"),
         (&["put", "--endpoints", "127.0.0.1:1"], 1, "127.0.0.1:1: Connection refused"),

@@ -70,7 +70,7 @@ fn manual_pages_are_made_for_every_command_and_are_well_formed() {
         };
         page
     });
-    for part in ["skiff-server - Runs a server", "--node-ip LIST", "SKIFF_NODE_IP", "skiff(1)"] {
+    for part in ["skiff-server - Runs a server", "--node-ip <LIST>", "SKIFF_NODE_IP", "skiff(1)"] {
         assert!(page.contains(part), "{part}: {page}");
     }
 }
@@ -118,8 +118,8 @@ fn help_leads_to_every_command_and_names_what_was_meant() {
         (vec!["chek-config"], "did you mean `skiff check-config`?"),
         (vec!["help", "tokne"], "did you mean `skiff token`?"),
         (vec!["completion", "bahs"], "did you mean bash?"),
-        (vec!["completion"], "name a shell"),
-        (vec!["man"], "name the folder"),
+        (vec!["completion"], "not provided: <SHELL>"),
+        (vec!["man"], "not provided: <DIRECTORY>"),
     ] {
         let refused = run(Command::new(SKIFF).args(&typed));
         assert!(refused.code == 2 && refused.stderr.contains(part), "{typed:?}: {}", refused.stderr);

@@ -18,6 +18,7 @@ use hdrhistogram::Histogram;
 use http::Method;
 use serde::Serialize;
 use serde_json::{Value, json};
+use skiff_console::table::{Column, row};
 
 use self::api::{Api, Events};
 use self::objects::{NAMESPACE, SENT};
@@ -72,9 +73,10 @@ pub struct Cluster {
 impl fmt::Display for Cluster {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}", self.machine)?;
-        self.figures
-            .iter()
-            .try_for_each(|figure| writeln!(f, "{:<56} {:>12.1} {}", figure.what, figure.value, figure.unit))
+        let columns = [Column::left(56), Column::right(12)];
+        self.figures.iter().try_for_each(|Figure { what, value, unit }| {
+            f.write_str(&row(&columns, &[what, &format!("{value:.1}"), unit]))
+        })
     }
 }
 

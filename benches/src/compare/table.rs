@@ -2,7 +2,19 @@
 
 use std::fmt;
 
+use skiff_console::table::{self, Column};
+
 use super::outcome::{Comparison, Line, Spread};
+
+const NAME: [Column; 1] = [Column::left(46)];
+const MEASURES: [Column; 6] = [
+    Column::left(24),
+    Column::right(9),
+    Column::right(10),
+    Column::right(10).gap(2),
+    Column::left(20),
+    Column::left(12),
+];
 
 impl fmt::Display for Comparison {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -17,16 +29,16 @@ impl fmt::Display for Comparison {
             f,
             "{rounds} rounds, {seconds} s each load, {members} servers; many: {keys} keys, {watchers} watchers\n"
         )?;
-        writeln!(
-            f,
-            "{:<46} {:<24} {:>9} {:>10} {:>10}  {:<20} {:<12} REACHED",
-            "WHAT", "MEASURE", "UNIT", "THEIRS", "OURS", "RATIO (MIN-MAX)", "TARGETS"
-        )?;
+        let header = table::cells(
+            &MEASURES,
+            &[&"MEASURE", &"UNIT", &"THEIRS", &"OURS", &"RATIO (MIN-MAX)", &"TARGETS", &"REACHED"],
+        );
+        f.write_str(&table::row(&NAME, &[&"WHAT", &header]))?;
         let mut row = "";
         for line in lines {
             let name: &str = if line.row == row { "" } else { &line.row };
             row = &line.row;
-            writeln!(f, "{name:<46} {line}")?;
+            f.write_str(&table::row(&NAME, &[&name, line]))?;
         }
         Ok(())
     }
@@ -41,15 +53,12 @@ impl fmt::Display for Line {
         let unit = if self.absolute { "" } else { "x" };
         let targets =
             self.targets.map_or(String::new(), |(must, stretch)| format!("{must}{unit} / {stretch}{unit}"));
-        write!(
-            f,
-            "{:<24} {:>9} {:>10} {:>10}  {ratio:<20} {targets:<12} {}",
-            self.measure,
-            self.unit,
-            median(self.theirs),
-            median(self.ours),
-            self.reached.as_deref().unwrap_or_default()
-        )?;
+        let (theirs, ours) = (median(self.theirs), median(self.ours));
+        let reached = self.reached.as_deref().unwrap_or_default();
+        f.write_str(&table::cells(
+            &MEASURES,
+            &[&self.measure, &self.unit, &theirs, &ours, &ratio, &targets, &reached],
+        ))?;
         self.notes.iter().try_for_each(|note| write!(f, " [{}]", note.replace('\n', " ")))
     }
 }

@@ -2,18 +2,35 @@
 
 use std::fmt;
 
+use skiff_console::table::{self, Column};
+
 use super::{Figures, Report, Run};
+
+const CLIENTS: [Column; 1] = [Column::right(7)];
+const LATENCY: Column = Column::right(9);
+const FIGURES: [Column; 9] = [
+    Column::left(9),
+    Column::right(10),
+    Column::right(7),
+    Column::right(10),
+    LATENCY,
+    LATENCY,
+    LATENCY,
+    LATENCY,
+    LATENCY,
+];
+const FOOTPRINT: [Column; 3] = [Column::right(7), Column::right(12), Column::right(12)];
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Report { workload, endpoints, machine, runs } = self;
         writeln!(f, "{workload} on {}; latencies in microseconds", endpoints.join(", "))?;
         writeln!(f, "{machine}\n")?;
-        writeln!(
-            f,
-            "{:>7} {:<9} {:>10} {:>7} {:>10} {:>9} {:>9} {:>9} {:>9} {:>9}",
-            "CLIENTS", "REQUEST", "COUNT", "ERRORS", "PER SECOND", "P50", "P90", "P99", "P99.9", "MAX"
-        )?;
+        let header = table::cells(
+            &FIGURES,
+            &[&"REQUEST", &"COUNT", &"ERRORS", &"PER SECOND", &"P50", &"P90", &"P99", &"P99.9", &"MAX"],
+        );
+        f.write_str(&table::row(&CLIENTS, &[&"CLIENTS", &header]))?;
         for run in runs {
             write!(f, "{run}")?;
         }
@@ -24,10 +41,10 @@ impl fmt::Display for Report {
 impl fmt::Display for Run {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for figures in &self.operations {
-            writeln!(f, "{:>7} {figures}", self.clients)?;
+            f.write_str(&table::row(&CLIENTS, &[&self.clients, figures]))?;
         }
         if self.operations.len() > 1 {
-            writeln!(f, "{:>7} {}", self.clients, self.total)?;
+            f.write_str(&table::row(&CLIENTS, &[&self.clients, &self.total]))?;
         }
         for (failure, count) in &self.failures {
             writeln!(f, "        {count} failed: {failure}")?;
@@ -43,15 +60,13 @@ impl fmt::Display for Run {
             writeln!(f, "        {} events did not come", self.missing_events)?;
         }
         if !self.footprint.is_empty() {
-            writeln!(
-                f,
-                "\n{:>7} {:>12} {:>12}  (the most since the line before)",
-                "SECOND", "MEMORY, MiB", "DISK, MiB"
-            )?;
+            let header = table::cells(&FOOTPRINT, &[&"SECOND", &"MEMORY, MiB", &"DISK, MiB"]);
+            writeln!(f, "\n{header}  (the most since the line before)")?;
         }
         for point in &self.footprint {
-            let told = |mib: Option<f64>| mib.map_or("-".to_owned(), |mib| format!("{mib:.0}"));
-            writeln!(f, "{:>7.0} {:>12} {:>12}", point.second, told(point.memory_mib), told(point.disk_mib))?;
+            let size = |mib: Option<f64>| mib.map_or("-".to_owned(), |mib| format!("{mib:.0}"));
+            let second = format!("{:.0}", point.second);
+            f.write_str(&table::row(&FOOTPRINT, &[&second, &size(point.memory_mib), &size(point.disk_mib)]))?;
         }
         Ok(())
     }
@@ -60,18 +75,12 @@ impl fmt::Display for Run {
 impl fmt::Display for Figures {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let latency = &self.latency_us;
-        write!(
-            f,
-            "{:<9} {:>10} {:>7} {:>10.0} {:>9.0} {:>9.0} {:>9.0} {:>9.0} {:>9.0}",
-            self.operation,
-            self.requests,
-            self.errors,
-            self.per_second,
-            latency.p50,
-            latency.p90,
-            latency.p99,
-            latency.p99_9,
-            latency.max
-        )
+        let [rate, p50, p90, p99, p99_9, max] =
+            [self.per_second, latency.p50, latency.p90, latency.p99, latency.p99_9, latency.max]
+                .map(|value| format!("{value:.0}"));
+        f.write_str(&table::cells(
+            &FIGURES,
+            &[&self.operation, &self.requests, &self.errors, &rate, &p50, &p90, &p99, &p99_9, &max],
+        ))
     }
 }

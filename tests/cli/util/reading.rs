@@ -85,7 +85,7 @@ async fn a_killed_member_is_read_as_it_answered() {
     assert_eq!(delimited(&data), log.len());
 
     let verified = util(&["verify", path(&data)]).ok();
-    assert!(verified.contains("everything is whole"), "{verified}");
+    assert!(verified.contains("no corruption found"), "{verified}");
     assert!(contents(&data) == before, "a tool that only looks changed something");
 
     member.start().expect("it starts");

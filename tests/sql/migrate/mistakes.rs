@@ -46,7 +46,7 @@ async fn what_holds_something_is_not_overwritten() {
         (Kind::Etcd, "not empty"),
         (Kind::Sqlite, "name an empty database"),
         (Kind::DataDir, "not empty"),
-        (Kind::Snapshot, "exists already"),
+        (Kind::Snapshot, "already exists"),
     ] {
         let mut target = Place::filled(kind, &origin).await;
         let before = look(&target.client().await, compacted).await;

@@ -11,16 +11,16 @@ pub enum Error {
     #[error(transparent)]
     Store(#[from] skiff_store::Error),
     /// A store error that is reported with the path it occurred in.
-    #[error("{}: {1}", .0.display())]
+    #[error("{path}: {1}", path = .0.display())]
     StoreAt(PathBuf, skiff_store::Error),
     /// A file or directory cannot be accessed.
-    #[error("{}: {1}", .0.display())]
+    #[error("{path}: {1}", path = .0.display())]
     Io(PathBuf, io::Error),
     /// The snapshot file cannot be opened.
-    #[error("failed to open snapshot {}: {1}", .0.display())]
+    #[error("failed to open snapshot {path}: {1}", path = .0.display())]
     OpenSnapshot(PathBuf, io::Error),
     /// The temporary directory cannot be created in this parent.
-    #[error("failed to create a temporary directory in {}: {1}", .0.display())]
+    #[error("failed to create a temporary directory in {path}: {1}", path = .0.display())]
     ScratchDir(PathBuf, io::Error),
     /// The data directory cannot be locked for reading; usually its member is running.
     #[error("{0}; stop it first, or query it with etcdctl endpoint status, endpoint hashkv or snapshot save")]
@@ -41,7 +41,7 @@ pub enum Error {
     #[error("{} is not a valid file name", .0.display())]
     InvalidFileName(PathBuf),
     /// The restored directory cannot be moved into place.
-    #[error("failed to rename {} to {}: {2}", .0.display(), .1.display())]
+    #[error("failed to rename {from} to {to}: {2}", from = .0.display(), to = .1.display())]
     Rename(PathBuf, PathBuf, io::Error),
     /// The store answered a request with a response of another type.
     #[error("unexpected response from the store")]
