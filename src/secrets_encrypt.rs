@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use hyper::{Method, StatusCode};
+use skiff_console::table::{Column, row};
 use skiff_control_plane::join::Client;
 use skiff_control_plane::supervisor::{EncryptionChange, EncryptionStatus};
 use skiff_control_plane::token::encryption::{Stage, Step};
@@ -150,7 +151,7 @@ fn shown(status: &EncryptionStatus, json: bool) -> Result<String, String> {
         page.push_str("\nActive  Key Type  Name\n------  --------  ----\n");
     }
     for (active, name) in keys {
-        page.push_str(&format!(" {active:<6} AES-GCM   {name}\n"));
+        page.push_str(&row(&[Column::left(7), Column::left(9)], &[&format!(" {active}"), &"AES-GCM", name]));
     }
     Ok(page)
 }

@@ -9,6 +9,7 @@ use std::time::{Duration, SystemTime};
 
 use chrono::{DateTime, SecondsFormat, Utc};
 use serde_json::{Value, json};
+use skiff_console::table::{Column, row};
 use skiff_control_plane::layout::Layout;
 use skiff_control_plane::pki::{Checked, DAY, Facts, LEAVES, Names, Pki};
 
@@ -162,15 +163,12 @@ fn text(checked: &[Checked], now: SystemTime) -> String {
 }
 
 fn table(checked: &[Checked], now: SystemTime) -> String {
-    let mut page =
-        format!("{:<32} {:<44} {:<22} {:<22} {}\n", "FILENAME", "SUBJECT", "USAGES", "EXPIRES", "STATUS");
+    let columns = [32, 44, 22, 22].map(Column::left);
+    let mut page = row(&columns, &[&"FILENAME", &"SUBJECT", &"USAGES", &"EXPIRES", &"STATUS"]);
     for (file, facts) in each(checked) {
-        page.push_str(&format!(
-            "{file:<32} {:<44} {:<22} {:<22} {}\n",
-            facts.subject,
-            facts.usage_text(),
-            shown(facts.not_after),
-            status(facts, now)
+        page.push_str(&row(
+            &columns,
+            &[&file, &facts.subject, &facts.usage_text(), &shown(facts.not_after), &status(facts, now)],
         ));
     }
     page

@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use hyper::Method;
+use skiff_console::table::{Column, row};
 use skiff_control_plane::join::check_node_name;
 use skiff_control_plane::supervisor::NodeEntry;
 
@@ -33,12 +34,13 @@ async fn list(settings: &Settings) -> Result<String, String> {
     }
     let nodes: Vec<NodeEntry> =
         serde_json::from_str(&text).map_err(|e| format!("invalid response from the server: {e}"))?;
-    let mut page = format!("{:<32} {:<12} {}\n", "NAME", "CONNECTED", "ADDRESSES");
+    let columns = [32, 12].map(Column::left);
+    let mut page = row(&columns, &[&"NAME", &"CONNECTED", &"ADDRESSES"]);
     for node in nodes {
         let connected =
             node.connected_seconds.map_or_else(|| "no".to_owned(), |seconds| format!("{seconds}s"));
         let addresses: Vec<String> = node.addresses.iter().map(ToString::to_string).collect();
-        page.push_str(&format!("{:<32} {connected:<12} {}\n", node.name, addresses.join(",")));
+        page.push_str(&row(&columns, &[&node.name, &connected, &addresses.join(",")]));
     }
     Ok(page)
 }

@@ -4,6 +4,7 @@ use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
 use hyper::Method;
+use skiff_console::table::{Column, row};
 use skiff_control_plane::supervisor::TokenRotationRequest;
 use skiff_control_plane::token::bootstrap::TokenSpec;
 use skiff_control_plane::token::{BootstrapToken, random};
@@ -53,14 +54,12 @@ async fn list(settings: &Settings) -> Result<String, String> {
     }
     let tokens: Vec<BootstrapToken> =
         serde_json::from_str(&text).map_err(|e| format!("invalid response from the server: {e}"))?;
-    let mut page = format!("{:<8} {:<10} {:<24} {}\n", "TOKEN", "TTL", "USAGES", "DESCRIPTION");
+    let columns = [8, 10, 24].map(Column::left);
+    let mut page = row(&columns, &[&"TOKEN", &"TTL", &"USAGES", &"DESCRIPTION"]);
     for token in tokens {
-        page.push_str(&format!(
-            "{:<8} {:<10} {:<24} {}\n",
-            token.id,
-            left(token.expires),
-            token.usages.join(","),
-            token.description
+        page.push_str(&row(
+            &columns,
+            &[&token.id, &left(token.expires), &token.usages.join(","), &token.description],
         ));
     }
     Ok(page)
