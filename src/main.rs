@@ -36,9 +36,6 @@ mod util;
 use std::path::Path;
 use std::process::ExitCode;
 
-use skiff_net::{serve, tls};
-use skiff_telemetry::logging;
-
 /// Profiles of the heap need an allocator that keeps them.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;

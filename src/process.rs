@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-pub(crate) use skiff_net::process::{join_all as all, *};
+pub(crate) use skiff_net::process::*;
 use skiff_telemetry::process_metrics;
 
 /// The environment, without variables that are not UTF-8: those cannot be our settings.

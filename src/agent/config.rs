@@ -10,8 +10,8 @@ use skiff_token::Token;
 
 use super::node;
 use crate::cli::Settings;
-use crate::logging::LogOptions;
 use crate::server::config::{addresses, port, secret};
+use skiff_telemetry::logging::LogOptions;
 
 /// Everything `skiff agent` runs with.
 pub(super) struct Config {

@@ -11,7 +11,9 @@ use std::process::ExitCode;
 use self::config::Config;
 use crate::cli::agent::AGENT;
 use crate::cli::{Request, Settings, help};
-use crate::{USAGE, etcd, logging, process};
+use skiff_telemetry::logging;
+
+use crate::{USAGE, etcd, process};
 
 /// The node's password, below [`node::Options::node_dir`].
 pub(crate) const PASSWORD_FILE: &str = "password";

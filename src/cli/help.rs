@@ -294,7 +294,7 @@ pub(crate) fn sentence(flag: &Flag) -> String {
     text
 }
 
-/// A page of documentation: `docs/etcd-flags.md` or `docs/kine-flags.md`.
+/// A page of documentation: `docs/reference/etcd-flags.md` or `docs/reference/kine-flags.md`.
 #[cfg(test)]
 fn markdown(table: &Table, source: &str, variables: &str) -> String {
     let mut page = format!(
@@ -349,12 +349,12 @@ mod tests {
             ("agent-flags.md", markdown(&AGENT, "src/cli/agent.rs", server)),
         ];
         for (name, page) in pages {
-            let path = format!("{}/docs/{name}", env!("CARGO_MANIFEST_DIR"));
+            let path = format!("{}/docs/reference/{name}", env!("CARGO_MANIFEST_DIR"));
             if std::env::var_os("UPDATE_DOCS").is_some() {
                 std::fs::write(&path, &page).unwrap();
             }
             let written = std::fs::read_to_string(&path).unwrap_or_default();
-            assert!(written == page, "docs/{name} is stale: UPDATE_DOCS=1 cargo test rewrites it");
+            assert!(written == page, "docs/reference/{name} is stale: UPDATE_DOCS=1 cargo test rewrites it");
         }
     }
 }

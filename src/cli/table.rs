@@ -1,5 +1,5 @@
 //! The flags of `skiff etcd`: the one table that parsing, environment, config
-//! file, `--help` and `docs/etcd-flags.md` are made from.
+//! file, `--help` and `docs/reference/etcd-flags.md` are made from.
 //!
 //! Every default stands here and nowhere else.
 

@@ -7,7 +7,7 @@ use rustls::{CipherSuite, SupportedProtocolVersion};
 
 use super::{Arg, ArgError};
 use crate::cli::value;
-use crate::tls::TlsOptions;
+use skiff_net::tls::TlsOptions;
 
 /// What a port accepts of TLS.
 #[derive(Debug, Clone, Default)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{Endpoint, features};
 use crate::cli::Settings;
-use crate::tls::TlsOptions;
+use skiff_net::tls::TlsOptions;
 
 /// What `--grpc-keepalive-min-time 0` leaves in force with etcd: gRPC's default.
 const GRPC_MIN_PING_INTERVAL: Duration = Duration::from_secs(5 * 60);

@@ -12,13 +12,13 @@ use skiff_store_tools::migrate::{Credentials, EtcdAccess, Location, LocationErro
 
 use crate::cli::value;
 use crate::kine::upstream;
-use crate::logging::{self, LogOptions};
 use crate::process;
 use crate::util::etcdutl::checksum;
 use crate::util::output::WriteOut;
 use crate::util::parse::{self, non_empty};
 use crate::util::restore::MemberArgs;
 use crate::util::{Exit, finish};
+use skiff_telemetry::logging::{self, LogOptions};
 
 const COMMAND: &str = "skiff datastore migrate";
 

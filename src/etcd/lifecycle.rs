@@ -15,8 +15,8 @@ use super::adapters;
 use super::member::{self, Member};
 use crate::config::{Config, Endpoint, Listen};
 use crate::process;
-use crate::serve::{Access, ConnectionOptions, Listener, Port, Serves, Stop, bind, serve, serve_either};
-use crate::tls::{PeerClientTls, ServerTls};
+use skiff_net::serve::{Access, ConnectionOptions, Listener, Port, Serves, Stop, bind, serve, serve_either};
+use skiff_net::tls::{PeerClientTls, ServerTls};
 
 /// Timeout for in-flight requests at shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);

@@ -15,7 +15,7 @@ use skiff_store::mvcc::MvccConfig;
 use skiff_store::{Cluster, Store};
 
 use crate::config::{Config, Endpoint};
-use crate::tls::PeerClientTls;
+use skiff_net::tls::PeerClientTls;
 
 /// A running member.
 pub(super) struct Member {

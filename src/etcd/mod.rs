@@ -11,7 +11,9 @@ pub(crate) use member::node_config;
 
 use crate::cli::{Request, Settings, help};
 use crate::config::Config;
-use crate::{USAGE, logging, process, util};
+use skiff_telemetry::logging;
+
+use crate::{USAGE, process, util};
 
 /// What `--version` prints: the etcd release whose API is served first, since
 /// scripts look for it there.

@@ -8,7 +8,7 @@ use skiff_store::pb::etcdserverpb::CompactionRequest;
 use skiff_store::{ApiError, Error, Store, StoreExt};
 
 use crate::cli::Settings;
-use crate::serve::Stop;
+use skiff_net::serve::Stop;
 
 /// When to compact, and what to keep.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -10,8 +10,8 @@ use super::compaction::Plan;
 use super::upstream;
 use crate::cli::{Settings, value};
 use crate::config::{Endpoint, MIN_PROGRESS_INTERVAL, Scheme};
-use crate::logging::LogOptions;
-use crate::tls::TlsOptions;
+use skiff_net::tls::TlsOptions;
+use skiff_telemetry::logging::LogOptions;
 
 /// The socket path for a bare `unix://`.
 const DEFAULT_SOCKET: &str = "kine.sock";

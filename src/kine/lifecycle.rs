@@ -19,8 +19,8 @@ use super::{compaction, upstream};
 use crate::config::Endpoint;
 use crate::etcd::adapters;
 use crate::process;
-use crate::serve::{Access, ConnectionOptions, Listener, Port, Stop, bind, bind_private, serve};
-use crate::tls::ServerTls;
+use skiff_net::serve::{Access, ConnectionOptions, Listener, Port, Stop, bind, bind_private, serve};
+use skiff_net::tls::ServerTls;
 
 /// Timeout for in-flight requests at shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);

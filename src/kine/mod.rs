@@ -14,7 +14,9 @@ pub(crate) use lifecycle::connect;
 use self::config::Config;
 use crate::cli::kine::KINE;
 use crate::cli::{Request, Settings, help};
-use crate::{USAGE, etcd, logging, process};
+use skiff_telemetry::logging;
+
+use crate::{USAGE, etcd, process};
 
 /// Runs the command with these arguments.
 pub(crate) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {

@@ -11,8 +11,8 @@ use skiff_kine_api::pass_through::{self, Endpoint, Options, TlsSource};
 use skiff_sql::endpoint::{EtcdEndpoint, TlsFiles};
 use tokio::sync::watch;
 
-use crate::serve::Stop;
-use crate::tls::{KeyFiles, PeerClientTls, TlsOptions};
+use skiff_net::serve::Stop;
+use skiff_net::tls::{KeyFiles, PeerClientTls, TlsOptions};
 
 /// Validates the endpoints and their TLS settings.
 ///

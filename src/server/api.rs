@@ -21,7 +21,7 @@ use skiff_store::Store;
 
 use super::audit::AuditLog;
 use super::config::Config;
-use crate::serve::Stop;
+use skiff_net::serve::Stop;
 
 /// Creates the API server; `None` on an etcd-only server.
 ///

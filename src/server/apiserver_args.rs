@@ -14,7 +14,7 @@ use skiff_apiserver::storage::EncryptionConfig;
 use super::audit::{AuditArgs, AuditLog};
 use crate::cli::Settings;
 use crate::component_args::{APISERVER, ArgError, TlsArgs};
-use crate::serve::Stop;
+use skiff_net::serve::Stop;
 
 const FLAG: &str = "kube-apiserver-arg";
 /// How often `encryption-provider-config-automatic-reload` reads the file.

@@ -8,7 +8,7 @@ use skiff_apiserver::audit::Audit;
 use skiff_control_plane::files;
 
 use crate::component_args::{Arg, ArgError};
-use crate::logging::{Rotated, Rotation};
+use skiff_telemetry::logging::{Rotated, Rotation};
 
 /// The audit log's configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]

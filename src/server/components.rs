@@ -26,8 +26,8 @@ use super::identity::ServerIdentity;
 use super::lifecycle::Ended;
 use super::{api, node};
 use crate::process;
-use crate::serve::{Access, ConnectionOptions, Listener, Port, Stop, serve};
-use crate::tls::{KeyFiles, ServerTls, TlsOptions};
+use skiff_net::serve::{Access, ConnectionOptions, Listener, Port, Stop, serve};
+use skiff_net::tls::{KeyFiles, ServerTls, TlsOptions};
 
 /// Bootstraps from the open datastore, then starts all components and reports readiness.
 pub(super) async fn start(

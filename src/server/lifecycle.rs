@@ -17,7 +17,7 @@ use super::config::Config;
 use super::identity::ServerIdentity;
 use super::open::open;
 use crate::process;
-use crate::serve::{Stop, bind};
+use skiff_net::serve::{Stop, bind};
 
 /// How long in-flight requests may take at shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -141,7 +141,7 @@ async fn run_once(config: &Config) -> Result<(), Ended> {
     };
     let ending = async {
         stop_ports.send_replace(true);
-        if tokio::time::timeout(DRAIN_TIMEOUT, process::all(&mut ports)).await.is_err() {
+        if tokio::time::timeout(DRAIN_TIMEOUT, process::join_all(&mut ports)).await.is_err() {
             tracing::warn!("timed out draining requests; closing the remaining connections");
             ports.shutdown().await;
         }

@@ -22,7 +22,9 @@ use std::process::ExitCode;
 use self::config::Config;
 use crate::cli::server::SERVER;
 use crate::cli::{Request, Settings, help};
-use crate::{USAGE, etcd, logging, process};
+use skiff_telemetry::logging;
+
+use crate::{USAGE, etcd, process};
 
 /// Runs the command with these arguments.
 pub(crate) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {

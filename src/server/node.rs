@@ -26,7 +26,7 @@ use crate::agent::node::{self, Fault, Joined, ManagedRuntime, Options, keep_runn
 use crate::agent::{EMBEDDED_MARK, PASSWORD_FILE};
 use crate::datastore::blocking;
 use crate::process::{self, DirLock};
-use crate::serve::Stop;
+use skiff_net::serve::Stop;
 
 /// How often the server's token and CAs are compared with those that the node joined by.
 const ROTATION_INTERVAL: Duration = Duration::from_secs(5);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::{Value, json};
-use skiff_store::Store;
+use skiff_store_api::Store;
 use tokio::sync::watch;
 
 use crate::admission::{self, AdmissionConfig};

@@ -6,7 +6,6 @@
 //! server, which needs them even where these are disabled.
 //!
 //! Upstream: `cmd/kube-controller-manager` and `pkg/controller`.
-#![allow(dead_code)]
 
 mod bootstrap;
 mod certificates;
@@ -29,24 +28,6 @@ mod resourcequota;
 mod statefulset;
 mod storage_protection;
 mod util;
-
-// Untyped, until the last controller is ported.
-mod amount;
-mod backoff;
-mod conditions;
-mod controller;
-mod events;
-mod hash;
-mod key;
-mod lister;
-mod metrics;
-mod owner;
-mod pacing;
-mod placement;
-mod pod;
-mod queue;
-mod replicas;
-mod work;
 
 pub use skiff_addons::AddOns;
 

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use skiff_apiserver::ApiServer;
 use skiff_kube::controller::{self, Controller};
 use skiff_kube::events::Recorder;
 use skiff_kube::leaderelection::LeaderElector;
@@ -114,7 +113,7 @@ impl Manager {
     /// # Errors
     /// The server does not serve Leases.
     pub fn new(
-        server: Arc<ApiServer>,
+        server: Arc<impl LoopbackServer>,
         component: Component,
         identity: &str,
     ) -> skiff_status::Result<Manager> {

@@ -34,7 +34,7 @@ use crate::cli::Settings;
 use crate::component_args::{ArgError, CONTROLLER_MANAGER, SCHEDULER};
 use crate::config::Endpoint;
 use crate::kine;
-use crate::logging::LogOptions;
+use skiff_telemetry::logging::LogOptions;
 
 /// A server needs some seconds from when it is added until its store runs.
 const MIN_LEARNER_TIMEOUT: Duration = Duration::from_secs(5);

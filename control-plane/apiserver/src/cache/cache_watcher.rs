@@ -5,8 +5,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use skiff_store::pb::mvccpb::Event;
-use skiff_store::watch::WatchItem;
+use skiff_store_api::pb::mvccpb::Event;
+use skiff_store_api::watch::WatchItem;
 use tokio::sync::watch;
 
 use super::{Cache, Change, cacher};

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use skiff_store::pb::mvccpb::{Event, KeyValue};
-use skiff_store::watch::{WatchItem, WatchSpec};
+use skiff_store_api::pb::mvccpb::{Event, KeyValue};
+use skiff_store_api::watch::{WatchItem, WatchSpec};
 use tokio::sync::watch;
 
 use super::{Cache, Change};

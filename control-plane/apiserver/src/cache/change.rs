@@ -4,8 +4,8 @@
 
 use std::sync::Arc;
 
-use skiff_store::pb::mvccpb::Event;
-use skiff_store::pb::mvccpb::event::EventType;
+use skiff_store_api::pb::mvccpb::Event;
+use skiff_store_api::pb::mvccpb::event::EventType;
 
 use crate::error::Error;
 use crate::resource::Resource;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use serde_json::{Value, json};
 use skiff_apimachinery::limits::{self, Meter};
-use skiff_store::pb::mvccpb::KeyValue;
+use skiff_store_api::pb::mvccpb::KeyValue;
 
 use super::{Cache, Caches};
 use crate::client_config::WebhookClientConfig;

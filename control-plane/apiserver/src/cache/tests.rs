@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use serde_json::json;
-use skiff_store::Store;
-use skiff_store::StoreExt;
-use skiff_store::pb::etcdserverpb::CompactionRequest;
+use skiff_store_api::Store;
+use skiff_store_api::StoreExt;
+use skiff_store_api::pb::etcdserverpb::CompactionRequest;
 
 use super::*;
 use crate::resource::Registry;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures::{StreamExt, stream};
 use prometheus::{IntGaugeVec, Opts};
 use serde_json::{Value, json};
-use skiff_store::metrics::register;
+use skiff_metrics::register;
 use tokio::time::Instant;
 
 use crate::aggregation::{ApiService, ApiServices};

@@ -4,7 +4,7 @@
 
 use serde_json::{Value, json};
 pub use skiff_kubeapis::ownership::{FOREGROUND, ORPHAN, Propagation};
-use skiff_store::pb::mvccpb::KeyValue;
+use skiff_store_api::pb::mvccpb::KeyValue;
 
 use super::update::has_spec_finalizers;
 use super::{

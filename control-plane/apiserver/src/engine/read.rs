@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use skiff_store::pb::mvccpb::KeyValue;
+use skiff_store_api::pb::mvccpb::KeyValue;
 
 use super::{Engine, Target, storage_prefix};
 use crate::error::{Cause, Error, Result};

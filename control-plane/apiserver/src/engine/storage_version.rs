@@ -1,7 +1,7 @@
 //! Converts objects between the served version and the storage version.
 
 use serde_json::Value;
-use skiff_store::pb::mvccpb::KeyValue;
+use skiff_store_api::pb::mvccpb::KeyValue;
 
 use crate::error::Result;
 use crate::object;

@@ -5,7 +5,7 @@
 use std::collections::HashSet;
 
 use serde_json::Value;
-use skiff_store::pb::mvccpb::KeyValue;
+use skiff_store_api::pb::mvccpb::KeyValue;
 
 use super::{
     Change, Engine, MAX_CONFLICT_RETRIES, RequestContext, Target, change, is_same, metadata, storage_prefix,

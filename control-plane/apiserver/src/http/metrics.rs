@@ -13,7 +13,7 @@ use http_body_util::BodyExt;
 use prometheus::{
     HistogramOpts, HistogramVec, IntCounterVec, IntGauge, IntGaugeVec, Opts, TEXT_FORMAT, TextEncoder,
 };
-use skiff_store::metrics::register;
+use skiff_metrics::register;
 
 use super::connect::Session;
 use super::path::{Parameters, ResourceCall, Verb};

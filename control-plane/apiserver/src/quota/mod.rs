@@ -102,14 +102,3 @@ pub(crate) fn pod_resources(pod: &Value) -> Pod {
 pub(crate) fn is_extended_resource(name: &str) -> bool {
     name.contains('/') && !name.contains("kubernetes.io/") && !name.starts_with("requests.")
 }
-
-/// The VolumeAttributesClasses that a claim or a volume requests, has, or is being modified to.
-#[must_use]
-pub fn volume_attributes_classes(object: &Value) -> Vec<&str> {
-    let paths = [
-        "spec.volumeAttributesClassName",
-        "status.currentVolumeAttributesClassName",
-        "status.modifyVolumeStatus.targetVolumeAttributesClassName",
-    ];
-    paths.into_iter().map(|path| object::text(object, path)).filter(|name| !name.is_empty()).collect()
-}

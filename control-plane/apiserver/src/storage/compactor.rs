@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use skiff_store::pb::etcdserverpb as pb;
-use skiff_store::{ApiError, StoreExt};
+use skiff_store_api::pb::etcdserverpb as pb;
+use skiff_store_api::{ApiError, StoreExt};
 
 use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::request_op::Request;
@@ -42,7 +42,7 @@ impl Storage {
         }
     }
 
-    async fn compact_once(&self, Round { version, revision }: Round) -> skiff_store::Result<Round> {
+    async fn compact_once(&self, Round { version, revision }: Round) -> skiff_store_api::Result<Round> {
         let compare = pb::Compare {
             result: CompareResult::Equal.into(),
             target: CompareTarget::Version.into(),
@@ -71,7 +71,7 @@ impl Storage {
         if revision > 0 {
             match self.store.compact(pb::CompactionRequest { revision, physical: false }).await {
                 // Already compacted further.
-                Ok(_) | Err(skiff_store::Error::Api(ApiError::Compacted)) => {}
+                Ok(_) | Err(skiff_store_api::Error::Api(ApiError::Compacted)) => {}
                 Err(error) => return Err(error),
             }
         }

@@ -10,9 +10,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::{StreamExt, TryStreamExt, stream};
-use skiff_store::StoreExt;
-use skiff_store::pb::etcdserverpb as pb;
-use skiff_store::pb::mvccpb::KeyValue;
+use skiff_store_api::StoreExt;
+use skiff_store_api::pb::etcdserverpb as pb;
+use skiff_store_api::pb::mvccpb::KeyValue;
 
 use pb::request_op::Request;
 

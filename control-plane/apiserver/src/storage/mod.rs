@@ -17,9 +17,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::RwLock;
-use skiff_store::pb::etcdserverpb as pb;
-use skiff_store::pb::mvccpb::KeyValue;
-use skiff_store::{Store, StoreExt};
+use skiff_store_api::pb::etcdserverpb as pb;
+use skiff_store_api::pb::mvccpb::KeyValue;
+use skiff_store_api::{Store, StoreExt};
 
 use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::request_op::Request;
@@ -35,8 +35,6 @@ use crate::error::{Error, Result};
 
 #[doc(hidden)]
 pub use self::ContinueToken as Place;
-
-pub(crate) use self::{key_prefix as folder, prefix_end as end_of};
 
 /// The prefix of all keys.
 pub(crate) const ROOT: &str = "/registry/";

@@ -5,9 +5,9 @@
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
-use skiff_store::pb::etcdserverpb as pb;
-use skiff_store::pb::mvccpb::KeyValue;
-use skiff_store::{ApiError, StoreExt};
+use skiff_store_api::pb::etcdserverpb as pb;
+use skiff_store_api::pb::mvccpb::KeyValue;
+use skiff_store_api::{ApiError, StoreExt};
 
 use super::{Storage, key_prefix, prefix_end};
 use crate::error::{Error, Result};
@@ -93,7 +93,7 @@ impl Storage {
             ..Default::default()
         };
         let mut reply = self.store.range(request).await.map_err(|error| match error {
-            skiff_store::Error::Api(ApiError::Compacted) if !position.start.is_empty() => {
+            skiff_store_api::Error::Api(ApiError::Compacted) if !position.start.is_empty() => {
                 let token = ContinueToken { revision: 0, ..position.clone() }.token();
                 Error::expired(
                     "The provided continue parameter is too old to display a consistent list result: its revision \
@@ -102,7 +102,7 @@ impl Storage {
                 )
                 .with_continue(token)
             }
-            skiff_store::Error::Api(ApiError::FutureRevision) => {
+            skiff_store_api::Error::Api(ApiError::FutureRevision) => {
                 Error::future_version(position.revision, self.store.vitals().revision)
             }
             error => error.into(),

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde_json::Value;
 use skiff_apimachinery::limits::{ENVELOPE_DEPTH, Meter};
 use skiff_schema::{Schemas, protobuf};
-use skiff_store::pb::mvccpb::KeyValue;
+use skiff_store_api::pb::mvccpb::KeyValue;
 
 use super::encryption_at_rest;
 use crate::error::{Error, Result};

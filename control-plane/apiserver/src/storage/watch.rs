@@ -2,7 +2,7 @@
 //!
 //! Upstream: `k8s.io/apiserver/pkg/storage/etcd3/watcher.go`.
 
-use skiff_store::watch::{WatchItem, WatchSpec, Watcher};
+use skiff_store_api::watch::{WatchItem, WatchSpec, Watcher};
 
 use super::Storage;
 

@@ -10,6 +10,7 @@ mod disruption;
 mod garbage;
 mod jobs;
 mod listed;
+mod loopback;
 mod node;
 mod quotas;
 mod ranges;
