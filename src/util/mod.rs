@@ -5,7 +5,6 @@ pub(crate) mod etcdutl;
 pub(crate) mod output;
 pub(crate) mod parse;
 pub(crate) mod restore;
-pub(crate) mod source;
 
 use std::process::ExitCode;
 
