@@ -7,38 +7,38 @@ set -eu
 
 usage() {
     cat <<'TEXT'
-Installs skiff as a service of systemd or OpenRC, with its settings.
+Installs and configures skiff as a systemd or OpenRC service.
 
-  sudo ./install.sh                                     a first server
+  sudo ./install.sh                                     the first server
   sudo SKIFF_URL=https://first:6443 SKIFF_TOKEN=... ./install.sh server
                                                         a server that joins it
   sudo SKIFF_URL=https://first:6443 SKIFF_TOKEN=... ./install.sh
                                                         an agent
   sudo ./install.sh server --node-ip 10.0.0.1           flags for the service
-  sudo ./install.sh                                     once more: an upgrade that
+  sudo ./install.sh                                     run again to upgrade; this
                                                         keeps all settings
 
-Variables SKIFF_* are kept for the service, in a file that root alone can read.
-A run that gives any of them, or flags, replaces all that were given before.
+SKIFF_* variables are saved for the service in a file that only root can read.
+Passing any of them, or any flag, replaces all previously saved settings.
 
-INSTALL_SKIFF_BINARY        the binary to install; by default `skiff` beside this
+INSTALL_SKIFF_BINARY        the binary to install; by default `skiff` next to this
                             script, else the one that is installed
-INSTALL_SKIFF_ARTIFACT_URL  fetch the binary from there
-INSTALL_SKIFF_SHA256        its checksum; by default what <URL>.sha256 says
-INSTALL_SKIFF_SKIP_DOWNLOAD true: take the installed binary as it is
-INSTALL_SKIFF_EXEC          server or agent and flags, as one text
-INSTALL_SKIFF_NAME          a service skiff-<name>, not skiff or skiff-agent
+INSTALL_SKIFF_ARTIFACT_URL  download the binary from this URL
+INSTALL_SKIFF_SHA256        its checksum; by default read from <URL>.sha256
+INSTALL_SKIFF_SKIP_DOWNLOAD true: use the installed binary
+INSTALL_SKIFF_EXEC          server or agent and flags, as one string
+INSTALL_SKIFF_NAME          name the service skiff-<name>, not skiff or skiff-agent
 INSTALL_SKIFF_TYPE          type of the systemd service (notify)
 INSTALL_SKIFF_BIN_DIR       for the binary and scripts (/usr/local/bin)
 INSTALL_SKIFF_BIN_DIR_READ_ONLY
                             true: write nothing there; the scripts go to /etc/skiff
 INSTALL_SKIFF_SYSTEMD_DIR   for the unit and its variables (/etc/systemd/system)
-INSTALL_SKIFF_SYMLINK       the links kubectl, ctr, crictl and etcdutl to the binary
-                            are made where there is no such command; skip: none
-                            is made; force: etcdutl is, in any case
-INSTALL_SKIFF_RUNTIME_DIR   a folder with containerd, runc, the CNI plugins and
+INSTALL_SKIFF_SYMLINK       kubectl, ctr, crictl and etcdutl symlinks are created
+                            unless the command exists; skip: create none;
+                            force: always create the etcdutl symlink
+INSTALL_SKIFF_RUNTIME_DIR   a directory with containerd, runc, the CNI plugins and
                             kubectl, to be copied to <bin dir>/../lib/skiff/bin;
-                            what is missing comes from the system's packages
+                            anything missing is installed from system packages
 INSTALL_SKIFF_SKIP_RUNTIME  true: install no container runtime and no packages
 INSTALL_SKIFF_SKIP_ENABLE   true: neither enable nor start the service
 INSTALL_SKIFF_SKIP_START    true: do not start it
@@ -79,15 +79,15 @@ check_variables() {
     for variable in $(variables INSTALL_SKIFF_); do
         found=false
         for name in $KNOWN; do [ "$variable" != "INSTALL_SKIFF_$name" ] || found=true; done
-        $found || die "$variable is not known; --help lists the variables"
+        $found || die "unknown variable $variable; --help lists the variables"
     done
     for name in SKIP_DOWNLOAD BIN_DIR_READ_ONLY SKIP_ENABLE SKIP_START FORCE_RESTART SKIP_RUNTIME; do
         asked "$name" || true
     done
     if [ -n "${INSTALL_SKIFF_RUNTIME_DIR:-}" ]; then
-        [ -d "$INSTALL_SKIFF_RUNTIME_DIR" ] || die "INSTALL_SKIFF_RUNTIME_DIR: $INSTALL_SKIFF_RUNTIME_DIR is no folder"
+        [ -d "$INSTALL_SKIFF_RUNTIME_DIR" ] || die "INSTALL_SKIFF_RUNTIME_DIR: $INSTALL_SKIFF_RUNTIME_DIR is not a directory"
         if asked SKIP_RUNTIME || asked BIN_DIR_READ_ONLY; then
-            die "a runtime to copy is given, and that none shall be copied"
+            die "INSTALL_SKIFF_RUNTIME_DIR conflicts with INSTALL_SKIFF_SKIP_RUNTIME and INSTALL_SKIFF_BIN_DIR_READ_ONLY"
         fi
     fi
     case "${INSTALL_SKIFF_SYMLINK:-}" in
@@ -96,17 +96,17 @@ check_variables() {
     esac
     for path in "$BIN_DIR" "$UNIT_DIR"; do
         case "$path" in
-            *[!A-Za-z0-9/._-]*) die "$path: choose a folder of letters, digits and /._- alone" ;;
+            *[!A-Za-z0-9/._-]*) die "$path: the path may contain only letters, digits and /._-" ;;
             /*) ;;
             *) die "$path is not an absolute path" ;;
         esac
     done
     case "${INSTALL_SKIFF_NAME:-}${INSTALL_SKIFF_TYPE:-}" in
-        *[!A-Za-z0-9_-]*) die "INSTALL_SKIFF_NAME and INSTALL_SKIFF_TYPE are made of letters, digits, _ and -" ;;
+        *[!A-Za-z0-9_-]*) die "INSTALL_SKIFF_NAME and INSTALL_SKIFF_TYPE may contain only letters, digits, _ and -" ;;
     esac
     for variable in $(variables SKIFF_); do
         case "$(value "$variable")" in
-            *"$NEWLINE"*) die "$variable holds a line break" ;;
+            *"$NEWLINE"*) die "$variable contains a newline" ;;
         esac
     done
 }
@@ -114,7 +114,7 @@ check_variables() {
 # Splits a text into words as a shell does, but expands nothing; a line for each.
 split() {
     case "$1" in
-        *[![:space:]]*) printf '%s\n' "$1" | xargs printf '%s\n' || die "INSTALL_SKIFF_EXEC: a quote is not closed" ;;
+        *[![:space:]]*) printf '%s\n' "$1" | xargs printf '%s\n' || die "INSTALL_SKIFF_EXEC: unterminated quote" ;;
     esac
 }
 
@@ -130,7 +130,7 @@ choose_command() {
     esac
     for word in "$@"; do
         case "$word" in
-            *"$NEWLINE"*) die "an argument holds a line break" ;;
+            *"$NEWLINE"*) die "an argument contains a newline" ;;
         esac
         FLAGS="$FLAGS${FLAGS:+$NEWLINE}$word"
     done
@@ -144,7 +144,7 @@ choose_command() {
             COMMAND=server
             [ -z "${SKIFF_URL:-}" ] || COMMAND=agent
             ;;
-        *) die "${FLAGS%%"$NEWLINE"*}: only server and agent are installed as a service; flags begin with -" ;;
+        *) die "${FLAGS%%"$NEWLINE"*}: only server and agent can be installed as a service; flags must start with -" ;;
     esac
 }
 
@@ -161,14 +161,14 @@ given() {
 # What the service would refuse at each start, and what would be no secret any more.
 check_settings() {
     if printf '%s\n' "$FLAGS" | grep -Eq '^--?(t|token|agent-token|datastore-endpoint)(=|$)'; then
-        say "every user of this machine can see the flags of a service; give secrets as variables, such as SKIFF_TOKEN"
+        say "service flags are visible to all users of this machine; pass secrets as environment variables, such as SKIFF_TOKEN"
     fi
     ! given config config-file c || return 0
     if [ "$COMMAND" = agent ] && ! given server url s; then
         die "an agent needs the URL of a server: SKIFF_URL=https://server:6443"
     fi
     if given server url s && ! given token token-file t && [ ! -e /var/lib/skiff/server/token ]; then
-        die "joining needs a token: SKIFF_TOKEN, or SKIFF_TOKEN_FILE; it stands in /var/lib/skiff/server/token of a server"
+        die "joining needs a token: SKIFF_TOKEN, or SKIFF_TOKEN_FILE; find it in /var/lib/skiff/server/token on a server"
     fi
 }
 
@@ -194,7 +194,7 @@ run_line_of() { sed -n 's/^ExecStart=[^ ]* //p; s/^command_args=//p' "$(unit_of 
 
 fetch() { # fetch <url> <file>
     if command -v curl >/dev/null 2>&1; then curl -fsSL -o "$2" "$1"; else wget -q -O "$2" "$1"; fi ||
-        die "cannot fetch $1"
+        die "failed to download $1"
 }
 checksum() { sha256sum "$1" | cut -d ' ' -f 1; }
 
@@ -203,7 +203,7 @@ find_binary() {
     NEW=$BIN_DIR/skiff
     from=${INSTALL_SKIFF_BINARY:-}
     if asked SKIP_DOWNLOAD || asked BIN_DIR_READ_ONLY; then
-        [ -z "$from${INSTALL_SKIFF_ARTIFACT_URL:-}" ] || die "a binary to install is given, and that none shall be installed"
+        [ -z "$from${INSTALL_SKIFF_ARTIFACT_URL:-}" ] || die "a binary to install was specified, but INSTALL_SKIFF_SKIP_DOWNLOAD or INSTALL_SKIFF_BIN_DIR_READ_ONLY is set"
     elif [ -z "$from${INSTALL_SKIFF_ARTIFACT_URL:-}" ]; then
         # Piped into a shell, there is nothing beside this script.
         case "$0" in
@@ -211,7 +211,7 @@ find_binary() {
         esac
     fi
     if [ -n "${INSTALL_SKIFF_ARTIFACT_URL:-}" ]; then
-        [ -z "$from" ] || die "give INSTALL_SKIFF_BINARY or INSTALL_SKIFF_ARTIFACT_URL, not both"
+        [ -z "$from" ] || die "set INSTALL_SKIFF_BINARY or INSTALL_SKIFF_ARTIFACT_URL, not both"
         from=$INSTALL_SKIFF_ARTIFACT_URL
         stage
         fetch "$from" "$NEW"
@@ -220,28 +220,28 @@ find_binary() {
             INSTALL_SKIFF_SHA256=$(cut -d ' ' -f 1 "$NEW.sha256")
         fi
     elif [ -n "$from" ]; then
-        [ -f "$from" ] || die "$from is not there"
+        [ -f "$from" ] || die "$from not found"
         stage
-        cp "$from" "$NEW" || die "cannot copy $from to $BIN_DIR"
+        cp "$from" "$NEW" || die "failed to copy $from to $BIN_DIR"
     else
-        [ -f "$NEW" ] || die "which binary? Put it beside this script as skiff, or give INSTALL_SKIFF_BINARY=path"
+        [ -f "$NEW" ] || die "no binary to install: put skiff next to this script, or set INSTALL_SKIFF_BINARY=path"
         from=$NEW
     fi
     if [ -n "${INSTALL_SKIFF_SHA256:-}" ] && [ "$(checksum "$NEW")" != "$INSTALL_SKIFF_SHA256" ]; then
-        die "$from has another checksum than $INSTALL_SKIFF_SHA256: $(checksum "$NEW")"
+        die "checksum mismatch for $from: expected $INSTALL_SKIFF_SHA256, got $(checksum "$NEW")"
     fi
     [ "$NEW" = "$BIN_DIR/skiff" ] || chmod 755 "$NEW"
-    "$NEW" --version 2>/dev/null | grep -q '^Skiff Version' || die "$from is no skiff for this machine ($(uname -m))"
+    "$NEW" --version 2>/dev/null | grep -q '^Skiff Version' || die "$from is not a skiff binary for this machine ($(uname -m))"
 }
 
 # Lets NEW be a file that is removed in the end. It lies where the binary will, since
 # a running one can be replaced, but not written to.
 stage() {
-    [ -d "$BIN_DIR" ] || die "$BIN_DIR is not there; make it, or choose another INSTALL_SKIFF_BIN_DIR"
+    [ -d "$BIN_DIR" ] || die "$BIN_DIR does not exist; create it, or choose another INSTALL_SKIFF_BIN_DIR"
     NEW=$BIN_DIR/.skiff.new
     trap 'rm -f "$NEW" "$NEW.sha256"' EXIT
     trap 'exit 130' INT TERM
-    : >"$NEW" || die "cannot write to $BIN_DIR; choose another INSTALL_SKIFF_BIN_DIR"
+    : >"$NEW" || die "failed to write to $BIN_DIR; choose another INSTALL_SKIFF_BIN_DIR"
 }
 
 # Lets the binary itself look at the flags.
@@ -264,7 +264,7 @@ install_binary() {
     ! cmp -s "$NEW" "$BIN_DIR/skiff" || return 0
     mv -f "$NEW" "$BIN_DIR/skiff"
     BINARY_CHANGED=true
-    say "$BIN_DIR/skiff is new"
+    say "installed $BIN_DIR/skiff"
 }
 
 install_links() {
@@ -320,11 +320,11 @@ copy_runtime() {
         if cp "$from" "$copy" && chmod 755 "$copy" && runs "$copy" && mv -f "$copy" "$RUNTIME_DIR/$program"; then
             CHANGED=true
             for library in $(foreign_libraries "$RUNTIME_DIR/$program"); do
-                say "$RUNTIME_DIR/$program loads $library: keep that file, and let no one else write to it"
+                say "$RUNTIME_DIR/$program loads $library: keep that file, and do not let other users write to it"
             done
         else
             rm -f "$copy"
-            say "$from is left out: a copy of it does not run here"
+            say "skipping $from: a copy of it failed to run"
         fi
     done
 }
@@ -359,7 +359,7 @@ install_runtime() { # install_runtime <name>
     [ -n "$packages" ] || return 0
     had_containerd=true
     has_program containerd || had_containerd=false
-    [ "$manager" = none ] || say "installing $packages; INSTALL_SKIFF_SKIP_RUNTIME=true leaves that out"
+    [ "$manager" = none ] || say "installing $packages; set INSTALL_SKIFF_SKIP_RUNTIME=true to skip this"
     # Not from our input, which may be this script; and the packages' scripts get no token.
     # shellcheck disable=SC2046,SC2086 # an argument for each
     if (unset INSTALL_SKIFF_EXEC $(variables SKIFF_) && add_packages $manager $packages </dev/null); then
@@ -376,7 +376,7 @@ install_runtime() { # install_runtime <name>
 # Writes a file, if that is a change.
 put() { # put <file> <mode> <text>
     if [ -f "$1" ] && [ "$(cat "$1")" = "$3" ]; then return 0; fi
-    (umask 077 && printf '%s\n' "$3" >"$1.new") || die "cannot write $1"
+    (umask 077 && printf '%s\n' "$3" >"$1.new") || die "failed to write $1"
     chmod "$2" "$1.new"
     mv -f "$1.new" "$1"
     CHANGED=true
@@ -507,9 +507,9 @@ SCRIPT
 }
 
 killall_script() {
-    script_head "Ends all of skiff on this machine: its services, every process of its binary with what
-# that has started, and all pods with their mounts and their network. Data stays, and the
-# services start again with the machine."
+    script_head "Stops skiff on this machine: its services, every skiff process with its child
+# processes, and all pods with their mounts and network. Data is kept, and the
+# services start again at boot."
     cat <<'SCRIPT'
 
 STATE=/run/skiff
@@ -567,7 +567,7 @@ end() { # end <function that lists processes> <signal>...
             sleep 1
         done
     done
-    echo "skiff: these processes do not end: $left" >&2
+    echo "skiff: failed to stop these processes: $left" >&2
     exit 1
 }
 
@@ -594,7 +594,7 @@ unmount_below() {
         point=$(printf '%b' "$point")
         umount "$point" 2>/dev/null || umount -l "$point"
     done
-    [ -z "$(mounts_below "$1")" ] || { echo "skiff: something stays mounted below $1" >&2 && exit 1; }
+    [ -z "$(mounts_below "$1")" ] || { echo "skiff: failed to unmount everything under $1" >&2 && exit 1; }
 }
 
 # Our chains, and those that portmap has made for our network.
@@ -665,7 +665,7 @@ SCRIPT
 }
 
 uninstall_script() { # uninstall_script <name>
-    script_head "Removes the service $1; with the last service of skiff also its data, settings and binary."
+    script_head "Removes the service $1; removing the last skiff service also deletes the data, settings and binary."
     cat <<SCRIPT
 NAME=$1
 UNIT=$(unit_of "$1")
@@ -697,7 +697,7 @@ fi
 others=$(services | tr '\n' ' ')
 if [ -n "$others" ]; then
     rm -f "$SCRIPTS/$NAME-uninstall.sh"
-    echo "skiff: $NAME is removed. Data, settings and binary stay for $others"
+    echo "skiff: removed $NAME. Data, settings and binary are kept for $others"
     exit 0
 fi
 
@@ -716,7 +716,7 @@ if is_our_root "$KUBELET" && [ ! -e "$KUBELET/device-plugins" ]; then
     # The killall script has left nothing mounted below it. It may itself be a disk, which stays.
     rm -rf "$KUBELET" /var/log/pods /var/log/containers 2>/dev/null
 elif [ -d "$KUBELET" ]; then
-    echo "skiff: $KUBELET and the logs of pods stay, since another kubelet has used them"
+    echo "skiff: keeping $KUBELET and the pod logs, because another kubelet has used them"
 fi
 for link in $LINKS; do
     [ "$(readlink "${BINARY%/*}/$link")" != skiff ] || rm -f "${BINARY%/*}/$link"
@@ -724,7 +724,7 @@ done
 $KEEP_BINARY || rm -rf "$BINARY" "$RUNTIME"
 rmdir "${RUNTIME%/bin}" 2>/dev/null
 rm -rf /var/lib/skiff /etc/skiff "$SCRIPTS/skiff-killall.sh" "$SCRIPTS/$NAME-uninstall.sh"
-echo "skiff: everything is removed"
+echo "skiff: uninstall complete"
 SCRIPT
 }
 
@@ -745,7 +745,7 @@ write_service() { # write_service <name> <run line> <type>
     if [ -d /etc/logrotate.d ]; then
         put "/etc/logrotate.d/$1" 644 "$(log_rotation "$1")"
     else
-        say "/var/log/$1.log grows: there is no logrotate here"
+        say "/var/log/$1.log will not be rotated: logrotate not found"
     fi
 }
 
@@ -758,10 +758,10 @@ start_systemd() {
     ! asked SKIP_ENABLE || return 0
     systemctl enable "$1"
     ! asked SKIP_START || return 0
-    [ -d /run/systemd/system ] || { say "systemd does not run here; $1 starts with the machine" && return; }
+    [ -d /run/systemd/system ] || { say "systemd is not running; $1 will start at boot" && return; }
     ! is_settled "$1" $running || return 0
-    say "starting $1; this ends when it is ready, and journalctl -u $1 -f tells more"
-    systemctl restart "$1" || die "$1 does not start; journalctl -u $1 tells why"
+    say "starting $1 and waiting until it is ready; follow the log with journalctl -u $1 -f"
+    systemctl restart "$1" || die "$1 failed to start; see journalctl -u $1"
 }
 
 start_openrc() {
@@ -771,13 +771,13 @@ start_openrc() {
     running=true
     rc-service "$1" status >/dev/null 2>&1 || running=false
     ! is_settled "$1" $running || return 0
-    rc-service "$1" restart || die "$1 does not start; /var/log/$1.log tells why"
+    rc-service "$1" restart || die "$1 failed to start; see /var/log/$1.log"
 }
 
 # Whether a service may go on as it is.
 is_settled() { # is_settled <name> <running>
     $2 && ! $CHANGED && ! asked FORCE_RESTART || return 1
-    say "$1 runs, and nothing has changed"
+    say "$1 is running, and nothing has changed"
 }
 
 # Replaces what is installed under the same settings.
@@ -819,7 +819,7 @@ choose_bin_dir() {
     BIN_DIR=
     for name in $(installed); do BIN_DIR=$(bin_dir_of "$name"); done
     if [ -n "$BIN_DIR" ] && [ "${INSTALL_SKIFF_BIN_DIR:-$BIN_DIR}" != "$BIN_DIR" ]; then
-        die "skiff is installed in $BIN_DIR; uninstall it first, or leave INSTALL_SKIFF_BIN_DIR out"
+        die "skiff is installed in $BIN_DIR; uninstall it first, or unset INSTALL_SKIFF_BIN_DIR"
     fi
     BIN_DIR=${BIN_DIR:-${INSTALL_SKIFF_BIN_DIR:-/usr/local/bin}}
     RUNTIME_DIR=$(dirname "$BIN_DIR")/lib/skiff/bin
@@ -834,7 +834,7 @@ choose_bin_dir() {
 main() {
     case "${1:-}" in -h | --help | help) usage && exit ;; esac
     [ "$(id -u)" = 0 ] || die "run this as root, with the variables: sudo -E $0"
-    [ $INIT = systemd ] || [ -x /sbin/openrc-run ] || die "neither systemd nor OpenRC is here to run a service"
+    [ $INIT = systemd ] || [ -x /sbin/openrc-run ] || die "neither systemd nor OpenRC found; one is required to run the service"
     choose_bin_dir
     check_variables
     kept=$(installed)

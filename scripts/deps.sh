@@ -78,7 +78,7 @@ if [ ${#missing[@]} -gt 0 ]; then
         if command -v sudo >/dev/null 2>&1 && sudo -n true 2>/dev/null; then
             as_root=(sudo -n)
         else
-            die "not root, and sudo asks for a password. Please run:
+            die "not root, and sudo requires a password. Please run:
     sudo apt-get update && sudo apt-get install -y --no-install-recommends ${missing[*]}"
         fi
     fi

@@ -14,7 +14,7 @@ target="${1:-all}"
 seconds="${2:-600}"
 case " ${ALL[*]} all " in
 *" $target "*) ;;
-*) die "no target \"$target\": there are ${ALL[*]} and all" ;;
+*) die "unknown target \"$target\": expected one of ${ALL[*]} or all" ;;
 esac
 [[ "$seconds" =~ ^[1-9][0-9]*$ ]] || die "SECONDS must be a positive number, not \"$seconds\""
 targets=("$target")
@@ -30,7 +30,7 @@ RUSTFLAGS="-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
     cargo build --manifest-path "$ROOT/tests/fuzz/libfuzzer/Cargo.toml" --target "$host" --target-dir "$work/target"
 
 for target in "${targets[@]}"; do
-    say "fuzzing $target for $seconds s; a failing input goes to $work/failures"
+    say "fuzzing $target for $seconds s; failing inputs are saved in $work/failures"
     mkdir -p "$work/corpus/$target" "$work/failures"
     SKIFF_FUZZ_TARGET="$target" SKIFF_FUZZ_CORPUS="$work/corpus/$target" \
         "$work/target/$host/debug/skiff-libfuzzer" "$work/corpus/$target" -max_total_time="$seconds" \

@@ -23,11 +23,11 @@ packages() {
         awk '$1 == "Inst" { print $2 }'
 }
 
-read_suite "$suite" || die "no suite $suite of this machine's Debian mirror: MySQL is not tested here"
+read_suite "$suite" || die "suite $suite not found on this machine's Debian mirror: MySQL cannot be tested"
 mapfile -t needed < <(packages)
 [ ${#needed[@]} -gt 0 ] || die "suite $suite has no mysql-server-core: $(tail -n 3 "$work/log")"
 say "unpacking ${#needed[@]} packages for MySQL"
-unpack_packages "$suite" "${needed[@]}" || die "the packages of MySQL cannot be had: it is not tested here"
+unpack_packages "$suite" "${needed[@]}" || die "failed to fetch the MySQL packages: MySQL cannot be tested"
 
 # The newer C library comes with its own loader, which also finds the others.
 cat >"$work/unpacked/mysqld" <<'EOF'
@@ -41,11 +41,11 @@ for loader in "$here"/usr/lib64/ld-linux-*.so.* "$here"/lib64/ld-linux-*.so.* "$
         --basedir="$here/usr" --lc-messages-dir="$here/usr/share/mysql" \
         --character-sets-dir="$here/usr/share/mysql/charsets" --plugin-dir="$here/usr/lib/mysql/plugin"
 done
-echo "no loader below $here" >&2
+echo "no dynamic loader found under $here" >&2
 exit 1
 EOF
 chmod +x "$work/unpacked/mysqld"
-version="$("$work/unpacked/mysqld" --no-defaults --version)" || die "the unpacked MySQL does not run here"
+version="$("$work/unpacked/mysqld" --no-defaults --version)" || die "the unpacked MySQL failed to run on this machine"
 rm -rf "$target"
 mv "$work/unpacked" "$target"
 say "$version"

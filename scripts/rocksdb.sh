@@ -48,8 +48,8 @@ if adoptable; then
 fi
 
 cd "$ROOT"
-crate="$(crate_dir librocksdb-sys)" || die "cargo does not have the sources of librocksdb-sys"
-lz4="$(crate_dir lz4-sys)" || die "cargo does not have the sources of lz4-sys"
+crate="$(crate_dir librocksdb-sys)" || die "sources of librocksdb-sys not found in cargo's cache"
+lz4="$(crate_dir lz4-sys)" || die "sources of lz4-sys not found in cargo's cache"
 work="$DIR/build"
 rm -rf "$work"
 mkdir -p "$work"
@@ -90,7 +90,7 @@ printf '%s\0' "${units[@]}" | xargs -0 -P "$jobs" -I '{}' bash -c '
     set -- ./*.o
     echo "==> RocksDB: $# of $total units" >&2' \
     compile "${#units[@]}" '{}' "${CXX:-g++}" "${flags[@]}" "${more[@]}" 9>&- ||
-    die "compiling RocksDB failed; the compiler's words are above"
+    die "failed to compile RocksDB; see the compiler output above"
 
 rm -f "$LIB.new"
 "${AR:-ar}" crs "$LIB.new" ./*.o

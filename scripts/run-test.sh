@@ -57,7 +57,7 @@ if [ "${SKIFF_SOAK:-}" != 1 ]; then
 fi
 # Its tests mostly wait for pods.
 [ "$name" != skiff.node ] || export RUST_TEST_THREADS="${RUST_TEST_THREADS:-8}"
-printf '==> %s has begun\n' "$name" >&2
+printf '==> %s started\n' "$name" >&2
 bash "$note" >"$mine/output" 2>&1
 failed=$(($? != 0))
 [ "$failed" = 0 ] || [ -n "${SKIFF_TEST_ALL:-}" ] || touch "$SKIFF_TEST_RUN/failed"

@@ -67,20 +67,20 @@ introduce_member() {
     export ETCDCTL_API=3 ETCDCTL_ENDPOINTS=http://127.0.0.1:2379
     etcdctl put greeting hello
     etcdctl get greeting
-    etcdctl watch greeting            # shows the next put; Ctrl-C ends it
+    etcdctl watch greeting            # shows the next put; Ctrl-C stops it
     etcdctl endpoint status -w table
     curl http://127.0.0.1:2379/health
 
-==> Ctrl-C stops the member; the data stays.
+==> Ctrl-C stops the member; the data is kept.
 TEXT
 }
 
 # The control plane serves without any of this, and says itself what its node lacks.
 prepare_node() {
     if [ "$(id -u)" = 0 ]; then
-        "$ROOT/scripts/deps.sh" node || say "going on without those packages"
+        "$ROOT/scripts/deps.sh" node || say "continuing without those packages"
     fi
-    "$ROOT/scripts/runtime.sh" || say "going on without the whole container runtime"
+    "$ROOT/scripts/runtime.sh" || say "continuing with an incomplete container runtime"
     export PATH="$runtime:$PATH"
 }
 
@@ -94,7 +94,7 @@ introduce_server() {
         # It says how to get the program.
         kubectl="$(printf %q "$skiff") kubectl"
     fi
-    if [ -d "$member_data/member" ]; then say "the etcd member in $member_data starts with: make etcd"; fi
+    if [ -d "$member_data/member" ]; then say "to start the etcd member in $member_data, run: make etcd"; fi
     cat >&2 <<TEXT
 ==> skiff server: data in $data (another place: make run SKIFF_DATA_DIR=...)
 ==> when the log says "ready", try in another shell:
@@ -104,11 +104,11 @@ introduce_server() {
     $kubectl logs deployment/web
     $kubectl exec -it deployment/web -- sh
 
-==> Ctrl-C stops the server; the data stays, and containers keep running.
+==> Ctrl-C stops the server; the data is kept, and containers keep running.
 TEXT
 }
 
-[ -x "$skiff" ] || die "$skiff is not built: make run builds it"
+[ -x "$skiff" ] || die "$skiff is not built: use make run to build it"
 command=
 case "${1:-}" in server | etcd) command="$1" && shift ;; esac
 names=()
@@ -119,7 +119,7 @@ command="${command:-$(choose)}"
 if [ "$command" = etcd ]; then data="${data:-$member_data}"; else data="${data:-$BUILD/run/skiff}"; fi
 owner="$(owner_of "$data")"
 if [ "${owner:-$command}" != "$command" ]; then
-    die "$data holds the data of skiff $owner, not of skiff $command: run make $owner, or name another SKIFF_DATA_DIR"
+    die "$data holds the data of skiff $owner, not of skiff $command: run make $owner, or set a different SKIFF_DATA_DIR"
 fi
 mkdir -p "$(dirname "$data")"
 case " ${names[*]} " in

@@ -115,7 +115,7 @@ from_conda() { # <component> <package>
     # The program finds its libraries in this folder, so the folder stays.
     local prefix="$BUILD/runtime/conda-$1"
     rm -rf "$prefix"
-    say "getting $2 from conda-forge"
+    say "installing $2 from conda-forge"
     if micromamba create -q -y -r "$work/mamba" -p "$prefix" --override-channels -c conda-forge "$2" >"$work/log" 2>&1; then
         take link "$1" 0 "$prefix/bin"
     fi

@@ -14,7 +14,7 @@ if [ -n "${SKIFF_TARGET:-}" ]; then
     unset ROCKSDB_LIB_DIR ROCKSDB_STATIC
     export CXXFLAGS="$ROCKSDB_CXXFLAGS ${CXXFLAGS:-}"
 elif [ -f "$PROFILE" ]; then
-    say "guided by $PROFILE"
+    say "using PGO profile $PROFILE"
     SKIFF_TARGET="$(rustc --print host-tuple)"
     target=(--target "$SKIFF_TARGET")
     export RUSTFLAGS="${RUSTFLAGS:-} -Cprofile-use=$PROFILE"
@@ -24,7 +24,7 @@ fi
 # In a folder that has no others, and is looked at first, the linker finds these.
 for name in stdc++ c m dl pthread rt util atomic; do
     path="$("${SKIFF_CXX:-g++}" -print-file-name="lib$name.a")"
-    [ -f "$path" ] || die "lib$name.a is missing; it comes with the packages g++ and libc6-dev"
+    [ -f "$path" ] || die "lib$name.a is missing; install the g++ and libc6-dev packages"
     ln -sf "$path" "$into/libraries/lib$name.a"
 done
 
@@ -35,7 +35,7 @@ cargo rustc --release --bin skiff "${target[@]}" "$@" -- \
 
 "${SKIFF_STRIP:-strip}" -o "$into/skiff.new" "$CARGO_TARGET_DIR/${SKIFF_TARGET:-}/release/skiff"
 if readelf -d "$into/skiff.new" | grep -F '(NEEDED)' >&2; then
-    die "the binary still needs these libraries"
+    die "the binary is still dynamically linked to these libraries"
 fi
 mv "$into/skiff.new" "$into/skiff"
 (cd "$into" && sha256sum skiff >skiff.sha256)

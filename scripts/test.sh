@@ -16,7 +16,7 @@ OPEN_FILES=8192
 
 cd "$ROOT"
 lanes="${TEST_LANES:-2}"
-[ "$lanes" -ge 1 ] || die "TEST_LANES must be a number from 1 on, not $lanes"
+[ "$lanes" -ge 1 ] || die "TEST_LANES must be a positive number, not $lanes"
 SKIFF_TEST_RUN="$(mktemp -d "${TMPDIR:-/tmp}/skiff-tests-XXXXXX")"
 export SKIFF_TEST_RUN
 trap 'rm -rf "$SKIFF_TEST_RUN"' EXIT
@@ -30,7 +30,7 @@ mkdir "$programs"
 cargo test "$@" --workspace --tests --config "target.'cfg(unix)'.runner = ['$ROOT/scripts/run-test.sh', '--note']" \
     2> >(grep --line-buffered -vE '^ +(Finished|Running) ' >&2)
 noted=("$programs"/*)
-[ -e "${noted[0]}" ] || die "cargo has named no test program"
+[ -e "${noted[0]}" ] || die "cargo reported no test binaries"
 printf '%q ' cargo test "$@" --workspace --doc >"$programs/workspace.doc"
 
 # run <lanes> <program>...: those that exist and have not run yet.
@@ -41,7 +41,7 @@ failed=0
 run 1 "${ALONE[@]}"
 run "$lanes" "${FIRST[@]}" "${noted[@]##*/}" workspace.doc
 
-say "the longest programs, of $((SECONDS / 60)) min $((SECONDS % 60)) s in all:"
+say "slowest test binaries (total time $((SECONDS / 60)) min $((SECONDS % 60)) s):"
 sort -rn "$SKIFF_TEST_RUN/times" | awk 'NR <= 20 { printf "%6d s  %s%s\n", $1, $2, $3 ? "  FAILED" : "" }' >&2
 [ "$failed" = 0 ] ||
-    die "tests failed in $(awk '$3 { printf "%s ", $2 }' "$SKIFF_TEST_RUN/times")(what they printed is above)"
+    die "tests failed in $(awk '$3 { printf "%s ", $2 }' "$SKIFF_TEST_RUN/times")(see their output above)"

@@ -8,7 +8,7 @@
 skiff="$(realpath "${1:?usage: scripts/train.sh BINARY}")"
 # Whoever listens there would be written to, and compacted.
 for port in {23811..23823}; do
-    if (: <"/dev/tcp/127.0.0.1/$port") 2>/dev/null; then die "the training needs port $port: stop what listens there"; fi
+    if (: <"/dev/tcp/127.0.0.1/$port") 2>/dev/null; then die "training requires port $port: stop the process listening on it"; fi
 done
 work="$(mktemp -d)"
 cd "$work"
@@ -35,7 +35,7 @@ trap 'stop; rm -rf "$work"' EXIT
 await() {
     local end=$((SECONDS + 60))
     until "$@" >/dev/null 2>&1; do
-        [ "$SECONDS" -lt "$end" ] || die "a server does not answer:"$'\n'"$(tail log)"
+        [ "$SECONDS" -lt "$end" ] || die "a server is not responding:"$'\n'"$(tail log)"
         sleep 0.5
     done
 }

@@ -55,7 +55,7 @@ installed() {
         [[ $folder == /* && $folder != *[\ ,]* ]] || continue
         [[ "$(readlink -e "$folder/librocksdb.so")" == */"librocksdb.so.$version" ]] || continue
         if works "$folder" >/dev/null 2>&1; then echo "$folder" && return; fi
-        say "the RocksDB in $folder does not link, or has no lz4"
+        say "the RocksDB in $folder failed to link or lacks lz4 support"
     done < <(candidates)
 }
 

@@ -43,7 +43,7 @@ pub(crate) fn spent(pid: u32) -> Result<Spent, String> {
     let fields: Vec<&str> = stat.rsplit_once(')').map_or("", |(_, rest)| rest).split_whitespace().collect();
     let field = |number: usize| fields.get(number - 3).and_then(|text| text.parse::<u64>().ok());
     let ticks = field(14).zip(field(15)).map(|(user, system)| user + system);
-    let ticks = ticks.ok_or_else(|| format!("/proc/{pid}/stat is not as expected"))?;
+    let ticks = ticks.ok_or_else(|| format!("failed to parse /proc/{pid}/stat"))?;
     let a_second = rustix::param::clock_ticks_per_second().max(1);
     let written = number(&read(pid, "io")?, "write_bytes:").unwrap_or(0);
     Ok(Spent { cpu: Duration::from_secs_f64(ticks as f64 / a_second as f64), written })
@@ -57,7 +57,7 @@ pub(crate) fn memory(pid: u32) -> Result<(u64, u64), String> {
     let status = read(pid, "status")?;
     let kilobytes = |name| number(&status, name).map(|kilobytes| kilobytes << 10);
     let both = kilobytes("VmRSS:").zip(kilobytes("VmHWM:"));
-    both.ok_or_else(|| format!("/proc/{pid}/status does not tell of memory"))
+    both.ok_or_else(|| format!("/proc/{pid}/status has no memory statistics"))
 }
 
 /// Lets the peak of a process's memory begin anew.

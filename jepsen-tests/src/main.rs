@@ -64,9 +64,9 @@ fn run(options: &Options) -> Result<bool, Fault> {
         Report { history: &history, verdicts: &verdicts, faults }.write(&plan.out)?;
         return Err(format!("{missed}: {}", page.display()).into());
     }
-    println!("{}: {}", if well { "nothing is wrong" } else { "WRONG" }, page.display());
+    println!("{}: {}", if well { "no anomalies found" } else { "WRONG" }, page.display());
     if !well {
-        println!("again: {}", plan.replay);
+        println!("to reproduce: {}", plan.replay);
     }
     Ok(well)
 }
@@ -74,10 +74,12 @@ fn run(options: &Options) -> Result<bool, Fault> {
 /// Waits until somebody wants it to end, so that nothing is left running.
 async fn interrupted() -> Fault {
     use tokio::signal::unix::{SignalKind, signal};
-    let Ok(mut ended) = signal(SignalKind::terminate()) else { return "signals cannot be received".into() };
+    let Ok(mut ended) = signal(SignalKind::terminate()) else {
+        return "failed to install the signal handler".into();
+    };
     tokio::select! {
         _ = tokio::signal::ctrl_c() => "interrupted".into(),
-        _ = ended.recv() => "told to end".into(),
+        _ = ended.recv() => "terminated".into(),
     }
 }
 
@@ -88,7 +90,7 @@ fn judge(file: &Path, folder: Option<&Path>, faults: &[String]) -> Result<bool, 
     let verdicts = check::check(&history);
     for verdict in &verdicts {
         println!(
-            "{}: {} judged, {} wrong",
+            "{}: {} checked, {} anomalies",
             verdict.checker,
             verdict.judged,
             verdict.found.values().sum::<u64>()

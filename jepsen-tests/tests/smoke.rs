@@ -89,7 +89,7 @@ fn a_planted_bug_that_is_not_found_fails_the_run() {
     let missed = "the planted bug lost-write was not found";
     assert!(run.status.code() == Some(2) && String::from_utf8_lossy(&run.stderr).contains(missed), "{run:?}");
     let page = std::fs::read_to_string(folder.path().join("report.html")).expect("a report");
-    assert!(page.contains(missed) && !page.contains("Nothing is wrong"));
+    assert!(page.contains(missed) && !page.contains("No anomalies found"));
 }
 
 #[test]

@@ -174,7 +174,7 @@ fn mistakes_are_explained() {
         (&["putt"], 2, "did you mean \"put\"?"),
         (&["put", "--client", "1"], 2, "did you mean --clients?"),
         (&["put", "--clients", "1,0"], 2, "\"0\" is not a number from 1 to 10000"),
-        (&["put", "--endpoints", "ftp://x"], 2, "want http://"),
+        (&["put", "--endpoints", "ftp://x"], 2, "expected http://"),
         (&["put", "--prefix="], 2, "prefix"),
         (&["put", "--endpoints", "127.0.0.1:1"], 1, "127.0.0.1:1: Connection refused"),
         (&["compare", "--binary", "/does/not/exist"], 2, "/does/not/exist"),

@@ -93,7 +93,7 @@ fn a_data_folder_stays_with_its_command() {
 #[test]
 fn a_server_starts_without_a_runtime_and_says_what_to_try() {
     let started = Checkout::new().run(&[], &[]);
-    for part in ["going on without", "admin.kubeconfig", "create deployment", "logs", "exec -it"] {
+    for part in ["continuing without", "admin.kubeconfig", "create deployment", "logs", "exec -it"] {
         assert!(started.stderr.contains(part), "{part}: {}", started.stderr);
     }
     assert!(started.ok().starts_with("server "));

@@ -81,7 +81,7 @@ fn a_url_makes_it_an_agent_and_openrc_gets_a_script() {
 
     // A server beside it; the first one that goes leaves what both need.
     let said = machine.install("", "server --agent-token x").ok();
-    assert!(said.contains("can see the flags of a service"), "{said}");
+    assert!(said.contains("service flags are visible to all users"), "{said}");
     machine.sh("skiff-agent-uninstall.sh").ok();
     let asked = machine.asked();
     assert!(asked.contains("rc-service skiff-agent stop\nrc-update del skiff-agent default\n"), "{asked}");
@@ -145,19 +145,19 @@ fn what_cannot_be_is_refused_and_changes_nothing() {
     let machine = Machine::new(Init::Systemd);
     let before = machine.files();
     for (variables, arguments, part) in [
-        ("INSTALL_SKIFF_SKIP_STRAT=true", "", "INSTALL_SKIFF_SKIP_STRAT is not known"),
+        ("INSTALL_SKIFF_SKIP_STRAT=true", "", "unknown variable INSTALL_SKIFF_SKIP_STRAT"),
         ("INSTALL_SKIFF_SKIP_START=maybe", "", "must be true or false"),
-        ("INSTALL_SKIFF_BINARY=/nowhere", "", "/nowhere is not there"),
-        ("INSTALL_SKIFF_BINARY=/bin/busybox", "", "is no skiff for this machine"),
-        ("INSTALL_SKIFF_RUNTIME_DIR=/nowhere", "", "/nowhere is no folder"),
-        ("INSTALL_SKIFF_SHA256=abc", "", "another checksum"),
-        ("INSTALL_SKIFF_SKIP_DOWNLOAD=true", "", "which binary?"),
-        ("INSTALL_SKIFF_BIN_DIR=/no/where", "", "/no/where is not there"),
+        ("INSTALL_SKIFF_BINARY=/nowhere", "", "/nowhere not found"),
+        ("INSTALL_SKIFF_BINARY=/bin/busybox", "", "is not a skiff binary for this machine"),
+        ("INSTALL_SKIFF_RUNTIME_DIR=/nowhere", "", "/nowhere is not a directory"),
+        ("INSTALL_SKIFF_SHA256=abc", "", "checksum mismatch"),
+        ("INSTALL_SKIFF_SKIP_DOWNLOAD=true", "", "no binary to install"),
+        ("INSTALL_SKIFF_BIN_DIR=/no/where", "", "/no/where does not exist"),
         ("INSTALL_SKIFF_BIN_DIR=bin", "", "not an absolute path"),
-        ("INSTALL_SKIFF_EXEC=\"--node-name='x\"", "", "a quote is not closed"),
+        ("INSTALL_SKIFF_EXEC=\"--node-name='x\"", "", "unterminated quote"),
         ("SKIFF_URL=https://a:6443", "", "needs a token"),
         ("SKIFF_TOKEN=x", "agent", "needs the URL of a server"),
-        ("SKIFF_TOKEN=\"$(printf 'a\\nb')\"", "", "SKIFF_TOKEN holds a line break"),
+        ("SKIFF_TOKEN=\"$(printf 'a\\nb')\"", "", "SKIFF_TOKEN contains a newline"),
         ("", "server --node-nmae x", "did you mean --node-name?"),
         ("", "server --node-name", "needs a value"),
         ("", "etcd", "only server and agent"),
@@ -181,7 +181,7 @@ fn a_binary_is_fetched_and_its_checksum_compared() {
         ))
     };
     let refused = fetch("echo >>web/skiff;");
-    assert!(refused.code == 1 && refused.stderr.contains("another checksum"), "{}", refused.stderr);
+    assert!(refused.code == 1 && refused.stderr.contains("checksum mismatch"), "{}", refused.stderr);
     fetch("").ok();
     machine.sh("cmp /srv/skiff /usr/local/bin/skiff").ok();
 }

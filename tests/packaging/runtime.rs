@@ -53,7 +53,7 @@ fn a_given_runtime_is_copied_and_links_shadow_nothing() {
     let before = machine.files();
 
     let said = machine.install("INSTALL_SKIFF_RUNTIME_DIR=/srv/runtime", "server").ok();
-    assert!(said.contains("crun is left out") && !said.contains("pods need"), "{said}");
+    assert!(said.contains("crun: a copy of it failed to run") && !said.contains("pods need"), "{said}");
     let copied = machine.sh("ls -A /usr/local/lib/skiff/bin | xargs").ok();
     assert_eq!(copied.trim(), "containerd containerd-shim-runc-v2 ctr host-local runc");
     machine.install("INSTALL_SKIFF_SYMLINK=force", "").ok();

@@ -52,14 +52,18 @@ impl FromStr for Address {
         let tls = match scheme {
             "http" => false,
             "https" => true,
-            _ => return Err(format!("endpoint {text:?}: want http://host:port or https://host:port")),
+            _ => {
+                return Err(format!(
+                    "invalid endpoint {text:?}: expected http://host:port or https://host:port"
+                ));
+            }
         };
         let authority: Authority = rest
             .trim_end_matches('/')
             .parse()
-            .map_err(|_| format!("endpoint {text:?}: want host:port, such as 127.0.0.1:2379"))?;
+            .map_err(|_| format!("invalid endpoint {text:?}: expected host:port, such as 127.0.0.1:2379"))?;
         if authority.as_str().contains('@') {
-            return Err("an endpoint holds no user: give --user".to_owned());
+            return Err("an endpoint must not contain credentials: use --user".to_owned());
         }
         Ok(Address { tls, authority })
     }

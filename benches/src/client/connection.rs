@@ -38,13 +38,13 @@ impl Connection {
     pub(crate) async fn open(access: &Access, address: &Address) -> Result<Self, Failure> {
         let opened = timeout(access.connect_timeout, Self::dial(access, address)).await;
         let mut connection =
-            opened.unwrap_or_else(|_| Err(Failure::Lost(format!("{address}: cannot connect in time"))))?;
+            opened.unwrap_or_else(|_| Err(Failure::Lost(format!("{address}: connection timed out"))))?;
         if let Some(login) = &access.login {
             let request =
                 pb::AuthenticateRequest { name: login.name.clone(), password: login.password.clone() };
             let answer: pb::AuthenticateResponse = connection.call(Method::Authenticate, &request).await?;
             let mut token = HeaderValue::from_str(&answer.token)
-                .map_err(|_| Failure::Odd("the server's token is no header"))?;
+                .map_err(|_| Failure::Odd("the server's auth token is not a valid header value"))?;
             token.set_sensitive(true);
             connection.headers.insert(HeaderName::from_static("token"), token);
         }
@@ -77,9 +77,12 @@ impl Connection {
             incoming.push(data);
         }
         let trailers = body.trailers().await?;
-        trailers.as_ref().and_then(Failure::status).ok_or(Failure::Odd("the answer has no status"))??;
-        let message = incoming.next()?.ok_or(Failure::Odd("the answer is not whole"))?;
-        R::decode(message).map_err(|_| Failure::Odd("the answer cannot be read"))
+        trailers
+            .as_ref()
+            .and_then(Failure::status)
+            .ok_or(Failure::Odd("the response has no gRPC status"))??;
+        let message = incoming.next()?.ok_or(Failure::Odd("the response is incomplete"))?;
+        R::decode(message).map_err(|_| Failure::Odd("failed to decode the response"))
     }
 
     /// Begins a call of many messages.
@@ -114,7 +117,7 @@ pub(crate) async fn dial(access: &Access, address: &Address) -> Result<SendReque
     if !address.tls {
         return handshake(socket).await;
     }
-    let config = access.tls.as_ref().ok_or_else(|| lost(&"https:// needs an authority to trust"))?;
+    let config = access.tls.as_ref().ok_or_else(|| lost(&"https:// requires a trusted CA certificate"))?;
     let mut config = rustls::ClientConfig::clone(config);
     config.alpn_protocols = vec![b"h2".to_vec()];
     let name = ServerName::try_from(address.host().to_owned()).map_err(|e| lost(&e))?;
@@ -141,7 +144,7 @@ where
 pub(super) async fn opened(answer: ResponseFuture) -> Result<RecvStream, Failure> {
     let (head, body) = answer.await?.into_parts();
     if head.status != StatusCode::OK {
-        return Err(Failure::Odd("the server answers HTTP, and no gRPC"));
+        return Err(Failure::Odd("the server responded with HTTP, not gRPC"));
     }
     match Failure::status(&head.headers) {
         Some(Err(failure)) => Err(failure),

@@ -30,7 +30,7 @@ impl Failure {
                 let text = headers.get("grpc-message").map(|text| String::from_utf8_lossy(text.as_bytes()));
                 Err(Failure::Refused(code, text.unwrap_or_default().chars().take(MAX_TEXT).collect()))
             }
-            None => Err(Failure::Odd("the answer's status is no number")),
+            None => Err(Failure::Odd("the response's gRPC status is not a number")),
         })
     }
 }
@@ -46,7 +46,7 @@ impl fmt::Display for Failure {
         match self {
             Failure::Lost(text) => f.write_str(text),
             Failure::Refused(code, text) => write!(f, "{text} (gRPC code {code})"),
-            Failure::Late => f.write_str("no answer in time"),
+            Failure::Late => f.write_str("request timed out"),
             Failure::Odd(text) => f.write_str(text),
         }
     }

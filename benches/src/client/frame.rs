@@ -44,11 +44,11 @@ impl Incoming {
         let seen: &[u8] = if self.piece.is_empty() { &self.pieces } else { &self.piece };
         let Some((mut head, rest)) = seen.split_at_checked(HEAD) else { return Ok(None) };
         if head.get_u8() != 0 {
-            return Err(Failure::Odd("the answer is compressed, which nobody asked for"));
+            return Err(Failure::Odd("the response is compressed, but compression was not requested"));
         }
         let length = head.get_u32() as usize;
         if length > MAX_MESSAGE {
-            return Err(Failure::Odd("the answer has a message of more than 1 GiB"));
+            return Err(Failure::Odd("the response contains a message larger than 1 GiB"));
         }
         if rest.len() < length {
             return Ok(None);

@@ -29,7 +29,7 @@ impl Link {
     /// Connects to the server of a number; they are taken in turn.
     pub(crate) async fn open(access: &Arc<Access>, number: usize) -> Result<Arc<Self>, Failure> {
         let address = access.addresses.get(number % access.addresses.len().max(1));
-        let address = address.cloned().ok_or_else(|| Failure::Lost("no endpoint is given".to_owned()))?;
+        let address = address.cloned().ok_or_else(|| Failure::Lost("no endpoint specified".to_owned()))?;
         let connection = Connection::open(access, &address).await?;
         let current = Current { connection, made: 0, failed: None };
         Ok(Arc::new(Self { access: access.clone(), address, current: Mutex::new(current) }))

@@ -46,7 +46,7 @@ impl Stream {
         let Some(body) = self.body.as_mut() else { return Ok(None) };
         loop {
             if let Some(message) = self.incoming.next()? {
-                return R::decode(message).map(Some).map_err(|_| Failure::Odd("a message cannot be read"));
+                return R::decode(message).map(Some).map_err(|_| Failure::Odd("failed to decode a message"));
             }
             match received(body).await? {
                 Some(data) => self.incoming.push(data),

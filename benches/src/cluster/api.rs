@@ -25,7 +25,7 @@ impl Api {
     /// Connects for so many calls at once.
     pub(super) async fn open(access: &Access, calls: usize) -> Result<Api, Failure> {
         let address = access.addresses.first();
-        let address = address.ok_or_else(|| Failure::Lost("no endpoint is given".to_owned()))?;
+        let address = address.ok_or_else(|| Failure::Lost("no endpoint specified".to_owned()))?;
         let mut connections = Vec::new();
         for _ in 0..calls.div_ceil(STREAMS).max(1) {
             connections.push(dial(access, address).await?);
@@ -50,7 +50,7 @@ impl Api {
             .header(CONTENT_TYPE, format!("application/{kind}"))
             .header(ACCEPT, "application/json")
             .body(());
-        let head = head.map_err(|_| Failure::Odd("a path that is none"))?;
+        let head = head.map_err(|_| Failure::Odd("invalid request path"))?;
         std::future::poll_fn(|context| sender.poll_ready(context)).await?;
         let (answer, mut stream) = sender.send_request(head, body.is_empty())?;
         if !body.is_empty() {
@@ -65,7 +65,7 @@ impl Api {
             text.extend_from_slice(&data);
         }
         let status: Value = serde_json::from_slice(&text).unwrap_or_default();
-        let why = status["message"].as_str().unwrap_or("no reason is given").to_owned();
+        let why = status["message"].as_str().unwrap_or("no reason given").to_owned();
         Err(Failure::Refused(head.status.as_u16().into(), why))
     }
 
@@ -111,7 +111,7 @@ impl Events {
             self.read.drain(..self.done);
             self.done = 0;
             let data = received(&mut self.body).await?;
-            let data = data.ok_or_else(|| Failure::Lost("a watch has ended".to_owned()))?;
+            let data = data.ok_or_else(|| Failure::Lost("a watch closed unexpectedly".to_owned()))?;
             self.read.extend_from_slice(&data);
         }
     }

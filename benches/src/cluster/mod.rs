@@ -89,10 +89,10 @@ pub async fn run(access: &Access, size: &Size, tell: impl Fn(&str)) -> Result<Cl
     let mut run = Run { api: Arc::new(api), size: size.clone(), figures: Vec::new() };
     let step = |what: &'static str| move |error: Failure| format!("{what}: {error}");
     run.memory("memory at the beginning")?;
-    tell("making nodes");
+    tell("creating nodes");
     run.nodes().await.map_err(step("nodes"))?;
     let heartbeats = tokio::spawn(heartbeats(run.api.clone(), size.nodes));
-    tell("making pods");
+    tell("creating pods");
     run.pods().await.map_err(step("pods"))?;
     run.memory("memory with all pods")?;
     tell("listing");
@@ -104,8 +104,8 @@ pub async fn run(access: &Access, size: &Size, tell: impl Fn(&str)) -> Result<Cl
     tell("scheduling");
     run.schedule().await.map_err(step("scheduling"))?;
     run.memory("memory at the end")?;
-    tell("removing it all");
-    run.clear().await.map_err(step("removing it"))?;
+    tell("cleaning up");
+    run.clear().await.map_err(step("cleaning up"))?;
     heartbeats.abort();
     Ok(Cluster { machine: Machine::this(), figures: run.figures })
 }
@@ -212,7 +212,7 @@ impl Run {
         let mut all = delays_of_nobody();
         for watch in watches {
             let seen = watch.await.map_err(|e| Failure::Lost(e.to_string()))??;
-            all.add(seen).map_err(|_| Failure::Odd("a delay of hours"))?;
+            all.add(seen).map_err(|_| Failure::Odd("latency out of range"))?;
         }
         let rate = all.len() as f64 / begun.elapsed().as_secs_f64();
         self.note(format!("{changes} changes to {watchers} watchers"), rate, "events/s");
@@ -232,9 +232,9 @@ impl Run {
             text.extend_from_slice(&data);
         }
         let list: Value =
-            serde_json::from_slice(&text).map_err(|_| Failure::Odd("a list that is no JSON"))?;
+            serde_json::from_slice(&text).map_err(|_| Failure::Odd("list response is not valid JSON"))?;
         let revision = list["metadata"]["resourceVersion"].as_str();
-        revision.map(str::to_owned).ok_or(Failure::Odd("a list without a version"))
+        revision.map(str::to_owned).ok_or(Failure::Odd("list response has no resourceVersion"))
     }
 
     async fn schedule(&mut self) -> Result<(), Failure> {
@@ -299,7 +299,7 @@ async fn heartbeats(api: Arc<Api>, nodes: usize) {
 
 fn delays_of_nobody() -> Histogram<u64> {
     // Two digits count.
-    Histogram::new(2).unwrap_or_else(|_| unreachable!("2 is a number of digits"))
+    Histogram::new(2).unwrap_or_else(|_| unreachable!("2 is a valid number of significant digits"))
 }
 
 /// How late a watcher hears of so many changes, in microseconds.
@@ -314,7 +314,7 @@ async fn delays(mut events: Events, count: usize) -> Result<Histogram<u64>, Fail
         let sent = sent.and_then(|rest| rest.split('"').next()?.parse::<u64>().ok());
         if let Some(sent) = sent {
             let delay = now.saturating_sub(sent).max(1);
-            delays.record(delay).map_err(|_| Failure::Odd("a delay of hours"))?;
+            delays.record(delay).map_err(|_| Failure::Odd("latency out of range"))?;
         }
     }
     Ok(delays)
@@ -325,7 +325,7 @@ async fn placed(mut events: Events, count: usize) -> Result<(), Failure> {
     let mut placed = HashSet::new();
     while placed.len() < count {
         let event: Value = serde_json::from_slice(events.next().await?)
-            .map_err(|_| Failure::Odd("an event that is no JSON"))?;
+            .map_err(|_| Failure::Odd("watch event is not valid JSON"))?;
         let pod = &event["object"];
         if let (Some(name), Some(_)) = (pod["metadata"]["name"].as_str(), pod["spec"]["nodeName"].as_str()) {
             placed.insert(name.to_owned());

@@ -91,12 +91,12 @@ impl Cluster {
                 let mut connection = Connection::open(&access, &access.addresses[0]).await?;
                 connection.call::<pb::StatusResponse>(Method::Status, &pb::StatusRequest {}).await
             };
-            let status = asked.await.map_err(|e| format!("cannot ask who leads: {e}"))?;
+            let status = asked.await.map_err(|e| format!("failed to query the leader: {e}"))?;
             if status.header.is_some_and(|header| header.member_id == status.leader) {
                 return Ok(number);
             }
         }
-        Err("nobody leads".to_owned())
+        Err("no leader".to_owned())
     }
 }
 
@@ -112,5 +112,5 @@ fn free_port(held: &mut Vec<TcpListener>) -> Result<u16, String> {
             return Ok(port as u16);
         }
     }
-    Err(format!("there is no free port from {} to {}", PORTS.start, PORTS.end))
+    Err(format!("no free port between {} and {}", PORTS.start, PORTS.end))
 }

@@ -96,7 +96,7 @@ impl Visit<'_> {
         let (run, figures) = load(cluster, &plan).await?;
         match run.missed {
             0 => Ok(figures),
-            missed => Err(format!("it does not keep up: {missed} requests were never made")),
+            missed => Err(format!("the server cannot sustain the rate: {missed} requests were never sent")),
         }
     }
 
@@ -133,7 +133,7 @@ async fn load(cluster: &Cluster, plan: &Plan) -> Result<(Run, Vec<(&'static str,
     if run.total.requests == 0 {
         return Err(match run.failures.first_key_value() {
             Some((failure, _)) => format!("no request succeeded: {failure}"),
-            None => "no request was made: the time is too short".to_owned(),
+            None => "no request was sent: the duration is too short".to_owned(),
         });
     }
     let mut figures = vec![
@@ -151,7 +151,7 @@ async fn load(cluster: &Cluster, plan: &Plan) -> Result<(Run, Vec<(&'static str,
 /// Writes what is to be read before anything is measured.
 async fn prepare(access: &Arc<Access>, plan: &Plan) -> Result<(), String> {
     match plan.workload.reads() {
-        true => fill(access, plan).await.map(drop).map_err(|e| format!("cannot write the keys: {e}")),
+        true => fill(access, plan).await.map(drop).map_err(|e| format!("failed to write the keys: {e}")),
         false => Ok(()),
     }
 }
@@ -179,9 +179,9 @@ async fn watch(cluster: &Cluster, plan: &Plan) -> Figures {
     let run = run(&cluster.access(), plan).await?;
     let spent = cluster.spent()? - before;
     if run.missing_events > 0 {
-        return Err(format!("{} events did not come", run.missing_events));
+        return Err(format!("{} events were not received", run.missing_events));
     }
-    let events = run.of(Operation::Event).ok_or("no event came")?;
+    let events = run.of(Operation::Event).ok_or("no events were received")?;
     let all = run.writes * plan.watchers as u64;
     Ok(vec![
         (THROUGHPUT, events.per_second),

@@ -38,7 +38,7 @@ impl Visit<'_> {
         let plan =
             Plan { workload: Workload::List, keys, duration, prefix: PREFIX.to_owned(), ..Plan::default() };
         if let Err(e) = fill(&cluster.access(), &plan).await {
-            rows().for_each(|row| self.note(row, Err(format!("cannot write the keys: {e}"))));
+            rows().for_each(|row| self.note(row, Err(format!("failed to write the keys: {e}"))));
             return Ok(());
         }
         let Some(server) = cluster.servers.first_mut() else { return Ok(()) };
@@ -61,7 +61,7 @@ impl Visit<'_> {
 
     async fn snapshots(&mut self, server: &mut Server) {
         if !self.peer.is_member() {
-            let why = Err("a database has its own copies".to_owned());
+            let why = Err("not applicable: an SQL database has its own backups".to_owned());
             return SNAPSHOTS.into_iter().flatten().for_each(|row| self.note(row, why.clone()));
         }
         self.tell("snapshots");
@@ -97,7 +97,9 @@ impl Visit<'_> {
         let mut command = tokio::process::Command::from(command);
         let begun = Instant::now();
         let output = tokio::time::timeout(PATIENCE, command.kill_on_drop(true).output()).await;
-        let output = output.map_err(|_| "the tool does not end")?.map_err(|e| format!("cannot run: {e}"))?;
+        let output = output
+            .map_err(|_| "timed out waiting for the tool to exit")?
+            .map_err(|e| format!("failed to run: {e}"))?;
         match output.status.success() {
             true => Ok(vec![(TIME, millis(begun))]),
             false => Err(String::from_utf8_lossy(&output.stderr).trim().to_owned()),
@@ -125,7 +127,7 @@ async fn start(server: &mut Server) -> Figures {
 async fn save(server: &Server, path: &Path) -> Figures {
     let begun = Instant::now();
     let access = server.access();
-    let told = |e: Failure| format!("cannot take a snapshot: {e}");
+    let told = |e: Failure| format!("failed to save a snapshot: {e}");
     let at = |e: std::io::Error| format!("{}: {e}", path.display());
     let mut connection = Connection::open(&access, &access.addresses[0]).await.map_err(told)?;
     let stream = connection.stream(Method::Snapshot, &pb::SnapshotRequest {}).await;

@@ -31,7 +31,7 @@ impl Visit<'_> {
             }
             let figures = match self.peer.is_member() {
                 true => self.outage(signal).await.map(|gap| vec![(TIME, gap.as_secs_f64() * 1e3)]),
-                false => Err("a database has no leader of ours".to_owned()),
+                false => Err("not applicable: an SQL datastore has no Raft leader".to_owned()),
             };
             self.note(row, figures);
         }
@@ -53,7 +53,7 @@ impl Visit<'_> {
         // One that was asked to stop may lead for a while.
         while cluster.servers[leader].runs() || prober.since_last() > QUIET {
             if gone.elapsed() > PATIENCE {
-                return Err(format!("no write succeeded {PATIENCE:?} after the leader was {what}"));
+                return Err(format!("no write succeeded within {PATIENCE:?} after the leader was {what}"));
             }
             prober.probe_until(Instant::now() + QUIET).await;
         }

@@ -105,11 +105,11 @@ impl Peer {
             Program::Etcd => {
                 let tool = ["etcdutl", "etcdctl"].map(|name| self.binary.with_file_name(name));
                 let tool = tool.into_iter().find(|path| path.exists());
-                let mut command = Command::new(tool.ok_or("there is no etcdutl and no etcdctl beside etcd")?);
+                let mut command = Command::new(tool.ok_or("neither etcdutl nor etcdctl found next to etcd")?);
                 command.env("ETCDCTL_API", "3");
                 command
             }
-            _ => return Err("a database has its own copies".to_owned()),
+            _ => return Err("not applicable: an SQL database has its own backups".to_owned()),
         };
         command.args(["snapshot", "restore"]).arg(snapshot).arg("--data-dir").arg(data_dir);
         Ok(command)

@@ -56,7 +56,7 @@ impl Server {
         }
         command.args(&self.arguments).current_dir(dir).stdin(Stdio::null());
         command.stdout(log.try_clone().map_err(at)?).stderr(log);
-        let child = command.spawn().map_err(|e| format!("cannot start {}: {e}", binary.display()))?;
+        let child = command.spawn().map_err(|e| format!("failed to start {}: {e}", binary.display()))?;
         self.child = Some(child);
         Ok(())
     }
@@ -66,7 +66,7 @@ impl Server {
         let (deadline, access) = (Instant::now() + PATIENCE, self.access());
         loop {
             if let Some(status) = self.child.as_mut().and_then(|child| child.try_wait().ok().flatten()) {
-                return Err(format!("{} ended with {status}: {}", self.peer.name, self.told()));
+                return Err(format!("{} exited with {status}: {}", self.peer.name, self.told()));
             }
             let asked = async {
                 let mut connection = Connection::open(&access, &access.addresses[0]).await?;
@@ -76,7 +76,7 @@ impl Server {
             match asked.await {
                 Ok(_) => return Ok(()),
                 Err(e) if Instant::now() > deadline => {
-                    return Err(format!("{} does not answer: {e}: {}", self.peer.name, self.told()));
+                    return Err(format!("{} is not responding: {e}: {}", self.peer.name, self.told()));
                 }
                 Err(_) => tokio::time::sleep(POLL).await,
             }
@@ -85,8 +85,8 @@ impl Server {
 
     /// Sends a signal.
     pub(super) fn signal(&self, signal: Signal) -> Result<(), String> {
-        let child = self.child.as_ref().ok_or("the server does not run")?;
-        kill_process(Pid::from_child(child), signal).map_err(|e| format!("cannot send a signal: {e}"))
+        let child = self.child.as_ref().ok_or("the server is not running")?;
+        kill_process(Pid::from_child(child), signal).map_err(|e| format!("failed to send a signal: {e}"))
     }
 
     /// Ends it, and waits for its end.
@@ -97,7 +97,7 @@ impl Server {
             if child.try_wait().map_err(|e| e.to_string())?.is_some() {
                 self.child = None;
             } else if Instant::now() > deadline {
-                return Err(format!("{} does not end", self.peer.name));
+                return Err(format!("timed out waiting for {} to exit", self.peer.name));
             } else {
                 tokio::time::sleep(POLL).await;
             }
@@ -112,7 +112,7 @@ impl Server {
 
     /// The process.
     pub(super) fn pid(&self) -> Result<u32, String> {
-        self.child.as_ref().map(Child::id).ok_or_else(|| "the server does not run".to_owned())
+        self.child.as_ref().map(Child::id).ok_or_else(|| "the server is not running".to_owned())
     }
 
     /// How to get at it.

@@ -17,7 +17,7 @@ pub(super) fn check() -> Result<(), String> {
     match tried {
         Ok(output) if output.status.success() => Ok(()),
         Ok(output) => Err(format!("strace: {}", String::from_utf8_lossy(&output.stderr).trim())),
-        Err(error) => Err(format!("strace cannot be started: {error}")),
+        Err(error) => Err(format!("failed to start strace: {error}")),
     }
 }
 

@@ -39,11 +39,11 @@ pub async fn fill(access: &Arc<Access>, plan: &Plan) -> Result<u64, Failure> {
         tasks.spawn(filler.clone().work(link.client().await));
     }
     while let Some(ended) = tasks.join_next().await {
-        ended.map_err(|_| Failure::Odd("a client broke off"))??;
+        ended.map_err(|_| Failure::Odd("a client task failed"))??;
     }
     match count(&mut link.client().await, &filler.keys).await? {
         found if found == plan.keys => Ok(found),
-        _ => Err(Failure::Odd("there are other keys below the prefix: choose another one")),
+        _ => Err(Failure::Odd("the prefix already contains other keys: choose another prefix")),
     }
 }
 

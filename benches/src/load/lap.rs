@@ -31,7 +31,9 @@ pub async fn run(access: &Arc<Access>, plan: &Plan) -> Result<Run, String> {
     plan.check()?;
     plan.gauged.look(Instant::now())?;
     if plan.workload.reads() {
-        fill(access, plan).await.map_err(|e| format!("cannot write the keys that are to be read: {e}"))?;
+        fill(access, plan)
+            .await
+            .map_err(|e| format!("failed to write the keys for the read workload: {e}"))?;
     }
     let mut links = Vec::new();
     for number in 0..plan.connections.min(plan.clients) {
@@ -44,8 +46,9 @@ pub async fn run(access: &Arc<Access>, plan: &Plan) -> Result<Run, String> {
         workers.push(Worker::new(setting.clone(), client, number as u64));
     }
     let prepared = try_join_all(workers.iter_mut().map(Worker::prepare)).await;
-    prepared.map_err(|e| format!("cannot write the objects of the cluster: {e}"))?;
-    let watches = Opened::open(&setting, access).await.map_err(|e| format!("cannot watch: {e}"))?;
+    prepared.map_err(|e| format!("failed to write the cluster's objects: {e}"))?;
+    let watches =
+        Opened::open(&setting, access).await.map_err(|e| format!("failed to start a watch: {e}"))?;
     let audience = Arc::new(Audience::new(plan.watchers));
     let start = Instant::now() + RUN_UP;
     let mut recorder = Recorder::new(start + plan.warm_up);
@@ -98,9 +101,9 @@ impl Lap {
         }
         let lap = self.clone();
         let clock = tokio::task::spawn_blocking(move || lap.tickets.keep_time(count));
-        clock.await.map_err(|_| "the clock broke off".to_owned())?;
+        clock.await.map_err(|_| "the timer task failed".to_owned())?;
         while let Some(ended) = tasks.join_next().await {
-            ended.map_err(|_| "a client broke off".to_owned())?;
+            ended.map_err(|_| "a client task failed".to_owned())?;
         }
         Ok(())
     }

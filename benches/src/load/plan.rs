@@ -147,11 +147,11 @@ impl Plan {
             return Err(format!("there must be 1 to {MAX_NODES} nodes, at a speed of 1 to {MAX_SPEED}"));
         }
         if self.prefix.is_empty() {
-            return Err("the keys need a prefix: it keeps them apart from others".to_owned());
+            return Err("a key prefix is required to isolate the benchmark's keys".to_owned());
         }
         match self.pace {
             Pace::Open(rate) if !(rate.is_finite() && rate > 0.0) => {
-                Err("the rate must be above 0 requests a second".to_owned())
+                Err("the rate must be greater than 0 requests per second".to_owned())
             }
             _ => Ok(()),
         }

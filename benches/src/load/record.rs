@@ -81,7 +81,7 @@ impl Default for Series {
     fn default() -> Self {
         let latencies = Histogram::new_with_bounds(UNIT, LONGEST, 3);
         Series {
-            latencies: latencies.expect("the bounds are constants that it takes"),
+            latencies: latencies.expect("the histogram bounds are valid constants"),
             timeline: Timeline::default(),
             errors: 0,
             keys: 0,

@@ -81,7 +81,7 @@ impl Timeline {
 
 fn empty() -> Histogram<u32> {
     // Two digits are enough for a plot.
-    Histogram::new_with_bounds(UNIT, LONGEST, 2).expect("the bounds are constants that it takes")
+    Histogram::new_with_bounds(UNIT, LONGEST, 2).expect("the histogram bounds are valid constants")
 }
 
 #[cfg(test)]

@@ -60,7 +60,7 @@ pub(super) fn delete(key: Bytes, revision: i64) -> pb::TxnRequest {
 /// Creates a key; answers its revision.
 pub(super) async fn add(client: &mut Client, key: Bytes, value: Bytes, lease: i64) -> Result<i64, Failure> {
     let answer: pb::TxnResponse = client.call(Method::Txn, &create(key, value, lease)).await?;
-    answer.succeeded.then(|| revision(&answer)).ok_or(Failure::Odd("a new key was there already"))
+    answer.succeeded.then(|| revision(&answer)).ok_or(Failure::Odd("the key to create already exists"))
 }
 
 /// Changes a key that was last seen at a revision, 0 for never; answers its new one. Where it is at another, that is
@@ -79,7 +79,7 @@ pub(super) async fn change(
             return Ok(seen);
         }
     }
-    Err(Failure::Odd("others keep writing the key of this client"))
+    Err(Failure::Odd("repeated conflicts: another writer is updating this client's key"))
 }
 
 /// The revision a key is at after a transaction on it; 0 where there is none.

@@ -88,7 +88,7 @@ async fn begin(setting: &Setting, link: &Arc<Link>, count: usize) -> Result<Stre
     for _ in 0..count {
         let answer = stream.next_within::<pb::WatchResponse>(PATIENCE).await?;
         if !answer.is_some_and(|answer| answer.created && !answer.canceled) {
-            return Err(Failure::Odd("the server does not begin a watch"));
+            return Err(Failure::Odd("the server did not create the watch"));
         }
     }
     Ok(stream)
@@ -116,7 +116,7 @@ impl Listener {
                     self.note(&answer, now);
                     continue;
                 }
-                Ok(_) => Failure::Odd("the server has ended a watch"),
+                Ok(_) => Failure::Odd("the server closed a watch"),
                 Err(failure) => failure,
             };
             self.recorder.record(Operation::Event, now, now, Err(problem));

@@ -163,7 +163,7 @@ impl Worker {
             self.client.call(Method::Txn, &transaction::delete(key, revision)).await?;
         match answer.succeeded {
             true => Ok(0),
-            false => Err(Failure::Odd("a key to delete was changed by somebody else")),
+            false => Err(Failure::Odd("the key to delete was modified by another client")),
         }
     }
 
@@ -173,7 +173,7 @@ impl Worker {
         let request = pb::RangeRequest { key, serializable: plan.serializable, ..Default::default() };
         let answer: pb::RangeResponse = self.client.call(Method::Range, &request).await?;
         match answer.kvs.len() {
-            0 => Err(Failure::Odd("a key is not there that was written")),
+            0 => Err(Failure::Odd("a previously written key was not found")),
             found => Ok(found as u64),
         }
     }
@@ -192,8 +192,9 @@ impl Worker {
             ..Default::default()
         };
         let answer: Listed = self.client.call(Method::Range, &request).await?;
-        let Some(last) = answer.kvs.last() else { return Err(Failure::Odd("a page without keys")) };
-        let last = KeyValue::decode(last.clone()).map_err(|_| Failure::Odd("a pair cannot be read"))?;
+        let Some(last) = answer.kvs.last() else { return Err(Failure::Odd("a page contains no keys")) };
+        let last =
+            KeyValue::decode(last.clone()).map_err(|_| Failure::Odd("failed to decode a key-value pair"))?;
         if answer.more {
             let mut next = BytesMut::with_capacity(last.key.len() + 1);
             next.extend_from_slice(&last.key);
@@ -216,7 +217,9 @@ impl Worker {
         while let Some(piece) = stream.next_within::<pb::RangeStreamResponse>(self.client.patience()).await? {
             found += piece.range_response.map_or(0, |range| range.kvs.len() as u64);
         }
-        (found == plan.keys).then_some(found).ok_or(Failure::Odd("a stream has other keys than were written"))
+        (found == plan.keys)
+            .then_some(found)
+            .ok_or(Failure::Odd("a stream returned different keys than were written"))
     }
 
     /// Renews its lease, on a stream that stays open.
@@ -238,8 +241,8 @@ impl Worker {
                 self.lease = Some((id, stream));
                 Ok(0)
             }
-            Some(_) => Err(Failure::Odd("a lease has ended that was kept alive")),
-            None => Err(Failure::Odd("the server has ended the stream")),
+            Some(_) => Err(Failure::Odd("a lease expired despite keep-alives")),
+            None => Err(Failure::Odd("the server closed the stream")),
         }
     }
 }

@@ -8,8 +8,8 @@ const STYLE: &str = "body{font:15px sans-serif;max-width:1000px;margin:2em auto;
                      pre{overflow-x:auto;background:#f6f6f6;padding:1em}svg{max-width:100%;height:auto}";
 
 const CLIENTS: Axis<'_> = Axis { title: "clients", logarithmic: true };
-const RATE: Axis<'_> = Axis { title: "requests a second", logarithmic: false };
-const PART: Axis<'_> = Axis { title: "part of all answers", logarithmic: false };
+const RATE: Axis<'_> = Axis { title: "requests per second", logarithmic: false };
+const PART: Axis<'_> = Axis { title: "fraction of responses", logarithmic: false };
 const LATENCY: Axis<'_> = Axis { title: "latency in microseconds", logarithmic: true };
 const MIB: Axis<'_> = Axis { title: "MiB", logarithmic: false };
 const SECONDS: Axis<'_> = Axis { title: "seconds", logarithmic: false };
@@ -39,7 +39,7 @@ impl Report {
     fn throughput(&self) -> Plot<'_> {
         let points = self.runs.iter().map(|run| (run.clients as f64, run.total.per_second)).collect();
         let lines = vec![(self.workload.clone(), points)];
-        Plot { title: "Throughput over clients", x: CLIENTS, y: RATE, lines }
+        Plot { title: "Throughput by client count", x: CLIENTS, y: RATE, lines }
     }
 
     /// Of each run; of each operation where there is one run.
@@ -49,7 +49,7 @@ impl Report {
             [run] => run.operations.iter().map(|one| line(one.operation.clone(), one)).collect(),
             runs => runs.iter().map(|run| line(clients(run), &run.total)).collect(),
         };
-        Plot { title: "Distribution of latencies", x: LATENCY, y: PART, lines }
+        Plot { title: "Latency distribution", x: LATENCY, y: PART, lines }
     }
 }
 
@@ -73,7 +73,7 @@ fn growth(run: &Run) -> Plot<'_> {
     };
     let mut lines = vec![line("memory", |at| at.memory_mib), line("disk", |at| at.disk_mib)];
     lines.retain(|(_, points)| !points.is_empty());
-    Plot { title: "The server over time", x: SECONDS, y: MIB, lines }
+    Plot { title: "Server resource usage over time", x: SECONDS, y: MIB, lines }
 }
 
 fn escaped(text: &str) -> String {

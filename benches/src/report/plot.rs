@@ -87,5 +87,5 @@ impl Plot<'_> {
 }
 
 fn told(error: impl Display) -> String {
-    format!("cannot draw: {error}")
+    format!("failed to draw the plot: {error}")
 }

@@ -52,16 +52,16 @@ impl fmt::Display for Run {
         if self.missed > 0 {
             writeln!(
                 f,
-                "        {} were due and not made: all clients were waiting for answers",
+                "        {} scheduled requests were not sent: all clients were waiting for responses",
                 self.missed
             )?;
         }
         if self.missing_events > 0 {
-            writeln!(f, "        {} events did not come", self.missing_events)?;
+            writeln!(f, "        {} events were not received", self.missing_events)?;
         }
         if !self.footprint.is_empty() {
             let header = table::cells(&FOOTPRINT, &[&"SECOND", &"MEMORY, MiB", &"DISK, MiB"]);
-            writeln!(f, "\n{header}  (the most since the line before)")?;
+            writeln!(f, "\n{header}  (maximum since the previous line)")?;
         }
         for point in &self.footprint {
             let size = |mib: Option<f64>| mib.map_or("-".to_owned(), |mib| format!("{mib:.0}"));

@@ -1,4 +1,4 @@
-//! What an expression may cost.
+//! The runtime cost budget of an expression. Upstream: cel-go's `interpreter.CostTracker`.
 
 use std::cell::Cell;
 

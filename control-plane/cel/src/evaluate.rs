@@ -1,4 +1,5 @@
-//! Runs expressions. Each sort of part has a function of its own, so that deep ones need little stack.
+//! The interpreter. Each node kind has its own function, which keeps stack frames small for deeply nested
+//! expressions. Upstream: cel-go's `interpreter`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Why an expression has no value.
+//! Evaluation errors. Upstream: cel-go's `types.Err`.
 
 use std::fmt;
 

@@ -1,4 +1,5 @@
-//! Reads expressions: cel-spec's grammar, by recursive descent. Macros become parts of their own.
+//! A recursive descent parser for cel-spec's grammar. Macros get dedicated AST nodes. Upstream: cel-go's
+//! `parser`.
 
 use skiff_apimachinery::limits::CEL_CHARACTERS;
 
@@ -46,7 +47,7 @@ pub(crate) fn expression(text: &str, names: &[&str]) -> Result<Node, String> {
     let read = parser.choice();
     let read = read.and_then(|node| match parser.peek() {
         None => Ok(node),
-        Some(_) => Err("Syntax error: something follows the expression".to_owned()),
+        Some(_) => Err("Syntax error: unexpected input after the expression".to_owned()),
     });
     read.map_err(|why| {
         let at = tokens.get(parser.at).map_or(text.len(), |token| token.at);
@@ -89,7 +90,7 @@ impl Parser<'_> {
     /// Reads something within something else.
     fn within<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T, String>) -> Result<T, String> {
         if self.depth >= MAX_DEPTH {
-            return Err(format!("it is nested deeper than {MAX_DEPTH} levels"));
+            return Err(format!("expression nesting exceeds {MAX_DEPTH} levels"));
         }
         self.depth += 1;
         let done = read(self);
@@ -206,7 +207,7 @@ impl Parser<'_> {
                 self.expect("]")?;
                 node = Node::new(Kind::Index { of: node.into(), index: index.into(), optional })?;
             } else if self.is_next("{") {
-                return Err("messages cannot be made here".to_owned());
+                return Err("message construction is not supported".to_owned());
             } else {
                 return Ok(node);
             }
@@ -225,10 +226,12 @@ impl Parser<'_> {
     }
 
     fn primary(&mut self) -> Read {
-        let word = self.peek().ok_or("Syntax error: it ends too early")?.clone();
+        let word = self.peek().ok_or("Syntax error: unexpected end of input")?.clone();
         self.at += 1;
         let value = match word {
-            Word::Int(number) => Value::Int(i64::try_from(number).map_err(|_| "a number that is too large")?),
+            Word::Int(number) => {
+                Value::Int(i64::try_from(number).map_err(|_| "numeric literal out of range")?)
+            }
             Word::Uint(number) => Value::Uint(number),
             Word::Double(number) => Value::Double(number),
             Word::Text(text) => Value::Text(Text::from(text)),
@@ -241,7 +244,7 @@ impl Parser<'_> {
             Word::Sign("[") => return self.list(),
             Word::Sign("{") => return self.map(),
             Word::Sign(".") => {
-                let name = self.name("a name")?;
+                let name = self.name("an identifier")?;
                 return self.named(name);
             }
             Word::Name(name) => match name.as_str() {
@@ -252,7 +255,7 @@ impl Parser<'_> {
             },
             Word::Sign(sign) => {
                 self.at -= 1;
-                return Err(format!("Syntax error: '{sign}' is not expected here"));
+                return Err(format!("Syntax error: unexpected '{sign}'"));
             }
         };
         Node::new(Kind::Literal(value))
@@ -373,7 +376,7 @@ impl Parser<'_> {
             "transformMapEntry" => What::Entries,
             "sortBy" => What::SortBy,
             "optMap" | "optFlatMap" => {
-                let bound = self.name("the name of the value")?;
+                let bound = self.name("a variable name")?;
                 self.expect(",")?;
                 let then = self.with_names(&[&bound], Self::choice)?;
                 self.expect(")")?;
@@ -386,7 +389,7 @@ impl Parser<'_> {
     }
 
     fn each(&mut self, what: What, macro_name: &str, over: Node) -> Read {
-        let first = self.name("the name of the elements")?;
+        let first = self.name("an iteration variable name")?;
         self.expect(",")?;
         // A second name, where another comma follows it.
         let second = match (self.peek(), self.tokens.get(self.at + 1).map(|token| &token.word)) {
@@ -411,7 +414,7 @@ impl Parser<'_> {
             Ok(parts)
         })?;
         self.expect(")")?;
-        let body = parts.pop().ok_or("nothing is done with the elements")?;
+        let body = parts.pop().ok_or("the macro is missing its expression argument")?;
         let filter = parts.pop();
         let may_filter = macro_name == "map" || needs_two;
         if !parts.is_empty() || filter.is_some() && !may_filter {
@@ -421,7 +424,7 @@ impl Parser<'_> {
     }
 
     fn bind(&mut self) -> Read {
-        let name = self.name("the name of the value")?;
+        let name = self.name("a variable name")?;
         self.expect(",")?;
         let value = self.choice()?;
         self.expect(",")?;
@@ -438,7 +441,7 @@ impl Parser<'_> {
     ) -> Result<T, String> {
         for name in names {
             if RESERVED.contains(name) || *name == VARIABLES {
-                return Err(format!("{name:?} cannot name an element"));
+                return Err(format!("{name:?} is not a valid iteration variable name"));
             }
             self.names.push((*name).to_owned());
         }

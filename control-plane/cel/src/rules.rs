@@ -1,7 +1,9 @@
-//! `x-kubernetes-validations`: rules in the schema of a custom resource, each about the value of its place.
+//! `x-kubernetes-validations`: validation rules in a CRD schema, each scoped to the value at its schema
+//! node. Upstream: `k8s.io/apiextensions-apiserver/pkg/apiserver/schema/cel`.
 //!
-//! A rule that uses `oldSelf` is about a change: it is asked where there was a value before, or always with
-//! `optionalOldSelf`. What a change leaves as it was is not held against it, whatever the rules say by now.
+//! A rule that uses `oldSelf` is a transition rule: it is evaluated only if an old value exists, or always
+//! with `optionalOldSelf`. Validation ratchets: values that an update leaves unchanged are not rejected,
+//! even if they violate the current rules.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,4 @@
-//! The names that an expression may use.
+//! Variable bindings. Upstream: cel-go's `interpreter.Activation`.
 
 use crate::fault::Fault;
 use crate::value::Value;

@@ -1,4 +1,4 @@
-//! An expression after it was read.
+//! The abstract syntax tree. Upstream: cel-go's `common/ast`.
 
 use crate::functions::Function;
 use crate::value::Value;
@@ -127,7 +127,7 @@ impl Node {
         let mut depth = 0;
         kind.parts(&mut |part| depth = depth.max(part.depth));
         if depth >= MAX_DEPTH {
-            return Err(format!("it is nested deeper than {MAX_DEPTH} levels"));
+            return Err(format!("expression nesting exceeds {MAX_DEPTH} levels"));
         }
         Ok(Node { kind, depth: depth + 1 })
     }

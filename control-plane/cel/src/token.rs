@@ -1,4 +1,4 @@
-//! Words of the language.
+//! The lexer. Upstream: the generated lexer in cel-go's `parser/gen`.
 
 /// A word, and where it begins.
 #[derive(Debug, Clone, PartialEq)]
@@ -94,7 +94,7 @@ impl Lexer<'_> {
             return Ok(Word::Name(name));
         }
         if let Some(quoted) = rest.strip_prefix('`') {
-            let end = quoted.find('`').ok_or("a quoted name has no end")?;
+            let end = quoted.find('`').ok_or("unterminated quoted identifier")?;
             let name = quoted[..end].to_owned();
             self.at += end + 2;
             return Ok(Word::Name(name));
@@ -110,7 +110,8 @@ impl Lexer<'_> {
         let hex = rest.strip_prefix("0x").or_else(|| rest.strip_prefix("0X"));
         if let Some(digits) = hex {
             let end = digits.find(|c: char| !c.is_ascii_hexdigit()).unwrap_or(digits.len());
-            let number = u64::from_str_radix(&digits[..end], 16).map_err(|_| "no hexadecimal number")?;
+            let number =
+                u64::from_str_radix(&digits[..end], 16).map_err(|_| "invalid hexadecimal literal")?;
             let is_unsigned = digits[end..].starts_with(['u', 'U']);
             self.at += 2 + end + usize::from(is_unsigned);
             return Ok(if is_unsigned { Word::Uint(number) } else { Word::Int(number) });
@@ -133,9 +134,9 @@ impl Lexer<'_> {
         let text = &rest[..end];
         let is_unsigned = is_whole && rest[end..].starts_with(['u', 'U']);
         let word = match (is_whole, is_unsigned) {
-            (false, _) => Word::Double(text.parse().map_err(|_| "no number")?),
-            (true, true) => Word::Uint(text.parse().map_err(|_| "a number that is too large")?),
-            (true, false) => Word::Int(text.parse().map_err(|_| "a number that is too large")?),
+            (false, _) => Word::Double(text.parse().map_err(|_| "invalid numeric literal")?),
+            (true, true) => Word::Uint(text.parse().map_err(|_| "numeric literal out of range")?),
+            (true, false) => Word::Int(text.parse().map_err(|_| "numeric literal out of range")?),
         };
         self.at += end + usize::from(is_unsigned);
         Ok(word)
@@ -157,14 +158,14 @@ impl Lexer<'_> {
         let quote = ["\"\"\"", "'''", "\"", "'"].into_iter().find(|quote| body.starts_with(quote));
         let quote = quote.unwrap_or("\"");
         let inner = &body[quote.len()..];
-        let end = end_of(inner, quote, is_raw).ok_or("a string has no end")?;
+        let end = end_of(inner, quote, is_raw).ok_or("unterminated string literal")?;
         let content = &inner[..end];
         let bytes = if is_raw { content.as_bytes().to_vec() } else { unescape(content, is_bytes)? };
         self.at += prefix + quote.len() * 2 + end;
         if is_bytes {
             return Ok(Some(Word::Bytes(bytes)));
         }
-        let text = String::from_utf8(bytes).map_err(|_| "a string that is no UTF-8")?;
+        let text = String::from_utf8(bytes).map_err(|_| "invalid UTF-8 in string literal")?;
         Ok(Some(Word::Text(text)))
     }
 }
@@ -196,7 +197,7 @@ fn unescape(text: &str, is_bytes: bool) -> Result<Vec<u8>, String> {
     while let Some(at) = rest.find('\\') {
         out.extend_from_slice(&rest.as_bytes()[..at]);
         let escaped = &rest[at + 1..];
-        let first = escaped.chars().next().ok_or("nothing stands behind a backslash")?;
+        let first = escaped.chars().next().ok_or("incomplete escape sequence after backslash")?;
         let simple = match first {
             'a' => Some(7),
             'b' => Some(8),
@@ -218,15 +219,15 @@ fn unescape(text: &str, is_bytes: bool) -> Result<Vec<u8>, String> {
             'u' => (1, 4, 16),
             'U' => (1, 8, 16),
             '0'..='3' => (0, 3, 8),
-            _ => return Err(format!("\\{first} means nothing")),
+            _ => return Err(format!("invalid escape sequence \\{first}")),
         };
-        let digits = escaped.get(skip..skip + length).ok_or("an escaped character is cut off")?;
-        let number =
-            u32::from_str_radix(digits, radix).map_err(|_| format!("\\{first}{digits} is no character"))?;
+        let digits = escaped.get(skip..skip + length).ok_or("truncated escape sequence")?;
+        let number = u32::from_str_radix(digits, radix)
+            .map_err(|_| format!("invalid character escape \\{first}{digits}"))?;
         match u8::try_from(number) {
             Ok(byte) if is_bytes && length < 4 => out.push(byte),
             _ => {
-                let character = char::from_u32(number).ok_or("no character has this number")?;
+                let character = char::from_u32(number).ok_or("invalid Unicode code point")?;
                 out.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
             }
         }

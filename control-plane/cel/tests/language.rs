@@ -146,10 +146,10 @@ fn what_cannot_be_done_says_so() {
         ("nothing(1)", "undeclared reference to 'nothing'"),
         ("size(1, 2)", "found no matching overload"),
         ("self.name ==", "Syntax error"),
-        ("'open", "a string has no end"),
+        ("'open", "unterminated string literal"),
         ("has(self)", "invalid argument to has() macro"),
         ("Message{a: 1}", "undeclared reference"),
-        ("self{a: 1}", "messages cannot be made here"),
+        ("self{a: 1}", "message construction is not supported"),
         ("#", "token recognition error"),
     ] {
         let said = run(text, &object).expect_err(text);

@@ -1,7 +1,7 @@
-//! The schemas of custom resources.
+//! Structural schemas of custom resources. Upstream: `k8s.io/apiextensions-apiserver/pkg/apiserver/schema`.
 //!
-//! What shapes objects is compiled: types, fields, lists, what is kept unknown. What judges
-//! values (patterns, bounds, rules) is not: that is validation, with errors of its own.
+//! Only the structure is compiled here: types, fields, list types and preserved unknown fields. Value
+//! validations (patterns, bounds, rules) are separate and have their own errors.
 
 use crate::types::{Field, List, ListKind, Map, Object, Presence, Scalar, Strategy, Type};
 use crate::{Gvk, SchemaError, Schemas};

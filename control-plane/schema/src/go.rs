@@ -1,4 +1,4 @@
-//! Values as Go prints them, for errors that clients know.
+//! Formats values like Go's `fmt` package, for error messages that match upstream's.
 
 use serde_json::Value;
 

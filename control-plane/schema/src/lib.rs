@@ -1,19 +1,19 @@
-//! What Kubernetes objects look like, and how they are decoded, merged and encoded.
+//! Schemas of Kubernetes objects, and schema-driven decoding, merging and encoding. Upstream:
+//! `runtime.Scheme` and the serializers of `k8s.io/apimachinery`.
 //!
-//! An object is a [`serde_json::Value`] everywhere. A [`Schema`] says what its kind looks
-//! like: built-in kinds come from generated data ([`Schemas::builtin`]), custom ones from the
-//! schema of their definition ([`Schema::custom`]). Everything else here is one engine that
-//! follows a schema, with no code for single kinds:
+//! Objects are represented as [`serde_json::Value`]. A [`Schema`] describes a kind: built-in kinds come
+//! from generated data ([`Schemas::builtin`]), custom resources from their CRD ([`Schema::custom`]).
+//! Everything else is generic over the schema, with no per-kind code:
 //!
-//! - [`mod@decode`]: JSON and YAML, with unknown and duplicate fields named as clients expect;
-//! - [`protobuf`]: the binary form that client-go's components speak;
+//! - [`mod@decode`]: JSON and YAML, reporting unknown and duplicate fields as upstream does;
+//! - [`protobuf`]: the binary encoding that client-go uses;
 //! - [`patch`]: JSON patch, merge patch, strategic merge patch;
-//! - [`apply`]: server-side apply, and who manages which fields;
-//! - [`openapi`]: the documents that kubectl reads;
-//! - [`validate`]: what the values of custom resources may be.
+//! - [`apply`]: server-side apply and field management;
+//! - [`openapi`]: the OpenAPI documents that kubectl reads;
+//! - [`validate`]: OpenAPI validation of custom resources.
 //!
-//! This crate does no I/O and knows neither HTTP nor a store. Defaults, validation and
-//! admission are not here: they belong to the resources.
+//! This crate does no I/O and is independent of HTTP and storage. Per-resource defaulting, validation and
+//! admission are implemented with the resources.
 
 pub mod apply;
 mod builtin;

@@ -1,4 +1,4 @@
-//! Kinds by group and version.
+//! The registry of schemas by group, version and kind. Upstream: `runtime.Scheme`.
 
 use crate::types::{List, ListKind, Object, Scalar, Type};
 use crate::{builtin, custom};

@@ -1,4 +1,4 @@
-//! The types that values have.
+//! The type model of schemas. Upstream: structured-merge-diff's `schema` package.
 
 use serde_json::Value;
 use std::ops::Deref;

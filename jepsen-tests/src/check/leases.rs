@@ -84,7 +84,7 @@ pub(super) fn check(history: &History, order: &Order<'_>, leases: &HashMap<i64, 
         if gone < lease.sure {
             verdict.add(Kind::LeaseEndedEarly, [lease.renewed].into_iter().chain(before.by), || {
                 format!(
-                    "{:?} was gone by {}, though its lease {:x} was alive until {} at least",
+                    "{:?} was deleted by {}, but its lease {:x} was valid until at least {}",
                     change.key,
                     seconds(gone),
                     before.lease,
@@ -107,7 +107,7 @@ pub(super) fn check(history: &History, order: &Order<'_>, leases: &HashMap<i64, 
                 verdict.add(Kind::LeaseOutlived, [revoked.unwrap_or(lease.renewed), call.index], || {
                     let over = revoked.map_or(lease.over, |index| history.operations[index].end);
                     format!(
-                        "{:?} was read at {}, though its lease {:x} was over at {}",
+                        "{:?} was read at {}, but its lease {:x} had expired at {}",
                         kv.key,
                         seconds(start),
                         kv.lease,

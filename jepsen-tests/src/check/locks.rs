@@ -58,7 +58,7 @@ fn exclusive(name: &str, holds: &mut [Hold<'_>], verdict: &mut Verdict) {
     for hold in holds.iter().filter(|hold| hold.got < hold.until) {
         if let Some(other) = longest.filter(|other| other.until > hold.got && other.key != hold.key) {
             verdict.add(Kind::HeldTwice, [other.index, hold.index], || {
-                format!("{name:?} was given to a second one while the first held it and had its lease")
+                format!("{name:?} was granted to a second client while the first held it with a valid lease")
             });
         }
         if longest.is_none_or(|longest| hold.until > longest.until) {
@@ -81,7 +81,7 @@ fn fenced(name: &str, holds: &mut [Hold<'_>], verdict: &mut Verdict) {
         }
         if let Some(other) = newest.filter(|other| other.token >= hold.token && other.key != hold.key) {
             verdict.add(Kind::TokenWentBack, [other.index, hold.index], || {
-                format!("{name:?} was given with token {} after it had been with {}", hold.token, other.token)
+                format!("{name:?} was granted with fencing token {} after token {}", hold.token, other.token)
             });
         }
     }

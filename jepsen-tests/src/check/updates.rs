@@ -62,12 +62,13 @@ fn stale(history: &History, verdict: &mut Verdict) {
         let operations = [newer.call.index, read.call.index];
         if shown.contains(&(key, new)) {
             verdict.add(Kind::StaleRead, operations, || {
-                format!("{key:?} was read as of revision {old}, after it had been there as of {new}")
+                format!("{key:?} was read at revision {old} after it had been observed at revision {new}")
             });
         } else {
             verdict.add(Kind::LostUpdate, operations, || {
                 format!(
-                    "{key:?} was written at revision {new}; nobody ever saw that, and later it was of {old}"
+                    "{key:?} was written at revision {new}, but the write was never observed and a \
+                     later read returned revision {old}"
                 )
             });
         }
@@ -89,7 +90,7 @@ fn guarded_twice(history: &History, verdict: &mut Verdict) {
             if let Some(other) = replaced.insert((&compare.key, *revision), call.index) {
                 verdict.add(Kind::LostUpdate, [other, call.index], || {
                     format!(
-                        "both replaced {:?} as of revision {revision}, so one did not see the other",
+                        "both operations updated {:?} from revision {revision}, so one did not observe the other",
                         compare.key
                     )
                 });

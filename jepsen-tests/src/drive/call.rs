@@ -57,7 +57,7 @@ async fn answer(client: &Client, request: &Request) -> Result<Answer, Status> {
             (answer.header, Body::Nothing)
         }
         Request::Watch(_) | Request::Steps(_) => {
-            return Err(Status::invalid_argument("this is more than a call"));
+            return Err(Status::invalid_argument("this request is not a unary call"));
         }
     };
     Ok(Answer { revision: decode::revision(header.as_ref()), body })
@@ -66,7 +66,7 @@ async fn answer(client: &Client, request: &Request) -> Result<Answer, Status> {
 async fn keep_alive(client: &Client, id: i64) -> Result<(Option<pb::ResponseHeader>, Body), Status> {
     let mut stream = client.lease_keep_alive(pb::LeaseKeepAliveRequest { id }).await?;
     let answer = stream.next(client.deadline()).await?;
-    let answer = answer.ok_or_else(|| Status::unavailable("the stream ended without an answer"))?;
+    let answer = answer.ok_or_else(|| Status::unavailable("the stream closed without a response"))?;
     Ok((answer.header, Body::Lease { id: answer.id, ttl: answer.ttl }))
 }
 

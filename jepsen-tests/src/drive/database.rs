@@ -31,7 +31,7 @@ impl Server {
             Database::Mariadb => Server::Mariadb(MariadbServer::start(Disk::Durable)),
             Database::Mysql => Server::Mysql(
                 MysqlServer::start(Disk::Durable)
-                    .ok_or("there is no MySQL here: scripts/mysql.sh unpacks one")?,
+                    .ok_or("MySQL not found: run scripts/mysql.sh to install it")?,
             ),
         })
     }

@@ -112,7 +112,7 @@ impl Fleet {
                 fleet.database = Some(server);
                 Program::Kine { binary: binary.to_owned(), endpoint }
             }
-            Target::Endpoints(_) => return Err("servers of others are not started".into()),
+            Target::Endpoints(_) => return Err("external servers cannot be started".into()),
         };
         for number in 1..=members {
             let machine = fleet.machine(&bridge, number, &program, machines).await?;
@@ -203,7 +203,7 @@ impl Fleet {
                 && let Some(status) = member.exited()?
             {
                 let tail = member.log_tail(8);
-                self.ended.push(format!("{} ended by itself ({status}):\n{tail}", member.name()));
+                self.ended.push(format!("{} exited unexpectedly ({status}):\n{tail}", member.name()));
             }
             if member.pid().is_none() {
                 member.start()?;
@@ -218,7 +218,7 @@ impl Fleet {
     /// # Errors
     /// When they do not all answer in time.
     pub(crate) async fn settle(&mut self) -> Result<(), Fault> {
-        let mut last: Fault = "no server was asked".into();
+        let mut last: Fault = "no server was queried".into();
         for _ in 0..5 {
             self.revive()?;
             let mut ready = true;

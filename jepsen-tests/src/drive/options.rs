@@ -8,7 +8,7 @@ use clap::{Args, Parser, Subcommand};
 use super::plant::Plant;
 use super::target::Target;
 
-/// Attacks stores that speak etcd's API, and judges what their clients saw.
+/// Injects faults into stores that implement the etcd API and checks the client history for anomalies.
 #[derive(Debug, Parser)]
 #[command(name = "jepsen-tests")]
 pub(crate) struct Arguments {
@@ -18,17 +18,17 @@ pub(crate) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Starts servers, lets clients and faults loose on them, and judges the history.
+    /// Starts servers, runs a workload while injecting faults, and checks the history.
     Run(Options),
-    /// Does many short runs, of one target and workload after the other.
+    /// Performs many short runs, cycling through targets and workloads.
     Soak(Soak),
     /// Checks Raft members, SQLite and the checkers themselves in about a minute.
     Quick(Quick),
-    /// Judges the history of a run again.
+    /// Checks the history of a previous run.
     Check {
         /// The run's history.jsonl.
         file: PathBuf,
-        /// Where to put the report; nowhere by default.
+        /// Directory for the report; by default none is written.
         #[arg(long, value_name = "FOLDER")]
         report: Option<PathBuf>,
     },
@@ -39,41 +39,41 @@ pub(crate) enum Command {
 /// What to run.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Options {
-    /// What to attack: a name that `list` tells, or host:port,host:port,... of what runs already.
+    /// System under test: a name from `list`, or host:port,host:port,... of running servers.
     #[arg(long, default_value = "skiff")]
     pub(crate) target: Target,
-    /// How many servers; by default as many as are usual for the target.
+    /// Number of servers; the default depends on the target.
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=9))]
     pub(crate) members: Option<u8>,
-    /// What the clients do.
+    /// Client workload.
     #[arg(long, default_value = "register")]
     pub(crate) workload: String,
-    /// What is done to the servers: names, separated by commas; `all`, or `none`. By default processes die and
-    /// hang, and connections of a cluster or to a database are cut.
+    /// Faults to inject: comma-separated names, `all` or `none`. By default processes are killed and paused,
+    /// and the cluster or its database is partitioned.
     #[arg(long, value_name = "NAMES")]
     pub(crate) nemesis: Option<String>,
-    /// A bug to plant. The run then ends with status 1 if it is found, and with 2 if not.
+    /// A bug to plant. The run then exits with status 1 if the bug is found, and 2 if not.
     #[arg(long, value_enum, value_name = "BUG")]
     pub(crate) plant: Option<Plant>,
-    /// How long the faults go on: 60, 60s, 10m or 8h.
+    /// Duration of fault injection: 60, 60s, 10m or 8h.
     #[arg(long, default_value = "60s", value_parser = duration)]
     pub(crate) time: Duration,
-    /// Where all that is random comes from; a new one by default.
+    /// Random seed; a new one by default.
     #[arg(long)]
     pub(crate) seed: Option<u64>,
-    /// How many turns all clients take together in a second, where the servers keep up.
+    /// Target rate of workload steps per second, across all clients.
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub(crate) rate: u32,
-    /// How many clients there are.
+    /// Number of clients.
     #[arg(long, default_value_t = 12, value_parser = clap::value_parser!(u16).range(1..=1000))]
     pub(crate) clients: u16,
-    /// Where the history, the report and the servers' files go; a new folder below the build folder by default.
+    /// Directory for the history, report and server files; by default a new one in the build directory.
     #[arg(long, value_name = "FOLDER")]
     pub(crate) out: Option<PathBuf>,
-    /// The skiff to attack; by default the one built beside this program.
+    /// The skiff binary to test; by default the one built next to this program.
     #[arg(long, value_name = "FILE")]
     pub(crate) binary: Option<PathBuf>,
-    /// The skiff that the nemesis `upgrade` brings; by default the one that is there.
+    /// The skiff binary that the `upgrade` nemesis switches to; by default the current one.
     #[arg(long, value_name = "FILE")]
     pub(crate) newer: Option<PathBuf>,
 }
@@ -81,19 +81,19 @@ pub(crate) struct Options {
 /// What to run for hours.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Soak {
-    /// Which targets take turns, separated by commas.
+    /// Comma-separated targets to cycle through.
     #[arg(long, value_delimiter = ',', default_value = "skiff,kine-sqlite,kine-postgres,kine-mariadb")]
     pub(crate) target: Vec<Target>,
-    /// What is done to the servers.
+    /// Faults to inject.
     #[arg(long, default_value = "all", value_name = "NAMES")]
     pub(crate) nemesis: String,
-    /// How long all runs take together; each target has at least one, however short this is.
+    /// Total duration of all runs; each target always gets at least one run.
     #[arg(long, default_value = "8h", value_parser = duration)]
     pub(crate) time: Duration,
-    /// How long the faults of each run go on.
+    /// Duration of fault injection in each run.
     #[arg(long, default_value = "60s", value_parser = duration)]
     pub(crate) each: Duration,
-    /// Where the seeds of the runs come from.
+    /// Seed from which the seed of each run is derived.
     #[arg(long)]
     pub(crate) seed: Option<u64>,
 }
@@ -101,16 +101,16 @@ pub(crate) struct Soak {
 /// The check of `make consistency`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Quick {
-    /// How long the faults of all runs go on together; starting and judging take about 30 s more.
+    /// Total duration of fault injection; startup and checking take about 30 s more.
     #[arg(long, default_value = "30s", value_parser = duration)]
     pub(crate) time: Duration,
     /// The seed of the runs; a new one by default.
     #[arg(long)]
     pub(crate) seed: Option<u64>,
-    /// Where the reports go; a new folder below the build folder by default.
+    /// Directory for the reports; by default a new one in the build directory.
     #[arg(long, value_name = "FOLDER")]
     pub(crate) out: Option<PathBuf>,
-    /// The skiff to attack; by default the one built beside this program.
+    /// The skiff binary to test; by default the one built next to this program.
     #[arg(long, value_name = "FILE")]
     pub(crate) binary: Option<PathBuf>,
 }
@@ -125,10 +125,10 @@ fn duration(text: &str) -> Result<Duration, String> {
         "s" => 1,
         "m" => 60,
         "h" => 3_600,
-        _ => return Err("it is a whole number with s, m or h behind it".to_owned()),
+        _ => return Err("expected an integer followed by s, m or h".to_owned()),
     };
-    let number: u64 = number.parse().map_err(|_| "it begins with a whole number")?;
-    number.checked_mul(seconds).map(Duration::from_secs).ok_or_else(|| "nobody has that much time".to_owned())
+    let number: u64 = number.parse().map_err(|_| "must start with an integer")?;
+    number.checked_mul(seconds).map(Duration::from_secs).ok_or_else(|| "duration is too large".to_owned())
 }
 
 #[cfg(test)]

@@ -44,11 +44,11 @@ impl Plan {
         let target = options.target.clone();
         let members = options.members.unwrap_or(target.usual_members());
         if target == Target::Kine(Database::Sqlite) && members > 1 {
-            return Err("a SQLite file has one server: --members=1".into());
+            return Err("a SQLite file supports only one server: use --members=1".into());
         }
         let workload = workload::ALL.iter().find(|workload| workload.name == options.workload);
         let workload = workload.ok_or_else(|| {
-            format!("there is no workload {:?}; `list` tells which there are", options.workload)
+            format!("unknown workload {:?}; run `list` to see the available ones", options.workload)
         })?;
         let names = options.nemesis.as_deref().unwrap_or(match target {
             Target::Skiff | Target::Etcd if members > 1 => "kill,pause,partition",
@@ -64,11 +64,15 @@ impl Plan {
             nemeses.retain(|nemesis| nemesis.name != "power");
         }
         if options.plant == Some(Plant::LyingDisk) && !nemeses.iter().any(|nemesis| nemesis.name == "power") {
-            return Err("a disk that lies shows it only when its power goes: --nemesis=power".into());
+            return Err(
+                "a disk that ignores fsync is only detectable on power loss: use --nemesis=power".into()
+            );
         }
         if options.plant == Some(Plant::ReplicaCompactsAhead) {
             if !matches!(target, Target::Kine(_)) {
-                return Err("only servers of a database have a replica: --target=kine-sqlite".into());
+                return Err(
+                    "only servers backed by a database have a replica: use --target=kine-sqlite".into()
+                );
             }
             // It would replace the failpoint that plants the bug.
             nemeses.retain(|nemesis| nemesis.name != "failpoint");
@@ -83,11 +87,9 @@ impl Plan {
             None => std::env::current_exe()?.with_file_name("skiff"),
         };
         if !matches!(target, Target::Etcd | Target::Endpoints(_)) && !binary.exists() {
-            return Err(format!(
-                "there is no {}: run `cargo build`, or name one by --binary",
-                binary.display()
-            )
-            .into());
+            return Err(
+                format!("{} not found: run `cargo build`, or specify --binary", binary.display()).into()
+            );
         }
         let plant = options.plant.map_or_else(String::new, |plant| format!(" --plant={}", plant.name()));
         let replay = format!(
@@ -149,9 +151,11 @@ impl Plan {
         std::fs::create_dir_all(&self.out)?;
         let history = self.out.join("history.jsonl");
         if history.exists() {
-            return Err(
-                format!("{} has the results of another run: name another --out", self.out.display()).into()
-            );
+            return Err(format!(
+                "{} contains the results of another run: specify a different --out",
+                self.out.display()
+            )
+            .into());
         }
         Ok(history)
     }

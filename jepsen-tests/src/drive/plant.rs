@@ -20,27 +20,27 @@ const OFTEN: u64 = 4;
 /// What servers with a bug would do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Plant {
-    /// Reads that must be linearizable ask no leader
+    /// Linearizable reads bypass the leader
     StaleRead,
-    /// Now and then a write is acknowledged and never done
+    /// Some writes are acknowledged but never applied
     LostWrite,
-    /// Now and then a request is done twice
+    /// Some requests are applied twice
     RepeatedWrite,
-    /// A transaction does not make its last change
+    /// A transaction drops its last operation
     SplitBatch,
-    /// Now and then a watch does not tell of an event
+    /// Watches drop some events
     LostEvent,
-    /// Leases end though they were renewed
+    /// Leases expire despite keep-alives
     DeafLease,
-    /// Now and then a lease is revoked again, by a request of before, and ends though it was renewed
+    /// Some leases are revoked by a replayed earlier request, despite keep-alives
     RepeatedRevoke,
-    /// Now and then a write gets the revision of the one before, as after a restart that forgot it
+    /// Some writes reuse the previous revision, as if a restart had lost it
     ReusedRevision,
-    /// Everybody gets a lock at once
+    /// Locks are granted to all clients at once
     OpenLock,
-    /// A disk says of each sync that it is done when only the one before it is (with the nemesis power)
+    /// A disk acknowledges each fsync when only the previous one is durable (with the power nemesis)
     LyingDisk,
-    /// An SQL server compacts its replica beyond the database, and deleted keys return (debug builds)
+    /// An SQL server compacts its replica beyond the database, and deleted keys reappear (debug builds)
     ReplicaCompactsAhead,
 }
 

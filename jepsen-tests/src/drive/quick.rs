@@ -55,7 +55,11 @@ pub(crate) fn quick(options: &Quick) -> Result<bool, Fault> {
     };
     let page = out.join(report::PAGE);
     if page.exists() {
-        return Err(format!("{} has the results of another run: name another --out", out.display()).into());
+        return Err(format!(
+            "{} contains the results of another run: specify a different --out",
+            out.display()
+        )
+        .into());
     }
     std::fs::create_dir_all(&out)?;
     // The shared folder of port locks may belong to another user, and each run has its own networks.

@@ -70,7 +70,7 @@ impl Recorder {
 
     /// Ends the file.
     pub(crate) fn finish(&self) -> io::Result<()> {
-        let over = Err(io::Error::other("the history is finished"));
+        let over = Err(io::Error::other("the history is already closed"));
         std::mem::replace(&mut *lock(&self.file), over)?.finish().map(drop)
     }
 }

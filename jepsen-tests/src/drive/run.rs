@@ -74,7 +74,7 @@ pub(crate) async fn run(plan: &Plan, bridge: Option<Bridge>) -> Result<Ran, Faul
     let mut faults = Vec::new();
     if raged.is_ok() {
         if let Err(fault) = scene.fleet.settle().await {
-            faults.push(format!("healed servers do not answer: {fault}"));
+            faults.push(format!("servers are not responding after healing: {fault}"));
         }
         tokio::time::sleep(AFTERWARDS).await;
     }
@@ -95,14 +95,14 @@ pub(crate) async fn run(plan: &Plan, bridge: Option<Bridge>) -> Result<Ran, Faul
                 faults.extend(last_reads(plan, &shared).await);
                 faults.extend(same_everywhere(&scene.fleet).await);
             }
-            Err(fault) => faults.push(format!("the replicas cannot be reloaded: {fault}")),
+            Err(fault) => faults.push(format!("failed to reload the replicas: {fault}")),
         }
     }
     shared.recorder.finish()?;
     let [answered, failed, unknown] = shared.recorder.counts();
-    println!("{answered} operations answered, {failed} failed, {unknown} in doubt");
+    println!("{answered} operations completed, {failed} failed, {unknown} indeterminate");
     if answered == 0 {
-        faults.push("nothing was ever answered".to_owned());
+        faults.push("no operation completed".to_owned());
     }
     ended(&scene.fleet, &mut faults);
     drop(scene);
@@ -133,7 +133,7 @@ async fn clients(plan: &Plan, shared: &Arc<Shared>) -> Result<Vec<JoinHandle<()>
     let deadline = Instant::now() + HEALED;
     while !work.prepare(&mut session).await {
         if Instant::now() > deadline {
-            return Err("the servers do not take what the workload starts from".into());
+            return Err("the servers rejected the workload's initial data".into());
         }
     }
     let start = |number| {
@@ -185,7 +185,7 @@ async fn last_reads(plan: &Plan, shared: &Arc<Shared>) -> Vec<String> {
             match session.call_within(all, HEALED / 4).await {
                 Outcome::Ok(_) => break,
                 Outcome::Failed(said) | Outcome::Unknown(said) if Instant::now() > deadline => {
-                    faults.push(format!("{endpoint} does not answer a read when all is healed: {said}"));
+                    faults.push(format!("{endpoint} failed a read after all faults were healed: {said}"));
                     break;
                 }
                 _ => tokio::time::sleep(Duration::from_millis(100)).await,

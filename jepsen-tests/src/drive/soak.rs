@@ -60,7 +60,9 @@ pub(crate) fn soak(options: &Soak) -> Result<bool, Fault> {
     for (target, tally) in &tallies {
         let Tally { well, wrong, without, time } = tally;
         let minutes = time.as_secs() / 60;
-        println!("{target}: {minutes} minutes, {well} runs well, {wrong} wrong, {without} without a verdict");
+        println!(
+            "{target}: {minutes} minutes, {well} runs passed, {wrong} failed, {without} without a verdict"
+        );
     }
     wrong.iter().for_each(|run| println!("{run}"));
     Ok(wrong.is_empty())

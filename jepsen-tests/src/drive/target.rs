@@ -67,7 +67,7 @@ impl FromStr for Target {
             return Ok(Target::Endpoints(endpoints.into_iter().map(str::to_owned).collect()));
         }
         let names: Vec<&str> = NAMED.iter().map(|(name, ..)| *name).collect();
-        Err(format!("it is one of {}, or host:port,host:port,...", names.join(", ")))
+        Err(format!("expected one of {}, or host:port,host:port,...", names.join(", ")))
     }
 }
 

@@ -8,10 +8,10 @@ use super::{Fault, History, Line, Operation, Run};
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
     /// The file itself.
-    #[error("cannot read the history: {0}")]
+    #[error("failed to read the history: {0}")]
     Io(#[from] std::io::Error),
     /// Not one of ours, or damaged.
-    #[error("line {line} of the history is not what a run writes: {source}")]
+    #[error("invalid history entry on line {line}: {source}")]
     Line {
         /// From 1.
         line: usize,

@@ -22,7 +22,7 @@ pub fn index(rows: &[IndexRow]) -> String {
         let (class, verdict) = verdict(row.passed);
         let link = match &row.link {
             Some(link) => format!("<a href=\"{}\">report</a>", escape(link)),
-            None => "did not run to its end".to_owned(),
+            None => "did not complete".to_owned(),
         };
         let about = escape(&row.about);
         page += &format!("<tr><td class=\"{class}\">{verdict}</td><td>{about}</td><td>{link}</td></tr>");

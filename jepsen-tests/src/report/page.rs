@@ -11,11 +11,11 @@ pub(super) fn page(report: &Report<'_>) -> String {
     let run = &history.run;
     let series = Series::of(history);
     let (class, verdict) = if report.is_well() {
-        ("well", "Nothing is wrong")
+        ("well", "No anomalies found")
     } else if report.verdicts.iter().all(Verdict::holds) && report.faults.is_empty() {
-        ("wrong", "Nothing was judged")
+        ("wrong", "Nothing was checked")
     } else {
-        ("wrong", "Something is wrong")
+        ("wrong", "Check failed")
     };
     let title = format!("{} · {}", escape(&run.workload), escape(&run.target));
     let [answered, failed, unknown] = series.counts;
@@ -25,30 +25,32 @@ pub(super) fn page(report: &Report<'_>) -> String {
     };
     let mut page = head(class, verdict, &title);
     page += &format!(
-        "<dl><div><dt>time</dt><dd>{:.1} s</dd></div><div><dt>answered</dt><dd>{answered}</dd></div>\
-         <div><dt>failed</dt><dd>{failed}</dd></div><div><dt>in doubt</dt><dd>{unknown}</dd></div>\
+        "<dl><div><dt>time</dt><dd>{:.1} s</dd></div>\
+         <div><dt>completed</dt><dd>{answered}</dd></div>\
+         <div><dt>failed</dt><dd>{failed}</dd></div>\
+         <div><dt>indeterminate</dt><dd>{unknown}</dd></div>\
          <div><dt>latency p50</dt><dd>{p50}</dd></div><div><dt>latency p99</dt><dd>{p99}</dd></div>\
          <div><dt>seed</dt><dd>{}</dd></div></dl>",
         series.time as f64 / 1e9,
         run.seed,
     );
     if !run.replay.is_empty() {
-        page += &format!("<p>Again: <code>{}</code></p>", escape(&run.replay));
+        page += &format!("<p>To reproduce: <code>{}</code></p>", escape(&run.replay));
     }
     if !report.faults.is_empty() {
         let faults: String =
             report.faults.iter().map(|fault| format!("<li>{}</li>", escape(fault))).collect();
-        page += &format!("<h2>Failures beside the history</h2><ul>{faults}</ul>");
+        page += &format!("<h2>Failures outside the history</h2><ul>{faults}</ul>");
     }
     let anomalies: Vec<_> = report.verdicts.iter().flat_map(|verdict| &verdict.anomalies).collect();
     if !anomalies.is_empty() {
-        page += "<h2>What cannot be</h2><p>The numbers on the left are places in the history. A bar lasts from \
-                 before the request until after the answer; equal distances are no equal times.</p>";
+        page += "<h2>Anomalies</h2><p>The numbers on the left are indexes in the history. Each bar spans \
+             from before the request to after the response; the time axis is not to scale.</p>";
         page.extend(anomalies.into_iter().map(|it| anomaly::anomaly(it, history)));
     }
-    page += "<h2>What happened</h2>";
+    page += "<h2>Timeline</h2>";
     page += &timeline::timeline(history, &series);
-    page += "<h2>What was judged</h2>";
+    page += "<h2>Checkers</h2>";
     page += &table(report.verdicts);
     page + "</body></html>\n"
 }
@@ -69,7 +71,7 @@ fn table(verdicts: &[Verdict]) -> String {
         .map(|verdict| {
             let found: Vec<_> = verdict.found.iter().map(|(kind, count)| format!("{count} × {kind}")).collect();
             let (class, found) =
-                if found.is_empty() { ("well", "nothing wrong".to_owned()) } else { ("wrong", found.join(", ")) };
+                if found.is_empty() { ("well", "no anomalies".to_owned()) } else { ("wrong", found.join(", ")) };
             let notes: String =
                 verdict.notes.iter().map(|note| format!("<br><small>{}</small>", escape(note))).collect();
             format!(
@@ -81,7 +83,8 @@ fn table(verdicts: &[Verdict]) -> String {
         })
         .collect();
     format!(
-        "<table><thead><tr><th>checker</th><th class=\"number\">judged</th><th>found</th></tr></thead>{rows}</table>"
+        "<table><thead><tr><th>checker</th><th \
+         class=\"number\">checked</th><th>found</th></tr></thead>{rows}</table>"
     )
 }
 

@@ -68,7 +68,11 @@ pub(super) fn timeline(history: &History, series: &Series) -> String {
 fn throughput(plot: &mut Plot, series: &Series, faults: &[&Fault], top: f64) {
     let most = series.parts.iter().flat_map(|part| part.rates).fold(1.0, f64::max);
     plot.panel(top, 0.0, most * 1.05, faults);
-    plot.title(top - 8.0, "calls per second", &[("answered", "c0"), ("failed", "c1"), ("in doubt", "c2")]);
+    plot.title(
+        top - 8.0,
+        "operations per second",
+        &[("completed", "c0"), ("failed", "c1"), ("indeterminate", "c2")],
+    );
     let step = round(most / 3.0);
     (1..=4).map(|i| step * f64::from(i)).filter(|value| *value <= most).for_each(|value| {
         plot.level(value, &format!("{value:.0}"));

@@ -81,7 +81,7 @@ fn how(range: &Range) -> String {
         how += &format!(" at {}", range.revision);
     }
     if range.serializable {
-        how += ", maybe old";
+        how += ", serializable";
     }
     if range.oldest {
         how += ", the oldest";
@@ -118,7 +118,7 @@ fn outcome(operation: &Operation) -> String {
     let answer = match &operation.outcome {
         Outcome::Ok(answer) => answer,
         Outcome::Failed(why) => return format!("failed: {why}"),
-        Outcome::Unknown(why) => return format!("in doubt: {why}"),
+        Outcome::Unknown(why) => return format!("indeterminate: {why}"),
     };
     let said = match &answer.body {
         Body::Kv(it) => done(it),

@@ -50,7 +50,7 @@ fn a_page_tells_what_was_wrong_and_needs_nothing_else() {
     report.write(folder.path()).unwrap();
     let page = std::fs::read_to_string(folder.path().join(PAGE)).unwrap();
     for text in
-        ["Something is wrong", "wrong answer", "m2 &amp; m3 ended", "partition", "&lt;script&gt;", "--seed=7"]
+        ["Check failed", "wrong answer", "m2 &amp; m3 ended", "partition", "&lt;script&gt;", "--seed=7"]
     {
         assert!(page.contains(text), "{text:?} is missing");
     }
@@ -70,7 +70,7 @@ fn a_run_that_nobody_judged_is_not_well() {
     let history = History::default();
     let report = |verdicts| Report { history: &history, verdicts, faults: &[] };
     assert!(!report(&[]).is_well());
-    assert!(report(&[]).html().contains("Nothing was judged"));
+    assert!(report(&[]).html().contains("Nothing was checked"));
 
     let (history, _) =
         model::run(&[Intent { what: What::Put, key: 0, before: 0, after: 0, fate: Fate::Answered }]);

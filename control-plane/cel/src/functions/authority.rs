@@ -1,4 +1,5 @@
-//! What the writer of an object may do: `authorizer.group('apps').resource('deployments').check('create')`.
+//! The authorizer library: `authorizer.group('apps').resource('deployments').check('create')`. Upstream:
+//! `k8s.io/apiserver/pkg/cel/library` (`Authz`).
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Sizes, types and what one type makes of another: cel-spec's standard definitions.
+//! Size, type and conversion functions from cel-spec's standard definitions. Upstream: cel-go's
+//! `common/stdlib`.
 
 use std::sync::Arc;
 

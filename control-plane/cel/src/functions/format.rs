@@ -1,4 +1,5 @@
-//! Texts made by a pattern, and formats that texts are checked by.
+//! `string.format` and the named format validators. Upstream: cel-go's `ext.Strings` and
+//! `k8s.io/apiserver/pkg/cel/library` (`Format`).
 
 use std::fmt::Write;
 
@@ -203,7 +204,7 @@ fn show(out: &mut String, value: &Value<'_>, budget: &Budget) -> Result<(), Faul
         }
         _ => {
             return Err(Fault::new(format!(
-                "string clause can only be used on strings and such, not a {}",
+                "string clause can only be used on values convertible to string, not a {}",
                 value.type_name()
             )));
         }

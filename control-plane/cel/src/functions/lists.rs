@@ -1,4 +1,5 @@
-//! Lists and sets.
+//! List and set functions. Upstream: cel-go's `ext.Lists` and `ext.Sets`, and
+//! `k8s.io/apiserver/pkg/cel/library` (`Lists`).
 
 use std::cmp::Ordering;
 

@@ -1,4 +1,4 @@
-//! Functions, by the libraries that Kubernetes documents them in.
+//! Function dispatch, grouped by library. Upstream: `k8s.io/apiserver/pkg/cel/environment`.
 
 mod authority;
 mod basic;

@@ -1,4 +1,4 @@
-//! Addresses and networks.
+//! The IP and CIDR libraries. Upstream: `k8s.io/apiserver/pkg/cel/library` (`IP`, `CIDR`).
 
 use std::fmt;
 use std::net::IpAddr;

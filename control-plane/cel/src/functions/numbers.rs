@@ -1,4 +1,4 @@
-//! Numbers: the operators, and the `math` extension.
+//! Arithmetic operators and the `math` extension. Upstream: cel-go's `common/types` and `ext.Math`.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Values that may be missing.
+//! Optional values. Upstream: cel-go's `cel.OptionalTypes`.
 
 use std::sync::Arc;
 

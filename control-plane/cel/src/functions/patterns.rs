@@ -1,4 +1,5 @@
-//! Regular expressions, of RE2's sort: in time that grows with the text alone.
+//! RE2-style regular expressions, which match in time linear in the input. Upstream:
+//! `k8s.io/apiserver/pkg/cel/library` (`Regex`).
 
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};

@@ -1,4 +1,5 @@
-//! Amounts of resources, as `500m` and `2Gi`.
+//! Resource quantities, such as `500m` and `2Gi`. Upstream: `k8s.io/apiserver/pkg/cel/library`
+//! (`Quantity`).
 
 use skiff_schema::Quantity;
 

@@ -1,4 +1,5 @@
-//! Versions, as semver.org has them. Their order is that of `quantity.rs`.
+//! Semantic versions (semver.org); the comparison functions are in `quantity.rs`. Upstream:
+//! `k8s.io/apiserver/pkg/cel/library` (`SemverLib`).
 
 use semver::Version;
 

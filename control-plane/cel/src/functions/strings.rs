@@ -1,4 +1,4 @@
-//! Texts: the `strings` extension.
+//! The `strings` extension. Upstream: cel-go's `ext.Strings`.
 
 use super::{Function, index, int, made, method, plain, text};
 use crate::budget::Budget;

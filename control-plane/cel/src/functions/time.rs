@@ -1,4 +1,4 @@
-//! Moments and lengths of time.
+//! Timestamps and durations. Upstream: cel-go's `types.Timestamp` and `types.Duration`.
 
 use chrono::{DateTime, Datelike, FixedOffset, TimeDelta, Timelike, Utc};
 

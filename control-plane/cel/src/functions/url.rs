@@ -1,4 +1,4 @@
-//! Addresses of pages and services, as Go's `url.ParseRequestURI` reads them.
+//! URLs, parsed like Go's `url.ParseRequestURI`. Upstream: `k8s.io/apiserver/pkg/cel/library` (`URLs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

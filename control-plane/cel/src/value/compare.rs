@@ -1,4 +1,4 @@
-//! Which values are equal, and which comes first.
+//! Equality and ordering of values. Upstream: `Equal` and `Compare` in cel-go's `common/types`.
 
 use std::cmp::Ordering;
 

@@ -1,4 +1,5 @@
-//! What values cost beyond the step that names them.
+//! Size-dependent runtime cost of values, on top of the cost per step. Upstream:
+//! `k8s.io/apiserver/pkg/cel/library` (`CostEstimator`).
 
 use skiff_apimachinery::limits;
 

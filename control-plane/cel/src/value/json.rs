@@ -1,4 +1,5 @@
-//! Values of JSON, as its schema says what they are.
+//! Schema-guided conversion between JSON and CEL values. Upstream: `k8s.io/apiserver/pkg/cel/common`
+//! (`UnstructuredToVal`).
 
 use std::sync::Arc;
 
@@ -100,7 +101,7 @@ impl Value<'_> {
                 let mut fields = serde_json::Map::new();
                 for (key, value) in entries.iter() {
                     let Key::Text(name) = key else {
-                        return Err(Fault::new("a field must be named by a text"));
+                        return Err(Fault::new("field names must be strings"));
                     };
                     budget.pay_bytes(name.len())?;
                     fields.insert((**name).to_owned(), value.to_json(budget)?);

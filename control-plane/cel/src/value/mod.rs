@@ -1,4 +1,4 @@
-//! Values of expressions. Those of objects stay where they are, and are looked at piece by piece.
+//! CEL values. Objects are borrowed and converted lazily, field by field. Upstream: cel-go's `ref.Val`.
 
 mod compare;
 mod cost;

@@ -1,4 +1,4 @@
-//! What differs between two objects.
+//! The fields that differ between two objects. Upstream: structured-merge-diff's `typed.Comparison`.
 
 use super::element::Element;
 use super::set::{Builder, FieldSet};

@@ -1,4 +1,4 @@
-//! One step of a field's path.
+//! One element of a field path. Upstream: structured-merge-diff's `fieldpath.PathElement`.
 
 use serde_json::{Map, Value};
 use skiff_apimachinery::json;
@@ -78,7 +78,7 @@ impl Element {
     /// Reads a key of `fieldsV1`: `f:spec`, `k:{"name":"a"}`. `None` is a step that is not known,
     /// which upstream passes over.
     pub(super) fn read(text: &str) -> Result<Option<Self>, String> {
-        let wrong = || format!("{:?} is no path element", quoted(text));
+        let wrong = || format!("invalid path element {:?}", quoted(text));
         let json = |text: &str| json::parse(text.as_bytes(), &Meter::object()).map_err(|_| wrong());
         let (kind, rest) = text.split_once(':').filter(|(kind, _)| kind.len() == 1).ok_or_else(wrong)?;
         Ok(Some(match kind {

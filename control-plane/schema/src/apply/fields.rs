@@ -1,4 +1,4 @@
-//! The fields that an object sets.
+//! The field set of an object. Upstream: structured-merge-diff's `TypedValue.ToFieldSet`.
 
 use super::element::Element;
 use super::set::{Builder, FieldSet};

@@ -1,4 +1,5 @@
-//! The annotation in which `kubectl apply` keeps what it applied from the client.
+//! The last-applied-configuration annotation of client-side `kubectl apply`. Upstream: `lastAppliedManager`
+//! and `lastAppliedUpdater` in apimachinery's `managedfields/internal`.
 
 use super::Writer;
 use super::compare::Comparison;

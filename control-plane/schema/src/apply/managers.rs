@@ -1,4 +1,4 @@
-//! `metadata.managedFields`: who manages what.
+//! Encoding and decoding of `metadata.managedFields`. Upstream: apimachinery's `managedfields/internal`.
 
 use super::ApplyError;
 use super::set::FieldSet;

@@ -1,4 +1,5 @@
-//! A configuration merged into an object, and fields taken out of it.
+//! Merges an applied configuration into an object, and removes fields from it. Upstream:
+//! structured-merge-diff's `TypedValue.Merge` and `RemoveItems`.
 
 use super::element::Element;
 use super::set::FieldSet;

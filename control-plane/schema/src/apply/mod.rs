@@ -1,8 +1,9 @@
-//! Server-side apply, and who manages which fields of an object.
+//! Server-side apply and field management. Upstream: `k8s.io/apimachinery/pkg/util/managedfields` and
+//! structured-merge-diff's `merge.Updater`.
 //!
-//! An object and its managers are kept in one version. Entries that were written in another one
-//! are taken as they are: their fields are not converted. That is right for versions that name
-//! their fields alike, as those of most groups do; `autoscaling` does not.
+//! An object and its managed fields are handled in a single API version. Entries written in another version
+//! are used without converting their field paths. That is correct if the versions use the same field names,
+//! as in most groups; `autoscaling` is an exception.
 
 mod compare;
 mod element;

@@ -1,4 +1,4 @@
-//! Sets of fields.
+//! Field sets. Upstream: structured-merge-diff's `fieldpath.Set`.
 
 use super::ApplyError;
 use super::element::Element;

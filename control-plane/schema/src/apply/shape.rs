@@ -1,4 +1,5 @@
-//! How values are merged: as a whole, field by field, or item by item.
+//! Merge strategies: atomic, granular or associative. Upstream: structured-merge-diff's
+//! `schema.ElementRelationship`.
 
 use super::element::{Element, Single};
 use crate::decode::typed::zero;

@@ -1,4 +1,4 @@
-//! What a field holds.
+//! Parses a field's type in `data/kinds.txt`. Upstream: the Go field types in `k8s.io/api`.
 
 use super::Names;
 use crate::types::{Either, List, ListKind, Map, Scalar, Type};

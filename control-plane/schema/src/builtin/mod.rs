@@ -1,19 +1,20 @@
-//! The built-in kinds, from `data/kinds.txt`, which `generate` writes.
+//! Schemas of the built-in kinds, loaded from `data/kinds.txt`, which `generate` writes. Upstream: the
+//! types in `k8s.io/api`.
 //!
-//! A line that begins with `kind` names a group (`-` is the core one, `*` any), a version, a
-//! kind and its type. Every other block is a type: its name without `io.k8s.`, then a line for
-//! each field: the protobuf number, the name, when it is written and what it is, and attributes.
-//! A `+` before the name says that the deeper lines below are this object's own fields in JSON,
-//! and a message of its own in protobuf.
+//! A line that starts with `kind` gives a group (`-` for core, `*` for any), a version, a kind and its
+//! type. Every other block is a type: its name without `io.k8s.`, then one line per field with the protobuf
+//! field number, the name, when it is serialized, its type, and attributes. A `+` before the name marks an
+//! embedded struct: the indented fields below it are inlined in JSON, and form a nested message in
+//! protobuf.
 //!
-//! | sign | when the field is written |
+//! | marker | when the field is serialized |
 //! |---|---|
-//! | `*` | where it was set |
-//! | `?` | where it is neither zero nor empty |
+//! | `*` | if set |
+//! | `?` | if neither zero nor empty |
 //! | `!` | always |
-//! | `&` | always, as null where it was not set |
+//! | `&` | always, as null if unset |
 //!
-//! Before a type, `[` means a list of it, `{` a map to it, `(` that protobuf wraps what follows.
+//! As a type prefix, `[` means a list, `{` a map, and `(` a protobuf wrapper message.
 
 mod kind;
 mod object;

@@ -1,4 +1,4 @@
-//! The fields of one object.
+//! Parses a struct's fields in `data/kinds.txt`. Upstream: the Go structs in `k8s.io/api`.
 
 use super::{Names, kind};
 use crate::types::{Field, Part, Presence, Strategy, Type};

@@ -1,4 +1,4 @@
-//! JSON and YAML from clients.
+//! Decodes JSON and YAML request bodies. Upstream: `k8s.io/apimachinery/pkg/runtime/serializer/json`.
 
 mod scalar;
 pub(crate) mod typed;

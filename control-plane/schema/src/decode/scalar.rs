@@ -1,4 +1,5 @@
-//! Single values, checked and in their usual form.
+//! Validates and canonicalizes scalar values. Upstream: `sigs.k8s.io/json` and the `UnmarshalJSON` methods
+//! of apimachinery's scalar types.
 
 use super::typed::kind;
 use crate::scalar::{Precision, Quantity};

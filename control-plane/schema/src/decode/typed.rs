@@ -1,8 +1,8 @@
-//! A parsed value held against its schema.
+//! Decodes a parsed value against its schema. Upstream: `sigs.k8s.io/json`.
 //!
-//! What comes out is what Go would write after it read the text into the kind's struct: fields
-//! in their order, what is always written, amounts and times in their usual form. Errors have
-//! the words of upstream's decoder, for clients match on them.
+//! The result equals a round trip through the kind's Go struct: fields in declaration order, fields without
+//! `omitempty` present, quantities and times in canonical form. Error messages match upstream's decoder,
+//! because clients match on them.
 
 use crate::types::{Field, Object, Presence, Scalar, Type};
 use serde_json::{Map, Value};

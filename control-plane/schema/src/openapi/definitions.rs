@@ -1,4 +1,4 @@
-//! What objects look like, as JSON Schema.
+//! OpenAPI definitions (JSON Schema) of the kinds. Upstream: `k8s.io/kubernetes/pkg/generated/openapi`.
 
 use super::Version;
 use crate::Schema;
@@ -12,20 +12,32 @@ const INT_OR_STRING: &str = "io.k8s.apimachinery.pkg.util.intstr.IntOrString";
 const METADATA: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta";
 /// What users ask of objects whose kind they have defined themselves.
 const OF_METADATA: [(&str, &str); 14] = [
-    ("annotations", "Annotations are notes of programs and people. Nobody selects by them."),
-    ("creationTimestamp", "CreationTimestamp is a timestamp that the server sets when the object is made."),
-    ("deletionGracePeriodSeconds", "Seconds that the object has to end, once it is to be deleted."),
-    ("deletionTimestamp", "DeletionTimestamp is the time at which the object is to be gone."),
-    ("finalizers", "What must be done before the object goes. Whoever has done it removes its line."),
-    ("generateName", "The beginning of a name, which the server completes where there is no name."),
-    ("generation", "Counts the changes of what is wanted."),
-    ("labels", "Labels are what objects are selected by."),
-    ("managedFields", "Who manages which fields. The server keeps this list."),
-    ("name", "Name is what the object is called. No other of its kind in its namespace is called so."),
-    ("namespace", "Namespace is where the object lies; empty where its kind lies in none."),
-    ("ownerReferences", "The objects that this one belongs to. It goes when all of them are gone."),
-    ("resourceVersion", "The version of the object. It is another one after every change."),
-    ("uid", "UID tells the object from all others, also from later ones of the same name."),
+    (
+        "annotations",
+        "Annotations hold arbitrary metadata for tools and users. They cannot be used in selectors.",
+    ),
+    (
+        "creationTimestamp",
+        "CreationTimestamp is a timestamp that the server sets when the object is created.",
+    ),
+    (
+        "deletionGracePeriodSeconds",
+        "The grace period, in seconds, that the object has to terminate once deletion is requested.",
+    ),
+    ("deletionTimestamp", "DeletionTimestamp is the time at which the object is due to be deleted."),
+    (
+        "finalizers",
+        "Finalizers block deletion until the list is empty. Each controller removes its entry after its cleanup.",
+    ),
+    ("generateName", "A prefix from which the server generates a unique name if no name is set."),
+    ("generation", "Generation is incremented on each change to the desired state."),
+    ("labels", "Labels are key-value pairs that selectors match."),
+    ("managedFields", "Records which field manager owns which fields. Maintained by the server."),
+    ("name", "Name identifies the object. It is unique among objects of its kind in its namespace."),
+    ("namespace", "Namespace is the namespace of the object; empty for cluster-scoped kinds."),
+    ("ownerReferences", "The owners of this object. It is garbage collected once all of them are deleted."),
+    ("resourceVersion", "The version of the object. It changes on every update."),
+    ("uid", "UID uniquely identifies the object, even among later objects of the same name."),
 ];
 
 /// The definitions of a document, each made once.

@@ -1,9 +1,8 @@
-//! The documents that describe the API to clients.
+//! The OpenAPI documents served to clients. Upstream: `k8s.io/kube-openapi`.
 //!
-//! They say what kubectl asks: what fields there are, how their lists are merged, what can be
-//! done with a resource and with which parameters. Descriptions of fields are not in the data of
-//! built-in kinds, and so not here, but for those of metadata. Custom resources are described as
-//! their definitions do it.
+//! They contain what kubectl needs: fields, list merge strategies, and each resource's operations and
+//! parameters. The data of built-in kinds has no field descriptions, so only metadata fields are described.
+//! Custom resources use the descriptions in their CRD.
 
 mod definitions;
 mod operations;

@@ -1,4 +1,4 @@
-//! What can be done below which path.
+//! OpenAPI paths and operations. Upstream: `k8s.io/kube-openapi/pkg/builder`.
 
 use super::{Resource, Version};
 use serde_json::{Map, Value, json};

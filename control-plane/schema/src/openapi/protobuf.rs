@@ -1,5 +1,5 @@
-//! The OpenAPI v2 document in protobuf, by gnostic's messages of `openapi.v2`: client-go asks for no other
-//! form. What has no field of its own there is an extension, whose value is text.
+//! Encodes the OpenAPI v2 document as protobuf, the only encoding that client-go requests. Keys without a
+//! dedicated field become vendor extensions with string values. Upstream: gnostic's `openapi.v2` messages.
 
 use crate::protobuf::Writer;
 use serde_json::{Map, Value};

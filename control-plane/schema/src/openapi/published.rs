@@ -1,4 +1,5 @@
-//! Custom resources, as their definitions describe them: clients get the schema that users wrote.
+//! Publishes CRD schemas in OpenAPI as their authors wrote them. Upstream:
+//! `k8s.io/apiextensions-apiserver/pkg/controller/openapi/builder`.
 
 use super::Version;
 use super::definitions::Definitions;
@@ -7,8 +8,8 @@ use serde_json::{Map, Value, json};
 
 /// What every resource has besides its own fields.
 const OWN: [(&str, &str); 2] = [
-    ("apiVersion", "APIVersion defines which group and version of the API the object is written in."),
-    ("kind", "Kind says what the object is. It never changes."),
+    ("apiVersion", "APIVersion defines the API group and version of this representation of the object."),
+    ("kind", "Kind is the type of the object. It is immutable."),
 ];
 const METADATA: &str = "Standard object's metadata.";
 /// What the older document has no words for.

@@ -1,5 +1,6 @@
-//! The three kinds of patches. A patched object is held against its schema again by
-//! [`Document::of`](crate::decode::Document::of).
+//! JSON patch, merge patch and strategic merge patch. A patched object is decoded against its schema again
+//! by [`Document::of`](crate::decode::Document::of). Upstream: `PatchResource` in
+//! `k8s.io/apiserver/pkg/endpoints/handlers`.
 
 mod operations;
 mod order;

@@ -1,4 +1,5 @@
-//! The operations of a JSON patch, each checked against the limits before it is applied.
+//! JSON patch (RFC 6902) operations, each checked against the limits before it is applied. Upstream:
+//! `evanphx/json-patch`.
 
 use super::{PatchError, Steps};
 use json_patch::{AddOperation, Patch, PatchOperation};

@@ -1,4 +1,5 @@
-//! In which order the items of a merged list stand.
+//! Element order of merged lists (`$setElementOrder`). Upstream:
+//! `k8s.io/apimachinery/pkg/util/strategicpatch`.
 
 use super::strategic::malformed;
 use super::{PatchError, Steps};

@@ -1,4 +1,5 @@
-//! Strategic merge patches: a merge patch whose lists are merged too, and its directives.
+//! Strategic merge patch, with list merging and directives. Upstream:
+//! `k8s.io/apimachinery/pkg/util/strategicpatch`.
 
 use super::order::{self, Positions};
 use super::{PatchError, Steps};

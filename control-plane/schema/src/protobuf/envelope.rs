@@ -1,4 +1,4 @@
-//! What is around an object: `runtime.Unknown`, with the object's kind.
+//! The envelope that carries an encoded object and its kind. Upstream: `runtime.Unknown`.
 
 use super::read::Messages;
 use super::wire::{Reader, Writer, malformed};
@@ -19,7 +19,7 @@ pub(super) fn open(body: &[u8]) -> Result<(Gvk, &[u8]), ProtobufError> {
         match tag {
             1 => gvk = kind(wire.bytes()?)?,
             2 => raw = wire.bytes()?,
-            3 if !wire.bytes()?.is_empty() => return Err(malformed("an encoded object cannot be read")),
+            3 if !wire.bytes()?.is_empty() => return Err(malformed("failed to decode an embedded object")),
             _ => {}
         }
     }

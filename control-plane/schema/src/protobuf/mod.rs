@@ -1,4 +1,5 @@
-//! The binary form of built-in kinds: `k8s\0`, then a `runtime.Unknown` that holds the object.
+//! The protobuf encoding of built-in kinds: the prefix `k8s\0`, then a `runtime.Unknown` that wraps the
+//! object. Upstream: `k8s.io/apimachinery/pkg/runtime/serializer/protobuf`.
 
 mod envelope;
 mod read;

@@ -1,4 +1,5 @@
-//! From protobuf to JSON, as Go would write it.
+//! Decodes protobuf into the JSON that Go would produce. Upstream: the generated `Unmarshal` methods in
+//! `k8s.io/api`.
 
 use super::ProtobufError;
 use super::wire::{Reader, Wire, malformed};
@@ -126,7 +127,7 @@ impl Messages<'_> {
                 Ok(slot.unwrap_or_default())
             }
             Type::Either(either) => self.either(wire.bytes()?, either),
-            Type::Map(_) => Err(malformed("a map stands where it cannot")),
+            Type::Map(_) => Err(malformed("unexpected map field")),
             Type::Any => self.any(wire.bytes()?),
         }
     }
@@ -141,7 +142,7 @@ impl Messages<'_> {
                 [] => Value::Null,
                 bytes if bytes.starts_with(super::PREFIX) => self.deeper()?.enveloped(bytes, None)?,
                 bytes => json::parse(bytes, self.meter)
-                    .map_err(|error| malformed(&format!("a raw field holds no JSON: {error}")))?,
+                    .map_err(|error| malformed(&format!("a raw field contains invalid JSON: {error}")))?,
             };
         }
         Ok(value)
@@ -167,7 +168,7 @@ impl Messages<'_> {
             Scalar::Int64 => (wire.varint()? as i64).into(),
             Scalar::Double => match wire {
                 Wire::Fixed64(bits) => f64::from_bits(bits).into(),
-                _ => return Err(malformed("a double is missing")),
+                _ => return Err(malformed("expected a double")),
             },
             Scalar::String => wire.text()?.into(),
             Scalar::Bytes => BASE64_STANDARD.encode(wire.bytes()?).into(),

@@ -1,4 +1,5 @@
-//! Numbers, texts and lengths in protobuf.
+//! The protobuf wire format: varints and length-delimited fields. Upstream: the helpers in each
+//! `generated.pb.go`.
 
 use super::ProtobufError;
 
@@ -16,7 +17,7 @@ impl<'a> Wire<'a> {
     pub(super) fn bytes(self) -> Result<&'a [u8], ProtobufError> {
         match self {
             Wire::Bytes(bytes) => Ok(bytes),
-            _ => Err(malformed("a length is missing")),
+            _ => Err(malformed("expected a length-delimited field")),
         }
     }
 
@@ -28,7 +29,7 @@ impl<'a> Wire<'a> {
     pub(super) fn varint(self) -> Result<u64, ProtobufError> {
         match self {
             Wire::Varint(value) => Ok(value),
-            _ => Err(malformed("a number is missing")),
+            _ => Err(malformed("expected a varint")),
         }
     }
 }
@@ -48,7 +49,7 @@ impl<'a> Reader<'a> {
         }
         let key = self.varint()?;
         let tag = u32::try_from(key >> 3).ok().filter(|tag| *tag != 0);
-        let tag = tag.ok_or_else(|| malformed("a field has an impossible number"))?;
+        let tag = tag.ok_or_else(|| malformed("invalid field number"))?;
         let wire = match key & 7 {
             0 => Wire::Varint(self.varint()?),
             1 => Wire::Fixed64(u64::from_le_bytes(self.array()?)),
@@ -57,7 +58,7 @@ impl<'a> Reader<'a> {
                 Wire::Bytes(self.take(length)?)
             }
             5 => Wire::Fixed32(u32::from_le_bytes(self.array()?)),
-            _ => return Err(malformed("a field has an unknown wire type")),
+            _ => return Err(malformed("unknown wire type")),
         };
         Ok(Some((tag, wire)))
     }

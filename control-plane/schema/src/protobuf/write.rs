@@ -1,5 +1,5 @@
-//! From JSON to protobuf, as upstream writes it: fields by number, and zeroes of what is no
-//! pointer in Go.
+//! Encodes JSON as protobuf, in field number order and with zero values for non-pointer Go fields.
+//! Upstream: the generated `Marshal` methods in `k8s.io/api`.
 
 use super::wire::Writer;
 use crate::scalar::Precision;

@@ -1,4 +1,4 @@
-//! Single values that are more than they seem: amounts and times.
+//! Scalars with a canonical form: quantities and times. Upstream: `resource.Quantity` and `metav1.Time`.
 
 mod time;
 

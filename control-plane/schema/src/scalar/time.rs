@@ -1,4 +1,4 @@
-//! Times as text: RFC 3339 in UTC.
+//! RFC 3339 timestamps in UTC. Upstream: `metav1.Time` and `metav1.MicroTime`.
 
 use chrono::{DateTime, SecondsFormat, Utc};
 

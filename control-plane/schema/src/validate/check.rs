@@ -1,4 +1,5 @@
-//! One value after the other held against its schema.
+//! Recursively validates values against their schema. Upstream:
+//! `k8s.io/kube-openapi/pkg/validation/validate`.
 
 use super::{Elements, Invalid, Problem};
 use regex::Regex;

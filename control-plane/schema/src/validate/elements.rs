@@ -1,4 +1,5 @@
-//! The elements of a list, found again after a change.
+//! Correlates the old and new elements of a list in an update. Upstream: `k8s.io/apiserver/pkg/cel/common`
+//! (`MapList`).
 
 use serde_json::{Map, Value};
 use std::collections::HashMap;

@@ -1,4 +1,5 @@
-//! What is wrong about a value, with upstream's words.
+//! Field validation errors, with upstream's messages. Upstream:
+//! `k8s.io/apimachinery/pkg/util/validation/field`.
 
 use serde_json::Value;
 use std::fmt;

@@ -1,8 +1,8 @@
-//! Whether a custom resource keeps to the values that its schema allows.
+//! OpenAPI schema validation of custom resources. Upstream:
+//! `k8s.io/apiextensions-apiserver/pkg/apiserver/validation`.
 //!
-//! Here are types, bounds, patterns, enumerations, and `allOf`, `anyOf`, `oneOf`, `not`. Formats are not
-//! checked but for those of numbers. The rules of `x-kubernetes-validations` are run by the crate
-//! `skiff-cel`.
+//! Covers types, bounds, patterns, enums, `allOf`, `anyOf`, `oneOf` and `not`. Only numeric formats are
+//! checked. The `skiff-cel` crate evaluates `x-kubernetes-validations` rules.
 
 mod check;
 mod elements;

@@ -134,13 +134,13 @@ impl<'h> Lost<'h> {
                 return;
             }
         }
-        let seen = format!("{key:?} was seen to hold {value:?}, written at revision {revision}");
+        let seen = format!("{key:?} was observed with value {value:?}, written at revision {revision}");
         match self.failed.get(&(key, value)) {
             Some(failed) => verdict.add(Kind::AbortedRead, [*failed, observer], || {
-                format!("{seen}, though the call that would have written that surely failed")
+                format!("{seen}, but the operation that would have written it definitely failed")
             }),
             None => verdict.add(Kind::Phantom, [observer], || {
-                format!("{seen}, though no call can have written that then")
+                format!("{seen}, but no operation could have written it at that revision")
             }),
         }
     }

@@ -88,7 +88,7 @@ pub(super) fn check(history: &History) -> Order<'_> {
         if let (false, Step::Call(call)) = (reads, &step) {
             if let Some((_, other)) = last.filter(|(last, _)| *last == revision) {
                 replay.verdict.add(Kind::DuplicateRevision, [other, call.index], || {
-                    format!("both wrote, and both were told revision {revision}")
+                    format!("both writes returned revision {revision}")
                 });
             }
             last = Some((revision, call.index));

@@ -33,7 +33,8 @@ impl<'h, 's> Replay<'h, 's> {
         if self.excused > 0 {
             let excused = self.excused;
             self.verdict.note(format!(
-                "{excused} answers stand only if calls without an answer, or leases, changed keys unseen"
+                "{excused} responses are valid only if indeterminate operations or lease expiry \
+                 changed keys unobserved"
             ));
         }
         (self.state.log, self.verdict)
@@ -67,7 +68,7 @@ impl<'h, 's> Replay<'h, 's> {
         let suspect = self.doubt.suspect(key, self.seen.by(revision));
         if old.lease == 0 && suspect.is_none() && revision > self.history.run.base {
             self.verdict.add(Kind::LostUpdate, old.by.into_iter().chain([observer]), || {
-                format!("{key:?} was deleted at revision {revision}, and nobody can have done that")
+                format!("{key:?} was deleted at revision {revision}, but no operation could have deleted it")
             });
         }
         suspect
@@ -140,14 +141,14 @@ impl<'h, 's> Replay<'h, 's> {
                 let kind = if call.wrote() { Kind::LostUpdate } else { Kind::WrongAnswer };
                 self.verdict.add(kind, by.into_iter().chain([call.index]), || {
                     format!(
-                        "a transaction of revision {revision} succeeded, though what it asks of {:?} had not \
-                         been so since revision {changed}",
+                        "a transaction at revision {revision} succeeded, but its comparison on \
+                         {:?} had been false since revision {changed}",
                         compare.key
                     )
                 });
             }
             None => self.verdict.add(Kind::WrongAnswer, [call.index], || {
-                format!("a transaction at revision {revision} failed, though all it asks was so")
+                format!("a transaction at revision {revision} failed, but all its comparisons were true")
             }),
         }
     }
@@ -192,7 +193,7 @@ impl<'h, 's> Replay<'h, 's> {
             }
         } else {
             self.verdict.add(Kind::WrongAnswer, [call.index], || {
-                format!("{count} keys were counted at revision {at}, where there are {}", there.len())
+                format!("{count} keys were counted at revision {at}, expected {}", there.len())
             });
         }
     }
@@ -240,13 +241,13 @@ impl<'h, 's> Replay<'h, 's> {
             _ => Kind::WrongAnswer,
         };
         self.verdict.add(kind, writer.into_iter().chain([call.index]), || {
-            let shown = shown.map_or("not there".into(), |kv| {
-                format!("{:?} of revision {}, version {}", kv.value, kv.mod_revision, kv.version)
+            let shown = shown.map_or("absent".into(), |kv| {
+                format!("{:?} at revision {}, version {}", kv.value, kv.mod_revision, kv.version)
             });
-            let there = there.map_or(format!("was deleted or never there (revision {changed})"), |there| {
-                format!("held {:?} of revision {}, version {}", there.value, there.modified, there.version)
+            let there = there.map_or(format!("was deleted or never existed (revision {changed})"), |there| {
+                format!("held {:?} at revision {}, version {}", there.value, there.modified, there.version)
             });
-            format!("at revision {at} {key:?} was shown as {shown}, where it {there}")
+            format!("at revision {at} {key:?} was returned as {shown}, but it {there}")
         });
     }
 

@@ -71,12 +71,16 @@ pub(super) fn check(history: &History, found: &[(usize, Revision)], verdict: &mu
         };
         verdict.add(kind, [before.index, after.index], || match kind {
             Kind::StaleRead => {
-                format!("a read began after revision {new} had been seen, and was answered at {old}")
+                format!("a read started after revision {new} had been observed, but returned revision {old}")
             }
             Kind::ReversedWrites => {
-                format!("a write began after the one of revision {new} had ended, and got revision {old}")
+                format!(
+                    "a write started after the write of revision {new} had completed, but got revision {old}"
+                )
             }
-            _ => format!("revision {new} was seen before the call began that wrote revision {old}"),
+            _ => {
+                format!("revision {new} was observed before the operation that wrote revision {old} started")
+            }
         });
     }
 }

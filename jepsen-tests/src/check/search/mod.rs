@@ -40,7 +40,7 @@ pub(super) fn check(history: &History) -> Verdict {
     }
     for (key, operations) in keys {
         if left_out.iter().any(|(first, end)| within(key, first, end)) {
-            verdict.note(format!("{key:?} was not judged: calls on several keys wrote it"));
+            verdict.note(format!("{key:?} was not checked: multi-key operations wrote it"));
             continue;
         }
         judge(history, key, &operations, &mut verdict);
@@ -53,16 +53,21 @@ fn judge(history: &History, key: &str, operations: &[usize], verdict: &mut Verdi
     let calls: Result<Vec<_>, _> =
         operations.iter().filter_map(|i| register.call(*i, &history.operations[*i]).transpose()).collect();
     let Ok(calls) = calls else {
-        verdict.note(format!("{key:?} was not judged: its transactions ask for more than values"));
+        verdict.note(format!("{key:?} was not checked: its transactions compare more than values"));
         return;
     };
     verdict.judged += calls.len() as u64;
     match walk::search(&calls) {
         Found::Order => {}
-        Found::Bound => verdict.note(format!("{key:?} was not judged to the end: too many calls at once")),
+        Found::Bound => {
+            verdict.note(format!("{key:?} was not fully checked: too many concurrent operations"))
+        }
         Found::None { operations, states } => verdict.add(Kind::NotLinearizable, operations, || {
             let states: Vec<_> = states.into_iter().map(|state| register.name(state)).collect();
-            format!("the last of these calls cannot be: {key:?} held {} then", states.join(" or "))
+            format!(
+                "the last of these operations cannot be linearized: {key:?} held {} at that point",
+                states.join(" or ")
+            )
         }),
     }
 }

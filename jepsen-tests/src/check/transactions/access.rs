@@ -88,7 +88,10 @@ impl<'h> Accesses<'h> {
                     let own = known.entry(key).or_default();
                     match own.outside(read) {
                         None => verdict.add(Kind::Internal, [index], || {
-                            format!("a transaction read {read:?} from {key:?}, which is not what it had made of it")
+                            format!(
+                                "a transaction read {read:?} from {key:?}, which contradicts its own \
+                                 earlier operations"
+                            )
                         }),
                         Some(outside) if !own.replaced => own.seen = Some(outside),
                         Some(_) => {}
@@ -124,11 +127,12 @@ impl<'h> Accesses<'h> {
                     match failed.get(&(*name, *value)) {
                         Some(writer) => verdict.add(Kind::AbortedRead, [*writer, by], || {
                             format!(
-                                "{value} was read from {name:?}, though the transaction with it surely failed"
+                                "{value} was read from {name:?}, but the transaction that wrote it \
+                                 definitely failed"
                             )
                         }),
                         None => verdict.add(Kind::Phantom, [by], || {
-                            format!("{value} was read from {name:?}, and nobody wrote it")
+                            format!("{value} was read from {name:?}, but was never written")
                         }),
                     }
                 }
@@ -136,7 +140,8 @@ impl<'h> Accesses<'h> {
                 if let Some((value, (writer, false))) = newest.filter(|(_, (writer, _))| *writer != read.by) {
                     verdict.add(Kind::IntermediateRead, [transactions[*writer].index, by], || {
                         format!(
-                            "{value} was the newest in {name:?}, though its transaction went on to write more"
+                            "{value} was read as the latest value of {name:?}, but its transaction \
+                             wrote the key again"
                         )
                     });
                 }

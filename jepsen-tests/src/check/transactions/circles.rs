@@ -129,16 +129,15 @@ fn tell(kind: Kind, circle: &Circle<'_>, graph: &Sealed<'_>, accesses: &Accesses
     let index = |node: &usize| accesses.transactions[*node].index;
     let operations: Vec<usize> = steps.iter().map(|(from, _)| index(from)).collect();
     verdict.add(kind, operations.clone(), || {
-        let mut text =
-            String::from("each of these comes before the next one, and the last before the first:");
+        let mut text = String::from("these transactions form a dependency cycle:");
         for (i, (_, edge)) in steps.iter().enumerate() {
             let (one, other) = (operations[i], operations[(i + 1) % operations.len()]);
             let key = edge.key;
             text += &match edge.why {
-                Dependency::Overwrote => format!(" {other} wrote {key:?} after {one} had;"),
+                Dependency::Overwrote => format!(" {other} wrote {key:?} after {one} did;"),
                 Dependency::Read => format!(" {other} read from {key:?} what {one} wrote;"),
-                Dependency::Missed => format!(" {one} did not see in {key:?} what {other} wrote;"),
-                Dependency::Time => format!(" {one} had ended before {other} began;"),
+                Dependency::Missed => format!(" {one} did not observe the write to {key:?} by {other};"),
+                Dependency::Time => format!(" {one} completed before {other} started;"),
             };
         }
         text.pop();

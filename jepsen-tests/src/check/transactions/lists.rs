@@ -23,7 +23,7 @@ pub(super) fn depend<'h>(accesses: &Accesses<'h>, graph: &mut Graph<'h>, verdict
         let mut elements = HashSet::new();
         if let Some(twice) = list.iter().find(|element| !elements.insert(**element)) {
             verdict.add(Kind::DuplicateElement, [index(longest)], || {
-                format!("{name:?} holds {twice} twice: {list:?}")
+                format!("{name:?} contains {twice} twice: {list:?}")
             });
             continue;
         }
@@ -36,7 +36,7 @@ pub(super) fn depend<'h>(accesses: &Accesses<'h>, graph: &mut Graph<'h>, verdict
                 if list.starts_with(read.outside) { Kind::LostUpdate } else { Kind::IncompatibleOrder };
             verdict.add(kind, [index(read), index(longest)], || {
                 format!(
-                    "{name:?} was {:?} for one and {list:?} for the other",
+                    "{name:?} was read as {:?} by one transaction and as {list:?} by the other",
                     read.left().collect::<Vec<_>>()
                 )
             });

@@ -85,7 +85,7 @@ fn by_reads(name: &str, key: &Key<'_>, accesses: &Accesses<'_>, verdict: &mut Ve
         if let Some(other) = others.first() {
             let index = |transaction: &usize| accesses.transactions[*transaction].index;
             verdict.add(Kind::LostUpdate, [index(other), index(reader)], || {
-                format!("both read {:?} from {name:?} and replaced it", outside.last())
+                format!("both transactions read {:?} from {name:?} and overwrote it", outside.last())
             });
         }
         others.push(*reader);

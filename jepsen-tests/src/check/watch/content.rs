@@ -63,8 +63,8 @@ pub(super) fn check(
                 };
                 verdict.add(kind, change.by.into_iter().chain([watched.index]), || {
                     format!(
-                        "the event of {:?} at revision {} never came, though the watch began at {from} and was at \
-                         {until} in the end",
+                        "the event for {:?} at revision {} was never delivered, although the watch \
+                         started at {from} and reached {until}",
                         change.key, change.revision
                     )
                 });
@@ -83,7 +83,7 @@ pub(super) fn check(
         }
         if watched.wants(key, true) || watched.wants(key, false) {
             verdict.add(Kind::WatchContent, [watched.index], || {
-                format!("an event told of {key:?} at revision {revision}, where nothing happened to it")
+                format!("an event reported {key:?} at revision {revision}, where it did not change")
             });
         }
     }
@@ -107,7 +107,7 @@ fn compare(
         verdict.add(Kind::WatchContent, operations(), || {
             let was = change.after.map_or("deleted".into(), |after| format!("set to {:?}", after.value));
             let told = if event.deleted { "deleted".into() } else { format!("set to {:?}", event.kv.value) };
-            format!("{key:?} was {was} at revision {revision}, and the watch told that it was {told}")
+            format!("{key:?} was {was} at revision {revision}, but the watch reported that it was {told}")
         });
         return;
     }
@@ -116,7 +116,7 @@ fn compare(
         if created != change.before.is_none() {
             verdict.add(Kind::WatchIsCreate, operations(), || {
                 let was = if created { "new" } else { "changed" };
-                format!("{key:?} was told to be {was} at revision {revision}, which is wrong")
+                format!("{key:?} was incorrectly reported as {was} at revision {revision}")
             });
         } else if !after.is(&event.kv) {
             verdict.add(Kind::WatchContent, operations(), || {

@@ -21,23 +21,23 @@ pub(super) fn check(watched: &Watched<'_>, verdict: &mut Verdict) {
             let (key, revision) = (&event.kv.key, event.kv.mod_revision);
             let mut add = |kind, text: String| {
                 verdict.add(kind, [watched.index], || {
-                    format!("the event of {key:?} at revision {revision} {text}")
+                    format!("the event for {key:?} at revision {revision} {text}")
                 });
             };
             if !watched.wants(key, event.deleted) || revision < watched.from {
                 add(
                     Kind::WatchFilter,
-                    format!("was not asked for (all from revision {} on were)", watched.from),
+                    format!("was not requested (the watch started at revision {})", watched.from),
                 );
             }
             if revision <= told_of {
                 add(
                     Kind::WatchBookmarkable,
-                    format!("came after the watch had said that it was at {told_of}"),
+                    format!("arrived after the watch had reported progress to revision {told_of}"),
                 );
             }
             if revision < newest {
-                add(Kind::WatchOrdered, format!("came after one of revision {newest}"));
+                add(Kind::WatchOrdered, format!("arrived after an event of revision {newest}"));
                 continue;
             }
             if revision > newest {
@@ -45,9 +45,9 @@ pub(super) fn check(watched: &Watched<'_>, verdict: &mut Verdict) {
                 (newest, delivered) = (revision, at);
             }
             if !keys.insert(key) {
-                add(Kind::WatchUnique, "came twice".into());
+                add(Kind::WatchUnique, "was delivered twice".into());
             } else if delivered != at {
-                add(Kind::WatchAtomic, "came later than others of its revision".into());
+                add(Kind::WatchAtomic, "arrived separately from other events of its revision".into());
             }
         }
     }

@@ -18,7 +18,7 @@ pub(super) fn check(history: &History, prefix: &str, total: i64) -> Verdict {
         let accounts = kvs.iter().filter(|kv| kv.key.starts_with(prefix));
         let balances: Result<Vec<i64>, _> = accounts.map(|kv| kv.value.parse::<i64>()).collect();
         let Ok(balances) = balances else {
-            verdict.add(Kind::Phantom, [call.index], || "an account holds what is no number".into());
+            verdict.add(Kind::Phantom, [call.index], || "an account balance is not a number".into());
             continue;
         };
         if balances.is_empty() && good.is_none() {
@@ -35,7 +35,7 @@ pub(super) fn check(history: &History, prefix: &str, total: i64) -> Verdict {
         let shown: Vec<usize> =
             good.iter().map(|call| call.index).chain(between()).chain([call.index]).collect();
         verdict.add(Kind::WrongTotal, shown, || {
-            format!("the accounts held {sum} together, not {total}: {balances:?}")
+            format!("the balances sum to {sum}, expected {total}: {balances:?}")
         });
     }
     verdict

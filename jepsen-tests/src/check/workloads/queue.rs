@@ -17,7 +17,7 @@ pub(super) fn check(history: &History, prefix: &str) -> Verdict {
         verdict.judged += taken.len() as u64;
         if let ([one, other, ..], 1) = (&taken[..], item.added.len()) {
             verdict.add(Kind::TakenTwice, [item.added[0].index, one.index, other.index], || {
-                format!("{key:?} was taken twice")
+                format!("{key:?} was dequeued twice")
             });
         }
     }
@@ -66,7 +66,7 @@ fn in_order(items: &BTreeMap<&str, Item>, verdict: &mut Verdict, span: impl Fn(&
         }
         if let Some(last) = last.filter(|last| last.added.0 > item.added.1) {
             verdict.add(Kind::OutOfOrder, item.by.iter().chain(&last.by).copied(), || {
-                format!("{:?} was taken before {:?}, which was there first", last.key, item.key)
+                format!("{:?} was dequeued before {:?}, which was enqueued first", last.key, item.key)
             });
         }
     }

@@ -23,18 +23,17 @@ pub(super) fn check(history: &History, prefix: &str, name: &'static str) -> Verd
                 let gone = item.and_then(|item| item.removed.iter().find(|removed| removed.end < start));
                 if let Some(gone) = gone.filter(|_| item.is_some_and(|item| item.added.len() == 1)) {
                     verdict.add(Kind::StaleRead, [gone.index, call.index], || {
-                        format!("{key:?} was read though it had been deleted before")
+                        format!("{key:?} was read after it had been deleted")
                     });
                 }
                 continue;
             }
             match item.and_then(|item| item.refused) {
                 Some(refused) => verdict.add(Kind::AbortedRead, [refused, call.index], || {
-                    format!("{key:?} was read, though adding it surely failed")
+                    format!("{key:?} was read, but adding it definitely failed")
                 }),
-                None => verdict.add(Kind::Phantom, [call.index], || {
-                    format!("{key:?} was read, and nobody had added it")
-                }),
+                None => verdict
+                    .add(Kind::Phantom, [call.index], || format!("{key:?} was read, but was never added")),
             }
         }
         for (key, item) in &items {
@@ -46,7 +45,7 @@ pub(super) fn check(history: &History, prefix: &str, name: &'static str) -> Verd
             // Missing in the last read too, it is lost; else that one read was behind.
             let kind = if Some(start) == last { Kind::LostElement } else { Kind::StaleRead };
             verdict.add(kind, [added.index, call.index], || {
-                format!("{key:?} was missing, though it had been added before and nobody removed it")
+                format!("{key:?} was missing, but had been added and never removed")
             });
         }
     }

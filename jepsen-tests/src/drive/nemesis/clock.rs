@@ -22,7 +22,7 @@ impl Strike for Shift {
         for at in &self.victims {
             let jump = *scene.rng.pick(&JUMPS) * if scene.rng.chance(50) { 1 } else { -1 };
             let machine = &scene.fleet.machines[*at];
-            machine.clock.as_ref().ok_or("it was started with the real clock")?.ahead(jump)?;
+            machine.clock.as_ref().ok_or("the process was started with the real clock")?.ahead(jump)?;
             details.push(format!("{} {jump:+} s", machine.member.name()));
         }
         Ok(details.join(", "))

@@ -11,7 +11,7 @@ pub(super) struct Kill;
 #[async_trait]
 impl Strike for Kill {
     async fn begin(&mut self, scene: &mut Scene) -> Result<String, Fault> {
-        let database = scene.fleet.database.as_mut().ok_or("there is no database")?;
+        let database = scene.fleet.database.as_mut().ok_or("the target has no database")?;
         tokio::task::block_in_place(|| database.kill());
         Ok(String::new())
     }

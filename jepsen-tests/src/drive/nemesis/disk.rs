@@ -23,7 +23,7 @@ impl Strike for Slow {
         let victim = scene.victim();
         let machine = &scene.fleet.machines[victim];
         // Another fault may have killed it.
-        let Some(pid) = machine.member.pid() else { return Ok("of nobody".to_owned()) };
+        let Some(pid) = machine.member.pid() else { return Ok("of no member".to_owned()) };
         match scene.fleet.disks.get(victim) {
             Some(disk) => {
                 disk.slow_down(writes);
@@ -31,7 +31,7 @@ impl Strike for Slow {
             }
             None => self.by_kernel = Some(SlowDisk::new(pid, &machine.dir(), writes)?),
         }
-        Ok(format!("of {}: {writes} writes a second", machine.member.name()))
+        Ok(format!("of {}: {writes} writes per second", machine.member.name()))
     }
 
     async fn end(&mut self, scene: &mut Scene) -> Result<(), Fault> {

@@ -57,7 +57,8 @@ impl Strike for Rot {
         let file = rng.pick(&data_files(&data)?).clone();
         let damage = damage(rng, &file)?;
         machine.member.start()?;
-        let outcome = if machine.member.ready().await.is_ok() { "it serves" } else { "it refuses" };
+        let outcome =
+            if machine.member.ready().await.is_ok() { "it serves requests" } else { "it refuses to start" };
         let name = file.strip_prefix(&data).unwrap_or(&file).display();
         Ok(format!("{damage:?} {name} of {}: {outcome}", machine.member.name()))
     }
@@ -76,7 +77,7 @@ async fn leave(scene: &mut Scene, victim: usize) -> Result<(), Fault> {
     let all = retry(|| client.member_list(MemberListRequest { linearizable: true })).await?;
     let url = machine.member.peer_url();
     let gone = all.members.iter().find(|member| member.peer_ur_ls.contains(&url));
-    let id = gone.ok_or_else(|| format!("no member is at {url}: {all:?}"))?.id;
+    let id = gone.ok_or_else(|| format!("no member found at {url}: {all:?}"))?.id;
     removed(&client, id).await?;
     machine.member.kill();
     machine.forget()

@@ -119,38 +119,38 @@ macro_rules! nemeses {
 
 /// All of them. A name that ends where another one goes on with a dash stands for all of these.
 pub(crate) static ALL: [Nemesis; 21] = nemeses![
-    "kill" "ends processes with SIGKILL, and starts them again" ours, false, process::Kill::default();
-    "power" "machines lose their power, and with it what was not synced" cluster, false, process::Power::default();
-    "failpoint" "processes end in the middle of something (debug builds)" failpoints, true,
+    "kill" "kills processes with SIGKILL and restarts them" ours, false, process::Kill::default();
+    "power" "simulates power loss, discarding unsynced writes" cluster, false, process::Power::default();
+    "failpoint" "crashes processes at failpoints (debug builds)" failpoints, true,
         process::CutShort::default();
-    "pause" "stops processes as a machine that hangs, and lets them go on" ours, false, process::Pause::default();
-    "partition-halves" "cuts the network in two" |t, n| t.is_cluster() && n > 1, false,
+    "pause" "pauses processes, like a hung machine, and resumes them" ours, false, process::Pause::default();
+    "partition-halves" "partitions the network in two" |t, n| t.is_cluster() && n > 1, false,
         network::Partition::new(network::halves);
-    "partition-ring" "each member sees a majority, and each another one" |t, n| t.is_cluster() && n > 3, false,
+    "partition-ring" "each member sees a different majority" |t, n| t.is_cluster() && n > 3, false,
         network::Partition::new(network::ring);
-    "partition-bridge" "two halves that both see one member between them" |t, n| t.is_cluster() && n > 2, false,
+    "partition-bridge" "splits the network, with one member as a bridge" |t, n| t.is_cluster() && n > 2, false,
         network::Partition::new(network::bridge);
-    "partition-one-way" "a member is not heard by others that it hears" |t, n| t.is_cluster() && n > 1, false,
+    "partition-one-way" "drops only the outgoing traffic of a member" |t, n| t.is_cluster() && n > 1, false,
         network::Partition::new(network::one_way);
-    "disk-slow" "a disk takes few writes a second" cluster, false, disk::Slow::default();
-    "disk-full" "a disk has no room left" cluster, false, disk::Full::default();
-    "clock" "moves the clocks of processes" |t, _| matches!(t, Target::Skiff | Target::Kine(_)), false,
+    "disk-slow" "throttles a disk to a few writes per second" cluster, false, disk::Slow::default();
+    "disk-full" "fills a disk" cluster, false, disk::Full::default();
+    "clock" "skews the clocks of processes" |t, _| matches!(t, Target::Skiff | Target::Kine(_)), false,
         clock::Shift::default();
-    "members" "removes a member with all it knows, and adds a new one" |t, n| t.is_cluster() && n > 2, true,
+    "members" "removes a member and its data, and adds a new one" |t, n| t.is_cluster() && n > 2, true,
         members::Replace::default();
-    "rot" "a stopped member's files are cut, or their bits flip; it is replaced afterwards"
+    "rot" "truncates or flips bits in a stopped member's files, then replaces the member"
         |t, n| *t == Target::Skiff && n > 2, true, members::Rot::default();
-    "upgrade" "stops members one after the other in order, and starts them again" cluster, true,
+    "upgrade" "performs a graceful rolling restart of the members" cluster, true,
         upkeep::Upgrade;
-    "restore" "makes all members anew from a snapshot" cluster, true, restore::Restore;
+    "restore" "restores all members from a snapshot" cluster, true, restore::Restore;
     "compact" "compacts the history" |_, _| true, false, upkeep::Compact;
-    "compact-burst" "compacts many times in a row, so that compactions overlap" |_, _| true, false,
+    "compact-burst" "compacts repeatedly, so that compactions overlap" |_, _| true, false,
         upkeep::CompactBurst;
     "defrag" "defragments a server" |_, _| true, false, upkeep::Defragment;
-    "database-kill" "ends the database with SIGKILL, and starts it again" has_database, false, database::Kill;
-    "database-cut" "nothing gets through between servers and database" has_database, false,
+    "database-kill" "kills the database with SIGKILL and restarts it" has_database, false, database::Kill;
+    "database-cut" "partitions the servers from the database" has_database, false,
         database::Cut::default();
-    "none" "leaves all as it is" |_, _| true, false, Nothing;
+    "none" "injects no faults" |_, _| true, false, Nothing;
 ];
 
 struct Nothing;
@@ -177,12 +177,12 @@ pub(crate) fn choose(names: &str, target: &Target, members: u8) -> Result<Vec<&'
         };
         let found: Vec<&'static Nemesis> = ALL.iter().filter(named).collect();
         if found.is_empty() {
-            return Err(format!("there is no nemesis {name:?}; `list` tells which there are"));
+            return Err(format!("unknown nemesis {name:?}; run `list` to see the available ones"));
         }
         let fitting: Vec<&'static Nemesis> =
             found.into_iter().filter(|nemesis| (nemesis.fits)(target, members)).collect();
         if fitting.is_empty() {
-            return Err(format!("{name:?} cannot be done to {target} with {members} members"));
+            return Err(format!("nemesis {name:?} is not supported for {target} with {members} members"));
         }
         for nemesis in fitting {
             if nemesis.name != "none" && chosen.iter().all(|other| other.name != nemesis.name) {
@@ -229,7 +229,7 @@ async fn round(scene: &mut Scene, chosen: &[&Nemesis], end: Instant) -> Result<(
     for nemesis in picked {
         let (start, mut strike) = (scene.shared.recorder.now(), (nemesis.strike)());
         let detail = strike.begin(scene).await;
-        let failed = detail.as_ref().err().map(|fault| format!("{} cannot be done: {fault}", nemesis.name));
+        let failed = detail.as_ref().err().map(|fault| format!("failed to inject {}: {fault}", nemesis.name));
         begun.push((nemesis.name, detail.unwrap_or_default(), start, strike));
         if let Some(fault) = failed {
             result = Err(fault.into());
@@ -244,7 +244,7 @@ async fn round(scene: &mut Scene, chosen: &[&Nemesis], end: Instant) -> Result<(
         println!("{:7.1} s  {name} {detail}", start as f64 / 1e9);
         scene.shared.recorder.fault(history::Fault { kind: name.to_owned(), detail, start, end });
         if result.is_ok() {
-            result = ended.map_err(|fault| format!("{name} cannot be undone: {fault}").into());
+            result = ended.map_err(|fault| format!("failed to heal {name}: {fault}").into());
         }
     }
     result

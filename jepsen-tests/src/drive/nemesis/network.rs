@@ -89,11 +89,11 @@ pub(super) fn one_way(order: &[usize], rng: &mut Rng) -> (Lost, Vec<Vec<usize>>,
     match rng.chance(50) {
         true => {
             let lost = some.iter().map(|to| (one[0], *to)).collect();
-            (lost, vec![one.to_vec(), some.to_vec()], " is not heard by ")
+            (lost, vec![one.to_vec(), some.to_vec()], " cannot send to ")
         }
         false => {
             let lost = some.iter().map(|from| (*from, one[0])).collect();
-            (lost, vec![one.to_vec(), some.to_vec()], " does not hear ")
+            (lost, vec![one.to_vec(), some.to_vec()], " cannot receive from ")
         }
     }
 }

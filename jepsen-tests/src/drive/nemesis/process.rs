@@ -52,7 +52,7 @@ impl Strike for Power {
     async fn begin(&mut self, scene: &mut Scene) -> Result<String, Fault> {
         let names = self.0.begin(scene).await?;
         let pages: usize = self.0.victims.iter().map(|at| scene.fleet.disks[*at].lose_power()).sum();
-        Ok(format!("of {names}: {pages} pages are lost"))
+        Ok(format!("of {names}: {pages} pages lost"))
     }
 
     async fn end(&mut self, scene: &mut Scene) -> Result<(), Fault> {

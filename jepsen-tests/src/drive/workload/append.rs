@@ -72,7 +72,7 @@ async fn run(session: &mut Session, steps: &[Step]) -> Outcome {
         Outcome::Ok(answer) if super::outcome(&answer).0 => {
             Outcome::Ok(Answer { revision: answer.revision, body: Body::Steps(reads) })
         }
-        Outcome::Ok(_) => Outcome::Failed("somebody else changed a list".to_owned()),
+        Outcome::Ok(_) => Outcome::Failed("a list was modified concurrently".to_owned()),
         other => other,
     }
 }
