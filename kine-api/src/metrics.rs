@@ -46,7 +46,7 @@ const CODES: [&str; 17] = [
 fn register<C: Collector + Clone + 'static>(collector: C) -> C {
     match prometheus::register(Box::new(collector.clone())) {
         Ok(()) | Err(prometheus::Error::AlreadyReg) => {}
-        Err(error) => tracing::warn!(%error, "register a metric"),
+        Err(error) => tracing::warn!(%error, "failed to register a metric"),
     }
     collector
 }

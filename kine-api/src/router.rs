@@ -58,7 +58,7 @@ pub fn served(
     if api.config.gateway {
         match gateway::routes(grpc, &api) {
             Ok(routes) => router = router.merge(routes),
-            Err(error) => tracing::error!(%error, "build the JSON gateway"),
+            Err(error) => tracing::error!(%error, "failed to build the JSON gateway"),
         }
     }
     if serve_metrics {
@@ -103,13 +103,13 @@ fn grpc(api: &Api, cutter: &Cutter) -> Router {
         Ok(service) => {
             serve!("grpc.reflection.v1.ServerReflection", service);
         }
-        Err(error) => tracing::error!(%error, "build the reflection service"),
+        Err(error) => tracing::error!(%error, "failed to build the reflection service"),
     }
     match reflection().build_v1alpha() {
         Ok(service) => {
             serve!("grpc.reflection.v1alpha.ServerReflection", service);
         }
-        Err(error) => tracing::error!(%error, "build the reflection service"),
+        Err(error) => tracing::error!(%error, "failed to build the reflection service"),
     }
     router
 }

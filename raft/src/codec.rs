@@ -46,7 +46,7 @@ pub fn decode_payload(kind: u8, bytes: Bytes) -> Result<Payload> {
             Ok(Payload::Membership(decode_membership(message)?))
         }
         other => Err(Error::Storage(format!(
-            "log entry of kind {other} is not known to this version: it was written by a newer one"
+            "unknown log entry kind {other}: it was written by a newer version"
         ))),
     }
 }
@@ -144,7 +144,7 @@ pub fn decode_position(bytes: Bytes) -> Result<(Option<LogId>, StoredMembership)
     let message = pb::Position::decode(bytes).map_err(corrupt("applied position"))?;
     if message.version > POSITION_VERSION {
         return Err(Error::Storage(format!(
-            "applied position of format {} is not known to this version, which reads up to {}",
+            "unsupported applied position format {}: this version reads up to {}",
             message.version, POSITION_VERSION
         )));
     }

@@ -81,7 +81,7 @@ impl LogStore {
 
     fn stored_vote(&self) -> io::Result<Option<Vote>> {
         let decode = |bytes| crate::pb::skiff::raft::v1::Vote::decode(bytes).map(codec::decode_vote);
-        let invalid = |e| io::Error::new(io::ErrorKind::InvalidData, format!("vote in the log: {e}"));
+        let invalid = |e| io::Error::new(io::ErrorKind::InvalidData, format!("invalid vote in the log: {e}"));
         self.wal.vote().map(decode).transpose().map_err(invalid)
     }
 
@@ -298,7 +298,7 @@ fn check_gapless(entries: &[LogEntry]) -> io::Result<()> {
     match entries.windows(2).find(|pair| pair[0].id.index + 1 != pair[1].id.index) {
         None => Ok(()),
         Some(pair) => {
-            let text = format!("log entry {} follows {}", pair[1].id.index, pair[0].id.index);
+            let text = format!("log entry {} is out of order after {}", pair[1].id.index, pair[0].id.index);
             Err(io::Error::new(io::ErrorKind::InvalidData, text))
         }
     }

@@ -75,17 +75,17 @@ impl Metadata {
     fn parse(text: &str, path: &Path) -> Result<Self> {
         let corrupt = |what: &str| Error::Corruption(format!("{}: {what}", path.display()));
         let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-        let format: u32 = field("format").and_then(|v| v.parse().ok()).ok_or_else(|| corrupt("no format"))?;
+        let format: u32 = field("format").and_then(|v| v.parse().ok()).ok_or_else(|| corrupt("missing format version"))?;
         if format > FORMAT {
             return Err(Error::Storage(format!(
-                "{}: format {format} is not known to this version, which reads up to {FORMAT}",
+                "{}: unsupported format {format}: this version reads up to {FORMAT}",
                 path.display()
             )));
         }
-        let (body, sum) = text.rsplit_once("crc32c ").ok_or_else(|| corrupt("no checksum"))?;
+        let (body, sum) = text.rsplit_once("crc32c ").ok_or_else(|| corrupt("missing checksum"))?;
         let sum = sum.strip_suffix('\n').unwrap_or(sum);
         if u32::from_str_radix(sum, 16).ok() != Some(crc32c::crc32c(body.as_bytes())) {
-            return Err(corrupt("wrong checksum"));
+            return Err(corrupt("checksum mismatch"));
         }
         let id = |name: &str| {
             field(name).and_then(|v| u64::from_str_radix(v, 16).ok()).ok_or_else(|| corrupt(name))

@@ -180,12 +180,13 @@ impl Metrics {
             ),
             hash_checks: counter(
                 "skiff_hash_checks_total",
-                "The total number of comparisons of members' hashes made while this member led.",
+                "The total number of hash comparisons between members while this member is leader.",
             ),
             clock_difference: register(GaugeVec::new(
                 Opts::new(
                     "skiff_member_clock_difference_seconds",
-                    "How far a member's clock is ahead of this one's, which leads.",
+                    "Clock offset of a member from this member, measured while this member is leader. \
+                     Positive if it is ahead.",
                 ),
                 &["To"],
             )),

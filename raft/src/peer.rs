@@ -102,7 +102,7 @@ pub enum CallError {
     #[error("connection lost: {0}")]
     Lost(String),
     /// No reply in time: outcome unknown.
-    #[error("no reply in time")]
+    #[error("timed out waiting for a response")]
     Timeout,
     /// The peer refused to talk: other cluster or other member. Nothing happened.
     #[error("peer refused: {0}")]

@@ -35,7 +35,7 @@ impl Drop for Guard {
         let path = std::mem::take(&mut self.path);
         let delete = move || match std::fs::remove_dir_all(&path) {
             Err(e) if e.kind() != io::ErrorKind::NotFound => {
-                tracing::warn!(path = %path.display(), error = %e, "cannot delete a snapshot");
+                tracing::warn!(path = %path.display(), error = %e, "failed to delete a snapshot");
             }
             _ => {}
         };

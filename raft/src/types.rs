@@ -107,7 +107,7 @@ impl Proposal {
             return Ok(batch);
         }
         let batch = CommandBatch::decode(self.0.encoded.clone())
-            .map_err(|e| Error::Corruption(format!("log entry is no batch of commands: {e}")))?;
+            .map_err(|e| Error::Corruption(format!("log entry is not a valid command batch: {e}")))?;
         Ok(self.0.decoded.get_or_init(|| batch))
     }
 }

@@ -20,9 +20,9 @@ pub fn aside<A: Send, B>(
 ) -> Result<(A, B)> {
     std::thread::scope(|scope| {
         let thread = Builder::new().name(name.to_owned()).spawn_scoped(scope, aside);
-        let thread = thread.map_err(|error| Error::Other(format!("cannot start thread {name}: {error}")))?;
+        let thread = thread.map_err(|error| Error::Other(format!("failed to start thread {name}: {error}")))?;
         let here = here();
-        let aside = thread.join().map_err(|_| Error::Other(format!("thread {name} has given up")))?;
+        let aside = thread.join().map_err(|_| Error::Other(format!("thread {name} exited without a result")))?;
         Ok((aside, here))
     })
 }
@@ -80,6 +80,6 @@ mod tests {
         let done = aside("test", move || asked.recv(), || ask.send(7)).unwrap();
         assert_eq!(done, (Ok(7), Ok(())));
         let error = aside("test-panic", || panic!("as a test wants it"), || ()).unwrap_err();
-        assert_eq!(error.to_string(), "thread test-panic has given up");
+        assert_eq!(error.to_string(), "thread test-panic exited without a result");
     }
 }

@@ -138,7 +138,7 @@ impl LocalStore {
     ) -> Result<T> {
         let shared = Arc::clone(&self.shared);
         let work = tokio::task::spawn_blocking(move || work(&shared));
-        work.await.map_err(|error| Error::Other(format!("running a request: {error}")))?
+        work.await.map_err(|error| Error::Other(format!("request task failed: {error}")))?
     }
 
     async fn propose(&self, caller: Option<&Caller>, op: Op) -> Result<WriteReply> {

@@ -268,9 +268,9 @@ fn a_log_of_its_own_directory_is_found_or_named() {
     let refused = Member::start(dir.path(), &[]).fails();
     assert!(refused.contains(&format!("start it with --wal-dir={}", log.display())), "{refused}");
     let refused = Member::start(dir.path(), &[&flag(&other)]).fails();
-    assert!(refused.contains("move all files of"), "{refused}");
+    assert!(refused.contains("move all files from"), "{refused}");
     let refused = Member::start(&second, &[&flag(&log)]).fails();
-    assert!(refused.contains("holds a log already"), "{refused}");
+    assert!(refused.contains("already contains a WAL"), "{refused}");
 
     // Moved as it says, it starts; and so does one that is moved back into the data directory.
     std::fs::remove_dir_all(&other).unwrap();

@@ -356,9 +356,9 @@ async fn wrong_keys_are_told_at_the_start() {
     let missing = scratch.path().join("missing");
     let table = [
         (format!("jwt,sign-method=RS256,priv-key={}", missing.display()), "missing: No such file"),
-        (format!("jwt,sign-method=RS256,priv-key={}", nonsense.display()), "priv-key is no private key"),
-        ("jwt,sign-method=RS256".to_owned(), "pub-key and priv-key are missing"),
-        ("jwt,sign-method=none".to_owned(), "is not offered"),
+        (format!("jwt,sign-method=RS256,priv-key={}", nonsense.display()), "priv-key is not a valid private key"),
+        ("jwt,sign-method=RS256".to_owned(), "at least one of pub-key and priv-key is required"),
+        ("jwt,sign-method=none".to_owned(), "unsupported sign-method"),
     ];
     for (at, (value, expected)) in table.into_iter().enumerate() {
         let options = MemberOptions::single(subject(), &scratch.path().join(at.to_string()));

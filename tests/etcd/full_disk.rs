@@ -154,7 +154,7 @@ async fn a_snapshot_that_does_not_fit() {
     let pid = cluster.members[2].pid();
     let late = &mut cluster.members[2];
     until("the member to say what it lacks", late, |client| async move {
-        says(client, "a snapshot cannot be received: no space left on device").await
+        says(client, "failed to receive a snapshot: no space left on device").await
     })
     .await;
     assert!(free(&data).expect("a size") > 64 * MIB, "what does not fit is not begun");
@@ -193,7 +193,7 @@ async fn a_snapshot_without_room() {
         || client.collect::<_, SnapshotResponse>("/etcdserverpb.Maintenance/Snapshot", SnapshotRequest {});
     let filler = leave_free(&cluster.members[0].data_dir(), 120 * MIB).expect("a filler");
     let refused = save().await.expect_err("there is no room");
-    assert!(refused.message().contains("MiB are free"), "{refused}");
+    assert!(refused.message().contains("MiB available"), "{refused}");
     client.put(put("after".to_owned(), b"v".to_vec())).await.expect("a write");
     assert!(errors(&cluster.members[0]).await.is_empty(), "no alarm");
     fs::remove_file(filler).expect("room is made");

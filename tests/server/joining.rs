@@ -103,7 +103,7 @@ fn a_leader_that_stops_hands_over_first() {
     // writes fail; who is handed the lead does not.
     assert!(after.leader != 0 && after.leader != before.leader, "{after:?}");
     assert_eq!(after.raft_term, before.raft_term + 1, "one election, won by who was to win it");
-    assert!(!hosts[leader].log().contains("could not hand leadership over"), "{}", hosts[leader].log());
+    assert!(!hosts[leader].log().contains("failed to transfer leadership"), "{}", hosts[leader].log());
     traffic.goes_on("another one leads");
     assert_eq!(traffic.unknown(), unknown, "no write was left in doubt");
     let flags: &[&str] = if leader == 0 { &[] } else { &["--server", FIRST] };

@@ -141,7 +141,7 @@ fn a_clock_that_is_far_off_is_refused_and_one_that_is_off_is_told() {
         }
     };
     eventually("the metric tells", || metric(&|seconds| (50.0..70.0).contains(&seconds.abs())));
-    assert!(hosts.iter().any(|host| host.log().contains("clock is not the same")));
+    assert!(hosts.iter().any(|host| host.log().contains("clock skew detected")));
     clock.ahead(0).expect("a clock");
     eventually("the metric is right again", || metric(&|seconds| seconds.abs() < 1.0));
 

@@ -86,9 +86,9 @@ async fn names_and_folders_from_outside_are_checked() {
     let dir = tempfile::tempdir().unwrap();
     let manager = manager(&FaultyStore::new(), dir.path(), "s1");
     for (request, part) in [
-        (json!({"operation": "delete", "name": ["../x"]}), "no name of a snapshot"),
+        (json!({"operation": "delete", "name": ["../x"]}), "invalid snapshot name"),
         (json!({"operation": "delete"}), "specify the snapshots"),
-        (json!({"operation": "save", "name": [".x"]}), "no name of a snapshot"),
+        (json!({"operation": "save", "name": [".x"]}), "invalid snapshot name"),
         (json!({"operation": "save", "dir": "here"}), "not an absolute directory path"),
         (json!({"operation": "prune", "retention": -1}), "must not be negative"),
     ] {

@@ -67,8 +67,8 @@ impl JwtKeys {
     pub fn new(options: &JwtOptions) -> Result<Self, String> {
         let algorithm: Algorithm = options.sign_method.parse().map_err(|_| {
             format!(
-                "sign-method={:?} is not offered: HS256, HS384, HS512, RS256, RS384, RS512, PS256, PS384, PS512, \
-                 ES256, ES384 and EdDSA are",
+                "unsupported sign-method={:?}: use HS256, HS384, HS512, RS256, RS384, RS512, PS256, PS384, \
+                 PS512, ES256, ES384 or EdDSA",
                 options.sign_method
             )
         })?;
@@ -76,7 +76,7 @@ impl JwtKeys {
         let (signing, checking) = match algorithm {
             Algorithm::HS256 | Algorithm::HS384 | Algorithm::HS512 => {
                 let secret = private.filter(|secret| !secret.is_empty());
-                let secret = secret.ok_or("priv-key is missing: the file with the shared secret")?;
+                let secret = secret.ok_or("priv-key is required: the file that contains the shared secret")?;
                 (Some(EncodingKey::from_secret(secret)), DecodingKey::from_secret(secret))
             }
             _ => key_pair(algorithm, private, public)?,
@@ -87,7 +87,7 @@ impl JwtKeys {
             let token = token.map_err(|error| format!("priv-key: {error}"))?;
             let probe = options.ttl.is_zero() || keys.verify(&token).is_some();
             if !probe {
-                return Err("pub-key and priv-key do not belong together".to_owned());
+                return Err("pub-key does not match priv-key".to_owned());
             }
         }
         Ok(keys)
@@ -105,7 +105,7 @@ impl JwtKeys {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let claims = Claims { username: user, revision, exp: now.saturating_add(self.ttl).as_secs() };
         jsonwebtoken::encode(&Header::new(self.algorithm), &claims, signing)
-            .map_err(|error| Error::Other(format!("sign a token: {error}")))
+            .map_err(|error| Error::Other(format!("failed to sign a token: {error}")))
     }
 
     /// Who presents a token; `None` if it is forged or has expired.
@@ -128,7 +128,7 @@ fn key_pair(algorithm: Algorithm, private: Option<&[u8]>, public: Option<&[u8]>)
     let checking = match (public, signing.as_ref()) {
         (Some(pem), _) => public_key(algorithm, pem)?,
         (None, Some((_, checking))) => checking.clone(),
-        (None, None) => return Err("pub-key and priv-key are missing: at least one is needed".to_owned()),
+        (None, None) => return Err("at least one of pub-key and priv-key is required".to_owned()),
     };
     Ok((signing.map(|(signing, _)| signing), checking))
 }
@@ -139,16 +139,16 @@ fn public_key(algorithm: Algorithm, pem: &[u8]) -> Result<DecodingKey, String> {
         Algorithm::EdDSA => DecodingKey::from_ed_pem(pem),
         _ => DecodingKey::from_rsa_pem(pem),
     };
-    key.map_err(|error| format!("pub-key is no public key (PEM) for {algorithm:?}: {error}"))
+    key.map_err(|error| format!("pub-key is not a valid PEM public key for {algorithm:?}: {error}"))
 }
 
 /// A private key and the public one in it.
 fn signing_key(algorithm: Algorithm, pem: &[u8]) -> Result<(EncodingKey, DecodingKey), String> {
-    let wrong = |what: &dyn fmt::Display| format!("priv-key is no private key for {algorithm:?}: {what}");
+    let wrong = |what: &dyn fmt::Display| format!("priv-key is not a valid private key for {algorithm:?}: {what}");
     let der = PrivateKeyDer::from_pem_slice(pem).map_err(|error| wrong(&error))?;
     let pkcs8 = || match &der {
         PrivateKeyDer::Pkcs8(der) => Ok(der.secret_pkcs8_der()),
-        _ => Err(wrong(&"not in PKCS #8; openssl pkcs8 -topk8 -nocrypt converts it")),
+        _ => Err(wrong(&"not in PKCS #8 format; convert it with openssl pkcs8 -topk8 -nocrypt")),
     };
     match algorithm {
         Algorithm::ES256 => ecdsa(&ECDSA_P256_SHA256_FIXED_SIGNING, pkcs8()?).map_err(|e| wrong(&e)),

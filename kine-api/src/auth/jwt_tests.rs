@@ -90,15 +90,15 @@ fn keys_that_cannot_serve_are_told() {
     /// Algorithm, private key, public key, what the refusal says.
     type Case<'a> = (&'a str, Option<&'a [u8]>, Option<&'a [u8]>, &'a str);
     let table: [Case<'_>; 9] = [
-        ("none", Some(RSA), None, "is not offered"),
-        ("RS1", Some(RSA), None, "is not offered"),
+        ("none", Some(RSA), None, "unsupported sign-method"),
+        ("RS1", Some(RSA), None, "unsupported sign-method"),
         ("RS256", None, None, "missing"),
-        ("HS256", None, Some(RSA_PUBLIC), "priv-key is missing"),
-        ("HS256", Some(b""), None, "priv-key is missing"),
-        ("RS256", Some(b"nonsense"), None, "priv-key is no private key"),
-        ("RS256", None, Some(b"nonsense"), "pub-key is no public key"),
-        ("ES256", Some(&other), Some(&ec_public), "do not belong together"),
-        ("RS256", Some(&ec), None, "priv-key is no private key"),
+        ("HS256", None, Some(RSA_PUBLIC), "priv-key is required"),
+        ("HS256", Some(b""), None, "priv-key is required"),
+        ("RS256", Some(b"nonsense"), None, "priv-key is not a valid private key"),
+        ("RS256", None, Some(b"nonsense"), "pub-key is not a valid PEM public key"),
+        ("ES256", Some(&other), Some(&ec_public), "pub-key does not match priv-key"),
+        ("RS256", Some(&ec), None, "priv-key is not a valid private key"),
     ];
     for (method, private, public, expected) in table {
         let told = refusal(method, private, public);

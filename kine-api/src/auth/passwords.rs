@@ -31,7 +31,7 @@ impl Passwords {
     pub(crate) fn new(cost: u32) -> Self {
         let known = (4..=31).contains(&cost);
         if !known {
-            tracing::warn!(cost, default = DEFAULT_COST, "bcrypt knows no such cost; taking the default");
+            tracing::warn!(cost, default = DEFAULT_COST, "invalid bcrypt cost; using the default");
         }
         // Half of the machine at most: requests need the other half.
         let threads = std::thread::available_parallelism().map_or(1, |cores| (cores.get() / 2).max(1));
@@ -77,7 +77,7 @@ impl Passwords {
         };
         tokio::task::spawn_blocking(work)
             .await
-            .map_err(|error| Error::Other(format!("hash a password: {error}")))
+            .map_err(|error| Error::Other(format!("failed to hash a password: {error}")))
     }
 }
 

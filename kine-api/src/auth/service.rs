@@ -33,7 +33,7 @@ impl AuthService {
         validate::proposal(&change, self.0.config.max_request_bytes).map_err(to_status)?;
         match self.0.store.write(Some(caller), Write::Auth(change)).await.map_err(to_status)? {
             WriteReply::Done(revision) => Ok(Some(self.0.header(revision))),
-            other => Err(Status::internal(format!("store answered a change of users with {other:?}"))),
+            other => Err(Status::internal(format!("unexpected store response to an auth change: {other:?}"))),
         }
     }
 
@@ -72,7 +72,7 @@ impl AuthService {
             };
             match self.0.store.authenticate(ask).await {
                 Err(Error::Api(ApiError::AuthOldRevision)) => {
-                    tracing::info!("users or roles changed while a password was checked; checking again");
+                    tracing::info!("users or roles changed during a password check; retrying");
                 }
                 answer => return answer,
             }
@@ -96,7 +96,7 @@ fn given_hash(text: &str) -> Result<Vec<u8>, Status> {
 
 macro_rules! unexpected {
     ($reply:expr) => {
-        Err(Status::internal(format!("store answered a question about users with {:?}", $reply)))
+        Err(Status::internal(format!("unexpected store response to an auth query: {:?}", $reply)))
     };
 }
 

@@ -107,11 +107,11 @@ impl Claim {
                 tracing::warn!(
                     lease = self.lease,
                     error = status.message(),
-                    "delete a claim that nobody waits on"
+                    "failed to delete an abandoned lock or election key"
                 );
             }
             Err(_) => {
-                tracing::warn!(lease = self.lease, "deleting a claim that nobody waits on took too long")
+                tracing::warn!(lease = self.lease, "timed out deleting an abandoned lock or election key")
             }
         }
     }

@@ -29,7 +29,7 @@ where
     let (_here, gone) = oneshot::channel();
     match tokio::spawn(work(Gone(gone))).await {
         Ok(done) => done,
-        Err(error) => Err(Status::internal(format!("the call's task failed: {error}"))),
+        Err(error) => Err(Status::internal(format!("request task failed: {error}"))),
     }
 }
 

@@ -45,7 +45,7 @@ impl Observer {
                 return Some(leader);
             }
             if let Err(status) = self.step().await {
-                tracing::debug!(error = status.message(), "an observation of an election ends");
+                tracing::debug!(error = status.message(), "election observe stream ended");
                 return None;
             }
         }

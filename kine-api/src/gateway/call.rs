@@ -48,7 +48,7 @@ pub(super) async fn start(
     *request.method_mut() = Method::POST;
     *request.version_mut() = Version::HTTP_2;
     *request.uri_mut() =
-        path.parse().map_err(|error| Status::internal(format!("{path} is not a path: {error}")))?;
+        path.parse().map_err(|error| Status::internal(format!("invalid path {path}: {error}")))?;
     *request.headers_mut() = metadata;
     request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
     request.headers_mut().insert(TE, HeaderValue::from_static("trailers"));
@@ -107,7 +107,7 @@ impl Answer {
     pub(super) async fn only(&mut self) -> Result<Bytes, Status> {
         let message = self.next().await?;
         self.next().await?;
-        message.ok_or_else(|| Status::internal("the call was answered without a message"))
+        message.ok_or_else(|| Status::internal("the gRPC response has no message"))
     }
 
     /// A message that has come completely.

@@ -65,7 +65,7 @@ fn first(bytes: &[u8]) -> Option<Range<usize>> {
 pub(super) fn encoded(message: &impl Message) -> Result<Bytes, Status> {
     let len = message.encoded_len();
     let told = u32::try_from(len).map_err(|_| {
-        Status::resource_exhausted(format!("the answer has {len} bytes, more than a message can have"))
+        Status::resource_exhausted(format!("response of {len} bytes exceeds the maximum message size"))
     })?;
     let mut data = BytesMut::with_capacity(PREFIX + len);
     data.put_u8(0);

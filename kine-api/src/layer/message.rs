@@ -35,7 +35,7 @@ impl Message {
     pub(crate) fn new(head: Vec<u8>, range: EncodedRange) -> Result<Self, Status> {
         let size = head.len() as u64 + range.size;
         let size = u32::try_from(size).map_err(|_| {
-            Status::resource_exhausted(format!("the answer has {size} bytes, more than a message can have"))
+            Status::resource_exhausted(format!("response of {size} bytes exceeds the maximum message size"))
         })?;
         let mut first = BytesMut::with_capacity(5 + head.len());
         first.put_u8(0);

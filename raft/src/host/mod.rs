@@ -39,7 +39,7 @@ pub(crate) async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'st
         Some(host) => host.once(work).await.map_err(|e| e.to_string()),
         None => tokio::task::spawn_blocking(work).await.map_err(|e| e.to_string()),
     };
-    done.map_err(|e| Error::Other(format!("blocking work failed: {e}")))
+    done.map_err(|e| Error::Other(format!("blocking task failed: {e}")))
 }
 
 /// As [`run`], for work that may itself fail.

@@ -52,7 +52,7 @@ pub(super) async fn bootstrap(
     }
     if dir.join("wal").exists() || dir.join("state").exists() {
         return Err(Error::Corruption(format!(
-            "{}: metadata is missing beside a log or state",
+            "{}: metadata is missing, but a log or state exists",
             dir.display()
         )));
     }
@@ -174,7 +174,7 @@ async fn existing(config: &NodeConfig, peers: &dyn PeerClient) -> Result<Bootstr
 /// Asks the other members of the initial cluster, in turn, until one answers.
 async fn ask_anyone(config: &NodeConfig, peers: &dyn PeerClient) -> Result<ClusterInfoReply> {
     let own = sorted(&config.advertise_peer_urls);
-    let mut last = "no other member is listed in the initial cluster".to_string();
+    let mut last = "the initial cluster lists no other member".to_string();
     // A leader may just be missing: the cluster's members are asked twice.
     for linearizable in [true, false] {
         for (name, urls) in &config.initial_cluster {

@@ -32,7 +32,7 @@ impl Cluster for Node {
     async fn add(&self, peer_urls: Vec<String>, is_learner: bool) -> Result<(pb::Member, Vec<pb::Member>)> {
         let request = pb::MemberAddRequest { peer_ur_ls: peer_urls, is_learner };
         let reply = self.change(member_change::Change::Add(request)).await?;
-        let added = reply.added.ok_or_else(|| Error::Other("the added member is gone again".into()))?;
+        let added = reply.added.ok_or_else(|| Error::Other("the added member no longer exists".into()))?;
         Ok((added, reply.members))
     }
 
@@ -154,7 +154,7 @@ async fn ask_leader(core: &Core, leader: u64, request: MemberChange) -> Result<M
             Ok(reply)
         }
         Ok(Answer::Error(e)) => Err(wire::decode_error(e)),
-        Ok(_) => Err(Error::Other("a peer answered another question".into())),
+        Ok(_) => Err(Error::Other("unexpected response type from peer".into())),
         Err(CallError::Unreachable(_) | CallError::Refused(_) | CallError::Removed) => {
             Err(NodeError::NotLeader.into())
         }

@@ -221,7 +221,7 @@ impl NodeConfig {
             ..Default::default()
         }
         .validate()
-        .map_err(|e| Error::Other(format!("election timeout and heartbeat interval: {e}")))
+        .map_err(|e| Error::Other(format!("invalid election timeout or heartbeat interval: {e}")))
     }
 }
 

@@ -137,9 +137,9 @@ impl Core {
     /// Asks another member.
     pub(crate) async fn call(&self, to: u64, ask: Ask, timeout: Duration) -> Result<Answer, CallError> {
         let node = self.membership().get_node(&to).cloned();
-        let node = node.ok_or_else(|| CallError::Unreachable(format!("member {to:x} is not known")))?;
+        let node = node.ok_or_else(|| CallError::Unreachable(format!("unknown member {to:x}")))?;
         let reply = self.peers.call(to, &node, Request { ask: Some(ask) }, timeout).await?;
-        reply.answer.ok_or_else(|| CallError::Lost("an empty reply".into()))
+        reply.answer.ok_or_else(|| CallError::Lost("empty response".into()))
     }
 
     /// All members in etcd's words, ordered by id.

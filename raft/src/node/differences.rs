@@ -62,12 +62,13 @@ impl Differences {
                 tracing::warn!(
                     member,
                     ahead_ms = ahead_millis,
-                    "a member's clock is not the same as this one's: set both by NTP; certificates and tokens go by it"
+                    "clock skew detected with a member: synchronize both clocks with NTP; certificates and \
+                     tokens depend on them"
                 );
                 self.clocks.insert(id, ahead_millis);
             }
             (false, true) => {
-                tracing::info!(member, "a member's clock is the same as this one's again");
+                tracing::info!(member, "clock skew with a member is resolved");
                 self.clocks.remove(&id);
             }
             _ => {}
@@ -78,14 +79,14 @@ impl Differences {
         let member = format!("{id:x}");
         if version == PROGRAM_VERSION {
             if self.versions.remove(&id).is_some() {
-                tracing::info!(member, version, "a member has this one's version now");
+                tracing::info!(member, version, "version skew with a member is resolved");
             }
         } else if self.versions.get(&id) != Some(&version) {
             tracing::warn!(
                 member,
                 version,
                 own = PROGRAM_VERSION,
-                "a member has another version: fine during an upgrade, not for long"
+                "version skew detected with a member; this is expected only during an upgrade"
             );
             self.versions.insert(id, version);
         }

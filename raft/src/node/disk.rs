@@ -61,7 +61,7 @@ pub(crate) fn fault(core: &Core) -> Option<String> {
     if let Some(End::Failed(why)) = &*core.ended.borrow() {
         return Some(why.clone());
     }
-    let log = core.wal.failure().map(|error| format!("the log cannot be written: {error}"));
+    let log = core.wal.failure().map(|error| format!("failed to write the log: {error}"));
     log.or_else(|| core.shared.stuck_on().filter(|error| !error.is_disk_full()).map(stuck))
 }
 
@@ -71,7 +71,7 @@ pub(crate) fn errors(core: &Core) -> Vec<String> {
 }
 
 fn stuck(error: Error) -> String {
-    format!("the state cannot be written: {error}")
+    format!("failed to write the state: {error}")
 }
 
 /// Writes the metadata as it is now. Its lock, which every peer's request takes, is not held meanwhile.
@@ -114,7 +114,7 @@ async fn watch(core: &Arc<Core>) -> Result<()> {
         let spared = others.len() > core.membership().voter_ids().count() / 2;
         if std::mem::replace(&mut told, spared) != spared && spared {
             let why = if full { "is nearly full" } else { "fails" };
-            tracing::warn!("the disk {why}; the other members go on without this one");
+            tracing::warn!("the disk {why}; the other members continue without this one");
         }
         if spared && core.is_leader() {
             super::start::hand_over(core, |id| others.contains(&id)).await;
@@ -190,7 +190,7 @@ impl OwnAlarm {
 
     async fn end(&mut self, core: &Core) {
         if self.owned && self.propose(core, AlarmAction::Deactivate).await {
-            tracing::info!("there is room again; ended the NOSPACE alarm");
+            tracing::info!("disk space is available again; cleared the NOSPACE alarm");
             self.owned = false;
         }
         self.mark().await;
@@ -200,7 +200,7 @@ impl OwnAlarm {
         let proposed = core.propose(quota::alarm(core, action)).await;
         match &proposed {
             Ok(index) => self.changed_at = *index,
-            Err(error) => tracing::warn!(%error, "cannot change the NOSPACE alarm; trying again"),
+            Err(error) => tracing::warn!(%error, "failed to update the NOSPACE alarm; retrying"),
         }
         proposed.is_ok()
     }
@@ -214,7 +214,7 @@ impl OwnAlarm {
         match host::run(move || set_marker(&path, owned)).await {
             Ok(Ok(())) => self.marked = owned,
             Ok(Err(error)) => {
-                tracing::warn!(%error, path = %self.marker.display(), "cannot record the NOSPACE alarm")
+                tracing::warn!(%error, path = %self.marker.display(), "failed to record the NOSPACE alarm")
             }
             Err(_) => {}
         }

@@ -44,19 +44,19 @@ pub(super) async fn apply(
     }
     if metadata.forced {
         tracing::warn!(
-            "--force-new-cluster was done at an earlier start and is not done again; remove the flag. To do it \
-             once more, start once without it first"
+            "ignoring --force-new-cluster: it was applied at an earlier start; remove the flag. To apply it \
+             again, first start once without it"
         );
         return Ok(());
     }
     if state.0.is_none() && log.wal().last().is_none() {
-        tracing::warn!("--force-new-cluster has no effect: there are no data yet");
+        tracing::warn!("--force-new-cluster has no effect: the data directory is empty");
         return Ok(());
     }
     let others = leave_all(log, state, metadata.member_id, &config.advertise_peer_urls).await?;
     tracing::warn!(
         removed = others.iter().map(|id| format!("{id:x}")).collect::<Vec<_>>().join(","),
-        "forced a new cluster of this member alone"
+        "forced a new single-member cluster"
     );
     metadata.removed.extend(others);
     metadata.forced = true;
@@ -114,7 +114,7 @@ async fn append(log: &mut LogStore, applied: Option<LogId>, own: u64, membership
     let written = log.get_log_state().await.map_err(failed("read the log"))?.last_log_id;
     if let Some(applied) = applied.filter(|at| Some(*at) > written) {
         // The state came as a snapshot, and the log has not followed yet.
-        log.purge(applied).await.map_err(failed("cut the log"))?;
+        log.purge(applied).await.map_err(failed("purge the log"))?;
     }
     let last = written.max(applied);
     let vote = log.read_vote().await.map_err(failed("read the vote"))?;
@@ -127,5 +127,5 @@ async fn append(log: &mut LogStore, applied: Option<LogId>, own: u64, membership
 }
 
 fn failed(what: &'static str) -> impl Fn(std::io::Error) -> Error {
-    move |error| Error::Storage(format!("force a new cluster: {what}: {error}"))
+    move |error| Error::Storage(format!("cannot force a new cluster: failed to {what}: {error}"))
 }

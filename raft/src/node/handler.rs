@@ -39,7 +39,7 @@ impl PeerHandler for Node {
     async fn call(&self, request: Request) -> Reply {
         let answer = match request.ask {
             Some(ask) => answer(&self.core, ask).await,
-            None => Err(Error::Other("a request this version does not know".into())),
+            None => Err(Error::Other("request type is not supported by this version".into())),
         };
         Reply { answer: Some(answer.unwrap_or_else(|e| Answer::Error(wire::encode_error(&e)))) }
     }
@@ -115,8 +115,8 @@ impl PeerHandler for Node {
     }
 
     fn snapshot_failed(&self, why: &str) {
-        tracing::error!(error = why, "cannot receive a snapshot; the leader tries again");
-        let fault = format!("a snapshot cannot be received: {why}");
+        tracing::error!(error = why, "failed to receive a snapshot; the leader will retry");
+        let fault = format!("failed to receive a snapshot: {why}");
         *self.core.snapshot_fault.lock() = Some((self.core.shared.applied_index(), fault));
     }
 
@@ -192,7 +192,7 @@ async fn answer(core: &Arc<Core>, ask: Ask) -> Result<Answer> {
             has_room: super::disk::has_room(core),
         }),
         Ask::HashKv(request) => Answer::HashKv(corruption::answer(core, request).await?),
-        Ask::Downgrade(_) => return Err(Error::Other("not asked of peers".into())),
+        Ask::Downgrade(_) => return Err(Error::Other("request is not supported between peers".into())),
     })
 }
 
@@ -208,7 +208,7 @@ async fn write(core: &Arc<Core>, batch: CommandBatch) -> Result<pb::WriteReplies
     leads(core)?;
     let submit = |command: Command| match command.op {
         Some(_) => core.proposer.submit(command, true),
-        None => Err(Error::Other("a command this version does not know".into())),
+        None => Err(Error::Other("command is not supported by this version".into())),
     };
     let waits: Vec<_> = batch.commands.into_iter().map(submit).collect();
     let timeout = core.config.request_timeout();

@@ -102,7 +102,7 @@ pub(crate) async fn time_to_live_here(
     }
     let mvcc = &core.shared.mvcc;
     let ReadReply::LeaseTimeToLive(mut reply) = mvcc.read(caller, &Read::LeaseTimeToLive(request))? else {
-        return Err(Error::Other("store answered a lease's time with something else".into()));
+        return Err(Error::Other("unexpected store response to a lease TTL request".into()));
     };
     match core.lessor.time_to_live(request.id) {
         Some((ttl, granted)) => (reply.ttl, reply.granted_ttl) = (ttl, granted),
@@ -138,10 +138,10 @@ async fn at_leader<T, F: Future<Output = Result<T>>>(
                     Ok(Answer::Error(e)) => Err(wire::decode_error(e)),
                     Ok(answer) => match take(answer) {
                         Some(answer) => Ok(answer),
-                        None => Err(Error::Other("a peer answered another question".into())),
+                        None => Err(Error::Other("unexpected response type from peer".into())),
                     },
                     Err(error) => {
-                        tracing::debug!(%error, leader, "cannot ask the leader");
+                        tracing::debug!(%error, leader, "failed to forward the lease request to the leader");
                         Err(NodeError::NotLeader.into())
                     }
                 }
@@ -191,7 +191,7 @@ fn propose(core: &Arc<Core>, op: Op) {
     let Ok(wait) = core.proposer.submit(Command::from(op), true) else { return };
     core.spawn(async move {
         if let Ok(Err(error)) = wait.await {
-            tracing::debug!(%error, "a lease's end was not replicated; it comes again");
+            tracing::debug!(%error, "failed to replicate a lease expiry; retrying");
         }
     });
 }

@@ -39,23 +39,23 @@ pub(super) fn find(
     let (old, new) = (before.display(), wanted.display());
     match (holds_log(disk, &before)?, holds_log(disk, &wanted)?) {
         (false, true) => {
-            tracing::warn!(from = %old, to = %new, "the log was moved");
+            tracing::warn!(from = %old, to = %new, "the WAL directory was moved");
             metadata.log_dir = config.wal_dir.clone();
             metadata.save(member_dir)?;
             Ok(wanted)
         }
         (true, false) => Err(Error::Other(format!(
-            "the log of this member lies in {old}, not in {new}: start it {}, or move all files of {old} to \
-             {new} and start it again like this",
+            "this member's WAL is in {old}, not in {new}: start it {}, or move all files from {old} to \
+             {new} and restart with the same flags",
             flag(&before)
         ))),
         (true, true) => Err(Error::Other(format!(
-            "the log of this member lies in {old}, but there is another one in {new}: start it {}, or, if its \
-             log was copied to {new}, remove {old}",
+            "this member's WAL is in {old}, but {new} contains another one: start it {}, or, if its WAL was \
+             copied to {new}, remove {old}",
             flag(&before)
         ))),
         (false, false) => Err(Error::Corruption(format!(
-            "the log of this member is missing: it lay in {old}, and {new} has none either"
+            "this member's WAL is missing: not found in {old}, its previous directory, or in {new}"
         ))),
     }
 }
@@ -67,8 +67,8 @@ pub(super) fn find(
 pub(super) fn check_vacant(config: &NodeConfig, disk: &dyn Disk) -> Result<()> {
     match &config.wal_dir {
         Some(dir) if holds_log(disk, dir)? => Err(Error::Other(format!(
-            "--wal-dir={}: holds a log already, but the data directory is new: give an empty directory, or the \
-             data directory that belongs to the log",
+            "--wal-dir={}: already contains a WAL, but the data directory is new: use an empty directory, \
+             or the data directory that belongs to this WAL",
             dir.display()
         ))),
         _ => Ok(()),
@@ -82,8 +82,8 @@ pub(super) fn check_vacant(config: &NodeConfig, disk: &dyn Disk) -> Result<()> {
 pub(super) fn check_present(disk: &dyn Disk, dir: &Path, applied: bool) -> Result<()> {
     if applied && !holds_log(disk, dir)? {
         return Err(Error::Corruption(format!(
-            "{}: the log is missing beside a state; restore a snapshot, or remove this member and add it again \
-             with an empty data directory",
+            "{}: the WAL is missing, but a state exists; restore a snapshot, or remove this member and add \
+             it again with an empty data directory",
             dir.display()
         )));
     }
@@ -144,7 +144,7 @@ mod tests {
         assert!(error.contains("start it without --wal-dir, or move all files"), "{error}");
         place.begin_log("fast");
         let error = place.ask(Some("fast")).unwrap_err().to_string();
-        assert!(error.contains("another one in"), "{error}");
+        assert!(error.contains("contains another one"), "{error}");
         std::fs::remove_dir_all(place.root.path().join("member/wal")).unwrap();
         assert_eq!(place.ask(Some("fast")).unwrap(), place.root.path().join("fast"));
         let written = Metadata::load(&place.root.path().join("member")).unwrap().unwrap();

@@ -46,7 +46,7 @@ pub(crate) async fn change(core: &Arc<Core>, change: MemberChange) -> Result<Mem
         Some(Change::Remove(request)) => (None, remove(core, request.id).await?),
         Some(Change::Update(request)) => (None, update(core, request.id, request.peer_ur_ls).await?),
         Some(Change::Promote(request)) => (None, counted(promote(core, request.id).await)?),
-        None => return Err(Error::Other("a membership change without a change".into())),
+        None => return Err(Error::Other("empty membership change".into())),
     };
     let members = core.members();
     let added = added.and_then(|id| members.iter().find(|member| member.id == id).cloned());
@@ -185,8 +185,8 @@ pub(crate) async fn run(core: Arc<Core>) {
             }
         });
         match core.until_stop(promoted).await {
-            Some(Ok(_)) => tracing::info!(member = format!("{id:x}"), "an added member has its vote now"),
-            Some(Err(error)) => tracing::debug!(%error, "cannot give an added member its vote yet"),
+            Some(Ok(_)) => tracing::info!(member = format!("{id:x}"), "promoted an added member to voter"),
+            Some(Err(error)) => tracing::debug!(%error, "cannot promote an added member to voter yet"),
             None => return,
         }
     }

@@ -246,7 +246,7 @@ fn answer(
             for waiter in waiters {
                 let reply = replies
                     .next()
-                    .unwrap_or_else(|| Err(Error::Other("a command was applied without an answer".into())));
+                    .unwrap_or_else(|| Err(Error::Other("a command was applied without a response".into())));
                 let _ = waiter.answer.send(Ok(Done { reply, index }));
             }
         }
@@ -262,7 +262,7 @@ fn answer(
         },
         Err(ClientWriteError::LogEntryDiscarded(_)) => fail(waiters, NodeError::LeaderChanged),
         Err(other) => {
-            tracing::error!(error = %other, "a proposal failed in a way it cannot");
+            tracing::error!(error = %other, "a proposal failed unexpectedly");
             fail(waiters, NodeError::LeaderChanged);
         }
     }

@@ -30,7 +30,7 @@ pub(crate) async fn check(core: &Arc<Core>, op: &Op) -> Result<()> {
         return Ok(());
     }
     if !is_raised(core) {
-        tracing::warn!(quota, "the quota is used up; raising the NOSPACE alarm");
+        tracing::warn!(quota, "backend quota is exhausted; raising the NOSPACE alarm");
         Box::pin(core.execute(alarm(core, pb::alarm_request::AlarmAction::Activate))).await?;
     }
     Err(ApiError::NoSpace.into())
@@ -89,7 +89,7 @@ pub(crate) fn check_room(core: &Core, bytes: u64) -> std::io::Result<()> {
     match free_bytes(&core.config.data_dir.join("member")) {
         Some(free) if free < needed => Err(std::io::Error::new(
             std::io::ErrorKind::StorageFull,
-            format!("no space left on device: it needs {needed} bytes, {free} are free"),
+            format!("no space left on device: {needed} bytes required, {free} available"),
         )),
         _ => Ok(()),
     }

@@ -133,7 +133,7 @@ async fn confirm_with(core: &Arc<Core>, leader: u64) -> Option<u64> {
         Ok(Answer::ReadIndex(reply)) => Some(reply.index),
         Ok(_) => None,
         Err(error) => {
-            tracing::debug!(%error, leader, "cannot ask the leader for a read index");
+            tracing::debug!(%error, leader, "failed to get a read index from the leader");
             None
         }
     }

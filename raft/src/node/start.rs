@@ -150,7 +150,7 @@ impl Node {
         let machine = StateMachine::new(shared.clone(), applier, dir.clone(), weak, replacing);
         let raft = openraft::Raft::new(member_id, raft_config, network, log, machine.clone())
             .await
-            .map_err(|e| Error::Storage(format!("recover the log: {e}")))?;
+            .map_err(|e| Error::Storage(format!("failed to recover the WAL: {e}")))?;
         machine.set_running();
 
         let (proposer, queue) = Proposer::new(config.pending_limit);
@@ -222,8 +222,8 @@ impl Node {
         let shutdown = tokio::spawn(async move { raft.shutdown().await });
         match tokio::time::timeout(SHUTDOWN, shutdown).await.map(Result::flatten) {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::warn!(%error, "the log did not stop in order"),
-            Err(_) => tracing::warn!("the log did not stop in time"),
+            Ok(Err(error)) => tracing::warn!(%error, "the WAL did not stop cleanly"),
+            Err(_) => tracing::warn!("the WAL did not stop in time"),
         }
         let (mvcc, wal) = (core.shared.mvcc.clone(), core.wal.clone());
         let closed = host::blocking(move || {
@@ -233,7 +233,7 @@ impl Node {
             flushed
         });
         if let Err(error) = closed.await {
-            tracing::warn!(%error, "the state was not made durable; the next start replays the log");
+            tracing::warn!(%error, "failed to flush the state; the log will be replayed at the next start");
         }
     }
 }
@@ -299,7 +299,7 @@ async fn initialize(core: &Arc<Core>, members: std::collections::BTreeMap<u64, M
     match core.raft().initialize(members).await {
         Ok(()) => Ok(true),
         Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(false),
-        Err(e) => Err(Error::Other(format!("initialize the log: {e}"))),
+        Err(e) => Err(Error::Other(format!("failed to initialize the log: {e}"))),
     }
 }
 
@@ -316,7 +316,7 @@ pub(super) async fn hand_over(core: &Arc<Core>, may: impl Fn(u64) -> bool) {
     if let Some(to) = best
         && let Err(error) = cluster::transfer(core, to, HANDOVER).await
     {
-        tracing::warn!(%error, "could not hand leadership over; the others elect");
+        tracing::warn!(%error, "failed to transfer leadership; the other members will hold an election");
     }
 }
 
@@ -345,8 +345,8 @@ fn check_log(written: bool, applied: bool, member_dir: &std::path::Path) -> Resu
         return Ok(());
     }
     Err(Error::Corruption(format!(
-        "{}: the log is gone, and with it what this member has voted for; restore a snapshot, or remove this \
-         member and add it again with an empty data directory",
+        "{}: the WAL is missing, including this member's vote; restore a snapshot, or remove this member \
+         and add it again with an empty data directory",
         member_dir.join("wal").display(),
     )))
 }

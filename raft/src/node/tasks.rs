@@ -179,7 +179,7 @@ async fn remember(core: &Arc<Core>, left: &BTreeSet<u64>) -> bool {
     core.metadata.lock().removed.extend(left);
     let saved = super::disk::save_metadata(core).await;
     if let Err(error) = &saved {
-        tracing::error!(%error, "cannot write down which members left; trying again");
+        tracing::error!(%error, "failed to record the removed members; retrying");
     }
     saved.is_ok()
 }
@@ -247,7 +247,7 @@ async fn publish_attributes(core: &Arc<Core>) {
                     tracing::info!("published this member's attributes to the cluster");
                     return;
                 }
-                Err(error) => tracing::debug!(%error, "cannot publish yet"),
+                Err(error) => tracing::debug!(%error, "failed to publish member attributes; retrying"),
             }
         }
         // A new leader is told at once.
@@ -280,7 +280,7 @@ pub(crate) async fn flush(core: Arc<Core>) {
         }
         let mvcc = core.shared.mvcc.clone();
         if let Ok(Err(error)) = host::run(move || mvcc.save_index()).await {
-            tracing::warn!(%error, "cannot save the index; the next start takes longer");
+            tracing::warn!(%error, "failed to save the index; the next start will be slower");
         }
     }
 }
@@ -293,7 +293,7 @@ async fn free_log(core: &Arc<Core>) {
     // Purging waits for a little more than what is kept in any case.
     let held = durable.saturating_sub(purged) > 2 * core.config.catchup_entries + HELD_SLACK;
     if held && core.is_leader() && core.wal.disk_bytes() > core.config.log_limit_bytes {
-        tracing::warn!(purged, durable, "a lagging peer holds the log back; another member shall lead");
+        tracing::warn!(purged, durable, "a lagging peer is blocking log compaction; transferring leadership");
         super::start::hand_over(core, |_| true).await;
     }
 }
@@ -324,7 +324,7 @@ pub(crate) async fn compact(core: Arc<Core>) {
                 more
             }
             Ok(Err(error)) => {
-                tracing::warn!(%error, "compaction failed; trying again");
+                tracing::warn!(%error, "compaction failed; retrying");
                 core.until_stop(tokio::time::sleep(Duration::from_secs(1))).await;
                 true
             }

@@ -42,7 +42,7 @@ async fn look(core: &Core) -> Duration {
     if !is_gone(core, leader).await || !is_missing() {
         return tick;
     }
-    tracing::info!(leader = format!("{leader:x}"), "the leader is gone; starting an election");
+    tracing::info!(leader = format!("{leader:x}"), "the leader is down; starting an election");
     core.contact.forget_leader();
     // A tick is time for one election. Half of one before the first: the others may have heard the leader later.
     tokio::time::sleep(tick / 2 + tick * place).await;

@@ -44,7 +44,7 @@ pub(crate) fn encode_write_reply(reply: Result<WriteReply>) -> pb::WriteReply {
         Ok(WriteReply::Alarm(r)) => Reply::Alarm(r),
         Ok(WriteReply::Authenticate(r)) => Reply::Authenticate(r),
         Ok(WriteReply::Done(revision)) => Reply::Done(revision),
-        Ok(other) => Reply::Error(encode_error(&Error::Other(format!("unexpected answer {other:?}")))),
+        Ok(other) => Reply::Error(encode_error(&Error::Other(format!("unexpected response {other:?}")))),
         Err(e) => Reply::Error(encode_error(&e)),
     };
     pb::WriteReply { reply: Some(reply) }
@@ -63,7 +63,7 @@ pub(crate) fn decode_write_reply(message: pb::WriteReply) -> Result<WriteReply> 
         Some(Reply::Authenticate(r)) => WriteReply::Authenticate(r),
         Some(Reply::Done(revision)) => WriteReply::Done(revision),
         Some(Reply::Error(e)) => return Err(decode_error(e)),
-        None => return Err(Error::Other("a peer answered a write without a reply".into())),
+        None => return Err(Error::Other("empty response from peer to a write".into())),
     })
 }
 

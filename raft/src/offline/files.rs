@@ -35,7 +35,7 @@ impl MemberFiles {
         let dir = data_dir.join("member");
         if !dir.is_dir() {
             return Err(Error::Other(format!(
-                "{} is not the data directory of a member: there is no `member` in it",
+                "{} is not a member's data directory: it has no `member` subdirectory",
                 data_dir.display()
             )));
         }
@@ -48,7 +48,7 @@ impl MemberFiles {
         let log = LogImage::open(&ReadOnlyDisk, &wal).map_err(wal_error)?;
         // The log is begun before the state is.
         if log.segments() == 0 {
-            return Err(Error::Corruption(format!("{}: the segments of the log are missing", wal.display())));
+            return Err(Error::Corruption(format!("{}: the WAL segments are missing", wal.display())));
         }
         let state = StateDir::current(&dir.join("state"))?.ok_or_else(|| missing("state/CURRENT"))?;
         Ok(Self { metadata, log, state, index: dir.join("index") })
@@ -76,7 +76,7 @@ impl MemberFiles {
         let decode = |bytes| {
             <StoredVote as prost::Message>::decode(bytes)
                 .map(codec::decode_vote)
-                .map_err(|e| Error::Corruption(format!("the vote in the log: {e}")))
+                .map_err(|e| Error::Corruption(format!("invalid vote in the log: {e}")))
         };
         self.log.vote().map(decode).transpose()
     }

@@ -64,7 +64,7 @@ pub fn restore(
     let dir = config.data_dir.join("member");
     let failed = |e: std::io::Error| Error::Storage(format!("{}: {e}", dir.display()));
     if dir.exists() {
-        return Err(Error::Other(format!("{} exists already", dir.display())));
+        return Err(Error::Other(format!("{} already exists", dir.display())));
     }
     let root = dir.join("state");
     create_private(&root).map_err(failed)?;

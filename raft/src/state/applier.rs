@@ -82,7 +82,7 @@ impl Applier {
                     work(&mut held.lock());
                 }
             })
-            .map_err(|e| Error::Other(format!("start the apply thread: {e}")))?;
+            .map_err(|e| Error::Other(format!("failed to start the apply thread: {e}")))?;
         Ok(Self { state, queue, stop, thread: Some(thread) })
     }
 
@@ -259,7 +259,7 @@ impl State {
                     return Ok(done);
                 }
                 Err(Error::Storage(why)) if !self.stop.load(Ordering::Relaxed) => {
-                    tracing::error!(error = %why, "cannot {what}; trying again");
+                    tracing::error!(error = %why, "cannot {what}; retrying");
                     self.shared.set_stuck(Some(Error::Storage(why)));
                     host::sleep(pause);
                     pause = (pause * 2).min(RETRY.1);

@@ -145,7 +145,7 @@ impl StateDir {
                 return true;
             }
             if let Err(e) = fs::remove_dir_all(dir) {
-                tracing::warn!(dir = %dir.display(), error = %e, "cannot delete a replaced state");
+                tracing::warn!(dir = %dir.display(), error = %e, "failed to delete a replaced state");
             }
             false
         });
@@ -177,7 +177,7 @@ fn named(root: &Path, number: u64) -> Result<PathBuf> {
     if !dir.is_dir() {
         let current = root.join(CURRENT);
         return Err(Error::Corruption(format!(
-            "{}: {}, which it names, is missing",
+            "{}: refers to {}, which is missing",
             current.display(),
             dir.display()
         )));
@@ -191,11 +191,11 @@ fn parse_current(root: &Path, text: &str) -> Result<u64> {
     let format = lines.next().unwrap_or_default();
     if format != FORMAT && format.starts_with("skiff-state ") {
         return Err(Error::Storage(format!(
-            "{}: format {format:?} is not known to this version, which reads {FORMAT:?}",
+            "{}: unsupported format {format:?}: this version reads {FORMAT:?}",
             place.display()
         )));
     }
-    let corrupt = || Error::Corruption(format!("{}: not understood", place.display()));
+    let corrupt = || Error::Corruption(format!("{}: invalid contents", place.display()));
     if format != FORMAT {
         return Err(corrupt());
     }
@@ -229,7 +229,7 @@ fn remove_others(root: &Path, keep: Option<u64>) -> io::Result<()> {
     for entry in fs::read_dir(root)? {
         let path = entry?.path();
         if path.is_dir() && Some(&path) != keep.as_ref() {
-            tracing::info!(dir = %path.display(), "deleting a state that is not in use");
+            tracing::info!(dir = %path.display(), "deleting an unused state");
             match fs::remove_dir_all(&path) {
                 // A dropped `SnapshotDir` was being deleted.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}

@@ -77,14 +77,14 @@ impl StateMachine {
                 // A full disk is waited for: an error would end the member, which would
                 // find the disk as full at its next start.
                 let new = state
-                    .patiently("take over a received snapshot", || dir.adopt(&snapshot, previous.clone()))?;
+                    .patiently("install a received snapshot", || dir.adopt(&snapshot, previous.clone()))?;
                 before();
                 state.patiently("read a received snapshot", || shared.mvcc.install(new.clone()))?;
                 *engine.lock() = Arc::downgrade(&new);
                 let (applied, membership) = codec::decode_position(shared.mvcc.position())?;
                 if applied != meta.last_log_id {
                     return Err(Error::Corruption(format!(
-                        "snapshot holds {applied:?}, not {:?} as announced",
+                        "snapshot is at {applied:?}, expected {:?}",
                         meta.last_log_id
                     )));
                 }
@@ -164,7 +164,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 // Not waited for: no entry is applied before this returns. What
                 // comes instead cannot be sent, which the sender tries again.
                 Err(Error::Storage(why)) => {
-                    tracing::error!(error = %why, "cannot copy the state for a peer; trying again");
+                    tracing::error!(error = %why, "failed to copy the state for a peer; retrying");
                     Ok(Some(self.durable()))
                 }
                 made => made.map(Some).map_err(io_error),
@@ -188,7 +188,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         // Everything applied when the builder was made was applied before this.
-        patiently("make the state durable", || {
+        patiently("flush the state", || {
             let shared = self.shared.clone();
             blocking(move || shared.mvcc.flush())
         })
@@ -207,7 +207,7 @@ async fn patiently<T, F: Future<Output = Result<T>>>(what: &str, attempt: impl F
     loop {
         match attempt().await {
             Err(Error::Storage(why)) => {
-                tracing::error!(error = %why, "cannot {what}; trying again");
+                tracing::error!(error = %why, "failed to {what}; retrying");
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
             done => return done,

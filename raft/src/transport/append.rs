@@ -129,7 +129,7 @@ impl Incoming {
         self.link.sent.answered.inc_by(reply.encoded_len() as u64);
         self.link.answered(None);
         let Some(message) = self.window.answered() else {
-            return Some(Err(malformed("an append reply without a request")));
+            return Some(Err(malformed("unexpected append response: no request is pending")));
         };
         Some(append_result(reply, message.prev, message.last))
     }
@@ -141,7 +141,7 @@ impl Incoming {
                 return reply;
             }
         }
-        Err(Status::deadline_exceeded(format!("no append reply for {:?}", self.idle)))
+        Err(Status::deadline_exceeded(format!("no append response for {:?}", self.idle)))
     }
 }
 
@@ -199,7 +199,7 @@ where
     let mut client = link.client(Lane::Log);
     let opened = match tokio::time::timeout(idle, client.append_stream(request)).await {
         Ok(opened) => opened,
-        Err(_) => Err(Status::deadline_exceeded(format!("append stream was not opened in {idle:?}"))),
+        Err(_) => Err(Status::deadline_exceeded(format!("timed out after {idle:?} opening the append stream"))),
     };
     let replies = opened?.into_inner();
     Ok(Box::new(Incoming { replies, window, link, idle, last_reply: Instant::now() }))

@@ -114,7 +114,7 @@ impl Connector {
         let timeout = self.options.connect_timeout;
         tokio::time::timeout(timeout, self.open(url))
             .await
-            .unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "connecting took too long")))
+            .unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "timed out connecting")))
     }
 
     async fn open(&self, url: &PeerUrl) -> io::Result<Box<dyn PeerIo>> {
@@ -123,7 +123,7 @@ impl Connector {
             return Ok(socket);
         }
         let tls = self.tls.as_ref().ok_or_else(|| {
-            io::Error::new(io::ErrorKind::InvalidInput, "peer uses TLS, but no peer TLS is configured here")
+            io::Error::new(io::ErrorKind::InvalidInput, "peer uses TLS, but peer TLS is not configured on this member")
         })?;
         let mut config = (*tls.client_config()).clone();
         config.alpn_protocols = vec![b"h2".to_vec()];
@@ -147,7 +147,7 @@ pub(super) async fn dial(url: &PeerUrl, from: Option<IpAddr>) -> io::Result<Box<
 
 async fn dial_tcp(to: (&str, u16), from: Option<IpAddr>) -> io::Result<TcpStream> {
     let Some(from) = from else { return TcpStream::connect(to).await };
-    let unsuitable = format!("no address of this name can be reached from {from}");
+    let unsuitable = format!("the host has no address that is reachable from {from}");
     let mut last = io::Error::new(io::ErrorKind::AddrNotAvailable, unsuitable);
     for to in lookup_host(to).await?.filter(|to| to.is_ipv4() == from.is_ipv4()) {
         let socket = if from.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };

@@ -21,16 +21,16 @@ pub(crate) fn malformed(what: &str) -> Status {
 const BEYOND: u64 = 1 << 62;
 
 fn vote(message: Option<log::Vote>) -> Result<Vote, Status> {
-    let message = message.ok_or_else(|| malformed("no vote"))?;
+    let message = message.ok_or_else(|| malformed("missing vote"))?;
     if message.term >= BEYOND {
-        return Err(malformed("an impossible term"));
+        return Err(malformed("invalid term"));
     }
     Ok(decode_vote(message))
 }
 
 fn position(message: log::LogId) -> Result<LogId, Status> {
     if message.term >= BEYOND || message.index >= BEYOND {
-        return Err(malformed("an impossible position"));
+        return Err(malformed("invalid log position"));
     }
     Ok(decode_log_id(message))
 }
@@ -86,11 +86,11 @@ pub(crate) fn append_request(message: pb::AppendRequest) -> Result<AppendEntries
     let first = prev.map_or(0, |at| at.index + 1);
     let mut entries = Vec::with_capacity(message.entries.len());
     for (expected, entry) in (first..).zip(message.entries) {
-        let at = position(entry.log_id.ok_or_else(|| malformed("an entry without a position"))?)?;
+        let at = position(entry.log_id.ok_or_else(|| malformed("entry has no log position"))?)?;
         if at.index != expected {
             return Err(malformed("entries are not consecutive"));
         }
-        let kind = u8::try_from(entry.kind).map_err(|_| malformed("an entry of an unknown kind"))?;
+        let kind = u8::try_from(entry.kind).map_err(|_| malformed("unknown entry kind"))?;
         let entry = decode_entry(at, kind, entry.payload).map_err(|error| malformed(&error.to_string()))?;
         entries.push(entry);
     }
@@ -137,11 +137,11 @@ pub(crate) fn append_result(
     last: Option<LogId>,
 ) -> Result<StreamAppendResult<TypeConfig>, Status> {
     use pb::append_reply::Result as Wire;
-    match reply.result.ok_or_else(|| malformed("an append reply without a result"))? {
+    match reply.result.ok_or_else(|| malformed("append response has no result"))? {
         Wire::Matched(matched) => {
             let at = any_position(matched.log_id)?;
             let answers = at >= prev && at <= last;
-            if answers { Ok(Ok(at)) } else { Err(malformed("a match outside of what was sent")) }
+            if answers { Ok(Ok(at)) } else { Err(malformed("match index is outside the range that was sent")) }
         }
         Wire::Conflict(at) => {
             let at = position(at)?;
@@ -149,7 +149,7 @@ pub(crate) fn append_result(
             if answers {
                 Ok(Err(StreamAppendError::Conflict(at)))
             } else {
-                Err(malformed("a conflict outside of what was sent"))
+                Err(malformed("conflict index is outside the range that was sent"))
             }
         }
         Wire::HigherVote(higher) => Ok(Err(StreamAppendError::HigherVote(vote(Some(higher))?))),

@@ -149,7 +149,7 @@ impl Link {
         };
         let outcome = match tokio::time::timeout(timeout, exchange).await {
             Ok(outcome) => outcome.map(tonic::Response::into_inner),
-            Err(_) => Err(Status::deadline_exceeded(format!("peer did not answer in {timeout:?}"))),
+            Err(_) => Err(Status::deadline_exceeded(format!("peer did not respond within {timeout:?}"))),
         };
         match &outcome {
             Ok(reply) => {
@@ -176,7 +176,7 @@ impl Link {
         match &self.faults {
             None => Ok(()),
             Some(faults) => {
-                faults.cross(from, to).await.map_err(|_| Status::unavailable("refused by a fault"))
+                faults.cross(from, to).await.map_err(|_| Status::unavailable("rejected by fault injection"))
             }
         }
     }
@@ -200,7 +200,7 @@ impl Link {
         if let Some(kind) = RefusalKind::of(status) {
             if self.refusals.admit(self.peer(), kind) {
                 let (peer, message) = (hex(self.peer()), status.message());
-                tracing::error!(peer, message, "peer refuses this member's requests");
+                tracing::error!(peer, message, "peer rejects this member's requests");
             }
             return;
         }

@@ -95,7 +95,7 @@ impl PeerNetwork {
     ) -> RpcResult<StreamAppendResult<TypeConfig>> {
         let mut messages = append_messages(request, usize::MAX);
         let Some(message) = messages.pop() else {
-            return Err(RPCError::Network(NetworkError::from_string("no append message")));
+            return Err(RPCError::Network(NetworkError::from_string("missing append message")));
         };
         let (prev, last) = (message.prev_log_id.map(decode_log_id), last_log_id(&message));
         let mut client = self.link.client(Lane::Control);
@@ -224,13 +224,13 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             sent = sending => sent,
         };
         let vote =
-            sent.and_then(|reply| reply.vote.ok_or_else(|| malformed("a snapshot reply without a vote")));
+            sent.and_then(|reply| reply.vote.ok_or_else(|| malformed("snapshot response has no vote")));
         let timeout = self.link.options().snapshot_idle_timeout;
         let vote = vote.map_err(|status| {
             tracing::warn!(
                 peer = format!("{:x}", self.link.peer()),
                 error = describe(&status),
-                "cannot send a snapshot"
+                "failed to send a snapshot"
             );
             self.error(&status, RPCTypes::InstallSnapshot, timeout)
         });

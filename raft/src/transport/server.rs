@@ -60,7 +60,7 @@ struct Service {
 
 /// The node has stopped or failed; whatever it says, it does not serve now.
 fn stopped(error: impl fmt::Display) -> Status {
-    Status::unavailable(format!("member does not serve: {error}"))
+    Status::unavailable(format!("member is not serving: {error}"))
 }
 
 impl Service {
@@ -81,7 +81,7 @@ impl Service {
 
     fn refuse(&self, from: u64, refusal: Refusal) -> Status {
         if self.refusals.admit(from, refusal.kind()) {
-            tracing::warn!(peer = hex(from), error = %refusal, "refused a peer's request");
+            tracing::warn!(peer = hex(from), error = %refusal, "rejected a peer request");
         }
         self.received(from).failures.inc();
         refusal.into()
@@ -205,7 +205,7 @@ impl Peer for Service {
                 Ok(Response::new(reply))
             }
             Err(status) => {
-                tracing::warn!(peer = hex(from), error = status.message(), "did not receive a snapshot");
+                tracing::warn!(peer = hex(from), error = status.message(), "failed to receive a snapshot");
                 Err(status)
             }
         }
@@ -224,13 +224,13 @@ impl Service {
     ) -> Result<pb::SnapshotReply, Status> {
         let idle = self.options.snapshot_idle_timeout;
         let first = tokio::time::timeout(idle, parts.next()).await;
-        let first = first.map_err(|_| Status::deadline_exceeded("no snapshot header"))?;
+        let first = first.map_err(|_| Status::deadline_exceeded("missing snapshot header"))?;
         let Some(pb::snapshot_part::Part::Header(header)) = first.transpose()?.and_then(|part| part.part)
         else {
-            return Err(malformed("a snapshot without a header"));
+            return Err(malformed("snapshot has no header"));
         };
-        let vote = header.vote.map(decode_vote).ok_or_else(|| malformed("a snapshot without a vote"))?;
-        let position = header.position.ok_or_else(|| malformed("a snapshot without a position"))?;
+        let vote = header.vote.map(decode_vote).ok_or_else(|| malformed("snapshot has no vote"))?;
+        let position = header.position.ok_or_else(|| malformed("snapshot has no log position"))?;
         let meta = decode_snapshot_meta(position.encode_to_vec().into())
             .map_err(|error| malformed(&error.to_string()))?;
         let bytes = header.files.iter().fold(0u64, |sum, file| sum.saturating_add(file.size));

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The disk failed; opening or reading may be tried again.
-    #[error("{action} {}: {source}", path.display())]
+    #[error("failed to {action} {}: {source}", path.display())]
     Io {
         /// What was being done, as a verb ("open", "read").
         action: &'static str,
@@ -43,7 +43,7 @@ pub enum Error {
     },
 
     /// An entry does not fit into a batch.
-    #[error("log entry {index} takes {bytes} bytes; at most {limit} fit")]
+    #[error("log entry {index} is too large: {bytes} bytes, limit {limit}")]
     EntryTooLarge {
         /// Its index.
         index: u64,
@@ -54,7 +54,7 @@ pub enum Error {
     },
 
     /// An entry does not follow the last one; the log may not have holes.
-    #[error("log entry {index} does not follow the last one: expected {expected}")]
+    #[error("log entry {index} is out of order: expected {expected}")]
     Gap {
         /// The index appended.
         index: u64,
@@ -63,7 +63,7 @@ pub enum Error {
     },
 
     /// The options contradict each other.
-    #[error("write-ahead log options: {0}")]
+    #[error("invalid write-ahead log options: {0}")]
     Options(String),
 
     /// The log is shut down.

@@ -105,7 +105,7 @@ impl Record {
     }
 
     fn decode(kind: u8, payload_kind: u8, body: Bytes) -> Result<Self, String> {
-        let short = || format!("record of kind {kind} and {} bytes holds nothing sensible", body.len());
+        let short = || format!("invalid record of kind {kind} and {} bytes", body.len());
         Ok(match kind {
             1 => {
                 let id = get_id(&body).ok_or_else(short)?;
@@ -193,29 +193,29 @@ impl SegmentHeader {
 
     /// Reads the header from the first bytes of a file.
     pub(super) fn decode(block: &[u8]) -> Result<Self, HeaderError> {
-        let short = HeaderError::Damaged("the segment header is cut off");
+        let short = HeaderError::Damaged("truncated segment header");
         if block.len() < HEADER_BYTES {
             return Err(short);
         }
         if &block[..8] != MAGIC {
-            return Err(HeaderError::Damaged("this is not a segment of a skiff log"));
+            return Err(HeaderError::Damaged("not a skiff WAL segment"));
         }
         let field32 = |at| get_u32(block, at).unwrap_or_default();
         let field = |at| get_u64(block, at).unwrap_or_default();
         if field32(12) != crc32c::crc32c(&block[..12]) {
-            return Err(HeaderError::Damaged("the format version fails its checksum"));
+            return Err(HeaderError::Damaged("format version checksum mismatch"));
         }
         match field32(8) {
             FORMAT_VERSION => {}
             newer if newer > FORMAT_VERSION => return Err(HeaderError::Newer(newer)),
-            _ => return Err(HeaderError::Damaged("the format version is unknown")),
+            _ => return Err(HeaderError::Damaged("unknown format version")),
         }
         if field32(56) != crc32c::crc32c(&block[..56]) {
-            return Err(HeaderError::Damaged("the segment header fails its checksum"));
+            return Err(HeaderError::Damaged("segment header checksum mismatch"));
         }
         let numbers = [field(16), field(40)].into_iter().chain(Some(field(32)).filter(|&n| n != NO_INDEX));
         if numbers.into_iter().any(|number| number >= BEYOND) {
-            return Err(HeaderError::Damaged("the segment header names an impossible place"));
+            return Err(HeaderError::Damaged("invalid position in the segment header"));
         }
         Ok(Self {
             sequence: field(16),
@@ -351,13 +351,13 @@ pub(super) fn decode_record(
     bytes: &Bytes,
     at: usize,
 ) -> Result<(Record, usize), String> {
-    let cut = || "a record is cut off".to_string();
+    let cut = || "truncated record".to_string();
     let head = bytes.get(at..at + RECORD_HEADER_BYTES).ok_or_else(cut)?;
     let (crc, body) = (get_u32(head, 0).unwrap_or_default(), get_u32(head, 4).unwrap_or_default());
     let end = at + RECORD_HEADER_BYTES + body as usize;
     let checked = bytes.get(at + 4..end).ok_or_else(cut)?;
     if crc != checksum(salt, position + at as u64, checked) {
-        return Err("a record fails its checksum".to_string());
+        return Err("record checksum mismatch".to_string());
     }
     let record = Record::decode(head[8], head[9], bytes.slice(at + RECORD_HEADER_BYTES..end))?;
     Ok((record, end - at))

@@ -121,7 +121,7 @@ impl Wal {
     /// [`Error::Closed`]; [`Error::Options`] for a vote of more than 1 KiB.
     pub fn save_vote(&self, vote: Bytes, done: Done) -> Result<(), Error> {
         if vote.len() > VOTE_LIMIT_BYTES {
-            return Err(Error::Options(format!("a vote of {} bytes", vote.len())));
+            return Err(Error::Options(format!("vote of {} bytes is too large", vote.len())));
         }
         let mut state = self.open_state()?;
         state.view.vote = Some(vote.clone());
@@ -270,7 +270,7 @@ impl Inner {
                 continue;
             }
             if thread.join().is_err() {
-                tracing::error!("a thread of the write-ahead log panicked");
+                tracing::error!("a write-ahead log thread panicked");
             }
         }
     }
@@ -287,7 +287,7 @@ fn spawn(
     dir: &std::path::Path,
     run: impl FnOnce() + Send + 'static,
 ) -> Result<JoinHandle<()>, Error> {
-    Builder::new().name(name.to_string()).spawn(run).map_err(Error::io("start the writer of", dir))
+    Builder::new().name(name.to_string()).spawn(run).map_err(Error::io("start the writer for", dir))
 }
 
 /// Groups the entries into writes that each fit a batch; at least one, so that

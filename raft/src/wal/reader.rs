@@ -66,7 +66,7 @@ fn is_purged(shared: &Shared, id: LogId) -> bool {
 pub(super) fn read(id: LogId, location: Location, segment: &Segment) -> Result<LogEntry, Error> {
     let entry = segment.read_entry(location)?;
     if entry.id != id {
-        let reason = format!("holds entry {:?} instead of {id:?}", entry.id);
+        let reason = format!("found entry {:?}, expected {id:?}", entry.id);
         return Err(Error::corruption(&segment.path, u64::from(location.offset), reason));
     }
     Ok(entry)

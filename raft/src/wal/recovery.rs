@@ -37,7 +37,7 @@ pub(super) fn recover(disk: &dyn Disk, options: &WalOptions, spares: &Spares) ->
         return begin(disk, options, spares);
     };
     let ReadBack { replay, segments, leftover, last, last_batch, end } = found;
-    mend_tail(&last, last_batch, end).map_err(Error::io("mend the end of", &last.path))?;
+    mend_tail(&last, last_batch, end).map_err(Error::io("repair the tail of", &last.path))?;
     for sequence in leftover {
         let path = segment_path(dir, sequence);
         tracing::info!(path = %path.display(), "removing a purged log segment left by a crash");
@@ -134,11 +134,11 @@ fn open_segment(disk: &dyn Disk, dir: &Path, sequence: u64) -> Result<Arc<Segmen
         HeaderError::Damaged(reason) => Error::corruption(&path, 0, reason),
     })?;
     if header.sequence != sequence {
-        let reason = format!("the file is named as segment {sequence} but holds {}", header.sequence);
+        let reason = format!("the file name says segment {sequence}, but the header says {}", header.sequence);
         return Err(Error::corruption(&path, 0, reason));
     }
     if header.file_bytes < DATA_START || header.file_bytes > MAX_SEGMENT_BYTES {
-        return Err(Error::corruption(&path, 0, format!("impossible length {}", header.file_bytes)));
+        return Err(Error::corruption(&path, 0, format!("invalid length {}", header.file_bytes)));
     }
     Ok(Arc::new(Segment { header, path, file }))
 }
@@ -154,7 +154,7 @@ struct Contents {
 /// Reads into the memory of the file before: fresh pages cost more than reading does.
 fn read_file(segment: &Segment, mut bytes: Vec<u8>) -> Result<Contents, Error> {
     // What the header declares is not believed where there is less.
-    let there = segment.file.len().map_err(Error::io("look at", &segment.path))?;
+    let there = segment.file.len().map_err(Error::io("get the size of", &segment.path))?;
     bytes.resize(segment.header.file_bytes.min(there) as usize, 0);
     let present = segment.file.read_at(&mut bytes, 0).map_err(Error::io("read", &segment.path))?;
     bytes[present..].fill(0);
@@ -206,12 +206,12 @@ impl Replay {
         }
         if segment.position(offset) != until {
             let reason =
-                format!("the log goes to {}, the next segment begins at {until}", segment.position(offset));
+                format!("the log ends at {}, but the next segment begins at {until}", segment.position(offset));
             return damaged(offset, reason);
         }
         if next.header.next_index != self.written.next_index {
             let reason = format!("the next segment begins with entry {:?}", next.header.next_index);
-            return damaged(offset, format!("{reason}, this one goes to {:?}", self.written.next_index));
+            return damaged(offset, format!("{reason}, but this one ends before {:?}", self.written.next_index));
         }
         Ok(())
     }
@@ -232,13 +232,13 @@ impl Replay {
                     return Err(Error::corruption(missing, 0, "the segment is missing"));
                 }
                 Found::Mark(_) => {
-                    check_after(segment, file, offset, SECTOR, "the log ends here")?;
+                    check_after(segment, file, offset, SECTOR, "end of log")?;
                     break;
                 }
                 Found::Bad { reason, bytes } => {
                     check_after(segment, file, offset, bytes, &reason)?;
                     let path = segment.path.display();
-                    tracing::info!(%path, offset, reason, "the log ends here; cutting off what a crash left");
+                    tracing::info!(%path, offset, reason, "reached the end of the log; truncating a torn write left by a crash");
                     break;
                 }
             }
@@ -285,7 +285,7 @@ impl Replay {
         }
         let missing: PathBuf = segment_path(dir, first_segment.saturating_sub(1));
         let reason = format!(
-            "the segment is missing: the log begins with entry {:?}, purged is only {:?}",
+            "the segment is missing: the log begins with entry {:?}, but is only purged up to {:?}",
             self.first_index,
             self.written.purged.map(|id| id.index)
         );
@@ -299,7 +299,7 @@ fn read_batch(segment: &Segment, bytes: &Bytes, offset: u64) -> Found {
     let bad = |reason: &str, bytes| Found::Bad { reason: reason.to_string(), bytes };
     let Some(header) = BatchHeader::decode(salt, position, &rest) else {
         let empty = rest.iter().take(SECTOR_BYTES).all(|&byte| byte == 0);
-        return bad(if empty { "nothing is written here" } else { "this is not a batch" }, SECTOR);
+        return bad(if empty { "unwritten space" } else { "invalid batch header" }, SECTOR);
     };
     if header.kind != BatchKind::Records {
         return Found::Mark(header.kind);
@@ -323,7 +323,7 @@ fn read_batch(segment: &Segment, bytes: &Bytes, offset: u64) -> Found {
         }
     }
     if records.len() != header.records as usize {
-        return bad("a batch has another number of records than its header says", header.stride());
+        return bad("the number of records in a batch does not match its header", header.stride());
     }
     Found::Batch { header, records }
 }
@@ -339,7 +339,7 @@ fn check_after(
 ) -> Result<(), Error> {
     if file.present < segment.header.file_bytes && offset + bytes > file.present {
         let reason =
-            format!("the file is cut off at {} of {} bytes", file.present, segment.header.file_bytes);
+            format!("the file is truncated at {} of {} bytes", file.present, segment.header.file_bytes);
         return Err(Error::corruption(&segment.path, offset, reason));
     }
     let mut later = offset + SECTOR;
@@ -347,7 +347,7 @@ fn check_after(
         let rest = &file.bytes[later as usize..];
         let header = BatchHeader::decode(segment.header.salt, segment.position(later), rest);
         if header.is_some_and(|header| header.synced > segment.position(offset)) {
-            let reason = format!("{reason}, but the log goes on at offset {later}");
+            let reason = format!("{reason}, but the log continues at offset {later}");
             return Err(Error::corruption(&segment.path, offset, reason));
         }
         later += SECTOR;
@@ -397,6 +397,6 @@ mod tests {
         let segment = open_segment(&ReadOnlyDisk, dir.path(), 1).expect("a header");
         assert_eq!(read_file(&segment, Vec::new()).expect("a file").bytes.len() as u64, DATA_START);
         let error = read_back(&ReadOnlyDisk, dir.path(), 0).err().expect("the file is cut off");
-        assert!(error.to_string().contains("cut off at 4096 of 1073741824"), "{error}");
+        assert!(error.to_string().contains("truncated at 4096 of 1073741824"), "{error}");
     }
 }

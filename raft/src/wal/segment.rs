@@ -44,7 +44,7 @@ impl Segment {
         let damaged = |reason: String| Error::corruption(&self.path, offset, reason);
         match decode_record(self.header.salt, self.position(offset), bytes, 0) {
             Ok((Record::Entry(entry), _)) => Ok(entry),
-            Ok(_) => Err(damaged("an entry was expected".to_string())),
+            Ok(_) => Err(damaged("expected an entry".to_string())),
             Err(reason) => Err(damaged(reason)),
         }
     }

@@ -171,7 +171,7 @@ impl Spares {
                 }
                 Err(error) => {
                     shared.health.report(Reporter::Spares, Some((&self.dir, &error)));
-                    tracing::warn!(%error, dir = %self.dir.display(), "cannot prepare a log segment");
+                    tracing::warn!(%error, dir = %self.dir.display(), "failed to preallocate a log segment");
                     if self.sleep(pause) {
                         return;
                     }

@@ -112,7 +112,7 @@ impl Writer {
     /// Keeps a batch that could not be written for a later turn.
     fn put_off(&mut self, batch: Batch, pause: Duration, error: &io::Error) -> Turn {
         let path = &self.tail.segment.path;
-        tracing::error!(%error, path = %path.display(), "cannot write to the log; trying again");
+        tracing::error!(%error, path = %path.display(), "failed to write to the log; retrying");
         // The first retry goes to another file and comes at once; only a
         // failure there is one of the disk.
         if !pause.is_zero() {
@@ -211,7 +211,7 @@ impl Writer {
         }
         if let Err(error) = self.release(&gone) {
             // They are removed by the next start.
-            tracing::warn!(%error, "cannot remove purged log segments");
+            tracing::warn!(%error, "failed to remove purged log segments");
         }
     }
 
@@ -237,7 +237,7 @@ impl Writer {
     fn finish(&mut self) {
         self.write_mark();
         if let Err(error) = self.tail.segment.file.sync() {
-            tracing::warn!(%error, "cannot sync the log's end mark");
+            tracing::warn!(%error, "failed to sync the log's end marker");
         }
     }
 }
@@ -248,7 +248,7 @@ fn write_kind(tail: &Tail, kind: BatchKind) {
     if tail.has_room(SECTOR_BYTES as u64) {
         let mark = encode_mark(kind, tail.segment.header.salt, tail.position());
         if let Err(error) = tail.segment.file.write_at(&mark, tail.offset) {
-            tracing::debug!(%error, "cannot write the log's end mark");
+            tracing::debug!(%error, "failed to write the log's end marker");
         }
     }
 }

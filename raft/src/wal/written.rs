@@ -33,7 +33,7 @@ impl Written {
             Record::Entry(entry) => {
                 let index = entry.id.index;
                 if let Some(expected) = self.next_index.filter(|&next| next != index) {
-                    return Err(format!("entry {index} where entry {expected} belongs"));
+                    return Err(format!("found entry {index}, expected entry {expected}"));
                 }
                 self.locations.push_back(location);
                 self.next_index = Some(index + 1);

@@ -27,7 +27,7 @@ async fn a_snapshot_without_room_waits_and_the_member_stays() {
     cluster.boot(late).await;
     let node = cluster.node(late).clone();
     until("the member to say what it lacks", || {
-        node.status().errors.iter().any(|error| error.contains("cannot be written"))
+        node.status().errors.iter().any(|error| error.contains("failed to write the"))
     })
     .await;
     assert!(node.ended().borrow().is_none(), "it stays up");
@@ -209,7 +209,7 @@ async fn a_leader_whose_log_fails_says_why_and_raises_no_alarm() {
     let _ = put(&node, "k", "v").await;
     until("the fault", || node.storage_fault().is_some()).await;
     let errors = node.status().errors;
-    assert!(errors.iter().any(|error| error.contains("the log cannot be written")), "{errors:?}");
+    assert!(errors.iter().any(|error| error.contains("failed to write the log")), "{errors:?}");
     let leader = cluster.node(cluster.leader_other_than(Some(failing)).await).clone();
     let revision = put(&leader, "meanwhile", "v").await.unwrap();
     assert!(leader.status().alarms.is_empty());

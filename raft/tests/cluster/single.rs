@@ -74,7 +74,7 @@ async fn a_peers_unknown_command_stays_out_of_the_log() {
     let Some(Answer::Write(replies)) = &reply.answer else { panic!("{reply:?}") };
     let refused = replies.replies[0].reply.as_ref();
     assert!(
-        matches!(refused, Some(write_reply::Reply::Error(error)) if error.text.contains("does not know"))
+        matches!(refused, Some(write_reply::Reply::Error(error)) if error.text.contains("not supported by this version"))
     );
     put(node, "a", "2").await.unwrap();
     assert_eq!(get(node, "a", false).await.unwrap().as_deref(), Some("2"));

@@ -8,7 +8,7 @@ pub enum Error {
     #[error("{0}")]
     Refused(String),
     /// A snapshot is not what it was when it was made.
-    #[error("{name} is damaged: {what}")]
+    #[error("{name} is corrupt: {what}")]
     Damaged {
         /// Which one.
         name: String,
@@ -24,7 +24,7 @@ pub enum Error {
         what: String,
     },
     /// The store that was to be saved.
-    #[error("the store: {0}")]
+    #[error("store error: {0}")]
     Store(#[from] skiff_store::Error),
 }
 

@@ -58,7 +58,7 @@ impl Notes {
             return Ok(None);
         }
         let notes: Self = serde_json::from_slice(notes)
-            .map_err(|e| Error::damaged(name, format_args!("its notes: {e}")))?;
+            .map_err(|e| Error::damaged(name, format_args!("invalid snapshot metadata: {e}")))?;
         if notes.format > FORMAT {
             return Err(Error::Refused(format!(
                 "{name} was written in format {} by a newer skiff; this one reads up to {FORMAT}",

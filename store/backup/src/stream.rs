@@ -59,7 +59,7 @@ impl Incoming {
 impl Read for Incoming {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         while self.piece.is_empty() && !self.ended {
-            let given_up = || Err(Error::place("the snapshot", "who read it gave up"));
+            let given_up = || Err(Error::place("snapshot stream", "the reader was canceled"));
             match self.pieces.blocking_recv().unwrap_or_else(given_up).map_err(io::Error::other)? {
                 Some(piece) => self.piece = piece,
                 None => self.ended = true,
@@ -92,7 +92,7 @@ pub(crate) fn pipe() -> (Outgoing, ByteStream) {
             Some(Ok(Some(piece))) => Some((Ok(piece), Some(sent))),
             Some(Ok(None)) => None,
             Some(Err(error)) => Some((Err(error), None)),
-            None => Some((Err(Error::place("the snapshot", "who wrote it gave up")), None)),
+            None => Some((Err(Error::place("snapshot stream", "the writer was canceled")), None)),
         }
     });
     (Outgoing { pieces, buffer: BytesMut::new() }, Box::pin(stream))

@@ -63,7 +63,7 @@ pub(crate) fn compared(content: ByteStream, info: &Info) -> ByteStream {
             let found = summing.finish();
             compare(&info, &found.parts)?;
             if found.size != info.size {
-                let what = format!("it has {} bytes where {} were written", found.size, info.size);
+                let what = format!("size mismatch: found {} bytes, expected {}", found.size, info.size);
                 return Err(Error::damaged(&info.location, what));
             }
             return Ok(None);
@@ -85,7 +85,7 @@ fn compare(info: &Info, found: &[String]) -> Result<()> {
     match differs {
         Some(part) => {
             let from = part * Info::SUMMED;
-            let what = format!("its bytes from {from} on are not those that were written");
+            let what = format!("checksum mismatch from offset {from}");
             Err(Error::damaged(&info.location, what))
         }
         None => Ok(()),

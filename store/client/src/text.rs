@@ -16,7 +16,7 @@ pub fn metrics() -> Response {
     let mut text = Vec::new();
     let encoder = TextEncoder::new();
     if let Err(error) = encoder.encode(&prometheus::gather(), &mut text) {
-        return plain(StatusCode::INTERNAL_SERVER_ERROR, format!("encode metrics: {error}\n"));
+        return plain(StatusCode::INTERNAL_SERVER_ERROR, format!("failed to encode metrics: {error}\n"));
     }
     ([(CONTENT_TYPE, encoder.format_type())], text).into_response()
 }

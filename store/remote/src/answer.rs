@@ -154,7 +154,7 @@ async fn keep_alive(
     let requests = stream::iter([request]).chain(stream::pending());
     let mut answers = LeaseClient::new(service).lease_keep_alive(requests).await?.into_inner();
     let answer = answers.message().await?;
-    answer.map(Response::new).ok_or_else(|| Status::unavailable("the stream ended without an answer"))
+    answer.map(Response::new).ok_or_else(|| Status::unavailable("the stream ended without a response"))
 }
 
 /// Changes users and roles; answers the revision.

@@ -118,7 +118,7 @@ impl Client {
             let status = match timeout_at(end, call(self.service(ask, token.clone()))).await {
                 Ok(Ok(answer)) => return Ok(self.taken(answer.into_inner())),
                 Ok(Err(status)) => status,
-                Err(_) => Status::deadline_exceeded("no answer in time"),
+                Err(_) => Status::deadline_exceeded("timed out waiting for a response"),
             };
             if is_stale(&status) && ask.own && logins < MAX_LOGINS {
                 logins += 1;
@@ -129,7 +129,7 @@ impl Client {
             if next >= deadline || !may_repeat(&status, ask) {
                 return Err(error_of(&status));
             }
-            tracing::debug!(%status, "a call to the etcd is made again");
+            tracing::debug!(%status, "retrying an etcd request");
             tokio::time::sleep_until(next).await;
             pause = (pause * 2).min(LONGEST_PAUSE);
         }
@@ -193,7 +193,7 @@ impl Client {
                 Err(status) => return Err(error_of(&status)),
             };
             let token = token.map(|token| token.parse());
-            let token = token.transpose().map_err(|_| Error::Other("the etcd's token is no text".into()))?;
+            let token = token.transpose().map_err(|_| Error::Other("etcd returned an invalid auth token".into()))?;
             *self.token.lock() = token;
             Ok(())
         };

@@ -24,7 +24,7 @@ impl Cluster for RemoteStore {
         let request = pb::MemberAddRequest { peer_ur_ls: peer_urls, is_learner };
         let reply: pb::MemberAddResponse = call!(self.client(), CHANGE, ClusterClient.member_add(request))?;
         let added =
-            reply.member.ok_or_else(|| Error::Other("the etcd does not tell whom it added".into()))?;
+            reply.member.ok_or_else(|| Error::Other("etcd did not return the added member".into()))?;
         Ok((added, reply.members))
     }
 

@@ -18,10 +18,10 @@ pub(crate) fn error_of(status: &Status) -> Error {
         Code::DataLoss => Error::Corruption(text.to_owned()),
         Code::DeadlineExceeded => NodeError::Timeout.into(),
         Code::Unavailable | Code::Cancelled | Code::Aborted | Code::Internal => {
-            tracing::debug!(%status, "the outcome of a call is not known");
+            tracing::debug!(%status, "the outcome of an etcd request is unknown");
             NodeError::TimeoutConnectionLost.into()
         }
-        _ => Error::Other(format!("the etcd answered: {text} ({:?})", status.code())),
+        _ => Error::Other(format!("etcd returned an error: {text} ({:?})", status.code())),
     }
 }
 

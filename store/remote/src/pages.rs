@@ -111,7 +111,7 @@ impl Answer for Begun {
 async fn begin(service: Service) -> Result<Response<Begun>, Status> {
     let mut client = MaintenanceClient::new(service).max_decoding_message_size(MAX_MESSAGE);
     let mut rest = client.snapshot(pb::SnapshotRequest {}).await?.into_inner();
-    let first = rest.message().await?.ok_or_else(|| Status::unavailable("the snapshot has no beginning"))?;
+    let first = rest.message().await?.ok_or_else(|| Status::unavailable("the snapshot stream is empty"))?;
     Ok(Response::new(Begun { first, rest }))
 }
 

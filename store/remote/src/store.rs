@@ -92,7 +92,7 @@ async fn look(client: Client, interval: Duration) {
         match status {
             Ok(status) => client.known.status(status),
             Err(error) => {
-                tracing::debug!(%error, "no member tells its status");
+                tracing::debug!(%error, "no member returned its status");
                 client.known.leader(0);
             }
         }
@@ -159,10 +159,10 @@ impl Store for RemoteStore {
     /// As the etcd gives it: without notes.
     async fn snapshot(&self, spec: SnapshotSpec) -> Result<SnapshotStream> {
         if spec.since.is_some() {
-            return Err(Error::Other("an etcd elsewhere gives whole snapshots, no increments".to_owned()));
+            return Err(Error::Other("an external etcd does not support incremental snapshots".to_owned()));
         }
         if spec.format != skiff_store::SnapshotFormat::Etcd {
-            return Err(Error::Other("an etcd elsewhere gives snapshots in its own form".to_owned()));
+            return Err(Error::Other("an external etcd only provides snapshots in etcd's format".to_owned()));
         }
         pages::snapshot(&self.client).await
     }

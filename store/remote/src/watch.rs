@@ -77,7 +77,7 @@ impl Watch {
             match self.follow(feed).await {
                 ControlFlow::Break(last) => return feed.push(last).await,
                 ControlFlow::Continue(reason) => {
-                    tracing::debug!(%reason, next = self.next, "a watch broke and is started again");
+                    tracing::debug!(%reason, next = self.next, "watch failed; restarting it");
                 }
             }
             if self.next > before {
@@ -159,7 +159,7 @@ impl Watch {
         let service = self.client.streams(ASK);
         let mut client = WatchClient::new(service).max_decoding_message_size(MAX_MESSAGE);
         let answers = timeout_at(Instant::now() + BEGIN, client.watch(Box::pin(outgoing))).await;
-        let answers = answers.map_err(|_| Status::deadline_exceeded("no answer to a watch"))??;
+        let answers = answers.map_err(|_| Status::deadline_exceeded("no response to a watch request"))??;
         Ok(Stream { requests, answers: answers.into_inner() })
     }
 
@@ -214,7 +214,7 @@ impl Watch {
         // Some versions put the code before the text.
         let reason = answer.cancel_reason.rsplit(" desc = ").next().unwrap_or_default();
         let error =
-            known(reason).unwrap_or_else(|| Error::Other(format!("the etcd ended the watch: {reason}")));
+            known(reason).unwrap_or_else(|| Error::Other(format!("etcd canceled the watch: {reason}")));
         self.refused(error).await
     }
 

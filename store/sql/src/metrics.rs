@@ -36,21 +36,21 @@ pub(crate) static METRICS: LazyLock<Metrics> = LazyLock::new(|| Metrics {
     )),
     batch: registered(histogram(
         "skiff_sql_batch_commands",
-        "Commands committed together",
+        "Number of commands per commit",
         prometheus::exponential_buckets(1.0, 2.0, 11),
     )),
     retries: registered(counters(
         "kine_insert_errors_total",
-        "Total number of writes that the database refused",
+        "Total number of writes that the database rejected",
         &["retriable"],
     )),
-    reloads: registered(counter("skiff_sql_replica_loads_total", "Times the replica was filled anew")),
+    reloads: registered(counter("skiff_sql_replica_loads_total", "Total number of replica reloads")),
     adopted: registered(counter(
         "skiff_sql_adopted_rows_total",
-        "Rows of other programs that were taken over",
+        "Total number of rows adopted from other programs",
     )),
     reachable: registered(
-        IntGauge::new("skiff_sql_database_reachable", "1 while the database answers")
+        IntGauge::new("skiff_sql_database_reachable", "Whether the database is reachable. 1 if it is, 0 otherwise")
             .expect("a valid metric"),
     ),
 });

@@ -208,7 +208,7 @@ impl Store for SqlStore {
             Write::Alarm(request) => Op::Alarm(request),
             Write::Auth(change) => Op::Auth(change),
             Write::Authenticate(request) => Op::Authenticate(request),
-            _ => return Err(Error::Other("a change that the SQL store does not know".into())),
+            _ => return Err(Error::Other("change is not supported by the SQL store".into())),
         };
         self.propose(caller, op).await
     }

@@ -82,7 +82,7 @@ impl Meta {
             let second = page.as_ref().and_then(Meta::decode).filter(|meta| meta.page_size == size);
             newest = newest.into_iter().chain(second).max_by_key(|meta| meta.transaction);
         }
-        newest.ok_or_else(|| damaged("it is none, or its first pages are damaged"))
+        newest.ok_or_else(|| damaged("not a bbolt database, or its meta pages are corrupt"))
     }
 }
 

@@ -52,18 +52,18 @@ pub(super) struct Page {
 impl Page {
     /// Of all bytes of a page.
     pub(super) fn new(id: u64, bytes: Bytes) -> Result<Self> {
-        let header = Header::decode(&bytes).ok_or_else(|| damaged(format_args!("page {id} is cut off")))?;
+        let header = Header::decode(&bytes).ok_or_else(|| damaged(format_args!("page {id} is truncated")))?;
         let branch = match header.flags {
             BRANCH => true,
             LEAF => false,
-            flags => return Err(damaged(format_args!("page {id} is of kind {flags:#x}, not of a tree"))),
+            flags => return Err(damaged(format_args!("page {id} has flags {flags:#x}, expected a branch or leaf page"))),
         };
         if header.id != id {
-            return Err(damaged(format_args!("page {id} calls itself {}", header.id)));
+            return Err(damaged(format_args!("page {id} has id {} in its header", header.id)));
         }
         let count = usize::from(header.count);
         if HEADER + count * ELEMENT > bytes.len() {
-            return Err(damaged(format_args!("page {id} has no room for its {count} elements")));
+            return Err(damaged(format_args!("page {id} is too small for its {count} elements")));
         }
         Ok(Self { id, branch, count, bytes })
     }
@@ -87,7 +87,7 @@ impl Page {
             0 => Value::Bytes(value),
             IS_BUCKET => Value::Bucket(self.bucket(index, value)?),
             flags => {
-                return Err(damaged(format_args!("page {}: element {index} is of kind {flags:#x}", self.id)));
+                return Err(damaged(format_args!("page {}: element {index} has invalid flags {flags:#x}", self.id)));
             }
         };
         Ok(Item { key, value })
@@ -95,7 +95,7 @@ impl Page {
 
     fn bucket(&self, index: usize, mut value: Bytes) -> Result<Bucket> {
         if value.len() < BUCKET_HEADER {
-            return Err(damaged(format_args!("page {}: the bucket of element {index} is cut off", self.id)));
+            return Err(damaged(format_args!("page {}: the bucket of element {index} is truncated", self.id)));
         }
         let root = value.get_u64_le();
         value.advance(8);
@@ -106,13 +106,13 @@ impl Page {
     fn element(&self, index: usize) -> Result<(usize, &[u8])> {
         let start = HEADER + index * ELEMENT;
         let element = self.bytes.get(start..start + ELEMENT).filter(|_| index < self.count);
-        Ok((start, element.ok_or_else(|| damaged(format_args!("page {}: no element {index}", self.id)))?))
+        Ok((start, element.ok_or_else(|| damaged(format_args!("page {}: element {index} not found", self.id)))?))
     }
 
     fn part(&self, index: usize, at: u64, len: u32) -> Result<Bytes> {
         let end = at + u64::from(len);
         if end > self.bytes.len() as u64 {
-            return Err(damaged(format_args!("page {}: element {index} reaches beyond it", self.id)));
+            return Err(damaged(format_args!("page {}: element {index} extends beyond the page", self.id)));
         }
         Ok(self.bytes.slice(at as usize..end as usize))
     }

@@ -60,7 +60,7 @@ impl Database {
     pub fn open(file: File, len: u64) -> Result<Self> {
         let meta = Meta::find(&file, len)?;
         if meta.pages.checked_mul(u64::from(meta.page_size)).is_none_or(|bytes| bytes > len) {
-            return Err(damaged(format_args!("it has {} pages and {len} bytes: it is cut off", meta.pages)));
+            return Err(damaged(format_args!("truncated: {} pages do not fit in {len} bytes", meta.pages)));
         }
         Ok(Self { file, meta })
     }
@@ -128,7 +128,7 @@ impl Database {
 
     fn page(&self, id: u64) -> Result<Page> {
         if id < 2 || id >= self.meta.pages {
-            return Err(damaged(format_args!("page {id} is none of its {}", self.meta.pages)));
+            return Err(damaged(format_args!("page {id} is out of range ({} pages)", self.meta.pages)));
         }
         let size = u64::from(self.meta.page_size);
         let mut header = [0; HEADER];
@@ -136,7 +136,7 @@ impl Database {
         let overflow = Header::decode(&header).map_or(0, |header| u64::from(header.overflow));
         let len = (overflow + 1) * size;
         if overflow >= self.meta.pages - id || len > MAX_PAGE_BYTES {
-            return Err(damaged(format_args!("page {id} goes on in {overflow} pages")));
+            return Err(damaged(format_args!("page {id} has an invalid overflow of {overflow} pages")));
         }
         let mut bytes = vec![0; len as usize];
         self.file.read_exact_at(&mut bytes, id * size).map_err(io_failed)?;
@@ -170,7 +170,7 @@ impl Cursor<'_> {
                 // Without this, a few pages that lead to each other and to no
                 // key would be walked for ever.
                 if page.count == 0 && (page.branch || depth > 1) {
-                    return Err(damaged("a page of a tree has no elements"));
+                    return Err(damaged("a tree page has no elements"));
                 }
                 self.levels.pop();
             } else if !page.branch {

@@ -165,7 +165,7 @@ fn what_is_not_what_was_measured_is_an_error() {
     let measured = Layout::of(|out| tell(&[("key".to_owned(), many(100))].into(), out)).unwrap();
     let other = [("key".to_owned(), many(200))].into();
     let error = measured.write(&mut std::io::sink(), |out| tell(&other, out)).unwrap_err();
-    assert!(error.to_string().contains("otherwise"), "{error}");
+    assert!(error.to_string().contains("changed between"), "{error}");
 }
 
 #[test]
@@ -178,7 +178,7 @@ fn the_newer_meta_page_counts_and_a_damaged_one_does_not() {
         assert_eq!(read(file_of(&bytes)).unwrap(), buckets, "meta page {page} damaged");
         bytes[(1 - page) * 4096 + 40] ^= 1;
         let error = read(file_of(&bytes)).unwrap_err().to_string();
-        assert!(error.contains("first pages are damaged"), "{error}");
+        assert!(error.contains("meta pages are corrupt"), "{error}");
     }
 }
 
@@ -186,7 +186,7 @@ fn the_newer_meta_page_counts_and_a_damaged_one_does_not() {
 fn a_file_that_is_cut_off_is_refused() {
     let whole = bytes_of(written(&[("key".to_owned(), many(1000))].into()));
     let error = read(file_of(&whole[..whole.len() - 1])).unwrap_err().to_string();
-    assert!(error.contains("cut off"), "{error}");
+    assert!(error.contains("truncated"), "{error}");
 }
 
 /// The page of the first element of a branch.

@@ -46,7 +46,7 @@ impl Layout {
         }
         match Writer::run(Some(out), tell)? == *self {
             true => Ok(()),
-            false => Err(Error::Other("a bbolt file was told otherwise than it was measured".to_owned())),
+            false => Err(Error::Other("the contents of a bbolt file changed between the sizing pass and the write pass".to_owned())),
         }
     }
 }

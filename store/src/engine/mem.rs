@@ -61,7 +61,7 @@ impl MemEngine {
     /// cannot be read or a newer version wrote it.
     pub fn open_checkpoint(dir: &Path) -> Result<Self> {
         let path = dir.join(FILE);
-        let bytes = fs::read(&path).map_err(|e| Error::Storage(format!("read {}: {e}", path.display())))?;
+        let bytes = fs::read(&path).map_err(|e| Error::Storage(format!("failed to read {}: {e}", path.display())))?;
         State::decode(&bytes).map(Self::with).map_err(|fault| match fault {
             Fault::Damaged(what) => Error::Corruption(format!("{}: {what}", path.display())),
             Fault::Newer(version) => Error::Storage(format!(
@@ -100,7 +100,7 @@ impl Engine for MemEngine {
 
     fn checkpoint(&self, dir: &Path) -> Result<()> {
         let state = self.now.read().clone();
-        state.save(dir).map_err(|e| Error::Storage(format!("checkpoint to {}: {e}", dir.display())))
+        state.save(dir).map_err(|e| Error::Storage(format!("failed to write a checkpoint to {}: {e}", dir.display())))
     }
 
     fn reclaim(&self) -> Result<()> {
@@ -206,7 +206,7 @@ impl State {
     }
 
     fn decode_entries(mut rest: &[u8]) -> Result<Self, Fault> {
-        let short = |_| Fault::Damaged("an entry is cut off");
+        let short = |_| Fault::Damaged("truncated entry");
         let mut builders = Cf::ALL.map(|_| Builder::new());
         let mut state = State::default();
         loop {
@@ -215,11 +215,11 @@ impl State {
                 break;
             }
             let builder =
-                builders.get_mut(usize::from(family)).ok_or(Fault::Damaged("no such column family"))?;
+                builders.get_mut(usize::from(family)).ok_or(Fault::Damaged("unknown column family"))?;
             let key_len = rest.try_get_u32_le().map_err(short)? as usize;
             let value_len = rest.try_get_u32_le().map_err(short)? as usize;
             let (entry, after) =
-                rest.split_at_checked(key_len + value_len).ok_or(Fault::Damaged("an entry is cut off"))?;
+                rest.split_at_checked(key_len + value_len).ok_or(Fault::Damaged("truncated entry"))?;
             let (key, value) = entry.split_at(key_len);
             let (key, value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
             builder.push(key, value).map_err(|_| Fault::Damaged("keys out of order"))?;

@@ -170,7 +170,7 @@ impl RocksEngine {
             for (start, end) in starts.zip(ends) {
                 self.db.compact_range_cf_opt(family(&self.db, cf)?, start, end, &options);
                 if self.background_errors() > failed_before {
-                    let failed = Error::Storage(format!("reclaim {}: compaction failed", cf.name()));
+                    let failed = Error::Storage(format!("failed to reclaim space in {}: compaction failed", cf.name()));
                     return Err(self.or_failure(failed));
                 }
                 done += 1;
@@ -379,7 +379,7 @@ fn is_vacant(dir: &Path) -> Result<bool> {
     match std::fs::read_dir(dir) {
         Ok(mut entries) => Ok(entries.next().is_none()),
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(true),
-        Err(e) => Err(Error::Storage(format!("read {}: {e}", dir.display()))),
+        Err(e) => Err(Error::Storage(format!("failed to read {}: {e}", dir.display()))),
     }
 }
 
@@ -393,7 +393,7 @@ fn create(dir: &Path, options: &RocksOptions) -> Result<()> {
         Some(parent) if parent != Path::new("") => parent.to_path_buf(),
         _ => PathBuf::from("."),
     };
-    let io = |e: std::io::Error| Error::Storage(format!("create {}: {e}", dir.display()));
+    let io = |e: std::io::Error| Error::Storage(format!("failed to create {}: {e}", dir.display()));
     std::fs::create_dir_all(&parent).map_err(io)?;
     if new.exists() {
         std::fs::remove_dir_all(&new).map_err(io)?;

@@ -84,17 +84,17 @@ pub fn fill_chain(chain: &[EtcdSnapshot], until: Option<i64>, engine: Arc<dyn En
 
 /// The snapshots that `until` needs, and the last of them.
 fn needed(chain: &[EtcdSnapshot], until: Option<i64>) -> Result<(&[EtcdSnapshot], &EtcdSnapshot)> {
-    let [whole, ..] = chain else { return Err(refused("there is no snapshot")) };
+    let [whole, ..] = chain else { return Err(refused("no snapshot was given")) };
     if let Some(since) = whole.since() {
         return Err(refused(format_args!(
-            "the snapshot holds only what changed after revision {since}: what it goes on from is missing"
+            "the snapshot is incremental from revision {since}, and its base snapshot is missing"
         )));
     }
     for (before, after) in chain.iter().zip(&chain[1..]) {
         if after.since() != Some(before.revision()) {
-            let begins = after.since().map_or("is a whole one".into(), |since| format!("begins at {since}"));
+            let begins = after.since().map_or("is a full snapshot".into(), |since| format!("begins at {since}"));
             return Err(refused(format_args!(
-                "the snapshots do not follow each other: one ends at revision {}, the next one {begins}",
+                "the snapshots are not consecutive: one ends at revision {}, the next one {begins}",
                 before.revision()
             )));
         }
@@ -103,7 +103,7 @@ fn needed(chain: &[EtcdSnapshot], until: Option<i64>) -> Result<(&[EtcdSnapshot]
         None => chain.len(),
         Some(until) if until < whole.compact_revision().max(1) => {
             return Err(refused(format_args!(
-                "revision {until} had been compacted: the snapshots go back to revision {}",
+                "revision {until} has been compacted: the oldest revision in the snapshots is {}",
                 whole.compact_revision().max(1)
             )));
         }
@@ -112,7 +112,7 @@ fn needed(chain: &[EtcdSnapshot], until: Option<i64>) -> Result<(&[EtcdSnapshot]
     let newest = chain[chain.len() - 1].revision();
     let needed = chain.get(..count).and_then(|needed| Some((needed, needed.last()?)));
     needed.ok_or_else(|| {
-        refused(format_args!("the snapshots end at revision {newest}, before the one asked for"))
+        refused(format_args!("the snapshots end at revision {newest}, before the requested revision"))
     })
 }
 
@@ -136,7 +136,7 @@ impl EtcdSnapshot {
                 return Err(damaged(format_args!("revision {}.{} is out of order", at.main, at.sub)));
             }
             told.last = Some(at);
-            let kv: KeyValue = decode(value.clone(), "a version of a key")?;
+            let kv: KeyValue = decode(value.clone(), "a key version")?;
             let empty = kv.key.is_empty() && (deleted || kv == KeyValue::default());
             if at.main > until || empty {
                 // Too new; or only there so that etcd knows the revision, as ours and those that
@@ -145,7 +145,7 @@ impl EtcdSnapshot {
             }
             if kv.key.is_empty() || (!deleted && kv.mod_revision != at.main) {
                 return Err(damaged(format_args!(
-                    "revision {}.{} holds a change of key {:?} of revision {}",
+                    "revision {}.{} contains a change to key {:?} with mod revision {}",
                     at.main,
                     at.sub,
                     String::from_utf8_lossy(&kv.key),
@@ -174,11 +174,11 @@ impl EtcdSnapshot {
                 stored.auth_enabled = match value[..] {
                     [0] => false,
                     [1] => true,
-                    _ => return Err(damaged("it does not say whether auth is on")),
+                    _ => return Err(damaged("invalid authEnabled value")),
                 };
             } else if key == entry::AUTH_REVISION {
                 let number = value[..].try_into().map(u64::from_be_bytes);
-                stored.auth_revision = number.map_err(|_| damaged("the auth revision is no number"))?;
+                stored.auth_revision = number.map_err(|_| damaged("the auth revision is not a number"))?;
             }
             Ok(())
         })?;
@@ -212,7 +212,7 @@ fn role(role: authpb::Role) -> Result<StoredRole> {
 
 fn text(bytes: &[u8], what: &str) -> Result<String> {
     let text = std::str::from_utf8(bytes).ok().filter(|text| !text.is_empty());
-    text.map(str::to_owned).ok_or_else(|| damaged(format_args!("{what} is called {bytes:02x?}")))
+    text.map(str::to_owned).ok_or_else(|| damaged(format_args!("{what} has invalid name {bytes:02x?}")))
 }
 
 fn refused(what: impl std::fmt::Display) -> Error {

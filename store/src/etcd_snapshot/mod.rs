@@ -78,7 +78,7 @@ mod entry {
 }
 
 fn io_failed(error: std::io::Error) -> Error {
-    Error::Storage(format!("etcd's snapshot: {error}"))
+    Error::Storage(format!("etcd snapshot: {error}"))
 }
 
 /// The SHA-256 of the first `len` bytes of a file.

@@ -55,7 +55,7 @@ impl EtcdSnapshot {
     pub fn open(file: File, checksum: Checksum) -> Result<Self> {
         if native_snapshot::is_native(&file) {
             return Err(Error::Other(
-                "this is a native snapshot; `skiff etcd util snapshot export` makes one in etcd's form of it"
+                "this is a native snapshot; convert it to etcd's format with `skiff etcd util snapshot export`"
                     .into(),
             ));
         }
@@ -115,7 +115,7 @@ impl EtcdSnapshot {
         let mut buckets = self.database.buckets()?;
         while let Some(item) = buckets.next()? {
             let Value::Bucket(found) = item.value else {
-                return Err(damaged(format_args!("{:?} is no bucket", String::from_utf8_lossy(&item.key))));
+                return Err(damaged(format_args!("{:?} is not a bucket", String::from_utf8_lossy(&item.key))));
             };
             summary.hash = crc32c::crc32c_append(summary.hash, &item.key);
             let holds_versions = item.key == bucket::KEY.as_bytes();
@@ -138,7 +138,7 @@ impl EtcdSnapshot {
     fn read_own(&mut self) -> Result<()> {
         let (mut format, mut since, mut notes) = (0, None, Bytes::new());
         self.each(bucket::OWN, |key, value| {
-            let number = || value[..].try_into().map_err(|_| damaged("a number of skiff's is cut off"));
+            let number = || value[..].try_into().map_err(|_| damaged("truncated number in skiff's metadata"));
             match &key[..] {
                 entry::FORMAT => format = i64::from_be_bytes(number()?),
                 entry::SINCE => since = Some(i64::from_be_bytes(number()?)),
@@ -158,7 +158,7 @@ impl EtcdSnapshot {
 
     fn read_revisions(&mut self) -> Result<()> {
         let versions = self.database.bucket(bucket::KEY.as_bytes())?;
-        let versions = versions.ok_or_else(|| damaged("it has no bucket \"key\": it is no etcd's"))?;
+        let versions = versions.ok_or_else(|| damaged("bucket \"key\" not found: not an etcd database"))?;
         let newest = self.database.last_key(&versions)?;
         let newest = newest.map_or(Ok(0), |key| revision(&key).map(|(at, _)| at.main))?;
         let mut compacted = -1;
@@ -170,7 +170,7 @@ impl EtcdSnapshot {
             Ok(())
         })?;
         if self.since.is_some_and(|since| since < compacted) {
-            return Err(damaged("some of the changes it is to hold had been compacted"));
+            return Err(damaged("some of the changes that it should contain have been compacted"));
         }
         self.compact_revision = compacted;
         // A store begins at 1; where all newer ones were deleted and compacted, the
@@ -185,7 +185,7 @@ impl EtcdSnapshot {
         let mut entries = self.database.cursor(&found)?;
         while let Some(item) = entries.next()? {
             let Value::Bytes(value) = item.value else {
-                return Err(damaged(format_args!("bucket {name:?} holds a bucket")));
+                return Err(damaged(format_args!("bucket {name:?} contains a nested bucket")));
             };
             visit(item.key, value)?;
         }
@@ -213,8 +213,8 @@ pub(crate) fn compare_with(
     let (database, has_checksum) = database_len(file)?;
     if !has_checksum {
         return Err(Error::Corruption(
-            "snapshot missing hash but --skip-hash-check=false: the file is cut off, or was copied from a data \
-             directory"
+            "snapshot missing hash but --skip-hash-check=false: the file is truncated, or was copied from a \
+             data directory"
                 .to_owned(),
         ));
     }
@@ -222,13 +222,13 @@ pub(crate) fn compare_with(
     file.read_exact_at(&mut expected, database).map_err(io_failed)?;
     match expected == sum(database)? {
         true => Ok(()),
-        false => Err(Error::Corruption("the snapshot's checksum does not fit its contents".to_owned())),
+        false => Err(Error::Corruption("the snapshot's checksum does not match its contents".to_owned())),
     }
 }
 
 /// The change that a key of the bucket `key` names, and whether it is a deletion.
 pub(super) fn revision(key: &[u8]) -> Result<(Revision, bool)> {
-    Revision::decode(key).ok_or_else(|| damaged(format_args!("{key:02x?} is no revision")))
+    Revision::decode(key).ok_or_else(|| damaged(format_args!("invalid revision {key:02x?}")))
 }
 
 pub(super) fn decode<M: Message + Default>(bytes: Bytes, what: &str) -> Result<M> {
@@ -236,5 +236,5 @@ pub(super) fn decode<M: Message + Default>(bytes: Bytes, what: &str) -> Result<M
 }
 
 pub(super) fn damaged(what: impl std::fmt::Display) -> Error {
-    Error::Corruption(format!("etcd's snapshot: {what}"))
+    Error::Corruption(format!("etcd snapshot: {what}"))
 }

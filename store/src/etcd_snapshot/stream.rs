@@ -71,7 +71,7 @@ pub(crate) async fn stream(mvcc: Arc<Mvcc>, turns: &Turns, spec: SnapshotSpec) -
         drop(turn);
     });
     let (size, revision) =
-        begun.await.map_err(|_| Error::Other("writing a snapshot ended early".into()))??;
+        begun.await.map_err(|_| Error::Other("the snapshot writer stopped early".into()))??;
     Ok(SnapshotStream { size, revision, chunks: Box::pin(Chunks { stream, left: size }) })
 }
 
@@ -90,7 +90,7 @@ fn contents(mvcc: &Mvcc, wanted: Weak<()>, spec: &SnapshotSpec) -> Result<Taken>
     let revision = chronicle.stored().revision;
     if spec.format == SnapshotFormat::Native {
         if spec.since.is_some() {
-            return Err(Error::Other("a native snapshot is always a whole one".into()));
+            return Err(Error::Other("a native snapshot cannot be incremental".into()));
         }
         let files = Checkpoint::of(chronicle.engine.as_ref())?;
         return Ok(Taken { size: files.size(), revision, write: Box::new(move |out| files.write(out)) });
@@ -193,5 +193,5 @@ impl Stream for Chunks {
 }
 
 fn ended_early() -> Error {
-    Error::Other("a snapshot ended early: its reader took too long".to_owned())
+    Error::Other("snapshot aborted: timed out waiting for its reader".to_owned())
 }

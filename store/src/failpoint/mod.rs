@@ -34,7 +34,7 @@ pub fn is_planted(bug: Bug) -> bool {
 /// Ends the process without a word to anybody else.
 #[cfg(debug_assertions)]
 fn end_here(point: Point) {
-    tracing::warn!(failpoint = point.name(), "ended here, as told by FAILPOINTS");
+    tracing::warn!(failpoint = point.name(), "exiting at a failpoint set in FAILPOINTS");
     let own = rustix::process::getpid();
     if rustix::process::kill_process(own, rustix::process::Signal::KILL).is_err() {
         std::process::abort();
@@ -55,7 +55,7 @@ pub fn configure(text: &str) -> Result<(), String> {
         let points = Point::ALL.iter().map(|point| point.name());
         let names: Vec<&str> = points.chain(Bug::ALL.iter().map(|bug| bug.name())).collect();
         if !names.contains(&name) {
-            return Err(format!("FAILPOINTS: there is no place {name:?}, but {}", names.join(", ")));
+            return Err(format!("FAILPOINTS: unknown failpoint {name:?}; valid failpoints: {}", names.join(", ")));
         }
         fail::cfg(name, actions).map_err(|error| format!("FAILPOINTS: {part:?}: {error}"))?;
     }

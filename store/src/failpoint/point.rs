@@ -23,18 +23,18 @@ macro_rules! points {
 }
 
 points! {
-    WalWritten "wal-written" "A batch is in the file of the log, and not synced.",
-    WalSynced "wal-synced" "A batch of the log is durable, and nobody knows.",
-    SegmentWritten "segment-written" "A new segment of the log is durable, and has no name yet.",
-    SegmentNamed "segment-named" "A new segment of the log has its name, which is not durable.",
-    StateWritten "state-written" "Entries are in the state, and nobody was answered.",
-    StateFlushed "state-flushed" "The state is durable, and the log below it not purged.",
-    SnapshotMoved "snapshot-moved" "A received snapshot is in its place, and the old state still counts.",
-    SnapshotCurrent "snapshot-current" "A received snapshot counts as the state, and the old one is there too.",
-    CompactionStep "compaction-step" "A part of the history was removed, and nobody knows.",
-    LeaseExpired "lease-expired" "Leases have run out, and are not revoked.",
+    WalWritten "wal-written" "A batch is written to the WAL, but not synced.",
+    WalSynced "wal-synced" "A WAL batch is synced, but not acknowledged.",
+    SegmentWritten "segment-written" "A new WAL segment is synced, but not renamed yet.",
+    SegmentNamed "segment-named" "A new WAL segment is renamed, but the directory is not synced.",
+    StateWritten "state-written" "Entries are applied to the state, but no response was sent.",
+    StateFlushed "state-flushed" "The state is flushed, but the log below it is not purged.",
+    SnapshotMoved "snapshot-moved" "A received snapshot is moved into place, but the old state is still current.",
+    SnapshotCurrent "snapshot-current" "A received snapshot is the current state, but the old one is not deleted.",
+    CompactionStep "compaction-step" "A compaction step is done, but not acknowledged.",
+    LeaseExpired "lease-expired" "Leases have expired, but are not revoked.",
     SqlWritten "sql-written" "Changes are in the database's transaction, which is not committed.",
-    SqlCommitted "sql-committed" "The database has committed changes, and nobody was answered.",
+    SqlCommitted "sql-committed" "The database has committed changes, but no response was sent.",
     SqlCompacted "sql-compacted" "A part of the history was removed from the database.",
 }
 

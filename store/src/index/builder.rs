@@ -11,7 +11,7 @@ const FILL: usize = MAX - MAX / 8;
 
 /// A key that is not above the one before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("key {at} is not above the one before it")]
+#[error("key {at} is not greater than the previous key")]
 pub struct OutOfOrder {
     /// Position of the key in the input, from 0.
     pub at: usize,

@@ -33,13 +33,13 @@ impl Applier {
         let mut applier = Self { shared, compacting: Vec::new(), more_to_compact: true };
         let run = move || {
             if let Err(error) = applier.run() {
-                tracing::error!(%error, "the local store stops");
+                tracing::error!(%error, "the local store is stopping");
                 applier.shared.mvcc.close_watches(error);
             }
             applier.shared.queue.close();
         };
         let thread = std::thread::Builder::new().name("local-apply".to_owned()).spawn(run);
-        thread.map(drop).map_err(|error| Error::Other(format!("starting the applier: {error}")))
+        thread.map(drop).map_err(|error| Error::Other(format!("failed to start the applier: {error}")))
     }
 
     /// Works until the store closes.
@@ -105,7 +105,7 @@ impl Applier {
         let replies = self.commit(expired.iter().copied().map(revoke).collect())?;
         for (id, reply) in expired.into_iter().zip(replies) {
             if let Err(error) = reply {
-                tracing::debug!(id, %error, "an expired lease was not revoked");
+                tracing::debug!(id, %error, "failed to revoke an expired lease");
                 self.shared.lessor.lock().retry(id);
             }
         }

@@ -112,7 +112,7 @@ pub(super) fn audit_in_pieces(
             Examined::Read(index) if index.iter().eq(state.index.iter()) => IndexFile::Agrees,
             Examined::Read(_) => {
                 return Err(damaged(format!(
-                    "{}: it does not give the index that the keys have; delete it, it is made again",
+                    "{}: the index file does not match the keys; delete it and it will be rebuilt",
                     path.display()
                 )));
             }
@@ -223,7 +223,7 @@ fn versions_in(
         }
         let at = pair.map(|pair| (pair.version, pair.create_revision));
         if !newest && !follows(at, newer) {
-            return Err(damaged(format!("{}: the next version of the key does not follow it", place())));
+            return Err(damaged(format!("{}: the next version of the key is not consecutive", place())));
         }
         if newest {
             last.clear();
@@ -238,10 +238,10 @@ fn versions_in(
 /// Checks a version against the row that holds it.
 fn check_version(pair: &StoredPair<'_>, its_key: bool, revision: i64) -> Result<(), String> {
     if !its_key {
-        return Err(format!("holds the key {:?}", String::from_utf8_lossy(pair.key)));
+        return Err(format!("contains key {:?}", String::from_utf8_lossy(pair.key)));
     }
     if pair.mod_revision != revision {
-        return Err(format!("holds a change of revision {}", pair.mod_revision));
+        return Err(format!("contains a change with mod revision {}", pair.mod_revision));
     }
     if pair.version < 1 || pair.create_revision < 1 || pair.create_revision > pair.mod_revision {
         return Err(format!("version {}, created at revision {}", pair.version, pair.create_revision));
@@ -285,7 +285,7 @@ fn events(snapshot: &dyn Snapshot, stored: &StoredState) -> Result<Counted> {
             let expected = if revision == last { (last, next_sub) } else { (last + 1, 0) };
             let skips = stored.sparse && sub == 0 && revision > last;
             if (revision, sub) != expected && !skips {
-                return damaged(&format!("changes from {}.{} on are missing", expected.0, expected.1));
+                return damaged(&format!("changes starting at {}.{} are missing", expected.0, expected.1));
             }
             (last, next_sub) = (revision, sub + 1);
         }
@@ -312,7 +312,7 @@ fn every_change_has_its_version(snapshot: &dyn Snapshot, stored: &StoredState) -
         let key = event_user_key(cursor.as_ref())?;
         let what = match snapshot.get(Cf::Kv, &keys::version_key(key, revision, sub))? {
             Some(version) if version.is_empty() == deletes => None,
-            Some(_) => Some("its version in column family kv is of the other kind"),
+            Some(_) => Some("its version in column family kv has a different event type"),
             None => Some("its version is not in column family kv"),
         };
         if let Some(what) = what {

@@ -101,7 +101,7 @@ fn fill<'a>(
         // The answer's length has been told.
         if pair.len() != meta.size as usize {
             let key = String::from_utf8_lossy(key);
-            return Err(Error::Corruption(format!("key {key:?} has another size than the index says")));
+            return Err(Error::Corruption(format!("the size of key {key:?} does not match the index")));
         }
         encode_key(KVS, WireType::LengthDelimited, piece);
         encode_varint(pair.len() as u64, piece);

@@ -538,7 +538,7 @@ pub(crate) fn row_bytes(row: &[u8], version: &[u8], key: &[u8]) -> i64 {
 
 pub(super) fn unknown_command() -> Error {
     // A log written by a newer version: going on would make members differ.
-    Error::Corruption("a log entry holds a command this version does not know".into())
+    Error::Corruption("a log entry contains a command that this version does not support".into())
 }
 
 /// Answers a transaction that only reads.

@@ -175,7 +175,7 @@ impl Filler {
     /// # Errors
     /// Faults of the engine; no state was set.
     pub fn finish(mut self) -> Result<()> {
-        let stored = self.stored.ok_or_else(|| Error::Other("a state without its record".into()))?;
+        let stored = self.stored.ok_or_else(|| Error::Other("the state record is missing".into()))?;
         // What the other place has removed already counts as removed here.
         let bytes_removed = stored.bytes_written - self.total_bytes;
         let compaction = StoredCompaction { done_through: 0, bytes_removed };

@@ -46,7 +46,7 @@ pub(crate) fn save(
 ) -> Result<()> {
     let mark = mark(snapshot, revision)?;
     let temporary = path.with_extension("tmp");
-    let failed = |e: io::Error| Error::Storage(format!("write {}: {e}", temporary.display()));
+    let failed = |e: io::Error| Error::Storage(format!("failed to write {}: {e}", temporary.display()));
     let written = write_file(&temporary, index, revision, mark);
     if let Err(error) = written.and_then(|()| std::fs::rename(&temporary, path)) {
         // Half a file is of no use, and may take the last of the space.
@@ -131,7 +131,7 @@ pub(crate) fn load(
         return Ok(ignore(path, "the changes since it was written have been compacted"));
     }
     if mark(snapshot, revision)? != written_mark {
-        return Ok(ignore(path, "it is of another history"));
+        return Ok(ignore(path, "it belongs to a different history"));
     }
     replay(&mut index, snapshot, revision)?;
     Ok(Some(index))
@@ -145,7 +145,7 @@ pub(crate) fn examine(
     compaction: &StoredCompaction,
 ) -> Result<Examined> {
     let damaged = |e: io::Error| {
-        Error::Corruption(format!("{}: {e} (the file may be deleted: it is made again)", path.display()))
+        Error::Corruption(format!("{}: {e} (the file can be deleted; it will be rebuilt)", path.display()))
     };
     let file = match File::open(path) {
         Ok(file) => file,
@@ -167,7 +167,7 @@ pub(crate) enum Examined {
 }
 
 fn ignore<T>(path: &Path, why: &str) -> Option<T> {
-    tracing::info!(path = %path.display(), why, "index file not used; the index is rebuilt from all keys");
+    tracing::info!(path = %path.display(), why, "ignoring the index file; rebuilding the index from all keys");
     None
 }
 
@@ -177,7 +177,7 @@ fn read_file(file: impl Read) -> io::Result<(i64, u32, Tree<Key, Meta>)> {
     file.read_exact(&mut header)?;
     let (fields, crc) = header.split_at(HEADER_LEN - 4);
     if crc32c::crc32c(fields).to_be_bytes() != crc {
-        return Err(damaged("the header's checksum is wrong"));
+        return Err(damaged("header checksum mismatch"));
     }
     let mut header = fields;
     if header.copy_to_bytes(8) != MAGIC[..] || header.get_u32() != FORMAT {
@@ -190,7 +190,7 @@ fn read_file(file: impl Read) -> io::Result<(i64, u32, Tree<Key, Meta>)> {
         entries += read_entries(&block, &mut index)?;
     }
     if entries != count {
-        return Err(damaged("it does not hold as many keys as it says"));
+        return Err(damaged("the key count does not match the header"));
     }
     Ok((revision, mark, index.finish()))
 }
@@ -206,10 +206,10 @@ fn read_block(file: &mut impl Read) -> io::Result<Option<Vec<u8>>> {
     // Grows with what is there, not with what is declared.
     let mut block = Vec::new();
     if file.take(len as u64).read_to_end(&mut block)? != len {
-        return Err(damaged("a block is cut off"));
+        return Err(damaged("truncated block"));
     }
     if crc32c::crc32c(&block) != crc {
-        return Err(damaged("a block's checksum is wrong"));
+        return Err(damaged("block checksum mismatch"));
     }
     Ok((len > 0).then_some(block))
 }
@@ -218,23 +218,23 @@ fn read_entries(mut block: &[u8], index: &mut Builder<Key, Meta>) -> io::Result<
     let mut key: Vec<u8> = Vec::new();
     let mut entries = 0;
     while block.has_remaining() {
-        let mut number = || decode_varint(&mut block).map_err(|_| damaged("a number is cut off"));
+        let mut number = || decode_varint(&mut block).map_err(|_| damaged("truncated number"));
         let (shared, rest) = (number()? as usize, number()? as usize);
         if shared > key.len() || rest > block.len() {
-            return Err(damaged("a key is cut off"));
+            return Err(damaged("truncated key"));
         }
         key.truncate(shared);
         key.extend_from_slice(&block[..rest]);
         block.advance(rest);
         let mut number =
-            || decode_varint(&mut block).map(|n| n as i64).map_err(|_| damaged("a number is cut off"));
+            || decode_varint(&mut block).map(|n| n as i64).map_err(|_| damaged("truncated number"));
         let meta = Meta {
             create_revision: number()?,
             mod_revision: number()?,
             version: number()?,
             lease: number()?,
             sub: u32::try_from(number()?).map_err(|_| damaged("a sub-revision is too large"))?,
-            size: u32::try_from(number()?).map_err(|_| damaged("a pair is too large"))?,
+            size: u32::try_from(number()?).map_err(|_| damaged("a key-value pair is too large"))?,
         };
         index.push(Key::from(&key[..]), meta).map_err(|_| damaged("keys are out of order"))?;
         entries += 1;
@@ -344,6 +344,6 @@ mod tests {
         file.put_u32(MAX_BLOCK_BYTES as u32);
         file.put_u32(0);
         let error = read_file(&file[..]).err().unwrap();
-        assert!(error.to_string().contains("cut off"), "{error}");
+        assert!(error.to_string().contains("truncated"), "{error}");
     }
 }

@@ -70,7 +70,7 @@ pub(crate) fn after_versions(row: &[u8]) -> Result<Bytes> {
 
 /// The user key of the encoded one (terminator included) that [`split`] gives.
 pub(crate) fn user_key(encoded: &[u8]) -> Result<Bytes> {
-    let damaged = || Error::Corruption(format!("key {encoded:02x?} in column family kv"));
+    let damaged = || Error::Corruption(format!("invalid key {encoded:02x?} in column family kv"));
     let mut rest = encoded.strip_suffix(&TERMINATOR).ok_or_else(damaged)?;
     let mut key = Vec::with_capacity(rest.len());
     while let Some(zero) = rest.iter().position(|byte| *byte == 0) {
@@ -93,7 +93,7 @@ pub(crate) fn split_whole(row: &[u8]) -> Result<(&[u8], i64, u32)> {
         .split_last_chunk::<4>()
         .and_then(|(rest, sub)| rest.split_last_chunk::<8>().map(|(key, revision)| (key, revision, sub)))
         .filter(|(key, ..)| key.ends_with(&TERMINATOR))
-        .ok_or_else(|| Error::Corruption(format!("row key {row:02x?} in column family kv")))?;
+        .ok_or_else(|| Error::Corruption(format!("invalid row key {row:02x?} in column family kv")))?;
     Ok((key, !u64::from_be_bytes(*revision) as i64, !u32::from_be_bytes(*sub)))
 }
 
@@ -120,7 +120,7 @@ pub(crate) fn event_place(row: &[u8]) -> Result<(i64, u32)> {
 pub(crate) fn event_revision(row: &[u8]) -> Result<i64> {
     match row.first_chunk::<8>() {
         Some(revision) if row.len() == EVENT_KEY_LEN => Ok(u64::from_be_bytes(*revision) as i64),
-        _ => Err(Error::Corruption(format!("row key {row:02x?} in column family ev"))),
+        _ => Err(Error::Corruption(format!("invalid row key {row:02x?} in column family ev"))),
     }
 }
 

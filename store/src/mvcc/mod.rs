@@ -246,7 +246,7 @@ impl Mvcc {
         if Arc::strong_count(&old_view) > 1
             && let Err(error) = old_engine.flush()
         {
-            tracing::debug!(%error, "cannot flush a replaced state");
+            tracing::debug!(%error, "failed to flush a replaced state");
         }
         Ok(())
     }
@@ -342,7 +342,7 @@ impl Mvcc {
         for entry in entries {
             if entry.index <= applied {
                 return Err(Error::Other(format!(
-                    "log entry {} was to be applied after entry {applied}",
+                    "log entry {} cannot be applied after entry {applied}",
                     entry.index
                 )));
             }

@@ -32,7 +32,7 @@ pub struct Rebase {
 /// where the revision cannot be raised that far.
 pub fn rebase(engine: &dyn Engine, rebase: &Rebase) -> Result<i64> {
     if stored_format(engine)?.is_none() {
-        return Err(Error::Corruption("the snapshot holds no store".into()));
+        return Err(Error::Corruption("the snapshot contains no store".into()));
     }
     let snapshot = engine.snapshot();
     let compaction = Compaction::load(snapshot.as_ref())?;
@@ -45,7 +45,7 @@ pub fn rebase(engine: &dyn Engine, rebase: &Rebase) -> Result<i64> {
     if let Some(by) = rebase.bump {
         let raised = stored.revision.checked_add(by).filter(|raised| by >= 0 && *raised < i64::MAX / 2);
         stored.revision = raised.ok_or_else(|| {
-            Error::Other(format!("the revision {} cannot be raised by {by}", stored.revision))
+            Error::Other(format!("revision {} cannot be bumped by {by}", stored.revision))
         })?;
         stored.compact_revision = stored.revision;
     }

@@ -251,5 +251,5 @@ impl Run<'_> {
 }
 
 fn failed(error: io::Error) -> Error {
-    Error::Storage(format!("putting versions in order: {error}"))
+    Error::Storage(format!("failed to sort key versions: {error}"))
 }

@@ -353,7 +353,7 @@ pub(crate) fn event_user_key(cursor: &dyn Cursor) -> Result<&[u8]> {
 
 fn live_version(row: &[u8], value: Bytes) -> Result<KeyValue> {
     state::decode_version(row, value)?.ok_or_else(|| {
-        Error::Corruption(format!("row kv/{row:02x?} is a tombstone, the index holds it as live"))
+        Error::Corruption(format!("row kv/{row:02x?} is a tombstone, but the index lists it as live"))
     })
 }
 

@@ -29,7 +29,7 @@ impl Checkpoint {
     /// # Errors
     /// [`Error::Other`] for an engine without files; [`Error::Storage`] where the disk fails.
     pub(crate) fn of(engine: &dyn Engine) -> Result<Self> {
-        let no_files = || Error::Other("a store in memory has no files to make a native snapshot of".into());
+        let no_files = || Error::Other("an in-memory store does not support native snapshots".into());
         let beside = engine.dir().and_then(Path::parent).ok_or_else(no_files)?;
         let folder = TempDir::with_prefix_in("save-", beside).map_err(failed)?;
         let dir = folder.path().join("db");
@@ -69,5 +69,5 @@ fn header(len: u64) -> tar::Header {
 }
 
 fn failed(error: io::Error) -> Error {
-    Error::Storage(format!("take a native snapshot: {error}"))
+    Error::Storage(format!("failed to take a native snapshot: {error}"))
 }

@@ -50,7 +50,7 @@ fn copy_all(file: &File, end: u64, dir: &Path) -> Result<[u8; 32]> {
     let parts = parts(file)?;
     Pass::over(file, |mut pass| {
         let copied = parts.iter().try_for_each(|part| copy(&mut pass, part, dir));
-        let failed = |error| Error::Storage(format!("copy the snapshot to {}: {error}", dir.display()));
+        let failed = |error| Error::Storage(format!("failed to copy the snapshot to {}: {error}", dir.display()));
         copied.and_then(|()| pass.skip_to(end)).map_err(failed)
     })
 }
@@ -65,18 +65,18 @@ fn parts(mut file: &File) -> Result<Vec<Part>> {
         let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
         let (at, len) = (entry.raw_file_position(), entry.size());
         if !entry.header().entry_type().is_file() || !is_plain(&name) {
-            return Err(damaged(format_args!("{name:?} is no file of a store")));
+            return Err(damaged(format_args!("invalid store file name {name:?}")));
         }
         match at.saturating_add(len) <= size {
             true => Ok(Part { name, at, len }),
-            false => Err(damaged(format_args!("it is cut off in {name}"))),
+            false => Err(damaged(format_args!("truncated in {name}"))),
         }
     });
     check_version(&entries.next().transpose()?.map(|mark| mark.name).unwrap_or_default())?;
     let parts = entries.by_ref().take(MAX_FILES).collect::<Result<Vec<_>>>()?;
     // An empty directory would pass for a new store.
     match parts.is_empty() || entries.next().is_some() {
-        true => Err(damaged(format_args!("it holds no files, or more than {MAX_FILES}"))),
+        true => Err(damaged(format_args!("it contains no files, or more than {MAX_FILES}"))),
         false => Ok(parts),
     }
 }
@@ -87,7 +87,7 @@ fn check_version(mark: &str) -> Result<()> {
         Some(version) => Err(Error::Storage(format!(
             "the snapshot was written in format {version} by a newer skiff; this binary reads format {VERSION}"
         ))),
-        None => Err(damaged("it does not begin as one")),
+        None => Err(damaged("invalid header")),
     }
 }
 

@@ -118,12 +118,12 @@ fn an_archive_writes_nothing_but_plain_files_into_its_directory() {
     let file = |name| (name, EntryType::Regular);
     let mark = file("skiff-snapshot-1");
     let table: [(&[_], _); 7] = [
-        (&[mark, file("../outside")], "no file of a store"),
-        (&[mark, file("/outside")], "no file of a store"),
-        (&[mark, file("a/../../outside")], "no file of a store"),
-        (&[mark, ("CURRENT", EntryType::Symlink)], "no file of a store"),
-        (&[mark], "holds no files"),
-        (&[file("CURRENT")], "does not begin as one"),
+        (&[mark, file("../outside")], "invalid store file name"),
+        (&[mark, file("/outside")], "invalid store file name"),
+        (&[mark, file("a/../../outside")], "invalid store file name"),
+        (&[mark, ("CURRENT", EntryType::Symlink)], "invalid store file name"),
+        (&[mark], "contains no files"),
+        (&[file("CURRENT")], "invalid header"),
         (&[file("skiff-snapshot-2"), file("CURRENT")], "format 2 by a newer skiff"),
     ];
     for (entries, why) in table {

@@ -52,8 +52,8 @@ impl ScratchDir {
             Some(free) if free < bytes.saturating_add(self.reserve) => Err(io::Error::new(
                 io::ErrorKind::StorageFull,
                 format!(
-                    "no room in {}: {} MiB are needed beside {} MiB that stay free, and {} MiB are free; make room \
-                     there",
+                    "not enough space in {}: {} MiB required plus {} MiB reserved, but only {} MiB \
+                     available; free up space there",
                     self.path.display(),
                     bytes.div_ceil(MIB),
                     self.reserve / MIB,
@@ -148,7 +148,7 @@ mod tests {
         let part = vec![0; 1 << 20];
         let error = (0..=LOOK_EVERY / MIB).find_map(|_| file.write_all(&part).err()).unwrap();
         assert_eq!(error.kind(), io::ErrorKind::StorageFull);
-        assert!(error.to_string().contains("MiB are free"), "{error}");
+        assert!(error.to_string().contains("MiB available"), "{error}");
         let gone = ScratchDir { path: dir.path().join("gone"), reserve: 0 };
         assert!(gone.file().unwrap_err().to_string().contains("gone"));
     }

@@ -24,7 +24,7 @@ impl Drop for Scratch {
     fn drop(&mut self) {
         match std::fs::remove_dir_all(&self.path) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                tracing::warn!(path = %self.path.display(), %error, "cannot delete a folder for temporary files");
+                tracing::warn!(path = %self.path.display(), %error, "failed to delete a temporary directory");
             }
             _ => {}
         }

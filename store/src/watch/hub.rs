@@ -311,7 +311,7 @@ impl Hub {
             work();
         };
         let thread = crate::thread::Builder::new().name(name.to_owned()).spawn(run);
-        thread.map(drop).map_err(|error| Error::Other(format!("starting thread {name}: {error}")))
+        thread.map(drop).map_err(|error| Error::Other(format!("failed to start thread {name}: {error}")))
     }
 }
 

@@ -171,7 +171,7 @@ impl<'a> Matcher<'a> {
                     let _ = slot.prev.set(prev);
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "cannot read the pair before an event");
+                    tracing::warn!(%error, "failed to read the previous key-value pair of an event");
                     break;
                 }
             }

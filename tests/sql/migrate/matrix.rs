@@ -93,5 +93,5 @@ async fn a_killed_migration_goes_on() {
     // What is complete is no place to begin.
     let target = Place::filled(Kind::Sqlite, &origin).await;
     let again = migrated(&origin.name, &target.name, &[]);
-    assert!(again.code == 1 && again.stderr.contains("name an empty database"), "{}", again.stderr);
+    assert!(again.code == 1 && again.stderr.contains("use an empty database"), "{}", again.stderr);
 }

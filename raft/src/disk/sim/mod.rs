@@ -198,7 +198,7 @@ impl SimDisk {
     fn alive(&self) -> io::Result<MutexGuard<'_, Inner>> {
         let inner = self.inner.lock();
         if inner.boot != self.boot {
-            return Err(io::Error::other("the machine of this handle crashed"));
+            return Err(io::Error::other("simulated crash: the file handle is stale"));
         }
         Ok(inner)
     }
@@ -207,7 +207,7 @@ impl SimDisk {
     fn powered(&self) -> io::Result<MutexGuard<'_, Inner>> {
         let mut inner = self.alive()?;
         match &mut inner.power {
-            Some(0) => return Err(io::Error::other("the power is gone")),
+            Some(0) => return Err(io::Error::other("simulated power failure")),
             Some(left) => *left -= 1,
             None => {}
         }

@@ -61,7 +61,7 @@ pub(crate) async fn note_compaction(core: &Core) {
         Ok(reply) => core.hashes.note(epoch, &reply),
         // The next compaction came meanwhile: it is noted in its turn.
         Err(Error::Api(ApiError::Compacted)) => {}
-        Err(error) => tracing::warn!(%error, revision, "cannot hash what a compaction left"),
+        Err(error) => tracing::warn!(%error, revision, "failed to compute the compaction hash"),
     }
 }
 
@@ -133,7 +133,7 @@ fn read_answer(answer: Option<Answer>) -> Result<pb::HashKvResponse> {
     match answer {
         Some(Answer::HashKv(reply)) => Ok(reply),
         Some(Answer::Error(error)) => Err(wire::decode_error(error)),
-        _ => Err(Error::Other("a peer answered another question".into())),
+        _ => Err(Error::Other("unexpected response type from peer".into())),
     }
 }
 
@@ -152,7 +152,7 @@ async fn ask_all(core: &Arc<Core>, revision: i64) -> (Vec<Peer>, usize) {
     for (id, reply) in futures::future::join_all(asked).await {
         match reply {
             Ok(reply) => peers.push(Peer::new(id, &reply)),
-            Err(error) => tracing::debug!(peer = hex(id), revision, %error, "no hash from a peer"),
+            Err(error) => tracing::debug!(peer = hex(id), revision, %error, "failed to get hash from peer"),
         }
     }
     (peers, count)
@@ -188,7 +188,7 @@ async fn compare_newest(core: &Arc<Core>) -> Result<()> {
         revision = before.hash_revision,
         asked,
         answered = peers.len(),
-        "compared the members' hashes"
+        "finished comparing member hashes"
     );
     if let Some((member, why)) = judge::newest(core.member_id, &before, &after, &peers) {
         tracing::error!(member = hex(member), why, revision = before.hash_revision, "found data corruption");
@@ -255,7 +255,7 @@ async fn raise(core: &Arc<Core>, member: u64) {
     let action = pb::alarm_request::AlarmAction::Activate as i32;
     let request = pb::AlarmRequest { action, member_id: member, alarm };
     if let Err(error) = core.propose(Command { caller: None, op: Some(Op::Alarm(request)) }).await {
-        tracing::error!(%error, member = hex(member), "cannot raise the CORRUPT alarm; the next check tries again");
+        tracing::error!(%error, member = hex(member), "failed to raise the CORRUPT alarm; retrying at the next check");
     }
 }
 

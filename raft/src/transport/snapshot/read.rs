@@ -23,7 +23,7 @@ pub(crate) fn list_files(dir: &Path) -> io::Result<Vec<SnapshotFile>> {
         let name = entry.file_name().into_string().ok();
         let name = name.filter(|_| meta.is_file()).ok_or_else(|| {
             let path = entry.path();
-            io::Error::new(io::ErrorKind::InvalidData, format!("{} is not a plain file", path.display()))
+            io::Error::new(io::ErrorKind::InvalidData, format!("{} is not a regular file", path.display()))
         })?;
         files.push(SnapshotFile { name, size: meta.len() });
     }
@@ -61,7 +61,7 @@ pub(crate) fn read_parts(
             }
         }
         if source.read(&mut [0])? != 0 {
-            let message = format!("{} grew while it was sent", file.name);
+            let message = format!("{} grew while it was being sent", file.name);
             return Err(io::Error::new(io::ErrorKind::InvalidData, message));
         }
         if !emit(part(Part::FileEnd(SnapshotFileEnd { crc32c: whole }))) {

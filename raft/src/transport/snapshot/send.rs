@@ -70,7 +70,7 @@ async fn transfer(
 ) -> Result<SnapshotReply, Status> {
     let options = link.options().clone();
     let position = Position::decode(encode_snapshot_meta(meta))
-        .map_err(|error| Status::internal(format!("snapshot position: {error}")))?;
+        .map_err(|error| Status::internal(format!("invalid snapshot position: {error}")))?;
     let listed = dir.clone();
     let files = blocking(move || list_files(listed.path())).await?;
     let header =
@@ -88,7 +88,7 @@ async fn transfer(
     let reply = loop {
         let patience = progress.patience(options.snapshot_idle_timeout, options.snapshot_install_timeout);
         let Some(patience) = patience else {
-            break Err(Status::deadline_exceeded("the receiver of a snapshot makes no progress"));
+            break Err(Status::deadline_exceeded("snapshot transfer stalled: the receiver is making no progress"));
         };
         if let Ok(reply) = tokio::time::timeout(patience.min(PROGRESS_INTERVAL), &mut call).await {
             break reply.map(tonic::Response::into_inner);
@@ -129,7 +129,7 @@ async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> std::io::Result<T> + Send + 'static,
 ) -> Result<T, Status> {
     match tokio::task::spawn_blocking(work).await {
-        Ok(done) => done.map_err(|error| Status::data_loss(format!("cannot read the snapshot: {error}"))),
-        Err(error) => Err(Status::internal(format!("reading the snapshot: {error}"))),
+        Ok(done) => done.map_err(|error| Status::data_loss(format!("failed to read the snapshot: {error}"))),
+        Err(error) => Err(Status::internal(format!("failed to read the snapshot: {error}"))),
     }
 }

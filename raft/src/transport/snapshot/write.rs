@@ -16,10 +16,10 @@ const MAX_FILES: usize = 100_000;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReceiveError {
     /// The sender broke the protocol, or bytes were damaged on the way.
-    #[error("damaged snapshot: {0}")]
+    #[error("corrupt snapshot: {0}")]
     Damaged(String),
     /// The local disk failed or is full.
-    #[error("cannot write the snapshot: {0}")]
+    #[error("failed to write the snapshot: {0}")]
     Io(#[from] io::Error),
     /// The sender went away or fell silent.
     #[error("snapshot transfer ended early: {0}")]
@@ -66,14 +66,14 @@ impl Writer {
     /// Takes the next part after the header.
     pub(crate) fn part(&mut self, part: Option<Part>) -> Result<(), ReceiveError> {
         if self.complete {
-            return Err(damaged("a part follows the end"));
+            return Err(damaged("unexpected part after the end"));
         }
         match part {
             Some(Part::Chunk(chunk)) => self.chunk(&chunk),
             Some(Part::FileEnd(end)) => self.file_end(end.crc32c),
             Some(Part::End(end)) => self.end(end.crc32c),
-            Some(Part::Header(_)) => Err(damaged("a second header")),
-            None => Err(damaged("a part of an unknown kind")),
+            Some(Part::Header(_)) => Err(damaged("duplicate header")),
+            None => Err(damaged("unknown part kind")),
         }
     }
 
@@ -85,7 +85,7 @@ impl Writer {
         let file = self.current()?;
         let fits = chunk.data.len() as u64 <= file.size - self.written;
         if chunk.offset != self.written || !fits {
-            return Err(damaged(format!("{}: a chunk is out of place", file.name)));
+            return Err(damaged(format!("{}: chunk is out of order", file.name)));
         }
         if crc32c::crc32c(&chunk.data) != chunk.crc32c {
             return Err(damaged(format!("{}: checksum mismatch at offset {}", file.name, chunk.offset)));
@@ -109,7 +109,7 @@ impl Writer {
     fn file_end(&mut self, crc: u32) -> Result<(), ReceiveError> {
         let file = self.current()?;
         if self.written != file.size || self.crc_file != crc {
-            return Err(damaged(format!("{}: length or checksum mismatch of the file", file.name)));
+            return Err(damaged(format!("{}: file length or checksum mismatch", file.name)));
         }
         self.file()?.sync_all()?;
         self.open = None;
@@ -121,7 +121,7 @@ impl Writer {
 
     fn end(&mut self, crc: u32) -> Result<(), ReceiveError> {
         if self.index != self.files.len() || self.open.is_some() || self.crc_total != crc {
-            return Err(damaged("files are missing or the checksum of the whole does not match"));
+            return Err(damaged("files are missing or the overall checksum does not match"));
         }
         File::open(self.dir.path())?.sync_all()?;
         self.complete = true;
@@ -151,7 +151,7 @@ fn check_files(files: &[SnapshotFile]) -> Result<(), ReceiveError> {
         let mut parts = Path::new(&file.name).components();
         let plain = matches!((parts.next(), parts.next()), (Some(Component::Normal(part)), None) if part == file.name.as_str());
         if !plain || file.name.contains('\0') || !seen.insert(file.name.as_str()) {
-            return Err(damaged(format!("bad file name {:?}", file.name)));
+            return Err(damaged(format!("invalid file name {:?}", file.name)));
         }
     }
     Ok(())

@@ -412,7 +412,7 @@ macro_rules! typed {
     (@take $name:ident, $call:expr, $replies:ident::$variant:ident) => {
         match $call.await? {
             $replies::$variant(reply) => Ok(reply),
-            other => Err(Error::Other(format!("store answered {} with {other:?}", stringify!($name)))),
+            other => Err(Error::Other(format!("unexpected store response to {}: {other:?}", stringify!($name)))),
         }
     };
 }

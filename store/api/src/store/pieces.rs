@@ -47,7 +47,7 @@ where
     loop {
         let made = tokio::task::spawn_blocking(move || (items.next(), items)).await;
         let (item, rest) =
-            made.map_err(|error| Error::Other(format!("make a piece of an answer: {error}")))?;
+            made.map_err(|error| Error::Other(format!("failed to build a response chunk: {error}")))?;
         let Some(item) = item else { return Ok(()) };
         items = rest;
         match timeout(PATIENCE, sender.reserve()).await {

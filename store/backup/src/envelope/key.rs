@@ -40,16 +40,18 @@ impl Key {
         let file = File::open(path).map_err(failed)?;
         let found = file.metadata().map_err(failed)?;
         if !found.is_file() {
-            return Err(refused("a key is kept in a file"));
+            return Err(refused("the key must be a regular file"));
         }
         if found.permissions().mode() & 0o077 != 0 {
-            return Err(refused("others can read this key; \"chmod 600\" it, or better make a new one"));
+            return Err(refused("the key file is readable by other users; run \"chmod 600\" on it or, better, generate a \
+                 new key"));
         }
         let mut content = Vec::new();
         file.take(MOST).read_to_end(&mut content).map_err(failed)?;
         Self::parse(&content).ok_or_else(|| {
             refused(
-                "a key is 32 random bytes, as they are or in base64; \"openssl rand -base64 32\" makes one",
+                "the key must be 32 random bytes, raw or in base64; generate one with \"openssl rand \
+                 -base64 32\"",
             )
         })
     }

@@ -126,21 +126,21 @@ impl<R: Read> Opener<R> {
     pub(super) fn new(name: &str, mut from: R, keys: &[Key]) -> Result<Self> {
         let mut header = [0; HEADER];
         from.read_exact(&mut header).map_err(|error| match error.kind() {
-            io::ErrorKind::UnexpectedEof => Error::damaged(name, "it ends within its beginning"),
+            io::ErrorKind::UnexpectedEof => Error::damaged(name, "truncated header"),
             _ => crate::stream::unwrapped(error, |error| Error::place(name, error)),
         })?;
         let format = header[MAGIC.len()..ID_AT].iter().fold(0, |number, byte| number << 8 | u32::from(*byte));
         if format != FORMAT {
             return Err(Error::Refused(format!(
-                "{name} is encrypted in format {format}; this skiff reads format {FORMAT}: a newer one wrote it, \
-                 or it is damaged"
+                "{name} is encrypted in format {format}, but this skiff reads format {FORMAT}: it was \
+                 written by a newer version or is corrupt"
             )));
         }
         let id = &header[ID_AT..SALT_AT];
         let Some(key) = keys.iter().find(|key| key.id_bytes() == id) else {
             let given = match keys {
                 [] => "no key was given".to_owned(),
-                keys => format!("given: {}", keys.iter().map(Key::id).collect::<Vec<_>>().join(", ")),
+                keys => format!("keys given: {}", keys.iter().map(Key::id).collect::<Vec<_>>().join(", ")),
             };
             let id = crate::sums::hex(id);
             return Err(Error::Refused(format!("{name} is encrypted with key {id}; {given}")));
@@ -163,7 +163,7 @@ impl<R: Read> Opener<R> {
         self.ahead.extend(behind);
         let opened = self.chunks.key.open_in_place(nonce, Aad::empty(), &mut self.open);
         let len = opened.map(|content| content.len()).map_err(|_| {
-            let what = if last { "its end is missing or changed" } else { "it was changed" };
+            let what = if last { "it is truncated or its end was modified" } else { "it was modified" };
             io::Error::other(Error::damaged(&self.name, format_args!("{what} (encrypted chunk {number})")))
         })?;
         self.open.truncate(len);
@@ -186,5 +186,5 @@ impl<R: Read> Read for Opener<R> {
 }
 
 fn cannot() -> io::Error {
-    io::Error::other("the system gives no random numbers")
+    io::Error::other("failed to get random bytes from the system")
 }

@@ -31,7 +31,7 @@ pub(crate) fn unwrap(
         decompress(name, seal::Opener::new(name, source, keys)?, scratch, out)
     } else if name.ends_with(super::ENCRYPTED) {
         // Whoever can write where it lies has put another one in its place.
-        Err(Error::damaged(name, "it is not encrypted, as its name says"))
+        Err(Error::damaged(name, "it is not encrypted, although its name says so"))
     } else {
         decompress(name, source, scratch, out)
     }
@@ -66,7 +66,7 @@ fn unzip(name: &str, mut source: impl Read, scratch: &Path, out: &mut impl Write
     archive.rewind().map_err(in_scratch)?;
     let mut archive = ZipArchive::new(archive).map_err(|error| failed(error.into()))?;
     if archive.len() != 1 {
-        let what = format!("{name} holds {} files: a snapshot is zipped alone", archive.len());
+        let what = format!("{name} contains {} files: a snapshot archive must contain exactly one", archive.len());
         return Err(Error::Refused(what));
     }
     let mut content = archive.by_index(0).map_err(|error| failed(error.into()))?;

@@ -88,7 +88,7 @@ fn copy(mut source: Incoming, wrapping: &Wrapping, out: &mut impl Write) -> io::
         wrapping.done.store(copied, Ordering::Relaxed);
     }
     if copied != wrapping.size {
-        let what = format!("the store gave {copied} bytes of a snapshot of {}", wrapping.size);
+        let what = format!("the store returned {copied} bytes of a snapshot of {} bytes", wrapping.size);
         return Err(io::Error::other(Error::place(&wrapping.base, what)));
     }
     Ok(())

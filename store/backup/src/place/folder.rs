@@ -160,7 +160,7 @@ impl Place for Folder {
         let begin = |folder: &Folder| {
             let part = folder.part(&folder.dir).map_err(folder.failed())?;
             if let Err(error) = folder.sweep() {
-                tracing::warn!(dir = %folder.dir.display(), %error, "cannot delete what an unfinished snapshot left");
+                tracing::warn!(dir = %folder.dir.display(), %error, "failed to delete the files of an incomplete snapshot");
             }
             Ok(part)
         };
@@ -179,7 +179,7 @@ impl Place for Folder {
         check_name(name)?;
         let path = self.path(name);
         let mut file = File::open(&path).map_err(|error| match error.kind() {
-            io::ErrorKind::NotFound => Error::Refused(format!("there is no snapshot {}", path.display())),
+            io::ErrorKind::NotFound => Error::Refused(format!("snapshot {} not found", path.display())),
             _ => Error::place(path.display(), error),
         })?;
         let (mut out, stream) = pipe();

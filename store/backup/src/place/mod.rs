@@ -48,7 +48,8 @@ pub fn check_name(name: &str) -> Result<()> {
     let allowed = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
     if name.is_empty() || name.starts_with('.') || name.len() > 255 || !name.chars().all(allowed) {
         return Err(crate::Error::Refused(format!(
-            "{name:?} is no name of a snapshot: letters, digits, dots, hyphens and underscores, without a folder"
+            "invalid snapshot name {name:?}: use letters, digits, dots, hyphens and underscores, without a \
+             directory"
         )));
     }
     Ok(())
@@ -61,5 +62,5 @@ fn sort(found: &mut [Info]) {
 
 /// There is such a file already.
 fn taken(location: &str) -> crate::Error {
-    crate::Error::Refused(format!("{location} exists already"))
+    crate::Error::Refused(format!("{location} already exists"))
 }

@@ -98,7 +98,7 @@ fn chains(found: &[Info], target: &Target) -> Result<Vec<Vec<Info>>> {
     let groups = match target {
         Target::Snapshot(name) => {
             let info = links.0.get(name.as_str());
-            vec![vec![*info.ok_or_else(|| Error::Refused(format!("there is no snapshot {name}")))?]]
+            vec![vec![*info.ok_or_else(|| Error::Refused(format!("snapshot {name} not found")))?]]
         }
         Target::Newest => vec![newest_first(all())],
         Target::Time(at) => vec![as_of(&links, *at)],
@@ -119,7 +119,7 @@ fn chains(found: &[Info], target: &Target) -> Result<Vec<Vec<Info>>> {
     match (chains.is_empty(), broken) {
         (false, _) => Ok(chains),
         (true, Some(name)) => {
-            Err(Error::Refused(format!("{name} goes on from a snapshot that is missing or does not join it")))
+            Err(Error::Refused(format!("the base snapshot of {name} is missing or does not match it")))
         }
         (true, None) => Err(Error::Refused(nothing(found, target))),
     }
@@ -129,10 +129,10 @@ fn nothing(found: &[Info], target: &Target) -> String {
     let newest = found.iter().map(|info| info.revision).max().unwrap_or_default();
     match target {
         Target::Revision(revision) => {
-            format!("no snapshot leads to revision {revision}; the highest one in any is {newest}")
+            format!("no snapshot contains revision {revision}; the highest available revision is {newest}")
         }
-        Target::Time(_) => "no snapshot is as old as that".to_owned(),
-        _ => "there are no snapshots".to_owned(),
+        Target::Time(_) => "no snapshot is old enough".to_owned(),
+        _ => "no snapshots found".to_owned(),
     }
 }
 
@@ -233,7 +233,7 @@ mod tests {
         let b = info("b", 20, 150, Some(&a));
         let c = info("c", 30, 200, Some(&b));
         let error = chains(&[a.clone(), c.clone()], &Target::Snapshot("c".to_owned())).unwrap_err();
-        assert!(error.to_string().starts_with("c goes on from a snapshot that is missing"), "{error}");
+        assert!(error.to_string().starts_with("the base snapshot of c is missing"), "{error}");
         assert_eq!(found(&[&a, &c], Target::Newest), [["a"]]);
         // Another node's.
         let other = info("other", 25, 160, None);

@@ -94,7 +94,7 @@ impl Repository {
         let name = name.to_owned();
         tokio::task::spawn_blocking(move || {
             let mut visit = |pair| {
-                let stopped = |_| skiff_store::Error::Other("nobody compares any more".to_owned());
+                let stopped = |_| skiff_store::Error::Other("the comparison was canceled".to_owned());
                 send.blocking_send(Ok(pair)).map_err(stopped)
             };
             if let Err(error) = each_live(engine.as_ref(), &mut visit) {
@@ -113,7 +113,7 @@ impl Repository {
         let mut chain = Vec::new();
         for info in self.chain(&Target::Snapshot(name.to_owned())).await? {
             let place = self.places.iter().find(|place| place.location(&info.name) == info.location);
-            let place = place.ok_or_else(|| Error::Refused(format!("there is no snapshot {name}")))?;
+            let place = place.ok_or_else(|| Error::Refused(format!("snapshot {name} not found")))?;
             chain.push(self.opened(place.as_ref(), &info, progress).await?);
         }
         let (path, name) = (dir.path().join("state"), name.to_owned());

@@ -27,7 +27,7 @@ impl Repository {
     /// disk said.
     pub async fn fetch(&self, name: &str, into: &Path, progress: &dyn Progress) -> Result<Info> {
         if into.exists() {
-            return Err(Error::Refused(format!("{} exists already", into.display())));
+            return Err(Error::Refused(format!("{} already exists", into.display())));
         }
         let mut problem = None;
         for place in &self.places {
@@ -35,12 +35,12 @@ impl Repository {
                 Ok(Some(info)) => return Ok(info),
                 Ok(None) => {}
                 Err(error) => {
-                    tracing::warn!(location = place.location(name), %error, "cannot get a snapshot from here");
+                    tracing::warn!(location = place.location(name), %error, "failed to fetch a snapshot from this location");
                     problem.get_or_insert(error);
                 }
             }
         }
-        Err(problem.unwrap_or_else(|| Error::Refused(format!("there is no snapshot {name}"))))
+        Err(problem.unwrap_or_else(|| Error::Refused(format!("snapshot {name} not found"))))
     }
 
     async fn fetch_from(

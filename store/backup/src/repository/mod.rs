@@ -104,7 +104,7 @@ impl Repository {
         let mut listing = self.list().await;
         if let Some(next) = listing.found.iter().find(|info| info.parent.as_deref() == Some(name)) {
             return Err(Error::Refused(format!(
-                "{name} is needed by {}, which holds only what changed since: delete that first",
+                "{name} is the base of incremental snapshot {}: delete that first",
                 next.name
             )));
         }
@@ -112,7 +112,7 @@ impl Repository {
             return Err(listing
                 .problems
                 .pop()
-                .unwrap_or_else(|| Error::Refused(format!("there is no snapshot {name}"))));
+                .unwrap_or_else(|| Error::Refused(format!("snapshot {name} not found"))));
         }
         let mut problem = None;
         for place in &self.places {

@@ -33,7 +33,7 @@ pub struct Save {
 
 /// What became of a snapshot.
 #[derive(Debug)]
-#[must_use = "a place may have failed"]
+#[must_use = "a backend may have failed"]
 pub struct Saved {
     /// As it lies in each place that has it: at least one.
     pub kept: Vec<Info>,
@@ -74,7 +74,7 @@ impl Repository {
                 Err(error) => saved.failed.push(Failure { location: place.location(&name), error }),
             }
         }
-        saved.checked("there is no place to keep a snapshot in")
+        saved.checked("no snapshot storage is configured")
     }
 
     /// Takes the snapshot, and keeps it in one place.
@@ -148,7 +148,7 @@ impl Repository {
                 }
             }
         }
-        saved.checked(&format!("there is no snapshot {name}"))
+        saved.checked(&format!("snapshot {name} not found"))
     }
 }
 

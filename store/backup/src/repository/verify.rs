@@ -50,7 +50,7 @@ impl Repository {
                 found = Some(report);
             }
         }
-        found.ok_or_else(|| Error::Refused(format!("there is no snapshot {name}")))
+        found.ok_or_else(|| Error::Refused(format!("snapshot {name} not found")))
     }
 
     async fn verify_copy(&self, place: &dyn Place, info: Info, progress: &dyn Progress) -> Result<Report> {

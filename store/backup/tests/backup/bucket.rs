@@ -29,7 +29,7 @@ async fn a_bucket_keeps_what_a_folder_keeps() {
         assert_eq!(remote.find(&first.name).await.unwrap().as_ref(), Some(second));
         assert_eq!(alone.verify(&first.name, &Silent).await.unwrap().revision, 21);
         let error = alone.save(store.as_ref(), &save("probe", compression), &Silent).await.unwrap_err();
-        assert!(error.to_string().contains("exists already"), "{error}");
+        assert!(error.to_string().contains("already exists"), "{error}");
         both.delete(&first.name).await.unwrap();
         assert_eq!(remote.find(&first.name).await.unwrap(), None);
         let error = remote.read(&first.name).await.err().unwrap();

@@ -57,13 +57,13 @@ async fn encrypt<S: Io + 'static>(
         return Ok(Box::new(stream));
     }
     let source =
-        tls.ok_or_else(|| invalid("the endpoint uses TLS, but no TLS is configured here".to_owned()))?;
+        tls.ok_or_else(|| invalid("the endpoint uses TLS, but TLS is not configured".to_owned()))?;
     let mut config = (*source()).clone();
     config.alpn_protocols = vec![protocol.alpn().to_vec()];
     let name = ServerName::try_from(endpoint.server_name().to_owned()).map_err(|e| invalid(e.to_string()))?;
     let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await?;
     if protocol == Protocol::Http2 && stream.get_ref().1.alpn_protocol() != Some(protocol.alpn()) {
-        return Err(invalid("the endpoint does not speak HTTP/2 over TLS".to_owned()));
+        return Err(invalid("the endpoint does not support HTTP/2 over TLS".to_owned()));
     }
     Ok(Box::new(stream))
 }

@@ -64,7 +64,7 @@ impl Endpoint {
         let tls = matches!(scheme, "https" | "unixs");
         let address = match scheme {
             "http" | "https" => Address::Tcp(authority(rest)?),
-            "unix" | "unixs" if rest.is_empty() => return Err("names no socket".to_owned()),
+            "unix" | "unixs" if rest.is_empty() => return Err("missing socket path".to_owned()),
             "unix" | "unixs" => Address::Unix(PathBuf::from(rest)),
             _ => return Err(format!("scheme {scheme:?} is not http, https, unix or unixs")),
         };
@@ -103,12 +103,12 @@ impl Endpoint {
 fn authority(text: &str) -> Result<Authority, String> {
     let text = text.strip_suffix('/').unwrap_or(text);
     if text.contains('@') {
-        return Err("a user in the address means nothing to etcd; remove what stands before the @".to_owned());
+        return Err("etcd addresses do not take a user; remove the part before the @".to_owned());
     }
-    let authority: Authority = text.parse().map_err(|_| "is not host:port".to_owned())?;
+    let authority: Authority = text.parse().map_err(|_| "expected host:port".to_owned())?;
     match authority.port_u16() {
         Some(_) if !authority.host().is_empty() => Ok(authority),
-        _ => Err("is not host:port, such as 127.0.0.1:2379".to_owned()),
+        _ => Err("expected host:port, such as 127.0.0.1:2379".to_owned()),
     }
 }
 

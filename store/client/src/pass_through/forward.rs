@@ -91,7 +91,7 @@ fn prepare(parts: &mut Parts, certificate_names_user: bool) {
 
 async fn send(mut choice: Choice, parts: &Parts, body: Attempt) -> Result<http::Response<Incoming>, Failure> {
     let link = &choice.link;
-    let bad = |_| Failure::Lost(Status::invalid_argument("pass-through: the request's path is not valid"));
+    let bad = |_| Failure::Lost(Status::invalid_argument("pass-through: invalid request path"));
     let mut request = http::Request::new(body);
     *request.method_mut() = parts.method.clone();
     *request.uri_mut() = link.endpoint.uri(&parts.uri).map_err(bad)?;
@@ -122,7 +122,7 @@ fn is_unprocessed(error: &hyper::Error) -> bool {
 pub(super) fn lost(link: &Link, error: &hyper::Error) -> Status {
     link.count_failure("lost");
     let error = describe(error);
-    tracing::warn!(endpoint = link.name, error, "a call was cut off");
+    tracing::warn!(endpoint = link.name, error, "a request was interrupted");
     Status::unavailable(format!(
         "pass-through: connection to {} was lost; whether the request took effect is not known: {error}",
         link.name

@@ -113,13 +113,13 @@ impl Link {
                     self.set(State::Up(sender.clone(), number));
                     self.hold(sender, drivers, &mut draining, &options).await;
                     self.set(State::Connecting);
-                    tracing::warn!(endpoint = self.name, "connection to an endpoint is gone");
+                    tracing::warn!(endpoint = self.name, "lost the connection to an endpoint");
                     // One that breaks as soon as it is up counts as a failure.
                     failures = if since.elapsed() > options.reconnect_max { 0 } else { failures + 1 };
                 }
                 Err(error) => {
                     if failures == 0 {
-                        tracing::warn!(endpoint = self.name, error, "connect to an endpoint");
+                        tracing::warn!(endpoint = self.name, error, "failed to connect to an endpoint");
                     }
                     self.count_failure("connect");
                     failures += 1;
@@ -167,15 +167,15 @@ impl Link {
                 }
                 Err(_) => {
                     missed += 1;
-                    Err("it does not answer".to_owned())
+                    Err("no response".to_owned())
                 }
             };
             let fit = found.is_ok();
             if self.fit.swap(fit, Ordering::Relaxed) != fit {
                 match found {
-                    Ok(()) => tracing::info!(endpoint = self.name, "an endpoint serves again"),
+                    Ok(()) => tracing::info!(endpoint = self.name, "endpoint is healthy again"),
                     Err(problem) => {
-                        tracing::warn!(endpoint = self.name, problem, "an endpoint is avoided for now");
+                        tracing::warn!(endpoint = self.name, problem, "endpoint is unhealthy; avoiding it");
                     }
                 }
             }
@@ -206,7 +206,7 @@ async fn open(endpoint: &Endpoint, options: &Options) -> Result<(Sender, JoinSet
     let timeout = options.connect_timeout;
     tokio::time::timeout(timeout, attempt)
         .await
-        .unwrap_or_else(|_| Err(format!("no answer within {timeout:?}")))
+        .unwrap_or_else(|_| Err(format!("no response within {timeout:?}")))
 }
 
 async fn handshake(io: Box<dyn Io>, options: &Options) -> hyper::Result<(Sender, Driver)> {

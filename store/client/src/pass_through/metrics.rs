@@ -19,7 +19,7 @@ pub(super) static REQUESTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
     register(IntCounterVec::new(
         Opts::new(
             "skiff_pass_through_requests_total",
-            "The number of requests sent to the endpoint, tries that failed included.",
+            "The number of requests sent to the endpoint, including failed attempts.",
         ),
         &["endpoint"],
     ))
@@ -29,8 +29,8 @@ pub(super) static FAILURES: LazyLock<IntCounterVec> = LazyLock::new(|| {
     register(IntCounterVec::new(
         Opts::new(
             "skiff_pass_through_failures_total",
-            "The number of requests and connections that failed at the endpoint: \
-         connect, refused (sent on to another one), lost, silent (a connection given up).",
+            "The number of requests and connections that failed at the endpoint: connect, refused (retried \
+             on another endpoint), lost, silent (unresponsive connection closed).",
         ),
         &["endpoint", "kind"],
     ))
@@ -39,7 +39,7 @@ pub(super) static FAILURES: LazyLock<IntCounterVec> = LazyLock::new(|| {
 pub(super) static UNSERVED: LazyLock<IntCounter> = LazyLock::new(|| {
     register(IntCounter::new(
         "skiff_pass_through_unserved_total",
-        "The number of requests answered by an error as no endpoint could be reached or a limit was hit.",
+        "The number of requests rejected because no endpoint was reachable or a limit was reached.",
     ))
 });
 

@@ -49,7 +49,7 @@ impl Crew {
         while self.tasks.try_join_next().is_some() {}
         let gone = self.running.extract_if(.., |(link, _)| !endpoints.contains(&link.endpoint));
         for (link, running) in gone.collect::<Vec<_>>() {
-            tracing::info!(endpoint = link.name, "not an endpoint any more");
+            tracing::info!(endpoint = link.name, "the endpoint was removed");
             self.tasks.spawn(async move {
                 tokio::time::sleep(LEAVING).await;
                 running.abort();

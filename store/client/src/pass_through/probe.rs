@@ -26,7 +26,7 @@ pub(super) async fn answers(sender: &mut Sender, endpoint: &Endpoint) -> Result<
     if crate::method::is_grpc(response.headers()) {
         return Ok(());
     }
-    Err(format!("no gRPC server: it answers with HTTP status {}", response.status()))
+    Err(format!("not a gRPC server: HTTP status {}", response.status()))
 }
 
 /// Asks a member whether it can serve calls: it needs a leader and a vote.
@@ -35,10 +35,10 @@ pub(super) async fn serves(sender: &mut Sender, endpoint: &Endpoint) -> Result<(
     let body = Limited::new(body, MAX_STATUS).collect().await.map_err(|error| error.to_string())?.to_bytes();
     // A server that does not tell its status has nothing against calls.
     let Some(message) = body.get(FRAME..) else { return Ok(()) };
-    let status = StatusResponse::decode(message).map_err(|error| format!("its status: {error}"))?;
+    let status = StatusResponse::decode(message).map_err(|error| format!("invalid status response: {error}"))?;
     match (status.leader, status.is_learner) {
-        (_, true) => Err("it is a learner".to_owned()),
-        (0, _) => Err("it has no leader".to_owned()),
+        (_, true) => Err("the member is a learner".to_owned()),
+        (0, _) => Err("the member has no leader".to_owned()),
         _ => Ok(()),
     }
 }
@@ -51,7 +51,7 @@ async fn ask(
 ) -> Result<Response<Incoming>, String> {
     let uri = endpoint.uri(&Uri::from(PathAndQuery::from_static(path))).map_err(|error| error.to_string())?;
     let body = Replay::new(axum::body::Body::from(vec![0; FRAME]), 0);
-    let body = body.attempt().ok_or("no probe")?;
+    let body = body.attempt().ok_or("failed to build the probe request")?;
     let request = Request::post(uri).header("content-type", "application/grpc").header("te", "trailers");
     let request = request.body(body).map_err(|error| error.to_string())?;
     sender.send_request(request).await.map_err(|error| describe(&error))

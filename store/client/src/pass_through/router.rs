@@ -59,7 +59,7 @@ pub fn router(
 
 fn check(endpoints: &[Endpoint], options: &Options) -> Result<(), String> {
     if endpoints.is_empty() {
-        return Err("no etcd endpoint is given".to_owned());
+        return Err("no etcd endpoint is configured".to_owned());
     }
     match endpoints.iter().find(|endpoint| endpoint.uses_tls() && options.tls.is_none()) {
         Some(endpoint) => Err(format!("endpoint {endpoint} uses TLS, but no TLS is configured for it")),

@@ -80,7 +80,7 @@ async fn open(passing: &Passing) -> Result<(Arc<Link>, Sender), String> {
                 Err(error) => errors.push(format!("{}: {}", link.name, describe(&error))),
             },
             Ok(Err(error)) => errors.push(format!("{}: {error}", link.name)),
-            Err(_) => errors.push(format!("{}: no answer within {timeout:?}", link.name)),
+            Err(_) => errors.push(format!("{}: no response within {timeout:?}", link.name)),
         }
         link.count_failure("connect");
     }

@@ -51,10 +51,10 @@ pub(crate) async fn run(core: Arc<Core>) {
                 METRICS.compactions.with_label_values(&["error"]).inc();
                 match &error {
                     Failure::Database(error) => {
-                        tracing::warn!(%error, target, "compaction failed; trying again");
+                        tracing::warn!(%error, target, "compaction failed; retrying");
                     }
                     Failure::Store(error) => {
-                        tracing::warn!(%error, target, "compaction failed; trying again");
+                        tracing::warn!(%error, target, "compaction failed; retrying");
                     }
                     _ => {}
                 }

@@ -61,7 +61,7 @@ impl Contact {
             state.grace_until = Some(Instant::now() + outage.min(MAX_GRACE));
         }
         drop(state);
-        tracing::info!(outage_seconds = outage.as_secs_f64(), "the datastore answers again");
+        tracing::info!(outage_seconds = outage.as_secs_f64(), "the datastore is available again");
         METRICS.reachable.set(1);
         self.lead(self.member);
     }
@@ -100,7 +100,7 @@ impl Contact {
         state.last_error = Some(text);
         drop(state);
         if news {
-            tracing::warn!(%error, "the datastore fails; trying again");
+            tracing::warn!(%error, "datastore request failed; retrying");
         }
         METRICS.reachable.set(0);
         if since.elapsed() >= PATIENCE {
@@ -125,7 +125,7 @@ impl Contact {
     pub(crate) fn fail(&self, error: Error) {
         let before = self.state.lock().fatal.replace(error.clone());
         if before.is_none() {
-            tracing::error!(%error, "the store does not serve any more");
+            tracing::error!(%error, "the store has stopped serving");
         }
         METRICS.reachable.set(0);
         self.lead(0);
@@ -155,7 +155,7 @@ impl Contact {
     pub(crate) fn faults(&self) -> Vec<String> {
         let state = self.state.lock();
         let fatal = state.fatal.as_ref().map(ToString::to_string);
-        let failing = state.last_error.as_ref().map(|error| format!("the datastore fails: {error}"));
+        let failing = state.last_error.as_ref().map(|error| format!("the datastore is failing: {error}"));
         fatal.into_iter().chain(state.replica_fault.clone()).chain(failing).collect()
     }
 

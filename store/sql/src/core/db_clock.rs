@@ -82,7 +82,7 @@ impl DbClock {
             if let Some(jump) = look.jump_since(before) {
                 tracing::warn!(
                     jump_milliseconds = jump,
-                    "the clock of the datastore has jumped; every lease gets its full time again"
+                    "the datastore's clock has jumped; resetting every lease to its full TTL"
                 );
                 state.jumped = true;
             }

@@ -43,7 +43,7 @@ impl InDoubt {
     /// back the jobs, which are to be done again.
     pub(crate) async fn resolve(self, core: &Arc<Core>) -> Vec<Job> {
         let InDoubt { error, prepared, index, writer, batched } = self;
-        tracing::warn!(%error, index, "the outcome of a commit is unknown; asking the log");
+        tracing::warn!(%error, index, "the outcome of a commit is unknown; checking the log");
         core.contact.write_failed();
         let mut pause = core.contact.failed(&error);
         loop {
@@ -101,7 +101,7 @@ async fn was_committed(core: &Arc<Core>, index: u64, writer: &str) -> Result<Ver
     };
     if head.may_lag && !matches!(verdict, Verdict::Committed) {
         let text =
-            "the database server that answers takes no writes, and may not know yet what was committed";
+            "the connected database server is read-only and may not have the latest commits yet";
         return Err(DbError::new(DbErrorKind::ReadOnly, text).into());
     }
     core.contact.answered();

@@ -53,9 +53,9 @@ async fn stored(session: &mut dyn Session) -> Result<StoredState, DbError> {
     let rows = session.query("SELECT state FROM skiff_head WHERE id = 1", &[]).await?;
     let row = rows
         .first()
-        .ok_or_else(|| DbError::new(DbErrorKind::Other, "the row of the table skiff_head is gone"))?;
+        .ok_or_else(|| DbError::new(DbErrorKind::Other, "the row in table skiff_head is missing"))?;
     StoredState::decode(row.bytes(0)?)
-        .map_err(|error| DbError::new(DbErrorKind::Other, format!("the state in skiff_head: {error}")))
+        .map_err(|error| DbError::new(DbErrorKind::Other, format!("invalid state in skiff_head: {error}")))
 }
 
 /// Puts into the log what kine has compacted, if that is news.

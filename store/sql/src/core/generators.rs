@@ -25,7 +25,7 @@ pub(crate) async fn refuse_interleaving(db: &dyn Database) -> Result<()> {
         let version = session.query("SELECT version()", &[]).await?;
         let version = version.first().map_or(Ok(""), |row| row.text(0))?;
         match giver_of_ranges(version) {
-            Some(name) => Ok(Some(format!("{name} is not supported: its servers give ids out of ranges"))),
+            Some(name) => Ok(Some(format!("{name} is not supported: its servers allocate ids from separate ranges"))),
             None if session.commit_needs_proof() => Ok(None),
             None => Ok(refusal(kind, step(session.as_mut(), kind).await?)),
         }
@@ -68,8 +68,9 @@ fn refusal(kind: DialectKind, step: i64) -> Option<String> {
         _ => ("auto_increment_increment", "add auto_increment_increment=1 to the parameters of the endpoint"),
     };
     Some(format!(
-        "the database gives ids in steps of {step} ({setting}), as servers do that replicate to each other: \
-         writes to two of them would be lost. Where all servers use the same one, {remedy}"
+        "the database allocates ids in steps of {step} ({setting}), as in multi-primary replication, where \
+         writes to two database servers would be lost. If all servers use the same database server, \
+         {remedy}"
     ))
 }
 

@@ -58,12 +58,12 @@ async fn one(session: &mut dyn Session, sql: &str) -> Result<Head, DbError> {
     let rows = session.query(sql, &[]).await?;
     let row = rows
         .first()
-        .ok_or_else(|| DbError::new(DbErrorKind::Other, "the row of the table skiff_head is gone"))?;
+        .ok_or_else(|| DbError::new(DbErrorKind::Other, "the row in table skiff_head is missing"))?;
     let lag = row.int(4)?;
     if lag > 1 {
         return Err(DbError::new(
             DbErrorKind::ReadOnly,
-            "the database server that answers is a standby, which may be behind",
+            "the connected database server is a standby and may be lagging",
         ));
     }
     Ok(Head {

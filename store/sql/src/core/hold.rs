@@ -57,7 +57,7 @@ async fn keep(db: Arc<dyn Database>, name: String, mut released: oneshot::Receiv
             COUNTS.as_millis()
         );
         if let Err(error) = run(db.as_ref(), &sql, &name).await {
-            tracing::debug!(%error, "cannot say that the log is needed");
+            tracing::debug!(%error, "failed to renew the log retention hold");
         }
     }
     // Where this fails the row ends by itself.

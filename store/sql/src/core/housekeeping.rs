@@ -22,16 +22,16 @@ pub(crate) async fn run(core: Arc<Core>) {
         ticks = (ticks + 1) % IDLE;
         if ticks == 0 {
             if let Err(error) = measure(&core).await {
-                tracing::debug!(%error, "cannot ask for the size of the database");
+                tracing::debug!(%error, "failed to get the database size");
             }
             if let Err(error) = foreign::note(core.db.as_ref()).await {
-                tracing::debug!(%error, "cannot look for compactions of another program");
+                tracing::debug!(%error, "failed to check for compactions by another program");
             }
         }
         if (ticks == 0 || pruner.has_news(&core))
             && let Err(error) = pruner.prune(&core).await
         {
-            tracing::debug!(%error, "cannot prune the log");
+            tracing::debug!(%error, "failed to prune the log");
         }
     }
 }

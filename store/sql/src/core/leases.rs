@@ -172,7 +172,7 @@ pub(crate) async fn run_expiry(core: Arc<Core>) {
                 match core.until_stop(answer).await {
                     None => return,
                     Some(Ok(Err(error))) if !matches!(error, Error::Api(ApiError::LeaseNotFound)) => {
-                        tracing::warn!(%error, "expired leases could not be ended");
+                        tracing::warn!(%error, "failed to revoke expired leases");
                     }
                     Some(_) => {}
                 }

@@ -30,7 +30,7 @@ const REPORT: Duration = Duration::from_secs(3);
 pub(crate) async fn load(db: &Arc<dyn Database>, engine: Arc<dyn Engine>) -> Result<(Loaded, Option<Hold>)> {
     // Without it filling goes well all the same, if it is quick enough.
     let hold = Hold::take(db).await;
-    let hold = hold.inspect_err(|error| tracing::warn!(%error, "cannot keep the log from being pruned")).ok();
+    let hold = hold.inspect_err(|error| tracing::warn!(%error, "failed to set the log retention hold")).ok();
     fill(snapshot(db.as_ref()).await?, engine).await.map(|loaded| (loaded, hold))
 }
 
@@ -43,8 +43,8 @@ pub(crate) async fn read_only(db: &dyn Database, engine: Arc<dyn Engine>) -> Res
     session.begin_snapshot().await.map_err(failed)?;
     if foreign::unnoted(session.as_mut(), db.dialect()).await.map_err(failed)?.is_some() {
         return Err(Error::Unavailable(
-            "kine has compacted this database, and no skiff beside it has noted that yet: start `skiff kine` on \
-             it once"
+            "kine has compacted this database, and skiff has not recorded that compaction yet: start `skiff \
+             kine` on it once"
                 .to_owned(),
         ));
     }
@@ -90,7 +90,7 @@ async fn snapshot(db: &dyn Database) -> Result<Box<dyn Session>> {
             Some(_) => session.rollback().await.map_err(failed)?,
         }
     }
-    Err(Error::Unavailable("another program compacts the table kine all the time".into()))
+    Err(Error::Unavailable("another program keeps compacting table kine".into()))
 }
 
 fn failed(error: DbError) -> Error {
@@ -137,7 +137,7 @@ impl<'a> Loader<'a> {
         self.kine_rows(&mut |version| filler.version(version)).await?;
         self.extra_rows(&mut |version| filler.version(version)).await?;
         let seconds = self.begun.elapsed().as_secs_f64();
-        tracing::info!(rows = self.count, revision = self.revision, seconds, "the replica is filled");
+        tracing::info!(rows = self.count, revision = self.revision, seconds, "loaded the replica");
         let loaded = Loaded { index, revision: self.revision, writer };
         super::blocking(move || filler.finish()).await.map(|()| loaded)
     }
@@ -215,7 +215,7 @@ impl<'a> Loader<'a> {
         self.count += rows as u64;
         if self.reported.elapsed() >= REPORT {
             self.reported = Instant::now();
-            tracing::info!(rows = self.count, "filling the replica");
+            tracing::info!(rows = self.count, "loading the replica");
         }
     }
 }

@@ -65,7 +65,7 @@ pub(crate) async fn commit(
     };
     match found {
         Ok(found) if found.as_deref() == Some(writer) => Ok(()),
-        Ok(_) => Err(DbError::new(DbErrorKind::Retry, "another node of the cluster was faster to commit")),
+        Ok(_) => Err(DbError::new(DbErrorKind::Retry, "another node of the cluster committed first")),
         Err(error) => Err(DbError::new(DbErrorKind::ConnectionLost, error.to_string())),
     }
 }

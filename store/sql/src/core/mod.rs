@@ -157,7 +157,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
     let work = tokio::task::spawn_blocking(work);
-    work.await.map_err(|error| Error::Other(format!("running a request: {error}")))?
+    work.await.map_err(|error| Error::Other(format!("request task failed: {error}")))?
 }
 
 /// What a client is told when the database fails.

@@ -113,14 +113,14 @@ pub(crate) fn spawn(core: &Arc<Core>, queues: Queues, tasks: &mut JoinSet<()>) {
     let writer = Writer::new(core.clone(), queues.jobs).run();
     tasks.spawn(supervise::vital(core.clone(), "writer", writer));
     let reader = reads::run(core.clone(), queues.reads);
-    tasks.spawn(supervise::vital(core.clone(), "reader of the head", reader));
+    tasks.spawn(supervise::vital(core.clone(), "head reader", reader));
     let renewals = leases::run_renewals(core.clone(), queues.renewals);
-    tasks.spawn(supervise::vital(core.clone(), "writer of renewals", renewals));
+    tasks.spawn(supervise::vital(core.clone(), "lease renewal writer", renewals));
     tasks.spawn(supervise::again(core.clone(), "expiry", leases::run_expiry));
     tasks.spawn(supervise::again(core.clone(), "sync", sync::run));
     tasks.spawn(supervise::again(core.clone(), "compaction", compaction::run));
     tasks.spawn(supervise::again(core.clone(), "housekeeping", housekeeping::run));
-    tasks.spawn(supervise::again(core.clone(), "check of the replica's disk", super::replica_disk::run));
+    tasks.spawn(supervise::again(core.clone(), "replica disk check", super::replica_disk::run));
 }
 
 /// Gives unused space of the database back, as far as that goes while others

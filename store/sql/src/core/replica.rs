@@ -209,7 +209,7 @@ impl Replica {
     /// # Errors
     /// The database or the engine failed: to be tried again.
     pub(crate) async fn reload(&mut self, core: &Core) -> Result<()> {
-        tracing::info!(index = core.mvcc.applied_index(), "filling the replica anew");
+        tracing::info!(index = core.mvcc.applied_index(), "reloading the replica");
         METRICS.reloads.inc();
         let engine = blocking(self.engines.making()).await?;
         let (loaded, hold) = load(&core.db, engine.clone()).await?;
@@ -234,10 +234,10 @@ impl Replica {
 fn gone_back(core: &Core, session: &dyn Session, head: &Head) -> Failure {
     if session.in_transaction() && session.commit_needs_proof() {
         // What another node wrote has undone the transaction since, and is in the replica already.
-        return DbError::new(DbErrorKind::Retry, "another node of the cluster was faster").into();
+        return DbError::new(DbErrorKind::Retry, "another node of the cluster committed first").into();
     }
     if head.may_lag {
-        let text = "the database server that answers takes no writes and is behind what this server has seen";
+        let text = "the connected database server is read-only and is behind what this server has seen";
         return DbError::new(DbErrorKind::ReadOnly, text).into();
     }
     gone_back_to(core, head.index).into()
@@ -245,9 +245,9 @@ fn gone_back(core: &Core, session: &dyn Session, head: &Head) -> Failure {
 
 fn gone_back_to(core: &Core, index: u64) -> Error {
     let error = Error::Unavailable(format!(
-        "the datastore has gone back: this server has seen entry {}, and the entry there, or the last one, \
-         which is {}, is another; as after a restore of an older backup or a failover to a replica that was \
-         behind: restart this server to accept its state",
+        "the datastore was rolled back: this server has seen entry {}, but the database has a different \
+         entry there or ends earlier (its last entry is {}); this happens after restoring an older backup \
+         or failing over to a lagging replica: restart this server to accept the datastore's state",
         core.mvcc.applied_index(),
         index
     ));

@@ -25,10 +25,10 @@ async fn replace_failed(core: &Core) -> Option<String> {
     let mut replica = core.replica.lock().await;
     // Whoever had the lock may have replaced it.
     let failure = failure(core).await?;
-    tracing::error!(error = %failure, "the replica cannot be written");
+    tracing::error!(error = %failure, "failed to write the replica");
     replica.broken = true;
     let error = replica.reload(core).await.err()?;
-    Some(format!("the replica cannot be written ({failure}), nor another be filled ({error})"))
+    Some(format!("failed to write the replica ({failure}) and to load a new one ({error})"))
 }
 
 async fn failure(core: &Core) -> Option<Error> {

@@ -60,7 +60,7 @@ pub(crate) fn cf_number(cf: Cf) -> i64 {
 /// It is none.
 pub(crate) fn numbered_cf(number: i64) -> Result<Cf> {
     let known = Cf::ALL.into_iter().find(|cf| cf_number(*cf) == number);
-    known.ok_or_else(|| Error::Corruption(format!("skiff_state: there is no column family {number}")))
+    known.ok_or_else(|| Error::Corruption(format!("skiff_state: unknown column family {number}")))
 }
 
 /// The id of a row of `skiff_state`: names may be longer than any index takes.
@@ -84,7 +84,7 @@ pub(crate) async fn prepare(db: &dyn Database) -> Result<()> {
             Ok(()) => break,
             // Two servers that create a table at once collide in the catalogue.
             Err(error) if attempt < ATTEMPTS && is_collision(&error) => {
-                tracing::debug!(%error, "another server creates the tables");
+                tracing::debug!(%error, "another server is creating the tables");
                 tokio::time::sleep(PAUSE).await;
             }
             Err(error) => return Err(store_error(&error)),
@@ -138,8 +138,8 @@ async fn check_format(db: &dyn Database) -> Result<()> {
     let format = row.int(0).map_err(|error| store_error(&error))?;
     if format > FORMAT {
         return Err(Error::Storage(format!(
-            "the database was laid out in format {format} by a newer skiff; this binary knows up to format \
-             {FORMAT}: start the newer binary"
+            "the database schema has format {format}, written by a newer skiff; this binary supports up to \
+             format {FORMAT}: start the newer binary"
         )));
     }
     Ok(())

@@ -41,7 +41,7 @@ pub(crate) struct Postponed {
 impl Postponed {
     fn after(resumed: u32) -> Option<Self> {
         if resumed == RESUMPTIONS {
-            tracing::info!("other sessions keep the table kine from shrinking until the next compaction");
+            tracing::info!("other sessions prevent shrinking table kine; retrying after the next compaction");
             return None;
         }
         Some(Self { resumed, due: Instant::now() + (FIRST_PAUSE * (1 << resumed)).min(LONGEST_PAUSE) })

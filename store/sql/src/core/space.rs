@@ -29,7 +29,7 @@ pub(crate) async fn resume(core: &Core, postponed: Postponed) -> Option<Postpone
 
 fn logged(outcome: Option<Result<Option<Postponed>, DbError>>) -> Option<Postponed> {
     outcome?
-        .inspect_err(|error| tracing::warn!(%error, "the space of removed rows is not given back"))
+        .inspect_err(|error| tracing::warn!(%error, "failed to reclaim the space of deleted rows"))
         .ok()?
 }
 

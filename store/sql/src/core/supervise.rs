@@ -23,7 +23,7 @@ pub(crate) async fn vital(core: Arc<Core>, name: &'static str, task: impl Future
     let ended = AssertUnwindSafe(task).catch_unwind().await;
     if let Some(reason) = unexpected(&core, ended) {
         core.contact.fail(Error::Unavailable(format!(
-            "the store's {name} ended ({reason}): restart this server, and report this"
+            "the store's {name} exited ({reason}): restart this server and report this bug"
         )));
     }
 }
@@ -37,7 +37,7 @@ pub(crate) async fn again<T: Future<Output = ()>>(
     loop {
         let ended = AssertUnwindSafe(task(core.clone())).catch_unwind().await;
         let Some(reason) = unexpected(&core, ended) else { return };
-        tracing::error!(task = name, reason, "a task of the store ended; starting it again");
+        tracing::error!(task = name, reason, "a store task exited; restarting it");
         if !core.sleep(PAUSE).await {
             return;
         }
@@ -48,11 +48,11 @@ pub(crate) async fn again<T: Future<Output = ()>>(
 fn unexpected(core: &Core, ended: Result<(), Box<dyn Any + Send>>) -> Option<String> {
     match ended {
         Ok(()) if *core.stop.borrow() => None,
-        Ok(()) => Some("without a reason".to_owned()),
+        Ok(()) => Some("no reason given".to_owned()),
         Err(panic) => {
             let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
             let text = text.or_else(|| panic.downcast_ref::<String>().cloned());
-            Some(format!("a panic: {}", text.unwrap_or_default()))
+            Some(format!("panic: {}", text.unwrap_or_default()))
         }
     }
 }

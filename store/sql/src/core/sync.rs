@@ -28,7 +28,7 @@ pub(crate) async fn run(core: Arc<Core>) {
             match core.until_stop(core.db.listen(schema::CHANNEL)).await {
                 None => return,
                 Some(Ok(found)) => listener = found,
-                Some(Err(error)) => tracing::debug!(%error, "cannot listen for notifications"),
+                Some(Err(error)) => tracing::debug!(%error, "failed to listen for notifications"),
             }
         }
         let wait = if listener.is_some() && !deaf { NOTIFIED } else { pause };
@@ -60,7 +60,7 @@ async fn next(listener: &mut Option<Box<dyn Listener>>, wait: Duration) -> bool 
     match tokio::time::timeout(wait, listening.next()).await {
         Ok(Ok(_)) => true,
         Ok(Err(error)) => {
-            tracing::debug!(%error, "notifications have ended");
+            tracing::debug!(%error, "the notification stream ended");
             *listener = None;
             false
         }

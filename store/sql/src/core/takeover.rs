@@ -141,7 +141,7 @@ impl TakeOver<'_> {
         self.taken.note_versions(session, 0, revision).await?;
         batch::write_taken_leases(session, dialect, &self.taken.leases()).await?;
         if revision > 1 {
-            tracing::info!(revision, keys = self.taken.versions.len(), "a database of kine is taken over");
+            tracing::info!(revision, keys = self.taken.versions.len(), "adopting an existing kine database");
         }
         Ok(())
     }
@@ -252,7 +252,7 @@ async fn give_name(session: &mut dyn Session, rename: Rename) -> Result<(), DbEr
     let sql = format!("SELECT id, {} FROM kine WHERE name = ? AND id >= ? AND id < ?", names::NAME);
     let Rename { from, until, old, new } = rename;
     let arguments = [Value::Text(old.clone()), Value::Int(from), Value::Int(until)];
-    tracing::warn!(from = old, to = new, "a key was kept under two names that differ in case");
+    tracing::warn!(from = old, to = new, "a key was stored under two names that differ only in case");
     for row in session.query(&sql, &arguments).await? {
         if row.text(1)? == old {
             let sql = "UPDATE kine SET name = ? WHERE id = ?";

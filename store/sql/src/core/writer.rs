@@ -314,7 +314,7 @@ impl Writer {
             Ok(outcomes) => outcomes,
             Err(error) => {
                 // It is durable; the replica is filled anew before it is read.
-                tracing::error!(%error, "the replica could not take a change that is committed");
+                tracing::error!(%error, "failed to apply a committed change to the replica");
                 replica.broken = true;
                 return Err(Failure::Store(NodeError::Timeout.into()));
             }

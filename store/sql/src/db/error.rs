@@ -65,28 +65,28 @@ impl DbError {
             sqlx::Error::Database(error) => {
                 let (kind, code) = class(error.as_ref());
                 let shown = code.as_deref().unwrap_or("none");
-                let message = format!("the database reports (code {shown}): {}", error.message());
+                let message = format!("database error (code {shown}): {}", error.message());
                 Self { kind, code, message }
             }
             // How the driver tells of what TLS objects to.
             sqlx::Error::Io(error) if error.kind() == std::io::ErrorKind::InvalidData => Self {
                 kind: DbErrorKind::ConnectionLost,
                 code: Some(TLS.to_owned()),
-                message: format!("the secure connection to the database failed: {error}"),
+                message: format!("the TLS connection to the database failed: {error}"),
             },
             sqlx::Error::Io(error) => Self::new(
                 DbErrorKind::ConnectionLost,
-                format!("the connection to the database broke: {error}"),
+                format!("the connection to the database failed: {error}"),
             ),
             sqlx::Error::Tls(error) => {
-                Self::new(DbErrorKind::Denied, format!("no secure connection to the database: {error}"))
+                Self::new(DbErrorKind::Denied, format!("failed to establish a TLS connection to the database: {error}"))
             }
             sqlx::Error::Protocol(error) => Self::new(
                 DbErrorKind::ConnectionLost,
-                format!("the database's answer is not understood: {error}"),
+                format!("invalid response from the database: {error}"),
             ),
             sqlx::Error::WorkerCrashed => {
-                Self::new(DbErrorKind::ConnectionLost, "the SQLite connection's thread ended")
+                Self::new(DbErrorKind::ConnectionLost, "the SQLite connection's thread exited")
             }
             other => Self::new(DbErrorKind::Other, other.to_string()),
         }
@@ -100,7 +100,7 @@ impl DbError {
             let insecure = self.code.as_deref() == Some(TLS);
             self.kind = if insecure { DbErrorKind::Denied } else { DbErrorKind::Unreachable };
         }
-        self.message = format!("opening {what}: {}", self.message);
+        self.message = format!("failed to open {what}: {}", self.message);
         self
     }
 

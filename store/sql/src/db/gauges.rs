@@ -22,18 +22,18 @@ pub(super) struct Gauges {
 
 /// All of them, registered on first use.
 pub(super) static GAUGES: LazyLock<Gauges> = LazyLock::new(|| Gauges {
-    max_open: gauge("max_open_connections", "Most connections to the database at a time"),
+    max_open: gauge("max_open_connections", "Maximum number of open connections to the database"),
     open: gauge("open_connections", "Connections to the database, in use or idle"),
     in_use: gauge("in_use_connections", "Connections in use"),
     idle: gauge("idle_connections", "Idle connections"),
-    waits: counter("wait_count_total", "Times a connection was waited for"),
+    waits: counter("wait_count_total", "Total number of waits for a connection"),
     wait_seconds: registered(
         Counter::with_opts(opts("wait_duration_seconds_total", "Time spent waiting for a connection"))
             .expect("a valid metric"),
     ),
-    closed_as_surplus: counter("max_idle_closed_total", "Connections closed as too many were idle"),
-    closed_after_idling: counter("max_idle_time_closed_total", "Connections closed for being idle too long"),
-    closed_at_their_age: counter("max_lifetime_closed_total", "Connections closed for their age"),
+    closed_as_surplus: counter("max_idle_closed_total", "Connections closed due to the idle connection limit"),
+    closed_after_idling: counter("max_idle_time_closed_total", "Connections closed due to the idle timeout"),
+    closed_at_their_age: counter("max_lifetime_closed_total", "Connections closed due to the maximum lifetime"),
 });
 
 fn opts(name: &str, help: &str) -> Opts {

@@ -88,7 +88,7 @@ impl Hosts {
         for way in host.ways(self.mode) {
             let opening = tokio::time::timeout(self.limit, self.open_as(host, *way)).await;
             let opened = opening.unwrap_or_else(|_| {
-                let text = format!("no answer within {:?}", self.limit);
+                let text = format!("no response within {:?}", self.limit);
                 Err(DbError::new(DbErrorKind::Unreachable, text))
             });
             match opened {
@@ -96,7 +96,7 @@ impl Hosts {
                 other => return other,
             }
         }
-        Err(denied.unwrap_or_else(|| DbError::new(DbErrorKind::Other, "there is no way to connect")))
+        Err(denied.unwrap_or_else(|| DbError::new(DbErrorKind::Other, "no connection method is available")))
     }
 
     async fn open_as(&self, host: &PostgresDialer, way: PgSslMode) -> Result<PgConnection, DbError> {
@@ -104,7 +104,7 @@ impl Hosts {
         let row = sqlx::raw_sql(ROLE).fetch_one(&mut connection).await.map_err(|error| failed(&error))?;
         let role: String = row.try_get_unchecked(0).map_err(|error| failed(&error))?;
         let refused = match role.as_str() {
-            "standby" => "it is a standby, which takes no writes and may be behind",
+            "standby" => "the server is a read-only standby and may be lagging",
             "read-only" if self.target == PostgresTarget::ReadWrite => {
                 "its sessions are read-only by default (default_transaction_read_only is on)"
             }
@@ -125,7 +125,7 @@ impl Hosts {
         let first = faults.first().map_or(DbErrorKind::Other, |(_, error)| error.kind());
         let alike = faults.iter().all(|(_, error)| error.kind() == first);
         let kind = if alike { first } else { DbErrorKind::Unreachable };
-        let opening = format!("opening {}: ", self.shown);
+        let opening = format!("failed to open {}: ", self.shown);
         let each: Vec<String> = faults
             .iter()
             .map(|(host, error)| {
@@ -133,7 +133,7 @@ impl Hosts {
                 format!("{}: {}", host.name(), text.strip_prefix(&opening).unwrap_or(&text))
             })
             .collect();
-        DbError::new(kind, format!("{opening}none of its hosts will do: {}", each.join("; ")))
+        DbError::new(kind, format!("{opening}no usable host: {}", each.join("; ")))
     }
 }
 

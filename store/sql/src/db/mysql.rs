@@ -179,7 +179,7 @@ impl MysqlDriver {
         };
         let limit = self.connect_timeout;
         let opened = tokio::time::timeout(limit, opening).await.unwrap_or_else(|_| {
-            Err(DbError::new(DbErrorKind::Unreachable, format!("no answer within {limit:?}")))
+            Err(DbError::new(DbErrorKind::Unreachable, format!("no response within {limit:?}")))
         });
         opened.map_err(|error: DbError| error.while_opening(&self.shown))
     }
@@ -330,7 +330,7 @@ fn bind(args: &[Value]) -> Result<MySqlArguments, DbError> {
             Value::Text(value) => bound.add(value.as_str()),
             Value::Bytes(value) => bound.add(value.as_ref()),
         }
-        .map_err(|error| DbError::new(DbErrorKind::Other, format!("passing an argument: {error}")))?;
+        .map_err(|error| DbError::new(DbErrorKind::Other, format!("failed to bind an argument: {error}")))?;
     }
     Ok(bound)
 }
@@ -355,7 +355,7 @@ fn cell(row: &MySqlRow, at: usize) -> Result<Value, sqlx::Error> {
         // What sums are; they come as text.
         "DECIMAL" => {
             let text: String = row.try_get_unchecked(at)?;
-            text.parse().map(Value::Int).map_err(|_| wrong("is not a whole number"))
+            text.parse().map(Value::Int).map_err(|_| wrong("is not an integer"))
         }
         "CHAR" | "VARCHAR" | "TINYTEXT" | "TEXT" | "MEDIUMTEXT" | "LONGTEXT" | "ENUM" => {
             row.try_get_unchecked(at).map(Value::Text)
@@ -363,7 +363,7 @@ fn cell(row: &MySqlRow, at: usize) -> Result<Value, sqlx::Error> {
         "BINARY" | "VARBINARY" | "TINYBLOB" | "BLOB" | "MEDIUMBLOB" | "LONGBLOB" => {
             row.try_get_unchecked::<Vec<u8>, _>(at).map(|bytes| Value::Bytes(Bytes::from(bytes)))
         }
-        other => Err(wrong(&format!("has the type {other}"))),
+        other => Err(wrong(&format!("has unsupported type {other}"))),
     }
 }
 

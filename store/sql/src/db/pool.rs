@@ -163,13 +163,13 @@ impl<D: Driver> Pool<D> {
                 DbError::new(
                     DbErrorKind::Unreachable,
                     format!(
-                        "no connection to the database became free within {:?}: all {} are in use",
+                        "timed out after {:?} waiting for a database connection: all {} are in use",
                         self.options.acquire_timeout,
                         self.options.capacity()
                     ),
                 )
             })?
-            .map_err(|_| DbError::new(DbErrorKind::Unreachable, "the connections to the database are closed"))
+            .map_err(|_| DbError::new(DbErrorKind::Unreachable, "the database connection pool is closed"))
     }
 
     async fn take(&self) -> Result<(Pooled<D::Connection>, OwnedSemaphorePermit), DbError> {

@@ -57,8 +57,8 @@ pub(super) async fn connect(
     };
     if endpoint.prepared_statements.is_none() && probe::sessions_are_shared(&driver, &mut first).await? {
         tracing::info!(
-            "the connection to Postgres goes through a pooler that swaps sessions between transactions: \
-             statements are not kept prepared, and notifications are not listened for"
+            "the connection to Postgres goes through a pooler in transaction mode: prepared statement \
+             caching and LISTEN are disabled"
         );
         driver.own_session.store(false, Ordering::Relaxed);
     }
@@ -178,7 +178,7 @@ impl Driver for PostgresDriver {
                     Err(error) => last = Some(self.hosts.while_opening(error)),
                 }
             }
-            Err(last.unwrap_or_else(|| DbError::new(DbErrorKind::Other, "the endpoint names no host")))
+            Err(last.unwrap_or_else(|| DbError::new(DbErrorKind::Other, "the endpoint has no host")))
         })
     }
 }
@@ -195,7 +195,7 @@ async fn listen_on(
     };
     let (mut listener, relay) = host.connect(way, &open).await.map_err(|error| match error {
         sqlx::Error::PoolTimedOut => {
-            DbError::new(DbErrorKind::Unreachable, format!("no connection within {limit:?}"))
+            DbError::new(DbErrorKind::Unreachable, format!("failed to connect within {limit:?}"))
         }
         error => failed(&error),
     })?;
@@ -214,7 +214,7 @@ struct PostgresListener {
 impl Listener for PostgresListener {
     async fn next(&mut self) -> Result<String, DbError> {
         let lost =
-            || DbError::new(DbErrorKind::ConnectionLost, "the connection that listens to Postgres broke");
+            || DbError::new(DbErrorKind::ConnectionLost, "the Postgres LISTEN connection failed");
         if self.lost {
             return Err(lost());
         }
@@ -243,7 +243,7 @@ fn bind(args: &[Value]) -> Result<PgArguments, DbError> {
             Value::Text(value) => bound.add(value.as_str()),
             Value::Bytes(value) => bound.add(value.as_ref()),
         }
-        .map_err(|error| DbError::new(DbErrorKind::Other, format!("passing an argument: {error}")))?;
+        .map_err(|error| DbError::new(DbErrorKind::Other, format!("failed to bind an argument: {error}")))?;
     }
     Ok(bound)
 }
@@ -267,7 +267,7 @@ fn cell(row: &PgRow, at: usize) -> Result<Value, sqlx::Error> {
         "TEXT" | "VARCHAR" | "CHAR" | "NAME" | "UNKNOWN" => row.try_get_unchecked(at).map(Value::Text),
         "BYTEA" => row.try_get::<Vec<u8>, _>(at).map(|bytes| Value::Bytes(Bytes::from(bytes))),
         "VOID" => Ok(Value::Null),
-        other => Err(sqlx::Error::Decode(format!("column {at} has the type {other}").into())),
+        other => Err(sqlx::Error::Decode(format!("column {at} has unsupported type {other}").into())),
     }
 }
 

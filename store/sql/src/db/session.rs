@@ -44,7 +44,7 @@ async fn bounded<T>(limit: Duration, call: impl Future<Output = Result<T, DbErro
     tokio::time::timeout(limit, call).await.unwrap_or_else(|_| {
         Err(DbError::new(
             DbErrorKind::ConnectionLost,
-            format!("the database did not answer within {limit:?}"),
+            format!("the database did not respond within {limit:?}"),
         ))
     })
 }
@@ -73,7 +73,7 @@ impl<D: Driver> PooledSession<D> {
         match self.state {
             State::Broken => Err(DbError::new(
                 DbErrorKind::ConnectionLost,
-                "this connection to the database broke earlier",
+                "this database connection failed earlier",
             )),
             before => {
                 self.state = State::Broken;
@@ -103,7 +103,7 @@ impl<D: Driver> PooledSession<D> {
                 Err(error) => error,
                 Ok(before) => {
                     self.state = before;
-                    DbError::new(DbErrorKind::Other, "a transaction is open already")
+                    DbError::new(DbErrorKind::Other, "a transaction is already open")
                 }
             });
         }
@@ -166,7 +166,7 @@ impl<D: Driver> PooledSession<D> {
             let Some(queue) = queue else { return Ok(None) };
             let turn = tokio::time::timeout(limit, queue.acquire_owned()).await;
             turn.ok().and_then(Result::ok).map(Some).ok_or_else(|| {
-                let text = format!("another transaction held the database for more than {limit:?}");
+                let text = format!("another transaction held the database lock for more than {limit:?}");
                 DbError::new(DbErrorKind::Retry, text)
             })
         }
@@ -232,7 +232,7 @@ impl<D: Driver> Session for PooledSession<D> {
                 self.rollback().await?;
                 Err(DbError::new(
                     DbErrorKind::Other,
-                    "the transaction is rolled back, because a statement of it failed",
+                    "the transaction was rolled back because one of its statements failed",
                 ))
             }
             State::Idle => Err(DbError::new(DbErrorKind::Other, "no transaction is open")),

@@ -76,7 +76,7 @@ fn create(path: &Path) -> Result<(), DbError> {
             std::io::ErrorKind::ReadOnlyFilesystem => DbErrorKind::ReadOnly,
             _ => DbErrorKind::Other,
         };
-        DbError::new(kind, format!("making the SQLite file {}: {error}", path.display()))
+        DbError::new(kind, format!("failed to create the SQLite file {}: {error}", path.display()))
     };
     if let Some(folder) = path.parent().filter(|folder| !folder.as_os_str().is_empty()) {
         std::fs::DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(failed)?;
@@ -159,7 +159,7 @@ fn bind(args: &[Value]) -> Result<SqliteArguments, DbError> {
             Value::Text(value) => bound.add(value.clone()),
             Value::Bytes(value) => bound.add(value.to_vec()),
         }
-        .map_err(|error| DbError::new(DbErrorKind::Other, format!("passing an argument: {error}")))?;
+        .map_err(|error| DbError::new(DbErrorKind::Other, format!("failed to bind an argument: {error}")))?;
     }
     Ok(bound)
 }
@@ -178,7 +178,7 @@ fn decode(row: &SqliteRow) -> Result<Row, sqlx::Error> {
                     row.try_get_unchecked::<Vec<u8>, _>(at).map(|bytes| Value::Bytes(Bytes::from(bytes)))
                 }
                 "INTEGER" | "BOOLEAN" => row.try_get_unchecked(at).map(Value::Int),
-                other => Err(sqlx::Error::Decode(format!("column {at} has the type {other}").into())),
+                other => Err(sqlx::Error::Decode(format!("column {at} has unsupported type {other}").into())),
             }
         })
         .collect::<Result<_, _>>()

@@ -98,19 +98,19 @@ impl Row {
             Value::Bytes(value) => std::str::from_utf8(value)
                 .map(Some)
                 .map_err(|_| fault(format!("column {column} is not UTF-8"))),
-            other => Err(wrong(column, "a text", other)),
+            other => Err(wrong(column, "text", other)),
         }
     }
 
     fn get(&self, column: usize) -> Result<&Value, DbError> {
         self.0
             .get(column)
-            .ok_or_else(|| fault(format!("column {column} is asked for, the row has {}", self.0.len())))
+            .ok_or_else(|| fault(format!("column {column} is out of range: the row has {}", self.0.len())))
     }
 }
 
 fn fault(message: String) -> DbError {
-    DbError::new(DbErrorKind::Other, format!("the database's answer is not as expected: {message}"))
+    DbError::new(DbErrorKind::Other, format!("unexpected response from the database: {message}"))
 }
 
 fn null(column: usize) -> DbError {
@@ -121,8 +121,8 @@ fn wrong(column: usize, wanted: &str, found: &Value) -> DbError {
     let found = match found {
         Value::Null | Value::NoBytes => "NULL",
         Value::Int(_) => "an integer",
-        Value::Text(_) => "a text",
+        Value::Text(_) => "text",
         Value::Bytes(_) => "bytes",
     };
-    fault(format!("column {column} should be {wanted} and is {found}"))
+    fault(format!("column {column}: expected {wanted}, found {found}"))
 }

@@ -44,8 +44,8 @@ impl PostgresTarget {
             "read-write" => Ok(Self::ReadWrite),
             "primary" | "any" => Ok(Self::Primary),
             "read-only" | "standby" | "prefer-standby" => Err(EndpointError::new(
-                "the Postgres parameter target_session_attrs asks for a server that takes no writes; the \
-                 datastore must be written: use read-write or primary",
+                "the Postgres parameter target_session_attrs selects a read-only server, but the datastore \
+                 must be writable: use read-write or primary",
             )),
             _ => Err(EndpointError::new(
                 "the Postgres parameter target_session_attrs must be read-write, primary or any",

@@ -91,7 +91,8 @@ pub(super) fn parse(
     let (tail, parameters) = tail.split_once('?').unwrap_or((tail, ""));
     let Some((tail, database)) = tail.rsplit_once('/') else {
         return Err(EndpointError::new(
-            "the MySQL endpoint lacks the / before the database's name; write user:password@tcp(host:3306)/kubernetes",
+            "the MySQL endpoint lacks the / before the database name; write \
+             user:password@tcp(host:3306)/kubernetes",
         ));
     };
     let server = format!("{front}{tail}");
@@ -100,7 +101,7 @@ pub(super) fn parse(
         Some((user, password)) => (user, Some(Secret::new(password))),
         None => (login, None),
     };
-    let database = query::decode(database, "the database's name")?;
+    let database = query::decode(database, "the database name")?;
     let mut endpoint = MysqlEndpoint {
         address: address_of(address)?,
         user: if user.is_empty() { "root".to_owned() } else { user.to_owned() },
@@ -125,7 +126,8 @@ pub(super) fn parse(
         && (endpoint.tls.ca_file.is_some() || mode == Some(MysqlTls::Verified))
     {
         warnings.push(
-            "the MySQL parameter tls, or --skip-verify, turns verification off: the database is not verified"
+            "the MySQL parameter tls, or --skip-verify, disables TLS verification: the database is not \
+             verified"
                 .to_owned(),
         );
     }
@@ -225,11 +227,11 @@ impl MysqlEndpoint {
             }
             "allowOldPasswords" | "allowAllFiles" => {
                 if query::boolean(&name, &value)? {
-                    no_effect("what it allows is never done");
+                    no_effect("the feature that it enables is never used");
                 }
             }
             "serverPubKey" => return refused("is not supported: protect the password with tls=true"),
-            "readTimeout" | "writeTimeout" => no_effect("each statement has a time limit of its own"),
+            "readTimeout" | "writeTimeout" => no_effect("each statement has its own timeout"),
             "charset" | "collation" => no_effect("text is always sent as utf8mb4"),
             "parseTime"
             | "loc"
@@ -242,13 +244,13 @@ impl MysqlEndpoint {
             | "maxAllowedPacket"
             | "rejectReadOnly"
             | "connectionAttributes"
-            | "compress" => no_effect("it tunes Go's driver"),
+            | "compress" => no_effect("it only applies to the Go driver"),
             "autocommit" | "transaction_isolation" | "tx_isolation" => {
-                no_effect("the store sets up its transactions")
+                no_effect("the store configures its own transactions")
             }
             // What is no name may be a piece of a password: it is not repeated.
             _ if !is_variable(&name.replace('-', "_")) => {
-                return Err(EndpointError::new("a MySQL parameter has a name that cannot be one"));
+                return Err(EndpointError::new("a MySQL parameter has an invalid name"));
             }
             _ if query::is_about_security(&name) => {
                 return refused(
@@ -256,7 +258,7 @@ impl MysqlEndpoint {
                 );
             }
             _ if is_variable(&name) && is_value(&value) => self.variables.push((name, value)),
-            _ => return refused("is neither known nor a system variable with a plain value"),
+            _ => return refused("is unknown and is not a system variable with a plain value"),
         }
         Ok(())
     }

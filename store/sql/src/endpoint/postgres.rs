@@ -80,7 +80,8 @@ pub(super) fn resolve(
     let database = text("dbname").unwrap_or_else(|| {
         if environment.get("PGDATABASE").is_some_and(|name| name != DEFAULT_DATABASE) {
             warnings.push(format!(
-                "PGDATABASE has no effect, as with kine: the database of an endpoint that names none is {DEFAULT_DATABASE}"
+                "PGDATABASE has no effect, as with kine: an endpoint without a database name uses \
+                 {DEFAULT_DATABASE}"
             ));
         }
         DEFAULT_DATABASE.to_owned()
@@ -133,7 +134,7 @@ fn hosts_of(conninfo: &mut Conninfo) -> Result<Vec<PostgresHost>, EndpointError>
     };
     match conninfo.take("port") {
         Some(port) => hosts::set_ports(&mut hosts, &port.value, port.source == Source::Endpoint)
-            .map_err(|error| port.refused(&format!("is wrong: {error}")))?,
+            .map_err(|error| port.refused(&format!("is invalid: {error}")))?,
         None => hosts::set_ports(&mut hosts, "", false)?,
     }
     Ok(hosts)
@@ -170,7 +171,7 @@ impl PostgresEndpoint {
         match (name, value) {
             ("target_session_attrs", _) => self.target = PostgresTarget::parse(value)?,
             ("connect_timeout", _) => {
-                let seconds: i32 = value.parse().map_err(|_| parameter.refused("must be seconds"))?;
+                let seconds: i32 = value.parse().map_err(|_| parameter.refused("must be a number of seconds"))?;
                 if seconds > 0 {
                     self.connect_timeout = Duration::from_secs(seconds.unsigned_abs().into());
                 }
@@ -186,7 +187,7 @@ impl PostgresEndpoint {
             | ("statement_cache_capacity", "0")
             | ("statement_cache_mode", "describe")
             | ("prefer_simple_protocol", "true" | "1") => self.prepared_statements = Some(false),
-            ("default_query_exec_mode", _) => return Err(parameter.refused("is none of pgx's modes")),
+            ("default_query_exec_mode", _) => return Err(parameter.refused("is not a valid pgx mode")),
             // What these ask for holds in any case.
             ("gssencmode", "" | "disable" | "prefer")
             | ("sslcompression" | "gssdelegation", "" | "0")
@@ -202,7 +203,7 @@ impl PostgresEndpoint {
             ("krbsrvname" | "krbspn" | "gsslib" | "gssdelegation", _) => no_effect("GSSAPI is not supported"),
             ("sslcompression", _) => no_effect("TLS is never compressed"),
             ("client_encoding", _) => no_effect("text is always sent as UTF-8"),
-            ("load_balance_hosts", _) => no_effect("only the primary is connected to"),
+            ("load_balance_hosts", _) => no_effect("connections only go to the primary"),
             ("timezone" | "datestyle" | "geqo", _) if matches!(parameter.source, Source::Variable(_)) => {
                 no_effect("no statement depends on it");
             }
@@ -215,13 +216,13 @@ impl PostgresEndpoint {
                 | "binary_parameters"
                 | "disable_prepared_binary_result",
                 _,
-            ) => no_effect("it tunes a driver of Go"),
-            _ if name.starts_with("pool_") => no_effect("the pool has flags of its own"),
+            ) => no_effect("it only applies to the Go driver"),
+            _ if name.starts_with("pool_") => no_effect("the connection pool is configured by flags"),
             ("sslpassword", _) => {
                 return Err(parameter.refused("is not supported: decrypt the key with `openssl pkey`"));
             }
             ("min_protocol_version" | "max_protocol_version", _) => {
-                return Err(parameter.refused("must allow 3.0, the protocol version that is spoken"));
+                return Err(parameter.refused("must allow 3.0, the only supported protocol version"));
             }
             ("replication" | "requirepeer", _) => return Err(parameter.refused("is not supported")),
             _ => self.add_setting(parameter)?,
@@ -352,7 +353,7 @@ impl PostgresEndpoint {
         } else {
             return Ok(());
         };
-        Err(EndpointError::new(format!("of the Postgres parameters, {problem}")))
+        Err(EndpointError::new(format!("invalid Postgres parameters: {problem}")))
     }
 
     /// Adds `~/.pgpass` where no password is given. Like pgx, and unlike libpq, it takes a file that others may read.
@@ -369,7 +370,7 @@ impl PostgresEndpoint {
         match file.metadata() {
             Ok(found) if found.permissions().mode() & 0o077 == 0 => {}
             Ok(_) => {
-                warnings.push(format!("the password file {} is open to others: chmod 600 it", file.display()))
+                warnings.push(format!("the password file {} is accessible to other users: run chmod 600 on it", file.display()))
             }
             Err(error) => warnings.push(format!("the password file (passfile) {}: {error}", file.display())),
         }

@@ -49,11 +49,11 @@ pub(super) fn parse(rest: &str, warnings: &mut Vec<String>) -> Result<SqliteEndp
     let (path, parameters) = rest.split_once('?').unwrap_or((rest, ""));
     if path == ":memory:" {
         return Err(EndpointError::new(
-            "an in-memory SQLite keeps nothing and is not supported; name a file",
+            "in-memory SQLite is not persistent and is not supported; specify a file",
         ));
     }
     if path.contains('\0') {
-        return Err(EndpointError::new("the SQLite file's path has a zero byte"));
+        return Err(EndpointError::new("the SQLite file path contains a NUL byte"));
     }
     let mut endpoint = SqliteEndpoint {
         path: PathBuf::from(if path.is_empty() { DEFAULT_PATH } else { path }),
@@ -73,7 +73,7 @@ impl SqliteEndpoint {
         match (name, lower.as_str()) {
             ("_busy_timeout" | "_timeout", _) => match value.parse::<u32>() {
                 Ok(millis) => self.busy_timeout = Duration::from_millis(millis.into()),
-                Err(_) => return refused("must be milliseconds"),
+                Err(_) => return refused("must be a number of milliseconds"),
             },
             ("_synchronous" | "_sync", _) => self.synchronous = synchronous(value)?,
             // What these ask for holds in any case.
@@ -90,7 +90,7 @@ impl SqliteEndpoint {
                 "0" | "no" | "false" | "off",
             ) => {}
             ("_journal" | "_journal_mode", _) => {
-                return refused("must be WAL: readers and the writer work side by side");
+                return refused("must be WAL, so that readers and the writer can run concurrently");
             }
             // These tune the driver, or concern SQL that the store does not use.
             (
@@ -115,7 +115,7 @@ impl SqliteEndpoint {
                 _,
             ) => warnings.push(format!("SQLite's parameter {name} has no effect")),
             ("_kine_disable_compact_wal_checkpoint" | "_kine_disable_wal_autocheckpoint", _) => {
-                return refused("is not supported: checkpoints of the WAL cannot be left to another program");
+                return refused("is not supported: WAL checkpoints cannot be delegated to another program");
             }
             _ => return refused("is unknown or not supported"),
         }

@@ -29,8 +29,8 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// Whose import it is while one is thrown away: nobody's.
 const CLEARING: i64 = 0;
 
-const UNFINISHED: &str = "a migration from elsewhere, or one whose source was compacted meanwhile, was left \
-                          unfinished in the target database: run with --restart to throw away what it wrote";
+const UNFINISHED: &str = "the target database contains an incomplete migration from another source, or from a source that has \
+     since been compacted: run with --restart to discard it";
 
 /// A database that is being filled.
 pub struct Import {
@@ -72,7 +72,7 @@ impl Import {
         let begun = progress(session.as_mut(), IMPORT).await?;
         if let (Some(row), None) = (head.first(), begun) {
             return Ok(Err(format!(
-                "the target database holds a store at revision {} already: name an empty database",
+                "the target database already contains a store at revision {}: use an empty database",
                 row.int(0)?
             )));
         }
@@ -96,7 +96,7 @@ impl Import {
                 let name = Value::Text(names::COMPACT_ROW.to_owned());
                 if !session.query(sql, &[name]).await?.is_empty() {
                     return Ok(Err(
-                        "the target database holds rows of kine already: name an empty database".to_owned()
+                        "the target database already contains kine rows: use an empty database".to_owned()
                     ));
                 }
             }
@@ -125,8 +125,8 @@ impl Import {
         let StoredState { revision, compact_revision, .. } = *chronicle.stored();
         if self.through < compact_revision && compact_revision != self.compacted {
             return Err(Error::Other(format!(
-                "the source was compacted at revision {compact_revision}, and only what came up to {} was copied \
-                 before: run again with --restart, with compactions paused meanwhile",
+                "the source was compacted at revision {compact_revision}, but was only copied up to \
+                 revision {}: pause compaction and run again with --restart",
                 self.through
             )));
         }
@@ -144,7 +144,7 @@ impl Import {
         drop(ready);
         // Where writing failed, reading ended for that reason.
         written?;
-        reading.await.map_err(|error| Error::Other(format!("reading the state: {error}")))??;
+        reading.await.map_err(|error| Error::Other(format!("failed to read the state: {error}")))??;
         self.write(&Page { changes: Vec::new(), through: revision }, &ttls).await
     }
 
@@ -158,7 +158,7 @@ impl Import {
             if !passes(&error) || attempt >= ATTEMPTS {
                 return Err(store_error(&error));
             }
-            tracing::warn!(%error, attempt, "writing a page failed; it is tried again");
+            tracing::warn!(%error, attempt, "failed to write a page; retrying");
             tokio::time::sleep(PAUSE).await;
         }
     }
@@ -192,7 +192,7 @@ impl Import {
         let mut stored = chronicle.stored().clone();
         if stored.revision != self.through {
             return Err(Error::Other(format!(
-                "the import is at revision {}, the state at {}",
+                "the import is at revision {}, but the state is at {}",
                 self.through, stored.revision
             )));
         }
@@ -210,7 +210,7 @@ impl Import {
             if !passes(&error) || attempt >= ATTEMPTS {
                 return Err(store_error(&error));
             }
-            tracing::warn!(%error, attempt, "ending the import failed; it is tried again");
+            tracing::warn!(%error, attempt, "failed to finish the import; retrying");
             tokio::time::sleep(PAUSE).await;
         }
     }
@@ -296,7 +296,7 @@ fn read_pages(chronicle: &Chronicle, after: i64, pages: &mpsc::Sender<Page>) -> 
     let compacted = chronicle.stored().compact_revision;
     let mut page = Page { changes: Vec::new(), through: after };
     let mut bytes = 0;
-    let closed = || Error::Other("the import ended".to_owned());
+    let closed = || Error::Other("the import was aborted".to_owned());
     let mut visit = |version: Version| {
         let revision = version.kv.mod_revision;
         if revision <= after {

@@ -77,7 +77,7 @@ impl KineReader {
                 tracing::info!(
                     revision,
                     newest,
-                    "reading kine's table; ids that were left out are waited for"
+                    "reading table kine; waiting for gaps in the ids to be filled"
                 );
             }
             tokio::time::sleep(PAUSE).await;
@@ -99,7 +99,7 @@ impl KineReader {
         let compacted = foreign::compacted(session).await.map_err(failed)?;
         if compacted > self.mvcc.revision() && self.mvcc.revision() > 0 {
             // Rows that told of deletions may be gone.
-            tracing::warn!(compacted, "kine has compacted what was not read yet; reading all anew");
+            tracing::warn!(compacted, "kine compacted rows that were not read yet; restarting from the beginning");
             let engine = empty(&mut self.engines)?;
             let mvcc = self.mvcc.clone();
             blocking(move || mvcc.install(engine)).await?;

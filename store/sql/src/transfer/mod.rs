@@ -45,7 +45,7 @@ pub(crate) async fn refuse_unfinished(db: &dyn Database) -> Result<()> {
         None => Ok(()),
         Some(_) => Err(Error::Storage(
             "a migration into this database has not finished: run the same `skiff datastore migrate` again, \
-             and start this server then"
+             then start this server"
                 .to_owned(),
         )),
     }

@@ -49,8 +49,8 @@ impl OursReader {
         let head = read_head(session.as_mut(), self.db.dialect()).await.map_err(failed)?;
         if head.newest_row > head.revision {
             return Err(Error::Unavailable(
-                "kine writes into this database, and no skiff beside it takes its rows over: start `skiff kine` \
-                 on it, or stop kine and start `skiff kine` once"
+                "kine is writing to this database, and no running skiff is adopting its rows: start `skiff \
+                 kine` on it, or stop kine and start `skiff kine` once"
                     .to_owned(),
             ));
         }
@@ -97,8 +97,8 @@ impl OursReader {
 
 fn gone_back() -> Error {
     Error::Other(
-        "the source has gone back to an earlier or another state, as after a failover to a replica that was behind: \
-         run again with --restart"
+        "the source was rolled back or has diverged, as after a failover to a lagging replica: run again \
+         with --restart"
             .to_owned(),
     )
 }

@@ -58,8 +58,8 @@ impl Replacement {
             Endpoint::Mysql(mysql) => begin_mysql(target, mysql).await?.map(Endpoint::Mysql),
             Endpoint::Etcd(_) => {
                 return Err(Error::Other(
-                    "an etcd elsewhere is restored with its own tools: etcdutl snapshot restore, on each of its \
-                     members"
+                    "an external etcd must be restored with its own tools: run etcdutl snapshot restore on \
+                     each of its members"
                         .to_owned(),
                 ));
             }
@@ -105,7 +105,7 @@ impl Replacement {
                 db.close().await;
                 moved.map_err(|error| store_error(&error))
             }
-            _ => Err(Error::Other("the two places are of different kinds".to_owned())),
+            _ => Err(Error::Other("the two databases are of different types".to_owned())),
         }
     }
 }
@@ -140,7 +140,7 @@ async fn unused(db: &dyn Database) -> Result<()> {
             _ if begun.elapsed() < CLOSING => tokio::time::sleep(Duration::from_millis(100)).await,
             count => {
                 return Err(Error::Other(format!(
-                    "{count} connections of servers use this database: stop all servers first"
+                    "{count} server connections are using this database: stop all servers first"
                 )));
             }
         }
@@ -193,7 +193,8 @@ async fn begin_postgres(target: &Endpoint, postgres: &PostgresEndpoint) -> Resul
     match schema?.as_str() {
         BESIDE => Ok(Some(beside)),
         _ => Err(Error::Other(
-            "what is between here and PostgreSQL (PgBouncer?) does not pass search_path on: name the server itself"
+            "a proxy in front of PostgreSQL (PgBouncer?) does not forward search_path: connect to the \
+             server directly"
                 .to_owned(),
         )),
     }
@@ -297,7 +298,7 @@ async fn rename_tables(
     if let Some(beside) = beside
         && let Err(error) = session.execute(&format!("DROP DATABASE {beside}"), &[]).await
     {
-        tracing::warn!(%error, database = beside, "cannot delete an empty database");
+        tracing::warn!(%error, database = beside, "failed to drop an empty database");
     }
     Ok(place)
 }

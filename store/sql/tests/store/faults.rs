@@ -36,7 +36,7 @@ async fn client(store: Arc<SqlStore>, key: String, stop: Arc<AtomicBool>) -> (St
             }
             Err(error) => {
                 assert_eq!(error.code(), Code::Unavailable, "{error}");
-                assert!(!error.to_string().contains("gone back"), "{error}");
+                assert!(!error.to_string().contains("was rolled back"), "{error}");
                 known.unknown.push(next);
                 // Where every call fails at once the others would starve.
                 tokio::time::sleep(Duration::from_millis(5)).await;

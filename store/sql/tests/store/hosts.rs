@@ -45,7 +45,7 @@ async fn eventually<T>(mut ask: impl AsyncFnMut() -> Option<T>) -> T {
 
 fn assert_gone_back(error: &Error) {
     assert_eq!(error.code(), Code::Unavailable, "{error}");
-    assert!(error.to_string().contains("gone back"), "{error}");
+    assert!(error.to_string().contains("was rolled back"), "{error}");
 }
 
 /// The primary is killed while it is written to, and the standby takes over: with synchronous replication
@@ -104,7 +104,7 @@ async fn a_pooler_leads_to_a_standby_that_is_behind() {
     assert_eq!(failed.code(), Code::Unavailable, "{failed}");
     let read = server.range(everything()).await.unwrap_err();
     assert_eq!(read.code(), Code::Unavailable, "{read}");
-    assert!(!server.status().errors.iter().any(|text| text.contains("gone back")), "{:?}", server.status());
+    assert!(!server.status().errors.iter().any(|text| text.contains("was rolled back")), "{:?}", server.status());
     bouncer.retarget(&primary);
     eventually(async || server.put(put_request("a", "4")).await.ok()).await;
     assert_eq!(text(&get(&*server, "a").await.unwrap().value), "4");
@@ -121,13 +121,13 @@ async fn what_takes_no_writes_is_refused() {
     };
     let error = refused(&standby.endpoint("postgres")).await.expect("a standby alone");
     assert_eq!(error.kind(), DbErrorKind::Unreachable);
-    assert!(error.to_string().contains("is a standby"), "{error}");
+    assert!(error.to_string().contains("is a read-only standby"), "{error}");
     administer(&primary, "ALTER SYSTEM SET default_transaction_read_only = on").await;
     administer(&primary, "SELECT 1 FROM pg_reload_conf()").await;
     let both = PostgresServer::endpoint_of(&[&standby, &primary], "postgres");
     let error = eventually(async || refused(&both).await).await;
     let text = error.to_string();
-    for part in ["none of its hosts", "is a standby", "read-only by default"] {
+    for part in ["no usable host", "is a read-only standby", "read-only by default"] {
         assert!(text.contains(part), "{text}");
     }
     assert!(!text.contains("postgres:postgres"), "{text}");
@@ -191,7 +191,7 @@ async fn another_history_of_the_same_length_is_refused() {
 async fn refuses_to_go_on(server: &Arc<SqlStore>) {
     let refusal = async || {
         let error = server.put(put_request("a", "3")).await.expect_err("a database that has gone back");
-        error.to_string().contains("gone back").then_some(error)
+        error.to_string().contains("was rolled back").then_some(error)
     };
     assert_gone_back(&eventually(refusal).await);
     assert_gone_back(&server.range(everything()).await.unwrap_err());

@@ -46,7 +46,7 @@ fn wait_for_compaction(engine: &RocksEngine, cf: Cf) -> Result<()> {
         // Where it has stopped for good, no further failure is counted.
         engine.check_writable()?;
         if engine.background_errors() > failed_before {
-            return Err(Error::Storage("load rows: compaction fails".to_owned()));
+            return Err(Error::Storage("load rows: compaction failed".to_owned()));
         }
         std::thread::sleep(STALL_PAUSE);
     }

@@ -25,7 +25,7 @@ pub(super) fn check(dir: &Path) -> Result<()> {
     match kinds(&bytes).find(|(_, kind)| *kind >= FIRST_OF_LOGS) {
         None => Ok(()),
         Some((at, kind)) => Err(Error::Corruption(format!(
-            "{}: the record at byte {at} is of kind {kind}, which no manifest has",
+            "{}: the manifest record at byte {at} has invalid type {kind}",
             path.display()
         ))),
     }

@@ -85,7 +85,7 @@ impl Priority {
             |thread: &&Pid| fs::exists(format!("{TASKS}/{}", thread.as_raw_nonzero())).unwrap_or(false);
         for &thread in threads.iter().filter(is_there) {
             if let Err(error) = setpriority_process(Some(thread), normal + nicer) {
-                tracing::warn!(%error, "cannot set the priority of flushes and compactions");
+                tracing::warn!(%error, "failed to set the priority of flushes and compactions");
             }
         }
     }

@@ -64,7 +64,7 @@ impl Writer {
             })
         };
         let thread = Builder::new().name("skiff-fill".into()).spawn(work);
-        let thread = thread.map_err(|e| Error::Other(format!("start a thread: {e}")))?;
+        let thread = thread.map_err(|e| Error::Other(format!("failed to start a thread: {e}")))?;
         Ok(Writer { parts: Some(parts), written, thread: Some(thread) })
     }
 
@@ -75,7 +75,7 @@ impl Writer {
     pub(super) fn write(&mut self, part: Part) -> Result<Part> {
         match self.parts.as_ref().is_some_and(|parts| parts.send(part).is_ok()) {
             true => Ok(self.written.try_recv().unwrap_or_else(|_| Part::new())),
-            false => self.end().and(Err(Error::Other("nothing can be written any more".into()))),
+            false => self.end().and(Err(Error::Other("the writer has stopped".into()))),
         }
     }
 
@@ -85,7 +85,7 @@ impl Writer {
     /// Something could not be.
     pub(super) fn end(&mut self) -> Result<()> {
         self.parts = None;
-        let failed = || Error::Other("writing was given up".into());
+        let failed = || Error::Other("the write was aborted".into());
         self.thread.take().map_or(Ok(()), |thread| thread.join().map_err(|_| failed())?)
     }
 }

@@ -237,7 +237,7 @@ fn a_snapshot_without_its_checksum_is_taken_only_where_asked() {
     // In the padding of a page, where nothing but the checksum tells.
     let mut flipped = bytes.clone();
     flipped[2 * 4096 - 1] ^= 1;
-    assert!(refused(&flipped).contains("does not fit"));
+    assert!(refused(&flipped).contains("does not match"));
     read_back(file_of(&flipped), Checksum::Ignore).unwrap();
 }
 
@@ -335,11 +335,11 @@ fn contradictions_are_refused() {
     assert!(refused(&[(2, 0, kv(2, 3, 1))]).contains("of revision 3"));
     assert!(refused(&[(0, 0, kv(0, 0, 1))]).contains("out of order"));
     assert!(refused(&[(2, 0, kv(2, 2, 1)), (2, 0, None)]).contains("out of order"));
-    assert!(refused(&[(2, i64::MAX, kv(2, 2, 1))]).contains("is no revision"));
+    assert!(refused(&[(2, i64::MAX, kv(2, 2, 1))]).contains("invalid revision"));
     let leased = kv(2, 2, 1).map(|kv| KeyValue { lease: 5, ..kv });
     assert!(refused(&[(2, 0, leased)]).contains("not stored"));
     let nameless = kv(2, 2, 1).map(|kv| KeyValue { key: Bytes::new(), ..kv });
-    assert!(refused(&[(2, 0, nameless)]).contains("holds a change of key"));
+    assert!(refused(&[(2, 0, nameless)]).contains("contains a change to key"));
     // Not etcd's at all.
     let other = file_with(|_| Ok(()));
     let error = read_back(other, Checksum::Ignore).err().unwrap().to_string();

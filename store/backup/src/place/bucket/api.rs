@@ -61,12 +61,12 @@ impl Api {
             match next {
                 None => return Ok(found),
                 Some(next) if next == from => {
-                    return Err(Error::place(&self.url, "a listing that leads to the same page again"));
+                    return Err(Error::place(&self.url, "the object listing returned the same page again"));
                 }
                 Some(next) => from = next,
             }
         }
-        Err(Error::place(&self.url, format_args!("a listing of more than {MAX_PAGES} pages")))
+        Err(Error::place(&self.url, format_args!("the object listing exceeds {MAX_PAGES} pages")))
     }
 
     async fn ask<T: DeserializeOwned>(&self, query: &[(&str, &str)]) -> Result<T> {
@@ -74,12 +74,12 @@ impl Api {
         let deadline = Instant::now() + self.timeout;
         let mut wait = FIRST_WAIT;
         loop {
-            let late = || Failed { why: format!("no answer within {:?}", self.timeout), passing: false };
+            let late = || Failed { why: format!("no response within {:?}", self.timeout), passing: false };
             let asked = tokio::time::timeout_at(deadline, self.ask_once(query)).await;
             match asked.unwrap_or_else(|_| Err(late())) {
                 Ok(body) => {
                     return quick_xml::de::from_reader(body.reader())
-                        .map_err(|error| failed(format!("an answer that is no listing: {error}")));
+                        .map_err(|error| failed(format!("invalid object listing: {error}")));
                 }
                 Err(Failed { why, passing }) if !passing || Instant::now() + wait >= deadline => {
                     return Err(failed(why));
@@ -111,7 +111,7 @@ impl Api {
         while let Some(piece) = pieces.next().await {
             body.extend_from_slice(&piece.map_err(|error| passing(error.to_string()))?);
             if body.len() > PAGE {
-                return Err(lasting("a listing that is longer than any".to_owned()));
+                return Err(lasting("the object listing is too large".to_owned()));
             }
         }
         if status.is_success() {

@@ -29,13 +29,13 @@ pub(super) fn client(config: &BucketConfig) -> Result<HttpClient> {
         "none" => builder.no_proxy(),
         url => builder.proxy(proxy(url)?.no_proxy(NoProxy::from_string(METADATA))),
     };
-    let client = builder.build().map_err(|error| Error::place("the bucket's client", error.without_url()))?;
+    let client = builder.build().map_err(|error| Error::place("failed to create the S3 client", error.without_url()))?;
     Ok(HttpClient::new(Client(client)))
 }
 
 fn proxy(url: &str) -> Result<Proxy> {
     // It is not repeated: it may hold a password.
-    let refused = || Error::Refused("the bucket's proxy is no URL with a scheme and a host".to_owned());
+    let refused = || Error::Refused("invalid S3 proxy: expected a URL with a scheme and a host".to_owned());
     let url: Url = url.parse().map_err(|_| refused())?;
     if !url.has_host() {
         return Err(refused());

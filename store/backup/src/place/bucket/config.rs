@@ -62,7 +62,7 @@ impl std::str::FromStr for Lookup {
             "" | "auto" => Ok(Self::Auto),
             "dns" => Ok(Self::Dns),
             "path" => Ok(Self::Path),
-            _ => Err(Error::Refused(format!("{text:?} is no type of bucket lookup: auto, dns or path"))),
+            _ => Err(Error::Refused(format!("invalid bucket lookup type {text:?}: expected auto, dns or path"))),
         }
     }
 }
@@ -113,11 +113,11 @@ impl BucketConfig {
     pub(super) fn urls(&self) -> Result<Urls> {
         let refused = |what: String| Err(Error::Refused(what));
         if self.bucket.is_empty() {
-            return refused("no bucket was named".to_owned());
+            return refused("no bucket name was given".to_owned());
         }
         let named = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
         if !self.bucket.chars().all(named) {
-            return refused(format!("{:?} is no name of a bucket", self.bucket));
+            return refused(format!("invalid bucket name {:?}", self.bucket));
         }
         let endpoint = match self.endpoint.as_str() {
             "" | AMAZON if !self.region.is_empty() => format!("s3.{}.amazonaws.com", self.region),
@@ -126,7 +126,7 @@ impl BucketConfig {
         };
         if !endpoint.chars().all(|c| c.is_ascii_alphanumeric() || "._-:[]".contains(c)) {
             return refused(
-                "the endpoint of a bucket is a host with or without a port, and no URL".to_owned(),
+                "invalid S3 endpoint: expected host or host:port, not a URL".to_owned(),
             );
         }
         let scheme = if self.insecure { "http" } else { "https" };

@@ -45,11 +45,11 @@ pub(super) fn of_environment() -> AmazonS3Builder {
 /// Why a profile gives no keys. Never quotes the file: it holds secrets.
 #[derive(Debug, thiserror::Error)]
 enum ProfileError {
-    #[error("it cannot be read: {0}")]
+    #[error("failed to read the file: {0}")]
     Read(#[from] io::Error),
-    #[error("it is larger than {MAX_FILE_BYTES} bytes")]
+    #[error("the file is larger than {MAX_FILE_BYTES} bytes")]
     TooLarge,
-    #[error("it has no such profile")]
+    #[error("profile not found")]
     Missing,
     #[error("{0} is not set")]
     Incomplete(&'static str),
@@ -165,7 +165,7 @@ impl CredentialProvider for Chain {
         let Profile { file, name, is_explicit } = &self.profile;
         let is_absent =
             matches!(&problem, ProfileError::Read(error) if error.kind() == io::ErrorKind::NotFound);
-        let problem = format!("no keys of profile {name:?} in {}: {problem}", file.display());
+        let problem = format!("no credentials for profile {name:?} in {}: {problem}", file.display());
         if (*is_explicit || !is_absent) && !self.has_warned.swap(true, Ordering::Relaxed) {
             tracing::warn!("{problem}; using the machine's IAM role");
         }

@@ -71,7 +71,7 @@ async fn the_file_counts_before_the_role_as_soon_as_it_is_there() {
 async fn an_error_names_the_cause_and_no_secret() {
     let file = tempfile::NamedTempFile::new().unwrap();
     for (text, cause) in [
-        ("[other]\naws_secret_access_key=hunter2".to_owned(), "no such profile"),
+        ("[other]\naws_secret_access_key=hunter2".to_owned(), "profile not found"),
         ("[p]\naws_secret_access_key=hunter2".to_owned(), "aws_access_key_id is not set"),
         ("[p]\ncredential_process=get hunter2".to_owned(), "credential_process is not supported"),
         ("hunter2\n".repeat(200_000), "larger than"),

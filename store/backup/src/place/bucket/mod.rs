@@ -71,7 +71,7 @@ impl Bucket {
     /// [`Error::Refused`] where a setting cannot be.
     pub fn new(config: BucketConfig) -> Result<Self> {
         let urls = config.urls()?;
-        let refused = |error: &dyn fmt::Display| Error::Refused(format!("the bucket's settings: {error}"));
+        let refused = |error: &dyn fmt::Display| Error::Refused(format!("invalid S3 configuration: {error}"));
         let folder = Path::parse(config.folder.trim_matches('/')).map_err(|error| refused(&error))?;
         let http = client::client(&config)?;
         let retry = RetryConfig { retry_timeout: config.timeout, ..RetryConfig::default() };
@@ -82,7 +82,7 @@ impl Bucket {
                 .with_access_key_id(config.access_key)
                 .with_secret_access_key(config.secret_key),
             _ => {
-                return Err(refused(&"an access key and its secret belong together: one of them is missing"));
+                return Err(refused(&"the access key and the secret key must be set together"));
             }
         };
         let mut builder = builder
@@ -198,7 +198,7 @@ fn last(key: &str) -> Option<&str> {
 /// Why a bucket did not do something.
 #[derive(Debug, thiserror::Error)]
 enum Fault {
-    #[error("no answer within {0:?}")]
+    #[error("no response within {0:?}")]
     Late(Duration),
     #[error(transparent)]
     Said(object_store::Error),
@@ -248,7 +248,7 @@ impl Place for Bucket {
         check_name(name)?;
         let location = self.location(name);
         let Some(found) = self.head(name).await? else {
-            return Err(Error::Refused(format!("there is no snapshot {location}")));
+            return Err(Error::Refused(format!("snapshot {location} not found")));
         };
         let (s3, path, timeout) = (self.s3.clone(), self.path(name), self.timeout);
         // Part by part: each may be tried again for as long as is set, however many there are.

@@ -39,7 +39,7 @@ fn roots(endpoint_ca: &str) -> Result<Roots> {
         }
     }
     if certificates.is_empty() {
-        return Err(refused("there is no certificate in it"));
+        return Err(refused("no certificate found"));
     }
     Roots::new(certificates).map_err(refused)
 }
@@ -57,5 +57,5 @@ fn texts(endpoint_ca: &str) -> Result<Vec<Vec<u8>>> {
 }
 
 fn refused(why: impl std::fmt::Display) -> Error {
-    Error::Refused(format!("the authorities of the bucket's endpoint: {why}"))
+    Error::Refused(format!("invalid S3 endpoint CA: {why}"))
 }

@@ -95,7 +95,7 @@ impl Bucket {
                 let most = MOST_PARTS * Self::PART;
                 return Err(Error::place(
                     &self.shown,
-                    format_args!("it takes no file of more than {most} bytes"),
+                    format_args!("the file exceeds the upload limit of {most} bytes"),
                 ));
             }
             let put = self.s3.put_part(path, id, number, PutPayload::from_iter(part));
@@ -116,7 +116,7 @@ impl Bucket {
     /// Deletes the parts of an upload that will not be ended.
     async fn give_up(&self, path: &Path, id: &MultipartId) {
         if let Err(error) = self.within(self.s3.abort_multipart(path, id)).await {
-            tracing::warn!(%path, %error, "the parts of an unfinished upload are left in the bucket for now");
+            tracing::warn!(%path, %error, "failed to abort an incomplete multipart upload; its parts remain in the bucket for now");
         }
     }
 
@@ -127,7 +127,7 @@ impl Bucket {
             Ok(uploads) => uploads,
             Err(error) => {
                 // Not every service has such a list, nor may everybody read it.
-                tracing::debug!(%error, "cannot look for unfinished uploads");
+                tracing::debug!(%error, "failed to list incomplete multipart uploads");
                 return;
             }
         };

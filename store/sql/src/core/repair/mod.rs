@@ -50,13 +50,13 @@ pub(crate) async fn repair(db: &dyn Database, mend: bool) -> Result<()> {
         return Err(Error::Storage(refusal(&found)));
     }
     for finding in found {
-        tracing::warn!(problem = finding.problem, "repairing the table kine");
+        tracing::warn!(problem = finding.problem, "migrating the schema of table kine");
         for sql in &finding.statements {
             if let Err(error) = session.execute(sql, &[]).await {
                 // Another server may have done it in the same moment.
                 let left = findings(session.as_mut(), kind).await.map_err(failed)?;
                 if left.contains(&finding) {
-                    return Err(Error::Storage(format!("repairing the table kine: {sql}: {error}")));
+                    return Err(Error::Storage(format!("failed to migrate the schema of table kine: {sql}: {error}")));
                 }
             }
         }
@@ -66,7 +66,7 @@ pub(crate) async fn repair(db: &dyn Database, mend: bool) -> Result<()> {
 }
 
 fn refusal(found: &[Finding]) -> String {
-    let mut text = String::from("the table kine was made by an older version:");
+    let mut text = String::from("table kine was created by an older version:");
     for finding in found {
         text.push_str(&format!(" {} (run: {});", finding.problem, finding.statements.join("; ")));
     }

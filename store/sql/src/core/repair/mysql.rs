@@ -34,7 +34,7 @@ fn narrow_numbers(columns: &[Column]) -> Option<Finding> {
         })
         .collect();
     (!narrow.is_empty()).then(|| Finding {
-        problem: format!("{} has 32 bits and ends at revision 2147483647", narrow.join(", ")),
+        problem: format!("{} is 32-bit and overflows after revision 2147483647", narrow.join(", ")),
         statements: vec![format!("ALTER TABLE kine {}", changes.join(", "))],
     })
 }
@@ -49,7 +49,7 @@ fn confused_names(columns: &[Column]) -> Option<Finding> {
     let (set, format) =
         if collation.starts_with("ascii_") { ("ascii", "") } else { ("utf8mb4", ", ROW_FORMAT=DYNAMIC") };
     Some(Finding {
-        problem: format!("name ignores case ({collation}): keys that differ in case alone are mixed up"),
+        problem: format!("name is case-insensitive ({collation}): keys that differ only in case collide"),
         statements: vec![format!(
             "ALTER TABLE kine MODIFY COLUMN name VARCHAR(630) CHARACTER SET {set} COLLATE {set}_bin{format}"
         )],
@@ -65,7 +65,7 @@ fn short_values(columns: &[Column]) -> Option<Finding> {
         .collect();
     let changes: Vec<String> = short.iter().map(|name| format!("MODIFY COLUMN {name} MEDIUMBLOB")).collect();
     (!short.is_empty()).then(|| Finding {
-        problem: format!("{} cannot hold every value", short.join(", ")),
+        problem: format!("{} is too small for large values", short.join(", ")),
         statements: vec![format!("ALTER TABLE kine {}", changes.join(", "))],
     })
 }
@@ -94,7 +94,7 @@ mod tests {
         let old = findings(&columns("int(11)", "utf8mb4_general_ci", "blob"), &[]);
         assert_eq!(old.len(), 4, "{old:?}");
         assert!(old[0].problem.contains("2147483647"));
-        assert!(old[1].problem.contains("ignores case"));
+        assert!(old[1].problem.contains("is case-insensitive"));
         assert!(old[1].statements[0].contains("utf8mb4_bin"));
         assert!(old[2].statements[0].contains("MODIFY COLUMN old_value MEDIUMBLOB"));
         assert!(old[3].statements[0].starts_with("CREATE UNIQUE INDEX"));

@@ -16,14 +16,14 @@ pub(super) fn findings(columns: &[Column]) -> Vec<Finding> {
         if narrow.contains(&"id") {
             statements.push("ALTER SEQUENCE IF EXISTS kine_id_seq AS BIGINT".to_owned());
         }
-        let problem = format!("{} has 32 bits and ends at revision 2147483647", narrow.join(", "));
+        let problem = format!("{} is 32-bit and overflows after revision 2147483647", narrow.join(", "));
         found.push(Finding { problem, statements });
     }
     if let Some((_, kind, collation)) = column(columns, "name")
         && (kind != "text" || collation != "c")
     {
         found.push(Finding {
-            problem: "name is limited to 630 characters, or not in the order of bytes".to_owned(),
+            problem: "name is limited to 630 characters, or is not sorted in byte order".to_owned(),
             statements: vec![
                 "ALTER TABLE kine ALTER COLUMN name SET DATA TYPE TEXT COLLATE \"C\"".to_owned(),
             ],

@@ -90,7 +90,7 @@ async fn send(to: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()
 /// Reads the `length` bytes of a login message's body.
 async fn read_body(from: &mut (impl AsyncRead + Unpin), length: usize) -> Result<Vec<u8>, Error> {
     if length > MAX_LOGIN_MESSAGE {
-        return Err(Error::Protocol(format!("a login message of {length} bytes")));
+        return Err(Error::Protocol(format!("invalid login message length: {length} bytes")));
     }
     let mut body = vec![0; length];
     from.read_exact(&mut body).await?;

@@ -178,7 +178,7 @@ impl Packet {
     async fn read(from: &mut (impl AsyncRead + Unpin)) -> Result<Self, Error> {
         let [a, b, c, sequence] = from.read_u32().await?.to_be_bytes();
         match u32::from_le_bytes([a, b, c, 0]) {
-            0 if sequence == 0 => Err(Error::Protocol("an empty greeting".to_owned())),
+            0 if sequence == 0 => Err(Error::Protocol("empty server greeting".to_owned())),
             length => Ok(Self { sequence, body: read_body(from, length as usize).await? }),
         }
     }

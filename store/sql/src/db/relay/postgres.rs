@@ -178,7 +178,7 @@ impl PostgresDialer {
                 b'S' => {}
                 b'N' if matches!(way, PgSslMode::Prefer) => return Ok((Box::new(stream), None)),
                 b'N' => return Err(insecure("server does not support TLS")),
-                other => return Err(Error::Protocol(format!("0x{other:02x} in answer to SSLRequest"))),
+                other => return Err(Error::Protocol(format!("unexpected response 0x{other:02x} to SSLRequest"))),
             }
         }
         let stream = self.tls.handshake(&self.host.host, Box::new(stream)).await?;
@@ -308,14 +308,14 @@ impl Message {
     fn authentication(&self) -> Result<(u32, &[u8]), Error> {
         match self.body.split_first_chunk() {
             Some((code, data)) if self.tag == b'R' => Ok((u32::from_be_bytes(*code), data)),
-            _ => Err(Error::Protocol(format!("the message 0x{:02x} before the end of the login", self.tag))),
+            _ => Err(Error::Protocol(format!("unexpected message 0x{:02x} during authentication", self.tag))),
         }
     }
 
     fn sasl(&self, expected: u32) -> Result<String, Error> {
         match self.authentication()? {
             (code, data) if code == expected => Ok(String::from_utf8_lossy(data).into_owned()),
-            _ => Err(insecure("the server broke off the SCRAM exchange")),
+            _ => Err(insecure("the server aborted the SCRAM exchange")),
         }
     }
 }

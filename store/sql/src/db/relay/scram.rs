@@ -92,7 +92,7 @@ impl Proof {
     pub(super) fn verify_server(&self, server_final: &str) -> Result<(), Error> {
         let signature = attribute(server_final, "v=").and_then(|text| BASE64_STANDARD.decode(text).ok());
         hmac::verify(&self.server_key, self.transcript.as_bytes(), &signature.unwrap_or_default())
-            .map_err(|_| insecure("the server's SCRAM signature is wrong"))
+            .map_err(|_| insecure("the server's SCRAM signature is invalid"))
     }
 }
 

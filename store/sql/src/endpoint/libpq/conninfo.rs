@@ -11,8 +11,8 @@ pub(in crate::endpoint) fn from_url(rest: &str) -> Result<Conninfo, EndpointErro
     let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
     if path.contains('/') {
         return Err(EndpointError::new(
-            "the Postgres endpoint has a second / after its host: a / in the user or the \
-             password is written %2F, and the database's name has none",
+            "the Postgres endpoint has a second / after its host: write a / in the user or password as %2F; \
+             the database name must not contain one",
         ));
     }
     let (user, password) = login.split_once(':').unwrap_or((login, ""));
@@ -25,7 +25,7 @@ pub(in crate::endpoint) fn from_url(rest: &str) -> Result<Conninfo, EndpointErro
         ("user".to_owned(), query::decode(user, "the user")?),
         ("password".to_owned(), query::decode(password, "the password")?),
         ("port".to_owned(), port.unwrap_or_default().to_owned()),
-        ("dbname".to_owned(), query::decode(path, "the database's name")?),
+        ("dbname".to_owned(), query::decode(path, "the database name")?),
     ];
     pairs.retain(|(_, value)| !value.is_empty());
     for (name, value) in pairs.into_iter().chain(query::pairs(parameters)?) {

@@ -99,7 +99,7 @@ impl Conninfo {
     fn set(&mut self, name: &str, value: String) -> Result<(), EndpointError> {
         // What is no name may be a piece of a password: it is not repeated.
         if !is_name(name) {
-            return Err(EndpointError::new("a Postgres parameter has a name that cannot be one"));
+            return Err(EndpointError::new("a Postgres parameter has an invalid name"));
         }
         let name = if name == "database" { "dbname" } else { name };
         self.take(name);
@@ -138,7 +138,7 @@ impl Conninfo {
             }
         }
         match self.parameters.iter().find(|parameter| parameter.value.contains('\0')) {
-            Some(parameter) => Err(parameter.refused("has a zero byte")),
+            Some(parameter) => Err(parameter.refused("contains a NUL byte")),
             None => Ok(()),
         }
     }

@@ -24,7 +24,8 @@ pub(super) fn read(
         }
     }
     Err(EndpointError::new(format!(
-        "the Postgres service {service:?} (the parameter service, or PGSERVICE) is in no service file"
+        "the Postgres service {service:?} (the parameter service, or PGSERVICE) was not found in any \
+         service file"
     )))
 }
 
@@ -43,7 +44,7 @@ fn section(path: &Path, service: &str) -> Result<Option<Vec<(String, String)>>, 
         .split_once('=')
         .map(|(n, v)| (n.trim(), v.trim()))
     {
-        Some(("service" | "servicefile", _)) => Err(wrong(format!("line {number} names another service"))),
+        Some(("service" | "servicefile", _)) => Err(wrong(format!("line {number}: nested service specifications are not supported"))),
         Some((name, value)) if is_name(name) => Ok((name.to_owned(), value.to_owned())),
         _ => Err(wrong(format!("line {number} is not name=value"))),
     };
