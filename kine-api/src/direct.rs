@@ -12,7 +12,7 @@ use http::{HeaderName, Request, Response};
 use crate::api::Api;
 use crate::kv::KvService;
 use crate::layer::method::{self, Kind};
-use crate::layer::{Cutter, Gate};
+use crate::layer::{Gate, StreamCanceller};
 use crate::services::kv_server::{Kv, KvServer};
 
 static ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
@@ -25,8 +25,8 @@ pub struct Direct {
 }
 
 impl Direct {
-    pub(crate) fn new(api: &Api, cutter: &Cutter) -> Direct {
-        let gate = Gate::new(kv(api), api.clone(), cutter.clone());
+    pub(crate) fn new(api: &Api, canceller: &StreamCanceller) -> Direct {
+        let gate = Gate::new(kv(api), api.clone(), canceller.clone());
         Direct { gate, service: Arc::new(KvService(api.clone())) }
     }
 

@@ -82,7 +82,9 @@ impl MaintenanceService {
                 response.alarms.retain(|alarm| kind == pb::AlarmType::None as i32 || alarm.alarm == kind);
                 Ok(response)
             }
-            other => Err(Status::internal(format!("unexpected store response to an alarm request: {other:?}"))),
+            other => {
+                Err(Status::internal(format!("unexpected store response to an alarm request: {other:?}")))
+            }
         }
     }
 }

@@ -17,7 +17,7 @@ use crate::cluster::ClusterService;
 use crate::concurrency::{ElectionService, LockService};
 use crate::direct::{self, Direct};
 use crate::grpc_health::HealthService;
-use crate::layer::{self, Cutter, Gate};
+use crate::layer::{self, Gate, StreamCanceller};
 use crate::lease::LeaseService;
 use crate::maintenance::MaintenanceService;
 use crate::services::{
@@ -49,11 +49,11 @@ pub fn served(
     shutdown: watch::Receiver<bool>,
 ) -> (Router, Direct) {
     metrics::init();
-    let cutter = Cutter::start(store.leader(), shutdown, config.election_timeout);
+    let canceller = StreamCanceller::start(store.leader(), shutdown, config.election_timeout);
     let api = Api::new(store, cluster, config);
-    let direct = Direct::new(&api, &cutter);
+    let direct = Direct::new(&api, &canceller);
     let serve_metrics = api.config.serve_metrics;
-    let grpc = grpc(&api, &cutter);
+    let grpc = grpc(&api, &canceller);
     let mut router = grpc.clone().merge(web::routes(api.clone()));
     if api.config.gateway {
         match gateway::routes(grpc, &api) {
@@ -74,12 +74,12 @@ pub fn metrics_router(store: Arc<dyn Store>, cluster: Arc<dyn Cluster>, config: 
     web::health_routes(api.clone()).merge(web::metrics_routes(api)).fallback(fallback)
 }
 
-fn grpc(api: &Api, cutter: &Cutter) -> Router {
+fn grpc(api: &Api, canceller: &StreamCanceller) -> Router {
     // The gate bounds messages, with etcd's error; tonic's own bound is off.
     let mut router = Router::new();
     macro_rules! serve {
         ($path:literal, $service:expr) => {
-            let gate = Gate::new($service, api.clone(), cutter.clone());
+            let gate = Gate::new($service, api.clone(), canceller.clone());
             router = router.route_service(concat!("/", $path, "/{*method}"), gate);
         };
     }

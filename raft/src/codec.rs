@@ -45,9 +45,9 @@ pub fn decode_payload(kind: u8, bytes: Bytes) -> Result<Payload> {
             let message = pb::Membership::decode(bytes).map_err(corrupt("membership"))?;
             Ok(Payload::Membership(decode_membership(message)?))
         }
-        other => Err(Error::Storage(format!(
-            "unknown log entry kind {other}: it was written by a newer version"
-        ))),
+        other => {
+            Err(Error::Storage(format!("unknown log entry kind {other}: it was written by a newer version")))
+        }
     }
 }
 

@@ -20,9 +20,11 @@ pub fn aside<A: Send, B>(
 ) -> Result<(A, B)> {
     std::thread::scope(|scope| {
         let thread = Builder::new().name(name.to_owned()).spawn_scoped(scope, aside);
-        let thread = thread.map_err(|error| Error::Other(format!("failed to start thread {name}: {error}")))?;
+        let thread =
+            thread.map_err(|error| Error::Other(format!("failed to start thread {name}: {error}")))?;
         let here = here();
-        let aside = thread.join().map_err(|_| Error::Other(format!("thread {name} exited without a result")))?;
+        let aside =
+            thread.join().map_err(|_| Error::Other(format!("thread {name} exited without a result")))?;
         Ok((aside, here))
     })
 }

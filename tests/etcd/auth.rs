@@ -356,7 +356,10 @@ async fn wrong_keys_are_told_at_the_start() {
     let missing = scratch.path().join("missing");
     let table = [
         (format!("jwt,sign-method=RS256,priv-key={}", missing.display()), "missing: No such file"),
-        (format!("jwt,sign-method=RS256,priv-key={}", nonsense.display()), "priv-key is not a valid private key"),
+        (
+            format!("jwt,sign-method=RS256,priv-key={}", nonsense.display()),
+            "priv-key is not a valid private key",
+        ),
         ("jwt,sign-method=RS256".to_owned(), "at least one of pub-key and priv-key is required"),
         ("jwt,sign-method=none".to_owned(), "unsupported sign-method"),
     ];

@@ -76,7 +76,8 @@ impl JwtKeys {
         let (signing, checking) = match algorithm {
             Algorithm::HS256 | Algorithm::HS384 | Algorithm::HS512 => {
                 let secret = private.filter(|secret| !secret.is_empty());
-                let secret = secret.ok_or("priv-key is required: the file that contains the shared secret")?;
+                let secret =
+                    secret.ok_or("priv-key is required: the file that contains the shared secret")?;
                 (Some(EncodingKey::from_secret(secret)), DecodingKey::from_secret(secret))
             }
             _ => key_pair(algorithm, private, public)?,
@@ -144,7 +145,8 @@ fn public_key(algorithm: Algorithm, pem: &[u8]) -> Result<DecodingKey, String> {
 
 /// A private key and the public one in it.
 fn signing_key(algorithm: Algorithm, pem: &[u8]) -> Result<(EncodingKey, DecodingKey), String> {
-    let wrong = |what: &dyn fmt::Display| format!("priv-key is not a valid private key for {algorithm:?}: {what}");
+    let wrong =
+        |what: &dyn fmt::Display| format!("priv-key is not a valid private key for {algorithm:?}: {what}");
     let der = PrivateKeyDer::from_pem_slice(pem).map_err(|error| wrong(&error))?;
     let pkcs8 = || match &der {
         PrivateKeyDer::Pkcs8(der) => Ok(der.secret_pkcs8_der()),

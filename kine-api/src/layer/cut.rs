@@ -28,9 +28,9 @@ pub(super) type Cut = Pin<Box<dyn Future<Output = Status> + Send>>;
 
 /// Tells streams when they must end.
 #[derive(Clone)]
-pub(crate) struct Cutter(watch::Receiver<State>);
+pub(crate) struct StreamCanceller(watch::Receiver<State>);
 
-impl Cutter {
+impl StreamCanceller {
     /// Starts to watch the leader and the shutdown signal, on the current
     /// runtime, until that signal comes.
     pub(crate) fn start(
@@ -98,9 +98,9 @@ mod tests {
     async fn a_lost_leader_cuts_only_those_who_ask() {
         let (leader, leader_seen) = watch::channel(1);
         let (_shutdown, stopping) = watch::channel(false);
-        let cutter = Cutter::start(leader_seen, stopping, Duration::from_secs(1));
-        let asking = cutter.cut(true);
-        let mut other = cutter.cut(false);
+        let canceller = StreamCanceller::start(leader_seen, stopping, Duration::from_secs(1));
+        let asking = canceller.cut(true);
+        let mut other = canceller.cut(false);
         leader.send_replace(0);
         let begun = tokio::time::Instant::now();
         let status = asking.await;
@@ -113,8 +113,8 @@ mod tests {
     async fn a_short_loss_cuts_nothing() {
         let (leader, leader_seen) = watch::channel(1);
         let (_shutdown, stopping) = watch::channel(false);
-        let cutter = Cutter::start(leader_seen, stopping, Duration::from_secs(1));
-        let mut asking = cutter.cut(true);
+        let canceller = StreamCanceller::start(leader_seen, stopping, Duration::from_secs(1));
+        let mut asking = canceller.cut(true);
         leader.send_replace(0);
         tokio::time::sleep(Duration::from_millis(1500)).await;
         leader.send_replace(2);
@@ -126,8 +126,8 @@ mod tests {
     async fn a_stop_cuts_all() {
         let (_leader, leader_seen) = watch::channel(1);
         let (shutdown, stopping) = watch::channel(false);
-        let cutter = Cutter::start(leader_seen, stopping, Duration::from_secs(1));
+        let canceller = StreamCanceller::start(leader_seen, stopping, Duration::from_secs(1));
         shutdown.send_replace(true);
-        assert_eq!(cutter.cut(false).await.message(), "etcdserver: server stopped");
+        assert_eq!(canceller.cut(false).await.message(), "etcdserver: server stopped");
     }
 }

@@ -19,7 +19,7 @@ use tower::Service;
 
 use super::body::{RequestBody, ResponseBody, code_of};
 use super::call::Call;
-use super::cut::{Cut, Cutter};
+use super::cut::{Cut, StreamCanceller};
 use super::exchange;
 use super::message::Message;
 use super::method::{self, Kind, Method};
@@ -38,12 +38,12 @@ static HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
 pub(crate) struct Gate<S> {
     inner: S,
     api: Api,
-    cutter: Cutter,
+    canceller: StreamCanceller,
 }
 
 impl<S> Gate<S> {
-    pub(crate) fn new(inner: S, api: Api, cutter: Cutter) -> Self {
-        Self { inner, api, cutter }
+    pub(crate) fn new(inner: S, api: Api, canceller: StreamCanceller) -> Self {
+        Self { inner, api, canceller }
     }
 
     /// Checks role and metadata, in etcd's order; tells whether the call
@@ -128,12 +128,12 @@ impl<S> Gate<S> {
     }
 
     fn cut(&self, method: &Method, requires_leader: bool) -> Option<Cut> {
-        (method.kind != Kind::Unary).then(|| self.cutter.cut(requires_leader))
+        (method.kind != Kind::Unary).then(|| self.canceller.cut(requires_leader))
     }
 
     /// The end of a call that waits for others.
     fn end(&self, method: &Method, headers: &HeaderMap) -> Option<Cut> {
-        method.waits.then(|| patience::end(self.cutter.cut(false), headers))
+        method.waits.then(|| patience::end(self.canceller.cut(false), headers))
     }
 }
 

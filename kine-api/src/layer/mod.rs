@@ -15,7 +15,7 @@ mod message;
 pub(crate) use skiff_store_client::method;
 mod patience;
 
-pub(crate) use cut::Cutter;
+pub(crate) use cut::StreamCanceller;
 pub(crate) use gate::Gate;
 pub(crate) use message::Message;
 pub(crate) use method::{is_grpc, unknown};

@@ -14,7 +14,7 @@ use skiff_store::error::{Error, NodeError, Result};
 use skiff_store::pb::skiff::v1::{Command, CommandBatch};
 
 use super::core::Core;
-use super::differences::PROGRAM_VERSION;
+use super::skew::PROGRAM_VERSION;
 use super::{Node, corruption, election, leadership, leases, membership, quota, wire};
 use crate::metrics::METRICS;
 use crate::pb::skiff::raft::v1::{self as pb, reply::Answer, request::Ask};

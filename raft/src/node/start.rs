@@ -277,7 +277,7 @@ fn spawn_tasks(
     tokio::spawn(tasks::follow_membership(core.clone(), members));
     tokio::spawn(tasks::ask_if_removed(core.clone()));
     tokio::spawn(heartbeat::run(core.clone()));
-    tokio::spawn(super::vacancy::run(core.clone()));
+    tokio::spawn(super::fast_failover::run(core.clone()));
     tokio::spawn(proposer::run(core.clone(), queue));
     tokio::spawn(read_index::run(core.clone(), reads));
     tokio::spawn(leases::run(core.clone()));

@@ -6,7 +6,7 @@ use std::time::Duration;
 use skiff_store::pb::skiff::v1::{Command, command::Op};
 
 use super::core::Core;
-use super::differences::{Differences, Told};
+use super::skew::{MemberReport, SkewMonitor};
 use crate::pb::skiff::raft::v1::{MemberStatus, reply::Answer, request::Ask};
 
 /// How often the members' versions are looked at.
@@ -29,12 +29,12 @@ pub(crate) fn parse(text: &str) -> Option<(u32, u32)> {
 /// Decides the version while this member leads; at once when it begins to.
 pub(crate) async fn run(core: Arc<Core>) {
     let mut leader = core.watch_leader();
-    let mut differences = Differences::default();
+    let mut skew = SkewMonitor::default();
     loop {
         if core.is_leader() && core.sets_time() {
-            decide(&core, &mut differences).await;
+            decide(&core, &mut skew).await;
         } else {
-            differences.forget();
+            skew.forget();
         }
         let pause =
             if core.shared.mvcc.cluster_version().is_empty() { Duration::from_millis(50) } else { TICK };
@@ -45,7 +45,7 @@ pub(crate) async fn run(core: Arc<Core>) {
     }
 }
 
-async fn decide(core: &Arc<Core>, differences: &mut Differences) {
+async fn decide(core: &Arc<Core>, skew: &mut SkewMonitor) {
     let Some(mut lowest) = parse(&core.config.version) else { return };
     let others: Vec<u64> = core.membership().voter_ids().filter(|id| *id != core.member_id).collect();
     let asked = others.into_iter().map(|id| async move {
@@ -54,8 +54,8 @@ async fn decide(core: &Arc<Core>, differences: &mut Differences) {
         (id, answer, sent, core.clock.since_epoch())
     });
     let answers = futures::future::join_all(asked).await;
-    differences.note(answers.iter().filter_map(|(id, answer, sent, received)| match answer {
-        Ok(Answer::MemberStatus(status)) => Some(Told::new(*id, status, *sent, *received)),
+    skew.note(answers.iter().filter_map(|(id, answer, sent, received)| match answer {
+        Ok(Answer::MemberStatus(status)) => Some(MemberReport::new(*id, status, *sent, *received)),
         _ => None,
     }));
     let current = core.shared.mvcc.cluster_version();

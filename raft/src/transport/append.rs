@@ -199,7 +199,9 @@ where
     let mut client = link.client(Lane::Log);
     let opened = match tokio::time::timeout(idle, client.append_stream(request)).await {
         Ok(opened) => opened,
-        Err(_) => Err(Status::deadline_exceeded(format!("timed out after {idle:?} opening the append stream"))),
+        Err(_) => {
+            Err(Status::deadline_exceeded(format!("timed out after {idle:?} opening the append stream")))
+        }
     };
     let replies = opened?.into_inner();
     Ok(Box::new(Incoming { replies, window, link, idle, last_reply: Instant::now() }))

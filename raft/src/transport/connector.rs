@@ -123,7 +123,10 @@ impl Connector {
             return Ok(socket);
         }
         let tls = self.tls.as_ref().ok_or_else(|| {
-            io::Error::new(io::ErrorKind::InvalidInput, "peer uses TLS, but peer TLS is not configured on this member")
+            io::Error::new(
+                io::ErrorKind::InvalidInput,
+                "peer uses TLS, but peer TLS is not configured on this member",
+            )
         })?;
         let mut config = (*tls.client_config()).clone();
         config.alpn_protocols = vec![b"h2".to_vec()];

@@ -141,7 +141,11 @@ pub(crate) fn append_result(
         Wire::Matched(matched) => {
             let at = any_position(matched.log_id)?;
             let answers = at >= prev && at <= last;
-            if answers { Ok(Ok(at)) } else { Err(malformed("match index is outside the range that was sent")) }
+            if answers {
+                Ok(Ok(at))
+            } else {
+                Err(malformed("match index is outside the range that was sent"))
+            }
         }
         Wire::Conflict(at) => {
             let at = position(at)?;

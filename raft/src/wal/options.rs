@@ -72,7 +72,10 @@ impl WalOptions {
     pub(super) fn validate(&self) -> Result<(), Error> {
         let least = DATA_START + 2 * CARRY_BYTES as u64 + 4 * SECTOR_BYTES as u64;
         if self.segment_bytes < least || !self.segment_bytes.is_multiple_of(SECTOR_BYTES as u64) {
-            let text = format!("segment_bytes {} is below {least} or not a multiple of the sector size", self.segment_bytes);
+            let text = format!(
+                "segment_bytes {} is below {least} or not a multiple of the sector size",
+                self.segment_bytes
+            );
             return Err(Error::Options(text));
         }
         if self.segment_bytes > MAX_SEGMENT_BYTES {

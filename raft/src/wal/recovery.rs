@@ -134,7 +134,8 @@ fn open_segment(disk: &dyn Disk, dir: &Path, sequence: u64) -> Result<Arc<Segmen
         HeaderError::Damaged(reason) => Error::corruption(&path, 0, reason),
     })?;
     if header.sequence != sequence {
-        let reason = format!("the file name says segment {sequence}, but the header says {}", header.sequence);
+        let reason =
+            format!("the file name says segment {sequence}, but the header says {}", header.sequence);
         return Err(Error::corruption(&path, 0, reason));
     }
     if header.file_bytes < DATA_START || header.file_bytes > MAX_SEGMENT_BYTES {
@@ -205,13 +206,18 @@ impl Replay {
             }
         }
         if segment.position(offset) != until {
-            let reason =
-                format!("the log ends at {}, but the next segment begins at {until}", segment.position(offset));
+            let reason = format!(
+                "the log ends at {}, but the next segment begins at {until}",
+                segment.position(offset)
+            );
             return damaged(offset, reason);
         }
         if next.header.next_index != self.written.next_index {
             let reason = format!("the next segment begins with entry {:?}", next.header.next_index);
-            return damaged(offset, format!("{reason}, but this one ends before {:?}", self.written.next_index));
+            return damaged(
+                offset,
+                format!("{reason}, but this one ends before {:?}", self.written.next_index),
+            );
         }
         Ok(())
     }

@@ -193,7 +193,8 @@ impl Client {
                 Err(status) => return Err(error_of(&status)),
             };
             let token = token.map(|token| token.parse());
-            let token = token.transpose().map_err(|_| Error::Other("etcd returned an invalid auth token".into()))?;
+            let token =
+                token.transpose().map_err(|_| Error::Other("etcd returned an invalid auth token".into()))?;
             *self.token.lock() = token;
             Ok(())
         };

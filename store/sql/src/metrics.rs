@@ -50,8 +50,11 @@ pub(crate) static METRICS: LazyLock<Metrics> = LazyLock::new(|| Metrics {
         "Total number of rows adopted from other programs",
     )),
     reachable: registered(
-        IntGauge::new("skiff_sql_database_reachable", "Whether the database is reachable. 1 if it is, 0 otherwise")
-            .expect("a valid metric"),
+        IntGauge::new(
+            "skiff_sql_database_reachable",
+            "Whether the database is reachable. 1 if it is, 0 otherwise",
+        )
+        .expect("a valid metric"),
     ),
 });
 

@@ -240,7 +240,7 @@ impl Store for SqlStore {
         Status {
             cluster_id: core.cluster_id,
             member_id: core.member.id,
-            leader: *core.contact.leader().borrow(),
+            leader: *core.health.leader().borrow(),
             raft_term: TERM,
             raft_index: index,
             raft_applied_index: index,
@@ -249,7 +249,7 @@ impl Store for SqlStore {
             db_size: core.db_size.load(Ordering::Relaxed).max(in_use),
             db_size_in_use: in_use,
             alarms: mvcc.alarms(),
-            errors: core.contact.faults(),
+            errors: core.health.faults(),
             cluster_version: mvcc.cluster_version(),
             storage_version: mvcc.cluster_version(),
             downgrade: mvcc.downgrade(),
@@ -258,7 +258,7 @@ impl Store for SqlStore {
     }
 
     fn storage_fault(&self) -> Option<String> {
-        self.core.contact.storage_fault()
+        self.core.health.storage_fault()
     }
 
     fn vitals(&self) -> Vitals {
@@ -267,7 +267,7 @@ impl Store for SqlStore {
         Vitals {
             cluster_id: core.cluster_id,
             member_id: core.member.id,
-            leader: *core.contact.leader().borrow(),
+            leader: *core.health.leader().borrow(),
             raft_term: TERM,
             revision,
             is_learner: false,
@@ -277,7 +277,7 @@ impl Store for SqlStore {
     }
 
     fn leader(&self) -> watch::Receiver<u64> {
-        self.core.contact.leader().subscribe()
+        self.core.health.leader().subscribe()
     }
 
     async fn snapshot(&self, spec: SnapshotSpec) -> Result<SnapshotStream> {

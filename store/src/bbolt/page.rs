@@ -56,7 +56,11 @@ impl Page {
         let branch = match header.flags {
             BRANCH => true,
             LEAF => false,
-            flags => return Err(damaged(format_args!("page {id} has flags {flags:#x}, expected a branch or leaf page"))),
+            flags => {
+                return Err(damaged(format_args!(
+                    "page {id} has flags {flags:#x}, expected a branch or leaf page"
+                )));
+            }
         };
         if header.id != id {
             return Err(damaged(format_args!("page {id} has id {} in its header", header.id)));
@@ -87,7 +91,10 @@ impl Page {
             0 => Value::Bytes(value),
             IS_BUCKET => Value::Bucket(self.bucket(index, value)?),
             flags => {
-                return Err(damaged(format_args!("page {}: element {index} has invalid flags {flags:#x}", self.id)));
+                return Err(damaged(format_args!(
+                    "page {}: element {index} has invalid flags {flags:#x}",
+                    self.id
+                )));
             }
         };
         Ok(Item { key, value })
@@ -95,7 +102,10 @@ impl Page {
 
     fn bucket(&self, index: usize, mut value: Bytes) -> Result<Bucket> {
         if value.len() < BUCKET_HEADER {
-            return Err(damaged(format_args!("page {}: the bucket of element {index} is truncated", self.id)));
+            return Err(damaged(format_args!(
+                "page {}: the bucket of element {index} is truncated",
+                self.id
+            )));
         }
         let root = value.get_u64_le();
         value.advance(8);
@@ -106,7 +116,10 @@ impl Page {
     fn element(&self, index: usize) -> Result<(usize, &[u8])> {
         let start = HEADER + index * ELEMENT;
         let element = self.bytes.get(start..start + ELEMENT).filter(|_| index < self.count);
-        Ok((start, element.ok_or_else(|| damaged(format_args!("page {}: element {index} not found", self.id)))?))
+        Ok((
+            start,
+            element.ok_or_else(|| damaged(format_args!("page {}: element {index} not found", self.id)))?,
+        ))
     }
 
     fn part(&self, index: usize, at: u64, len: u32) -> Result<Bytes> {

@@ -46,7 +46,9 @@ impl Layout {
         }
         match Writer::run(Some(out), tell)? == *self {
             true => Ok(()),
-            false => Err(Error::Other("the contents of a bbolt file changed between the sizing pass and the write pass".to_owned())),
+            false => Err(Error::Other(
+                "the contents of a bbolt file changed between the sizing pass and the write pass".to_owned(),
+            )),
         }
     }
 }

@@ -61,7 +61,8 @@ impl MemEngine {
     /// cannot be read or a newer version wrote it.
     pub fn open_checkpoint(dir: &Path) -> Result<Self> {
         let path = dir.join(FILE);
-        let bytes = fs::read(&path).map_err(|e| Error::Storage(format!("failed to read {}: {e}", path.display())))?;
+        let bytes =
+            fs::read(&path).map_err(|e| Error::Storage(format!("failed to read {}: {e}", path.display())))?;
         State::decode(&bytes).map(Self::with).map_err(|fault| match fault {
             Fault::Damaged(what) => Error::Corruption(format!("{}: {what}", path.display())),
             Fault::Newer(version) => Error::Storage(format!(
@@ -100,7 +101,9 @@ impl Engine for MemEngine {
 
     fn checkpoint(&self, dir: &Path) -> Result<()> {
         let state = self.now.read().clone();
-        state.save(dir).map_err(|e| Error::Storage(format!("failed to write a checkpoint to {}: {e}", dir.display())))
+        state
+            .save(dir)
+            .map_err(|e| Error::Storage(format!("failed to write a checkpoint to {}: {e}", dir.display())))
     }
 
     fn reclaim(&self) -> Result<()> {

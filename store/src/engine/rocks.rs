@@ -170,7 +170,10 @@ impl RocksEngine {
             for (start, end) in starts.zip(ends) {
                 self.db.compact_range_cf_opt(family(&self.db, cf)?, start, end, &options);
                 if self.background_errors() > failed_before {
-                    let failed = Error::Storage(format!("failed to reclaim space in {}: compaction failed", cf.name()));
+                    let failed = Error::Storage(format!(
+                        "failed to reclaim space in {}: compaction failed",
+                        cf.name()
+                    ));
                     return Err(self.or_failure(failed));
                 }
                 done += 1;

@@ -92,7 +92,8 @@ fn needed(chain: &[EtcdSnapshot], until: Option<i64>) -> Result<(&[EtcdSnapshot]
     }
     for (before, after) in chain.iter().zip(&chain[1..]) {
         if after.since() != Some(before.revision()) {
-            let begins = after.since().map_or("is a full snapshot".into(), |since| format!("begins at {since}"));
+            let begins =
+                after.since().map_or("is a full snapshot".into(), |since| format!("begins at {since}"));
             return Err(refused(format_args!(
                 "the snapshots are not consecutive: one ends at revision {}, the next one {begins}",
                 before.revision()

@@ -115,7 +115,10 @@ impl EtcdSnapshot {
         let mut buckets = self.database.buckets()?;
         while let Some(item) = buckets.next()? {
             let Value::Bucket(found) = item.value else {
-                return Err(damaged(format_args!("{:?} is not a bucket", String::from_utf8_lossy(&item.key))));
+                return Err(damaged(format_args!(
+                    "{:?} is not a bucket",
+                    String::from_utf8_lossy(&item.key)
+                )));
             };
             summary.hash = crc32c::crc32c_append(summary.hash, &item.key);
             let holds_versions = item.key == bucket::KEY.as_bytes();

@@ -86,21 +86,21 @@ struct Taken {
 type Writing = Box<dyn Fn(&mut dyn Write) -> Result<()>>;
 
 fn contents(mvcc: &Mvcc, wanted: Weak<()>, spec: &SnapshotSpec) -> Result<Taken> {
-    let chronicle = mvcc.chronicle().while_wanted(wanted);
-    let revision = chronicle.stored().revision;
+    let export = mvcc.export_view().while_wanted(wanted);
+    let revision = export.stored().revision;
     if spec.format == SnapshotFormat::Native {
         if spec.since.is_some() {
             return Err(Error::Other("a native snapshot cannot be incremental".into()));
         }
-        let files = Checkpoint::of(chronicle.engine.as_ref())?;
+        let files = Checkpoint::of(export.engine.as_ref())?;
         return Ok(Taken { size: files.size(), revision, write: Box::new(move |out| files.write(out)) });
     }
     if spec.since.is_none() {
         // To put it in order.
         let needed = mvcc.bytes_in_use().max(0) as u64;
-        chronicle.scratch.check_room(needed).map_err(io_failed)?;
+        export.scratch.check_room(needed).map_err(io_failed)?;
     }
-    let contents = Contents::of(&chronicle, spec)?;
+    let contents = Contents::of(&export, spec)?;
     Ok(Taken { size: contents.size(), revision, write: Box::new(move |out| contents.write(out)) })
 }
 

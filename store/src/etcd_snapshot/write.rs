@@ -11,7 +11,7 @@ use super::{BUFFER, CHECKSUM, FORMAT, bucket, entry, io_failed};
 use crate::api::SnapshotSpec;
 use crate::bbolt;
 use crate::error::{ApiError, Result};
-use crate::mvcc::{Chronicle, Mvcc, Sorted};
+use crate::mvcc::{ExportView, Mvcc, Sorted};
 use crate::pb::authpb;
 use crate::pb::mvccpb::KeyValue;
 use crate::pb::skiff::v1::{StoredRole, StoredUser};
@@ -33,7 +33,7 @@ pub struct Written {
 /// [`SnapshotSpec::since`] that is not kept any more or was never reached;
 /// [`Error::Storage`](crate::Error::Storage) where the disk fails; faults of the engine.
 pub fn write(mvcc: &Mvcc, file: File, spec: &SnapshotSpec) -> Result<Written> {
-    let contents = Contents::of(&mvcc.chronicle(), spec)?;
+    let contents = Contents::of(&mvcc.export_view(), spec)?;
     let mut out = BufWriter::with_capacity(BUFFER, Summed { out: file, sum: Sha256::new() });
     contents.write(&mut out)?;
     let Summed { mut out, sum } = out.into_inner().map_err(|error| io_failed(error.into_error()))?;
@@ -83,27 +83,27 @@ enum Pairs {
 
 impl Contents {
     /// As [`write()`].
-    pub(super) fn of(chronicle: &Chronicle, spec: &SnapshotSpec) -> Result<Self> {
-        let stored = chronicle.stored();
+    pub(super) fn of(export: &ExportView, spec: &SnapshotSpec) -> Result<Self> {
+        let stored = export.stored();
         if spec.since.is_some_and(|since| since > stored.revision) {
             return Err(ApiError::FutureRevision.into());
         }
         let mut buckets = vec![
-            (bucket::ALARM, Pairs::Few(alarms(chronicle))),
-            (bucket::AUTH, Pairs::Few(auth(chronicle))),
-            (bucket::ROLES, Pairs::Few(chronicle.roles().map(etcd_role).collect())),
-            (bucket::USERS, Pairs::Few(chronicle.users().map(etcd_user).collect())),
+            (bucket::ALARM, Pairs::Few(alarms(export))),
+            (bucket::AUTH, Pairs::Few(auth(export))),
+            (bucket::ROLES, Pairs::Few(export.roles().map(etcd_role).collect())),
+            (bucket::USERS, Pairs::Few(export.users().map(etcd_user).collect())),
             (bucket::CLUSTER, Pairs::Few(Vec::new())),
             (bucket::KEY, Pairs::Versions),
-            (bucket::LEASE, Pairs::Few(leases(chronicle))),
+            (bucket::LEASE, Pairs::Few(leases(export))),
             (bucket::MEMBERS, Pairs::Few(Vec::new())),
             (bucket::REMOVED, Pairs::Few(Vec::new())),
-            (bucket::META, Pairs::Few(meta(chronicle))),
+            (bucket::META, Pairs::Few(meta(export))),
         ];
         if *spec != SnapshotSpec::default() {
             buckets.push((bucket::OWN, Pairs::Few(own(spec))));
         }
-        let versions = chronicle.kept(spec.since)?;
+        let versions = export.kept(spec.since)?;
         // What is taken for the revision of a state without versions.
         let mut newest = stored.compact_revision.max(spec.since.unwrap_or(0)).max(1);
         let mut zeros = Vec::new();
@@ -170,15 +170,15 @@ fn hole(newest: i64, revision: i64, out: &mut bbolt::BucketWriter<'_, '_>) -> Re
     }
 }
 
-fn alarms(chronicle: &Chronicle) -> Few {
-    let mut alarms: Vec<_> = chronicle.stored().alarms.iter().map(Message::encode_to_vec).collect();
+fn alarms(export: &ExportView) -> Few {
+    let mut alarms: Vec<_> = export.stored().alarms.iter().map(Message::encode_to_vec).collect();
     alarms.sort();
     alarms.dedup();
     alarms.into_iter().filter(|alarm| !alarm.is_empty()).map(|alarm| (alarm, Vec::new())).collect()
 }
 
-fn auth(chronicle: &Chronicle) -> Few {
-    let stored = chronicle.stored();
+fn auth(export: &ExportView) -> Few {
+    let stored = export.stored();
     let revision = stored.auth_revision.max(1).to_be_bytes();
     vec![
         (entry::ENABLED.to_vec(), vec![u8::from(stored.auth_enabled)]),
@@ -195,16 +195,16 @@ fn own(spec: &SnapshotSpec) -> Few {
     pairs
 }
 
-fn leases(chronicle: &Chronicle) -> Few {
-    let mut leases = chronicle.leases();
+fn leases(export: &ExportView) -> Few {
+    let mut leases = export.leases();
     // Ids below 0 come last in etcd's order.
     leases.sort_by_key(|lease| lease.id as u64);
     // Field by field the message that etcd keeps.
     leases.iter().map(|lease| (lease.id.to_be_bytes().to_vec(), lease.encode_to_vec())).collect()
 }
 
-fn meta(chronicle: &Chronicle) -> Few {
-    let stored = chronicle.stored();
+fn meta(export: &ExportView) -> Few {
+    let stored = export.stored();
     let mut pairs = vec![(entry::INDEX.to_vec(), stored.applied_index.to_be_bytes().to_vec())];
     if stored.compact_revision >= 0 {
         let compacted = Revision { main: stored.compact_revision, sub: 0 }.encode(false);

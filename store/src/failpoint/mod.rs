@@ -55,7 +55,10 @@ pub fn configure(text: &str) -> Result<(), String> {
         let points = Point::ALL.iter().map(|point| point.name());
         let names: Vec<&str> = points.chain(Bug::ALL.iter().map(|bug| bug.name())).collect();
         if !names.contains(&name) {
-            return Err(format!("FAILPOINTS: unknown failpoint {name:?}; valid failpoints: {}", names.join(", ")));
+            return Err(format!(
+                "FAILPOINTS: unknown failpoint {name:?}; valid failpoints: {}",
+                names.join(", ")
+            ));
         }
         fail::cfg(name, actions).map_err(|error| format!("FAILPOINTS: {part:?}: {error}"))?;
     }

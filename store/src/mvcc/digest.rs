@@ -10,7 +10,7 @@ use sha2::{Digest as _, Sha256};
 use crate::engine::Cf;
 use crate::error::Result;
 use crate::mvcc::state::decode_version;
-use crate::mvcc::{Chronicle, Version, keys};
+use crate::mvcc::{ExportView, Version, keys};
 use crate::pb::mvccpb::KeyValue;
 
 /// Bytes of a hash.
@@ -42,7 +42,7 @@ pub struct Digest {
     pub bytes: u64,
 }
 
-impl Chronicle {
+impl ExportView {
     /// Hashes the state, as if there were no key `without`. Reads all of it.
     ///
     /// # Errors

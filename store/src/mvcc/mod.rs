@@ -18,7 +18,6 @@
 
 mod adopt;
 mod audit;
-mod chronicle;
 mod compaction;
 pub mod compare;
 mod digest;
@@ -26,6 +25,7 @@ mod encoded;
 mod evaluate;
 mod evaluate_auth;
 mod export;
+mod export_view;
 mod fill;
 mod hash;
 mod history;
@@ -69,10 +69,12 @@ use crate::pb::skiff::v1::{Command, StoredLease, StoredState};
 use crate::watch::{Hub, PublishedEvent, WatchSpec, Watcher};
 
 pub use audit::{Audit, IndexFile, audit};
-pub use chronicle::Chronicle;
 pub use digest::Digest;
 pub use evaluate::MAX_LEASE_TTL;
 pub use export::{Export, Version, each_live};
+pub use export_view::ExportView;
+#[doc(hidden)]
+pub use export_view::ExportView as Chronicle;
 pub use fill::Filler;
 pub use prepared::{Change, Prepared, SmallRow};
 pub use range::KeyRange;

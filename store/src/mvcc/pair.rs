@@ -24,7 +24,8 @@ impl<'a> StoredPair<'a> {
             return Ok(None);
         }
         let damaged = || {
-            let why = KeyValue::decode(value).map_or_else(|e| e.to_string(), |_| "not a key-value pair".to_owned());
+            let why =
+                KeyValue::decode(value).map_or_else(|e| e.to_string(), |_| "not a key-value pair".to_owned());
             Error::Corruption(format!("row kv/{row:02x?}: {why}"))
         };
         Self::decode(value).map(Some).ok_or_else(damaged)

@@ -44,9 +44,8 @@ pub fn rebase(engine: &dyn Engine, rebase: &Rebase) -> Result<i64> {
     stored.alarms.retain(|alarm| alarm.alarm != AlarmType::Nospace as i32);
     if let Some(by) = rebase.bump {
         let raised = stored.revision.checked_add(by).filter(|raised| by >= 0 && *raised < i64::MAX / 2);
-        stored.revision = raised.ok_or_else(|| {
-            Error::Other(format!("revision {} cannot be bumped by {by}", stored.revision))
-        })?;
+        stored.revision = raised
+            .ok_or_else(|| Error::Other(format!("revision {} cannot be bumped by {by}", stored.revision)))?;
         stored.compact_revision = stored.revision;
     }
     let mut batch = Batch::default();

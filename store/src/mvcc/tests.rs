@@ -19,7 +19,7 @@ use crate::watch::History;
 
 mod at_once;
 mod chain;
-mod chronicle;
+mod export_view;
 mod fuzz;
 mod hashes;
 mod offline;

@@ -50,7 +50,8 @@ fn copy_all(file: &File, end: u64, dir: &Path) -> Result<[u8; 32]> {
     let parts = parts(file)?;
     Pass::over(file, |mut pass| {
         let copied = parts.iter().try_for_each(|part| copy(&mut pass, part, dir));
-        let failed = |error| Error::Storage(format!("failed to copy the snapshot to {}: {error}", dir.display()));
+        let failed =
+            |error| Error::Storage(format!("failed to copy the snapshot to {}: {error}", dir.display()));
         copied.and_then(|()| pass.skip_to(end)).map_err(failed)
     })
 }

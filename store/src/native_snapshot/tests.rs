@@ -89,7 +89,7 @@ fn files_of_any_length_come_out_as_they_went_in() {
 fn a_checkpoint_leaves_nothing_behind() {
     let dir = tempfile::tempdir().unwrap();
     let folders = || fs::read_dir(dir.path()).unwrap().count();
-    let checkpoint = Checkpoint::of(store(dir.path()).chronicle().engine.as_ref()).unwrap();
+    let checkpoint = Checkpoint::of(store(dir.path()).export_view().engine.as_ref()).unwrap();
     assert_eq!(folders(), 2);
     drop(checkpoint);
     assert_eq!(folders(), 1);

@@ -88,7 +88,9 @@ async fn transfer(
     let reply = loop {
         let patience = progress.patience(options.snapshot_idle_timeout, options.snapshot_install_timeout);
         let Some(patience) = patience else {
-            break Err(Status::deadline_exceeded("snapshot transfer stalled: the receiver is making no progress"));
+            break Err(Status::deadline_exceeded(
+                "snapshot transfer stalled: the receiver is making no progress",
+            ));
         };
         if let Ok(reply) = tokio::time::timeout(patience.min(PROGRESS_INTERVAL), &mut call).await {
             break reply.map(tonic::Response::into_inner);

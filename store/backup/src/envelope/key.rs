@@ -43,8 +43,10 @@ impl Key {
             return Err(refused("the key must be a regular file"));
         }
         if found.permissions().mode() & 0o077 != 0 {
-            return Err(refused("the key file is readable by other users; run \"chmod 600\" on it or, better, generate a \
-                 new key"));
+            return Err(refused(
+                "the key file is readable by other users; run \"chmod 600\" on it or, better, generate a \
+                 new key",
+            ));
         }
         let mut content = Vec::new();
         file.take(MOST).read_to_end(&mut content).map_err(failed)?;

@@ -66,7 +66,8 @@ fn unzip(name: &str, mut source: impl Read, scratch: &Path, out: &mut impl Write
     archive.rewind().map_err(in_scratch)?;
     let mut archive = ZipArchive::new(archive).map_err(|error| failed(error.into()))?;
     if archive.len() != 1 {
-        let what = format!("{name} contains {} files: a snapshot archive must contain exactly one", archive.len());
+        let what =
+            format!("{name} contains {} files: a snapshot archive must contain exactly one", archive.len());
         return Err(Error::Refused(what));
     }
     let mut content = archive.by_index(0).map_err(|error| failed(error.into()))?;

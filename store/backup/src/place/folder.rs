@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use futures::StreamExt;
 use tempfile::NamedTempFile;
 
-use super::{Place, Told, check_name, sort, taken};
+use super::{Backend, Told, check_name, sort, taken};
 use crate::repository::UNPACKED;
 use crate::stream::{CHUNK, Outgoing, pipe};
 use crate::{ByteStream, Error, Info, Result, sidecar};
@@ -137,7 +137,7 @@ impl Folder {
 }
 
 #[async_trait]
-impl Place for Folder {
+impl Backend for Folder {
     fn location(&self, name: &str) -> String {
         format!("file://{}", self.path(name).display())
     }

@@ -18,7 +18,7 @@ pub type Told = BoxFuture<'static, Result<Info>>;
 ///
 /// Names are those of files, without a folder; [`check_name`] says which are allowed.
 #[async_trait]
-pub trait Place: Send + Sync + 'static {
+pub trait Backend: Send + Sync + 'static {
     /// The file's URL: where a person finds it. Holds no secret.
     fn location(&self, name: &str) -> String;
 
@@ -39,6 +39,9 @@ pub trait Place: Send + Sync + 'static {
     /// Deletes a file and what is known of it. It is no fault if it is gone already.
     async fn delete(&self, name: &str) -> Result<()>;
 }
+
+#[doc(hidden)]
+pub use Backend as Place;
 
 /// Whether a snapshot may be called so: K3s's names, without a folder.
 ///

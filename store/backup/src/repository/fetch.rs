@@ -9,7 +9,7 @@ use std::sync::atomic::AtomicU64;
 use super::save::{counted, telling};
 use super::{Progress, Repository};
 use crate::envelope::unwrap;
-use crate::place::Place;
+use crate::place::Backend;
 use crate::stream::Incoming;
 use crate::sums::compared;
 use crate::{Error, Info, Result};
@@ -45,7 +45,7 @@ impl Repository {
 
     async fn fetch_from(
         &self,
-        place: &dyn Place,
+        place: &dyn Backend,
         name: &str,
         into: &Path,
         progress: &dyn Progress,
@@ -70,7 +70,7 @@ impl Repository {
     /// with room.
     pub(super) async fn open(
         &self,
-        place: &dyn Place,
+        place: &dyn Backend,
         info: &Info,
         file: File,
         scratch: &Path,

@@ -17,7 +17,7 @@ pub use save::{Failure, Save, Saved};
 pub use verify::Report;
 
 use crate::envelope::Key;
-use crate::place::Place;
+use crate::place::Backend;
 use crate::{Error, Info, Result};
 
 /// Who is told how far something is.
@@ -36,7 +36,7 @@ impl Progress for Silent {
 /// Snapshots in one or several places: a folder, and a bucket beside it.
 #[derive(Clone)]
 pub struct Repository {
-    places: Vec<Arc<dyn Place>>,
+    places: Vec<Arc<dyn Backend>>,
     keys: Vec<Key>,
     scratch: PathBuf,
 }
@@ -52,13 +52,13 @@ pub struct Listing {
 impl Repository {
     /// Those in these places; the first one is asked first.
     #[must_use]
-    pub fn new(places: Vec<Arc<dyn Place>>) -> Self {
+    pub fn new(places: Vec<Arc<dyn Backend>>) -> Self {
         Self { places, keys: Vec::new(), scratch: std::env::temp_dir() }
     }
 
     /// With another place, which is asked first.
     #[must_use]
-    pub fn with_first(mut self, place: Arc<dyn Place>) -> Self {
+    pub fn with_first(mut self, place: Arc<dyn Backend>) -> Self {
         self.places.insert(0, place);
         self
     }
@@ -141,7 +141,7 @@ impl Repository {
 }
 
 async fn prune_place(
-    place: &dyn Place,
+    place: &dyn Backend,
     keep: usize,
     chosen: impl Fn(&Info) -> bool,
     gone: &mut BTreeSet<String>,

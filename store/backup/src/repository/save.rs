@@ -9,7 +9,7 @@ use skiff_store::{SnapshotSpec, Store};
 
 use super::{Progress, Repository};
 use crate::envelope::{Compression, Wrapping, wrap};
-use crate::place::Place;
+use crate::place::Backend;
 use crate::sums::compared;
 use crate::{Error, Info, Kind, Notes, Result};
 
@@ -58,7 +58,7 @@ impl Repository {
     pub async fn save(&self, store: &dyn Store, save: &Save, progress: &dyn Progress) -> Result<Saved> {
         let name = save.compression.name(&save.name, self.encrypts());
         let mut saved = Saved { kept: Vec::new(), failed: Vec::new() };
-        let mut source: Option<(&dyn Place, Info)> = None;
+        let mut source: Option<(&dyn Backend, Info)> = None;
         for place in &self.places {
             let kept = match &source {
                 Some((from, info)) => relay(*from, info, place.as_ref(), progress).await,
@@ -83,7 +83,7 @@ impl Repository {
         store: &dyn Store,
         save: &Save,
         name: &str,
-        place: &dyn Place,
+        place: &dyn Backend,
         progress: &dyn Progress,
     ) -> Result<Info> {
         let spec = SnapshotSpec { since: save.since, notes: save.notes.encode(), ..Default::default() };
@@ -129,7 +129,7 @@ impl Repository {
     pub async fn copy(&self, name: &str, progress: &dyn Progress) -> Result<Saved> {
         let mut saved = Saved { kept: Vec::new(), failed: Vec::new() };
         let mut lacking = Vec::new();
-        let mut source: Option<(&dyn Place, Info)> = None;
+        let mut source: Option<(&dyn Backend, Info)> = None;
         for place in &self.places {
             match place.find(name).await {
                 Ok(Some(info)) => {
@@ -163,7 +163,7 @@ impl Saved {
 }
 
 /// Copies a file from one place to another, if it is what was written there.
-async fn relay(from: &dyn Place, info: &Info, to: &dyn Place, progress: &dyn Progress) -> Result<Info> {
+async fn relay(from: &dyn Backend, info: &Info, to: &dyn Backend, progress: &dyn Progress) -> Result<Info> {
     let done = Arc::new(AtomicU64::new(0));
     let content = counted(compared(from.read(&info.name).await?, info), done.clone());
     let told = info.clone();

@@ -6,7 +6,7 @@ use std::io::Seek;
 use skiff_store::etcd_snapshot::{Checksum, EtcdSnapshot};
 
 use super::{Progress, Repository};
-use crate::place::Place;
+use crate::place::Backend;
 use crate::{Error, Info, Notes, Result};
 
 /// What is in a snapshot, as `etcdutl snapshot status` counts it.
@@ -53,7 +53,7 @@ impl Repository {
         found.ok_or_else(|| Error::Refused(format!("snapshot {name} not found")))
     }
 
-    async fn verify_copy(&self, place: &dyn Place, info: Info, progress: &dyn Progress) -> Result<Report> {
+    async fn verify_copy(&self, place: &dyn Backend, info: Info, progress: &dyn Progress) -> Result<Report> {
         let snapshot = self.opened(place, &info, progress).await?;
         let (revision, since) = (snapshot.revision(), snapshot.since());
         let notes = Notes::decode(&info.location, &snapshot.notes())?;
@@ -75,7 +75,7 @@ impl Repository {
     /// A place's file, out of its envelope and open. It has no name, and is gone with this.
     pub(super) async fn opened(
         &self,
-        place: &dyn Place,
+        place: &dyn Backend,
         info: &Info,
         progress: &dyn Progress,
     ) -> Result<EtcdSnapshot> {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skiff_backup::envelope::{Compression, Key};
-use skiff_backup::place::{Bucket, BucketConfig, Folder, Lookup, Place};
+use skiff_backup::place::{Backend, Bucket, BucketConfig, Folder, Lookup};
 use skiff_backup::{Kind, Notes, Repository, Save};
 use skiff_store::clock::SystemClock;
 use skiff_store::conformance::support::put;
@@ -61,12 +61,12 @@ pub(crate) fn key(dir: &Path) -> Key {
 }
 
 /// A repository over places.
-pub(crate) fn over(places: impl Into<Vec<Arc<dyn Place>>>) -> Repository {
+pub(crate) fn over(places: impl Into<Vec<Arc<dyn Backend>>>) -> Repository {
     Repository::new(places.into())
 }
 
 /// A folder as a place.
-pub(crate) fn folder(dir: &Path) -> Arc<dyn Place> {
+pub(crate) fn folder(dir: &Path) -> Arc<dyn Backend> {
     Arc::new(Folder::new(dir))
 }
 
@@ -88,11 +88,11 @@ pub(crate) fn config(port: u16) -> BucketConfig {
 }
 
 /// A bucket as a place.
-pub(crate) fn bucket(config: BucketConfig) -> Arc<dyn Place> {
+pub(crate) fn bucket(config: BucketConfig) -> Arc<dyn Backend> {
     Arc::new(Bucket::new(config).expect("good settings"))
 }
 
 /// The names in a place.
-pub(crate) async fn names(place: &dyn Place) -> Vec<String> {
+pub(crate) async fn names(place: &dyn Backend) -> Vec<String> {
     place.list().await.expect("a listing").into_iter().map(|info| info.name).collect()
 }

@@ -56,8 +56,7 @@ async fn encrypt<S: Io + 'static>(
     if !endpoint.tls {
         return Ok(Box::new(stream));
     }
-    let source =
-        tls.ok_or_else(|| invalid("the endpoint uses TLS, but TLS is not configured".to_owned()))?;
+    let source = tls.ok_or_else(|| invalid("the endpoint uses TLS, but TLS is not configured".to_owned()))?;
     let mut config = (*source()).clone();
     config.alpn_protocols = vec![protocol.alpn().to_vec()];
     let name = ServerName::try_from(endpoint.server_name().to_owned()).map_err(|e| invalid(e.to_string()))?;

@@ -35,7 +35,8 @@ pub(super) async fn serves(sender: &mut Sender, endpoint: &Endpoint) -> Result<(
     let body = Limited::new(body, MAX_STATUS).collect().await.map_err(|error| error.to_string())?.to_bytes();
     // A server that does not tell its status has nothing against calls.
     let Some(message) = body.get(FRAME..) else { return Ok(()) };
-    let status = StatusResponse::decode(message).map_err(|error| format!("invalid status response: {error}"))?;
+    let status =
+        StatusResponse::decode(message).map_err(|error| format!("invalid status response: {error}"))?;
     match (status.leader, status.is_learner) {
         (_, true) => Err("the member is a learner".to_owned()),
         (0, _) => Err("the member has no leader".to_owned()),

@@ -44,8 +44,8 @@ impl InDoubt {
     pub(crate) async fn resolve(self, core: &Arc<Core>) -> Vec<Job> {
         let InDoubt { error, prepared, index, writer, batched } = self;
         tracing::warn!(%error, index, "the outcome of a commit is unknown; checking the log");
-        core.contact.write_failed();
-        let mut pause = core.contact.failed(&error);
+        core.health.write_failed();
+        let mut pause = core.health.failed(&error);
         loop {
             if !core.sleep(pause).await {
                 batched.refuse(&NodeError::Stopped.into());
@@ -64,7 +64,7 @@ impl InDoubt {
                     batched.refuse(&NodeError::TimeoutConnectionLost.into());
                     return Vec::new();
                 }
-                Err(Failure::Database(error)) => pause = core.contact.failed(&error),
+                Err(Failure::Database(error)) => pause = core.health.failed(&error),
                 Err(Failure::Busy) => {
                     let followed = core.until_stop(follow_now(core)).await;
                     pause = if matches!(followed, Some(Err(_))) { RELOAD_PAUSE } else { Duration::ZERO };
@@ -100,11 +100,10 @@ async fn was_committed(core: &Arc<Core>, index: u64, writer: &str) -> Result<Ver
         }
     };
     if head.may_lag && !matches!(verdict, Verdict::Committed) {
-        let text =
-            "the connected database server is read-only and may not have the latest commits yet";
+        let text = "the connected database server is read-only and may not have the latest commits yet";
         return Err(DbError::new(DbErrorKind::ReadOnly, text).into());
     }
-    core.contact.answered();
+    core.health.answered();
     if matches!(verdict, Verdict::Committed) {
         // Whoever is answered reads what it wrote.
         let mut replica = core.lock_replica_briefly(&head).await?;

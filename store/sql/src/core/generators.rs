@@ -25,7 +25,9 @@ pub(crate) async fn refuse_interleaving(db: &dyn Database) -> Result<()> {
         let version = session.query("SELECT version()", &[]).await?;
         let version = version.first().map_or(Ok(""), |row| row.text(0))?;
         match giver_of_ranges(version) {
-            Some(name) => Ok(Some(format!("{name} is not supported: its servers allocate ids from separate ranges"))),
+            Some(name) => {
+                Ok(Some(format!("{name} is not supported: its servers allocate ids from separate ranges")))
+            }
             None if session.commit_needs_proof() => Ok(None),
             None => Ok(refusal(kind, step(session.as_mut(), kind).await?)),
         }

@@ -70,7 +70,7 @@ pub(crate) async fn run_renewals(core: Arc<Core>, mut queue: mpsc::Receiver<Rene
             let ids: Vec<i64> = renewals.iter().map(|(id, _)| *id).collect();
             match renew(&core, &mut session, ids).await {
                 Ok(ttls) => {
-                    core.contact.written();
+                    core.health.written();
                     for (id, reply) in renewals.drain(..) {
                         let _ = reply.send(Ok(ttls.get(&id).copied().unwrap_or(0)));
                     }
@@ -80,8 +80,8 @@ pub(crate) async fn run_renewals(core: Arc<Core>, mut queue: mpsc::Receiver<Rene
                     let pause = match error.kind() {
                         DbErrorKind::Retry => Duration::from_millis(5),
                         _ => {
-                            core.contact.write_failed();
-                            core.contact.failed(&error)
+                            core.health.write_failed();
+                            core.health.failed(&error)
                         }
                     };
                     if matches!(error.kind(), DbErrorKind::ReadOnly | DbErrorKind::Denied) {
@@ -159,8 +159,8 @@ impl TimeLeft {
 pub(crate) async fn run_expiry(core: Arc<Core>) {
     while core.sleep(TICK).await {
         // Where nothing was written since an outage this is what tries.
-        let trial = core.contact.writes_unproven();
-        if core.contact.in_grace() && !trial {
+        let trial = core.health.writes_unproven();
+        if core.health.in_grace() && !trial {
             continue;
         }
         match any_expired(&core).await.map(|expired| expired || trial) {
@@ -177,9 +177,9 @@ pub(crate) async fn run_expiry(core: Arc<Core>) {
                     Some(_) => {}
                 }
             }
-            Ok(false) => core.contact.answered(),
+            Ok(false) => core.health.answered(),
             Err(error) => {
-                if !core.sleep(core.contact.failed(&error)).await {
+                if !core.sleep(core.health.failed(&error)).await {
                     return;
                 }
             }

@@ -3,14 +3,13 @@
 pub(crate) mod adopt;
 pub(crate) mod batch;
 mod compaction;
-mod contact;
 mod db_clock;
 mod doubt;
-mod drawn;
 mod failure;
 pub(crate) mod foreign;
 mod generators;
 mod head;
+mod health;
 mod hold;
 mod housekeeping;
 mod jobs;
@@ -24,6 +23,7 @@ mod reads;
 pub(crate) mod repair;
 mod replica;
 mod replica_disk;
+mod reserved_ids;
 mod resurrected;
 pub(crate) mod rows;
 pub(crate) mod schema;
@@ -47,9 +47,9 @@ use skiff_store::pb::etcdserverpb as pb;
 use skiff_store::{ApiError, Error, NodeError, Result};
 use tokio::sync::{MutexGuard, watch};
 
-pub(crate) use self::contact::Contact;
 pub(crate) use self::db_clock::DbClock;
 pub(crate) use self::head::read_head;
+pub(crate) use self::health::DatabaseHealth;
 pub(crate) use self::jobs::{Job, Work};
 pub(crate) use self::leases::{KeepAlives, TimeLeft};
 pub(crate) use self::load::{load, read_only};
@@ -89,7 +89,7 @@ pub(crate) struct Core {
     pub(crate) jobs: tokio::sync::mpsc::Sender<Job>,
     pub(crate) reads: Reads,
     pub(crate) keep_alives: KeepAlives,
-    pub(crate) contact: Contact,
+    pub(crate) health: DatabaseHealth,
     pub(crate) db_clock: DbClock,
     pub(crate) db_size: AtomicI64,
     /// Everything up to this revision has been compacted in the database.
@@ -121,13 +121,13 @@ impl Core {
         if *self.stop.borrow() {
             return Err(NodeError::Stopped.into());
         }
-        self.contact.check()
+        self.health.check()
     }
 
     /// True while no lease ends, and every one can be renewed: the database was
     /// away, or its clock has jumped.
     pub(crate) fn leases_rest(&self) -> bool {
-        self.contact.in_grace() || self.db_clock.has_jumped()
+        self.health.in_grace() || self.db_clock.has_jumped()
     }
 
     /// Locks the replica within a transaction that others wait for: not for as
@@ -147,7 +147,7 @@ impl Core {
         match tokio::time::timeout(self.config.request_timeout, self.until_stop(work)).await {
             Ok(Some(done)) => done,
             Ok(None) => Err(NodeError::Stopped.into()),
-            Err(_) => Err(self.contact.timeout_error()),
+            Err(_) => Err(self.health.timeout_error()),
         }
     }
 }

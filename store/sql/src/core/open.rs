@@ -11,8 +11,8 @@ use skiff_store::{Error, NodeError, Result};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
-use super::contact::Contact;
 use super::db_clock::DbClock;
+use super::health::DatabaseHealth;
 use super::hold::Hold;
 use super::jobs::Job;
 use super::leases::{self, KeepAlives};
@@ -70,7 +70,7 @@ pub(crate) async fn open(
     let (keep_alives, renewals) = KeepAlives::new();
     let core = Core {
         tokens: SimpleTokens::new(config.token_ttl, mvcc.applied_index()),
-        contact: Contact::new(member.id),
+        health: DatabaseHealth::new(member.id),
         db_clock: DbClock::default(),
         tail,
         applied: watch::Sender::new(mvcc.applied_index()),

@@ -67,13 +67,13 @@ pub(crate) async fn run(core: Arc<Core>, mut queue: ReadQueue) {
             let Some(round) = core.until_stop(round(&core, &mut session)).await else { return };
             match round {
                 Ok(()) => {
-                    core.contact.answered();
+                    core.health.answered();
                     waiters.drain(..).for_each(|waiter| _ = waiter.send(Ok(())));
                     break;
                 }
                 Err(Failure::Database(error)) => {
                     session = None;
-                    if !core.sleep(core.contact.failed(&error)).await {
+                    if !core.sleep(core.health.failed(&error)).await {
                         return;
                     }
                 }

@@ -251,6 +251,6 @@ fn gone_back_to(core: &Core, index: u64) -> Error {
         core.mvcc.applied_index(),
         index
     ));
-    core.contact.fail(error.clone());
+    core.health.fail(error.clone());
     error
 }

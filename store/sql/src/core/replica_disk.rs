@@ -15,7 +15,7 @@ const TICK: Duration = Duration::from_secs(1);
 pub(crate) async fn run(core: Arc<Core>) {
     while core.sleep(TICK).await {
         let Some(fault) = core.until_stop(replace_failed(&core)).await else { return };
-        core.contact.set_replica_fault(fault);
+        core.health.set_replica_fault(fault);
     }
 }
 

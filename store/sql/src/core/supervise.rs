@@ -22,7 +22,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 pub(crate) async fn vital(core: Arc<Core>, name: &'static str, task: impl Future<Output = ()>) {
     let ended = AssertUnwindSafe(task).catch_unwind().await;
     if let Some(reason) = unexpected(&core, ended) {
-        core.contact.fail(Error::Unavailable(format!(
+        core.health.fail(Error::Unavailable(format!(
             "the store's {name} exited ({reason}): restart this server and report this bug"
         )));
     }

@@ -20,17 +20,17 @@ use super::head::{Head, lock_head};
 use super::jobs::{Batched, Job, Work, answer_adopted, refuse_all};
 use super::replica::{Replica, follow, refill};
 use super::rows::Rows;
-use super::{Core, TERM, adopt, blocking, drawn, leases, log, store_error};
+use super::{Core, TERM, adopt, blocking, leases, log, reserved_ids, store_error};
 use crate::db::{DbError, DbErrorKind, Session};
 use crate::metrics::METRICS;
 
 /// Requests committed together, and their bytes.
 const MAX_JOBS: usize = 512;
 const MAX_BYTES: usize = 4 << 20;
-/// Rounds that another program may be faster before ids are drawn beside it, and
-/// how many are drawn together.
+/// Rounds that another program may be faster before ids are reserved beside it, and
+/// how many are reserved together.
 const CROWDED: u32 = 4;
-const MAX_DRAWN: usize = 16;
+const MAX_RESERVED: usize = 16;
 /// Attempts of a batch that the database refuses for what others do.
 const MAX_REFUSALS: u32 = 50;
 
@@ -40,7 +40,7 @@ pub(crate) struct Writer {
     queue: mpsc::Receiver<Job>,
     session: Option<Box<dyn Session>>,
     /// While another program writes so much that we always come too late: how
-    /// many ids to draw.
+    /// many ids to reserve.
     crowd: Option<usize>,
     /// The replica is to be brought up to the head before the next attempt.
     follows: bool,
@@ -107,14 +107,14 @@ impl Writer {
             }
             let next = match self.attempt(&mut jobs).await {
                 Ok(()) => {
-                    core.contact.written();
+                    core.health.written();
                     (refusals, rounds) = (0, 0);
                     if jobs.is_empty() { Next::Answered } else { Next::Again(Duration::ZERO) }
                 }
                 Err(failure) => {
                     rounds += u32::from(failure.is_for_others());
                     if rounds >= CROWDED && self.crowd.is_none() {
-                        self.crowd = Some(MAX_DRAWN);
+                        self.crowd = Some(MAX_RESERVED);
                     }
                     self.after(failure, &mut jobs, &mut refusals).await
                 }
@@ -180,13 +180,13 @@ impl Writer {
             return Next::Again(Duration::from_millis(u64::from(*refusals)));
         }
         self.session = None;
-        self.core.contact.write_failed();
+        self.core.health.write_failed();
         match error.kind() {
             DbErrorKind::Unreachable | DbErrorKind::ConnectionLost => {
-                Next::Again(self.core.contact.failed(&error))
+                Next::Again(self.core.health.failed(&error))
             }
             DbErrorKind::ReadOnly | DbErrorKind::DiskFull | DbErrorKind::Denied => {
-                self.core.contact.failed(&error);
+                self.core.health.failed(&error);
                 refuse_all(std::mem::take(jobs), &store_error(&error));
                 Next::Answered
             }
@@ -237,9 +237,9 @@ impl Writer {
             && jobs.iter().any(|job| !matches!(job.work, Work::Adopt(_)))
         {
             batch = batch.min(room);
-            let (before, drawn) = among_others(&core, session, &mut replica, &head, batch).await?;
-            self.crowd = Some(if drawn < batch { drawn } else { (room * 2).min(MAX_DRAWN) });
-            batch = batch.min(drawn);
+            let (before, reserved) = among_others(&core, session, &mut replica, &head, batch).await?;
+            self.crowd = Some(if reserved < batch { reserved } else { (room * 2).min(MAX_RESERVED) });
+            batch = batch.min(reserved);
             found = Some(before);
         } else if behind > 0 {
             adopt::adopt(&core, session, &mut replica, &head).await?;
@@ -337,18 +337,18 @@ async fn among_others(
     head: &Head,
     count: usize,
 ) -> Result<(Found, usize), Failure> {
-    let Some(drawn) = drawn::draw(session, count).await? else { return Err(Failure::Again) };
-    if drawn.first - head.revision > adopt::PAGE as i64 {
+    let Some(reserved) = reserved_ids::reserve(session, count).await? else { return Err(Failure::Again) };
+    if reserved.first - head.revision > adopt::PAGE as i64 {
         return Err(Failure::Again);
     }
-    drawn::decide(session, core.db.dialect(), head.revision, drawn.first).await?;
-    let found = adopt::find(core, session, head, drawn.first).await?;
-    if found.through + 1 < drawn.first {
+    reserved_ids::decide(session, core.db.dialect(), head.revision, reserved.first).await?;
+    let found = adopt::find(core, session, head, reserved.first).await?;
+    if found.through + 1 < reserved.first {
         // Too much for one entry.
         adopt::commit(core, session, replica, head, found).await?;
         return Err(Failure::Again);
     }
-    Ok((found, drawn.count))
+    Ok((found, reserved.count))
 }
 
 /// How it goes on after a failure.

@@ -78,13 +78,13 @@ impl DbError {
                 DbErrorKind::ConnectionLost,
                 format!("the connection to the database failed: {error}"),
             ),
-            sqlx::Error::Tls(error) => {
-                Self::new(DbErrorKind::Denied, format!("failed to establish a TLS connection to the database: {error}"))
-            }
-            sqlx::Error::Protocol(error) => Self::new(
-                DbErrorKind::ConnectionLost,
-                format!("invalid response from the database: {error}"),
+            sqlx::Error::Tls(error) => Self::new(
+                DbErrorKind::Denied,
+                format!("failed to establish a TLS connection to the database: {error}"),
             ),
+            sqlx::Error::Protocol(error) => {
+                Self::new(DbErrorKind::ConnectionLost, format!("invalid response from the database: {error}"))
+            }
             sqlx::Error::WorkerCrashed => {
                 Self::new(DbErrorKind::ConnectionLost, "the SQLite connection's thread exited")
             }

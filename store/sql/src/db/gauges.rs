@@ -31,9 +31,15 @@ pub(super) static GAUGES: LazyLock<Gauges> = LazyLock::new(|| Gauges {
         Counter::with_opts(opts("wait_duration_seconds_total", "Time spent waiting for a connection"))
             .expect("a valid metric"),
     ),
-    closed_as_surplus: counter("max_idle_closed_total", "Connections closed due to the idle connection limit"),
+    closed_as_surplus: counter(
+        "max_idle_closed_total",
+        "Connections closed due to the idle connection limit",
+    ),
     closed_after_idling: counter("max_idle_time_closed_total", "Connections closed due to the idle timeout"),
-    closed_at_their_age: counter("max_lifetime_closed_total", "Connections closed due to the maximum lifetime"),
+    closed_at_their_age: counter(
+        "max_lifetime_closed_total",
+        "Connections closed due to the maximum lifetime",
+    ),
 });
 
 fn opts(name: &str, help: &str) -> Opts {

@@ -213,8 +213,7 @@ struct PostgresListener {
 #[async_trait]
 impl Listener for PostgresListener {
     async fn next(&mut self) -> Result<String, DbError> {
-        let lost =
-            || DbError::new(DbErrorKind::ConnectionLost, "the Postgres LISTEN connection failed");
+        let lost = || DbError::new(DbErrorKind::ConnectionLost, "the Postgres LISTEN connection failed");
         if self.lost {
             return Err(lost());
         }

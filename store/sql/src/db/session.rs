@@ -71,10 +71,9 @@ impl<D: Driver> PooledSession<D> {
     /// given up half way leaves the connection broken.
     fn enter(&mut self) -> Result<State, DbError> {
         match self.state {
-            State::Broken => Err(DbError::new(
-                DbErrorKind::ConnectionLost,
-                "this database connection failed earlier",
-            )),
+            State::Broken => {
+                Err(DbError::new(DbErrorKind::ConnectionLost, "this database connection failed earlier"))
+            }
             before => {
                 self.state = State::Broken;
                 Ok(before)

@@ -171,7 +171,8 @@ impl PostgresEndpoint {
         match (name, value) {
             ("target_session_attrs", _) => self.target = PostgresTarget::parse(value)?,
             ("connect_timeout", _) => {
-                let seconds: i32 = value.parse().map_err(|_| parameter.refused("must be a number of seconds"))?;
+                let seconds: i32 =
+                    value.parse().map_err(|_| parameter.refused("must be a number of seconds"))?;
                 if seconds > 0 {
                     self.connect_timeout = Duration::from_secs(seconds.unsigned_abs().into());
                 }
@@ -369,9 +370,10 @@ impl PostgresEndpoint {
         let Some(file) = client.passfile.clone().or_else(|| environment.home_file(".pgpass")) else { return };
         match file.metadata() {
             Ok(found) if found.permissions().mode() & 0o077 == 0 => {}
-            Ok(_) => {
-                warnings.push(format!("the password file {} is accessible to other users: run chmod 600 on it", file.display()))
-            }
+            Ok(_) => warnings.push(format!(
+                "the password file {} is accessible to other users: run chmod 600 on it",
+                file.display()
+            )),
             Err(error) => warnings.push(format!("the password file (passfile) {}: {error}", file.display())),
         }
         if client.passfile.is_none() {

@@ -48,7 +48,9 @@ pub(super) fn boolean(name: &str, value: &str) -> Result<bool, EndpointError> {
 /// A time such as `30s`, `1m30s` or `500ms`.
 pub(super) fn duration(name: &str, value: &str) -> Result<Duration, EndpointError> {
     let wrong = || {
-        EndpointError::new(format!("the datastore's parameter {name} must be a duration such as 30s or 500ms"))
+        EndpointError::new(format!(
+            "the datastore's parameter {name} must be a duration such as 30s or 500ms"
+        ))
     };
     let is_number = |c: char| c.is_ascii_digit() || c == '.';
     let mut rest = if value == "0" { "" } else { value };

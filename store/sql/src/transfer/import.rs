@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message;
-use skiff_store::mvcc::{Change, Chronicle, Version};
+use skiff_store::mvcc::{Change, ExportView, Version};
 use skiff_store::pb::skiff::v1::StoredState;
 use skiff_store::{Error, Result};
 use tokio::sync::mpsc;
@@ -119,10 +119,10 @@ impl Import {
     /// # Errors
     /// The database failed for longer than it may; faults of the state. What
     /// was written before stays.
-    pub async fn append(&mut self, chronicle: Arc<Chronicle>, told: impl Fn(i64)) -> Result<()> {
+    pub async fn append(&mut self, export: Arc<ExportView>, told: impl Fn(i64)) -> Result<()> {
         let ttls: HashMap<i64, i64> =
-            chronicle.leases().into_iter().map(|lease| (lease.id, lease.ttl)).collect();
-        let StoredState { revision, compact_revision, .. } = *chronicle.stored();
+            export.leases().into_iter().map(|lease| (lease.id, lease.ttl)).collect();
+        let StoredState { revision, compact_revision, .. } = *export.stored();
         if self.through < compact_revision && compact_revision != self.compacted {
             return Err(Error::Other(format!(
                 "the source was compacted at revision {compact_revision}, but was only copied up to \
@@ -132,7 +132,7 @@ impl Import {
         }
         let (pages, mut ready) = mpsc::channel(AHEAD);
         let after = self.through;
-        let reading = tokio::spawn(blocking(move || read_pages(&chronicle, after, &pages)));
+        let reading = tokio::spawn(blocking(move || read_pages(&export, after, &pages)));
         let mut written = Ok(());
         while let Some(page) = ready.recv().await {
             written = self.write(&page, &ttls).await;
@@ -188,8 +188,8 @@ impl Import {
     ///
     /// # Errors
     /// The database failed.
-    pub async fn finish(&mut self, chronicle: &Chronicle) -> Result<()> {
-        let mut stored = chronicle.stored().clone();
+    pub async fn finish(&mut self, export: &ExportView) -> Result<()> {
+        let mut stored = export.stored().clone();
         if stored.revision != self.through {
             return Err(Error::Other(format!(
                 "the import is at revision {}, but the state is at {}",
@@ -205,7 +205,7 @@ impl Import {
         let mut attempt = 0;
         loop {
             attempt += 1;
-            let Err(error) = self.try_finish(chronicle, &stored, cluster).await else { return Ok(()) };
+            let Err(error) = self.try_finish(export, &stored, cluster).await else { return Ok(()) };
             self.session = None;
             if !passes(&error) || attempt >= ATTEMPTS {
                 return Err(store_error(&error));
@@ -238,7 +238,7 @@ impl Import {
 
     async fn try_finish(
         &mut self,
-        chronicle: &Chronicle,
+        export: &ExportView,
         stored: &StoredState,
         cluster: i64,
     ) -> Result<(), DbError> {
@@ -258,8 +258,8 @@ impl Import {
             // A kine beside us counts on from the newest row.
             rows::insert_gap(session, stored.revision).await?;
         }
-        batch::write_taken_leases(session, dialect, &chronicle.leases()).await?;
-        batch::write_small_rows(session, dialect, chronicle.small_rows()).await?;
+        batch::write_taken_leases(session, dialect, &export.leases()).await?;
+        batch::write_small_rows(session, dialect, export.small_rows()).await?;
         let sql = "UPDATE kine SET prev_revision = ? WHERE name = ?";
         let compacted = Value::Int(stored.compact_revision.max(0));
         session.execute(sql, &[compacted, Value::Text(names::COMPACT_ROW.to_owned())]).await?;
@@ -292,8 +292,8 @@ async fn reopen(session: &mut dyn Session) -> Result<(), DbError> {
 
 /// Gives the changes after a revision page by page; stops early where nobody
 /// takes them.
-fn read_pages(chronicle: &Chronicle, after: i64, pages: &mpsc::Sender<Page>) -> Result<()> {
-    let compacted = chronicle.stored().compact_revision;
+fn read_pages(export: &ExportView, after: i64, pages: &mpsc::Sender<Page>) -> Result<()> {
+    let compacted = export.stored().compact_revision;
     let mut page = Page { changes: Vec::new(), through: after };
     let mut bytes = 0;
     let closed = || Error::Other("the import was aborted".to_owned());
@@ -308,7 +308,7 @@ fn read_pages(chronicle: &Chronicle, after: i64, pages: &mpsc::Sender<Page>) -> 
             let full = std::mem::replace(&mut page, Page { changes: Vec::new(), through: revision });
             pages.blocking_send(full).map_err(|_| closed())?;
         }
-        let change = change(chronicle, version, compacted)?;
+        let change = change(export, version, compacted)?;
         bytes += change.key.len() + change.kv.as_ref().map_or(0, |kv| kv.value.len());
         bytes += change.previous.as_ref().map_or(0, |(kv, _)| kv.value.len());
         page.changes.push(change);
@@ -316,8 +316,8 @@ fn read_pages(chronicle: &Chronicle, after: i64, pages: &mpsc::Sender<Page>) -> 
         Ok(())
     };
     match after >= compacted {
-        true => chronicle.since(after, &mut visit)?,
-        false => chronicle.versions(&mut visit)?,
+        true => export.since(after, &mut visit)?,
+        false => export.versions(&mut visit)?,
     }
     if !page.changes.is_empty() {
         pages.blocking_send(page).map_err(|_| closed())?;
@@ -325,13 +325,13 @@ fn read_pages(chronicle: &Chronicle, after: i64, pages: &mpsc::Sender<Page>) -> 
     Ok(())
 }
 
-fn change(chronicle: &Chronicle, version: Version, compacted: i64) -> Result<Change> {
+fn change(export: &ExportView, version: Version, compacted: i64) -> Result<Change> {
     let Version { kv, sub, deleted } = version;
     let revision = kv.mod_revision;
     // What was before a compacted revision is not kept; a later change of the
     // same revision never becomes a row that tells it.
     let previous = match revision > compacted && sub == 0 {
-        true => chronicle.before(&kv.key, revision)?,
+        true => export.before(&kv.key, revision)?,
         false => None,
     };
     // A row without a predecessor counts as the creation of its key.

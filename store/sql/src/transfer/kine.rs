@@ -99,7 +99,10 @@ impl KineReader {
         let compacted = foreign::compacted(session).await.map_err(failed)?;
         if compacted > self.mvcc.revision() && self.mvcc.revision() > 0 {
             // Rows that told of deletions may be gone.
-            tracing::warn!(compacted, "kine compacted rows that were not read yet; restarting from the beginning");
+            tracing::warn!(
+                compacted,
+                "kine compacted rows that were not read yet; restarting from the beginning"
+            );
             let engine = empty(&mut self.engines)?;
             let mvcc = self.mvcc.clone();
             blocking(move || mvcc.install(engine)).await?;

@@ -104,7 +104,11 @@ async fn a_pooler_leads_to_a_standby_that_is_behind() {
     assert_eq!(failed.code(), Code::Unavailable, "{failed}");
     let read = server.range(everything()).await.unwrap_err();
     assert_eq!(read.code(), Code::Unavailable, "{read}");
-    assert!(!server.status().errors.iter().any(|text| text.contains("was rolled back")), "{:?}", server.status());
+    assert!(
+        !server.status().errors.iter().any(|text| text.contains("was rolled back")),
+        "{:?}",
+        server.status()
+    );
     bouncer.retarget(&primary);
     eventually(async || server.put(put_request("a", "4")).await.ok()).await;
     assert_eq!(text(&get(&*server, "a").await.unwrap().value), "4");

@@ -52,13 +52,13 @@ async fn stage(base: &Base, value: &str) -> Replacement {
     let (source, folder) = (Base::new(Kind::Sqlite).await.unwrap(), tempfile::tempdir().unwrap());
     swap(&source, value).await;
     let reader = Reader::open(source.database().await, folder.path().join("replica")).await.unwrap();
-    let chronicle = Arc::new(reader.mvcc().chronicle());
+    let export = Arc::new(reader.mvcc().export_view());
     let target = Endpoint::parse(base.endpoint(), TlsFiles::default()).unwrap();
     let replacement = Replacement::begin(&target).await.unwrap();
     let db = db::connect(replacement.endpoint(), &PoolOptions::default()).await.unwrap();
     let mut import = Import::begin(db.clone(), 1, 0, false).await.unwrap();
-    import.append(chronicle.clone(), |_| {}).await.unwrap();
-    import.finish(&chronicle).await.unwrap();
+    import.append(export.clone(), |_| {}).await.unwrap();
+    import.finish(&export).await.unwrap();
     import.release().await.unwrap();
     db.close().await;
     replacement

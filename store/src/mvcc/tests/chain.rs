@@ -1,6 +1,6 @@
 //! A whole snapshot and increments on top of it lead to the state at any revision.
 
-use super::chronicle::{apply, bytes_of, file_of, played, range, written_as};
+use super::export_view::{apply, bytes_of, file_of, played, range, written_as};
 use super::*;
 use crate::api::SnapshotSpec;
 use crate::conformance::fuzz::mutated;

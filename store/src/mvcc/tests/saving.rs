@@ -2,7 +2,7 @@
 
 use futures::TryStreamExt;
 
-use super::chronicle::apply;
+use super::export_view::apply;
 use super::*;
 use crate::api::SnapshotSpec;
 use crate::error::NodeError;

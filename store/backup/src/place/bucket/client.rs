@@ -29,7 +29,9 @@ pub(super) fn client(config: &BucketConfig) -> Result<HttpClient> {
         "none" => builder.no_proxy(),
         url => builder.proxy(proxy(url)?.no_proxy(NoProxy::from_string(METADATA))),
     };
-    let client = builder.build().map_err(|error| Error::place("failed to create the S3 client", error.without_url()))?;
+    let client = builder
+        .build()
+        .map_err(|error| Error::place("failed to create the S3 client", error.without_url()))?;
     Ok(HttpClient::new(Client(client)))
 }
 

@@ -62,7 +62,9 @@ impl std::str::FromStr for Lookup {
             "" | "auto" => Ok(Self::Auto),
             "dns" => Ok(Self::Dns),
             "path" => Ok(Self::Path),
-            _ => Err(Error::Refused(format!("invalid bucket lookup type {text:?}: expected auto, dns or path"))),
+            _ => Err(Error::Refused(format!(
+                "invalid bucket lookup type {text:?}: expected auto, dns or path"
+            ))),
         }
     }
 }
@@ -125,9 +127,7 @@ impl BucketConfig {
             endpoint => endpoint.trim_end_matches('/').to_owned(),
         };
         if !endpoint.chars().all(|c| c.is_ascii_alphanumeric() || "._-:[]".contains(c)) {
-            return refused(
-                "invalid S3 endpoint: expected host or host:port, not a URL".to_owned(),
-            );
+            return refused("invalid S3 endpoint: expected host or host:port, not a URL".to_owned());
         }
         let scheme = if self.insecure { "http" } else { "https" };
         let in_host = match self.bucket_lookup {

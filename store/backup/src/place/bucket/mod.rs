@@ -28,7 +28,7 @@ use tokio::sync::Mutex;
 
 pub use config::{BucketConfig, Lookup};
 
-use super::{Place, Told, check_name, sort, taken};
+use super::{Backend, Told, check_name, sort, taken};
 use crate::{ByteStream, Error, Info, Result, sidecar};
 use api::Api;
 use credentials::{Chain, Profile};
@@ -205,7 +205,7 @@ enum Fault {
 }
 
 #[async_trait]
-impl Place for Bucket {
+impl Backend for Bucket {
     fn location(&self, name: &str) -> String {
         format!("{}{name}", self.shown)
     }

@@ -56,7 +56,9 @@ pub(crate) async fn repair(db: &dyn Database, mend: bool) -> Result<()> {
                 // Another server may have done it in the same moment.
                 let left = findings(session.as_mut(), kind).await.map_err(failed)?;
                 if left.contains(&finding) {
-                    return Err(Error::Storage(format!("failed to migrate the schema of table kine: {sql}: {error}")));
+                    return Err(Error::Storage(format!(
+                        "failed to migrate the schema of table kine: {sql}: {error}"
+                    )));
                 }
             }
         }

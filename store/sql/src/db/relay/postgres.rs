@@ -178,7 +178,9 @@ impl PostgresDialer {
                 b'S' => {}
                 b'N' if matches!(way, PgSslMode::Prefer) => return Ok((Box::new(stream), None)),
                 b'N' => return Err(insecure("server does not support TLS")),
-                other => return Err(Error::Protocol(format!("unexpected response 0x{other:02x} to SSLRequest"))),
+                other => {
+                    return Err(Error::Protocol(format!("unexpected response 0x{other:02x} to SSLRequest")));
+                }
             }
         }
         let stream = self.tls.handshake(&self.host.host, Box::new(stream)).await?;

@@ -40,13 +40,13 @@ fn section(path: &Path, service: &str) -> Result<Option<Vec<(String, String)>>, 
     if !lines.any(|(line, _)| line.starts_with(&header)) {
         return Ok(None);
     }
-    let parameter = |(line, number): (&str, u32)| match line
-        .split_once('=')
-        .map(|(n, v)| (n.trim(), v.trim()))
-    {
-        Some(("service" | "servicefile", _)) => Err(wrong(format!("line {number}: nested service specifications are not supported"))),
-        Some((name, value)) if is_name(name) => Ok((name.to_owned(), value.to_owned())),
-        _ => Err(wrong(format!("line {number} is not name=value"))),
-    };
+    let parameter =
+        |(line, number): (&str, u32)| match line.split_once('=').map(|(n, v)| (n.trim(), v.trim())) {
+            Some(("service" | "servicefile", _)) => {
+                Err(wrong(format!("line {number}: nested service specifications are not supported")))
+            }
+            Some((name, value)) if is_name(name) => Ok((name.to_owned(), value.to_owned())),
+            _ => Err(wrong(format!("line {number} is not name=value"))),
+        };
     lines.take_while(|(line, _)| !line.starts_with('[')).map(parameter).collect::<Result<_, _>>().map(Some)
 }

@@ -15,7 +15,7 @@ use crate::pb::skiff::v1::{AuthChange, StoredUser, UserAdd, auth_change::Change 
 
 fn told(mvcc: &Mvcc, room: usize) -> Vec<Version> {
     let mut versions = Vec::new();
-    mvcc.chronicle()
+    mvcc.export_view()
         .versions_sorted(room, &mut |version| {
             versions.push(version);
             Ok(())
@@ -211,7 +211,7 @@ fn leases_users_roles_and_alarms_survive_etcds_format() {
     assert!(again.vitals().0, "auth is on");
     // An older binary must not serve it to everyone.
     assert_eq!(stored_format(engine.as_ref()).unwrap(), Some(FORMAT));
-    let (before, after) = (mvcc.chronicle(), again.chronicle());
+    let (before, after) = (mvcc.export_view(), again.export_view());
     let users: Vec<&StoredUser> = after.users().collect();
     assert_eq!(users, before.users().collect::<Vec<_>>());
     assert_eq!(users.len(), 2);
@@ -246,7 +246,7 @@ fn a_snapshot_without_its_checksum_is_taken_only_where_asked() {
 fn a_newest_revision_without_a_change_is_kept() {
     let engine: Arc<dyn Engine> = Arc::new(MemEngine::new());
     apply(&open(&engine), [Op::Put(put_request(&"k".into(), &"v".into()))]);
-    let mut stored = open(&engine).chronicle().stored().clone();
+    let mut stored = open(&engine).export_view().stored().clone();
     (stored.revision, stored.sparse) = (9, true);
     let mut batch = Batch::default();
     batch.put(Cf::Meta, STATE_ROW, stored.encode_to_vec());

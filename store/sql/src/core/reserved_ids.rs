@@ -1,4 +1,4 @@
-//! Ids drawn from the counter of the table `kine`, as kine draws its own.
+//! Ids reserved from the counter of the table `kine`, as kine reserves its own.
 //!
 //! Where a kine beside us writes all the time, the id after the newest row is
 //! nearly always another's already, on its way. So a writer that comes too late
@@ -6,7 +6,7 @@
 //! own transaction, have their ids from the counter; nobody else can have these.
 //! What lies before them is finite: it is waited for, or gets a gap row, within
 //! the transaction. Then it is taken over together with what the writer writes,
-//! at the ids drawn. No lock keeps kine from writing meanwhile.
+//! at the ids reserved. No lock keeps kine from writing meanwhile.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ use crate::db::{DbError, Dialect, DialectKind, Session, Value};
 const NAME: &str = "gap-0";
 
 /// Consecutive ids that nobody else has.
-pub(crate) struct Drawn {
+pub(crate) struct ReservedIds {
     /// The first.
     pub(crate) first: i64,
     /// How many, at least 1; may be fewer than asked for.
@@ -29,7 +29,7 @@ pub(crate) struct Drawn {
 ///
 /// # Errors
 /// The database failed.
-pub(crate) async fn draw(session: &mut dyn Session, count: usize) -> Result<Option<Drawn>, DbError> {
+pub(crate) async fn reserve(session: &mut dyn Session, count: usize) -> Result<Option<ReservedIds>, DbError> {
     let insert = "INSERT INTO kine (name, created, deleted, create_revision, prev_revision, lease, value, \
                   old_value) VALUES";
     let row = |number: usize| {
@@ -45,7 +45,7 @@ pub(crate) async fn draw(session: &mut dyn Session, count: usize) -> Result<Opti
     session.execute("DELETE FROM kine WHERE name = ?", &name).await?;
     let Some(first) = ids.first().copied() else { return Ok(None) };
     let count = ids.iter().zip(first..).take_while(|(id, expected)| *id == expected).count();
-    Ok(Some(Drawn { first, count }))
+    Ok(Some(ReservedIds { first, count }))
 }
 
 /// Waits for what is on its way between two ids, and takes the ids that are left

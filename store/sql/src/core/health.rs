@@ -18,8 +18,8 @@ const MAX_GRACE: Duration = Duration::from_secs(600);
 /// Pauses between attempts to reach the database.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
 
-/// The state of the contact with the database.
-pub(crate) struct Contact {
+/// The health of the database.
+pub(crate) struct DatabaseHealth {
     member: u64,
     leader: watch::Sender<u64>,
     state: Mutex<State>,
@@ -38,7 +38,7 @@ struct State {
     replica_fault: Option<String>,
 }
 
-impl Contact {
+impl DatabaseHealth {
     pub(crate) fn new(member: u64) -> Self {
         METRICS.reachable.set(1);
         Self { member, leader: watch::Sender::new(member), state: Mutex::default() }

@@ -22,7 +22,7 @@ use crate::scratch::ScratchDir;
 const SORTED_AT_ONCE: usize = 32 << 20;
 
 /// The state at one moment: what is written later does not change it.
-pub struct Chronicle {
+pub struct ExportView {
     pub(super) view: Arc<View>,
     pub(crate) scratch: ScratchDir,
     /// Where a received state replaces this one, its directory stays while this is there.
@@ -33,13 +33,18 @@ pub struct Chronicle {
 
 impl Mvcc {
     /// The state as it is now.
-    pub fn chronicle(&self) -> Chronicle {
+    pub fn export_view(&self) -> ExportView {
         let (engine, view) = self.shared.current.read().clone();
-        Chronicle { view, scratch: ScratchDir::beside(engine.as_ref()), engine, wanted: None }
+        ExportView { view, scratch: ScratchDir::beside(engine.as_ref()), engine, wanted: None }
+    }
+
+    #[doc(hidden)]
+    pub fn chronicle(&self) -> ExportView {
+        self.export_view()
     }
 }
 
-impl Chronicle {
+impl ExportView {
     /// The same, that fails in the middle once `wanted` is gone.
     pub(crate) fn while_wanted(self, wanted: Weak<()>) -> Self {
         Self { wanted: Some(wanted), ..self }
@@ -99,7 +104,7 @@ impl Chronicle {
     /// Gives `visit` every change after a revision, in order.
     ///
     /// # Errors
-    /// As [`Chronicle::versions`]; [`ApiError::Compacted`] where changes after
+    /// As [`ExportView::versions`]; [`ApiError::Compacted`] where changes after
     /// that revision are not kept any more.
     pub fn since(&self, revision: i64, visit: &mut dyn FnMut(Version) -> Result<()>) -> Result<()> {
         self.rows_since(revision, &mut |head, pair| visit(version(head, pair)?))
@@ -114,7 +119,7 @@ impl Chronicle {
         self.view.row_at(key, revision - 1)
     }
 
-    /// As [`Chronicle::versions`], with so many bytes of memory.
+    /// As [`ExportView::versions`], with so many bytes of memory.
     pub(super) fn versions_sorted(
         &self,
         room: usize,
@@ -126,7 +131,7 @@ impl Chronicle {
         })
     }
 
-    /// What [`Chronicle::versions`] gives, or [`Chronicle::since`], put in order, to be read
+    /// What [`ExportView::versions`] gives, or [`ExportView::since`], put in order, to be read
     /// when the state is not there any more.
     ///
     /// # Errors
@@ -153,7 +158,7 @@ impl Chronicle {
         sorter.finish()
     }
 
-    /// As [`Chronicle::since`], as it is stored.
+    /// As [`ExportView::since`], as it is stored.
     fn rows_since(&self, revision: i64, visit: &mut dyn FnMut(Head, Bytes) -> Result<()>) -> Result<()> {
         if revision < self.stored().compact_revision {
             return Err(ApiError::Compacted.into());

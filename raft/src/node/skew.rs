@@ -13,37 +13,42 @@ pub(super) const PROGRAM_VERSION: &str = env!("CARGO_PKG_VERSION");
 const UNEQUAL_MILLIS: u64 = 1000;
 
 /// What a member has told.
-pub(super) struct Told {
+pub(super) struct MemberReport {
     id: u64,
     /// How far its clock is ahead; `None` from a version that does not tell.
     ahead_millis: Option<i64>,
     version: String,
 }
 
-impl Told {
+impl MemberReport {
     /// Reads a status that was asked for and received at these times of this clock.
-    pub(super) fn new(id: u64, status: &MemberStatusReply, sent: Duration, received: Duration) -> Told {
+    pub(super) fn new(
+        id: u64,
+        status: &MemberStatusReply,
+        sent: Duration,
+        received: Duration,
+    ) -> MemberReport {
         // Halfway, as far as anybody can tell.
         let then = (sent.as_millis() + received.as_millis()) / 2;
         let ahead = i128::from(status.unix_millis) - then as i128;
         let ahead_millis = (status.unix_millis != 0).then(|| i64::try_from(ahead).unwrap_or(i64::MAX));
-        Told { id, ahead_millis, version: status.program_version.clone() }
+        MemberReport { id, ahead_millis, version: status.program_version.clone() }
     }
 }
 
 /// What was found, so that each change is told once.
 #[derive(Default)]
-pub(super) struct Differences {
+pub(super) struct SkewMonitor {
     /// Clocks that are off.
     clocks: BTreeMap<u64, i64>,
     /// Versions that are others.
     versions: BTreeMap<u64, String>,
 }
 
-impl Differences {
+impl SkewMonitor {
     /// Takes in what members have told.
-    pub(super) fn note(&mut self, told: impl Iterator<Item = Told>) {
-        for Told { id, ahead_millis, version } in told {
+    pub(super) fn note(&mut self, reports: impl Iterator<Item = MemberReport>) {
+        for MemberReport { id, ahead_millis, version } in reports {
             if let Some(ahead) = ahead_millis {
                 METRICS.clock_difference.with_label_values(&[&format!("{id:x}")]).set(ahead as f64 / 1000.0);
                 self.clock(id, ahead);
@@ -95,7 +100,7 @@ impl Differences {
     /// Forgets it all: another member leads, and tells.
     pub(super) fn forget(&mut self) {
         if !self.clocks.is_empty() || !self.versions.is_empty() {
-            *self = Differences::default();
+            *self = SkewMonitor::default();
         }
         METRICS.clock_difference.reset();
     }
@@ -105,27 +110,27 @@ impl Differences {
 mod tests {
     use super::*;
 
-    fn told(unix_millis: u64, version: &str) -> Told {
+    fn report(unix_millis: u64, version: &str) -> MemberReport {
         let status =
             MemberStatusReply { unix_millis, program_version: version.to_owned(), ..Default::default() };
-        Told::new(7, &status, Duration::from_millis(9_000), Duration::from_millis(11_000))
+        MemberReport::new(7, &status, Duration::from_millis(9_000), Duration::from_millis(11_000))
     }
 
     #[test]
     fn a_slow_answer_is_no_difference() {
-        assert_eq!(told(10_000, "").ahead_millis, Some(0));
-        assert_eq!(told(9_000, "").ahead_millis, Some(-1000));
-        assert_eq!(told(0, "").ahead_millis, None, "an older version does not tell");
+        assert_eq!(report(10_000, "").ahead_millis, Some(0));
+        assert_eq!(report(9_000, "").ahead_millis, Some(-1000));
+        assert_eq!(report(0, "").ahead_millis, None, "an older version does not tell");
     }
 
     #[test]
     fn what_is_unequal_is_remembered_until_it_is_equal() {
-        let mut differences = Differences::default();
-        differences.note([told(70_000, "0.0.1")].into_iter());
-        assert_eq!((differences.clocks.get(&7), differences.versions[&7].as_str()), (Some(&60_000), "0.0.1"));
-        differences.note([told(0, "")].into_iter());
-        assert_eq!(differences.clocks.len(), 1, "what is not told changes nothing");
-        differences.note([told(10_900, PROGRAM_VERSION)].into_iter());
-        assert!(differences.clocks.is_empty() && differences.versions.is_empty());
+        let mut skew = SkewMonitor::default();
+        skew.note([report(70_000, "0.0.1")].into_iter());
+        assert_eq!((skew.clocks.get(&7), skew.versions[&7].as_str()), (Some(&60_000), "0.0.1"));
+        skew.note([report(0, "")].into_iter());
+        assert_eq!(skew.clocks.len(), 1, "what is not told changes nothing");
+        skew.note([report(10_900, PROGRAM_VERSION)].into_iter());
+        assert!(skew.clocks.is_empty() && skew.versions.is_empty());
     }
 }
