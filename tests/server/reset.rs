@@ -126,7 +126,7 @@ fn a_snapshot_is_restored_here_or_elsewhere_and_only_with_its_token() {
         (&hosts[0], vec![&*restore, "--token=wrong"], "another token"),
         (&fresh, vec![&*restore, "--token=wrong"], "another token"),
         (&fresh, vec![&*restore], "none was given"),
-        (&hosts[0], vec![&*write("truncated", &bytes[..bytes.len() - 100])], "cut off"),
+        (&hosts[0], vec![&*write("truncated", &bytes[..bytes.len() - 100])], "the file is truncated"),
         (&hosts[0], vec![&*write("shorter", &bytes[..bytes.len() - 4096])], "checksum"),
         (&hosts[0], vec![&*write("flipped", &flipped)], "checksum"),
         (&hosts[0], vec!["--cluster-reset-restore-path=/nowhere"], "/nowhere"),

@@ -92,7 +92,7 @@ fn keys_that_cannot_serve_are_told() {
     let table: [Case<'_>; 9] = [
         ("none", Some(RSA), None, "unsupported sign-method"),
         ("RS1", Some(RSA), None, "unsupported sign-method"),
-        ("RS256", None, None, "missing"),
+        ("RS256", None, None, "at least one of pub-key and priv-key is required"),
         ("HS256", None, Some(RSA_PUBLIC), "priv-key is required"),
         ("HS256", Some(b""), None, "priv-key is required"),
         ("RS256", Some(b"nonsense"), None, "priv-key is not a valid private key"),

@@ -71,7 +71,7 @@ pub(crate) async fn stream(mvcc: Arc<Mvcc>, turns: &Turns, spec: SnapshotSpec) -
         drop(turn);
     });
     let (size, revision) =
-        begun.await.map_err(|_| Error::Other("the snapshot writer stopped early".into()))??;
+        begun.await.map_err(|_| Error::Other("the snapshot writer ended early".into()))??;
     Ok(SnapshotStream { size, revision, chunks: Box::pin(Chunks { stream, left: size }) })
 }
 
@@ -193,5 +193,5 @@ impl Stream for Chunks {
 }
 
 fn ended_early() -> Error {
-    Error::Other("snapshot aborted: timed out waiting for its reader".to_owned())
+    Error::Other("snapshot ended early: timed out waiting for its reader".to_owned())
 }

@@ -23,7 +23,11 @@ fn mistakes_are_answered_with_what_was_meant() {
     assert!(nowhere.code == 1 && nowhere.stderr.contains("/nonexistent/data"), "{}", nowhere.stderr);
     let empty = Scratch::new("util-empty");
     let nothing = util(&["verify", path(empty.path())]);
-    assert!(nothing.code == 1 && nothing.stderr.contains("not the data directory"), "{}", nothing.stderr);
+    assert!(
+        nothing.code == 1 && nothing.stderr.contains("not a member's data directory"),
+        "{}",
+        nothing.stderr
+    );
     assert_eq!(fs::read_dir(empty.path()).expect("a directory").count(), 0);
     let link = empty.path().join("etcdutl");
     std::os::unix::fs::symlink(SKIFF, &link).expect("a link");

@@ -44,7 +44,7 @@ async fn what_holds_something_is_not_overwritten() {
     let compacted = write_history(&client, 20).await;
     for (kind, part) in [
         (Kind::Etcd, "not empty"),
-        (Kind::Sqlite, "name an empty database"),
+        (Kind::Sqlite, "use an empty database"),
         (Kind::DataDir, "not empty"),
         (Kind::Snapshot, "already exists"),
     ] {

@@ -62,7 +62,7 @@ proptest! {
             prop_assert_eq!(range(&then, 0).kvs, expected, "at {}", until);
         }
         let oldest = chain[0].compact_revision().max(1);
-        prop_assert!(refusal(&chain, Some(oldest - 1)).contains("had been compacted"));
+        prop_assert!(refusal(&chain, Some(oldest - 1)).contains("has been compacted"));
         prop_assert!(refusal(&chain, Some(harness.mvcc.revision() + 1)).contains("snapshots end at"));
     }
 

@@ -332,7 +332,7 @@ fn contradictions_are_refused() {
         Err(error) => panic!("{error}"),
         Ok(_) => panic!("it was taken"),
     };
-    assert!(refused(&[(2, 0, kv(2, 3, 1))]).contains("of revision 3"));
+    assert!(refused(&[(2, 0, kv(2, 3, 1))]).contains("with mod revision 3"));
     assert!(refused(&[(0, 0, kv(0, 0, 1))]).contains("out of order"));
     assert!(refused(&[(2, 0, kv(2, 2, 1)), (2, 0, None)]).contains("out of order"));
     assert!(refused(&[(2, i64::MAX, kv(2, 2, 1))]).contains("invalid revision"));
@@ -343,5 +343,5 @@ fn contradictions_are_refused() {
     // Not etcd's at all.
     let other = file_with(|_| Ok(()));
     let error = read_back(other, Checksum::Ignore).err().unwrap().to_string();
-    assert!(error.contains("no bucket"), "{error}");
+    assert!(error.contains("bucket \"key\" not found"), "{error}");
 }

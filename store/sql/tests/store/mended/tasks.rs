@@ -65,7 +65,7 @@ async fn without_its_writer_the_store_does_not_serve() {
         assert_eq!(refused.code(), Code::Unavailable, "{refused}");
         assert!(refused.to_string().contains("a fault of the test's"), "{refused}");
         assert!(server.range(everything()).await.is_err());
-        assert!(server.status().errors.iter().any(|error| error.contains("ended")));
+        assert!(server.status().errors.iter().any(|error| error.contains("exited")));
         server.stop().await;
     }
 }
