@@ -159,10 +159,10 @@ fn wrong_tokens_and_names_that_are_taken_end_the_agent_with_what_to_do() {
     let log = refused("a2", &[&token, "--node-name=a1"]);
     assert!(log.contains("--with-node-id") && log.contains("skiff node delete a1"), "{log}");
     let log = refused("a3", &["--token=wrong", "--node-name=a3"]);
-    assert!(log.contains("does not know the token"), "{log}");
+    assert!(log.contains("rejected the token"), "{log}");
     let other = format!("--token=K10{}::node:x", "0".repeat(64));
     let log = refused("a4", &[&other, "--node-name=a4"]);
-    assert!(log.contains("other authorities"), "{log}");
+    assert!(log.contains("CA hash does not match"), "{log}");
     // Whoever knows the servers' token frees the name; the next one has it then.
     assert!(first.terminate().0);
     let freed = Command::new(env!("CARGO_BIN_EXE_skiff"))

@@ -17,13 +17,13 @@ pub struct ServerAddress {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum AddressError {
     /// Not `https`.
-    #[error("{0:?} is no URL of a server: it must begin with https://")]
+    #[error("{0:?} is not a server URL: it must begin with https://")]
     Scheme(String),
     /// A path, user or query.
-    #[error("{0:?} is no URL of a server: nothing may follow host and port")]
+    #[error("{0:?} is not a server URL: nothing may follow host and port")]
     Rest(String),
     /// No host, no port, or no good ones.
-    #[error("{0:?} is no host with a port, such as 10.0.0.1:6443 or [fd00::1]:6443")]
+    #[error("{0:?} is not a host and port, such as 10.0.0.1:6443 or [fd00::1]:6443")]
     HostPort(String),
 }
 

@@ -37,7 +37,7 @@ pub async fn follow_servers_as(
                 sleep(Backoff::new(interval, interval).pause()).await;
             }
             Err(error) => {
-                tracing::warn!(%error, "cannot ask for the list of servers; those known are used");
+                tracing::warn!(%error, "failed to get the server list; using the known servers");
                 sleep(backoff.pause()).await;
             }
         }
@@ -48,7 +48,7 @@ pub async fn follow_servers_as(
 /// would close connections to servers that are well.
 pub(crate) fn read_list(json: &[u8]) -> Result<Vec<ServerAddress>, String> {
     let texts: Vec<String> =
-        serde_json::from_slice(json).map_err(|error| format!("no list of addresses: {error}"))?;
+        serde_json::from_slice(json).map_err(|error| format!("invalid address list: {error}"))?;
     if texts.len() > Balancer::MAX_SERVERS {
         return Err(format!("{} servers, more than {}", texts.len(), Balancer::MAX_SERVERS));
     }

@@ -76,14 +76,14 @@ pub async fn learn_settings(identity: &Identity, settings: &watch::Sender<Option
             let file = file.clone();
             match blocking(move || load(&file)).await {
                 Ok(kept) => kept.into_iter().for_each(publish),
-                Err(error) => tracing::warn!(%error, "the cluster's settings of the last run are not used"),
+                Err(error) => tracing::warn!(%error, "ignoring the saved cluster configuration"),
             }
             fetched.await
         }
     };
     let bytes = serde_json::to_vec_pretty(&served);
     if let Err(error) = blocking(move || files::write(&file, &bytes?, Readers::All)).await {
-        tracing::warn!(%error, "the cluster's settings are not kept for the next start");
+        tracing::warn!(%error, "failed to save the cluster configuration");
     }
     publish(served);
 }
@@ -95,7 +95,7 @@ async fn fetch(identity: &Identity) -> ClusterSettings {
         match identity.cluster_settings().await {
             Ok(settings) => return settings,
             Err(error) if !std::mem::replace(&mut logged, true) => {
-                tracing::warn!(%error, "cannot get the cluster's settings yet; trying again");
+                tracing::warn!(%error, "failed to get the cluster configuration; retrying");
             }
             Err(_) => {}
         }

@@ -314,7 +314,7 @@ async fn agents_stay_connected_while_every_server_ends_in_turn() {
 /// The server that an agent's port leads to.
 fn active(agent: &Agent) -> Option<usize> {
     let log = agent.log();
-    let line = log.lines().rfind(|line| line.contains("connections go to this server now"))?;
+    let line = log.lines().rfind(|line| line.contains("load balancer switched to this server"))?;
     (1..=3).find(|number| line.contains(&format!("10.77.0.{number}:6443"))).map(|number| number - 1)
 }
 
@@ -376,7 +376,7 @@ async fn an_agent_without_servers_needs_no_more_memory_and_comes_back() {
         clients.spawn(async move { while balancer.get("/ping").await.is_err() {} });
     }
     until("it tries again and again", async || {
-        let tried = agents[0].log().matches("there is no tunnel to a server").count();
+        let tried = agents[0].log().matches("failed to open the tunnel to a server").count();
         if tried >= 5 { Ok(()) } else { Err(format!("{tried} attempts")) }
     })
     .await;

@@ -269,7 +269,7 @@ fn authorities_and_token_are_replaced_under_load_while_a_server_is_away() {
     let late = lab.host(6);
     let mut refused = Agent::spawn(&late, &old_token);
     eventually("the old token lets nobody in", || match refused.0.try_wait().expect("look at it") {
-        Some(status) if !status.success() && late.log().contains("other authorities") => Ok(()),
+        Some(status) if !status.success() && late.log().contains("CA hash does not match") => Ok(()),
         ended => Err(format!("{ended:?}: {}", late.log())),
     });
     drop(refused);

@@ -14,7 +14,7 @@ pub struct Error {
 
 /// An endpoint that names no socket.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no CRI endpoint: give unix:///path/to/socket")]
+#[error("{0:?} is not a CRI endpoint: give unix:///path/to/socket")]
 pub struct EndpointError(pub(crate) String);
 
 impl Error {

@@ -37,7 +37,7 @@ pub(super) async fn run(listener: TcpListener, shared: Arc<Shared>) {
                 connections.spawn(carry(client, shared.clone(), place));
             }
             Err(error) => {
-                tracing::warn!(%error, "cannot accept a connection for the servers");
+                tracing::warn!(%error, "load balancer failed to accept a connection");
                 sleep(ACCEPT_PAUSE).await;
             }
         }
@@ -120,7 +120,7 @@ pub(super) async fn dial(address: &ServerAddress, within: Duration) -> io::Resul
 /// happens to take that very port for our end. Nobody would ever close it.
 fn not_itself(tcp: &TcpStream) -> io::Result<()> {
     if tcp.local_addr()? == tcp.peer_addr()? {
-        return Err(io::Error::new(io::ErrorKind::ConnectionRefused, "nobody listens there"));
+        return Err(io::Error::new(io::ErrorKind::ConnectionRefused, "connection refused"));
     }
     Ok(())
 }

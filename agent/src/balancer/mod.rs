@@ -130,7 +130,7 @@ impl BalancerHandle {
         if servers.len() > Balancer::MAX_SERVERS {
             tracing::warn!(
                 count = servers.len(),
-                "too many servers are told; the first {} are used",
+                "too many servers listed; using the first {}",
                 Balancer::MAX_SERVERS
             );
             servers.truncate(Balancer::MAX_SERVERS);

@@ -28,7 +28,7 @@ pub(super) fn load(file: &Path, seed: &ServerAddress) -> Vec<ServerAddress> {
         }
         Ok(_) => Vec::new(),
         Err(error) => {
-            tracing::warn!(file = %file.display(), %error, "the list of servers is not used");
+            tracing::warn!(file = %file.display(), %error, "ignoring the saved server list");
             Vec::new()
         }
     }
@@ -49,8 +49,8 @@ pub(super) async fn run(file: PathBuf, seed: ServerAddress, mut list: watch::Rec
         };
         match tokio::task::spawn_blocking(write).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::warn!(%error, "the list of servers is not kept for the next start"),
-            Err(error) => tracing::error!(%error, "keeping the list of servers ended"),
+            Ok(Err(error)) => tracing::warn!(%error, "failed to save the server list"),
+            Err(error) => tracing::error!(%error, "the task that saves the server list failed"),
         }
     }
 }

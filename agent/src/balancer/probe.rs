@@ -23,7 +23,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
             match probed {
                 Ok((Ok(()), address)) => shared.servers.lock().answered(&address),
                 Ok((Err(error), address)) => shared.servers.lock().failed(&address, error.to_string()),
-                Err(error) => tracing::error!(%error, "a probe of a server ended"),
+                Err(error) => tracing::error!(%error, "a server health check task failed"),
             }
         }
     }

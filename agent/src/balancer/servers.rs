@@ -75,7 +75,7 @@ impl Server {
         self.failures += 1;
         self.answers = 0;
         if was != Health::Failed {
-            tracing::warn!(server = %self.address, error = %why, "a server failed; its connections are closed");
+            tracing::warn!(server = %self.address, error = %why, "server failed; closing its connections");
             self.close.send_replace(());
         }
         self.last_error = Some(why);
@@ -168,7 +168,7 @@ impl Servers {
         self.answered(address);
         let failed = self.get(address).is_none_or(|server| server.health == Health::Failed);
         if !failed && self.active.as_ref() != Some(address) && self.candidates().first() == Some(address) {
-            tracing::info!(server = %address, "connections go to this server now");
+            tracing::info!(server = %address, "load balancer switched to this server");
             self.active = Some(address.clone());
         }
     }
@@ -206,7 +206,7 @@ impl Servers {
                 server.down = true;
                 server.health = Health::Failed;
                 server.answers = 0;
-                server.last_error = Some("it said that it stops".to_owned());
+                server.last_error = Some("it is shutting down".to_owned());
             }
         }
     }

@@ -54,17 +54,17 @@ impl Certificate {
         let chain: Vec<CertificateDer<'static>> = CertificateDer::pem_slice_iter(certificate_pem)
             .take(MAX_CHAIN)
             .collect::<Result<_, _>>()
-            .map_err(|error| format!("the certificate is no PEM: {error}"))?;
-        let first = chain.first().ok_or("there is no certificate in it")?.clone();
-        let key =
-            PrivateKeyDer::from_pem_slice(key_pem).map_err(|error| format!("the key is no PEM: {error}"))?;
+            .map_err(|error| format!("the certificate is not valid PEM: {error}"))?;
+        let first = chain.first().ok_or("no certificate found")?.clone();
+        let key = PrivateKeyDer::from_pem_slice(key_pem)
+            .map_err(|error| format!("the key is not valid PEM: {error}"))?;
         let (_, parsed) = X509Certificate::from_der(&first)
             .map_err(|error| format!("the certificate is malformed: {error}"))?;
         let at = |seconds: i64| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds.try_into().unwrap_or(0));
         let not_before = at(parsed.validity().not_before.timestamp());
         let not_after = at(parsed.validity().not_after.timestamp());
         let key = CertifiedKey::from_der(chain, key, &ring::default_provider())
-            .map_err(|error| format!("certificate and key do not go together: {error}"))?;
+            .map_err(|error| format!("certificate and key do not match: {error}"))?;
         Ok(Certificate { key: Arc::new(key), not_before, not_after })
     }
 
@@ -104,7 +104,7 @@ pub(super) fn load(dir: &Path, kind: Kind) -> Result<Option<Certificate>, JoinEr
         Ok(certificate) => Ok(Some(certificate)),
         Err(problem) => {
             // A crash between writing the two, say.
-            tracing::warn!(file = %certificate.display(), problem, "a certificate is not used; a new one is asked for");
+            tracing::warn!(file = %certificate.display(), problem, "ignoring a saved certificate; requesting a new one");
             Ok(None)
         }
     }

@@ -9,7 +9,7 @@ use skiff_token::{BundleError, CaHash};
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
     /// Nobody answers, or the connection broke.
-    #[error("the server {server} does not answer: {error}")]
+    #[error("the server {server} is unreachable: {error}")]
     Unreachable {
         /// Where it was asked.
         server: String,
@@ -18,7 +18,7 @@ pub enum JoinError {
     },
     /// The server is not one of the authorities'.
     #[error(
-        "the server {server} is not one of this cluster: {error}; check --server, and that the server's certificate is for this host name"
+        "the server {server} does not belong to this cluster: {error}; check --server, and that the server's certificate is for this host name"
     )]
     Untrusted {
         /// Where it was asked.
@@ -28,7 +28,7 @@ pub enum JoinError {
     },
     /// The authorities are not those of the token.
     #[error(
-        "the token is for other authorities than those of the server (the token's hash is {token}, the server's {server}): check --server, take the token anew from a server, and if the server is right somebody is between you and it"
+        "the token's CA hash does not match the server's CA (the token's hash is {token}, the server's {server}): check --server and copy the token from a server again; if both are right, the connection is being intercepted"
     )]
     CaHash {
         /// What the token says.
@@ -40,16 +40,14 @@ pub enum JoinError {
     #[error(transparent)]
     Bundle(#[from] BundleError),
     /// The token is no good.
-    #[error(
-        "the server does not know the token; take the one in server/token or server/agent-token of a server"
-    )]
+    #[error("the server rejected the token; use the one in server/token or server/agent-token of a server")]
     WrongToken,
     /// The token was good once.
-    #[error("the token has expired; make a new one on a server with: skiff token create")]
+    #[error("the token has expired; create a new one on a server with: skiff token create")]
     TokenExpired,
     /// Another node has the name.
     #[error(
-        "there is a node {node} with another password: choose another --node-name or use --with-node-id; if this is that node, restore {file}, or free the name on a server (skiff node delete {node}) and start again"
+        "node {node} is registered with another password: choose another --node-name or use --with-node-id; if this is that node, restore {file}, or free the name on a server (skiff node delete {node}) and start again"
     )]
     NameTaken {
         /// The name.
@@ -58,7 +56,7 @@ pub enum JoinError {
         file: String,
     },
     /// Another answer than asked for.
-    #[error("the server answers {path} with status {status}: {text}")]
+    #[error("the server responded to {path} with status {status}: {text}")]
     Status {
         /// What was asked for.
         path: String,
@@ -68,7 +66,7 @@ pub enum JoinError {
         text: String,
     },
     /// The answer is of no use.
-    #[error("what the server answers to {path} is of no use: {problem}")]
+    #[error("invalid response from the server to {path}: {problem}")]
     Answer {
         /// What was asked for.
         path: String,
@@ -79,7 +77,7 @@ pub enum JoinError {
     #[error(transparent)]
     File(#[from] io::Error),
     /// A key or a request cannot be made.
-    #[error("cannot make a key or a request for a certificate: {0}")]
+    #[error("failed to generate a key or a CSR: {0}")]
     Key(#[from] rcgen::Error),
 }
 

@@ -71,7 +71,7 @@ impl Identity {
         loop {
             match Self::join_once(options.clone()).await {
                 Err(error) if error.is_temporary() => {
-                    tracing::warn!(%error, "cannot join the cluster yet; trying again");
+                    tracing::warn!(%error, "failed to join the cluster; retrying");
                     sleep(backoff.pause()).await;
                 }
                 joined => return joined,
@@ -227,7 +227,7 @@ impl Identity {
         let renewed = match asker.certificate(kind, Right::Certificate(tls)).await {
             // Expired while nobody was there, say, or the node was deleted.
             Err(error) => {
-                tracing::debug!(%error, "the node's own certificate is not taken; trying the token");
+                tracing::debug!(%error, "the node's client certificate was rejected; trying the token");
                 asker.certificate(kind, Right::Token).await
             }
             renewed => renewed,
@@ -254,7 +254,7 @@ impl Identity {
                 Ok(_) => return,
                 Err(error) if error.is_temporary() => sleep(backoff.pause()).await,
                 Err(error) => {
-                    tracing::warn!(%error, "the cluster does not confirm that the node's name is this node's");
+                    tracing::warn!(%error, "the cluster did not confirm this node's name and password");
                     return;
                 }
             }
@@ -286,7 +286,7 @@ impl Identity {
         let tls = trust::trusting(servers.certificates(), own(&self.live))?;
         keep_bundles(&self.options.dir, &servers, &clients)?;
         *self.trusted.write() = Trusted { servers, clients, tls };
-        tracing::info!("the cluster's authorities have changed; the new ones are trusted");
+        tracing::info!("the cluster's CAs have changed; trusting the new ones");
         Ok(())
     }
 
@@ -317,7 +317,7 @@ fn kept_trust(options: &JoinOptions, last: Option<&Joined>) -> Result<Option<CaB
     if options.token.ca_hash.is_none_or(is_for) {
         return Ok(Some(bundle));
     }
-    tracing::warn!("the token is for another cluster than the node was in; joining that");
+    tracing::warn!("the token belongs to a different cluster than the node was in; joining it");
     Ok(None)
 }
 
@@ -326,7 +326,7 @@ fn kept_bundle(file: &Path) -> Result<Option<CaBundle>, JoinError> {
     let Some(pem) = files::read(file, CaBundle::MAX_BYTES as u64)? else { return Ok(None) };
     let read = CaBundle::from_pem(pem);
     if let Err(error) = &read {
-        tracing::warn!(file = %file.display(), %error, "the authorities of the last run are not used");
+        tracing::warn!(file = %file.display(), %error, "ignoring the saved CA bundle");
     }
     Ok(read.ok())
 }

@@ -44,7 +44,7 @@ fn kept(file: &Path, make: impl FnOnce() -> String) -> io::Result<String> {
     let damaged = |what| {
         io::Error::new(
             io::ErrorKind::InvalidData,
-            format!("{} is {what}; restore it, or remove it to have a new one made", file.display()),
+            format!("{} is {what}; restore it, or remove it to generate a new one", file.display()),
         )
     };
     let text = String::from_utf8(bytes).map_err(|_| damaged("not text"))?;

@@ -41,7 +41,7 @@ impl Identity {
     async fn renew_due(&self) -> bool {
         let refreshed = self.refresh_authorities().await;
         if let Err(error) = &refreshed {
-            tracing::warn!(%error, "cannot ask for the cluster's authorities");
+            tracing::warn!(%error, "failed to get the cluster's CA bundle");
         }
         let mut failed = refreshed.is_err();
         for kind in self.due(SystemTime::now()) {
@@ -49,7 +49,7 @@ impl Identity {
                 Ok(()) => tracing::info!(certificate = kind.name(), "renewed a certificate"),
                 Err(error) => {
                     failed = true;
-                    tracing::warn!(certificate = kind.name(), %error, "cannot renew a certificate; trying again");
+                    tracing::warn!(certificate = kind.name(), %error, "failed to renew a certificate; retrying");
                 }
             }
         }

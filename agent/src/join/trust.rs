@@ -22,8 +22,7 @@ pub(super) async fn establish(options: &JoinOptions) -> Result<CaBundle, JoinErr
         None => {
             tracing::warn!(
                 server = %options.server, hash = %bundle.hash(),
-                "the token holds no hash of the cluster's authorities, so this server is believed; better use the \
-                 whole token, from the file server/token of a server"
+                "the token has no CA hash, so the server's certificate is trusted without verification; use the full token from server/token on a server"
             );
             bundle.certificates().to_vec()
         }

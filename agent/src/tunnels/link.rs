@@ -34,9 +34,9 @@ enum LinkError {
     Connect(#[from] io::Error),
     #[error(transparent)]
     Upgrade(ConnectError),
-    #[error("the server refuses the tunnel with status {0}: {1}")]
+    #[error("the server refused the tunnel with status {0}: {1}")]
     Refused(u16, String),
-    #[error("connecting took too long")]
+    #[error("timed out connecting")]
     Late,
 }
 
@@ -85,7 +85,7 @@ impl Link {
                 Err(error) => {
                     self.report(error.report());
                     let why = error.to_string();
-                    tracing::warn!(server = %self.server, error = %why, "there is no tunnel to a server; trying again");
+                    tracing::warn!(server = %self.server, error = %why, "failed to open the tunnel to a server; retrying");
                     why
                 }
             };
@@ -114,13 +114,13 @@ impl Link {
                 biased;
                 why = tunnel.ended() => return Some(self.lost(&why, leaves)),
                 () = stopped(stop) => {
-                    tunnel.close("the agent stops, or the server is no more in its list");
+                    tunnel.close("the agent is stopping, or the server is no longer listed");
                     tunnel.ended().await;
                     return None;
                 }
                 true = tunnel.leaving(), if !leaves => {
                     leaves = true;
-                    tracing::info!(server = %self.server, "a server stops; others are used");
+                    tracing::info!(server = %self.server, "a server is shutting down; using the others");
                     self.report(Report::Leaving);
                     // It waits for this before it closes its port.
                     tunnel.leave();
@@ -133,9 +133,9 @@ impl Link {
     fn lost(&self, why: &TunnelError, left: bool) -> String {
         let why = why.to_string();
         if left {
-            tracing::info!(server = %self.server, "a server has stopped; trying again until it is back");
+            tracing::info!(server = %self.server, "a server has stopped; retrying until it is back");
         } else {
-            tracing::warn!(server = %self.server, error = %why, "the tunnel to a server is lost; trying again");
+            tracing::warn!(server = %self.server, error = %why, "lost the tunnel to a server; reconnecting");
             self.report(Report::Down(why.clone()));
         }
         why

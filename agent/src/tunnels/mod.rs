@@ -77,7 +77,7 @@ impl Tunnels {
         if let Some(task) = self.task.take()
             && let Err(error) = task.await
         {
-            tracing::error!(%error, "the tunnels to the servers ended");
+            tracing::error!(%error, "the task that runs the tunnels failed");
         }
     }
 }

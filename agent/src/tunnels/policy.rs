@@ -78,7 +78,7 @@ impl NodePolicy {
 impl Policy for NodePolicy {
     fn resolve(&self, target: &Target) -> Result<SocketAddr, Refusal> {
         if target.protocol() != Target::TCP {
-            return Err(Refusal::new(RefusalCode::Unsupported, "only tcp is known here"));
+            return Err(Refusal::new(RefusalCode::Unsupported, "only tcp is supported"));
         }
         // No names: whoever answers for a name would decide what is reached.
         let address: SocketAddr = target
@@ -86,7 +86,10 @@ impl Policy for NodePolicy {
             .parse()
             .map_err(|_| Refusal::new(RefusalCode::Unsupported, "an address and a port are needed"))?;
         if !self.rules.read().iter().any(|rule| rule.allows(address)) {
-            return Err(Refusal::new(RefusalCode::Forbidden, "the node allows no connections to there"));
+            return Err(Refusal::new(
+                RefusalCode::Forbidden,
+                "the node does not allow connections to this address",
+            ));
         }
         Ok(address)
     }

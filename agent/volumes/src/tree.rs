@@ -206,7 +206,7 @@ fn walk<V: Visitor>(root: &OwnedFd, visitor: &mut V) -> io::Result<()> {
                 recoveries += 1;
                 dir = descend(root, &mut levels)?;
             } else {
-                return Err(io::Error::other("its folders keep being moved"));
+                return Err(io::Error::other("its directories keep being moved"));
             }
         }
     }

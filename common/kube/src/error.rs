@@ -23,7 +23,7 @@ pub enum Error {
     #[error("cannot reach the API server: {0}")]
     Transport(String),
     /// What came is not what was asked for.
-    #[error("cannot decode the API server's answer: {0}")]
+    #[error("cannot decode the API server's response: {0}")]
     Decode(String),
     /// An informer has not listed its objects yet.
     #[error("timed out waiting for the cache to sync")]

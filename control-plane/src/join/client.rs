@@ -118,7 +118,7 @@ impl Reply {
     pub fn message(&self) -> String {
         let json: Option<serde_json::Value> = serde_json::from_slice(&self.body).ok();
         let message = json.as_ref().and_then(|json| json.get("message")?.as_str());
-        message.map_or_else(|| format!("the server answered {}", self.status), str::to_owned)
+        message.map_or_else(|| format!("the server responded with {}", self.status), str::to_owned)
     }
 }
 
@@ -134,7 +134,7 @@ impl Client {
     /// One that trusts these authorities, and shows these credentials.
     ///
     /// # Errors
-    /// A sentence: an authority cannot be used, or the token holds what no header can.
+    /// A sentence: invalid CA certificate, or the token holds what no header can.
     pub fn trusting(
         server: &ServerUrl,
         authorities: &[CertificateDer<'static>],
@@ -142,11 +142,11 @@ impl Client {
     ) -> Result<Client, String> {
         let mut roots = RootCertStore::empty();
         for certificate in authorities {
-            roots.add(certificate.clone()).map_err(|e| format!("an authority cannot be used: {e}"))?;
+            roots.add(certificate.clone()).map_err(|e| format!("invalid CA certificate: {e}"))?;
         }
         let config = builder()?.with_root_certificates(roots).with_no_client_auth();
         let mut authorization = HeaderValue::from_str(&credentials.authorization())
-            .map_err(|_| "the token holds characters that cannot be sent".to_owned())?;
+            .map_err(|_| "the token contains invalid characters".to_owned())?;
         authorization.set_sensitive(true);
         Ok(Client { server: server.clone(), http: http_client(config)?, authorization: Some(authorization) })
     }
@@ -175,7 +175,7 @@ impl Client {
         told: &mut dyn FnMut(&[u8]),
     ) -> Result<Option<Reply>, CallError> {
         let unreachable = |problem: String| CallError::Unreachable(format!("{}: {problem}", self.server));
-        let silent = |_| unreachable(format!("nothing was heard for {} s", TIMEOUT.as_secs()));
+        let silent = |_| unreachable(format!("no data received for {} s", TIMEOUT.as_secs()));
         let sent =
             tokio::time::timeout(TIMEOUT, self.send(Method::POST, path, Some(body), Some(wire::LINES)));
         let mut response = sent.await.map_err(silent)??;
@@ -191,7 +191,7 @@ impl Client {
             for byte in &chunk {
                 match byte {
                     b'\n' => told(&std::mem::take(&mut line)),
-                    _ if line.len() >= MAX_LINE => return Err(unreachable("a line has no end".to_owned())),
+                    _ if line.len() >= MAX_LINE => return Err(unreachable("line too long".to_owned())),
                     byte => line.push(*byte),
                 }
             }
@@ -243,7 +243,7 @@ impl Client {
         let error = https::root_cause(error);
         match error.downcast_ref() {
             Some(rustls::Error::InvalidCertificate(problem)) => CallError::Untrusted(format!(
-                "{}: its certificate is not good for this cluster and this address ({problem:?}); use an address of \
+                "{}: its certificate is not valid for this cluster and this address ({problem:?}); use an address of \
                  the server, or give it the name with --tls-san",
                 self.server
             )),

@@ -40,13 +40,13 @@ pub enum ConfigError {
         expected: &'static str,
     },
     /// A label is malformed.
-    #[error("{0:?} is no label: give key=value")]
+    #[error("{0:?} is not a valid label: give key=value")]
     Label(String),
     /// NodeRestriction would refuse a label.
     #[error("a node may not give itself the label {0}; set it with kubectl label node")]
     RestrictedLabel(String),
     /// A taint is malformed.
-    #[error("{0:?} is no taint: give key=value:NoSchedule, :PreferNoSchedule or :NoExecute")]
+    #[error("{0:?} is not a valid taint: give key=value:NoSchedule, :PreferNoSchedule or :NoExecute")]
     Taint(String),
     /// Image garbage collection would never end.
     #[error("image-gc-low-threshold must be less than image-gc-high-threshold")]

@@ -42,7 +42,7 @@ enum ManifestError {
     Yaml(#[from] yaml::YamlError),
     #[error("it must hold one v1 Pod, and holds {0} documents")]
     Documents(usize),
-    #[error("it is no v1 Pod: {0}")]
+    #[error("not a v1 Pod: {0}")]
     Decode(#[from] serde_json::Error),
     #[error("{0} is invalid: {1:?}")]
     Invalid(&'static str, String),
