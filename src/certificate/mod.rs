@@ -11,7 +11,7 @@ use chrono::{DateTime, SecondsFormat, Utc};
 use serde_json::{Value, json};
 use skiff_console::table::{Column, row};
 use skiff_control_plane::layout::Layout;
-use skiff_control_plane::pki::{Checked, DAY, Facts, LEAVES, Names, Pki};
+use skiff_control_plane::pki::{CertificateInfo, Checked, DAY, LEAVES, Names, Pki};
 
 use crate::cli::upkeep::CERTIFICATE;
 use crate::cli::{Request, Settings, help};
@@ -125,7 +125,7 @@ fn check(settings: &Settings) -> Result<String, String> {
 }
 
 /// A certificate's status.
-fn status(facts: &Facts, now: SystemTime) -> &'static str {
+fn status(facts: &CertificateInfo, now: SystemTime) -> &'static str {
     match () {
         () if facts.not_after <= now => "EXPIRED",
         () if facts.not_before > now => "NOT YET VALID",
@@ -139,11 +139,11 @@ fn shown(at: SystemTime) -> String {
     DateTime::<Utc>::from(at).to_rfc3339_opts(SecondsFormat::Secs, true)
 }
 
-fn days_left(facts: &Facts, now: SystemTime) -> u64 {
+fn days_left(facts: &CertificateInfo, now: SystemTime) -> u64 {
     facts.not_after.duration_since(now).unwrap_or(Duration::ZERO).as_secs() / DAY.as_secs()
 }
 
-fn each(checked: &[Checked]) -> impl Iterator<Item = (&str, &Facts)> {
+fn each(checked: &[Checked]) -> impl Iterator<Item = (&str, &CertificateInfo)> {
     checked.iter().flat_map(|c| c.facts.iter().map(|facts| (c.file.as_str(), facts)))
 }
 

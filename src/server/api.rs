@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use axum::Router;
 use axum::extract::Request;
 use axum::middleware::{Next, from_fn};
-use skiff_apiserver::auth::{Certified, ServiceKeys};
+use skiff_apiserver::auth::{ServiceKeys, X509Identity};
 use skiff_apiserver::storage::Keys;
 use skiff_apiserver::{ApiServer, FrontProxy, Options, Ranges};
 use skiff_control_plane::files;
@@ -122,7 +122,7 @@ pub(super) fn router(api: &Arc<ApiServer>) -> Router {
         if let Some(ClientCertificate(der)) = request.extensions().get::<ClientCertificate>() {
             let info = CertificateInfo::of(der).ok();
             let (name, groups) = info.map(|info| (info.common_name, info.organizations)).unwrap_or_default();
-            request.extensions_mut().insert(Certified { name: name.unwrap_or_default(), groups });
+            request.extensions_mut().insert(X509Identity { name: name.unwrap_or_default(), groups });
         }
         next.run(request).await
     }))

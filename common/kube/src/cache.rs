@@ -11,6 +11,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use futures::stream::{BoxStream, StreamExt};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::core::{Pod, Secret};
@@ -91,8 +92,8 @@ impl<K> Cached<K> {
     }
 
     /// Decodes the fields that `T` has, which is several times cheaper than [`Cached::decode`] for a few.
-    pub fn project<'a, T: Deserialize<'a>>(&'a self) -> Result<T, Error> {
-        serde_json::from_slice(self.json()).map_err(|error| undecodable(&*self.0, &error))
+    pub fn project<T: DeserializeOwned>(&self) -> Result<T, Error> {
+        crate::decode(self.json()).map_err(|error| undecodable(&*self.0, &error))
     }
 
     /// Its UID, which takes a pass over its JSON.

@@ -116,28 +116,12 @@ impl fmt::Display for ObjectKey {
     }
 }
 
-/// A StatefulSet without `apiVersion` and `kind` in its `volumeClaimTemplates`. The API accepts any values there,
-/// and k8s-openapi only those of a PersistentVolumeClaim.
-fn without_claim_type_meta(kind: &str, json: &[u8]) -> Option<Vec<u8>> {
-    if kind != apps::v1::StatefulSet::KIND {
-        return None;
-    }
-    let mut set: serde_json::Value = serde_json::from_slice(json).ok()?;
-    for template in set.pointer_mut("/spec/volumeClaimTemplates")?.as_array_mut()? {
-        template.as_object_mut()?.retain(|field, _| field != "apiVersion" && field != "kind");
-    }
-    serde_json::to_vec(&set).ok()
-}
-
 macro_rules! objects {
     ($($kind:ty),* $(,)?) => {$(
         impl Object for $kind {
             #[inline(never)]
             fn decode(json: &[u8]) -> Result<Self, serde_json::Error> {
-                serde_json::from_slice(json).or_else(|error| match without_claim_type_meta(Self::KIND, json) {
-                    Some(json) => serde_json::from_slice(&json),
-                    None => Err(error),
-                })
+                crate::decode(json)
             }
 
             #[inline(never)]
@@ -204,16 +188,3 @@ objects![
     rbac::v1::ClusterRole,
     storage::v1::VolumeAttributesClass,
 ];
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_claim_template_may_have_any_api_version_and_kind() {
-        let template = r#"{"apiVersion":"apps/v1","kind":"PVC","metadata":{"name":"data"}}"#;
-        let json = format!(r#"{{"spec":{{"volumeClaimTemplates":[{template}]}}}}"#);
-        let set = apps::v1::StatefulSet::decode(json.as_bytes()).unwrap();
-        assert_eq!(set.spec.unwrap().volume_claim_templates.unwrap()[0].name(), "data");
-    }
-}

@@ -178,12 +178,14 @@ impl Manager {
     }
 
     fn start(&self) -> Result<JoinSet<()>, Error> {
+        let (recorder, event_writer) = Recorder::new(self.client.clone(), self.component.name(), "");
         let mut context = ControllerContext {
             client: self.client.clone(),
             options: self.options.clone(),
-            recorder: Recorder::start(self.client.clone(), self.component.name(), ""),
+            recorder,
             tasks: JoinSet::new(),
         };
+        context.spawn_task(event_writer);
         match self.component {
             Component::Controllers => CONTROLLERS.iter().try_for_each(|start| start(&mut context))?,
             Component::Scheduler => {

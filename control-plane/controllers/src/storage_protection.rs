@@ -185,7 +185,7 @@ impl Protection for PvcProtection {
         }
         // The cache may not have the pod yet that has just been bound.
         let list = Request::get(format!("/api/v1/namespaces/{}/pods", escape(claim.namespace())));
-        let live: PodList = serde_json::from_slice(&context.client().send(list).await?)?;
+        let live: PodList = skiff_kube::decode(&context.client().send(list).await?)?;
         Ok(live.items.iter().flatten().any(|pod| pod.uses(claim)))
     }
 }

@@ -260,7 +260,7 @@ fn delete_k3s_bootstrap(mvcc: &Mvcc, engine: &RocksEngine, k3s_records: Vec<KeyV
     };
     let commands: Vec<Command> = k3s_records.into_iter().map(delete).collect();
     if !commands.is_empty() {
-        let (term, index) = (mvcc.chronicle().stored().applied_term, mvcc.applied_index() + 1);
+        let (term, index) = (mvcc.export_view().stored().applied_term, mvcc.applied_index() + 1);
         mvcc.apply(&[Entry { term, index, position: mvcc.position(), commands }])?;
         engine.flush()?;
     }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use skiff_backup::place::Place;
+use skiff_backup::place::Backend;
 use skiff_backup::{Info, Kind, Result};
 
 use super::now;
@@ -14,7 +14,7 @@ use super::now;
 /// # Errors
 /// The backend failed; some may have been deleted.
 pub(super) async fn prune_oldest(
-    place: &dyn Place,
+    place: &dyn Backend,
     keep: usize,
     chosen: impl Fn(&Info) -> bool,
 ) -> Result<Vec<String>> {
@@ -30,7 +30,7 @@ pub(super) async fn prune_oldest(
 ///
 /// # Errors
 /// The backend failed; some may have been deleted.
-pub(super) async fn prune_archives(place: &dyn Place, keep: usize, node: &str) -> Result<()> {
+pub(super) async fn prune_archives(place: &dyn Backend, keep: usize, node: &str) -> Result<()> {
     let listed = place.list().await?;
     let names: BTreeSet<&str> = listed.iter().map(|info| info.name.as_str()).collect();
     let parents: BTreeSet<&str> = listed.iter().filter_map(|info| info.parent.as_deref()).collect();
@@ -66,7 +66,7 @@ fn by_age(mut whole: Vec<&Info>, now: i64) -> Vec<&Info> {
 ///
 /// # Errors
 /// The backend failed; some may have been deleted.
-pub(super) async fn remove(place: &dyn Place, listed: &[Info], names: &[String]) -> Result<()> {
+pub(super) async fn remove(place: &dyn Backend, listed: &[Info], names: &[String]) -> Result<()> {
     if names.is_empty() {
         return Ok(());
     }

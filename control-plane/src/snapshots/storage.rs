@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use skiff_backup::envelope::{Compression, Key};
-use skiff_backup::place::{Folder, Place};
+use skiff_backup::place::{Backend, Folder};
 use skiff_backup::{Info, Repository, Result};
 
 use super::S3;
@@ -46,7 +46,7 @@ impl SnapshotStorage {
         Ok(Backends {
             dir: self.dir.clone(),
             folder: Arc::new(Folder::new(&self.dir)),
-            bucket: bucket.map(|bucket| Arc::new(bucket) as Arc<dyn Place>),
+            bucket: bucket.map(|bucket| Arc::new(bucket) as Arc<dyn Backend>),
             keys: self.key_files.iter().map(|file| Key::from_file(file)).collect::<Result<_>>()?,
         })
     }
@@ -56,8 +56,8 @@ impl SnapshotStorage {
 #[derive(Clone)]
 pub(super) struct Backends {
     pub(super) dir: PathBuf,
-    pub(super) folder: Arc<dyn Place>,
-    pub(super) bucket: Option<Arc<dyn Place>>,
+    pub(super) folder: Arc<dyn Backend>,
+    pub(super) bucket: Option<Arc<dyn Backend>>,
     keys: Vec<Key>,
 }
 
@@ -68,11 +68,11 @@ impl Backends {
     }
 
     /// A repository of one backend.
-    pub(super) fn only(&self, place: &Arc<dyn Place>) -> Repository {
+    pub(super) fn only(&self, place: &Arc<dyn Backend>) -> Repository {
         self.of(vec![place.clone()])
     }
 
-    pub(super) fn places(&self) -> impl Iterator<Item = &Arc<dyn Place>> {
+    pub(super) fn places(&self) -> impl Iterator<Item = &Arc<dyn Backend>> {
         std::iter::once(&self.folder).chain(&self.bucket)
     }
 
@@ -82,11 +82,11 @@ impl Backends {
     }
 
     /// The backend that holds a copy.
-    pub(super) fn place_of(&self, copy: &Info) -> Option<&Arc<dyn Place>> {
+    pub(super) fn place_of(&self, copy: &Info) -> Option<&Arc<dyn Backend>> {
         self.places().find(|place| place.location(&copy.name) == copy.location)
     }
 
-    fn of(&self, places: Vec<Arc<dyn Place>>) -> Repository {
+    fn of(&self, places: Vec<Arc<dyn Backend>>) -> Repository {
         let repository = Repository::new(places).with_keys(self.keys.clone());
         // The system's temporary directory may be a tmpfs. This one exists after the first write.
         match self.dir.is_dir() {

@@ -10,6 +10,7 @@ use std::hash::Hash;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use serde_json::json;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
@@ -52,18 +53,25 @@ struct Occurrence {
 }
 
 impl Recorder {
-    /// A recorder for a component on a host; the control plane's name none.
+    /// A recorder for a component on a host, whose events a spawned task writes.
     pub fn start(client: Arc<dyn Client>, component: &str, host: &str) -> Recorder {
+        let (recorder, writer) = Recorder::new(client, component, host);
+        tokio::spawn(writer);
+        recorder
+    }
+
+    /// A recorder, and the future that writes its events. The control plane's components give no host.
+    pub fn new(client: Arc<dyn Client>, component: &str, host: &str) -> (Recorder, BoxFuture<'static, ()>) {
         let (sender, mut occurrences) = mpsc::channel::<Box<Occurrence>>(QUEUE);
         let host = (!host.is_empty()).then(|| host.to_owned());
         let (written, tokens) = (HashMap::new(), HashMap::new());
         let mut sink = EventSink { client, host, aggregator: Aggregator::default(), written, tokens };
-        tokio::spawn(async move {
+        let writer = Box::pin(async move {
             while let Some(occurrence) = occurrences.recv().await {
                 sink.record(occurrence).await;
             }
         });
-        Recorder { sink: sender, component: component.into() }
+        (Recorder { sink: sender, component: component.into() }, writer)
     }
 
     /// A recorder for another component, with the same queue.

@@ -12,7 +12,7 @@ use skiff_kube::metadata::{MetadataEvent, MetadataWatch};
 use skiff_kube::{ByteStream, Error, Loopback, LoopbackServer, ObjectKey, Request, Written};
 
 use super::Client;
-use crate::cache::{Cache, Change, Follower};
+use crate::cache::{Cache, CacheWatcher, Change};
 use crate::ownership::MetadataFeed;
 use crate::resource::Resource;
 use crate::server::ApiServer;
@@ -133,7 +133,7 @@ impl WatchCache for SharedCache {
             old: change.before.clone().map(raw),
             new: change.after.clone().map(raw),
         };
-        let next = move |mut watcher: Follower| async move {
+        let next = move |mut watcher: CacheWatcher| async move {
             let batch = watcher.next().await.map_err(Error::from);
             Some((batch.map(|batch| batch.changes.iter().map(event).collect()), watcher))
         };

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 
 use crate::auth::{Question, User};
 use crate::cache::Cache;
-use crate::engine::{Change, DeleteOptions, Deleted, Target, Writer};
+use crate::engine::{Change, DeleteOptions, Deleted, RequestContext, Target};
 use crate::error::{Error, Result};
 use crate::ownership::Ownership;
 use crate::resource::Resource;
@@ -41,8 +41,8 @@ impl Client {
         Client { server, user, manager: manager.to_owned() }
     }
 
-    fn writer(&self) -> Writer {
-        Writer { user: self.user.clone(), manager: self.manager.clone(), ..Writer::server() }
+    fn writer(&self) -> RequestContext {
+        RequestContext { user: self.user.clone(), manager: self.manager.clone(), ..RequestContext::server() }
     }
 
     /// A resource in its group's preferred version.

@@ -193,12 +193,15 @@ fn finalizers(live: &Value, target: &Target, options: &DeleteOptions) -> Vec<Str
     finalizers
 }
 
+/// The last second that RFC 3339 can express, and so that clients can read.
+const END_OF_YEAR_9999: i64 = 253_402_300_799;
+
 /// The object with its deletionTimestamp, grace period and finalizers set.
 fn marked(live: &Value, grace: i64, finalizers: &[String], target: &Target) -> Result<Value> {
     let mut object = live.clone();
     let begun = object::at(live, "metadata.deletionGracePeriodSeconds").and_then(Value::as_i64);
     if begun != Some(grace) {
-        let end = object::timestamp(object::now() + grace);
+        let end = object::timestamp(object::now().saturating_add(grace).min(END_OF_YEAR_9999));
         object::set(&mut object, "deletionTimestamp", Some(end.into()))?;
         object::set(&mut object, "deletionGracePeriodSeconds", Some(grace.into()))?;
         if object::at(live, "metadata.generation").is_some() {

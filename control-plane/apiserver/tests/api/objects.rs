@@ -192,6 +192,9 @@ async fn a_pod_on_a_node_has_time_to_end() {
     let binding = json!({"metadata": {"name": "a"}, "target": {"kind": "Node", "name": "n1"}});
     server.post(&format!("{pods}/a/binding"), binding.clone()).await.good();
     assert_eq!(server.post(&format!("{pods}/a/binding"), binding).await.bad().0, 409);
+    let never = json!({"gracePeriodSeconds": i64::MAX, "dryRun": ["All"]});
+    let marked = server.delete(&format!("{pods}/a"), never).await.good();
+    assert_eq!(text(&marked, "/metadata/deletionTimestamp"), "9999-12-31T23:59:59Z");
     let going = server.delete(&format!("{pods}/a"), json!({})).await.good();
     assert_eq!(
         (&going["spec"]["nodeName"], &going["metadata"]["deletionGracePeriodSeconds"]),

@@ -1,16 +1,16 @@
 //! Copies users and roles to a running etcd.
 
-use skiff_kine_api::services::auth_client::AuthClient;
-use skiff_store::mvcc::Chronicle;
+use skiff_store::mvcc::ExportView;
 use skiff_store::pb::etcdserverpb as pb;
 use skiff_store::pb::skiff::v1::{StoredRole, StoredUser};
+use skiff_store_client::services::auth_client::AuthClient;
 use tonic::Status;
 
 use super::Error;
 use super::client::Client;
 
 /// Refuses users with passwords: etcd's API takes no password hashes.
-pub(super) fn check_importable(chronicle: &Chronicle) -> Result<(), Error> {
+pub(super) fn check_importable(chronicle: &ExportView) -> Result<(), Error> {
     match chronicle.users().filter(|user| !user.no_password).count() {
         0 => Ok(()),
         count => Err(Error::PasswordUsers(count)),
@@ -18,7 +18,7 @@ pub(super) fn check_importable(chronicle: &Chronicle) -> Result<(), Error> {
 }
 
 /// Creates all roles, then all users.
-pub(super) async fn import(client: &Client, chronicle: &Chronicle) -> Result<(), Error> {
+pub(super) async fn import(client: &Client, chronicle: &ExportView) -> Result<(), Error> {
     for role in chronicle.roles() {
         add_role(client, role).await?;
     }

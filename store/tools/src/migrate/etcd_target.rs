@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{self, StreamExt};
-use skiff_kine_api::services::kv_client::KvClient;
-use skiff_kine_api::services::lease_client::LeaseClient;
-use skiff_store::mvcc::Chronicle;
+use skiff_store::mvcc::ExportView;
 use skiff_store::pb::etcdserverpb as pb;
+use skiff_store_client::services::kv_client::KvClient;
+use skiff_store_client::services::lease_client::LeaseClient;
 use tokio::sync::mpsc;
 use tonic::{Code, Status};
 
@@ -118,7 +118,7 @@ impl EtcdTarget {
     /// Writes all revisions after the etcd's current one.
     pub(super) async fn append(
         &mut self,
-        chronicle: Arc<Chronicle>,
+        chronicle: Arc<ExportView>,
         report: impl Fn(i64),
     ) -> Result<(), Error> {
         self.grant_leases(&chronicle).await?;
@@ -149,7 +149,7 @@ impl EtcdTarget {
     }
 
     /// Grants the missing leases, and keeps them alive.
-    async fn grant_leases(&mut self, chronicle: &Chronicle) -> Result<(), Error> {
+    async fn grant_leases(&mut self, chronicle: &ExportView) -> Result<(), Error> {
         for lease in chronicle.leases() {
             if self.leases.lock().contains_key(&lease.id) {
                 continue;
@@ -281,7 +281,7 @@ impl EtcdTarget {
     }
 
     /// The steps after the last revision: compaction, expired leases and, if `with_auth`, users and roles.
-    pub(super) async fn finish(&mut self, chronicle: &Chronicle, with_auth: bool) -> Result<(), Error> {
+    pub(super) async fn finish(&mut self, chronicle: &ExportView, with_auth: bool) -> Result<(), Error> {
         let compacted = chronicle.stored().compact_revision;
         if compacted >= 1 {
             let call = |service| async move {
@@ -304,7 +304,7 @@ impl EtcdTarget {
 
     /// Makes the leases equal to those of the source. A lease that has expired there has no keys by now,
     /// nor has one whose ID was granted again.
-    async fn sync_leases(&mut self, chronicle: &Chronicle) -> Result<(), Error> {
+    async fn sync_leases(&mut self, chronicle: &ExportView) -> Result<(), Error> {
         let wanted: BTreeMap<i64, i64> =
             chronicle.leases().into_iter().map(|lease| (lease.id, lease.ttl)).collect();
         for id in self.client.lease_ids().await?.into_iter().filter(|id| *id != self.marker) {
@@ -329,7 +329,7 @@ impl EtcdTarget {
     }
 
     /// Revokes the marker, and enables authentication if the source had it enabled.
-    pub(super) async fn release(&mut self, chronicle: &Chronicle, with_auth: bool) -> Result<(), Error> {
+    pub(super) async fn release(&mut self, chronicle: &ExportView, with_auth: bool) -> Result<(), Error> {
         self.revoke(self.marker).await?;
         if !with_auth || !chronicle.stored().auth_enabled {
             return Ok(());
@@ -367,12 +367,12 @@ impl EtcdTarget {
     }
 
     /// The current contents of the etcd, as read through its API.
-    pub(super) async fn read_back(&mut self, scratch: &Path) -> Result<Chronicle, Error> {
+    pub(super) async fn read_back(&mut self, scratch: &Path) -> Result<ExportView, Error> {
         let compacted = self.compacted;
         let replica = self.update_replica(scratch).await?;
         replica.sync_leases().await?;
         replica.compact(compacted).await?;
-        Ok(replica.mvcc().chronicle())
+        Ok(replica.mvcc().export_view())
     }
 
     /// The ID of the marker lease, which is not part of the migrated state.

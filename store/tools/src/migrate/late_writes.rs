@@ -6,7 +6,7 @@ use skiff_store::mvcc::Mvcc;
 /// Whether the only changes after a revision are lease expirations: deleted keys whose lease is gone too.
 /// The target has the same keys and leases, and expires them itself.
 pub(super) fn only_leases_expired(mvcc: &Mvcc, revision: i64) -> Result<bool> {
-    let chronicle = mvcc.chronicle();
+    let chronicle = mvcc.export_view();
     let mut only = true;
     chronicle.since(revision, &mut |version| {
         let before = match version.deleted {

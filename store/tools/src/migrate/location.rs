@@ -4,8 +4,8 @@ use std::fmt;
 use std::path::PathBuf;
 
 use sha2::{Digest, Sha256};
-use skiff_kine_api::pass_through::{self, TlsSource};
 use skiff_sql::endpoint::{Endpoint, EndpointError, EtcdEndpoint, TlsFiles};
+use skiff_store_client::pass_through::{self, TlsSource};
 
 /// Path prefixes that select the kind of a location.
 const DATA_DIR: &str = "data-dir:";

@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
 use bytes::Bytes;
-use skiff_store::mvcc::{Chronicle, Version};
+use skiff_store::mvcc::{ExportView, Version};
 use skiff_store::{Error, Result};
 
 /// The key that is written to consume a revision.
@@ -50,7 +50,7 @@ struct CompactedKey {
 /// # Errors
 /// The state is corrupt, no sequence of writes can produce it, or `visit` fails.
 pub(super) fn steps(
-    chronicle: &Chronicle,
+    chronicle: &ExportView,
     after: i64,
     visit: &mut dyn FnMut(Step) -> Result<()>,
 ) -> Result<()> {
@@ -150,7 +150,7 @@ impl CompactedKey {
 
 /// Synthesizes the history up to the compacted revision.
 fn replay_compacted(
-    chronicle: &Chronicle,
+    chronicle: &ExportView,
     keys: Vec<CompactedKey>,
     compacted: i64,
     out: &mut Steps<'_>,
@@ -213,7 +213,7 @@ fn by(keys: &[CompactedKey], revision: impl Fn(&CompactedKey) -> i64) -> BTreeMa
     found
 }
 
-fn last_change(chronicle: &Chronicle, key: &CompactedKey) -> Result<Change> {
+fn last_change(chronicle: &ExportView, key: &CompactedKey) -> Result<Change> {
     if key.deleted {
         return Ok(Change::Delete(key.key.clone()));
     }
@@ -331,7 +331,7 @@ mod tests {
             if let Some(at) = compacted {
                 origin.compact(at);
             }
-            let chronicle = origin.mvcc.chronicle();
+            let chronicle = origin.mvcc.export_view();
             let mut copy = Store::new();
             let stop = (revision as f64 * interrupted_at) as i64;
             steps(&chronicle, 1, &mut |step| {
@@ -348,7 +348,7 @@ mod tests {
             if let Some(at) = compacted {
                 copy.compact(at);
             }
-            let copied = copy.mvcc.chronicle().digest(FILLER).expect("a digest");
+            let copied = copy.mvcc.export_view().digest(FILLER).expect("a digest");
             prop_assert_eq!(copied, chronicle.digest(FILLER).expect("a digest"));
         }
     }

@@ -263,7 +263,7 @@ impl EtcdReplica {
 
     /// Applies a compaction of the etcd, which no watch reports.
     pub(super) async fn compact(&mut self, revision: i64) -> Result<(), Error> {
-        if self.mvcc.chronicle().stored().compact_revision >= revision {
+        if self.mvcc.export_view().stored().compact_revision >= revision {
             return Ok(());
         }
         let request = pb::CompactionRequest { revision, ..Default::default() };

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use serde::Serialize;
 use skiff_console::Progress;
 use skiff_net::process::Signals;
-use skiff_store::mvcc::{Chronicle, Digest, Mvcc};
+use skiff_store::mvcc::{Digest, ExportView, Mvcc};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::late_writes::only_leases_expired;
@@ -75,7 +75,7 @@ pub async fn migrate(options: &Options, scratch: &Path, progress: &Progress) -> 
     progress.println(&format!("reading {}", options.from));
     let source = Source::open(&options.from, scratch, &options.read).await.map_err(Error::at_source)?;
     let mvcc = source.mvcc().clone();
-    let found = digest(mvcc.chronicle()).await?;
+    let found = digest(mvcc.export_view()).await?;
     progress.println(&format!(
         "{} keys in {} versions, {} leases; revision {}, compacted at {}",
         found.keys,
@@ -89,7 +89,7 @@ pub async fn migrate(options: &Options, scratch: &Path, progress: &Progress) -> 
         return Ok(Report::new(&found, None));
     }
     let identity = options.from.identity(source.identity());
-    let target = Target::open(options, identity, &mvcc.chronicle()).await.map_err(Error::at_target)?;
+    let target = Target::open(options, identity, &mvcc.export_view()).await.map_err(Error::at_target)?;
     if target.revision() > 1 {
         progress.println(&format!("resuming an earlier attempt after revision {}", target.revision()));
     }
@@ -128,7 +128,7 @@ impl Migration<'_> {
         self.target.finish(self.source.mvcc(), with_auth).await.map_err(Error::at_target)?;
         self.progress.println("verifying the target against the source");
         let found = self.verify(with_auth).await?;
-        self.target.release(&self.source.mvcc().chronicle(), with_auth).await?;
+        self.target.release(&self.source.mvcc().export_view(), with_auth).await?;
         self.source.drain().await.map_err(Error::at_source)?;
         if self.source.mvcc().revision() != revision {
             self.source.sync_all().await.map_err(Error::at_source)?;
@@ -157,7 +157,7 @@ impl Migration<'_> {
                 idle_since = Instant::now();
             }
             if (caught_up || fast)
-                && self.target.read_ahead(&self.source.mvcc().chronicle(), self.scratch).await?
+                && self.target.read_ahead(&self.source.mvcc().export_view(), self.scratch).await?
             {
                 // That took a while, and the source may have advanced.
                 continue;
@@ -182,7 +182,7 @@ impl Migration<'_> {
 
     /// Brings an incremental target up to the revision of the replica.
     async fn copy(&mut self, phase: &'static str) -> Result<(), Error> {
-        let chronicle = Arc::new(self.source.mvcc().chronicle());
+        let chronicle = Arc::new(self.source.mvcc().export_view());
         let (from, goal) = (self.target.revision(), chronicle.stored().revision);
         if !self.target.is_incremental() || from >= goal {
             return Ok(());
@@ -204,10 +204,10 @@ impl Migration<'_> {
     /// Reads the target back and compares it with the replica.
     async fn verify(&mut self, with_auth: bool) -> Result<Digest, Error> {
         let mvcc: Arc<Mvcc> = self.source.mvcc().clone();
-        let expected = digest(mvcc.chronicle()).await?;
+        let expected = digest(mvcc.export_view()).await?;
         let back = self.target.read_back(self.scratch, &self.options.read).await;
         let back = back.map_err(|error| Error::ReadBack(Box::new(error)))?;
-        let leases_match = leases_match(&mvcc.chronicle(), &back.chronicle, &self.target);
+        let leases_match = leases_match(&mvcc.export_view(), &back.chronicle, &self.target);
         let found = digest(back.chronicle).await?;
         let parts = [
             ("revision", expected.revision == found.revision),
@@ -226,12 +226,12 @@ impl Migration<'_> {
 
 /// Compares leases and their TTLs. A running etcd raises short TTLs to its minimum, and also holds the
 /// marker lease of this migration.
-fn leases_match(expected: &Chronicle, found: &Chronicle, target: &Target) -> bool {
+fn leases_match(expected: &ExportView, found: &ExportView, target: &Target) -> bool {
     let (raised, marker) = match target {
         Target::Etcd(etcd) => (etcd.raised.clone(), Some(etcd.marker())),
         _ => (Vec::new(), None),
     };
-    let sorted = |chronicle: &Chronicle| {
+    let sorted = |chronicle: &ExportView| {
         let leases = chronicle.leases().into_iter().filter(|lease| Some(lease.id) != marker);
         let mut leases: Vec<(i64, i64)> =
             leases.map(|lease| (lease.id, if raised.contains(&lease.id) { 0 } else { lease.ttl })).collect();
@@ -241,6 +241,6 @@ fn leases_match(expected: &Chronicle, found: &Chronicle, target: &Target) -> boo
     sorted(expected) == sorted(found)
 }
 
-async fn digest(chronicle: Chronicle) -> Result<Digest, Error> {
+async fn digest(chronicle: ExportView) -> Result<Digest, Error> {
     blocking(move || Ok(chronicle.digest(FILLER)?)).await
 }

@@ -7,7 +7,7 @@ use skiff_raft::node::NodeConfig;
 use skiff_sql::db::{self, PoolOptions};
 use skiff_sql::endpoint::Endpoint;
 use skiff_sql::transfer::Import;
-use skiff_store::mvcc::{Chronicle, Mvcc};
+use skiff_store::mvcc::{ExportView, Mvcc};
 
 use super::client::Client;
 use super::etcd_target::EtcdTarget;
@@ -29,13 +29,17 @@ pub(super) enum Target {
 
 /// The state that was read back from a target.
 pub(super) struct ReadBack {
-    pub(super) chronicle: Chronicle,
+    pub(super) chronicle: ExportView,
     _source: Option<Source>,
 }
 
 impl Target {
     /// Opens a target that is empty, or holds an unfinished migration of the source `identity`.
-    pub(super) async fn open(options: &Options, identity: u64, chronicle: &Chronicle) -> Result<Self, Error> {
+    pub(super) async fn open(
+        options: &Options,
+        identity: u64,
+        chronicle: &ExportView,
+    ) -> Result<Self, Error> {
         let compacted = chronicle.stored().compact_revision;
         match &options.to {
             Location::Database(endpoint) => {
@@ -104,7 +108,7 @@ impl Target {
     /// Writes the revisions that the target lacks. After an error, another attempt resumes where this stopped.
     pub(super) async fn append(
         &mut self,
-        chronicle: Arc<Chronicle>,
+        chronicle: Arc<ExportView>,
         report: impl Fn(i64),
     ) -> Result<(), Error> {
         match self {
@@ -118,8 +122,8 @@ impl Target {
     /// users and roles. The target is [released](Target::release) once it has been verified.
     pub(super) async fn finish(&mut self, mvcc: &Arc<Mvcc>, with_auth: bool) -> Result<(), Error> {
         match self {
-            Target::Database(import) => Ok(import.finish(&mvcc.chronicle()).await?),
-            Target::Etcd(etcd) => etcd.finish(&mvcc.chronicle(), with_auth).await,
+            Target::Database(import) => Ok(import.finish(&mvcc.export_view()).await?),
+            Target::Etcd(etcd) => etcd.finish(&mvcc.export_view(), with_auth).await,
             Target::DataDir(member) => {
                 let (member, mvcc) = (member.clone(), mvcc.clone());
                 blocking(move || {
@@ -136,7 +140,7 @@ impl Target {
     }
 
     /// Allows a verified target to serve.
-    pub(super) async fn release(&mut self, chronicle: &Chronicle, with_auth: bool) -> Result<(), Error> {
+    pub(super) async fn release(&mut self, chronicle: &ExportView, with_auth: bool) -> Result<(), Error> {
         match self {
             Target::Database(import) => Ok(import.release().await?),
             Target::Etcd(etcd) => etcd.release(chronicle, with_auth).await,
@@ -146,7 +150,7 @@ impl Target {
 
     /// Reads the target back while the source is still written to, so that verification only has to read the
     /// rest. Returns true after a full read, which takes time.
-    pub(super) async fn read_ahead(&mut self, chronicle: &Chronicle, scratch: &Path) -> Result<bool, Error> {
+    pub(super) async fn read_ahead(&mut self, chronicle: &ExportView, scratch: &Path) -> Result<bool, Error> {
         match self {
             // Users and roles are written last, and no watch reports them.
             Target::Etcd(etcd)
@@ -163,7 +167,7 @@ impl Target {
         let location = match self {
             Target::Database(import) => {
                 let reader = import.read_back(scratch.join("target")).await?;
-                let chronicle = reader.mvcc().chronicle();
+                let chronicle = reader.mvcc().export_view();
                 return Ok(ReadBack { chronicle, _source: Some(Source::Database(reader)) });
             }
             Target::Etcd(etcd) => {
@@ -173,6 +177,6 @@ impl Target {
             Target::Snapshot { path, .. } => Location::Snapshot(path.clone()),
         };
         let source = Source::open(&location, scratch, read).await?;
-        Ok(ReadBack { chronicle: source.mvcc().chronicle(), _source: Some(source) })
+        Ok(ReadBack { chronicle: source.mvcc().export_view(), _source: Some(source) })
     }
 }

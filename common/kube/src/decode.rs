@@ -1,0 +1,90 @@
+//! Decodes objects that the API accepts and k8s-openapi does not. Without this, one such object would stop the
+//! controller that reads it.
+
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+/// The latest time that jiff, and so `meta::Time`, can hold. The API takes all of the year 9999.
+const MAX_TIME: &str = "9999-12-30T22:00:00Z";
+/// Maps with users' keys, whose values are no times whatever they look like.
+const USER_MAPS: [&str; 7] =
+    ["annotations", "data", "labels", "matchLabels", "nodeSelector", "selector", "volumeAttributes"];
+
+/// `serde_json::from_slice`, tried again on the repaired text where it fails.
+pub fn decode<T: DeserializeOwned>(json: &[u8]) -> Result<T, serde_json::Error> {
+    serde_json::from_slice(json).or_else(|error| serde_json::from_slice(&repaired(json).ok_or(error)?))
+}
+
+fn repaired(json: &[u8]) -> Option<Vec<u8>> {
+    let mut object: Value = serde_json::from_slice(json).ok()?;
+    clamp_times(&mut object);
+    // A StatefulSet's claim templates may have any apiVersion and kind.
+    if let Some(Value::Array(templates)) = object.pointer_mut("/spec/volumeClaimTemplates") {
+        for template in templates.iter_mut().filter_map(Value::as_object_mut) {
+            template.retain(|field, _| field != "apiVersion" && field != "kind");
+        }
+    }
+    serde_json::to_vec(&object).ok()
+}
+
+/// The parser has bounded the depth.
+fn clamp_times(value: &mut Value) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(clamp_times),
+        Value::Object(fields) => {
+            for (name, value) in fields.iter_mut().filter(|(name, _)| !USER_MAPS.contains(&name.as_str())) {
+                let is_time =
+                    ["Time", "Timestamp", "At", "time", "timeAdded"].iter().any(|end| name.ends_with(end));
+                match value {
+                    Value::String(text) if is_time && is_too_late(text) => MAX_TIME.clone_into(text),
+                    value => clamp_times(value),
+                }
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Stored times are in UTC. Earlier releases stored a deletionTimestamp beyond 9999 with a sign.
+fn is_too_late(time: &str) -> bool {
+    time.starts_with('+') || time.starts_with("9999-12-3") && time[8..] >= MAX_TIME[8..MAX_TIME.len() - 1]
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::Object;
+    use crate::api::apps::v1::StatefulSet;
+    use crate::core::Pod;
+    use crate::testing::object;
+
+    #[test]
+    fn a_claim_template_may_have_any_api_version_and_kind() {
+        let template = json!({"apiVersion": "apps/v1", "kind": "PVC", "metadata": {"name": "data"}});
+        let set: StatefulSet = object(json!({"spec": {"volumeClaimTemplates": [template]}}));
+        assert_eq!(set.spec.unwrap().volume_claim_templates.unwrap()[0].name(), "data");
+    }
+
+    #[test]
+    fn times_beyond_the_range_are_clamped_and_nothing_else() {
+        let never = "9999-12-31T23:59:59Z";
+        let pod: Pod = object(json!({
+            "metadata": {"deletionTimestamp": "+33715-09-22T07:00:00Z", "annotations": {"endTime": never}},
+            "status": {"message": never, "startTime": "9999-12-30T21:59:59Z", "conditions": [
+                {"type": "A", "status": "True", "lastTransitionTime": never}]},
+        }));
+        assert_eq!(
+            (json!(pod.metadata.deletion_timestamp), pod.annotation("endTime")),
+            (json!(MAX_TIME), Some(never))
+        );
+        let status = json!(pod.status);
+        assert_eq!(status["conditions"][0]["lastTransitionTime"], MAX_TIME);
+        assert_eq!(
+            (&status["message"], &status["startTime"]),
+            (&json!(never), &json!("9999-12-30T21:59:59Z"))
+        );
+        assert!(decode::<Pod>(br#"{"status": {"startTime": "soon"}}"#).is_err());
+    }
+}
