@@ -1,31 +1,30 @@
-//! The inputs of authentication and of permission checks.
+//! Inputs of authentication and authorization. Upstream: etcd's `server/auth`.
 
 pub use crate::pb::skiff::v1::Caller;
 
-/// What a caller asks for. Ranges are a key and a range end, as in a Range
-/// request.
+/// The access a caller requests. Ranges are a key and a range end, as in a Range request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Access<'a> {
-    /// To read a range.
+    /// Read a range.
     Read(&'a [u8], &'a [u8]),
-    /// To write a range.
+    /// Write a range.
     Write(&'a [u8], &'a [u8]),
-    /// Anything that every authenticated user may do.
+    /// Requires any authenticated user.
     Identified,
-    /// What only a user with the role root may do.
+    /// Requires the root role.
     Admin,
 }
 
-/// What a password is checked against, and when it was looked up.
+/// A user's password hash, and the auth revision it was read at.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Credentials {
     /// Hash of the password.
     pub password_hash: HiddenHash,
-    /// Auth revision at which the hash was this one.
+    /// Auth revision at which the hash was read.
     pub auth_revision: u64,
 }
 
-/// A hash that is not printed.
+/// A hash that is redacted when printed.
 #[derive(Clone, PartialEq, Eq)]
 pub struct HiddenHash(pub bytes::Bytes);
 

@@ -1,45 +1,45 @@
-//! Errors of the store, with etcd's texts and codes.
+//! Store errors, with etcd's messages and codes. Upstream: etcd's `api/v3rpc/rpctypes`.
 //!
 //! Two families, never mixed:
 //!
-//! * [`ApiError`] is *deterministic*: equal states give it for equal requests,
-//!   on every member. It may be replicated, compared and cached.
+//! * [`ApiError`] is *deterministic*: the same state and request produce it on every member. It may
+//!   be replicated, compared and cached.
 //! * The other variants of [`Error`] are *local* to a node or a moment (no
 //!   leader, a time-out, a full disk): a retry elsewhere or later may succeed.
 
 use std::fmt;
 
-/// The class of an error: a gRPC status code, kept free of any gRPC crate.
+/// A gRPC status code, independent of any gRPC crate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Code {
     /// The request was cancelled.
     Cancelled = 1,
-    /// No better class.
+    /// No other code applies.
     Unknown = 2,
-    /// The request can never succeed as it is.
+    /// The request is invalid.
     InvalidArgument = 3,
-    /// The request ran out of time.
+    /// The request timed out.
     DeadlineExceeded = 4,
-    /// Something asked for is not there.
+    /// The entity was not found.
     NotFound = 5,
-    /// The caller may not do this.
+    /// The caller is not authorized.
     PermissionDenied = 7,
-    /// A quota or a limit is used up.
+    /// A quota or limit is exhausted.
     ResourceExhausted = 8,
-    /// The state of the system forbids it.
+    /// The current state forbids it.
     FailedPrecondition = 9,
-    /// A revision outside of what is kept.
+    /// A revision is out of range.
     OutOfRange = 11,
-    /// Not offered by this server.
+    /// Not implemented.
     Unimplemented = 12,
-    /// A fault of the server.
+    /// An internal server error.
     Internal = 13,
     /// Try again.
     Unavailable = 14,
-    /// Stored data is damaged.
+    /// Stored data is corrupt.
     DataLoss = 15,
-    /// The caller is not known.
+    /// Authentication failed.
     Unauthenticated = 16,
 }
 
@@ -56,7 +56,7 @@ macro_rules! errors {
             /// Every variant, for tables and tests.
             pub const ALL: &'static [$name] = &[$($name::$variant,)*];
 
-            /// The class of the error.
+            /// The gRPC status code.
             pub fn code(self) -> Code {
                 match self { $($name::$variant => Code::$code,)* }
             }
@@ -82,7 +82,7 @@ errors! {
     ApiError {
         /// A request without a key.
         EmptyKey => InvalidArgument, "etcdserver: key is not provided";
-        /// `ignore_value` or `ignore_lease` on a key that is not there.
+        /// `ignore_value` or `ignore_lease` on a missing key.
         KeyNotFound => InvalidArgument, "etcdserver: key not found";
         /// `ignore_value` together with a value.
         ValueProvided => InvalidArgument, "etcdserver: value is provided";
@@ -92,7 +92,7 @@ errors! {
         TooManyOps => InvalidArgument, "etcdserver: too many operations in txn request";
         /// One transaction writes a key twice.
         DuplicateKey => InvalidArgument, "etcdserver: duplicate key given in txn request";
-        /// `client-api-version` metadata that cannot be read.
+        /// Invalid `client-api-version` metadata.
         InvalidClientApiVersion => InvalidArgument, "etcdserver: invalid client api version";
         /// An unknown sort order or target.
         InvalidSortOption => InvalidArgument, "etcdserver: invalid sort option";
@@ -100,11 +100,11 @@ errors! {
         Compacted => OutOfRange, "etcdserver: mvcc: required revision has been compacted";
         /// The revision has not been written yet.
         FutureRevision => OutOfRange, "etcdserver: mvcc: required revision is a future revision";
-        /// The quota is used up.
+        /// The quota is exceeded.
         NoSpace => ResourceExhausted, "etcdserver: mvcc: database space exceeded";
-        /// The lease is not there.
+        /// The lease was not found.
         LeaseNotFound => NotFound, "etcdserver: requested lease not found";
-        /// The lease is there already.
+        /// The lease already exists.
         LeaseExists => FailedPrecondition, "etcdserver: lease already exists";
         /// A TTL above 9,000,000,000 s.
         LeaseTtlTooLarge => OutOfRange, "etcdserver: too large lease TTL";
@@ -114,11 +114,11 @@ errors! {
         PeerUrlExists => FailedPrecondition, "etcdserver: Peer URLs already exists";
         /// A membership change would endanger the quorum.
         NotEnoughStartedMembers => FailedPrecondition, "etcdserver: re-configuration failed due to not enough started members";
-        /// Peer URLs that cannot be used.
+        /// Invalid peer URLs.
         BadMemberUrls => InvalidArgument, "etcdserver: given member URLs are invalid";
         /// No such member.
         MemberNotFound => NotFound, "etcdserver: member not found";
-        /// Promotion of a member that votes already.
+        /// Promotion of a voting member.
         MemberNotLearner => FailedPrecondition, "etcdserver: can only promote a learner member";
         /// Promotion of a learner that is behind.
         LearnerNotReady => FailedPrecondition, "etcdserver: can only promote a learner member which is in sync with leader";
@@ -128,7 +128,7 @@ errors! {
         ClusterIdMismatch => FailedPrecondition, "etcdserver: cluster ID mismatch";
         /// The request is larger than `--max-request-bytes`.
         RequestTooLarge => InvalidArgument, "etcdserver: request is too large";
-        /// Members disagree about their state.
+        /// Members' states have diverged.
         Corrupt => DataLoss, "etcdserver: corrupt cluster";
         /// The cluster version is not known during a downgrade.
         ClusterVersionUnavailable => FailedPrecondition, "etcdserver: cluster version not found during downgrade";
@@ -140,13 +140,13 @@ errors! {
         DowngradeInProcess => FailedPrecondition, "etcdserver: cluster has a downgrade job in progress";
         /// No downgrade is in progress.
         NoInflightDowngrade => FailedPrecondition, "etcdserver: no inflight downgrade job";
-        /// The requested feature is not there.
+        /// The feature is not supported.
         NotCapable => FailedPrecondition, "etcdserver: not capable";
-        /// Auth is not on.
+        /// Auth is disabled.
         AuthNotEnabled => FailedPrecondition, "etcdserver: authentication is not enabled";
-        /// Auth cannot be turned on without the user root.
+        /// Enabling auth requires the root user.
         RootUserNotExist => FailedPrecondition, "etcdserver: root user does not exist";
-        /// Auth cannot be turned on while the user root lacks the role root.
+        /// Enabling auth requires the root user to have the root role.
         RootRoleNotExist => FailedPrecondition, "etcdserver: root user does not have root role";
         /// The user name is taken.
         UserExists => FailedPrecondition, "etcdserver: user name already exists";
@@ -160,51 +160,51 @@ errors! {
         RoleNotFound => FailedPrecondition, "etcdserver: role name not found";
         /// A role without a name.
         RoleEmpty => InvalidArgument, "etcdserver: role name is empty";
-        /// The password is wrong, or the user is not there.
+        /// Wrong password or unknown user.
         AuthFailed => InvalidArgument, "etcdserver: authentication failed, invalid user ID or password";
         /// A password was given for a user without one. etcd's own text, which it does not map to a code.
         NoPasswordUser => Unknown, "auth: authentication failed, password was given for no password user";
         /// A grant without a permission.
         PermissionNotGiven => InvalidArgument, "etcdserver: permission not given";
-        /// The user may not do this.
+        /// The user is not authorized.
         PermissionDenied => PermissionDenied, "etcdserver: permission denied";
         /// The user does not have the role.
         RoleNotGranted => FailedPrecondition, "etcdserver: role is not granted to the user";
         /// The role does not have the permission.
         PermissionNotGranted => FailedPrecondition, "etcdserver: permission is not granted to the role";
-        /// The token is forged, has expired, or is of a user that is gone.
+        /// The token is forged or expired, or its user was deleted.
         InvalidAuthToken => Unauthenticated, "etcdserver: invalid auth token";
-        /// The change would lock everybody out, or is no permission.
+        /// The change would lock out all users, or the permission is invalid.
         InvalidAuthManagement => InvalidArgument, "etcdserver: invalid auth management";
-        /// Users or roles have changed since the caller was identified.
+        /// Users or roles changed since the caller authenticated.
         AuthOldRevision => InvalidArgument, "etcdserver: revision of auth store is old";
     }
 }
 
 errors! {
-    /// Errors local to a member or a moment, with etcd's texts.
+    /// Member-local or transient errors, with etcd's messages.
     NodeError {
         /// No leader is known.
         NoLeader => Unavailable, "etcdserver: no leader";
-        /// The leader changed while the request was under way; its outcome is unknown.
+        /// The leader changed while the request was in flight; its outcome is unknown.
         LeaderChanged => Unavailable, "etcdserver: leader changed";
-        /// This member does not lead.
+        /// This member is not the leader.
         NotLeader => FailedPrecondition, "etcdserver: not leader";
         /// The target cannot take leadership.
         BadLeaderTransferee => FailedPrecondition, "etcdserver: bad leader transferee";
         /// The member is stopping.
         Stopped => Unavailable, "etcdserver: server stopped";
-        /// The request ran out of time; its outcome is unknown.
+        /// The request timed out; its outcome is unknown.
         Timeout => Unavailable, "etcdserver: request timed out";
-        /// The request ran out of time, perhaps because the leader failed.
+        /// The request timed out, possibly because the leader failed.
         TimeoutLeaderFail => Unavailable, "etcdserver: request timed out, possibly due to previous leader failure";
-        /// The request ran out of time, perhaps because a connection failed.
+        /// The request timed out, possibly because a connection failed.
         TimeoutConnectionLost => Unavailable, "etcdserver: request timed out, possibly due to connection lost";
         /// The member did not reach the index it waited for.
         TimeoutWaitAppliedIndex => Unavailable, "etcdserver: request timed out, waiting for the applied index took too long";
         /// Too few members are connected for a membership change.
         UnhealthyCluster => Unavailable, "etcdserver: unhealthy cluster";
-        /// The queue of requests is full.
+        /// The request queue is full.
         TooManyRequests => ResourceExhausted, "etcdserver: too many requests";
         /// A learner does not serve this request.
         NotSupportedForLearner => FailedPrecondition, "etcdserver: rpc not supported for learner";
@@ -217,23 +217,23 @@ errors! {
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The request is at fault, or the state forbids it; equal on all members.
+    /// The request is invalid, or the state forbids it; the same on all members.
     #[error(transparent)]
     Api(#[from] ApiError),
     /// This member cannot serve the request now.
     #[error(transparent)]
     Node(#[from] NodeError),
-    /// Stored data is damaged: the text names the place. Never skipped over.
+    /// Stored data is corrupt; the message gives the location. Never ignored.
     #[error("corrupt data: {0}")]
     Corruption(String),
-    /// What keeps the data cannot serve the request now; a retry may succeed.
+    /// The backend is temporarily unavailable; a retry may succeed.
     #[error("etcdserver: {0}")]
     Unavailable(String),
     /// The disk or the database failed.
     #[error("storage: {0}")]
     Storage(String),
-    /// The engine has stopped after an I/O error, and no retry helps: what it had not synced cannot be trusted.
-    /// Opened again, it holds what was durable before.
+    /// The engine stopped after an I/O error and retries will not help: unsynced data cannot be
+    /// trusted. Reopening it recovers what was durable.
     #[error("storage has failed: {0}")]
     EngineFailed(String),
     /// Anything else.
@@ -242,19 +242,19 @@ pub enum Error {
 }
 
 impl Error {
-    /// True where every member would give this error for this request.
+    /// Whether every member would return this error for this request.
     pub fn is_deterministic(&self) -> bool {
         matches!(self, Error::Api(_))
     }
 
-    /// True for ENOSPC and EDQUOT, which pass once there is room. RocksDB gives no more of them than their text.
+    /// True for ENOSPC and EDQUOT, which clear once space is freed. RocksDB exposes only their message.
     pub fn is_disk_full(&self) -> bool {
         let Error::Storage(text) = self else { return false };
         let text = text.to_ascii_lowercase();
         text.contains("no space left on device") || text.contains("quota exceeded")
     }
 
-    /// The class of the error.
+    /// The gRPC status code.
     pub fn code(&self) -> Code {
         match self {
             Error::Api(e) => e.code(),

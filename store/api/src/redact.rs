@@ -1,13 +1,12 @@
-//! How messages that hold secrets are printed: without them.
+//! Redacts secrets when messages are printed.
 //!
-//! A password, its hash, and a token must never reach a log line by way of a
-//! request that is printed in full.
+//! Passwords, password hashes and tokens must never leak into a log through a printed request.
 
 use std::fmt;
 
 use crate::pb::{authpb, etcdserverpb, skiff::v1};
 
-/// Stands for a secret. An empty one is none, and shown.
+/// Placeholder for a secret. An empty value is shown as is.
 fn hidden(secret: &[u8]) -> &'static str {
     if secret.is_empty() { "" } else { "<hidden>" }
 }

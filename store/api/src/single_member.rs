@@ -1,4 +1,4 @@
-//! The membership of a store that always has one member: it responds as a one-member etcd would.
+//! Membership of a single-member store, which responds like a one-member etcd cluster.
 
 use async_trait::async_trait;
 
@@ -6,7 +6,7 @@ use crate::error::{ApiError, NodeError, Result};
 use crate::pb::etcdserverpb as pb;
 use crate::store::Cluster;
 
-/// A store of one member: its [`Cluster`].
+/// The [`Cluster`] of a single-member store.
 pub trait SingleMemberCluster: Send + Sync + 'static {
     /// The member.
     fn member(&self) -> &pb::Member;

@@ -1,4 +1,4 @@
-//! A watch as its consumer sees it: every event of a range from a revision on, once, in order.
+//! The consumer side of a watch: every event of a range from a revision on, once, in order.
 
 use std::task::{Context, Poll};
 
@@ -16,11 +16,11 @@ pub struct WatchSpec {
     pub range_end: Bytes,
     /// First revision to report; 0 or less for the next one.
     pub start_revision: i64,
-    /// Fill in the pair as it was before each event.
+    /// Include the key-value from before each event.
     pub prev_kv: bool,
-    /// Leave out puts.
+    /// Filter puts.
     pub no_put: bool,
-    /// Leave out deletions.
+    /// Filter deletes.
     pub no_delete: bool,
 }
 
@@ -36,14 +36,14 @@ pub enum WatchItem {
     },
     /// The start revision, or history not read yet, has been compacted. Last.
     Compacted {
-        /// The revision compacted at.
+        /// The compaction revision.
         compact_revision: i64,
     },
     /// The store failed or is closing. Last.
     Closed(Error),
 }
 
-/// A store's side of a [`Watcher`]. Dropping it ends the watch.
+/// The store side of a [`Watcher`]. Dropping it cancels the watch.
 pub trait WatchSource: Send + Sync {
     /// See [`Watcher::poll_next`].
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<WatchItem>>;
@@ -52,7 +52,7 @@ pub trait WatchSource: Send + Sync {
     fn progress(&self) -> Option<i64>;
 }
 
-/// A running watch. Dropping it ends it.
+/// A running watch, cancelled on drop.
 pub struct Watcher(Box<dyn WatchSource>);
 
 impl Watcher {
@@ -71,9 +71,8 @@ impl Watcher {
         self.0.poll_next(cx)
     }
 
-    /// The revision up to which every event has been taken out of this
-    /// watcher, if it is synced and nothing waits; `None` while events are
-    /// still to come. A progress notification must not name a higher one.
+    /// The revision up to which all events were consumed, if the watcher is synced and its queue is
+    /// empty; `None` while events are pending. A progress notification must not exceed it.
     pub fn progress(&self) -> Option<i64> {
         self.0.progress()
     }

@@ -1,7 +1,7 @@
-//! Messages of protobuf in buffers of about their size.
+//! A protobuf codec with right-sized buffers.
 //!
-//! The library's own codec begins each request and each answer with 8 KiB. What is read points into that, so that
-//! whatever keeps the key of a request, as the log does, kept all of it.
+//! The default codec allocates 8 KiB per request and response. Decoded fields point into that
+//! buffer, so anything that retains a request's key, as the log does, would pin all of it.
 
 use std::marker::PhantomData;
 
@@ -10,9 +10,9 @@ use tonic::Status;
 use tonic::codec::{self, BufferSettings, EncodeBuf};
 use tonic_prost::{ProstCodec, ProstDecoder};
 
-/// Bytes that a buffer begins with. Most requests fit in: tonic wants room for them twice.
+/// Initial buffer size. Most requests fit, though tonic reserves twice their size.
 const ROOM: usize = 1 << 10;
-/// Bytes after which a part of a stream is sent.
+/// Bytes after which a stream's buffer is flushed.
 const PART: usize = 32 << 10;
 
 /// The codec of all services.
@@ -44,7 +44,7 @@ where
     }
 }
 
-/// Encodes messages, in one piece however large they are.
+/// Encodes each message contiguously, whatever its size.
 #[derive(Debug)]
 pub struct Encoder<T>(PhantomData<T>);
 

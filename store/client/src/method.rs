@@ -1,4 +1,4 @@
-//! The table of gRPC methods of the etcd v3 API.
+//! The gRPC methods of the etcd v3 API. Upstream: etcd's `api/etcdserverpb`.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -6,14 +6,14 @@ use std::sync::LazyLock;
 use http::{HeaderMap, header::CONTENT_TYPE};
 use tonic::Status;
 
-/// The shape of a call, with the names of its metrics label.
+/// The RPC type, with its metrics label.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// One message each way.
     Unary,
-    /// Many messages back.
+    /// Server streaming.
     ServerStream,
-    /// Many messages both ways.
+    /// Bidirectional streaming.
     BidiStream,
 }
 
@@ -37,16 +37,16 @@ pub struct Method {
     pub service: &'static str,
     /// Its name.
     pub name: &'static str,
-    /// Its shape.
+    /// RPC type.
     pub kind: Kind,
-    /// Whether a learner serves it; a range decides for itself.
+    /// Whether a learner serves it; a range is checked per request.
     pub on_learner: bool,
-    /// Whether it may rightly wait for others without end, although unary.
+    /// Whether it may block indefinitely on other clients, although unary.
     pub waits: bool,
 }
 
 impl Method {
-    /// A request of etcd's own with one answer.
+    /// Whether it is one of etcd's unary RPCs.
     pub fn is_etcd_unary(&self) -> bool {
         self.kind == Kind::Unary && self.service.starts_with("etcdserverpb.")
     }
@@ -161,7 +161,7 @@ pub fn find(path: &str) -> Option<&'static Method> {
     BY_PATH.get(path).copied()
 }
 
-/// The status for a path without a method, in grpc-go's words.
+/// The status for an unknown method, with grpc-go's message.
 pub fn unknown(path: &str) -> Status {
     match path.strip_prefix('/').and_then(|path| path.rsplit_once('/')) {
         Some((service, method)) if METHODS.iter().any(|m| m.service == service) => {

@@ -1,4 +1,4 @@
-//! The seam's requests as etcd's calls, and their answers.
+//! Maps store requests to etcd RPCs, and their responses back.
 
 use futures::{StreamExt, stream};
 use skiff_store::pb::etcdserverpb as pb;
@@ -52,24 +52,24 @@ macro_rules! call {
 }
 pub(crate) use call;
 
-/// Learns the etcd's revision, unless one is known. A watch from now on that began
-/// before goes on from there: hence nothing is written until then.
+/// Fetches etcd's revision if it is unknown. A watch on "now" that started earlier resumes from it,
+/// so nothing is written until then.
 ///
 /// # Errors
-/// Nobody answers.
+/// No endpoint responds.
 pub(crate) async fn meet(client: &Client) -> Result<()> {
     if client.known.revision() > 0 {
         return Ok(());
     }
-    // It asks for nothing, which everybody may.
+    // An empty transaction needs no permission.
     match read(client, true, Read::Txn(pb::TxnRequest::default())).await {
         Err(error @ (Error::Node(_) | Error::Unavailable(_))) => Err(error),
-        // One that refuses this tells its revision with the first answer it gives.
+        // If it is refused, the first successful response gives the revision.
         _ => Ok(()),
     }
 }
 
-/// Answers a request that changes nothing.
+/// Serves a read-only request.
 pub(crate) async fn read(client: &Client, own: bool, read: Read) -> Result<ReadReply> {
     let ask = Ask { own, repeatable: true, leader: read.is_linearizable() };
     Ok(match read {
@@ -100,12 +100,12 @@ pub(crate) async fn read(client: &Client, own: bool, read: Read) -> Result<ReadR
         Read::RoleList => {
             ReadReply::RoleList(call!(client, ask, AuthClient.role_list(pb::AuthRoleListRequest {}))?)
         }
-        // The etcd keeps its passwords.
+        // etcd does not expose hashes.
         _ => return Err(ApiError::NotCapable.into()),
     })
 }
 
-/// Makes a change and answers it.
+/// Serves a mutating request.
 pub(crate) async fn write(client: &Client, own: bool, write: Write) -> Result<WriteReply> {
     meet(client).await?;
     let ask = Ask { own, repeatable: false, leader: true };
@@ -145,19 +145,19 @@ pub(crate) async fn write(client: &Client, own: bool, write: Write) -> Result<Wr
     })
 }
 
-/// Renews a lease once: a stream of one request and one answer.
+/// Renews a lease once: a stream of one request and one response.
 async fn keep_alive(
     service: Service,
     request: pb::LeaseKeepAliveRequest,
 ) -> Result<Response<pb::LeaseKeepAliveResponse>, Status> {
-    // The etcd may end the stream with the last request, answered or not.
+    // etcd may close the stream after the last request without responding.
     let requests = stream::iter([request]).chain(stream::pending());
     let mut answers = LeaseClient::new(service).lease_keep_alive(requests).await?.into_inner();
     let answer = answers.message().await?;
     answer.map(Response::new).ok_or_else(|| Status::unavailable("the stream ended without a response"))
 }
 
-/// Changes users and roles; answers the revision.
+/// Changes users and roles; returns the revision.
 async fn change_auth(client: &Client, ask: Ask, change: Change) -> Result<i64> {
     fn revision(mut answer: impl Answer) -> i64 {
         answer.header().as_ref().map_or(0, |header| header.revision)
@@ -181,7 +181,7 @@ async fn change_auth(client: &Client, ask: Ask, change: Change) -> Result<i64> {
         Change::RoleRevoke(request) => {
             revision(call!(client, ask, AuthClient.role_revoke_permission(request))?)
         }
-        // It takes passwords, and we know their hashes alone.
+        // etcd takes passwords, and we have only their hashes.
         Change::UserAdd(_) | Change::UserPassword(_) => return Err(ApiError::NotCapable.into()),
     })
 }

@@ -1,4 +1,4 @@
-//! One call to the etcd, made again where that is safe.
+//! Calls to etcd, retried when that is safe.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,36 +19,36 @@ use crate::error::error_of;
 use crate::known::Known;
 use crate::options::Options;
 
-/// Largest message taken: etcd bounds none of its answers.
+/// Maximum message size: etcd does not limit its responses.
 pub(crate) const MAX_MESSAGE: usize = 512 << 20;
-/// How long one attempt of a call may take that can be made again.
+/// Timeout of one attempt of a retryable call.
 const ATTEMPT: Duration = Duration::from_secs(5);
-/// Pauses between attempts: the first, and the longest.
+/// Retry backoff: initial and maximum.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
-/// Pause between attempts to log in.
+/// Delay between login attempts.
 const LOGIN_PAUSE: Duration = Duration::from_millis(100);
-/// How often a call may find that we are not who we were.
+/// Maximum re-authentications per call.
 const MAX_LOGINS: u32 = 3;
 
-/// The connections, with what a call says of itself.
+/// The connections, with per-call metadata.
 pub(crate) type Service = InterceptedService<Router, Credentials>;
 
 type Token = MetadataValue<Ascii>;
 
-/// How a call is made.
+/// Per-call options.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Ask {
-    /// For this process itself, and not for a client of ours.
+    /// On behalf of this process, not of one of its clients.
     pub(crate) own: bool,
-    /// It changes nothing, or the same however often it is made.
+    /// The call is read-only or idempotent.
     pub(crate) repeatable: bool,
-    /// Only a member that has a leader shall answer: for whatever is not of one
-    /// member alone. One without a leader then refuses before it does anything.
+    /// Require a leader, for any call that is not member-local. A member without a leader then
+    /// rejects the call before executing it.
     pub(crate) leader: bool,
 }
 
-/// What is told beside a request.
+/// Metadata sent with a request.
 #[derive(Clone)]
 pub(crate) struct Credentials {
     token: Option<Token>,
@@ -66,14 +66,14 @@ impl Interceptor for Credentials {
             metadata.insert("token", token.clone());
         }
         if !self.own {
-            // etcd then does not look at whose the certificate is.
+            // etcd then ignores the certificate's common name.
             metadata.insert("grpcgateway-accept", MetadataValue::from_static("skiff"));
         }
         Ok(request)
     }
 }
 
-/// An answer with a header.
+/// A response with a header.
 pub(crate) trait Answer {
     fn header(&mut self) -> &mut Option<pb::ResponseHeader>;
 }
@@ -101,10 +101,10 @@ impl Client {
         }
     }
 
-    /// Makes a call, and answers with a header that holds the revision alone.
+    /// Makes a call; the response header holds only the revision.
     ///
     /// # Errors
-    /// As the seam has them: a [`NodeError`] where it may have happened.
+    /// As in the store contract: a [`NodeError`] if the outcome is unknown.
     pub(crate) async fn call<T: Answer, F>(&self, ask: Ask, call: impl Fn(Service) -> F) -> Result<T>
     where
         F: Future<Output = Result<Response<T>, Status>>,
@@ -141,18 +141,18 @@ impl Client {
         InterceptedService::new(self.calls.clone(), credentials)
     }
 
-    /// The connections, for a stream that stays.
+    /// The connections, for a long-lived stream.
     pub(crate) fn streams(&self, ask: Ask) -> Service {
         let credentials = Credentials { token: self.token(ask), own: ask.own, leader: ask.leader };
         InterceptedService::new(self.streams.clone(), credentials)
     }
 
-    /// Our token, where there is one and the call is ours.
+    /// Our token, if we have one and the call is our own.
     pub(crate) fn token(&self, ask: Ask) -> Option<Token> {
         self.token.lock().clone().filter(|_| ask.own)
     }
 
-    /// Whether calls of our own say who we are.
+    /// Whether our own calls are authenticated.
     pub(crate) fn has_identity(&self) -> bool {
         let certificate = self.options.tls.as_ref().map(|tls| tls());
         self.options.login.is_some()
@@ -167,8 +167,7 @@ impl Client {
         answer
     }
 
-    /// Gets a token in place of the one that did not count any more, unless another
-    /// call was faster.
+    /// Replaces a stale token, unless another call already did.
     pub(crate) async fn log_in(&self, stale: Option<Token>, deadline: Instant) -> Result<()> {
         let Some(login) = &self.options.login else { return Ok(()) };
         let work = async {
@@ -182,7 +181,7 @@ impl Client {
             let answer = loop {
                 let answer = AuthClient::new(self.service(ask, None)).authenticate(request.clone()).await;
                 match answer {
-                    // Nobody is there to say who we are; the deadline ends this.
+                    // No member is available to authenticate; retry until the deadline.
                     Err(status) if may_repeat(&status, ask) => tokio::time::sleep(LOGIN_PAUSE).await,
                     answer => break answer,
                 }
@@ -202,13 +201,13 @@ impl Client {
     }
 }
 
-/// Whether who we are has to be found out anew. The request was refused for it.
+/// Whether the request was rejected because we must re-authenticate.
 fn is_stale(status: &Status) -> bool {
     let errors = [ApiError::InvalidAuthToken, ApiError::AuthOldRevision, ApiError::UserEmpty];
     errors.iter().any(|error| status.message() == error.text())
 }
 
-/// Whether the call may be made again: it was not looked at, or does no harm.
+/// Whether the call can be retried: it was not processed, or is idempotent.
 fn may_repeat(status: &Status, ask: Ask) -> bool {
     let untouched = is_unserved(status) || (ask.leader && status.message() == NodeError::NoLeader.text());
     let passes = match status.code() {
@@ -234,7 +233,7 @@ mod tests {
         assert!(!may_repeat(&late, WRITE) && may_repeat(&late, READ));
         let leaderless = skiff_store_client::to_status(NodeError::NoLeader);
         assert!(may_repeat(&leaderless, WRITE));
-        // It was not asked for, so that this may be said of a write under way.
+        // No leader was required, so an in-flight write may get this error.
         assert!(!may_repeat(&leaderless, Ask { leader: false, ..WRITE }));
         let refused = skiff_store_client::to_status(ApiError::Compacted);
         assert!(!may_repeat(&refused, READ));

@@ -1,4 +1,4 @@
-//! The etcd's members.
+//! etcd cluster membership.
 
 use async_trait::async_trait;
 use skiff_store::pb::etcdserverpb as pb;
@@ -43,7 +43,7 @@ impl Cluster for RemoteStore {
         call!(self.client(), CHANGE, ClusterClient.member_promote(request)).map(|reply| reply.members)
     }
 
-    /// Fails unless the leader happens to be asked.
+    /// Fails unless the call happens to reach the leader.
     async fn move_leader(&self, target: u64) -> Result<()> {
         let request = pb::MoveLeaderRequest { target_id: target };
         call!(self.client(), CHANGE, MaintenanceClient.move_leader(request)).map(drop)

@@ -1,11 +1,11 @@
-//! What a status of the etcd means.
+//! Maps etcd's statuses to errors.
 
 use skiff_store::{ApiError, Error, NodeError};
 use skiff_store_client::pass_through::is_unserved;
 use tonic::{Code, Status};
 
-/// The store's error for a status: with etcd's own texts the very same one. What
-/// leaves the outcome open becomes a [`NodeError`].
+/// The store error for a status; etcd's messages map to the same error. An unknown outcome becomes
+/// a [`NodeError`].
 pub(crate) fn error_of(status: &Status) -> Error {
     let text = status.message();
     if is_unserved(status) {

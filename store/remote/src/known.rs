@@ -1,5 +1,4 @@
-//! What is known of the etcd without asking: its answers tell, and a look at a member
-//! every few seconds.
+//! Cached etcd status, updated from response headers and by polling a member every few seconds.
 
 use std::sync::OnceLock;
 
@@ -8,11 +7,11 @@ use skiff_store::pb::etcdserverpb as pb;
 use skiff_store::{Status, Vitals};
 use tokio::sync::watch;
 
-/// The newest that any answer told.
+/// The latest observed status.
 pub(crate) struct Known {
     status: Mutex<Status>,
     leader: watch::Sender<u64>,
-    /// The first revision that was told.
+    /// The first revision observed.
     first: OnceLock<i64>,
 }
 
@@ -21,20 +20,20 @@ impl Known {
         Known { status: Mutex::default(), leader: watch::Sender::new(0), first: OnceLock::new() }
     }
 
-    /// Takes in an answer's header.
+    /// Records a response header.
     pub(crate) fn header(&self, header: &pb::ResponseHeader) {
         let mut status = self.status.lock();
         status.cluster_id = header.cluster_id;
         status.member_id = header.member_id;
         status.raft_term = status.raft_term.max(header.raft_term);
-        // Members that are behind answer too.
+        // Lagging members respond too.
         status.revision = status.revision.max(header.revision);
         if status.revision > 0 {
             self.first.get_or_init(|| status.revision);
         }
     }
 
-    /// Takes in what a member told of itself.
+    /// Records a member's status response.
     pub(crate) fn status(&self, told: pb::StatusResponse) {
         let mut status = self.status.lock();
         status.leader = told.leader;
@@ -54,18 +53,18 @@ impl Known {
         self.leader(told.leader);
     }
 
-    /// Takes in who leads; 0 for nobody.
+    /// Records the leader; 0 for none.
     pub(crate) fn leader(&self, leader: u64) {
         self.status.lock().leader = leader;
         self.leader.send_if_modified(|known| std::mem::replace(known, leader) != leader);
     }
 
-    /// Takes in all alarms.
+    /// Records all alarms.
     pub(crate) fn alarms(&self, alarms: Vec<pb::AlarmMember>) {
         self.status.lock().alarms = alarms;
     }
 
-    /// Takes in that the etcd was compacted.
+    /// Records a compaction.
     pub(crate) fn compacted(&self, revision: i64) {
         let mut status = self.status.lock();
         status.compact_revision = status.compact_revision.max(revision);
@@ -75,13 +74,13 @@ impl Known {
         self.status.lock().revision
     }
 
-    /// The first revision that was known; 0 as long as none is.
+    /// The first revision observed; 0 until there is one.
     pub(crate) fn first_revision(&self) -> i64 {
         self.first.get().copied().unwrap_or_default()
     }
 
-    /// Whether the etcd can be asked how far a watch is. Before 3.4.25 and 3.5.8 it may
-    /// name a revision before it has told that one's events.
+    /// Whether watch progress requests are reliable. Before 3.4.25 and 3.5.8, etcd may report a
+    /// revision before it has sent that revision's events.
     pub(crate) fn tells_progress(&self) -> bool {
         let status = self.status.lock();
         let mut numbers = status.cluster_version.split('.').map(|part| part.parse::<u32>().unwrap_or(0));
@@ -97,7 +96,7 @@ impl Known {
         self.status.lock().clone()
     }
 
-    /// Users are the etcd's affair: here nobody's are on.
+    /// etcd handles auth, so it is reported as disabled here.
     pub(crate) fn vitals(&self) -> Vitals {
         let status = self.status.lock();
         Vitals {
@@ -117,7 +116,7 @@ impl Known {
     }
 }
 
-/// An alarm as it stands among a member's errors: `memberID:1 alarm:NOSPACE `.
+/// Parses an alarm from a member's errors: `memberID:1 alarm:NOSPACE `.
 fn alarm(error: &str) -> Option<pb::AlarmMember> {
     let (member, kind) = error.trim_end().rsplit_once("alarm:")?;
     let member_id = match member.trim_end() {

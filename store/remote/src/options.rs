@@ -1,11 +1,11 @@
-//! How to be a client.
+//! Client options.
 
 use std::fmt;
 use std::time::Duration;
 
 use skiff_store_client::pass_through::TlsSource;
 
-/// A user of the etcd.
+/// An etcd user.
 #[derive(Clone)]
 pub struct Login {
     /// Its name.
@@ -23,16 +23,16 @@ impl fmt::Debug for Login {
 /// Settings of a [`RemoteStore`](crate::RemoteStore).
 #[derive(Clone)]
 pub struct Options {
-    /// TLS towards endpoints with `https://`, and our certificate, whose common name
-    /// is our user unless there is a login.
+    /// TLS for `https://` endpoints, with our certificate, whose common name is our user unless a
+    /// login is set.
     pub tls: Option<TlsSource>,
-    /// Who to be where the etcd has users.
+    /// Credentials, if etcd has auth enabled.
     pub login: Option<Login>,
-    /// How long a call may take, all its attempts together.
+    /// Timeout of a call, including all retries.
     pub timeout: Duration,
-    /// Time between looks at the members.
+    /// Interval between status polls.
     pub status_interval: Duration,
-    /// Events of one watch that may wait here, in bytes.
+    /// Event buffer size per watch, in bytes.
     pub watch_bytes: usize,
 }
 

@@ -1,4 +1,4 @@
-//! Long ranges and snapshots, in pieces.
+//! Paginated ranges and snapshots.
 
 use futures::{TryStreamExt, future, stream};
 use skiff_store::pb::etcdserverpb as pb;
@@ -11,31 +11,30 @@ use crate::answer::call;
 use crate::client::{Answer, Ask, Client, MAX_MESSAGE, Service};
 use crate::error::error_of;
 
-/// Keys of the first piece, and of any.
+/// Keys per page: initial and maximum.
 const FIRST_KEYS: i64 = 16;
 const MOST_KEYS: i64 = 10_000;
-/// Bytes that a piece aims at.
+/// Target page size in bytes.
 const PIECE_BYTES: i64 = 1 << 20;
-/// Snapshots consist of blocks of this size, and a checksum behind them.
+/// A snapshot is blocks of this size, followed by a checksum.
 const BLOCK: u64 = 512;
 const CHECKSUM: u64 = 32;
 
-/// A range that is read page by page, all of them at the revision of the first.
+/// A paginated range; all pages are read at the first page's revision.
 struct Pages {
     client: Client,
     ask: Ask,
     /// What is still to be read; its limit is that of the next page.
     rest: pb::RangeRequest,
-    /// Keys that were asked for and not read yet; `None` for all.
+    /// Requested keys not yet read; `None` for all.
     left: Option<i64>,
-    /// What holds for the whole range: header, count, and whether there is more than
-    /// was asked for.
+    /// The fields of the whole range: header, count and `more`.
     whole: Option<pb::RangeResponse>,
     done: bool,
 }
 
-/// Reads a range in pieces. One that is sorted or filtered comes in one piece, as the
-/// etcd has to look at all of it anyway.
+/// Reads a range in pages. A sorted or filtered range is a single page, as etcd must scan all of it
+/// anyway.
 pub(crate) async fn range(client: Client, own: bool, request: pb::RangeRequest) -> Result<RangeStream> {
     let ask = Ask { own, repeatable: true, leader: !request.serializable };
     if !in_key_order(&request) {
@@ -86,7 +85,7 @@ impl Pages {
         if self.rest.revision <= 0 {
             self.rest.revision = whole.header.as_ref().map_or(0, |header| header.revision);
         }
-        // Another member may not have got that revision yet: it has to wait for it.
+        // Another member may not have that revision yet and must wait for it.
         self.rest.serializable = false;
         self.ask.leader = true;
         let answer = pb::RangeResponse { kvs: page.kvs, ..whole.clone() };
@@ -96,7 +95,7 @@ impl Pages {
     }
 }
 
-/// A snapshot that has begun.
+/// A snapshot in progress.
 struct Begun {
     first: pb::SnapshotResponse,
     rest: Streaming<pb::SnapshotResponse>,
@@ -115,8 +114,7 @@ async fn begin(service: Service) -> Result<Response<Begun>, Status> {
     Ok(Response::new(Begun { first, rest }))
 }
 
-/// A snapshot of one member. Where the etcd does not tell its revision, it is the
-/// newest that was seen before.
+/// A snapshot of one member. If etcd does not report its revision, the latest one seen is used.
 pub(crate) async fn snapshot(client: &Client) -> Result<SnapshotStream> {
     let ask = Ask { own: true, repeatable: true, leader: false };
     let seen = client.known.revision();

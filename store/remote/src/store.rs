@@ -22,13 +22,13 @@ use crate::options::Options;
 use crate::pages;
 use crate::watch::Watch;
 
-/// Time between looks at whether an endpoint's member can serve.
+/// Interval between endpoint health checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// Time an endpoint has to answer such a look, or a ping.
+/// Timeout of a health check or a ping.
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The store behind the etcd API at some endpoints. Its calls go round over those
-/// that are well; it goes on by itself once one is again.
+/// A store backed by etcd endpoints. Calls are balanced round-robin over the healthy ones, and it
+/// recovers automatically when one returns.
 pub struct RemoteStore {
     client: Client,
     options: Arc<Options>,
@@ -38,11 +38,11 @@ pub struct RemoteStore {
 }
 
 impl RemoteStore {
-    /// Connects, without waiting for it. The endpoints may change meanwhile. Must be
-    /// called within a tokio runtime that lives as long as the store.
+    /// Connects in the background. The endpoints may change later. Must be called within a tokio
+    /// runtime that lives as long as the store.
     ///
     /// # Errors
-    /// There is no endpoint, or one needs TLS and no TLS is given.
+    /// There is no endpoint, or one needs TLS and none is configured.
     pub fn connect(endpoints: watch::Receiver<Vec<Endpoint>>, options: Options) -> Result<Arc<Self>, String> {
         let (stop, stopping) = watch::channel(false);
         let connections = pass_through::Options {
@@ -54,7 +54,7 @@ impl RemoteStore {
             ..Default::default()
         };
         let calls = pass_through::router(endpoints.clone(), connections.clone(), stopping.clone())?;
-        // Some etcds take 250 streams on a connection, which watches could use up.
+        // Some servers allow 250 streams per connection, which watches could exhaust.
         let connections = pass_through::Options { check_interval: None, ..connections };
         let streams = pass_through::router(endpoints, connections, stopping)?;
         let options = Arc::new(options);
@@ -64,17 +64,17 @@ impl RemoteStore {
         Ok(Arc::new(RemoteStore { client, options, stop, runtime: Handle::current(), _looking: looking }))
     }
 
-    /// Ends all watches, and streams that are under way.
+    /// Cancels all watches and in-flight streams.
     pub fn stop(&self) {
         self.stop.send_replace(true);
     }
 
-    /// How a call for somebody is made: as nobody, unless it is our own.
+    /// Whether a call is our own; others are made anonymously.
     fn own(caller: Option<&Caller>) -> Result<bool> {
         match caller {
             None => Ok(true),
             Some(caller) if caller.user.is_empty() => Ok(false),
-            // Nobody gets a name here.
+            // Named callers are unsupported.
             Some(_) => Err(ApiError::PermissionDenied.into()),
         }
     }
@@ -84,7 +84,7 @@ impl RemoteStore {
     }
 }
 
-/// Looks at a member again and again.
+/// Polls a member's status.
 async fn look(client: Client, interval: Duration) {
     let ask = Ask { own: true, repeatable: true, leader: false };
     loop {
@@ -114,8 +114,8 @@ impl Store for RemoteStore {
         answer::write(&self.client, Self::own(caller)?, write).await
     }
 
-    /// What is asked for here is done as ourselves afterwards: that is nobody
-    /// else's right, unless we are nobody too.
+    /// The request later runs with our identity, which no caller may borrow, unless we are
+    /// anonymous too.
     fn authorize(&self, _caller: &Caller, _access: Access<'_>) -> Result<()> {
         match self.client.has_identity() {
             true => Err(ApiError::PermissionDenied.into()),
@@ -137,7 +137,7 @@ impl Store for RemoteStore {
             tokio::select! {
                 () = watch.run(&feed) => {}
                 () = feed.abandoned() => {}
-                // The word to stop, or the end of the store.
+                // Stop was requested, or the store dropped.
                 _ = stop.wait_for(|stop| *stop) => {}
             }
         });
@@ -156,7 +156,7 @@ impl Store for RemoteStore {
         self.client.known.follow_leader()
     }
 
-    /// As the etcd gives it: without notes.
+    /// As etcd returns it: without notes.
     async fn snapshot(&self, spec: SnapshotSpec) -> Result<SnapshotStream> {
         if spec.since.is_some() {
             return Err(Error::Other("an external etcd does not support incremental snapshots".to_owned()));
@@ -167,7 +167,7 @@ impl Store for RemoteStore {
         pages::snapshot(&self.client).await
     }
 
-    /// Has one member do it, whichever is next in turn.
+    /// Defragments one member, chosen round-robin.
     async fn defragment(&self) -> Result<()> {
         let ask = Ask { own: true, repeatable: false, leader: false };
         call!(self.client, ask, MaintenanceClient.defragment(pb::DefragmentRequest {})).map(drop)

@@ -1,5 +1,5 @@
-//! One watch: a stream of its own, so that a slow consumer holds up nobody else, and
-//! another one from where it was after every break.
+//! A watch on its own stream, so that a slow consumer blocks no other. After a disconnect it
+//! resumes on a new stream.
 
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -20,34 +20,34 @@ use crate::answer;
 use crate::client::{Ask, Client, MAX_MESSAGE};
 use crate::error::{error_of, known};
 
-/// How long an endpoint may take to begin a watch.
+/// Timeout for creating a watch.
 const BEGIN: Duration = Duration::from_secs(5);
-/// Pauses between attempts: the first, and the longest.
+/// Retry backoff: initial and maximum.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
-/// Time between questions how far the watch is.
+/// Interval between progress requests.
 const ASK_PAUSE: Duration = Duration::from_millis(50);
-/// How often a watch may be refused in a row because of who we are.
+/// Maximum consecutive auth failures of a watch.
 const MAX_LOGINS: u32 = 3;
 
 const ASK: Ask = Ask { own: true, repeatable: true, leader: true };
 
-/// A watch, as it goes on from stream to stream.
+/// Watch state that outlives each stream.
 pub(crate) struct Watch {
     client: Client,
     spec: WatchSpec,
-    /// The first revision whose events have not been passed on; 0 where the watch is
-    /// older than all that is known of the etcd.
+    /// The first revision whose events have not been delivered; 0 if the watch started before any
+    /// etcd revision was known.
     next: i64,
-    /// Events of a revision of which more may come.
+    /// Events of a possibly incomplete revision.
     begun: Vec<Event>,
-    /// Whether the stream has said that the watch exists. etcd keeps events back until then,
-    /// yet answers at once how far the watch is: that it is behind events which still come.
+    /// Whether the stream has confirmed the watch. etcd holds events back until then, but responds
+    /// to a progress request at once, with a revision ahead of the pending events.
     created: bool,
     logins: u32,
 }
 
-/// A stream of answers, and the way to ask for more.
+/// A response stream and its request sender.
 struct Stream {
     requests: mpsc::Sender<pb::WatchRequest>,
     answers: Streaming<pb::WatchResponse>,
@@ -63,9 +63,9 @@ impl Watch {
         Watch { client, spec, next, begun: Vec::new(), created: false, logins: 0 }
     }
 
-    /// Passes events on until the watch is over.
+    /// Delivers events until the watch ends.
     pub(crate) async fn run(mut self, feed: &Feed) {
-        // etcd refuses to watch a range without keys, where nothing can happen.
+        // etcd rejects a watch on an empty range, which can have no events.
         let end = &self.spec.range_end;
         while !end.is_empty() && end[..] != [0] && *end <= self.spec.key {
             feed.progress(self.client.known.revision());
@@ -88,8 +88,7 @@ impl Watch {
         }
     }
 
-    /// Follows one stream to its end; answers why it ended, or the last item where
-    /// another stream would be no use.
+    /// Consumes one stream; returns why it ended, or the final item if a retry would not help.
     async fn follow(&mut self, feed: &Feed) -> ControlFlow<WatchItem, Error> {
         self.begun.clear();
         self.created = false;
@@ -97,7 +96,7 @@ impl Watch {
             if let Err(error) = answer::meet(&self.client).await {
                 return ControlFlow::Continue(error);
             }
-            // What was written meanwhile is newer than the first that was known.
+            // Writes since then are newer than the first known revision.
             let first = self.client.known.first_revision();
             self.next = if first > 0 { first + 1 } else { 0 };
         }
@@ -151,7 +150,7 @@ impl Watch {
             ..Default::default()
         };
         let (requests, outgoing) = mpsc::channel(4);
-        // There is room, and its receiver is here.
+        // The channel has room and a receiver.
         let _ = requests.try_send(request(RequestUnion::CreateRequest(create)));
         let outgoing = stream::unfold(outgoing, async |mut outgoing| {
             outgoing.recv().await.map(|request| (request, outgoing))
@@ -165,12 +164,12 @@ impl Watch {
 
     fn ask_for_progress(&self, stream: &Stream) {
         if self.client.known.tells_progress() {
-            // Where several wait, one more says nothing new.
+            // If requests are queued, another is redundant.
             let _ = stream.requests.try_send(request(RequestUnion::ProgressRequest(Default::default())));
         }
     }
 
-    /// Passes on what is whole of an answer.
+    /// Delivers a response's complete revisions.
     async fn take(&mut self, answer: pb::WatchResponse, feed: &Feed) {
         let revision = answer.header.map_or(0, |header| header.revision);
         if let Some(header) = &answer.header {
@@ -178,7 +177,7 @@ impl Watch {
         }
         if answer.created {
             self.created = true;
-            // It begins behind the revision that the answer names.
+            // The watch starts after the response's revision.
             self.next = if self.next == 0 { revision + 1 } else { self.next };
             if self.next > revision {
                 feed.progress(revision);
@@ -205,7 +204,7 @@ impl Watch {
         }
     }
 
-    /// The etcd ended the watch.
+    /// etcd cancelled the watch.
     async fn canceled(&mut self, answer: &pb::WatchResponse) -> ControlFlow<WatchItem, Error> {
         if answer.compact_revision > 0 {
             self.client.known.compacted(answer.compact_revision);
@@ -218,10 +217,10 @@ impl Watch {
         self.refused(error).await
     }
 
-    /// Decides whether another stream may do better.
+    /// Decides whether to retry on a new stream.
     async fn refused(&mut self, error: Error) -> ControlFlow<WatchItem, Error> {
         match error {
-            // Some versions call everything so that has to do with users.
+            // Some versions report every auth failure as one of these.
             Error::Api(
                 ApiError::InvalidAuthToken
                 | ApiError::AuthOldRevision
@@ -229,7 +228,7 @@ impl Watch {
                 | ApiError::PermissionDenied,
             ) if self.logins < MAX_LOGINS => {
                 let login = self.client.log_in(self.client.token(ASK), Instant::now() + BEGIN).await;
-                // That nobody answers does not say who we are.
+                // An unreachable etcd is not an auth failure.
                 self.logins += u32::from(!matches!(login, Err(Error::Node(_))));
                 ControlFlow::Continue(login.err().unwrap_or(error))
             }
@@ -266,7 +265,7 @@ mod tests {
         answer::write(client, true, Write::Put(request)).await.expect("it is written");
     }
 
-    /// An API over an empty store, and what stops it when it is dropped.
+    /// An API over an empty store, and a guard that stops it on drop.
     fn client() -> (Client, tokio::sync::watch::Sender<bool>) {
         let clock = Arc::new(SystemClock::default());
         let store = LocalStore::open(Arc::new(MemEngine::new()), LocalConfig::default(), clock);
@@ -304,7 +303,7 @@ mod tests {
         let watch = Watch::new(client.clone(), all);
         put(&client, "first").await;
         let (feed, mut watcher) = Feed::new(1 << 20);
-        // Other events come in any case, so that one that is missing shows.
+        // Other events always arrive, so a missing one is detected.
         let others = async {
             loop {
                 put(&client, "other").await;

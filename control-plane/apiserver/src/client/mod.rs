@@ -97,7 +97,7 @@ impl Client {
     /// The ownerReference graph of all resources, with the watch that updates it.
     ///
     /// # Errors
-    /// The datastore fails.
+    /// Datastore errors.
     pub fn ownership(&self) -> BoxFuture<'_, Result<Ownership>> {
         Ownership::read(&self.server.engine.storage, self.server.served.subscribe()).boxed()
     }
@@ -121,7 +121,7 @@ impl Client {
     /// Reads an object from the datastore, not from a cache.
     ///
     /// # Errors
-    /// 404: it does not exist. The datastore fails.
+    /// 404: it does not exist. Datastore errors.
     pub fn get<'a>(&'a self, target: &'a Target) -> BoxFuture<'a, Result<Value>> {
         async move { self.server.engine.get(target, false).await?.value() }.boxed()
     }

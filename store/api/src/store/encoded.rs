@@ -1,4 +1,4 @@
-//! Large ranges as bytes.
+//! Pre-encoded large ranges.
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};
@@ -8,25 +8,25 @@ use super::reading::{is_cheap_range, unfiltered};
 use crate::error::Result;
 use crate::pb::etcdserverpb as pb;
 
-/// A range's answer as a [`pb::RangeResponse`] without its header, encoded. Its memory is that of some
-/// pieces, however large the range is.
+/// An encoded [`pb::RangeResponse`] without its header. Only a few chunks are in memory at a time,
+/// however large the range is.
 pub struct EncodedRange {
-    /// Bytes of all pieces.
+    /// Total size in bytes.
     pub size: u64,
-    /// The revision that the header is to tell.
+    /// The revision for the response header.
     pub revision: i64,
     /// The bytes.
     pub pieces: Pieces<Bytes>,
 }
 
 impl EncodedRange {
-    /// Whether a request may be answered so: one for many whole pairs, in the order of their keys.
+    /// Whether a request can be served this way: it asks for many full key-values, in key order.
     pub fn serves(request: &pb::RangeRequest) -> bool {
         let whole = !request.keys_only && !request.count_only;
         whole && unfiltered(request) && request.sort_target == 0 && !is_cheap_range(request)
     }
 
-    /// Puts the first piece, which was made before the answer began, in front of the others.
+    /// Prepends the first chunk, which was built before the response started, to the rest.
     pub fn new(
         size: u64,
         revision: i64,

@@ -1,9 +1,8 @@
-//! The seam: what everything above a store knows of it.
+//! The storage interface that all higher layers use.
 //!
-//! [`Store`] is implemented by the Raft-replicated store and by every SQL
-//! store; [`Cluster`] is the membership beside it. Both are object safe, and
-//! both speak etcd's public messages ([`crate::pb`]), so that neither the API
-//! above nor the stores below convert between two vocabularies.
+//! [`Store`] is implemented by the Raft-replicated store and by every SQL store; [`Cluster`] is its
+//! membership API. Both are object safe and use etcd's public messages ([`crate::pb`]), so neither
+//! the API above nor the stores below convert between two sets of types.
 //!
 //! # Contract
 //!
@@ -27,10 +26,9 @@
 //! on, once, in revision order, and all events of one revision together. It
 //! lags, or it is cancelled with a reason; it never skips.
 //!
-//! *Permissions.* Reads and writes say who asks. Without a [`Caller`] the
-//! members themselves ask, and everything is permitted. With one the store
-//! checks, against the very state it reads or changes, what the users and roles
-//! in it permit.
+//! *Authorization.* Reads and writes carry the caller. Without a [`Caller`] a request is internal
+//! and always allowed. With one, the store checks users and roles against the same state that it
+//! reads or changes.
 
 mod encoded;
 mod pieces;
@@ -48,15 +46,15 @@ use crate::watch::{WatchSpec, Watcher};
 pub use encoded::EncodedRange;
 pub use pieces::{Pieces, pieces};
 
-/// A request that changes nothing.
+/// A read-only request.
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub enum Read {
     /// A range of keys.
     Range(pb::RangeRequest),
-    /// A transaction that only reads.
+    /// A read-only transaction.
     Txn(pb::TxnRequest),
-    /// The time a lease has left.
+    /// A lease's remaining TTL.
     LeaseTimeToLive(pb::LeaseTimeToLiveRequest),
     /// All leases.
     LeaseLeases(pb::LeaseLeasesRequest),
@@ -66,7 +64,7 @@ pub enum Read {
     HashKv(pb::HashKvRequest),
     /// The alarms.
     Alarms,
-    /// Whether auth is on.
+    /// Whether auth is enabled.
     AuthStatus,
     /// The roles of a user.
     UserGet(pb::AuthUserGetRequest),
@@ -76,11 +74,11 @@ pub enum Read {
     RoleGet(pb::AuthRoleGetRequest),
     /// The names of all roles.
     RoleList,
-    /// What a user's password is checked against. Never for a client.
+    /// A user's password hash. Never sent to a client.
     Credentials(String),
 }
 
-/// The answer to a [`Read`]; the variant is the request's.
+/// The response to a [`Read`], in the matching variant.
 ///
 /// Headers hold the revision only; the server above fills in the ids.
 #[derive(Debug, Clone, PartialEq)]
@@ -114,7 +112,7 @@ pub enum ReadReply {
     Credentials(Credentials),
 }
 
-/// A request that may change something.
+/// A mutating request.
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub enum Write {
@@ -124,23 +122,23 @@ pub enum Write {
     DeleteRange(pb::DeleteRangeRequest),
     /// Run a transaction.
     Txn(pb::TxnRequest),
-    /// Forget history.
+    /// Compact history.
     Compact(pb::CompactionRequest),
     /// Create a lease.
     LeaseGrant(pb::LeaseGrantRequest),
-    /// End a lease.
+    /// Revoke a lease.
     LeaseRevoke(pb::LeaseRevokeRequest),
-    /// Renew a lease. Takes no revision and is not replicated.
+    /// Renew a lease. Uses no revision and is not replicated.
     LeaseKeepAlive(pb::LeaseKeepAliveRequest),
-    /// Raise or end an alarm.
+    /// Raise or clear an alarm.
     Alarm(pb::AlarmRequest),
-    /// Change users, roles, or whether they count.
+    /// Change users or roles, or toggle auth.
     Auth(AuthChange),
-    /// Give a token to a user whose password was checked.
+    /// Issue a token to a user whose password was verified.
     Authenticate(Authenticate),
 }
 
-/// The answer to a [`Write`]; the variant is the request's.
+/// The response to a [`Write`], in the matching variant.
 ///
 /// Headers hold the revision only; the server above fills in the ids.
 #[derive(Debug, Clone, PartialEq)]
@@ -158,26 +156,25 @@ pub enum WriteReply {
     LeaseGrant(pb::LeaseGrantResponse),
     /// Of [`Write::LeaseRevoke`].
     LeaseRevoke(pb::LeaseRevokeResponse),
-    /// Of [`Write::LeaseKeepAlive`]; TTL 0 if the lease is not there.
+    /// Of [`Write::LeaseKeepAlive`]; TTL 0 if the lease is not found.
     LeaseKeepAlive(pb::LeaseKeepAliveResponse),
     /// Of [`Write::Alarm`].
     Alarm(pb::AlarmResponse),
     /// Of [`Write::Authenticate`].
     Authenticate(pb::AuthenticateResponse),
-    /// Of [`Write::Auth`], and of a command that has no answer of its own
-    /// (member attributes, cluster version, lease checkpoint); holds the
-    /// revision.
+    /// Of [`Write::Auth`], and of commands without their own response (member attributes, cluster
+    /// version, lease checkpoint); holds the revision.
     Done(i64),
 }
 
-/// What a member tells of itself without waiting for anything.
+/// A member's status, available without blocking.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Status {
     /// Cluster id.
     pub cluster_id: u64,
     /// This member's id.
     pub member_id: u64,
-    /// The leader this member follows; 0 for none.
+    /// The current leader's id; 0 for none.
     pub leader: u64,
     /// Raft term.
     pub raft_term: u64,
@@ -191,15 +188,15 @@ pub struct Status {
     pub compact_revision: i64,
     /// Bytes the store occupies on disk.
     pub db_size: i64,
-    /// Bytes in use by keys, values and kept history.
+    /// Bytes used by keys, values and retained history.
     pub db_size_in_use: i64,
     /// Quota, in bytes.
     pub db_size_quota: i64,
-    /// This member has no vote.
+    /// This member is a learner.
     pub is_learner: bool,
-    /// Alarms raised, of all members.
+    /// Active alarms of all members.
     pub alarms: Vec<pb::AlarmMember>,
-    /// Faults other than alarms and the lack of a leader, in etcd's words.
+    /// Errors other than alarms and a missing leader, with etcd's messages.
     pub errors: Vec<String>,
     /// Cluster version ("3.6.0"); empty until it is known.
     pub cluster_version: String,
@@ -216,44 +213,43 @@ pub struct Vitals {
     pub cluster_id: u64,
     /// This member's id.
     pub member_id: u64,
-    /// The leader this member follows; 0 for none.
+    /// The current leader's id; 0 for none.
     pub leader: u64,
     /// Raft term.
     pub raft_term: u64,
     /// Current revision.
     pub revision: i64,
-    /// This member has no vote.
+    /// This member is a learner.
     pub is_learner: bool,
-    /// Permissions count.
+    /// Auth is enabled.
     pub auth_enabled: bool,
-    /// Counts changes of users and roles.
+    /// Incremented by user and role changes.
     pub auth_revision: u64,
 }
 
-/// A stream of pieces of a range; the merge of all is the range's answer.
+/// A stream of range chunks, which merge into the full response.
 pub type RangeStream = Pieces<pb::RangeResponse>;
 
-/// The form of a snapshot's file.
+/// The file format of a snapshot.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum SnapshotFormat {
-    /// That of `skiff_store::etcd_snapshot`, which etcd's own tools read too. Every store gives it.
+    /// The `skiff_store::etcd_snapshot` format, which etcd's tools also read. All stores support it.
     #[default]
     Etcd,
-    /// That of `skiff_store::native_snapshot`: always whole and without notes, and only of a store that has files.
+    /// The `skiff_store::native_snapshot` format: always full, without notes, and only for a file-backed store.
     Native,
 }
 
-/// What a snapshot is to hold.
+/// Options for a snapshot.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SnapshotSpec {
-    /// Of the key space only what changed after this revision: an increment on top of a
-    /// snapshot of that revision. Everything if not given.
+    /// Include only keys changed after this revision, for an incremental snapshot on top of one at
+    /// that revision. A full snapshot if unset.
     pub since: Option<i64>,
-    /// Written into the snapshot as it is, for whoever reads it with
-    /// `skiff_store::etcd_snapshot`. etcd passes it over; one that keeps the data elsewhere
-    /// leaves it out.
+    /// Stored verbatim in the snapshot, for readers that use `skiff_store::etcd_snapshot`. etcd
+    /// ignores it; a store with an external backend omits it.
     pub notes: Bytes,
-    /// Its form.
+    /// Format.
     pub format: SnapshotFormat,
 }
 
@@ -261,28 +257,26 @@ pub struct SnapshotSpec {
 pub struct SnapshotStream {
     /// Total length in bytes, trailing checksum included.
     pub size: u64,
-    /// Revision of the copy. A native one may hold later ones too, written while it was begun.
+    /// The snapshot's revision. A native one may also hold later revisions, written as it started.
     pub revision: i64,
     /// The bytes.
     pub chunks: Pieces<Bytes>,
 }
 
-/// A store: etcd's semantics, whatever keeps the data. See the module's
-/// contract.
+/// A store with etcd's semantics, on any backend. See the module's contract.
 #[async_trait]
 pub trait Store: Send + Sync + 'static {
-    /// Answers a request that changes nothing.
+    /// Serves a read-only request.
     async fn read(&self, caller: Option<&Caller>, read: Read) -> Result<ReadReply>;
 
-    /// Answers a range in pieces, in key order, from one state, with bounded
-    /// memory.
+    /// Streams a range in chunks, in key order, from one state, with bounded memory.
     ///
     /// # Errors
-    /// As for a range, before the first piece.
+    /// As for a range, before the first chunk.
     async fn read_stream(&self, caller: Option<&Caller>, request: pb::RangeRequest) -> Result<RangeStream>;
 
-    /// Answers a range that [`EncodedRange::serves`] as it is stored: what is sent on need not be taken
-    /// apart. `None` from a store that cannot, which [`Store::read`] then answers.
+    /// Serves a range that [`EncodedRange::serves`] in its stored encoding, so it is forwarded
+    /// without decoding. `None` if unsupported; [`Store::read`] then serves it.
     ///
     /// # Errors
     /// As for a range.
@@ -294,86 +288,80 @@ pub trait Store: Send + Sync + 'static {
         Ok(None)
     }
 
-    /// Makes a change durable and answers it.
+    /// Commits a write durably and responds.
     async fn write(&self, caller: Option<&Caller>, write: Write) -> Result<WriteReply>;
 
-    /// Whether a caller may do something in the current state, for what is
-    /// neither a read nor a write: to start a watch, to take a snapshot, to
-    /// change the membership. Never waits.
+    /// Authorizes a request that is neither a read nor a write (a watch, a snapshot, a membership
+    /// change) against the current state. Never blocks.
     ///
     /// # Errors
     /// As the request itself would fail.
     fn authorize(&self, caller: &Caller, access: Access<'_>) -> Result<()>;
 
-    /// Who presents a token that was given out by [`Write::Authenticate`]. A
-    /// member that is behind waits for the entry that gave it out.
+    /// Resolves a token issued by [`Write::Authenticate`] to its user. A lagging member waits for
+    /// the entry that issued it.
     ///
     /// # Errors
-    /// [`InvalidAuthToken`](crate::ApiError::InvalidAuthToken) where it counts no
-    /// more or never did.
+    /// [`InvalidAuthToken`](crate::ApiError::InvalidAuthToken) if it is invalid or has expired.
     async fn resolve_token(&self, token: &str) -> Result<Caller>;
 
-    /// Starts to report changes. Never waits; a start revision that has been
-    /// compacted is reported by the watcher itself. Asks for no permission: see
-    /// [`Store::authorize`].
+    /// Starts a watch. Never blocks; the watcher itself reports a compacted start revision. Does
+    /// not authorize: see [`Store::authorize`].
     fn watch(&self, spec: WatchSpec) -> Watcher;
 
     /// This member's state, without waiting.
     fn status(&self) -> Status;
 
-    /// Why this member cannot keep what it is given: its disk fails, or it has ended for an error. For health
-    /// checks; a full disk is no such fault, as in etcd. Never waits.
+    /// Why this member cannot persist writes: its disk is failing, or it stopped on an error. For
+    /// health checks; as in etcd, a full disk does not count. Never blocks.
     fn storage_fault(&self) -> Option<String> {
         None
     }
 
-    /// What every request needs of the status. Called once or twice a request:
-    /// must be cheap.
+    /// The status fields every request needs. Called once or twice a request: must be cheap.
     fn vitals(&self) -> Vitals;
 
-    /// A receiver of the leader this member follows; 0 for none.
+    /// A receiver of the current leader's id; 0 for none.
     fn leader(&self) -> tokio::sync::watch::Receiver<u64>;
 
     /// A consistent copy of the store at one revision, made without stopping writers.
     ///
     /// # Errors
-    /// [`Compacted`](crate::ApiError::Compacted) where the changes after
-    /// [`SnapshotSpec::since`] are not kept any more,
-    /// [`FutureRevision`](crate::ApiError::FutureRevision) where there was no such revision
-    /// yet.
+    /// [`Compacted`](crate::ApiError::Compacted) if the changes after [`SnapshotSpec::since`] were
+    /// compacted, [`FutureRevision`](crate::ApiError::FutureRevision) if that revision does not
+    /// exist yet.
     async fn snapshot(&self, spec: SnapshotSpec) -> Result<SnapshotStream>;
 
-    /// Gives unused space back while reads and writes go on.
+    /// Reclaims unused space without blocking reads or writes.
     async fn defragment(&self) -> Result<()>;
 }
 
-/// The membership of a cluster. A store without members answers as one.
+/// Cluster membership. An unreplicated store reports a single member.
 #[async_trait]
 pub trait Cluster: Send + Sync + 'static {
     /// All members, ordered by id.
     async fn members(&self, linearizable: bool) -> Result<Vec<pb::Member>>;
 
-    /// Adds a member; answers it and all members.
+    /// Adds a member; returns it and all members.
     async fn add(&self, peer_urls: Vec<String>, is_learner: bool) -> Result<(pb::Member, Vec<pb::Member>)>;
 
-    /// Removes a member; answers those left.
+    /// Removes a member; returns the rest.
     async fn remove(&self, id: u64) -> Result<Vec<pb::Member>>;
 
-    /// Changes a member's peer URLs; answers all members.
+    /// Updates a member's peer URLs; returns all members.
     async fn update(&self, id: u64, peer_urls: Vec<String>) -> Result<Vec<pb::Member>>;
 
-    /// Gives a learner that is in sync a vote; answers all members.
+    /// Promotes an in-sync learner to voter; returns all members.
     async fn promote(&self, id: u64) -> Result<Vec<pb::Member>>;
 
-    /// Hands leadership over to a voter. Only on the leader.
+    /// Transfers leadership to a voter. Only on the leader.
     async fn move_leader(&self, target: u64) -> Result<()>;
 
-    /// Validates, starts or ends a downgrade; answers the cluster version.
+    /// Validates, enables or cancels a downgrade; returns the cluster version.
     async fn downgrade(&self, request: pb::DowngradeRequest) -> Result<String>;
 }
 
-/// A store as a client may use it: with the typed methods of [`StoreExt`], each
-/// checked against what the client may do.
+/// A store bound to a caller: the typed methods of [`StoreExt`], each authorized for that caller.
 pub struct By<'a, S: ?Sized> {
     store: &'a S,
     caller: &'a Caller,
@@ -381,12 +369,11 @@ pub struct By<'a, S: ?Sized> {
 
 macro_rules! typed {
     ($($(#[$meta:meta])* $name:ident($request:ty) -> $reply:ty = $call:ident $enum:ident::$variant:ident / $replies:ident;)*) => {
-        /// The seam with one method per request: the only place that takes the
-        /// variants of replies apart. The methods here ask for nobody's
-        /// permission; [`StoreExt::by`] does.
+        /// One typed method per request: the only place that unwraps reply variants. These methods
+        /// bypass authorization; [`StoreExt::by`] enforces it.
         #[async_trait]
         pub trait StoreExt: Store {
-            /// The store for a client.
+            /// Binds to a caller.
             fn by<'a>(&'a self, caller: &'a Caller) -> By<'a, Self> {
                 By { store: self, caller }
             }
@@ -420,9 +407,9 @@ macro_rules! typed {
 typed! {
     /// Reads a range.
     range(pb::RangeRequest) -> pb::RangeResponse = read Read::Range / ReadReply;
-    /// Runs a transaction that only reads.
+    /// Runs a read-only transaction.
     read_txn(pb::TxnRequest) -> pb::TxnResponse = read Read::Txn / ReadReply;
-    /// Asks for the time a lease has left.
+    /// Returns a lease's remaining TTL.
     lease_time_to_live(pb::LeaseTimeToLiveRequest) -> pb::LeaseTimeToLiveResponse = read Read::LeaseTimeToLive / ReadReply;
     /// Lists the leases.
     lease_leases(pb::LeaseLeasesRequest) -> pb::LeaseLeasesResponse = read Read::LeaseLeases / ReadReply;
@@ -436,23 +423,23 @@ typed! {
     delete_range(pb::DeleteRangeRequest) -> pb::DeleteRangeResponse = write Write::DeleteRange / WriteReply;
     /// Runs a transaction.
     txn(pb::TxnRequest) -> pb::TxnResponse = write Write::Txn / WriteReply;
-    /// Forgets history.
+    /// Compacts history.
     compact(pb::CompactionRequest) -> pb::CompactionResponse = write Write::Compact / WriteReply;
     /// Creates a lease.
     lease_grant(pb::LeaseGrantRequest) -> pb::LeaseGrantResponse = write Write::LeaseGrant / WriteReply;
-    /// Ends a lease.
+    /// Revokes a lease.
     lease_revoke(pb::LeaseRevokeRequest) -> pb::LeaseRevokeResponse = write Write::LeaseRevoke / WriteReply;
     /// Renews a lease.
     lease_keep_alive(pb::LeaseKeepAliveRequest) -> pb::LeaseKeepAliveResponse = write Write::LeaseKeepAlive / WriteReply;
-    /// Raises or ends an alarm.
+    /// Raises or clears an alarm.
     alarm(pb::AlarmRequest) -> pb::AlarmResponse = write Write::Alarm / WriteReply;
-    /// Tells the roles of a user.
+    /// Returns a user's roles.
     user_get(pb::AuthUserGetRequest) -> pb::AuthUserGetResponse = read Read::UserGet / ReadReply;
-    /// Tells the permissions of a role.
+    /// Returns a role's permissions.
     role_get(pb::AuthRoleGetRequest) -> pb::AuthRoleGetResponse = read Read::RoleGet / ReadReply;
-    /// Tells what a user's password is checked against.
+    /// Returns a user's password hash.
     credentials(String) -> Credentials = read Read::Credentials / ReadReply;
-    /// Gives a token to a user whose password was checked.
+    /// Issues a token to a user whose password was verified.
     authenticate(Authenticate) -> pb::AuthenticateResponse = write Write::Authenticate / WriteReply;
 }
 

@@ -1,4 +1,4 @@
-//! Answers in pieces: each is made on a thread that may block, a little ahead of whoever reads them.
+//! Chunked responses: each chunk is produced on a blocking thread, slightly ahead of the reader.
 
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
@@ -10,22 +10,22 @@ use tokio::time::timeout;
 
 use crate::error::{Error, NodeError, Result};
 
-/// How long a reader may leave a piece where it is. The state that it comes from is kept until then,
-/// with all that was deleted since.
+/// How long a chunk may stay unread. Until then its source state is pinned, including everything
+/// deleted since.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Items that come one by one, or why no more come.
+/// A stream of items that may end with an error.
 pub type Pieces<T> = Pin<Box<dyn Stream<Item = Result<T>> + Send>>;
 
-/// An iterator that may block, as a stream. No thread waits for the reader. One that reads nothing for
-/// a minute finds an error after what was ready.
+/// Turns a blocking iterator into a stream. No thread waits for the reader. A reader that stalls
+/// for a minute gets an error after the buffered items.
 pub fn pieces<T: Send + 'static>(items: impl Iterator<Item = Result<T>> + Send + 'static) -> Pieces<T> {
     let (sender, receiver) = mpsc::channel(1);
     let fault = Arc::new(OnceLock::new());
     let told = Arc::clone(&fault);
     tokio::spawn(async move {
         if let Err(error) = make(items, &sender).await {
-            // Before the sender goes, by which the reader learns of the end.
+            // Set before the sender drops, which signals the end to the reader.
             let _ = told.set(error);
         }
     });
@@ -52,7 +52,7 @@ where
         items = rest;
         match timeout(PATIENCE, sender.reserve()).await {
             Ok(Ok(room)) => room.send(item),
-            // Nobody reads any more.
+            // The reader is gone.
             Ok(Err(_)) => return Ok(()),
             Err(_) => return Err(NodeError::Timeout.into()),
         }

@@ -1,15 +1,15 @@
-//! What kind of read a request is.
+//! Classifies read requests.
 
 use super::Read;
 use crate::pb::etcdserverpb as pb;
 use crate::pb::etcdserverpb::request_op::Request;
 
-/// A limited range up to here is read on the spot.
+/// A range up to this limit is read inline.
 const INLINE_LIMIT: i64 = 16;
 
 impl Read {
-    /// True where the answer must hold everything acknowledged before the
-    /// request; false where this member's own state is asked for.
+    /// True if the response must include every write acknowledged before the request; false if this
+    /// member's local state is requested.
     pub fn is_linearizable(&self) -> bool {
         match self {
             Read::Range(request) => !request.serializable,
@@ -27,8 +27,7 @@ impl Read {
         }
     }
 
-    /// True where little is read: to be answered on the spot, which is cheaper
-    /// than on another thread.
+    /// True for a small read, which is cheaper to serve inline than on another thread.
     pub fn is_cheap(&self) -> bool {
         match self {
             Read::Range(range) => is_cheap_range(range),
@@ -60,11 +59,11 @@ fn is_serializable(request: &pb::TxnRequest) -> bool {
 /// As [`Read::is_cheap`].
 pub(super) fn is_cheap_range(range: &pb::RangeRequest) -> bool {
     let is_short = range.count_only || (1..=INLINE_LIMIT).contains(&range.limit);
-    // At an earlier revision, all that has changed since is looked at.
+    // A read at an earlier revision scans all changes since.
     range.range_end.is_empty() || (is_short && range.revision <= 0 && unfiltered(range))
 }
 
-/// Has neither an order of its own nor a filter, which would visit everything.
+/// Has no custom sort order or filter, which would need a full scan.
 pub(super) fn unfiltered(range: &pb::RangeRequest) -> bool {
     range.sort_order == 0
         && range.min_mod_revision == 0

@@ -31,7 +31,7 @@ impl Protocol {
     }
 }
 
-/// Connects; the caller bounds the time.
+/// Connects; the caller sets the timeout.
 pub(super) async fn dial(
     endpoint: &Endpoint,
     tls: Option<&TlsSource>,

@@ -1,4 +1,4 @@
-//! Where an external etcd listens.
+//! Endpoints of an external etcd.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use http::Uri;
 use http::uri::Authority;
 
-/// Most endpoints taken.
+/// Maximum endpoints.
 const MAX_ENDPOINTS: usize = 64;
 
 /// One endpoint of an external etcd.
@@ -20,16 +20,16 @@ pub struct Endpoint {
 pub(super) enum Address {
     /// Host and port.
     Tcp(Authority),
-    /// A socket in the file system.
+    /// A Unix domain socket.
     Unix(PathBuf),
 }
 
 impl Endpoint {
-    /// Reads a list such as `http://a:2379,b:2379`. An endpoint without a
-    /// scheme has the one before it.
+    /// Parses a list such as `http://a:2379,b:2379`. An endpoint without a scheme inherits the
+    /// previous one.
     ///
     /// # Errors
-    /// A sentence that names the endpoint and what is wrong with it.
+    /// A message naming the invalid endpoint and the cause.
     pub fn parse_list(list: &str) -> Result<Vec<Endpoint>, String> {
         let mut scheme = None;
         let mut endpoints = Vec::new();
@@ -45,7 +45,7 @@ impl Endpoint {
                 "an endpoint has no scheme: want http://, https://, unix:// or unixs://".to_owned()
             })?;
             let endpoint = Endpoint::parse(scheme, rest).map_err(|e| {
-                // What stands before an @ may be a password.
+                // The part before an @ may be a password.
                 let shown = item.rsplit_once('@').map_or(item, |(_, host)| host);
                 format!("endpoint {shown:?}: {e}")
             })?;
@@ -76,7 +76,7 @@ impl Endpoint {
         self.tls
     }
 
-    /// What requests name as their host.
+    /// The authority of requests to it.
     pub(super) fn authority(&self) -> Authority {
         match &self.address {
             Address::Tcp(authority) => authority.clone(),
@@ -84,7 +84,7 @@ impl Endpoint {
         }
     }
 
-    /// The name its certificate must be for.
+    /// The TLS server name to verify.
     pub(super) fn server_name(&self) -> &str {
         match &self.address {
             Address::Tcp(authority) => authority.host().trim_start_matches('[').trim_end_matches(']'),

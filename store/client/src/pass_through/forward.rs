@@ -1,4 +1,4 @@
-//! gRPC calls, sent on.
+//! Forwards gRPC calls.
 
 use std::sync::Arc;
 
@@ -21,11 +21,11 @@ use super::router::Passing;
 use super::{headers, metrics};
 use crate::method::{Kind, METHODS};
 
-/// etcd takes a call with this metadata for one of its own JSON gateway, and
-/// does not look at the certificate's name.
+/// etcd treats a call with this metadata as coming from its JSON gateway, and ignores the
+/// certificate's common name.
 const NOT_BY_CERTIFICATE: &str = "grpcgateway-accept";
 
-/// Metadata of the status of a call that no endpoint has got.
+/// Status metadata marking a call that reached no endpoint.
 const UNSERVED: &str = "skiff-unserved";
 
 /// How an attempt failed.
@@ -36,7 +36,7 @@ enum Failure {
     Lost(Status),
 }
 
-/// Sends a gRPC call to an endpoint and answers with what it answers.
+/// Forwards a gRPC call to an endpoint and relays the response.
 pub(super) async fn call(passing: &Passing, request: Request) -> Response {
     match attempts(passing, request).await {
         Ok(response) => response,
@@ -98,7 +98,7 @@ async fn send(mut choice: Choice, parts: &Parts, body: Attempt) -> Result<http::
     *request.headers_mut() = parts.headers.clone();
     metrics::REQUESTS.with_label_values(&[&link.name]).inc();
     choice.sender.try_send_request(request).await.map_err(|mut failed| {
-        // What comes back was never given to the connection.
+        // A returned request was never written to the connection.
         let unsent = failed.take_message().is_some();
         let error = failed.into_error();
         if unsent || is_unprocessed(&error) {
@@ -108,8 +108,8 @@ async fn send(mut choice: Choice, parts: &Parts, body: Attempt) -> Result<http::
     })
 }
 
-/// HTTP/2 says of these that the server did not look at them: a refused
-/// stream, and those after the last one that a GOAWAY names.
+/// HTTP/2 guarantees that the server did not process a refused stream, or streams after the last
+/// one named in a GOAWAY.
 fn is_unprocessed(error: &hyper::Error) -> bool {
     h2_error(error).is_some_and(|error| {
         error.is_remote()
@@ -118,7 +118,7 @@ fn is_unprocessed(error: &hyper::Error) -> bool {
     })
 }
 
-/// The status of a call that an endpoint may or may not have carried out.
+/// The status of a call whose outcome is unknown.
 pub(super) fn lost(link: &Link, error: &hyper::Error) -> Status {
     link.count_failure("lost");
     let error = describe(error);
@@ -136,13 +136,12 @@ pub(super) fn unserved(errors: &str) -> Status {
     status
 }
 
-/// Whether a call failed without having reached any endpoint: nothing came of
-/// it, and it may be made again.
+/// Whether a call failed before reaching any endpoint: it had no effect and is safe to retry.
 pub fn is_unserved(status: &Status) -> bool {
     status.metadata().contains_key(UNSERVED)
 }
 
-/// Whether the call's answers have no end of their own.
+/// Whether the response is an unbounded stream.
 fn is_stream(path: &str) -> bool {
     let Some((service, name)) = path.trim_start_matches('/').split_once('/') else { return false };
     METHODS.iter().any(|method| {
@@ -156,7 +155,7 @@ fn stopped(passing: &Passing) -> BoxFuture<'static, ()> {
     let mut shutdown = passing.shutdown.clone();
     async move {
         if shutdown.wait_for(|stop| *stop).await.is_err() {
-            // Nobody can stop it any more.
+            // No stop signal can arrive now.
             std::future::pending::<()>().await;
         }
     }

@@ -1,4 +1,4 @@
-//! What of a request's and an answer's headers belongs to one hop alone.
+//! Hop-by-hop headers of requests and responses.
 
 use std::net::SocketAddr;
 
@@ -8,7 +8,7 @@ use http::{Extensions, HeaderMap};
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 
-/// Removes what holds for one connection; `upgrade` is kept where asked.
+/// Removes hop-by-hop headers; `upgrade` is kept on request.
 pub(super) fn strip_hop(headers: &mut HeaderMap, keep_upgrade: bool) {
     let named: Vec<HeaderName> = headers
         .get_all(CONNECTION)

@@ -18,15 +18,15 @@ use super::options::Options;
 use super::probe;
 use super::replay::Attempt;
 
-/// Bytes an answer may be ahead of its reader.
+/// Flow-control window of one response.
 const STREAM_WINDOW: u32 = 256 << 10;
-/// As large as HTTP/2 allows: a slow reader must hold up its own stream alone,
-/// which [`STREAM_WINDOW`] bounds, and not the others of the connection.
+/// The HTTP/2 maximum: a slow reader must block only its own stream, which [`STREAM_WINDOW`]
+/// bounds, and not the others on the connection.
 const CONNECTION_WINDOW: u32 = (1 << 31) - 1;
 const MAX_HEADER_BYTES: u32 = 1 << 20;
-/// Connections that take no new calls and end with the ones they have.
+/// Maximum draining connections, which accept no new calls.
 const MAX_DRAINING: usize = 4;
-/// Looks in a row without an answer, after which a connection is given up.
+/// Consecutive unanswered probes before a connection is dropped.
 const MAX_MISSED: u32 = 2;
 
 pub(super) type Sender = http2::SendRequest<Attempt>;
@@ -39,20 +39,20 @@ pub(super) struct Link {
     state: Mutex<State>,
     fit: AtomicBool,
     renew: Notify,
-    /// Told whenever a link's state changes.
+    /// Notified when a link's state changes.
     changed: Arc<Notify>,
 }
 
 enum State {
-    /// Not up, but may be any moment.
+    /// Connection in progress.
     Connecting,
-    /// Up, with the number of the connection.
+    /// Connected, with the connection's number.
     Up(Sender, u64),
-    /// The last attempt failed, like this.
+    /// The last attempt's error.
     Down(String),
 }
 
-/// What a link is good for now.
+/// Whether a link can take calls.
 pub(super) enum Readiness {
     Up(Sender, u64),
     Connecting,
@@ -76,12 +76,12 @@ impl Link {
         }
     }
 
-    /// False if the endpoint said that it cannot serve calls.
+    /// False if the endpoint reported that it cannot serve calls.
     pub(super) fn fit(&self) -> bool {
         self.fit.load(Ordering::Relaxed)
     }
 
-    /// Lets connection `number` take no more calls, and opens another.
+    /// Drains connection `number` and opens a new one.
     pub(super) fn retire(&self, number: u64) {
         let mut state = self.state.lock();
         if matches!(&*state, State::Up(_, current) if *current == number) {
@@ -114,7 +114,7 @@ impl Link {
                     self.hold(sender, drivers, &mut draining, &options).await;
                     self.set(State::Connecting);
                     tracing::warn!(endpoint = self.name, "lost the connection to an endpoint");
-                    // One that breaks as soon as it is up counts as a failure.
+                    // A connection that breaks at once counts as a failure.
                     failures = if since.elapsed() > options.reconnect_max { 0 } else { failures + 1 };
                 }
                 Err(error) => {
@@ -153,8 +153,7 @@ impl Link {
 }
 
 impl Link {
-    /// Looks again and again whether the endpoint can serve calls. Returns once it
-    /// does not answer at all.
+    /// Periodically probes whether the endpoint can serve calls. Returns once it stops responding.
     async fn look_after(&self, mut sender: Sender, options: &Options) {
         let Some(interval) = options.check_interval else { return std::future::pending().await };
         let mut missed = 0;
@@ -189,7 +188,7 @@ fn pause(failures: u32, options: &Options) -> Duration {
     doubled.min(options.reconnect_max)
 }
 
-/// Opens a connection and sees that a gRPC server answers on it.
+/// Opens a connection and verifies that a gRPC server responds.
 async fn open(endpoint: &Endpoint, options: &Options) -> Result<(Sender, JoinSet<()>), String> {
     let attempt = async {
         let io = connect::dial(endpoint, options.tls.as_ref(), Protocol::Http2).await;
@@ -197,7 +196,7 @@ async fn open(endpoint: &Endpoint, options: &Options) -> Result<(Sender, JoinSet
         let (mut sender, driver) = handshake(io, options).await.map_err(|error| describe(&error))?;
         let mut drivers = JoinSet::new();
         drivers.spawn(async move {
-            // Its calls learn of the error; here it only ends.
+            // The error is reported to the calls instead.
             let _ = driver.await;
         });
         probe::answers(&mut sender, endpoint).await?;
@@ -218,7 +217,7 @@ async fn handshake(io: Box<dyn Io>, options: &Options) -> hyper::Result<(Sender,
         .max_send_buf_size(STREAM_WINDOW as usize)
         .keep_alive_interval(options.ping_interval)
         .keep_alive_timeout(options.ping_timeout)
-        // etcd takes pings without calls for an attack.
+        // etcd treats pings without calls as abuse.
         .keep_alive_while_idle(false)
         .handshake(TokioIo::new(io))
         .await

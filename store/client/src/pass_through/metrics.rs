@@ -43,7 +43,7 @@ pub(super) static UNSERVED: LazyLock<IntCounter> = LazyLock::new(|| {
     ))
 });
 
-/// Makes the series of an endpoint, so that they are there before anything fails.
+/// Initializes an endpoint's series, so that they exist before any failure.
 pub(super) fn init(endpoint: &str) {
     HEALTHY.with_label_values(&[endpoint]).set(0);
     REQUESTS.with_label_values(&[endpoint]);

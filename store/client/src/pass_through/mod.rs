@@ -1,25 +1,23 @@
-//! Serves an etcd that runs elsewhere: every request goes on to one of its
-//! endpoints, every answer comes back, bytes untouched.
+//! Proxies an external etcd, forwarding requests and responses byte for byte. Upstream: etcd's
+//! `server/proxy/grpcproxy`.
 //!
-//! * [`Endpoint`]: where, as read from `http://a:2379,b:2379` and the like.
-//! * [`Options`]: TLS and bounds.
+//! * [`Endpoint`]: an address, parsed from a list like `http://a:2379,b:2379`.
+//! * [`Options`]: TLS and limits.
 //! * [`router`]: the service, of the same shape as `skiff_kine_api::router`.
-//! * `link`: one HTTP/2 connection per endpoint, kept up by a task of its own.
-//! * `pool`: new calls go round over the endpoints that are up; these may change.
-//! * `probe`: whether an endpoint answers, and whether its member can serve.
+//! * `link`: one HTTP/2 connection per endpoint, maintained by its own task.
+//! * `pool`: round-robin over the connected endpoints, which may change.
+//! * `probe`: whether an endpoint responds, and whether its member can serve.
 //! * `forward`: gRPC calls; `web`: plain HTTP and WebSockets, over HTTP/1.1,
 //!   which is all etcd speaks there without TLS.
-//! * `replay`, `relay`: bodies on their way there and back. Frames travel one
-//!   by one, and a slow reader slows down the writer at the other end.
+//! * `replay`, `relay`: request and response bodies. Frames are forwarded one by one, so a slow
+//!   reader applies backpressure to the writer.
 //!
-//! A call goes to a second endpoint only when the first provably never
-//! processed it. Whatever else breaks is answered Unavailable: only the client
-//! knows whether its request may happen twice.
+//! A call fails over only if the first endpoint provably never processed it. Any other failure
+//! returns Unavailable: only the client knows whether its request is safe to repeat.
 //!
-//! Not passed on: the client's certificate, as its key is not ours. By default
-//! our own certificate's name is kept from naming a user either (see
-//! [`Options::certificate_names_user`]), so users log in with passwords or
-//! tokens. WebSockets over HTTP/2 are not served.
+//! The client's certificate is not forwarded, as we lack its key. By default our own certificate's
+//! common name is not used as a user either (see [`Options::certificate_names_user`]), so users log
+//! in with passwords or tokens. WebSockets over HTTP/2 are not served.
 
 mod connect;
 mod endpoint;

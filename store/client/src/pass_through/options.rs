@@ -4,42 +4,41 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Where TLS settings come from. Asked at every connection, so that renewed
-/// certificates take effect: return the newest settings, cheaply. They carry
-/// the client certificate, if there is one; ALPN is set by the caller.
+/// Source of the TLS config. Called for every connection so that renewed certificates take effect:
+/// return the latest config, cheaply. It includes the client certificate, if any; the caller sets
+/// ALPN.
 pub type TlsSource = Arc<dyn Fn() -> Arc<rustls::ClientConfig> + Send + Sync>;
 
-/// TLS and bounds of the pass-through.
+/// TLS and limits of the pass-through.
 #[derive(Clone)]
 pub struct Options {
-    /// TLS towards endpoints with `https://` or `unixs://`.
+    /// TLS for `https://` and `unixs://` endpoints.
     pub tls: Option<TlsSource>,
-    /// Let the common name of our client certificate be the user of requests
-    /// without a token. Every client is then that user; off, etcd is told not
-    /// to look at it.
+    /// Use our client certificate's common name as the user of requests without a token. Every
+    /// client then acts as that user; if off, etcd is asked to ignore it.
     pub certificate_names_user: bool,
-    /// Longest wait for a connection to be up, TLS and a first answer included.
+    /// Connect timeout, including TLS and a first response.
     pub connect_timeout: Duration,
-    /// First pause after an endpoint failed; it doubles from there.
+    /// Initial reconnect backoff; doubles on each failure.
     pub reconnect_min: Duration,
-    /// Longest pause between attempts.
+    /// Maximum reconnect backoff.
     pub reconnect_max: Duration,
-    /// Endpoints a call is tried at, at most.
+    /// Maximum endpoints tried per call.
     pub tries: usize,
-    /// Bytes of a request kept to send them to a second endpoint.
+    /// Request bytes buffered for a retry on another endpoint.
     pub replay_bytes: usize,
-    /// Calls under way at once; more are refused.
+    /// Maximum concurrent calls; more are refused.
     pub max_calls: usize,
-    /// Connections for plain HTTP at once; more are refused.
+    /// Maximum plain HTTP connections; more are refused.
     pub max_http_connections: usize,
-    /// Time between pings on a connection with calls under way. etcd refuses
-    /// clients that ping more often than every five seconds.
+    /// Keepalive ping interval on a connection with active calls. etcd rejects clients that ping
+    /// more often than every five seconds.
     pub ping_interval: Duration,
-    /// Time an endpoint has to answer a ping.
+    /// Keepalive ping timeout.
     pub ping_timeout: Duration,
-    /// Time between looks at whether an endpoint's member has a leader and a vote.
-    /// One that has not, or does not answer, gets calls only where no other is
-    /// up. `None`: whoever is connected gets calls.
+    /// Interval of the check that an endpoint's member has a leader and is a voter. One that fails
+    /// it, or does not respond, is used only if no other is up. `None`: all connected endpoints are
+    /// used.
     pub check_interval: Option<Duration>,
     /// Serve this process's metrics at `/metrics`.
     pub serve_metrics: bool,

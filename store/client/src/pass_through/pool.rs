@@ -1,4 +1,4 @@
-//! The endpoints, and which of them a call goes to.
+//! The endpoint pool and its load balancing.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,10 +13,10 @@ use super::endpoint::Endpoint;
 use super::link::{Link, Readiness, Sender};
 use super::options::Options;
 
-/// How long calls may go on at an endpoint that is not one any more.
+/// How long calls may drain on an endpoint that was removed.
 const LEAVING: Duration = Duration::from_secs(30);
 
-/// All endpoints. Their connections end with it.
+/// All endpoints. Dropping it disconnects them.
 pub(super) struct Pool {
     links: Links,
     next: AtomicUsize,
@@ -35,7 +35,7 @@ pub(super) struct Choice {
     pub(super) number: u64,
 }
 
-/// Keeps the links to the endpoints that there are, as these come and go.
+/// Maintains one link per endpoint as endpoints are added and removed.
 struct Crew {
     links: Links,
     changed: Arc<Notify>,
@@ -69,18 +69,18 @@ impl Crew {
     async fn follow(mut self, mut endpoints: watch::Receiver<Vec<Endpoint>>) {
         while endpoints.changed().await.is_ok() {
             let now = endpoints.borrow_and_update().clone();
-            // Nobody left to ask is no news of use.
+            // An empty endpoint list is ignored.
             if !now.is_empty() {
                 self.set(&now);
             }
         }
-        // They stay as they are, for as long as somebody calls.
+        // Keep the current links for as long as the pool is used.
         std::future::pending().await
     }
 }
 
 impl Pool {
-    /// Connects to the endpoints there are, and to those that come.
+    /// Connects to current and future endpoints.
     pub(super) fn start(mut endpoints: watch::Receiver<Vec<Endpoint>>, options: Arc<Options>) -> Self {
         let changed = Arc::new(Notify::new());
         let links: Links = Arc::new(RwLock::new(Arc::new([])));
@@ -98,7 +98,7 @@ impl Pool {
         Pool { links, next: AtomicUsize::new(0), changed, options, _crew: tasks }
     }
 
-    /// All links, the next one in turn first.
+    /// All links, in round-robin order.
     pub(super) fn in_turn(&self) -> impl Iterator<Item = Arc<Link>> + use<> {
         let first = self.next.fetch_add(1, Ordering::Relaxed);
         let links = self.links.read().clone();
@@ -111,13 +111,13 @@ impl Pool {
         self.links.read().iter().any(|link| matches!(link.readiness(), Readiness::Up(..)))
     }
 
-    /// Waits until an endpoint is up, or none is and none may be soon.
+    /// Waits until an endpoint is up, or none is up or connecting.
     pub(super) async fn settled(&self) -> bool {
         self.pick(&[]).await.is_ok()
     }
 
-    /// The next endpoint in turn that is up and not among `tried`. Waits for
-    /// those that are just being connected, for a bounded time.
+    /// The next endpoint in round-robin order that is up and not in `tried`. Waits a bounded time
+    /// for those still connecting.
     ///
     /// # Errors
     /// Every endpoint with its last error.
@@ -146,7 +146,7 @@ impl Pool {
                     Readiness::Down(_) => {}
                 }
             }
-            // It may have recovered since, and otherwise says best what is wrong.
+            // It may have recovered, and otherwise returns the best error.
             if let Some(choice) = unfit {
                 return Ok(choice);
             }

@@ -1,4 +1,4 @@
-//! Questions of our own to an endpoint.
+//! Health probes of an endpoint.
 
 use http::uri::PathAndQuery;
 use http::{Request, Response, Uri};
@@ -15,12 +15,11 @@ const HEALTH: &str = "/grpc.health.v1.Health/Check";
 const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 /// Bytes of a frame's flag and length.
 const FRAME: usize = 5;
-/// Largest status taken.
+/// Maximum status size.
 const MAX_STATUS: usize = 64 << 10;
 
-/// Asks gRPC's health service; any gRPC answer will do, as also a server that
-/// has no such service is one. Shows what a TLS handshake does not: that our
-/// certificate was accepted.
+/// Calls the gRPC health service; any gRPC response counts, even from a server without that
+/// service. Unlike a TLS handshake, this proves that our certificate was accepted.
 pub(super) async fn answers(sender: &mut Sender, endpoint: &Endpoint) -> Result<(), String> {
     let response = ask(sender, endpoint, HEALTH).await?;
     if crate::method::is_grpc(response.headers()) {
@@ -29,11 +28,11 @@ pub(super) async fn answers(sender: &mut Sender, endpoint: &Endpoint) -> Result<
     Err(format!("not a gRPC server: HTTP status {}", response.status()))
 }
 
-/// Asks a member whether it can serve calls: it needs a leader and a vote.
+/// Checks that a member can serve calls: it has a leader and is a voter.
 pub(super) async fn serves(sender: &mut Sender, endpoint: &Endpoint) -> Result<(), String> {
     let body = ask(sender, endpoint, STATUS).await?.into_body();
     let body = Limited::new(body, MAX_STATUS).collect().await.map_err(|error| error.to_string())?.to_bytes();
-    // A server that does not tell its status has nothing against calls.
+    // A server that reports no status is assumed able to serve.
     let Some(message) = body.get(FRAME..) else { return Ok(()) };
     let status =
         StatusResponse::decode(message).map_err(|error| format!("invalid status response: {error}"))?;

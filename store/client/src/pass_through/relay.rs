@@ -1,4 +1,4 @@
-//! An answer's body on its way to the client.
+//! Relays a response body to the client.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -14,12 +14,12 @@ use tonic::Status;
 use super::forward::lost;
 use super::link::Link;
 
-/// The body of a gRPC call's answer. Where the connection to the endpoint
-/// breaks, or this server stops, it ends with a status.
+/// A gRPC response body. If the connection to the endpoint breaks or this server stops, it ends
+/// with a status.
 pub(super) struct Relay {
     inner: Incoming,
     link: Arc<Link>,
-    /// Ends when the server stops; none for calls with one answer.
+    /// Resolves when the server stops; none for unary calls.
     stopped: Option<BoxFuture<'static, ()>>,
     ended: bool,
     _permit: OwnedSemaphorePermit,
@@ -80,7 +80,7 @@ impl Body for Relay {
     }
 
     fn size_hint(&self) -> SizeHint {
-        // Trailers of ours may come before the promised length.
+        // Our trailers may come before the declared length.
         SizeHint::default()
     }
 }

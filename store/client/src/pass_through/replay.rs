@@ -1,4 +1,4 @@
-//! A request's body, of which the beginning can be sent a second time.
+//! A request body whose start can be replayed.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use http_body::Frame;
 use parking_lot::Mutex;
 use tonic::codegen::StdError;
 
-/// Most frames kept, so that empty ones are bounded too.
+/// Maximum frames buffered, which also bounds empty ones.
 const MAX_FRAMES: usize = 64;
 
 /// A request's body; [`Replay::attempt`] gives one to send.
@@ -18,7 +18,7 @@ pub(super) struct Replay(Arc<Mutex<Shared>>);
 
 struct Shared {
     source: Body,
-    /// Frames read, kept for another attempt; shares their bytes.
+    /// Frames buffered for a retry; shares their bytes.
     kept: Vec<Kept>,
     kept_bytes: usize,
     limit: usize,
@@ -26,7 +26,7 @@ struct Shared {
     position: usize,
     /// Attempts so far; only the last may read.
     attempt: u64,
-    /// False once anything was passed that is not kept.
+    /// False once a frame was forwarded unbuffered.
     whole: bool,
 }
 
@@ -66,8 +66,7 @@ impl Replay {
         })))
     }
 
-    /// The body from its beginning; earlier ones end with an error. `None` if
-    /// its beginning is gone.
+    /// The body from its start; earlier attempts fail. `None` if the start is no longer buffered.
     pub(super) fn attempt(&self) -> Option<Attempt> {
         let mut shared = self.0.lock();
         if !shared.whole {
@@ -78,7 +77,7 @@ impl Replay {
         Some(Attempt { shared: Arc::clone(&self.0), number: shared.attempt })
     }
 
-    /// Keeps nothing from here on: the call was taken.
+    /// Stops buffering: the call was accepted.
     pub(super) fn settle(self) {
         let mut shared = self.0.lock();
         shared.limit = 0;

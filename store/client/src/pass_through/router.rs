@@ -1,4 +1,4 @@
-//! Puts the pass-through on one router.
+//! The router of the pass-through.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use super::{Endpoint, Options, forward, web};
 use crate::method::is_grpc;
 use crate::text;
 
-/// What requests share.
+/// Shared state.
 pub(super) struct Passing {
     pub(super) pool: Pool,
     pub(super) options: Arc<Options>,
@@ -22,9 +22,8 @@ pub(super) struct Passing {
     pub(super) shutdown: watch::Receiver<bool>,
 }
 
-/// Everything an etcd serves, from the etcd at `endpoints`, which may change
-/// meanwhile. Only `/health`, `/livez`, `/readyz` and `/metrics` are this
-/// process's own.
+/// Proxies the whole API of the etcd at `endpoints`, which may change. Only `/health`, `/livez`,
+/// `/readyz` and `/metrics` are served locally.
 ///
 /// Requests that carry an [`axum::extract::ConnectInfo`] of a socket address are
 /// passed on with it as `x-forwarded-for`. `shutdown` turns true when the
@@ -32,7 +31,7 @@ pub(super) struct Passing {
 /// called within a tokio runtime that lives as long as the router.
 ///
 /// # Errors
-/// There is no endpoint, or one needs TLS and no TLS is given.
+/// There is no endpoint, or one needs TLS and none is configured.
 pub fn router(
     endpoints: watch::Receiver<Vec<Endpoint>>,
     options: Options,

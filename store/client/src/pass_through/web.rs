@@ -1,5 +1,5 @@
-//! Plain HTTP: `/version`, the JSON gateway, WebSockets, each request on a
-//! connection of its own; and what this process answers itself.
+//! Proxies plain HTTP (`/version`, the JSON gateway, WebSockets), one connection per request, and
+//! serves the local endpoints.
 
 use std::sync::Arc;
 
@@ -40,12 +40,12 @@ pub(super) async fn ready(State(passing): State<Arc<Passing>>) -> Response {
     plain(StatusCode::SERVICE_UNAVAILABLE, "no etcd endpoint can be reached\n".to_owned())
 }
 
-/// `/livez`: this process, whatever the endpoints do.
+/// `/livez`: independent of the endpoints' state.
 pub(super) async fn live() -> Response {
     plain(StatusCode::OK, "ok\n".to_owned())
 }
 
-/// Sends a request to an endpoint and answers with what it answers.
+/// Forwards a request to an endpoint and relays the response.
 pub(super) async fn pass(passing: &Passing, request: Request) -> Response {
     let Ok(permit) = Arc::clone(&passing.http).try_acquire_owned() else {
         metrics::UNSERVED.inc();
@@ -68,7 +68,7 @@ pub(super) async fn pass(passing: &Passing, request: Request) -> Response {
     }
 }
 
-/// Connects to the first endpoint in turn that can be reached.
+/// Connects to the first reachable endpoint, round-robin.
 async fn open(passing: &Passing) -> Result<(Arc<Link>, Sender), String> {
     let timeout = passing.options.connect_timeout;
     let mut errors = Vec::new();
@@ -90,7 +90,7 @@ async fn open(passing: &Passing) -> Result<(Arc<Link>, Sender), String> {
 async fn handshake(io: Box<dyn Io>) -> hyper::Result<Sender> {
     let (sender, driver) = http1::handshake(TokioIo::new(io)).await?;
     tokio::spawn(async move {
-        // Ends with the request, which learns of its error.
+        // Ends with the request, which receives any error.
         let _ = driver.with_upgrades().await;
     });
     Ok(sender)
@@ -130,7 +130,7 @@ async fn exchange(
     Ok(Response::from_parts(parts, held(body, permit)))
 }
 
-/// The body, with the permit until it ends.
+/// The body, holding the permit until it ends.
 fn held(body: Incoming, permit: OwnedSemaphorePermit) -> Body {
     use http_body_util::BodyExt;
     Body::new(body.map_frame(move |frame| {
