@@ -1,16 +1,13 @@
 //! The `skiff` binary.
 //!
-//! `skiff etcd` runs a member of an etcd-compatible store. Called by the name
-//! `etcd` it is that command. `skiff etcd util` works on the files of a member
-//! that does not run; called by the name `etcdutl` it is that command. `skiff
-//! kine` serves the same API on an SQL database; called by the name `kine` it is
-//! that command. `skiff datastore migrate` moves what either holds. `skiff server`
-//! runs a server of a cluster, `skiff agent` a node of it; `skiff kubectl`, `skiff
-//! crictl` and `skiff ctr`, and links of those names, run the real programs on it; `skiff node`,
-//! `skiff token` and `skiff certificate` look after its nodes and secrets, `skiff
-//! etcd-snapshot` after copies of its data, `skiff secrets-encrypt` after the keys of what is
-//! encrypted in it, `skiff check-config` at the machine. `skiff bench` measures any server of the
-//! etcd API.
+//! `skiff etcd` runs a member of an etcd-compatible store, also when invoked as `etcd`. `skiff etcd
+//! util` works on the files of a stopped member, also when invoked as `etcdutl`. `skiff kine`
+//! serves the same API on an SQL database, also when invoked as `kine`. `skiff datastore migrate`
+//! moves the data of either. `skiff server` runs a cluster's server and `skiff agent` a node;
+//! `skiff kubectl`, `skiff crictl` and `skiff ctr`, and links of those names, run the real programs
+//! against it. `skiff node`, `skiff token` and `skiff certificate` manage its nodes and secrets,
+//! `skiff etcd-snapshot` its snapshots, and `skiff secrets-encrypt` its encryption keys; `skiff
+//! check-config` checks the host. `skiff bench` benchmarks any server of the etcd API.
 
 mod agent;
 mod bench;

@@ -1,4 +1,4 @@
-//! Commands that ask a running server over HTTPS, with the servers' token.
+//! Commands that call a running server over HTTPS, with the server token.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -13,7 +13,7 @@ use crate::cli::flag::Table;
 use crate::cli::{Request, Settings};
 use crate::{USAGE, etcd, process};
 
-/// Runs such a command with these arguments: flags, and the words that say what to do.
+/// Runs such a command with these arguments: flags and subcommands.
 pub(crate) fn main(
     table: &'static Table,
     help: fn() -> String,
@@ -52,14 +52,13 @@ pub(crate) fn main(
     }
 }
 
-/// Waits for what is asked of a server.
+/// Blocks on a server request.
 pub(crate) fn wait_for(asked: impl Future<Output = Result<String, String>>) -> Result<String, String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.map_err(|e| format!("failed to start the async runtime: {e}"))?.block_on(asked)
 }
 
-/// Asks the server of the settings, at a path below the supervisor's; what it refuses is an
-/// error.
+/// Calls a supervisor path on the configured server; a rejection is an error.
 pub(crate) async fn ask(
     settings: &Settings,
     method: Method,
@@ -75,13 +74,13 @@ pub(crate) async fn ask(
     }
 }
 
-/// Why a server cannot be asked.
+/// Why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Failed {
     /// Something given cannot be used.
     #[error("{0}")]
     Given(String),
-    /// It does not answer, or is not trusted.
+    /// It is unreachable or untrusted.
     #[error(transparent)]
     Call(#[from] JoinError),
 }

@@ -17,7 +17,7 @@ use crate::cli::server::SERVER;
 use crate::cli::{Request, Settings, file};
 use crate::{USAGE, process};
 
-/// The exit codes of shells for a program that cannot be run, and one that is not there.
+/// The shell's exit codes for a program that is not executable, and one that is not found.
 const CANNOT_RUN: u8 = 126;
 const NOT_FOUND: u8 = 127;
 

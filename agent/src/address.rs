@@ -1,4 +1,4 @@
-//! Where a server is.
+//! Server addresses.
 
 use std::fmt;
 use std::net::Ipv6Addr;
@@ -13,7 +13,7 @@ pub struct ServerAddress {
     port: u16,
 }
 
-/// Why a text is no address of a server.
+/// An invalid server address.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum AddressError {
     /// Not `https`.
@@ -22,19 +22,19 @@ pub enum AddressError {
     /// A path, user or query.
     #[error("{0:?} is not a server URL: nothing may follow host and port")]
     Rest(String),
-    /// No host, no port, or no good ones.
+    /// A missing or invalid host or port.
     #[error("{0:?} is not a host and port, such as 10.0.0.1:6443 or [fd00::1]:6443")]
     HostPort(String),
 }
 
 impl ServerAddress {
-    /// The port where a URL names none.
+    /// The default port of a server URL.
     pub const DEFAULT_PORT: u16 = 6443;
 
-    /// Reads `https://host[:port]`, as `--server` is given.
+    /// Parses a `--server` URL: `https://host[:port]`.
     ///
     /// # Errors
-    /// Says what is wrong with it.
+    /// The URL is invalid.
     pub fn from_url(url: &str) -> Result<Self, AddressError> {
         let scheme = url.get(..8).filter(|scheme| scheme.eq_ignore_ascii_case("https://"));
         let Some(rest) = scheme.and(url.get(8..)) else { return Err(AddressError::Scheme(url.to_owned())) };
@@ -60,12 +60,12 @@ impl ServerAddress {
         self.port
     }
 
-    /// What to connect to.
+    /// The dial target.
     pub(crate) fn dial(&self) -> (&str, u16) {
         (&self.host, self.port)
     }
 
-    /// The name its certificate must bear.
+    /// The TLS server name to verify.
     pub(crate) fn name(&self) -> std::io::Result<ServerName<'static>> {
         ServerName::try_from(self.host.clone())
             .map_err(|error| std::io::Error::new(std::io::ErrorKind::InvalidInput, error))
@@ -84,7 +84,7 @@ impl FromStr for ServerAddress {
             None if host.contains(':') => return Err(wrong()),
             None => host.to_owned(),
         };
-        // Names and addresses alike, and nothing else.
+        // Accepts only DNS names and IP addresses.
         ServerName::try_from(host.clone()).map_err(|_| wrong())?;
         Ok(ServerAddress { host, port })
     }

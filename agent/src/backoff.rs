@@ -1,11 +1,10 @@
-//! How long to wait before the next attempt.
+//! Exponential backoff between retries.
 
 use std::time::Duration;
 
 use rand::RngExt;
 
-/// Pauses that double up to a bound, each of them shortened by chance, so that many agents
-/// do not come back at once.
+/// Capped exponential backoff with jitter, so that many agents do not reconnect at once.
 #[derive(Debug)]
 pub(crate) struct Backoff {
     first: Duration,
@@ -18,14 +17,14 @@ impl Backoff {
         Backoff { first, most, failures: 0 }
     }
 
-    /// The next pause: between half of its length and its length.
+    /// The next delay, jittered to between 50% and 100%.
     pub(crate) fn pause(&mut self) -> Duration {
         let whole = self.first.saturating_mul(1 << self.failures.min(16)).min(self.most);
         self.failures = self.failures.saturating_add(1);
         whole.mul_f64(rand::rng().random_range(0.5..=1.0))
     }
 
-    /// It worked: the next pause is the first again.
+    /// Resets to the initial delay after a success.
     pub(crate) fn reset(&mut self) {
         self.failures = 0;
     }

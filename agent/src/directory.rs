@@ -1,4 +1,4 @@
-//! Learns of the cluster's servers from the servers.
+//! Discovers the cluster's servers from a server.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,16 +11,16 @@ use crate::backoff::Backoff;
 use crate::balancer::{Balancer, BalancerHandle};
 use crate::join::{Identity, JoinError};
 
-/// The pause after the first failure.
+/// The initial retry delay.
 const RETRY_FIRST: Duration = Duration::from_secs(1);
 
-/// Asks for the list of servers again and again, and tells the balancer, as long as it is
-/// polled. Where nobody answers the balancer keeps what it has.
+/// Polls the server list and updates the balancer, until dropped. If no server responds, the
+/// balancer keeps its list.
 pub async fn follow_servers(identity: Arc<Identity>, balancer: BalancerHandle, interval: Duration) {
     follow_servers_as(identity, balancer, interval, |server| server).await;
 }
 
-/// The same where `route` says at which address each server of the list is reached from here.
+/// The same, with `route` mapping each listed server to its address from here.
 pub async fn follow_servers_as(
     identity: Arc<Identity>,
     balancer: BalancerHandle,
@@ -33,7 +33,7 @@ pub async fn follow_servers_as(
             Ok(servers) => {
                 balancer.set_servers(servers.into_iter().map(&route).collect());
                 backoff.reset();
-                // Not all agents at the same moment.
+                // Jitter spreads out the agents.
                 sleep(Backoff::new(interval, interval).pause()).await;
             }
             Err(error) => {
@@ -44,8 +44,8 @@ pub async fn follow_servers_as(
     }
 }
 
-/// Reads a list of `host:port`. One that is malformed is an error in whole: a part of it
-/// would close connections to servers that are well.
+/// Parses a list of `host:port`. One malformed entry fails it all: a partial list would close
+/// connections to healthy servers.
 pub(crate) fn read_list(json: &[u8]) -> Result<Vec<ServerAddress>, String> {
     let texts: Vec<String> =
         serde_json::from_slice(json).map_err(|error| format!("invalid address list: {error}"))?;
@@ -56,10 +56,10 @@ pub(crate) fn read_list(json: &[u8]) -> Result<Vec<ServerAddress>, String> {
 }
 
 impl Identity {
-    /// The list of servers, as a server tells it.
+    /// Fetches the server list from a server.
     ///
     /// # Errors
-    /// Nobody answers, or with something else.
+    /// No server responds with a valid list.
     pub async fn servers(&self) -> Result<Vec<ServerAddress>, JoinError> {
         let (path, body) = self.ask_supervisor(wire::API_SERVERS).await?;
         read_list(&body).map_err(|problem| JoinError::Answer { path, problem })

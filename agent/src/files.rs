@@ -1,4 +1,4 @@
-//! Small files that are there in whole or not at all.
+//! Small files, written atomically.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Read, Write};
@@ -8,13 +8,13 @@ use std::path::Path;
 /// Who may read a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Readers {
-    /// Its owner alone.
+    /// Only its owner.
     Owner,
-    /// Anybody.
+    /// Everyone.
     All,
 }
 
-/// Puts a file there at once: what was there before stays until the new one is on disk.
+/// Writes a file atomically: the old contents stay until the new ones are on disk.
 pub(crate) fn write(path: &Path, bytes: &[u8], readers: Readers) -> io::Result<()> {
     let named =
         |error: io::Error| io::Error::new(error.kind(), format!("cannot write {}: {error}", path.display()));
@@ -26,7 +26,7 @@ fn replace(path: &Path, bytes: &[u8], readers: Readers) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o755).create(dir)?;
     let mut beside = path.as_os_str().to_owned();
     beside.push(".new");
-    // One that a crash left would keep its own permissions.
+    // A file left by a crash would keep its permissions.
     match fs::remove_file(&beside) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
@@ -39,7 +39,7 @@ fn replace(path: &Path, bytes: &[u8], readers: Readers) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
-/// Reads a file of a bounded size; `None` if there is none.
+/// Reads a file up to a size limit; `None` if missing.
 pub(crate) fn read(path: &Path, most: u64) -> io::Result<Option<Vec<u8>>> {
     let named =
         |error: io::Error| io::Error::new(error.kind(), format!("cannot read {}: {error}", path.display()));

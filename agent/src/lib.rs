@@ -1,4 +1,4 @@
-//! The agent's half of the connection between a node and a cluster's servers.
+//! The agent side of a node's connection to the servers. Upstream: K3s's `pkg/agent`.
 //!
 //! ```text
 //! join/       trusts a cluster by its token, gets the node's certificates, renews them
@@ -8,9 +8,9 @@
 //! tunnels/    a tunnel to every server, so that servers reach the node
 //! ```
 //!
-//! They know each other through values only: the balancer tells the list of servers, the
-//! tunnels tell the balancer which servers answer, the join hands both the TLS settings.
-//! Nothing here parses flags, and listeners are given.
+//! They share only values: the balancer publishes the server list, the tunnels report server health
+//! to the balancer, and the join provides the TLS config to both. Nothing here parses flags, and
+//! listeners are passed in.
 
 mod address;
 mod backoff;

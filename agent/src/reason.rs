@@ -1,12 +1,12 @@
-//! What a server says is wrong.
+//! Server error messages.
 
 use serde_json::Value;
 
-/// How much of it is kept.
+/// Maximum length.
 const MAX_CHARS: usize = 300;
 
-/// The sentence in an answer: the message where it has the shape of Kubernetes' errors, else
-/// all of it, in a line.
+/// The error message of a response, on one line: the message of a Kubernetes Status, or else the
+/// whole body.
 pub(crate) fn reason(body: &str) -> String {
     let parsed: Option<Value> = serde_json::from_str(body).ok();
     let message = parsed.as_ref().and_then(|value| value.get("message")).and_then(Value::as_str);

@@ -15,15 +15,15 @@ use crate::backoff::Backoff;
 use crate::files::{self, Readers};
 use crate::join::{Identity, JoinError};
 
-/// The copy of the last run, below the agent's folder.
+/// The saved copy, under the agent's directory.
 const FILE: &str = "etc/cluster-settings.json";
 const MAX_BYTES: u64 = 64 << 10;
-/// How long a server has to answer before the copy of the last run is used.
+/// How long to wait for a server before using the saved copy.
 const FIRST_ANSWER: Duration = Duration::from_secs(2);
 const RETRY_FIRST: Duration = Duration::from_secs(1);
 const RETRY_MOST: Duration = Duration::from_secs(30);
 
-/// The values of the servers' flags of these names, unchecked; lists are separated by commas.
+/// The unvalidated values of the server flags of these names; lists are comma-separated.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct ClusterSettings {
@@ -31,9 +31,9 @@ pub struct ClusterSettings {
     pub cluster_dns: String,
     /// The cluster's domain.
     pub cluster_domain: String,
-    /// The networks of pods.
+    /// The pod CIDRs.
     pub cluster_cidr: String,
-    /// `none` where another program sets up the network of pods.
+    /// `none` if an external CNI provides the pod network.
     pub flannel_backend: String,
     /// `true` where the IPv6 traffic of pods is masqueraded.
     #[serde(default)]
@@ -49,10 +49,10 @@ struct Served {
 }
 
 impl Identity {
-    /// Asks a server for the cluster's settings.
+    /// Fetches the cluster's settings.
     ///
     /// # Errors
-    /// No server answers, or its answer lacks a setting.
+    /// No server responds, or the response lacks a setting.
     pub async fn cluster_settings(&self) -> Result<ClusterSettings, JoinError> {
         let (path, body) = self.ask_supervisor(wire::CONFIG).await?;
         match serde_json::from_slice::<Served>(&body) {
@@ -62,8 +62,8 @@ impl Identity {
     }
 }
 
-/// Publishes the cluster's settings, and returns once a server has given them. While none
-/// answers, those of the last run stand in, so that the node starts without a server.
+/// Publishes the cluster's settings, and returns once a server has provided them. Until then the
+/// saved ones are used, so that the node starts without a server.
 pub async fn learn_settings(identity: &Identity, settings: &watch::Sender<Option<ClusterSettings>>) {
     let publish = |new: ClusterSettings| {
         settings.send_if_modified(|known| known.replace(new.clone()).is_none_or(|old| old != new));

@@ -15,12 +15,12 @@ use skiff_store::{
     Store, Vitals, Write, WriteReply,
 };
 
-/// What goes wrong.
+/// The fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {
     /// One request is not served.
     Refused,
-    /// One request is served, but its answer is lost.
+    /// One request is served, but its response is lost.
     AnswerLost,
     /// The same, and nothing is served after it.
     GoneAfter,
@@ -28,7 +28,7 @@ pub(crate) enum Fault {
 
 struct Armed {
     fault: Fault,
-    /// Requests to come before it.
+    /// Requests to let through first.
     before: usize,
     hit: bool,
 }
@@ -56,7 +56,7 @@ impl FaultyStore {
         *self.armed.lock() = Some(Armed { fault, before, hit: false });
     }
 
-    /// Says that it has no vote, or has one.
+    /// Sets whether it reports as a learner.
     pub(crate) fn without_vote(&self, learner: bool) {
         self.learner.store(learner, Ordering::Relaxed);
     }
@@ -66,7 +66,7 @@ impl FaultyStore {
         self.armed.lock().take().is_some_and(|armed| armed.hit)
     }
 
-    /// Whether this request is served, and whether it is answered.
+    /// Whether this request is served, and whether it gets a response.
     fn next(&self) -> (bool, bool) {
         let mut armed = self.armed.lock();
         match armed.as_mut() {

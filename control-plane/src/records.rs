@@ -156,7 +156,7 @@ fn bytes_of(key: &str) -> Bytes {
     Bytes::copy_from_slice(key.as_bytes())
 }
 
-/// The first key after all that begin with this prefix, which ends with "/".
+/// The range end of this prefix, which ends with "/".
 fn end_of(prefix: &str) -> Bytes {
     let mut end = prefix.as_bytes().to_vec();
     if let Some(last) = end.last_mut() {

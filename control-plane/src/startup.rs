@@ -78,7 +78,7 @@ pub async fn update_peer_url(node: Arc<Node>, url: String) {
     }
 }
 
-/// Brings together what servers share, as soon as the datastore answers.
+/// Reconciles the state that servers share, as soon as the datastore responds.
 ///
 /// # Errors
 /// The token is wrong, or the bootstrap data is unusable.

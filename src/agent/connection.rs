@@ -14,9 +14,9 @@ use tokio::net::TcpListener;
 
 use super::node::TunnelPolicy;
 
-/// How often servers are asked for the list of servers.
+/// Interval between polls of the server list.
 pub(crate) const FOLLOW_INTERVAL: Duration = Duration::from_secs(30);
-/// How long a port of the node may take to answer a server's connection.
+/// Timeout for dialing a node port on behalf of a server.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Starts the balancer at a port of loopback; 0 for any that is free.

@@ -18,7 +18,7 @@ use crate::process;
 /// The list of servers of the last run, below the agent's directory.
 const SERVERS_FILE: &str = "etc/skiff-agent-load-balancer.json";
 
-/// Runs an agent until a signal, or until it cannot go on.
+/// Runs an agent until a signal or a fatal error.
 pub(super) async fn run(config: Config) -> Result<(), String> {
     let mut signals =
         process::Signals::new().map_err(|e| format!("failed to install signal handlers: {e}"))?;

@@ -7,7 +7,7 @@ use super::*;
 use crate::cli::{Request, Settings};
 use crate::config::Config;
 
-/// The checked-in files: each is taken or refused, as its name says.
+/// The checked-in files: each is accepted or rejected, as its name says.
 fn corpus() -> Vec<(String, String)> {
     let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fuzz/config");
     let mut files: Vec<(String, String)> = std::fs::read_dir(dir)

@@ -35,7 +35,7 @@ impl Kind {
     }
 }
 
-/// What a flag does here.
+/// A flag's effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Effect {
     /// It is honoured.
@@ -49,11 +49,11 @@ pub(crate) enum Effect {
 /// A heading of `--help`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Group {
-    /// What clients connect to.
+    /// The client listener.
     Server,
     /// The database.
     Database,
-    /// Copies of the data, and where they are kept.
+    /// Snapshots and their storage.
     Snapshots,
     /// This member.
     Member,
@@ -61,7 +61,7 @@ pub(crate) enum Group {
     Cluster,
     /// The networks of pods and services.
     Network,
-    /// What runs on top.
+    /// Packaged components.
     Components,
     /// This machine.
     Node,
@@ -145,7 +145,7 @@ pub(crate) struct Flag {
     pub(crate) aliases: &'static [&'static str],
     /// Key in the file where it is not the name: `section.key`.
     pub(crate) file_key: Option<&'static str>,
-    /// What it does here.
+    /// Its effect.
     pub(crate) effect: Effect,
     /// Another program's environment variable, used as a last resort.
     pub(crate) variable: Option<&'static str>,
@@ -163,7 +163,7 @@ impl Flag {
 pub(crate) struct Table {
     /// The command, as one types it.
     pub(crate) command: &'static str,
-    /// What the names of its environment variables begin with.
+    /// The prefix of its environment variables.
     pub(crate) prefix: &'static str,
     /// The flags.
     pub(crate) flags: &'static [Flag],

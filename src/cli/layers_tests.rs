@@ -10,7 +10,7 @@ fn parse(arguments: &[&str], environment: &[(&str, &str)]) -> Result<Settings, U
     }
 }
 
-/// A directory with a config file and what lies beside it.
+/// A directory with a config file and its drop-ins.
 fn folder(config: &str, drop_ins: &[(&str, &str)]) -> (tempfile::TempDir, String) {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("config.yaml");
@@ -75,7 +75,7 @@ fn unknown_keys_warn_and_unknown_flags_do_not_pass() {
 fn what_is_refused_is_named_with_the_reason() {
     let error = parse(&["--rootless"], &[]).unwrap_err().to_string();
     assert!(error.contains("--rootless is refused") && error.contains("root"), "{error}");
-    // What it would be anyway is no promise.
+    // Setting a default value is accepted.
     assert!(parse(&["--rootless=false", "--secrets-encryption-provider=aescbc"], &[]).is_ok());
     let settings = parse(&["--kube-proxy-arg=a=b"], &[]).unwrap();
     assert!(settings.warnings[0].contains("--kube-proxy-arg has no effect"), "{:?}", settings.warnings);

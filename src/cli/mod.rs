@@ -1,10 +1,9 @@
-//! The command line: a table of flags, and what is made from it.
+//! The command line: a flag table, and what is generated from it.
 //!
-//! The parser is our own: etcd's flags are Go's (`-name` as well as `--name`,
-//! booleans that never take the next argument), each flag is at once an
-//! environment variable and a file key, and etcd ignores the one when it has
-//! the other. One table and a page of code say that more clearly than a
-//! general parser bent to it.
+//! The parser is custom: etcd's flags are Go's (`-name` as well as `--name`, booleans that never
+//! take the next argument), each flag is also an environment variable and a file key, and etcd
+//! ignores one source when it has the other. One table and a page of code express that more clearly
+//! than an adapted general parser.
 
 pub(crate) mod agent;
 pub(crate) mod file;

@@ -8,7 +8,7 @@ use super::{node, snapshots};
 use Group::{Cluster, Components, Database, Logging, Network, Node, Server};
 use Kind::{Bool, Choice, Duration, Int, List, Strings, Text};
 
-/// Where the settings are, unless `--config` says otherwise.
+/// The config file, unless `--config` overrides it.
 pub(crate) const CONFIG_FILE: &str = "/etc/skiff/config.yaml";
 
 /// The flags of `skiff server`.

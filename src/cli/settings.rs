@@ -13,12 +13,12 @@ use super::value;
 /// Why a command line cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum UsageError {
-    /// A flag nobody knows.
+    /// An unknown flag.
     #[error("unknown flag --{name}{}", hint(suggestion.as_deref()))]
     UnknownFlag {
         /// As typed.
         name: String,
-        /// What was probably meant.
+        /// The closest match.
         suggestion: Option<&'static str>,
     },
     /// A value that does not fit the flag.
@@ -28,7 +28,7 @@ pub(crate) enum UsageError {
         place: String,
         /// As given.
         value: String,
-        /// What is wrong with it.
+        /// The cause.
         problem: String,
     },
     /// A flag at the end that needs a value.
@@ -50,7 +50,7 @@ pub(crate) enum UsageError {
     File {
         /// The file.
         path: String,
-        /// What is wrong with it.
+        /// The cause.
         problem: String,
     },
 }
@@ -62,7 +62,7 @@ fn hint(suggestion: Option<&str>) -> String {
     suggestion.map(|name| format!("; did you mean --{name}?")).unwrap_or_default()
 }
 
-/// What a command line asks for.
+/// A parsed command line.
 #[derive(Debug)]
 pub(crate) enum Request {
     /// Run with these settings.
@@ -81,7 +81,7 @@ pub(crate) enum Origin {
     CommandLine,
 }
 
-/// Values by flag name, and what to warn about once there is a logger.
+/// Values by flag name, and warnings to log once there is a logger.
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
     table: &'static Table,

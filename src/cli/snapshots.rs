@@ -1,6 +1,5 @@
-//! The flags of snapshots: K3s's, with K3s's defaults, and ours beside them. `skiff server`
-//! and `skiff etcd-snapshot` share those that say where snapshots are; the command knows
-//! them by K3s's shorter names too.
+//! Snapshot flags: K3s's, with K3s's defaults, plus our own. `skiff server` and `skiff
+//! etcd-snapshot` share the storage flags; the latter also accepts K3s's shorter names.
 
 use super::flag::{Flag, Group, Kind, Table};
 use super::server::{CONFIG_FILE, no};
@@ -13,7 +12,7 @@ use Kind::{Bool, Choice, Duration, Int, List, Text};
 pub(crate) static ETCD_SNAPSHOT: Table =
     Table { command: "skiff etcd-snapshot", prefix: "SKIFF_", flags: FLAGS };
 
-/// What `--etcd-snapshot-compression` can be.
+/// Values of `--etcd-snapshot-compression`.
 const COMPRESSIONS: &[&str] = &["none", "zip", "zstd"];
 
 const fn flag(name: &'static str, kind: Kind, default: &'static str, help: &'static str) -> Flag {
@@ -34,7 +33,7 @@ mod schedule {
     pub(in crate::cli) const S3_RETENTION: Flag = flag("etcd-s3-retention", Int, "5", "Number of this server's scheduled snapshots to retain in S3. If unset, --etcd-snapshot-retention, but at least 5. 0 retains all.");
 }
 
-// Where they are, and what they are wrapped in.
+// Storage, compression and encryption.
 #[rustfmt::skip]
 mod storage {
     use super::{Bool, COMPRESSIONS, Choice, Duration, Flag, List, Text, flag, no};

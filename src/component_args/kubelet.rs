@@ -1,4 +1,4 @@
-//! What `--kubelet-arg` says beyond the kubelet's own `Config`: its port's settings, and what must be refused.
+//! `--kubelet-arg` settings outside the kubelet's own `Config`: its port's settings, and those to reject.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

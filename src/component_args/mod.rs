@@ -41,7 +41,7 @@ impl Arg {
         let (name, value) = text.split_once('=').unwrap_or((text, "true"));
         // `name+=` and `name-=` add to K3s's default, and lists add up here anyway.
         let name = name.trim().trim_start_matches('-').trim_end_matches(['+', '-']);
-        // What follows a space is a value that has lost its `=`.
+        // Text after a space is a value that has lost its `=`.
         let (name, value) = name.split_once(' ').unwrap_or((name, value));
         Arg { flag, name: name.to_ascii_lowercase().replace('_', "-"), value: value.trim().to_owned() }
     }
@@ -74,14 +74,14 @@ impl Arg {
     }
 }
 
-/// What becomes of a flag that is not honoured.
+/// How an unsupported flag is handled.
 #[derive(Clone, Copy)]
 enum Rule {
     /// It is warned of.
     Harmless,
-    /// This value is what Skiff does; any other asks for less safety, and is warned of.
+    /// Skiff implements this value; any other is less strict, and causes a warning.
     Stricter(&'static str),
-    /// This value is what Skiff does; any other is refused, and why.
+    /// Skiff implements this value; any other is rejected, with the reason.
     Only(&'static str, &'static str),
     /// It is refused unless it is empty, and why.
     Refused(&'static str),

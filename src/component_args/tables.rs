@@ -1,4 +1,4 @@
-//! The flags of upstream's programs that are not honoured, by what ignoring them would mean.
+//! Unsupported flags of upstream components, grouped by the effect of ignoring them.
 
 use super::Rule::{Harmless, Only, Refused, Stricter, Switches};
 use super::{Component, Rule};
@@ -46,7 +46,7 @@ fn disables_a_controller(list: &str) -> bool {
         || disabled.any(|name| !cloud.contains(&name.trim_end_matches("-controller")))
 }
 
-/// What all of them have.
+/// Flags common to all.
 pub(super) const COMMON: &[(&str, Rule)] = &[
     ("feature-gates", Switches(disables_a_privilege_gate)),
     ("profiling contention-profiling", Stricter("false")),

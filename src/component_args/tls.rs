@@ -9,7 +9,7 @@ use super::{Arg, ArgError};
 use crate::cli::value;
 use skiff_net::tls::TlsOptions;
 
-/// What a port accepts of TLS.
+/// A port's TLS settings.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct TlsArgs {
     only_tls13: bool,

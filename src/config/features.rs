@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::cli::{Settings, value};
 
-/// What a gate does here.
+/// A gate's effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Gate {
     /// `AllAlpha`: enables the alpha gates that have an effect here.

@@ -19,7 +19,7 @@ pub(crate) struct Limits {
     pub(crate) max_learners: usize,
     /// Revisions per compaction batch.
     pub(crate) compaction_batch: usize,
-    /// Pause between compaction steps.
+    /// Delay between compaction steps.
     pub(crate) compaction_sleep: Duration,
 }
 
@@ -35,8 +35,8 @@ fn positive_size(settings: &Settings, flag: &str) -> Result<usize, String> {
     positive(settings, flag).and_then(|n| usize::try_from(n).map_err(|_| format!("--{flag} is too large")))
 }
 
-/// Largest client request that can be asked for: a log entry holds at least one
-/// request and is at most 16 MiB.
+/// Upper bound of the request size limit: a log entry holds at least one request and is at most 16
+/// MiB.
 const MAX_REQUEST_BYTES: usize = 12 << 20;
 
 /// Reads the limit flags.

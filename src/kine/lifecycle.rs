@@ -29,8 +29,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Retry interval for connecting to the database at startup.
 const CONNECT_PAUSE: Duration = Duration::from_secs(1);
 
-/// What is opened before the database is touched, so that a used port or a bad
-/// certificate is reported first.
+/// Resources opened before the database, so that a port in use or a bad certificate is reported
+/// first.
 struct Opened {
     client: Listener,
     metrics: Option<(Endpoint, Listener)>,

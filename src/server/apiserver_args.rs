@@ -80,7 +80,7 @@ impl ApiServerArgs {
         Ok(config)
     }
 
-    /// The task that applies changes of the EncryptionConfiguration, where that is asked for.
+    /// The task that applies changes of the EncryptionConfiguration, if enabled.
     pub(super) fn reloader(
         &self,
         api: Arc<ApiServer>,

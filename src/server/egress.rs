@@ -12,7 +12,7 @@ use skiff_apiserver::egress::{Connection, KubeletCredentials, NodeDialer};
 use skiff_control_plane::pki::{Ca, Pki};
 use skiff_control_plane::tunnels::NodeTunnels;
 
-/// How long a request waits for a tunnel that is being made, as after a restart of either end.
+/// How long a request waits for a tunnel to connect, as after a restart of either end.
 const TUNNEL_WAIT: Duration = Duration::from_secs(5);
 /// The API server's client certificate; it is in `system:masters`, which every kubelet authorizes.
 const CLIENT: &str = "client-kube-apiserver";

@@ -46,7 +46,7 @@ impl From<replacement::Error> for Ended {
     }
 }
 
-/// Runs a server until a signal, or until it cannot go on.
+/// Runs a server until a signal or a fatal error.
 pub(super) async fn run(mut config: Config) -> Result<(), String> {
     if let Some(request) = &config.reset {
         return super::reset::run(&config, request).await;

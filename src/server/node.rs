@@ -31,7 +31,7 @@ use skiff_net::serve::Stop;
 /// How often the server's token and CAs are compared with those that the node joined by.
 const ROTATION_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What the server's node is made from.
+/// Settings of the server's own node.
 struct ServerNode {
     options: Arc<Options>,
     cluster: skiff_agent::ClusterSettings,
@@ -143,7 +143,7 @@ impl ServerNode {
         }
     }
 
-    /// Always by the token: what is on disk may be from before a rotation, a reset or a restore.
+    /// Always with the token: the saved state may predate a rotation, a reset or a restore.
     async fn join(&self, balancer: &Balancer, token: Token) -> Result<Arc<Identity>, String> {
         let file = self.node.password_file.clone();
         let password = blocking(move || node_password(&file).map_err(|e| e.to_string())).await?;

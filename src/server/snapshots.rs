@@ -50,7 +50,7 @@ pub(super) fn snapshots(settings: &Settings, layout: &Layout) -> Result<(Snapsho
     Ok((snapshots, zone))
 }
 
-/// Where snapshots are kept. [`SnapshotStorage::repository`] makes a repository of it.
+/// Snapshot storage. [`SnapshotStorage::repository`] builds a repository from it.
 ///
 /// # Errors
 /// A flag is invalid; the message names it.
@@ -58,7 +58,7 @@ pub(crate) fn places(settings: &Settings, layout: &Layout) -> Result<SnapshotSto
     places_of(settings, layout, "")
 }
 
-/// Where one snapshot is: an `s3://` URL names the bucket and the directory, whatever the settings say.
+/// One snapshot's location: an `s3://` URL overrides the configured bucket and directory.
 ///
 /// # Errors
 /// As [`places`].

@@ -1,4 +1,4 @@
-//! Accepts, connects, copies.
+//! Accepts connections and proxies them.
 
 use std::io;
 use std::pin::{Pin, pin};
@@ -19,12 +19,12 @@ use crate::address::ServerAddress;
 use crate::backoff::Backoff;
 
 const COPY_BYTES: usize = 16 << 10;
-/// Between two rounds in which no server answered.
+/// Backoff after a round in which all servers failed.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
-/// After an accept that failed: file descriptors may be short.
+/// Delay after a failed accept: file descriptors may be short.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Accepts as long as it is polled; its connections end with it.
+/// Accepts while polled; dropping it closes its connections.
 pub(super) async fn run(listener: TcpListener, shared: Arc<Shared>) {
     let places = Arc::new(Semaphore::new(shared.options.max_connections.clamp(1, Semaphore::MAX_PERMITS)));
     let mut connections = JoinSet::new();
@@ -52,13 +52,13 @@ async fn carry(mut client: TcpStream, shared: Arc<Shared>, _place: OwnedSemaphor
     };
     tokio::select! {
         _ = copy(&mut client, &mut server, shared.options.half_closed_timeout) => {}
-        // The server failed, or is none any more.
+        // The server failed or was removed.
         _ = closed.changed() => {}
     }
 }
 
-/// Copies both ways until both have ended, or one has failed, or the one has ended long ago:
-/// an end that nobody closes would keep its place for ever.
+/// Copies both ways until both directions close, one fails, or the half-close timeout expires: a
+/// half-closed connection would otherwise hold its slot forever.
 async fn copy(client: &mut TcpStream, server: &mut TcpStream, half_closed: Duration) -> io::Result<()> {
     let (client_reader, client_writer) = client.split();
     let (server_reader, server_writer) = server.split();
@@ -76,7 +76,7 @@ async fn one_way(reader: ReadHalf<'_>, mut writer: WriteHalf<'_>) -> io::Result<
     writer.shutdown().await
 }
 
-/// A connection to the first server that answers, and what closes it.
+/// Connects to the first reachable server; also returns its close signal.
 async fn connect(shared: &Shared) -> Option<(TcpStream, watch::Receiver<()>)> {
     let until = Instant::now() + shared.options.give_up_after;
     let mut backoff = Backoff::new(PAUSES.0, PAUSES.1);
@@ -86,7 +86,7 @@ async fn connect(shared: &Shared) -> Option<(TcpStream, watch::Receiver<()>)> {
             let Some(mut closed) = shared.servers.lock().closer(&address) else { continue };
             let dialled = tokio::select! {
                 dialled = dial(&address, shared.options.dial_timeout) => dialled,
-                // Another connection found that it does not answer.
+                // Another connection found it unreachable.
                 _ = closed.changed() => continue,
             };
             match dialled {
@@ -105,19 +105,19 @@ async fn connect(shared: &Shared) -> Option<(TcpStream, watch::Receiver<()>)> {
     }
 }
 
-/// Connects within a time.
+/// Dials with a timeout.
 pub(super) async fn dial(address: &ServerAddress, within: Duration) -> io::Result<TcpStream> {
     let late = || io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {within:?}"));
     let tcp = timeout(within, TcpStream::connect(address.dial())).await.map_err(|_| late())??;
     not_itself(&tcp)?;
-    // Where one of these is unknown, a dead peer is found later: no reason to fail.
+    // An unsupported option only delays dead-peer detection, so ignore errors.
     let _ = tcp.set_nodelay(true);
     let _ = notice_death(&tcp);
     Ok(tcp)
 }
 
-/// Connecting to a closed port of this host may give a connection to itself, where the kernel
-/// happens to take that very port for our end. Nobody would ever close it.
+/// Rejects a TCP self-connection, which happens when dialing a closed local port that the kernel
+/// also picks as the source port. It would never be closed.
 fn not_itself(tcp: &TcpStream) -> io::Result<()> {
     if tcp.local_addr()? == tcp.peer_addr()? {
         return Err(io::Error::new(io::ErrorKind::ConnectionRefused, "connection refused"));
@@ -125,7 +125,7 @@ fn not_itself(tcp: &TcpStream) -> io::Result<()> {
     Ok(())
 }
 
-/// A server that is gone without a word is noticed within a minute.
+/// TCP keepalive: detects a dead server within a minute.
 fn notice_death(tcp: &TcpStream) -> rustix::io::Result<()> {
     sockopt::set_socket_keepalive(tcp, true)?;
     sockopt::set_tcp_keepidle(tcp, Duration::from_secs(30))?;

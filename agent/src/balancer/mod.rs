@@ -1,10 +1,10 @@
-//! A local port that leads to whichever server is well.
+//! A local load balancer over healthy servers. Upstream: K3s's `pkg/agent/loadbalancer`.
 //!
-//! Every connection to the port is carried on to one server, the *active* one, until that
-//! fails; then the next one becomes active, and connections to the failed one are closed,
-//! so that clients notice at once. Servers come from `--server` (the *seed*), from the list
-//! of the last run, and from whoever learns of a new list ([`Balancer::set_servers`]).
-//! Where every server has failed, health counts for nothing and all are tried in turn.
+//! Every connection is proxied to the *active* server until it fails; the next one then becomes
+//! active, and connections to the failed one are closed so that clients notice at once. Servers
+//! come from `--server` (the *seed*), the list saved by the last run, and
+//! [`Balancer::set_servers`]. If all servers have failed, health is ignored and all are tried in
+//! turn.
 //!
 //! ```text
 //! servers.rs   which server is tried next, and what their health is: decides, no I/O
@@ -13,7 +13,7 @@
 //! persist.rs   the list in a file
 //! ```
 //!
-//! Not here: what is spoken on a connection. It is TLS between client and server.
+//! The payload is opaque: TLS runs end to end between client and server.
 
 mod forward;
 mod options;
@@ -46,7 +46,7 @@ pub struct Balancer {
     _tasks: JoinSet<()>,
 }
 
-/// What a balancer's tasks share.
+/// State shared by the tasks.
 #[derive(Debug)]
 struct Shared {
     options: BalancerOptions,
@@ -57,11 +57,10 @@ struct Shared {
 }
 
 impl Balancer {
-    /// The most servers a list may have; more are passed over.
+    /// Maximum servers in a list; the rest are ignored.
     pub const MAX_SERVERS: usize = 64;
 
-    /// Starts to serve the listener. Knows the seed and the servers of the last run with
-    /// the same seed.
+    /// Starts serving the listener, with the seed and the servers saved for that seed.
     ///
     /// # Errors
     /// The listener has no address.
@@ -87,13 +86,13 @@ impl Balancer {
         Ok(Balancer { shared, local_addr, _tasks: tasks })
     }
 
-    /// Where it listens.
+    /// The bound address.
     #[must_use]
     pub fn local_addr(&self) -> SocketAddr {
         self.local_addr
     }
 
-    /// A handle for those that tell it of servers.
+    /// A handle for updating the servers.
     #[must_use]
     pub fn handle(&self) -> BalancerHandle {
         BalancerHandle { shared: self.shared.clone() }
@@ -104,28 +103,28 @@ impl Balancer {
         self.handle().set_servers(servers);
     }
 
-    /// The list of servers, now and whenever it changes: never empty.
+    /// Watches the server list, which is never empty.
     #[must_use]
     pub fn servers(&self) -> watch::Receiver<Arc<[ServerAddress]>> {
         self.shared.list.subscribe()
     }
 
-    /// What it does at the moment.
+    /// The current status.
     #[must_use]
     pub fn status(&self) -> BalancerStatus {
         self.shared.status()
     }
 }
 
-/// Tells a balancer what others learn of the servers.
+/// Updates a balancer's servers and their health.
 #[derive(Clone, Debug)]
 pub struct BalancerHandle {
     shared: Arc<Shared>,
 }
 
 impl BalancerHandle {
-    /// Replaces the list. Connections to servers that are not in it are closed, but for the
-    /// seed, which stays as a last resort. An empty list is passed over.
+    /// Replaces the list and closes connections to removed servers, except the seed, which stays as
+    /// a last resort. An empty list is ignored.
     pub fn set_servers(&self, mut servers: Vec<ServerAddress>) {
         if servers.len() > Balancer::MAX_SERVERS {
             tracing::warn!(
@@ -141,7 +140,7 @@ impl BalancerHandle {
         }
     }
 
-    /// What somebody who talks to a server found: a tunnel, say, that came up or broke.
+    /// Reports a server's health, for example when a tunnel connects or breaks.
     pub fn report(&self, server: &ServerAddress, report: Report) {
         self.shared.servers.lock().reported(server, report);
     }

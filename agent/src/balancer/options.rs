@@ -1,28 +1,28 @@
-//! What a balancer is to do.
+//! Load balancer options.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::address::ServerAddress;
 
-/// What a balancer is to do.
+/// Load balancer options.
 #[derive(Clone, Debug)]
 pub struct BalancerOptions {
     /// The server of `--server`.
     pub seed: ServerAddress,
-    /// Where the list is kept for the next start.
+    /// File that persists the server list.
     pub file: Option<PathBuf>,
     /// Connections beyond these wait to be accepted.
     pub max_connections: usize,
-    /// How long a server may take to answer a connection.
+    /// Timeout for connecting to a server.
     pub dial_timeout: Duration,
-    /// How long a connection may wait for a server while none answers.
+    /// How long a connection waits while no server is reachable.
     pub give_up_after: Duration,
-    /// How long the one way of a connection may go on after the other one ended.
+    /// How long a connection may stay half-closed.
     pub half_closed_timeout: Duration,
-    /// How often it is looked whether a failed server answers again.
+    /// Interval between probes of a failed server.
     pub probe_interval: Duration,
-    /// How often in a row a failed server must answer to be healthy.
+    /// Consecutive successes before a failed server is healthy.
     pub recover_after: u32,
 }
 

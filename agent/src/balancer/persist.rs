@@ -1,4 +1,4 @@
-//! The list of servers, kept for the next start.
+//! Persists the server list across restarts.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,15 +12,15 @@ use crate::files::{self, Readers};
 
 const MAX_BYTES: u64 = 64 << 10;
 
-/// What the file holds.
+/// The file's contents.
 #[derive(Serialize, Deserialize)]
 struct Kept {
-    /// The seed it was learned from: with another one it may be another cluster.
+    /// The seed it was learned from: another seed may mean another cluster.
     server: String,
     servers: Vec<String>,
 }
 
-/// The servers of the last run with this seed. A file that cannot be read is as none.
+/// The servers saved for this seed. An unreadable file is treated as missing.
 pub(super) fn load(file: &Path, seed: &ServerAddress) -> Vec<ServerAddress> {
     match read(file) {
         Ok(Some(kept)) if kept.server == seed.to_string() => {

@@ -1,4 +1,4 @@
-//! Looks whether servers that failed, or were never tried, answer.
+//! Probes failed and untried servers.
 
 use std::sync::Arc;
 
@@ -8,13 +8,13 @@ use tokio::time::sleep;
 use super::Shared;
 use super::forward::dial;
 
-/// Probes as long as it is polled.
+/// Probes while polled.
 pub(super) async fn run(shared: Arc<Shared>) {
     loop {
         sleep(shared.options.probe_interval).await;
         let doubtful = shared.servers.lock().doubtful();
         let mut probes = JoinSet::new();
-        // As many as there are servers, which is bounded.
+        // One per server, so the number is bounded.
         for address in doubtful {
             let within = shared.options.dial_timeout;
             probes.spawn(async move { (dial(&address, within).await.map(drop), address) });

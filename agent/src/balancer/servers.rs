@@ -1,4 +1,4 @@
-//! Which server is tried next, and what their health is.
+//! Server selection and health tracking.
 
 use std::sync::Arc;
 
@@ -9,26 +9,25 @@ use crate::address::ServerAddress;
 /// A server's health.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Health {
-    /// It answers.
+    /// Reachable.
     Healthy,
-    /// It failed and answers again, not often enough yet to be healthy.
+    /// Reachable after a failure, but not yet often enough to be healthy.
     Recovering,
     /// It was never tried.
     Unknown,
-    /// It did not answer, or is reported as down. Tried only when all are.
+    /// Unreachable or reported down. Tried only if all servers are.
     Failed,
 }
 
-/// What somebody who talks to a server found.
+/// An external health report.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Report {
-    /// It is there.
+    /// Reachable.
     Up,
-    /// It is not, and why. Holds until it is reported up again: a server that hangs takes
-    /// connections all the same.
+    /// Down, with the reason. Holds until it is reported up: a hung server still accepts
+    /// connections.
     Down(String),
-    /// It will be gone soon. What is under way there may end; nothing new goes there until it
-    /// is reported up again.
+    /// Shutting down. Existing connections may drain; it gets no new ones until it is reported up.
     Leaving,
 }
 
@@ -95,7 +94,7 @@ impl Server {
         self.health = health;
     }
 
-    /// The lower, the sooner it is tried.
+    /// Lower ranks are tried first.
     fn rank(&self) -> (bool, bool, Health) {
         (self.health == Health::Failed, !self.listed, self.health)
     }
@@ -108,7 +107,7 @@ impl Servers {
         servers
     }
 
-    /// The list; the seed alone where none is known.
+    /// The list, or only the seed if none is known.
     pub(super) fn list(&self) -> Arc<[ServerAddress]> {
         let listed: Vec<_> = self.servers.iter().filter(|s| s.listed).map(|s| s.address.clone()).collect();
         if listed.is_empty() {
@@ -118,7 +117,7 @@ impl Servers {
         }
     }
 
-    /// Replaces the list; true if it is another one.
+    /// Replaces the list; true if it changed.
     pub(super) fn set(&mut self, list: Vec<ServerAddress>) -> bool {
         if list.is_empty() {
             return false;
@@ -141,8 +140,7 @@ impl Servers {
         before != self.list()
     }
 
-    /// In the order in which they are to be tried: the active one, then by health, failed
-    /// ones last.
+    /// In dial order: the active server, then by health, failed ones last.
     pub(super) fn candidates(&self) -> Vec<ServerAddress> {
         let mut order: Vec<&Server> = self.servers.iter().collect();
         let active = |server: &Server| {
@@ -152,18 +150,18 @@ impl Servers {
         order.into_iter().map(|server| server.address.clone()).collect()
     }
 
-    /// Those whose health is to be looked at.
+    /// The servers that need a probe.
     pub(super) fn doubtful(&self) -> Vec<ServerAddress> {
         let doubtful = |server: &&Server| server.health != Health::Healthy && !server.down;
         self.servers.iter().filter(doubtful).map(|server| server.address.clone()).collect()
     }
 
-    /// A connection is about to be made: what closes it. `None` if there is no such server.
+    /// The close signal for a new connection. `None` if the server is unknown.
     pub(super) fn closer(&self, address: &ServerAddress) -> Option<watch::Receiver<()>> {
         self.get(address).map(|server| server.close.subscribe())
     }
 
-    /// A server took a client's connection.
+    /// Records a client connection.
     pub(super) fn connected(&mut self, address: &ServerAddress) {
         self.answered(address);
         let failed = self.get(address).is_none_or(|server| server.health == Health::Failed);
@@ -173,7 +171,7 @@ impl Servers {
         }
     }
 
-    /// A server answered.
+    /// Records a success.
     pub(super) fn answered(&mut self, address: &ServerAddress) {
         let recover_after = self.recover_after;
         if let Some(server) = self.get_mut(address) {
@@ -181,7 +179,7 @@ impl Servers {
         }
     }
 
-    /// A server did not answer.
+    /// Records a failure.
     pub(super) fn failed(&mut self, address: &ServerAddress, why: String) {
         if let Some(server) = self.get_mut(address) {
             server.failed(why);
@@ -211,8 +209,8 @@ impl Servers {
         }
     }
 
-    /// Closes the connections that went to a seed outside of the list while no server of the list
-    /// was there. It may be no API server, and a client would stay with it for ever.
+    /// Closes connections that fell back to an unlisted seed while no listed server was up. The
+    /// seed may not be an API server, and a client would stay on it forever.
     fn leave_last_resort(&mut self) {
         if let Some(seed) = self.servers.first().filter(|seed| !seed.listed) {
             seed.close.send_replace(());
@@ -220,7 +218,7 @@ impl Servers {
         }
     }
 
-    /// The one that connections go to.
+    /// The active server.
     pub(super) fn active(&self) -> Option<&Server> {
         self.active
             .as_ref()
@@ -242,7 +240,7 @@ impl Servers {
 }
 
 impl Server {
-    /// How many connections lead to it.
+    /// Its number of connections.
     pub(super) fn connections(&self) -> usize {
         self.close.receiver_count()
     }

@@ -1,4 +1,4 @@
-//! What a balancer does at the moment.
+//! Load balancer status.
 
 use std::sync::atomic::Ordering;
 
@@ -6,33 +6,33 @@ use super::Shared;
 use super::servers::{Health, Server};
 use crate::address::ServerAddress;
 
-/// What a balancer does at the moment.
+/// A load balancer's current status.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BalancerStatus {
-    /// Where connections go.
+    /// The active server.
     pub active: Option<ServerAddress>,
     /// The servers, the seed first.
     pub servers: Vec<ServerStatus>,
-    /// Connections ever accepted.
+    /// Total connections accepted.
     pub accepted: u64,
-    /// Connections closed since no server answered in time.
+    /// Connections that timed out waiting for a server.
     pub given_up: u64,
 }
 
 /// One server.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ServerStatus {
-    /// Where it is.
+    /// Its address.
     pub address: ServerAddress,
     /// False for a seed that is not in the list.
     pub listed: bool,
     /// Its health.
     pub health: Health,
-    /// Connections that lead to it, or are being made.
+    /// Open and pending connections.
     pub connections: usize,
-    /// How often it did not answer.
+    /// Number of failures.
     pub failures: u64,
-    /// Why it did not at last.
+    /// The last error.
     pub last_error: Option<String>,
 }
 

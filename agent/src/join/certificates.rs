@@ -1,4 +1,4 @@
-//! Certificates and keys: made, checked, kept in files.
+//! Generates, validates and stores certificates and keys.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,11 +15,11 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 use super::{JoinError, Kind};
 use crate::files::{self, Readers};
 
-/// Of a certificate with its chain, and of a key.
+/// Size limit of a certificate chain or a key.
 const MAX_FILE: u64 = 256 << 10;
 const MAX_CHAIN: usize = 16;
 
-/// A certificate with its key, and from when to when it is good.
+/// A certificate with its key and validity period.
 #[derive(Clone, Debug)]
 pub(super) struct Certificate {
     pub(super) key: Arc<CertifiedKey>,
@@ -27,14 +27,14 @@ pub(super) struct Certificate {
     pub(super) not_after: SystemTime,
 }
 
-/// A new key, and a request for a certificate of it.
+/// A new key and its CSR.
 pub(super) struct Request {
     pub(super) key_pem: String,
     pub(super) csr: Vec<u8>,
 }
 
 impl Request {
-    /// The server decides what the certificate says; the name is for its log.
+    /// The server decides the certificate's contents; the name is for its log.
     pub(super) fn make(node: &str) -> Result<Self, JoinError> {
         let key = KeyPair::generate()?;
         let mut params = CertificateParams::new(Vec::new())?;
@@ -46,10 +46,10 @@ impl Request {
 }
 
 impl Certificate {
-    /// Reads a certificate and its key, and checks that they belong together.
+    /// Parses a certificate and its key, and checks that they match.
     ///
     /// # Errors
-    /// What is wrong with them.
+    /// They are invalid.
     pub(super) fn read(certificate_pem: &[u8], key_pem: &[u8]) -> Result<Self, String> {
         let chain: Vec<CertificateDer<'static>> = CertificateDer::pem_slice_iter(certificate_pem)
             .take(MAX_CHAIN)
@@ -68,33 +68,33 @@ impl Certificate {
         Ok(Certificate { key: Arc::new(key), not_before, not_after })
     }
 
-    /// When it is to be replaced: after two thirds of its life.
+    /// When to renew it: after two thirds of its lifetime.
     pub(super) fn renew_at(&self) -> SystemTime {
         self.not_before + self.life() * 2 / 3
     }
 
-    /// How long it is good in all.
+    /// Its total lifetime.
     pub(super) fn life(&self) -> Duration {
         self.not_after.duration_since(self.not_before).unwrap_or_default()
     }
 
-    /// True if the first of these authorities made it.
+    /// True if the bundle's first CA issued it.
     pub(super) fn is_by(&self, authorities: &CaBundle) -> bool {
         self.key.cert.first().is_some_and(|certificate| authorities.is_issuer_of(certificate))
     }
 
-    /// True while it is good, and not yet to be replaced.
+    /// True while it is valid and not due for renewal.
     pub(super) fn is_fresh(&self, now: SystemTime) -> bool {
         self.not_before <= now && now < self.renew_at()
     }
 }
 
-/// Where a kind's certificate and key are.
+/// The paths of a kind's certificate and key.
 pub(super) fn paths(dir: &Path, kind: Kind) -> (PathBuf, PathBuf) {
     (dir.join(format!("{}.crt", kind.name())), dir.join(format!("{}.key", kind.name())))
 }
 
-/// What the last run left. What cannot be used is as if it were not there.
+/// Loads the saved certificate. An unusable one is treated as missing.
 pub(super) fn load(dir: &Path, kind: Kind) -> Result<Option<Certificate>, JoinError> {
     let (certificate, key) = paths(dir, kind);
     let (Some(pem), Some(key)) = (files::read(&certificate, MAX_FILE)?, files::read(&key, MAX_FILE)?) else {
@@ -103,14 +103,14 @@ pub(super) fn load(dir: &Path, kind: Kind) -> Result<Option<Certificate>, JoinEr
     match Certificate::read(&pem, &key) {
         Ok(certificate) => Ok(Some(certificate)),
         Err(problem) => {
-            // A crash between writing the two, say.
+            // E.g. a crash between the two writes.
             tracing::warn!(file = %certificate.display(), problem, "ignoring a saved certificate; requesting a new one");
             Ok(None)
         }
     }
 }
 
-/// Keeps them for the next start.
+/// Saves them for the next start.
 pub(super) fn save(dir: &Path, kind: Kind, certificate_pem: &[u8], key_pem: &str) -> Result<(), JoinError> {
     let (certificate, key) = paths(dir, kind);
     files::write(&key, key_pem.as_bytes(), Readers::Owner)?;

@@ -1,4 +1,4 @@
-//! Why a node cannot join.
+//! Join errors.
 
 use std::io;
 
@@ -8,41 +8,41 @@ use skiff_token::{BundleError, CaHash};
 /// Why a node cannot join, or cannot renew a certificate.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
-    /// Nobody answers, or the connection broke.
+    /// The server is unreachable, or the connection broke.
     #[error("the server {server} is unreachable: {error}")]
     Unreachable {
-        /// Where it was asked.
+        /// The server.
         server: String,
-        /// What happened.
+        /// The cause.
         error: io::Error,
     },
-    /// The server is not one of the authorities'.
+    /// The server is not signed by the cluster CA.
     #[error(
         "the server {server} does not belong to this cluster: {error}; check --server, and that the server's certificate is for this host name"
     )]
     Untrusted {
-        /// Where it was asked.
+        /// The server.
         server: String,
-        /// What is wrong with its certificate.
+        /// The certificate error.
         error: rustls::Error,
     },
-    /// The authorities are not those of the token.
+    /// The CA does not match the token's hash.
     #[error(
         "the token's CA hash does not match the server's CA (the token's hash is {token}, the server's {server}): check --server and copy the token from a server again; if both are right, the connection is being intercepted"
     )]
     CaHash {
-        /// What the token says.
+        /// The token's hash.
         token: CaHash,
-        /// What the server serves.
+        /// The server's CA hash.
         server: CaHash,
     },
-    /// The server's authorities cannot be read.
+    /// The server's CA bundle is invalid.
     #[error(transparent)]
     Bundle(#[from] BundleError),
-    /// The token is no good.
+    /// The token is invalid.
     #[error("the server rejected the token; use the one in server/token or server/agent-token of a server")]
     WrongToken,
-    /// The token was good once.
+    /// The token has expired.
     #[error("the token has expired; create a new one on a server with: skiff token create")]
     TokenExpired,
     /// Another node has the name.
@@ -52,37 +52,37 @@ pub enum JoinError {
     NameTaken {
         /// The name.
         node: String,
-        /// Where this node's password is.
+        /// This node's password file.
         file: String,
     },
-    /// Another answer than asked for.
+    /// An unexpected HTTP status.
     #[error("the server responded to {path} with status {status}: {text}")]
     Status {
-        /// What was asked for.
+        /// The request path.
         path: String,
         /// The status.
         status: u16,
-        /// What the answer says.
+        /// The error message.
         text: String,
     },
-    /// The answer is of no use.
+    /// An invalid response.
     #[error("invalid response from the server to {path}: {problem}")]
     Answer {
-        /// What was asked for.
+        /// The request path.
         path: String,
-        /// What is wrong with it.
+        /// The cause.
         problem: String,
     },
-    /// Something on this node.
+    /// A local I/O error.
     #[error(transparent)]
     File(#[from] io::Error),
-    /// A key or a request cannot be made.
+    /// Key or CSR generation failed.
     #[error("failed to generate a key or a CSR: {0}")]
     Key(#[from] rcgen::Error),
 }
 
 impl JoinError {
-    /// True if it may go well later without anybody changing anything.
+    /// True if a retry may succeed without intervention.
     #[must_use]
     pub fn is_temporary(&self) -> bool {
         match self {

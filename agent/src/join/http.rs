@@ -1,4 +1,4 @@
-//! Requests to a server: one connection each, bounded in time and size.
+//! Requests to a server: one connection each, with time and size limits.
 
 use std::io;
 use std::sync::Arc;
@@ -17,24 +17,24 @@ use super::JoinError;
 use crate::address::ServerAddress;
 use crate::reason::reason;
 
-/// Asks one server.
+/// A server client.
 pub(super) struct Client<'a> {
     pub(super) server: &'a ServerAddress,
     pub(super) tls: Arc<ClientConfig>,
     pub(super) timeout: Duration,
 }
 
-/// What is asked.
+/// A request.
 #[derive(Default)]
 pub(super) struct Ask {
-    /// Shown in `Authorization`.
+    /// The `Authorization` value.
     pub(super) authorization: Option<String>,
     pub(super) headers: Vec<(&'static str, String)>,
     /// Sent with POST; without it, GET.
     pub(super) csr: Option<Vec<u8>>,
 }
 
-/// An answer, whatever its status.
+/// A response with any status.
 pub(super) struct Answer {
     pub(super) path: String,
     pub(super) status: StatusCode,
@@ -43,10 +43,10 @@ pub(super) struct Answer {
 }
 
 impl Client<'_> {
-    /// Asks for a path.
+    /// Requests a path.
     ///
     /// # Errors
-    /// The server does not answer, or is none of the cluster's.
+    /// The server is unreachable, or not part of the cluster.
     pub(super) async fn ask(&self, path: &str, ask: Ask) -> Result<Answer, JoinError> {
         let request = self.request(path, ask)?;
         let exchange = async {
@@ -98,7 +98,7 @@ impl Client<'_> {
 }
 
 impl Answer {
-    /// Its body, if it is what was asked for.
+    /// The body, if the request succeeded.
     pub(super) fn good(self) -> Result<Bytes, JoinError> {
         if self.status == StatusCode::OK {
             return Ok(self.body);

@@ -1,4 +1,4 @@
-//! What a node has once it joined.
+//! A joined node's identity.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -22,11 +22,11 @@ use crate::files::{self, Readers};
 const SERVER_CA: &str = "server-ca.crt";
 const CLIENT_CA: &str = "client-ca.crt";
 
-/// What a node has once it joined: whom it trusts, and what it shows.
+/// A joined node's identity: its trusted CAs and its certificates.
 #[derive(Debug)]
 pub struct Identity {
     pub(super) options: JoinOptions,
-    /// That of the options, until [`Identity::rejoin`] brings another.
+    /// The options' token, until [`Identity::rejoin`] replaces it.
     token: RwLock<Token>,
     password: String,
     trusted: RwLock<Trusted>,
@@ -35,37 +35,37 @@ pub struct Identity {
 
 #[derive(Debug)]
 struct Trusted {
-    /// Who certifies servers, and kubelets' ports.
+    /// The CA of servers and kubelet ports.
     servers: CaBundle,
-    /// Who certifies clients.
+    /// The client CA.
     clients: CaBundle,
-    /// Shows the node's own certificate.
+    /// Presents the node's certificate.
     tls: Arc<ClientConfig>,
 }
 
-/// How long a certificate is good.
+/// A certificate's validity period.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CertificateStatus {
     /// Which one.
     pub kind: Kind,
-    /// Since when.
+    /// Valid from.
     pub not_before: SystemTime,
-    /// Until when.
+    /// Expiry.
     pub not_after: SystemTime,
 }
 
-/// By what right a certificate is asked for.
+/// The credential for a CSR.
 enum Right {
     Token,
-    /// The node's own certificate, shown by these settings.
+    /// The node's certificate, presented by this TLS config.
     Certificate(Arc<ClientConfig>),
 }
 
 impl Identity {
-    /// Joins, or finds on disk that the node joined before. Tries again where that may help.
+    /// Joins, or resumes an earlier join from disk. Retries temporary errors.
     ///
     /// # Errors
-    /// One that trying again does not help, see [`JoinError::is_temporary`].
+    /// A permanent error; see [`JoinError::is_temporary`].
     pub async fn join(options: JoinOptions) -> Result<Arc<Self>, JoinError> {
         let mut backoff = Backoff::new(options.retry_first, options.retry_most);
         loop {
@@ -79,10 +79,10 @@ impl Identity {
         }
     }
 
-    /// Joins, or finds on disk that the node joined before.
+    /// Joins, or resumes an earlier join from disk.
     ///
     /// # Errors
-    /// Says what is wrong and what to do.
+    /// Gives the cause and the remedy.
     pub async fn join_once(options: JoinOptions) -> Result<Arc<Self>, JoinError> {
         let last = Joined::read(&options.dir)?;
         let kept = kept_trust(&options, last.as_ref())?;
@@ -90,19 +90,19 @@ impl Identity {
         Self::join_with(options, kept, before).await
     }
 
-    /// Joins by the token, whatever is on disk: for a node whose server is known to be there.
+    /// Joins with the token, ignoring saved state: for a node whose server is known to be up.
     ///
     /// # Errors
-    /// Says what is wrong and what to do.
+    /// Gives the cause and the remedy.
     pub async fn join_afresh(options: JoinOptions) -> Result<Arc<Self>, JoinError> {
         Self::join_with(options, None, false).await
     }
 
-    /// Joins afresh by another token, and replaces CAs and certificates in place. Never call it
-    /// while [`Identity::keep_renewed`] is polled: both write the same files.
+    /// Rejoins with another token, and replaces CAs and certificates in place. Never call it while
+    /// [`Identity::keep_renewed`] is polled: both write the same files.
     ///
     /// # Errors
-    /// Says what is wrong and what to do; what is in use stays as it is then.
+    /// Gives the cause and the remedy; the current identity is unchanged.
     pub async fn rejoin(&self, token: Token) -> Result<(), JoinError> {
         let fresh = Self::join_afresh(JoinOptions { token: token.clone(), ..self.options.clone() }).await?;
         let (servers, clients) = (fresh.authorities(), fresh.client_ca());
@@ -115,7 +115,7 @@ impl Identity {
         Ok(())
     }
 
-    /// `kept` is the server CA of the last run; `before` says that its certificates are this node's.
+    /// `kept` is the saved server CA; `before` is true if the saved certificates are this node's.
     async fn join_with(
         options: JoinOptions,
         kept: Option<CaBundle>,
@@ -133,7 +133,7 @@ impl Identity {
             Some(clients) => clients,
             None => {
                 let clients = asker.client_authorities(Right::Token).await?;
-                // The token is good. Until everything is replaced, what is there counts for nothing.
+                // The token is valid. Invalidate the saved state until all of it is replaced.
                 files::remove(&options.dir.join(joined::FILE))?;
                 keep_bundles(&options.dir, &servers, &clients)?;
                 clients
@@ -154,39 +154,38 @@ impl Identity {
         Ok(Arc::new(Identity { options, token: RwLock::new(token), password, trusted, live }))
     }
 
-    /// TLS settings that trust the cluster alone and show the node's own certificate, always
-    /// the newest.
+    /// A TLS config that trusts only the cluster CA and presents the node's latest certificate.
     #[must_use]
     pub fn tls(self: &Arc<Self>) -> TlsSource {
         let identity = self.clone();
         Arc::new(move || identity.trusted.read().tls.clone())
     }
 
-    /// Shows the newest certificate of a kind to servers.
+    /// Presents the latest certificate of a kind to servers.
     #[must_use]
     pub fn client_certificate(&self, kind: Kind) -> Option<Arc<dyn ResolvesClientCert>> {
         self.live(kind).map(|live| live as Arc<dyn ResolvesClientCert>)
     }
 
-    /// Shows the newest certificate of a kind to clients.
+    /// Presents the latest certificate of a kind to clients.
     #[must_use]
     pub fn server_certificate(&self, kind: Kind) -> Option<Arc<dyn ResolvesServerCert>> {
         self.live(kind).map(|live| live as Arc<dyn ResolvesServerCert>)
     }
 
-    /// The cluster's authorities.
+    /// The cluster's CA bundle.
     #[must_use]
     pub fn authorities(&self) -> CaBundle {
         self.trusted.read().servers.clone()
     }
 
-    /// The CA that signs clients' certificates: that of an API server that calls the kubelet.
+    /// The client CA, which verifies an API server that calls the kubelet.
     #[must_use]
     pub fn client_ca(&self) -> CaBundle {
         self.trusted.read().clients.clone()
     }
 
-    /// How long each certificate is good.
+    /// Each certificate's validity period.
     #[must_use]
     pub fn status(&self) -> Vec<CertificateStatus> {
         let of = |(kind, live): &(Kind, Arc<Live>)| {
@@ -196,13 +195,13 @@ impl Identity {
         self.live.iter().map(of).collect()
     }
 
-    /// Where keys and certificates are.
+    /// The key and certificate directory.
     #[must_use]
     pub fn dir(&self) -> &Path {
         &self.options.dir
     }
 
-    /// The certificates to be replaced: they end, or their authority was replaced.
+    /// The certificates due for renewal: near expiry, or their CA was rotated.
     pub(super) fn due(&self, now: SystemTime) -> Vec<Kind> {
         let trusted = self.trusted.read();
         let is_due = |kind: Kind, certificate: &Certificate| {
@@ -212,20 +211,20 @@ impl Identity {
         self.live.iter().filter(|(kind, live)| is_due(*kind, &live.get())).map(|(kind, _)| *kind).collect()
     }
 
-    /// When the next certificate is to be renewed, and the shortest life of one.
+    /// The next renewal time, and the shortest certificate lifetime.
     pub(super) fn pace(&self) -> (SystemTime, Duration) {
         let all: Vec<Certificate> = self.live.iter().map(|(_, live)| live.get()).collect();
         let next = all.iter().map(Certificate::renew_at).min().unwrap_or(SystemTime::UNIX_EPOCH);
         (next, all.iter().map(Certificate::life).min().unwrap_or_default())
     }
 
-    /// Replaces a certificate. The node's own certificate is the right to it; the token
-    /// where that is not taken.
+    /// Renews a certificate, authenticating with the node's certificate, or with the token if that
+    /// is rejected.
     pub(super) async fn renew(&self, kind: Kind) -> Result<(), JoinError> {
         let (servers, tls) = self.trust();
         let asker = self.asker(&servers);
         let renewed = match asker.certificate(kind, Right::Certificate(tls)).await {
-            // Expired while nobody was there, say, or the node was deleted.
+            // E.g. it expired while offline, or the node was deleted.
             Err(error) => {
                 tracing::debug!(%error, "the node's client certificate was rejected; trying the token");
                 asker.certificate(kind, Right::Token).await
@@ -238,8 +237,8 @@ impl Identity {
         Ok(())
     }
 
-    /// Takes the node's name again where the Node was deleted since the last join, as a K3s agent does at each start:
-    /// the kubelet is about to register it, and a free name is anybody's. It ends once a server has answered.
+    /// Reclaims the node's name if the Node was deleted since the last join, as a K3s agent does at each start: the
+    /// kubelet is about to register it, and anyone can claim a free name. Returns once a server responds.
     pub async fn reclaim_name(self: Arc<Self>) {
         let path = format!("{}{}", wire::PREFIX, wire::NODE_CLAIM);
         let mut backoff = Backoff::new(self.options.retry_first, self.options.retry_most);
@@ -261,7 +260,7 @@ impl Identity {
         }
     }
 
-    /// Asks a server at one of the supervisor's routes; the path that was asked, and the answer.
+    /// Requests a supervisor route; returns the request path and the response.
     pub(crate) async fn ask_supervisor(&self, route: &str) -> Result<(String, Vec<u8>), JoinError> {
         let (servers, tls) = self.trust();
         let asker = self.asker(&servers);
@@ -270,8 +269,8 @@ impl Identity {
         Ok((path, body))
     }
 
-    /// Fetches the authorities over a connection that the known ones vouch for, and trusts the
-    /// new ones from then on: the token's hash was for the first contact.
+    /// Fetches the CA bundle over a connection verified by the current one, and trusts it from then
+    /// on: the token's hash only bootstraps trust.
     pub(super) async fn refresh_authorities(&self) -> Result<(), JoinError> {
         let (known, tls) = self.trust();
         let servers = trust::fetch(&self.options, known.certificates()).await?;
@@ -290,7 +289,7 @@ impl Identity {
         Ok(())
     }
 
-    /// Whom it trusts, and TLS settings that show its own certificate to them.
+    /// The trusted CAs, and a TLS config that presents the node's certificate.
     fn trust(&self) -> (CaBundle, Arc<ClientConfig>) {
         let trusted = self.trusted.read();
         (trusted.servers.clone(), trusted.tls.clone())
@@ -310,7 +309,7 @@ fn own(live: &[(Kind, Arc<Live>)]) -> Option<Arc<dyn ResolvesClientCert>> {
     Some(own.1.clone())
 }
 
-/// The authorities of the last run, if the token is for them, or is the one it joined by.
+/// The saved CAs, if the token matches them or is the one used to join.
 fn kept_trust(options: &JoinOptions, last: Option<&Joined>) -> Result<Option<CaBundle>, JoinError> {
     let Some(bundle) = kept_bundle(&options.dir.join(SERVER_CA))? else { return Ok(None) };
     let is_for = |hash| bundle.vouched_by(hash).is_some() || last.is_some_and(|last| last.is_by(hash));
@@ -321,7 +320,7 @@ fn kept_trust(options: &JoinOptions, last: Option<&Joined>) -> Result<Option<CaB
     Ok(None)
 }
 
-/// Authorities that the last run wrote down.
+/// A CA bundle saved by the last run.
 fn kept_bundle(file: &Path) -> Result<Option<CaBundle>, JoinError> {
     let Some(pem) = files::read(file, CaBundle::MAX_BYTES as u64)? else { return Ok(None) };
     let read = CaBundle::from_pem(pem);
@@ -336,7 +335,7 @@ fn keep_bundles(dir: &Path, servers: &CaBundle, clients: &CaBundle) -> Result<()
     Ok(files::write(&dir.join(CLIENT_CA), clients.pem(), Readers::All)?)
 }
 
-/// Asks a server for certificates.
+/// Requests certificates.
 struct Asker<'a> {
     options: &'a JoinOptions,
     token: Token,

@@ -1,4 +1,4 @@
-//! What the certificates on disk are for.
+//! Metadata of the saved certificates.
 
 use std::io;
 use std::path::Path;
@@ -9,18 +9,18 @@ use skiff_token::{CaBundle, CaHash};
 use super::JoinOptions;
 use crate::files::{self, Readers};
 
-/// The file, below the join's folder. It is written when everything else is.
+/// The file, under the join directory. It is written last.
 pub(super) const FILE: &str = "joined.json";
 const MAX_BYTES: u64 = 64 << 10;
 
-/// What the certificates on disk are for. With another name, other addresses or another
-/// cluster they are asked for anew.
+/// What the saved certificates were issued for. A different name, addresses or cluster requires new
+/// ones.
 #[derive(Serialize, Deserialize, Debug)]
 pub(super) struct Joined {
     node: String,
     addresses: Vec<String>,
-    /// The hash in the token it joined by, or that of the authorities then. These may have
-    /// been replaced since; the token in the settings need not be.
+    /// The CA hash in the join token, or of the CAs at that time. The CAs may have been rotated
+    /// since, without the configured token changing.
     authorities: String,
 }
 
@@ -33,7 +33,7 @@ impl Joined {
         }
     }
 
-    /// What the last run was; `None` too where that cannot be read.
+    /// The last run's record; `None` also if it is unreadable.
     pub(super) fn read(dir: &Path) -> io::Result<Option<Joined>> {
         let bytes = files::read(&dir.join(FILE), MAX_BYTES)?;
         Ok(bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
@@ -44,7 +44,7 @@ impl Joined {
         self.node == options.node.name && self.addresses == addresses(options)
     }
 
-    /// True if it joined by a token with this hash.
+    /// True if it joined with a token with this hash.
     pub(super) fn is_by(&self, hash: CaHash) -> bool {
         self.authorities == hash.to_string()
     }

@@ -1,24 +1,24 @@
 //! The certificates of a node.
 
-/// A certificate that a node has. Names of files and routes are K3s's, but for its own name.
+/// A kind of node certificate. File and route names are K3s's, except for the product name.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Kind {
-    /// The node itself, towards API servers and servers.
+    /// The kubelet's client certificate.
     ClientKubelet,
-    /// The node's kubelet, towards those that connect to it.
+    /// The kubelet's serving certificate.
     ServingKubelet,
-    /// The node's proxy, towards API servers.
+    /// kube-proxy's client certificate.
     ClientKubeProxy,
-    /// The agent's controllers, towards API servers.
+    /// The agent controllers' client certificate.
     ClientController,
 }
 
 impl Kind {
-    /// Every one; the node's own first, since it stands for the token later.
+    /// All kinds; the node's own first, since it later replaces the token.
     pub const ALL: [Kind; 4] =
         [Kind::ClientKubelet, Kind::ServingKubelet, Kind::ClientKubeProxy, Kind::ClientController];
 
-    /// Its name in files and routes, without an ending.
+    /// Its name in files and routes, without an extension.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {

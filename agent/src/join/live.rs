@@ -1,4 +1,4 @@
-//! A certificate that is replaced while it is in use.
+//! A hot-swappable certificate.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use rustls::sign::CertifiedKey;
 
 use super::certificates::Certificate;
 
-/// A certificate that is replaced while it is in use: every handshake shows the newest.
+/// A hot-swappable certificate: every handshake presents the latest.
 #[derive(Debug)]
 pub(super) struct Live(RwLock<Certificate>);
 

@@ -1,18 +1,17 @@
-//! How a node becomes one of a cluster, and stays it.
+//! Joins a cluster and renews credentials. Upstream: K3s's `pkg/agent/config`, `pkg/clientaccess`.
 //!
-//! 1. `/cacerts` is fetched from whoever answers, and nothing else is said to him. Where
-//!    the token holds a hash, the authorities must have it; then they alone are trusted, and
-//!    `/cacerts` is fetched once more over a connection they vouch for.
-//! 2. For each certificate a key is made here and a request sent, with the token and the
-//!    node's name and password. Keys never leave the node.
-//! 3. Long before a certificate's end a new one is asked for, with the certificate in place
-//!    of the token, which may have expired; connections from then on show the new one.
+//! 1. `/cacerts` is fetched unverified, sending nothing else. If the token has a hash, the CA
+//!    bundle must match it; then only that bundle is trusted, and `/cacerts` is fetched again over
+//!    a verified connection.
+//! 2. For each certificate a key is generated locally and a CSR sent, with the token and the node's
+//!    name and password. Keys never leave the node.
+//! 3. Certificates are renewed well before expiry, authenticating with the certificate since the
+//!    token may have expired; new connections present the new one.
 //!
-//! What is on disk from the last run is used without asking anybody, as long as it is good
-//! for the same authorities: a node starts though no server is there.
+//! Saved certificates are used without contacting a server as long as they are valid for the same
+//! CAs, so a node starts while no server is up.
 //!
-//! Not here: authorities that the operating system trusts are not looked at, the cluster's
-//! own are always fetched.
+//! The system trust store is not used: the cluster's own CAs are always fetched.
 
 mod certificates;
 mod error;
@@ -36,5 +35,5 @@ pub use kind::Kind;
 pub use node::{Node, node_id, node_password};
 pub use options::JoinOptions;
 
-/// Asked for the TLS settings before every connection, so that they may change.
+/// Called for the TLS config before every connection, so that it can change.
 pub type TlsSource = Arc<dyn Fn() -> Arc<ClientConfig> + Send + Sync>;

@@ -1,4 +1,4 @@
-//! Who a node is.
+//! Node identity.
 
 use std::io;
 use std::net::IpAddr;
@@ -8,18 +8,18 @@ use crate::files::{self, Readers};
 
 const MAX_FILE: u64 = 1024;
 
-/// Who joins.
+/// The node.
 #[derive(Clone, Debug)]
 pub struct Node {
     /// Its name, unique in the cluster.
     pub name: String,
-    /// Its addresses, the first one first.
+    /// Its addresses, primary first.
     pub addresses: Vec<IpAddr>,
-    /// The file with the password that keeps the name for it; made where there is none.
+    /// The file with the node password, which reserves the name; created if missing.
     pub password_file: PathBuf,
 }
 
-/// The node's password: from its file, or made and kept there.
+/// Reads the node password, or generates and saves one.
 ///
 /// # Errors
 /// The file cannot be read or written, or is empty.
@@ -27,7 +27,7 @@ pub fn node_password(file: &Path) -> io::Result<String> {
     kept(file, || hex(&rand::random::<[u8; 16]>()))
 }
 
-/// The node's id, for `--with-node-id`: from its file, or made and kept there.
+/// Reads the node id for `--with-node-id`, or generates and saves one.
 ///
 /// # Errors
 /// The file cannot be read or written, or is empty.

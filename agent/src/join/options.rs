@@ -1,4 +1,4 @@
-//! What a join needs.
+//! Join options.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,28 +8,27 @@ use skiff_token::Token;
 use super::Node;
 use crate::address::ServerAddress;
 
-/// What a join needs.
+/// Join options.
 #[derive(Clone, Debug)]
 pub struct JoinOptions {
-    /// Where to ask: a server, or the local balancer's port. Its certificate must be good
-    /// for this host.
+    /// A server, or the local balancer's port. Its certificate must be valid for this host.
     pub server: ServerAddress,
-    /// The right to join.
+    /// The join token.
     pub token: Token,
-    /// Who joins.
+    /// The node.
     pub node: Node,
-    /// Where authorities, certificates and keys are kept.
+    /// Directory for CAs, certificates and keys.
     pub dir: PathBuf,
-    /// How long one request may take.
+    /// Timeout of one request.
     pub request_timeout: Duration,
-    /// The pause after the first failure, where it is worth trying again.
+    /// The initial retry delay, for temporary errors.
     pub retry_first: Duration,
-    /// What pauses grow to.
+    /// The maximum delay.
     pub retry_most: Duration,
 }
 
 impl JoinOptions {
-    /// The defaults, for these.
+    /// Default options.
     #[must_use]
     pub fn new(server: ServerAddress, token: Token, node: Node, dir: PathBuf) -> Self {
         JoinOptions {

@@ -1,4 +1,4 @@
-//! Renews certificates long before their end, and follows the cluster's authorities.
+//! Renews certificates well before expiry, and picks up CA rotation.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -8,18 +8,17 @@ use tokio::time::sleep;
 use super::Identity;
 use crate::backoff::Backoff;
 
-/// The clock may be set, and authorities replaced: it is looked at this often at least.
+/// The longest check interval: the clock may be changed, or the CAs rotated.
 const LOOK_AT_LEAST: Duration = Duration::from_secs(5 * 60);
-/// Never more often than this.
+/// The shortest check interval.
 const LOOK_AT_MOST: Duration = Duration::from_secs(1);
-/// Looks and attempts in the life of a certificate, if it is that short. A third of them come
-/// when it is to be renewed.
+/// Checks per lifetime of a short-lived certificate. A third of them fall in the renewal window.
 const LOOKS: u32 = 30;
-/// The first pause after a failure.
+/// The initial retry delay.
 const RETRY_FIRST: Duration = Duration::from_secs(10);
 
 impl Identity {
-    /// Renews certificates, and follows a change of authorities, as long as it is polled.
+    /// Renews certificates and picks up CA rotation while polled.
     pub async fn keep_renewed(self: Arc<Self>) {
         let mut backoff = Backoff::new(RETRY_FIRST, LOOK_AT_LEAST);
         loop {
@@ -37,7 +36,7 @@ impl Identity {
         }
     }
 
-    /// Renews what is to be renewed; true if something is left.
+    /// Renews due certificates; true if any remain.
     async fn renew_due(&self) -> bool {
         let refreshed = self.refresh_authorities().await;
         if let Err(error) = &refreshed {

@@ -1,4 +1,4 @@
-//! Whom a node trusts.
+//! Trust bootstrap.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use skiff_token::{AnyCertificate, CaBundle, wire};
 use super::http::{Ask, Client};
 use super::{JoinError, JoinOptions};
 
-/// Finds out whom to trust: by the token's hash where it has one.
+/// Establishes the trusted CAs, by the token's hash if it has one.
 pub(super) async fn establish(options: &JoinOptions) -> Result<CaBundle, JoinError> {
     let fetched = client(options, trusting_anybody()?).ask(wire::CA_CERTS, Ask::default()).await?.good()?;
     let bundle = CaBundle::from_pem(fetched.to_vec())?;
@@ -30,7 +30,7 @@ pub(super) async fn establish(options: &JoinOptions) -> Result<CaBundle, JoinErr
     fetch(options, &vouched).await
 }
 
-/// The authorities that a server of these authorities serves. He vouches for all of them.
+/// Fetches the CA bundle from a server verified by these CAs. All of it is then trusted.
 pub(super) async fn fetch(
     options: &JoinOptions,
     known: &[CertificateDer<'static>],
@@ -44,7 +44,7 @@ fn client(options: &JoinOptions, tls: Arc<ClientConfig>) -> Client<'_> {
     Client { server: &options.server, tls, timeout: options.request_timeout }
 }
 
-/// TLS settings that trust these authorities alone, and show the certificate if there is one.
+/// A TLS config that trusts only these CAs, and presents the certificate if there is one.
 pub(super) fn trusting(
     authorities: &[CertificateDer<'static>],
     shown: Option<Arc<dyn ResolvesClientCert>>,
@@ -68,7 +68,7 @@ pub(super) fn trusting(
     }))
 }
 
-/// TLS settings for the one request that shows nothing and whose answer is checked.
+/// An unverified TLS config for the one request that sends no secret and whose response is checked.
 fn trusting_anybody() -> Result<Arc<ClientConfig>, JoinError> {
     let provider = Arc::new(ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider.clone())

@@ -41,7 +41,7 @@ enum LinkError {
 }
 
 impl LinkError {
-    /// What it says about the server: one that refuses us is there.
+    /// The implied server health: one that rejects us is up.
     fn report(&self) -> Report {
         match self {
             LinkError::Refused(status, _) if *status < 500 => Report::Up,
@@ -63,7 +63,7 @@ impl Link {
         Link { server, means, status }
     }
 
-    /// Keeps a tunnel until it is stopped, or nobody is left to stop it.
+    /// Maintains a tunnel until it is stopped or the stop sender is dropped.
     pub(super) async fn run(self, mut stop: watch::Receiver<bool>) {
         let options = &self.means.options;
         let mut backoff = Backoff::new(options.retry_first, options.retry_most);
@@ -100,7 +100,7 @@ impl Link {
         }
     }
 
-    /// Waits for the end of the tunnel, and says why it ended; `None` where we ended it.
+    /// Waits for the tunnel to close and returns why; `None` if we closed it.
     async fn stay(&self, tunnel: &Tunnel, stop: &mut watch::Receiver<bool>) -> Option<String> {
         tracing::info!(server = %self.server, "the tunnel to a server is up");
         self.report(Report::Up);
@@ -122,14 +122,14 @@ impl Link {
                     leaves = true;
                     tracing::info!(server = %self.server, "a server is shutting down; using the others");
                     self.report(Report::Leaving);
-                    // It waits for this before it closes its port.
+                    // The server waits for this to close its port.
                     tunnel.leave();
                 }
             }
         }
     }
 
-    /// The tunnel is over. A server that said so before may still end what is under way.
+    /// The tunnel closed. A server that announced its shutdown may still drain requests.
     fn lost(&self, why: &TunnelError, left: bool) -> String {
         let why = why.to_string();
         if left {
@@ -181,7 +181,7 @@ impl From<ConnectError> for LinkError {
     }
 }
 
-/// Waits until the link is to stop, or nobody is left to say so.
+/// Waits for the stop signal, or for its sender to be dropped.
 pub(super) async fn stopped(stop: &mut watch::Receiver<bool>) {
     let _ = stop.wait_for(|stop| *stop).await;
 }

@@ -1,7 +1,7 @@
-//! A tunnel to every server, so that servers reach the node: logs, exec, metrics.
+//! A tunnel to every server, for logs, exec and metrics. Upstream: K3s's `pkg/agent/tunnel`.
 //!
-//! Follows a list of servers. Each has a link of its own, that connects, keeps the tunnel,
-//! and connects again after a pause that grows. What a link finds it tells the balancer.
+//! Watches the server list. Each server has a link that connects, maintains the tunnel, and
+//! reconnects with backoff. Links report server health to the balancer.
 
 mod link;
 mod options;
@@ -24,7 +24,7 @@ pub use options::TunnelsOptions;
 pub use policy::{NodePolicy, Ports, Rule};
 pub use status::{LinkState, LinkStatus};
 
-/// Keeps a tunnel to every server, until it is stopped or dropped.
+/// Maintains a tunnel to every server until stopped or dropped.
 #[derive(Debug)]
 pub struct Tunnels {
     links: Links,
@@ -32,10 +32,10 @@ pub struct Tunnels {
     task: Option<JoinHandle<()>>,
 }
 
-/// How every link fares.
+/// Each link's status.
 type Links = Arc<Mutex<Vec<Arc<Mutex<LinkStatus>>>>>;
 
-/// What every link needs.
+/// State shared by links.
 #[derive(Clone)]
 struct Means {
     options: TunnelsOptions,
@@ -46,8 +46,8 @@ struct Means {
 }
 
 impl Tunnels {
-    /// Starts to keep tunnels to the servers of the list. Servers open streams by the
-    /// acceptor's leave; the TLS settings are asked for before every connection.
+    /// Starts tunnels to the listed servers. The acceptor authorizes the streams that servers open;
+    /// the TLS config is fetched before every connection.
     #[must_use]
     pub fn start(
         options: TunnelsOptions,
@@ -63,7 +63,7 @@ impl Tunnels {
         Tunnels { links, stop, task: Some(task) }
     }
 
-    /// How every link fares, in the order of addresses.
+    /// Each link's status, ordered by address.
     #[must_use]
     pub fn status(&self) -> Vec<LinkStatus> {
         let mut links: Vec<_> = self.links.lock().iter().map(|link| link.lock().clone()).collect();
@@ -71,7 +71,7 @@ impl Tunnels {
         links
     }
 
-    /// Closes every tunnel and waits until they are closed, which has a bound.
+    /// Closes every tunnel and waits for that, with a timeout.
     pub async fn stop(mut self) {
         self.stop.send_replace(true);
         if let Some(task) = self.task.take()
@@ -90,7 +90,7 @@ impl Drop for Tunnels {
     }
 }
 
-/// Keeps a link for each server of the list.
+/// Maintains a link per listed server.
 async fn run(
     mut servers: watch::Receiver<Arc<[ServerAddress]>>,
     means: Means,
@@ -111,7 +111,7 @@ async fn run(
         }
         tokio::select! {
             changed = servers.changed() => if changed.is_err() {
-                // The list stays as it is.
+                // The list is now final.
                 stopped(&mut stop).await;
                 break;
             },

@@ -1,22 +1,22 @@
-//! What tunnels are to do.
+//! Tunnel options.
 
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// What tunnels are to do.
+/// Tunnel options.
 #[derive(Clone, Debug)]
 pub struct TunnelsOptions {
     /// The node's addresses, which servers find it by.
     pub addresses: Vec<IpAddr>,
-    /// The bounds of each tunnel.
+    /// The limits of each tunnel.
     pub tunnel: skiff_tunnel::Options,
-    /// How long connecting, TLS and the handshake may take together.
+    /// Total timeout for connecting, TLS and the handshake.
     pub connect_timeout: Duration,
-    /// The pause after the first failure.
+    /// The initial retry delay.
     pub retry_first: Duration,
-    /// What pauses grow to.
+    /// The maximum delay.
     pub retry_most: Duration,
-    /// How long a tunnel must have lived for the next pause to be the first again.
+    /// How long a tunnel must stay up to reset the backoff.
     pub steady_after: Duration,
 }
 

@@ -1,4 +1,4 @@
-//! Where servers may have the agent connect to.
+//! Which targets servers may dial via the agent.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -8,21 +8,21 @@ use ipnet::IpNet;
 use parking_lot::RwLock;
 use skiff_tunnel::{Policy, Refusal, RefusalCode, Target};
 
-/// Allows TCP connections to what its rules name, and to nothing else. Clones are the same
-/// policy, so that rules may be replaced while tunnels are up.
+/// Allows only the TCP connections that match its rules. Clones share the rules, so they can be
+/// replaced while tunnels are up.
 #[derive(Clone, Debug)]
 pub struct NodePolicy {
     rules: Arc<RwLock<Vec<Rule>>>,
 }
 
-/// Addresses, and the ports on them that may be connected to.
+/// Addresses, and the ports allowed on them.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Rule {
     network: IpNet,
     ports: Ports,
 }
 
-/// Ports that may be connected to.
+/// The allowed ports.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Ports {
     /// Every one.
@@ -38,7 +38,7 @@ impl Rule {
         Rule { network: address.to_canonical().into(), ports }
     }
 
-    /// Every address that begins with these bits of another. `None` where it has fewer.
+    /// A CIDR. `None` if the prefix is longer than the address.
     #[must_use]
     pub fn network(network: IpAddr, prefix: u8, ports: Ports) -> Option<Self> {
         IpNet::new(network, prefix).ok().map(|network| Rule { network, ports })
@@ -60,7 +60,7 @@ impl NodePolicy {
         NodePolicy { rules: Arc::new(RwLock::new(rules)) }
     }
 
-    /// What a node allows: these ports of its own, on loopback and on its addresses.
+    /// A node's policy: these ports, on loopback and on its addresses.
     #[must_use]
     pub fn of_node(addresses: &[IpAddr], ports: impl IntoIterator<Item = u16>) -> Self {
         let ports = Ports::Only(ports.into_iter().collect());
@@ -69,7 +69,7 @@ impl NodePolicy {
         Self::new(own.map(|address| Rule::address(*address, ports.clone())).collect())
     }
 
-    /// Replaces the rules, for connections from now on.
+    /// Replaces the rules for new connections.
     pub fn set(&self, rules: Vec<Rule>) {
         *self.rules.write() = rules;
     }
@@ -80,7 +80,7 @@ impl Policy for NodePolicy {
         if target.protocol() != Target::TCP {
             return Err(Refusal::new(RefusalCode::Unsupported, "only tcp is supported"));
         }
-        // No names: whoever answers for a name would decide what is reached.
+        // No hostnames: whoever controls DNS would choose the target.
         let address: SocketAddr = target
             .address()
             .parse()

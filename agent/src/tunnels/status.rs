@@ -1,13 +1,13 @@
-//! How a link fares.
+//! Link status.
 
 use crate::address::ServerAddress;
 
-/// How the link to one server fares.
+/// The status of the link to one server.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LinkStatus {
     /// The server.
     pub server: ServerAddress,
-    /// What it does at the moment.
+    /// Its current state.
     pub state: LinkState,
     /// How often a tunnel came up.
     pub connected: u64,
@@ -15,13 +15,13 @@ pub struct LinkStatus {
     pub last_error: Option<String>,
 }
 
-/// What a link does at the moment.
+/// A link's current state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LinkState {
     /// It connects.
     Connecting,
     /// Its tunnel is up.
     Connected,
-    /// It waits before the next attempt.
+    /// Backing off before a retry.
     Waiting,
 }

@@ -26,7 +26,7 @@ pub trait NodeDialer: Send + Sync {
     /// Whether the node can be dialed without waiting for it.
     fn is_connected(&self, node: &str) -> bool;
 
-    /// The current credentials towards kubelets; asked for each connection, so that rotation needs no restart.
+    /// The current kubelet client credentials; read for each connection, so that rotation needs no restart.
     async fn kubelet_credentials(&self) -> io::Result<KubeletCredentials>;
 }
 
@@ -40,7 +40,7 @@ pub struct KubeletCredentials {
     pub key: Vec<u8>,
 }
 
-/// Begins TLS on a connection.
+/// Runs the TLS handshake.
 pub(crate) async fn handshake(
     config: Arc<ClientConfig>,
     name: ServerName<'static>,

@@ -1,8 +1,8 @@
 //! Heavy requests leave the async workers, which Raft and the health checks share.
 //!
-//! A request begins on a worker. Once it knows that its body, or what it has read from the store, is large, it
-//! waits for a share of a memory budget and moves to a thread of its own, where it runs to its end. Small requests
-//! never move. Reads and writes have separate budgets, so a webhook can list while the write that called it waits.
+//! A request starts on an async worker. Once its body, or data read from the store, turns out to be large, it
+//! waits for a share of a memory budget and finishes on a dedicated thread. Small requests never move. Reads
+//! and writes have separate budgets, so a webhook can list while the write that called it waits.
 //!
 //! Upstream has no counterpart: Go preempts goroutines.
 
@@ -53,7 +53,7 @@ enum Phase {
     Moved,
 }
 
-/// Runs a request, on a thread of its own from where it has [reserved](reserve) a share.
+/// Runs a request, moving it to its own thread once it has [reserved](reserve) a share.
 ///
 /// # Errors
 /// 500: that thread has panicked, or the runtime is shutting down.
@@ -75,7 +75,7 @@ pub(crate) async fn run<T: Send + 'static>(request: impl Future<Output = T> + Se
         Either::Left(answer) => return Ok(answer),
         Either::Right(share) => share,
     };
-    // A client that goes away drops this future, and with it the sender.
+    // A client disconnect drops this future, and with it the sender.
     let (_waiting, abandoned) = oneshot::channel::<()>();
     let moved = tokio::task::spawn_blocking(move || {
         let _share = share;

@@ -58,7 +58,7 @@ pub struct Options {
     pub stop: watch::Receiver<bool>,
 }
 
-/// What the flags of upstream's kube-apiserver configure; by default as in K3s.
+/// Settings of upstream's kube-apiserver flags, with K3s's defaults.
 #[derive(Default)]
 #[non_exhaustive]
 pub struct Config {
@@ -166,8 +166,8 @@ impl ApiServer {
         Ok(())
     }
 
-    /// Reaches kubelets and pods through this dialer from now on. Without one, logs, exec and the proxies answer
-    /// 503, and webhooks are dialed directly.
+    /// Sets the dialer for kubelets and pods. Without one, logs, exec and the proxies return 503,
+    /// and webhooks are dialed directly.
     pub fn set_node_dialer(&self, dialer: Arc<dyn NodeDialer>) {
         self.webhook_client.set_dialer(dialer);
     }

@@ -129,7 +129,7 @@ pub async fn drop_old(records: &Records, pki: &Pki, shared: &SharedSecrets) -> R
 pub struct SyncStatus {
     /// This server's files were just replaced; certificates from the old CAs must still be reissued.
     pub news: bool,
-    /// Old CAs are there to be dropped, once everybody has [moved](record_rotated).
+    /// Old CAs remain to be dropped, once all nodes have [rotated](record_rotated).
     pub has_old: bool,
 }
 

@@ -48,7 +48,7 @@ async fn the_second_server_has_what_the_first_has() {
     for file in ["server-ca.key", "etcd/peer-ca.crt", "service.key"] {
         assert_eq!(fs::read(first.dir().join(file)).unwrap(), fs::read(second.dir().join(file)).unwrap());
     }
-    // A later start knows the token by what is on the disk.
+    // A later start recognizes the token from the state on disk.
     assert_eq!(reconcile(&records, &second, &config(&[])).await.unwrap().secrets, joined.secrets);
 }
 
@@ -109,11 +109,11 @@ async fn a_rotated_token_is_everyones_at_once() {
     }
     let new = rotate(&records, &first, &shared, Some("new-token".into())).await.unwrap();
     assert_eq!(*shared.current(), new);
-    // The other server starts with its old setting: it is told, and goes on.
+    // The other server starts with its old setting: it is warned, and continues.
     let started = reconcile(&records, &second, &config(&["old-token"])).await.unwrap();
     assert_eq!(started.secrets.server, "new-token");
     assert!(started.warnings[0].contains("rotated"), "{:?}", started.warnings);
-    // Who has the old token alone has nothing.
+    // The old token alone gives no access.
     let stranger = pki(dir.path(), "c");
     assert!(refusal(reconcile(&records, &stranger, &config(&["old-token"])).await).contains("another token"));
     assert!(reconcile(&records, &stranger, &config(&["new-token"])).await.is_ok());
@@ -138,7 +138,7 @@ async fn rotated_cas_reach_every_server_and_the_old_ones_are_dropped_last() {
     assert!(drop_old(&records, &first, &shared).await.unwrap_err().contains("no old CAs"));
 
     replace(&records, &first, &shared, &Files::new(), false).await.unwrap();
-    // One that has not taken it over cannot change what it does not know.
+    // A server that has not adopted it cannot change what it does not know.
     for error in [
         rotate(&records, &second, &shared_of_second, None).await.unwrap_err(),
         replace(&records, &second, &shared_of_second, &Files::new(), false).await.unwrap_err(),
@@ -226,7 +226,7 @@ async fn a_datastore_that_fails_at_any_step_has_changed_nothing_or_all() {
                 }
                 assert!(failed && step < 20, "{fault:?} at {step}: {done:?}");
             }
-            // This server goes on, and a new one joins.
+            // This server continues, and a new one joins.
             takes(&records, &first, &shared).await;
             shared.refresh().await.unwrap();
             let token = if of_token { "new-token" } else { "old-token" };

@@ -1,5 +1,4 @@
-//! A client of a supervisor: first without trust, for the authorities alone, then
-//! with these.
+//! A supervisor client: unverified to fetch the CAs only, then verified against them.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -17,7 +16,7 @@ use skiff_token::{AnyCertificate, CaBundle, Credentials, wire};
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Connecting may take this long.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The longest line of an answer in lines.
+/// Line limit of a streamed response.
 const MAX_LINE: usize = 16 << 20;
 /// The port where a URL names none.
 const DEFAULT_PORT: u16 = 6443;
@@ -60,7 +59,7 @@ impl ServerUrl {
     /// Reads `https://host[:port]`.
     ///
     /// # Errors
-    /// A sentence.
+    /// A message.
     pub fn parse(text: &str) -> Result<ServerUrl, String> {
         let malformed = || format!("{text:?} must have the form https://host:port");
         let rest = text.trim().strip_prefix("https://").ok_or_else(malformed)?;
@@ -90,18 +89,18 @@ impl ServerUrl {
     }
 }
 
-/// Why a call got no answer.
+/// Why a call got no response.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
-    /// Nobody answers there; later somebody may.
+    /// The server is unreachable; a retry may succeed.
     #[error("{0}")]
     Unreachable(String),
-    /// Whoever answers is not who was meant.
+    /// The server failed TLS verification.
     #[error("{0}")]
     Untrusted(String),
 }
 
-/// An answer.
+/// A response.
 #[derive(Debug)]
 pub struct Reply {
     /// Its status.
@@ -113,7 +112,7 @@ pub struct Reply {
 }
 
 impl Reply {
-    /// The sentence of a refusal.
+    /// The error message.
     #[must_use]
     pub fn message(&self) -> String {
         let json: Option<serde_json::Value> = serde_json::from_slice(&self.body).ok();
@@ -131,10 +130,10 @@ pub struct Client {
 }
 
 impl Client {
-    /// One that trusts these authorities, and shows these credentials.
+    /// A client that trusts these CAs and presents these credentials.
     ///
     /// # Errors
-    /// A sentence: invalid CA certificate, or the token holds what no header can.
+    /// A message: invalid CA certificate, or the token is not a valid header value.
     pub fn trusting(
         server: &ServerUrl,
         authorities: &[CertificateDer<'static>],
@@ -163,8 +162,8 @@ impl Client {
         }
     }
 
-    /// Makes a call whose answer is lines, and gives each one to `told` as it comes. It may
-    /// take any time, but not fall silent. A refusal is answered as it is.
+    /// Makes a call with a line-streamed response and passes each line to `told`. There is only an
+    /// idle timeout. An error response is returned as is.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -204,7 +203,7 @@ impl Client {
         self.whole(response).await
     }
 
-    /// Reads an answer to its end.
+    /// Reads a whole response.
     async fn whole(&self, response: Response) -> Result<Reply, CallError> {
         let status = response.status();
         let date = response.headers().get(DATE).and_then(|date| date.to_str().ok());
@@ -214,7 +213,7 @@ impl Client {
         Ok(Reply { status, date, body: body.into() })
     }
 
-    /// Sends a request on a connection of its own.
+    /// Sends a request on a new connection.
     async fn send(
         &self,
         method: Method,
@@ -252,8 +251,8 @@ impl Client {
     }
 }
 
-/// Asks whoever is there for the authorities, without trust: what comes back is
-/// believed only as far as a hash vouches for it.
+/// Fetches the CAs without TLS verification: the result is trusted only as far as a hash verifies
+/// it.
 ///
 /// # Errors
 /// See [`CallError`].
@@ -265,13 +264,13 @@ pub async fn authorities(server: &ServerUrl) -> Result<CaBundle, CallError> {
     CaBundle::from_pem(reply.body.to_vec()).map_err(|e| CallError::Untrusted(format!("{server}: {e}")))
 }
 
-/// Asks whoever is there what time it is, without trust: certificates cannot be checked
-/// with a wrong clock. To tell people, and nothing else.
+/// Fetches the server's time without TLS verification, since certificates cannot be checked with a
+/// wrong clock. For diagnostics only.
 pub(super) async fn time(server: &ServerUrl) -> Result<Option<SystemTime>, CallError> {
     Ok(ask_anybody(server, wire::PING).await?.date)
 }
 
-/// Asks without trust.
+/// Unverified request.
 pub(crate) async fn ask_anybody(server: &ServerUrl, path: &str) -> Result<Reply, CallError> {
     let untrusted = |problem: String| CallError::Untrusted(format!("{server}: {problem}"));
     let provider = Arc::new(rustls::crypto::ring::default_provider());

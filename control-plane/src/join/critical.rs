@@ -21,9 +21,9 @@ pub struct Settings(BTreeMap<String, String>);
 pub struct Difference {
     /// Its flag.
     pub flag: String,
-    /// What this server has.
+    /// This server's value.
     pub ours: String,
-    /// What the cluster has.
+    /// The cluster's value.
     pub theirs: String,
 }
 

@@ -114,7 +114,7 @@ mod tests {
         assert!(watch.step(start, &[(1, None), (2, Some(1)), (3, Some(5))]).is_empty());
         assert!(watch.step(start + half, &[(1, None), (2, Some(2)), (3, Some(5))]).is_empty());
         assert_eq!(watch.step(start + STALLED, &[(1, None), (2, Some(2)), (3, Some(5))]), [1, 3]);
-        // One that rejoins begins again.
+        // A rejoin resets the timer.
         assert!(watch.step(start + STALLED, &[(2, Some(3))]).is_empty());
         assert!(watch.step(start + STALLED + half, &[(1, None), (2, Some(4))]).is_empty());
         assert_eq!(watch.step(start + 3 * STALLED, &[(1, None), (2, Some(5))]), [1]);

@@ -58,7 +58,7 @@ fn certificates_are_renewed_before_they_end_and_again_when_names_change() {
     assert!(facts(&pki, "client-admin").not_after > first + DAY * 240);
     pki.names.lock().public.push("lb.example".into());
     assert_eq!(pki.ensure_leaves(now + DAY * 250).unwrap(), ["serving-kube-apiserver"]);
-    // Near its own end a CA makes what lasts as long as itself, once.
+    // Near its expiry, a CA issues certificates that expire with it, once.
     let late = now + DAY * 3600;
     assert_eq!(pki.ensure_leaves(late).unwrap().len(), LEAVES.len());
     assert!(pki.ensure_leaves(late).unwrap().is_empty());
@@ -96,7 +96,7 @@ fn custom_cas_are_used() {
             .unwrap()
             .issued(&fs::read(pki.file("serving-kube-apiserver", "crt")).unwrap())
     );
-    // Another CA in its place: what the old one certified is regenerated.
+    // The CA is replaced: certificates issued by the old one are regenerated.
     let (cert, key) = ca::make("of-the-house", SystemTime::now()).unwrap();
     files::write(&tls.join("server-ca.crt"), cert.as_bytes()).unwrap();
     let error = pki.ensure_cas().unwrap_err();
@@ -143,7 +143,7 @@ fn a_nodes_request_gets_what_the_server_says() {
     let dir = tempfile::tempdir().unwrap();
     let pki = pki(dir.path());
     let key = KeyPair::generate().unwrap();
-    // It asks to be an administrator; only its key is taken.
+    // The CSR claims to be an administrator; only its key is used.
     let mut asked = rcgen::CertificateParams::new(vec!["evil.example".to_owned()]).unwrap();
     asked.distinguished_name.push(rcgen::DnType::OrganizationName, "system:masters");
     let csr = asked.serialize_request(&key).unwrap();
@@ -165,7 +165,7 @@ fn a_nodes_request_gets_what_the_server_says() {
     }
 }
 
-/// Whether who trusts these CAs alone believes a server's certificate, or a client's.
+/// Whether a server or client certificate verifies against only these CAs.
 fn believes(trusted: &[u8], shown: &[u8]) -> bool {
     let read = |pem: &[u8]| CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>().unwrap();
     let (mut roots, chain) = (RootCertStore::empty(), read(shown));
@@ -234,7 +234,7 @@ fn servers_trust_each_other_during_a_ca_rotation() {
             of.path
         );
     }
-    // What the old key has signed for service accounts stays good, and is signed by it no more.
+    // Service account tokens signed by the old key stay valid, but it signs no new ones.
     let keys = fs::read_to_string(moved.dir().join(SERVICE_KEY)).unwrap();
     assert_eq!((keys.matches("BEGIN PRIVATE KEY").count(), keys.matches("BEGIN PUBLIC KEY").count()), (1, 1));
     assert!(!keys.contains(fs::read_to_string(behind.dir().join(SERVICE_KEY)).unwrap().trim()));

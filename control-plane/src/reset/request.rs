@@ -1,4 +1,4 @@
-//! What a reset should do.
+//! Cluster reset options.
 
 /// A reset request.
 #[derive(Debug, Clone, PartialEq, Eq)]

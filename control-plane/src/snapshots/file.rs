@@ -75,7 +75,7 @@ pub struct Status {
 pub struct SnapshotError {
     /// When, as RFC 3339.
     pub time: String,
-    /// What went wrong.
+    /// The error.
     pub message: String,
 }
 

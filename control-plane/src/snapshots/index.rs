@@ -92,7 +92,7 @@ pub(super) async fn add(records: &Records, files: &[SnapshotFile]) -> Result<(),
     }
 }
 
-/// Deletes an entry, if it is there.
+/// Deletes an entry if it exists.
 ///
 /// # Errors
 /// The datastore request failed.

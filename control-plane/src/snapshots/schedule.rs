@@ -16,7 +16,7 @@ const MAX_INTERVAL: Duration = Duration::from_secs(10 * 366 * 24 * 3600);
 /// How often the wall clock is checked while waiting, since it can be changed.
 const CLOCK_POLL_INTERVAL: Duration = Duration::from_secs(60);
 
-/// What begins an interval: `@every 30m`.
+/// Prefix of an interval: `@every 30m`.
 const EVERY: &str = "@every ";
 
 /// A recurring schedule.

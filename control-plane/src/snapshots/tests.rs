@@ -76,7 +76,7 @@ async fn every_server_tells_of_all_and_deletes_its_own() {
     assert_eq!(deleted.deleted, on_first);
     assert!(deleted.problems[0].contains("stored locally on s2"), "{deleted:?}");
     assert_eq!(list(&second).await, on_second);
-    // Whoever deletes a file by hand is believed too.
+    // A file deleted by hand is noticed too.
     std::fs::remove_file(dir.path().join("s2").join(&on_second[0])).unwrap();
     assert!(list(&second).await.is_empty() && list(&first).await.is_empty());
 }
@@ -193,7 +193,7 @@ async fn changes_are_archived_in_few_files_and_lead_to_every_revision() {
     }
     let on_top = |files: Vec<Info>| files.iter().filter(|info| info.parent.as_ref() == Some(&whole)).count();
     assert_eq!(on_top(links(&manager).await), 1);
-    // It takes with it what stands on it, and a new one begins.
+    // Its dependent snapshots are deleted with it, and a new chain starts.
     ask(&manager, json!({"operation": "delete", "name": [whole]})).await.unwrap();
     assert_eq!(on_top(links(&manager).await), 0);
     let revision = put(&store, "z").await;

@@ -7,10 +7,10 @@ use ipnet::IpNet;
 
 use super::{HttpError, Role, Supervisor, members};
 
-/// A node that asks for a certificate.
+/// A node that requests a certificate.
 pub(super) struct Requester<'a> {
     pub(super) name: &'a str,
-    /// Where its request comes from: the one address that it has proved to have.
+    /// The request's source address: the only one that it has proven to own.
     pub(super) remote: Option<IpAddr>,
 }
 

@@ -51,12 +51,12 @@ impl Stored {
 }
 
 impl Supervisor {
-    /// Keeps a name for this server's own node. A record that a server of that name left is
-    /// replaced: a cluster that was restored on a new machine has the password of the old one.
-    /// The name of an agent stays that agent's, and the join says so.
+    /// Reserves a name for this server's own node. A record left by a server of that name is
+    /// replaced: a cluster restored on a new machine has the old one's password. An agent's name
+    /// stays with that agent, and the join reports it.
     ///
     /// # Errors
-    /// The datastore does not answer.
+    /// The datastore is unavailable.
     pub async fn reserve_node_name(&self, node: &str, password: String) -> Result<(), HttpError> {
         let key = format!("{PREFIX}{node}");
         let found = self.records.get(&key).await.map_err(|e| HttpError::from_store(&e))?;
@@ -106,8 +106,8 @@ impl Supervisor {
     }
 }
 
-/// Frees a name, unless it was taken after this revision: a server may learn of a deletion late. A server's own name
-/// stays taken, or an agent could have a certificate made for it.
+/// Releases a name, unless it was claimed after this revision: a server may learn of a deletion
+/// late. A server's own name stays reserved, or an agent could get a certificate for it.
 pub(super) async fn release_before(records: &Records, node: &str, revision: i64) -> Result<(), Error> {
     let key = format!("{PREFIX}{node}");
     if let Some(record) = records.get(&key).await?.filter(|record| record.revision < revision)
@@ -157,7 +157,7 @@ pub(super) async fn ensure(records: &Records, node: &str, password: String) -> R
         return Ok(());
     }
     let create = Change::Create(format!("{PREFIX}{node}"), Stored::encode(password.clone(), false).await?);
-    // Another one may have taken the name meanwhile, and it may have been freed again.
+    // Another node may have claimed the name concurrently, and released it again.
     if records.change(&[create]).await.map_err(|e| HttpError::from_store(&e))?
         || verify(records, node, password).await?.is_some()
     {

@@ -32,7 +32,7 @@ pub struct NodeEntry {
     pub name: String,
     /// Seconds since its tunnel to this server began; none where there is no tunnel.
     pub connected_seconds: Option<u64>,
-    /// The addresses it says it has, while it is connected.
+    /// The addresses it reports, while it is connected.
     pub addresses: Vec<IpAddr>,
 }
 

@@ -42,7 +42,7 @@ async fn supervisor_of(dir: &Path, cluster: Option<Arc<dyn Cluster>>) -> Arc<Sup
     Supervisor::new(layout, pki, records, secrets, cluster, settings, "0", true)
 }
 
-/// A request with what it shows: a password, and headers.
+/// A request with credentials: a password, and headers.
 fn request(
     method: &str,
     path: &str,
@@ -400,7 +400,7 @@ async fn snapshots_are_for_servers_and_told_of_in_lines() {
     assert!(text.contains(r#"{"failed":"name the snapshots"#), "{text}");
 }
 
-/// Members that are added, without an answer that says so.
+/// Adds members, but the response is lost.
 #[derive(Default)]
 struct Unanswering(parking_lot::Mutex<Vec<pb::Member>>);
 

@@ -41,7 +41,7 @@ pub struct BootstrapToken {
     pub secret: String,
     /// When it expires, in Unix seconds; `None` for never.
     pub expires: Option<u64>,
-    /// What it may be used for.
+    /// Its allowed usages.
     pub usages: Vec<String>,
     /// The groups that it authenticates as.
     pub groups: Vec<String>,
@@ -62,11 +62,11 @@ pub struct TokenSpec {
     pub token: Option<String>,
     /// Its lifetime in seconds; 0 never expires.
     pub ttl_seconds: u64,
-    /// What it may be used for; everything if empty.
+    /// Its allowed usages; all if empty.
     pub usages: Vec<String>,
     /// The groups that it authenticates as; [`DEFAULT_GROUP`] if empty.
     pub groups: Vec<String>,
-    /// What it is for.
+    /// Its purpose.
     pub description: String,
 }
 

@@ -41,7 +41,7 @@ pub enum Step {
     Rotate,
     /// Rewrites all Secrets.
     Reencrypt,
-    /// Encrypts what is written.
+    /// Encrypts new writes.
     Enable,
     /// Stops encrypting writes.
     Disable,
@@ -79,7 +79,7 @@ impl Key {
 /// The configuration of encryption at rest.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Encryption {
-    /// What is written is encrypted, with the first key.
+    /// New writes are encrypted, with the first key.
     pub enabled: bool,
     /// All keys that can decrypt.
     pub keys: Vec<Key>,

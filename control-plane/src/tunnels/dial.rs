@@ -16,7 +16,7 @@ pub enum DialError {
     /// No connected node has the address.
     #[error("no node connected to this server has the address {0}")]
     NoSuchAddress(IpAddr),
-    /// Several nodes say that the address is theirs.
+    /// Several nodes claim the address.
     #[error("several nodes claim the address {0}: use the node name, and set a distinct --node-ip on each")]
     SharedAddress(IpAddr),
     /// The node is known and not connected.
@@ -33,14 +33,14 @@ pub enum DialError {
         /// The port.
         port: u16,
     },
-    /// The node is connected, and the port does not answer.
+    /// The node is connected, but the port is unreachable.
     #[error("failed to connect to port {port} of node {node}: {problem}")]
     Unreachable {
         /// The node.
         node: String,
         /// The port.
         port: u16,
-        /// What happened.
+        /// The cause.
         problem: String,
     },
     /// The node is not connected, and looking it up failed.
@@ -94,7 +94,7 @@ impl NodeTunnels {
     /// The name of the connected node that has this address.
     ///
     /// # Errors
-    /// There is none, or more than one.
+    /// No node matches, or several do.
     pub fn node_at(&self, address: IpAddr) -> Result<String, DialError> {
         self.registry.lock().at(address)
     }

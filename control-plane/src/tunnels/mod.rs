@@ -40,16 +40,16 @@ pub struct NodeTunnels {
     registry: Mutex<Registry>,
     starting: Arc<Semaphore>,
     carried: Arc<Semaphore>,
-    /// Wakes those who wait for a node when one connects.
+    /// Wakes the waiters when a node connects.
     added: Notify,
 }
 
-/// A node that asks for a tunnel.
+/// A node that requests a tunnel.
 #[derive(Debug, Clone)]
 pub struct Node {
     /// The name in its certificate.
     pub name: String,
-    /// The addresses it says it has.
+    /// The addresses it reports.
     pub addresses: Vec<IpAddr>,
     /// Where it connects from.
     pub remote: Option<IpAddr>,
@@ -99,7 +99,7 @@ impl NodeTunnels {
         })
     }
 
-    /// Asks whether a node may have a tunnel, before anything is promised to it.
+    /// Checks whether a node may have a tunnel, before its request is accepted.
     ///
     /// # Errors
     /// See [`AdmitError`].
@@ -188,7 +188,7 @@ impl NodeTunnels {
 
     /// Waits until no proxied connection is left. The caller sets the timeout.
     pub async fn drained(&self) {
-        // Nobody closes the semaphore.
+        // The semaphore is never closed.
         let _ = self.carried.acquire_many(MAX_CARRIED as u32).await;
     }
 }

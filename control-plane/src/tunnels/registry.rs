@@ -31,7 +31,7 @@ pub(super) struct Connected {
 pub(super) struct Registry {
     most: usize,
     nodes: HashMap<String, (u64, Connected)>,
-    /// Tells the tunnels of a node apart.
+    /// Distinguishes a node's tunnels.
     last: u64,
     leaving: bool,
 }
@@ -42,7 +42,7 @@ impl Registry {
         Registry { most, nodes: HashMap::new(), last: 0, leaving: false }
     }
 
-    /// Whether a node may have a tunnel. One that has one may have another in its place.
+    /// Whether a node may have a tunnel. A node may always replace its existing one.
     pub(super) fn admits(&self, node: &str) -> Result<(), AdmitError> {
         match self.leaving {
             true => Err(AdmitError::Leaving),

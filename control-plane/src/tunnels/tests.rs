@@ -28,7 +28,7 @@ fn node(name: &str, addresses: &[&str]) -> Node {
     Node { name: name.to_owned(), addresses, remote: None }
 }
 
-/// Connects a node whose agent allows this port; the agent's end, and what keeps the server's.
+/// Connects a node whose agent allows this port; returns the agent's end and the server's guard.
 async fn connect(tunnels: &Arc<NodeTunnels>, node: Node, port: u16) -> (Tunnel, JoinHandle<()>) {
     let (a, b) = duplex(4096);
     let admission = tunnels.admit(&node.name).unwrap();

@@ -8,7 +8,7 @@ use skiff_apimachinery::limits::{self, quoted, truncated};
 pub struct Cause {
     /// `FieldValueRequired`, `FieldValueInvalid`, ...
     pub reason: &'static str,
-    /// What is wrong, without the field.
+    /// The error detail, without the field.
     pub message: String,
     /// Where: `spec.containers[0].name`.
     pub field: String,
@@ -33,13 +33,13 @@ impl Cause {
         }
     }
 
-    /// A value that may be there once is there again.
+    /// A value that must be unique is duplicated.
     pub fn duplicate(field: impl Into<String>, value: &str) -> Cause {
         let message = format!("Duplicate value: {:?}", quoted(value));
         Cause { reason: "FieldValueDuplicate", message, field: field.into() }
     }
 
-    /// A field names something that is not there.
+    /// A field references a missing value.
     pub fn not_found(field: impl Into<String>, value: &str) -> Cause {
         Cause {
             reason: "FieldValueNotFound",

@@ -1,4 +1,4 @@
-//! The status that each failure of the datastore or of a decoder is answered with.
+//! Maps datastore and decoder errors to API statuses.
 //!
 //! Upstream: `apiserver/pkg/storage/errors` and `responsewriters.ErrorToAPIStatus`.
 

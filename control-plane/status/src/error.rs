@@ -74,7 +74,7 @@ impl Error {
         self
     }
 
-    /// Sets the continue token with which an expired list can go on inconsistently.
+    /// Sets the continue token that resumes an expired list inconsistently.
     #[must_use]
     pub fn with_continue(mut self, token: String) -> Error {
         self.0.metadata.insert("continue".to_owned(), token.into());

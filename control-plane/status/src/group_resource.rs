@@ -23,7 +23,7 @@ impl fmt::Display for GroupResource<'_> {
     }
 }
 
-/// What an error can be about.
+/// The subject of an error.
 pub trait AsGroupResource {
     /// Its names.
     fn group_resource(&self) -> GroupResource<'_>;

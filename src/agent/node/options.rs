@@ -27,13 +27,13 @@ pub(crate) struct Options {
     pub(crate) dir: PathBuf,
     /// The node's password and ID.
     pub(crate) node_dir: PathBuf,
-    /// Where the kubelet is told to listen.
+    /// The kubelet's listen address.
     pub(super) listen: SocketAddr,
     kubelet_args: Result<KubeletArgs, ArgError>,
     settings: Settings,
 }
 
-/// What a node runs with.
+/// A node's settings.
 pub(super) struct Config {
     pub(super) kubelet: skiff_kubelet::Config,
     /// TLS and timeouts of the kubelet's port.
@@ -48,7 +48,7 @@ pub(super) struct Config {
     pub(super) protect_kernel_defaults: bool,
 }
 
-/// What the pod network is made from, beside the Node's podCIDRs.
+/// Pod network settings, other than the Node's podCIDRs.
 pub(super) struct Network {
     pub(super) cluster_cidrs: Vec<IpNet>,
     pub(super) interface: Option<String>,
@@ -164,7 +164,7 @@ impl Options {
         }
     }
 
-    /// Where static pods are, unless a kubelet flag says otherwise.
+    /// The static pod directory, unless a kubelet flag overrides it.
     pub(super) fn static_pod_dir(&self) -> PathBuf {
         self.dir.join("pod-manifests")
     }

@@ -36,13 +36,13 @@ impl TunnelPolicy {
         TunnelPolicy(Arc::new(Shared { addresses, kubelet, pod_networks, host: RwLock::new(None) }))
     }
 
-    /// Allows every port of these networks, in place of those before.
+    /// Allows every port of these networks, replacing the previous ones.
     pub(super) fn set_pod_networks(&self, networks: &[IpNet]) {
         let rule = |network: &IpNet| Rule::network(network.network(), network.prefix_len(), Ports::All);
         self.0.pod_networks.set(networks.iter().filter_map(rule).collect());
     }
 
-    /// Says who knows the node's pods, for as long as that lives.
+    /// Sets the source of the node's pods, held weakly.
     pub(super) fn set_host(&self, host: &Arc<dyn Host>) {
         *self.0.host.write() = Some(Arc::downgrade(host));
     }
@@ -57,7 +57,7 @@ impl TunnelPolicy {
         if address.port() == self.0.kubelet.port() {
             return Some(self.0.kubelet);
         }
-        // Never on loopback: what listens there alone was not meant for other hosts.
+        // Never on loopback: a loopback-only listener is not meant for other hosts.
         pods()
             .iter()
             .any(|pod| declares(pod, address.port()))

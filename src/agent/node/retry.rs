@@ -11,7 +11,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(30);
 /// An attempt that lasted this long succeeded, so its failure is logged even if it repeats an earlier one.
 const STEADY_AFTER: Duration = Duration::from_secs(120);
 
-/// Why the node does not run. The texts say what is missing and what to do.
+/// Why the node is not running. The messages give the cause and remedy.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Fault {
     /// It persists until the process is restarted differently.

@@ -1,5 +1,5 @@
-//! Runs the pods of a node that has joined: containerd, images, the kubelet, its HTTPS port and the
-//! pod network. Whatever ends it, containers keep running.
+//! Runs the pods of a joined node: containerd, images, the kubelet, its HTTPS port and the pod
+//! network. However it exits, containers keep running.
 
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
@@ -29,9 +29,9 @@ use super::{Fault, Options, TunnelPolicy, keep_running, preflight};
 use crate::datastore::blocking;
 use crate::process;
 
-/// How long the kubelet waits for the archives of `agent/images`; their import goes on after that.
+/// How long the kubelet waits for the archives of `agent/images`; their import continues after that.
 const IMPORT_WAIT: Duration = Duration::from_secs(15);
-/// The pause before the pod network is set up again after a failure.
+/// Delay before retrying a failed pod network setup.
 const NETWORK_RETRY: Duration = Duration::from_secs(10);
 /// What the kubelet's `/logs/` serves.
 const NODE_LOGS: &str = "/var/log";
@@ -62,7 +62,7 @@ pub(crate) struct Joined {
     object: watch::Sender<Option<Arc<Node>>>,
 }
 
-/// A container runtime that answers.
+/// A responsive container runtime.
 struct Runtime {
     cri: Cri,
     cni_bin_dir: PathBuf,
@@ -289,7 +289,7 @@ fn pod_cidrs(node: &Node) -> Vec<IpNet> {
     cidrs.iter().filter_map(|cidr| cidr.parse().ok()).collect()
 }
 
-/// Waits for the next value; forever where none can come.
+/// Waits for the next value; forever if the sender is gone.
 async fn changed<T>(receiver: &mut watch::Receiver<T>) {
     if receiver.changed().await.is_err() {
         std::future::pending().await

@@ -22,7 +22,7 @@ fn from_flags(files: &KeyFiles, flags: &[&str]) -> Result<TlsOptions, String> {
     }
 }
 
-/// What a client that can do everything, or these versions alone, agrees on with the server.
+/// What a client with all TLS versions, or only these, negotiates with the server.
 async fn negotiated(
     server: &TlsOptions,
     ca: &Path,

@@ -53,7 +53,7 @@ pub(super) struct Config {
     pub(super) external_ips: Vec<IpAddr>,
     /// The settings of its node; none with `--disable-agent`.
     pub(super) agent: Option<Arc<node::Options>>,
-    /// What its node needs to know of the cluster.
+    /// The cluster settings for its node.
     pub(super) cluster: ClusterSettings,
     /// The supervisor's port.
     pub(super) listen: Endpoint,

@@ -1,43 +1,43 @@
-//! Why something could not be done with a snapshot.
+//! Snapshot errors.
 
-/// What went wrong, in words for whoever asked.
+/// An error with a user-facing message.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// It was asked for what is not there or cannot be. Nothing was changed.
+    /// The request is invalid, or its target is missing. Nothing was changed.
     #[error("{0}")]
     Refused(String),
-    /// A snapshot is not what it was when it was made.
+    /// A snapshot is corrupt.
     #[error("{name} is corrupt: {what}")]
     Damaged {
         /// Which one.
         name: String,
-        /// What does not fit.
+        /// The cause.
         what: String,
     },
-    /// A place cannot be read or written. It may pass.
+    /// A backend I/O error, possibly transient.
     #[error("{place}: {what}")]
     Place {
-        /// Which place.
+        /// The backend.
         place: String,
-        /// What it said.
+        /// Its error.
         what: String,
     },
-    /// The store that was to be saved.
+    /// An error of the source store.
     #[error("store error: {0}")]
     Store(#[from] skiff_store::Error),
 }
 
-/// What a step gives or why not.
+/// A snapshot operation's result.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 impl Error {
-    /// A fault of a place.
+    /// A backend error.
     pub(crate) fn place(place: impl std::fmt::Display, what: impl std::fmt::Display) -> Self {
         Error::Place { place: place.to_string(), what: what.to_string() }
     }
 
-    /// A damaged snapshot.
+    /// A corrupt snapshot.
     pub(crate) fn damaged(name: &str, what: impl std::fmt::Display) -> Self {
         Error::Damaged { name: name.to_owned(), what: what.to_string() }
     }

@@ -1,23 +1,21 @@
-//! Snapshots of any store: taken, kept, checked, thinned out and brought back.
+//! Saves, verifies, prunes and restores snapshots of any store. Upstream: K3s's `pkg/etcd`.
 //!
-//! A snapshot is a file of [`skiff_store::etcd_snapshot`]: etcd's own format, whatever
-//! keeps the data, so that etcd's tools, K3s and a skiff of any datastore can open it.
-//! On its way to where it is kept it may be compressed and encrypted.
+//! A snapshot is an [`skiff_store::etcd_snapshot`] file: etcd's own format for every datastore, so
+//! that etcd's tools, K3s and skiff on any datastore can open it. It may be compressed and
+//! encrypted for storage.
 //!
-//! * [`Repository`]: what is done with snapshots, over all places at once.
-//! * [`place`]: where they are kept: a folder, a bucket.
-//! * [`envelope`]: what a file is wrapped in: compression, encryption.
-//! * [`Info`]: what is known of a snapshot without opening it; [`Notes`]: the part of it
-//!   that is in the snapshot itself.
+//! * [`Repository`]: snapshot operations across all backends.
+//! * [`place`]: backends: a directory, a bucket.
+//! * [`envelope`]: compression and encryption.
+//! * [`Info`]: a snapshot's metadata; [`Notes`]: the part of it embedded in the snapshot.
 //!
-//! An increment holds only what changed since another snapshot. [`Repository::chain`]
-//! finds what leads to a revision or a moment.
+//! An incremental snapshot holds only the changes since its parent. [`Repository::chain`] finds the
+//! chain to a revision or a time.
 //!
-//! Not here: when snapshots are taken, and what a restore does with a server's data; that
-//! is the server's.
+//! Scheduling snapshots, and restoring a server's data, are left to the server.
 //!
-//! - A file must never have its name before it is whole and durable.
-//! - A snapshot must never be deleted because something else could not be read.
+//! - Never give a file its final name before it is complete and durable.
+//! - Never delete a snapshot because something else could not be read.
 
 pub mod envelope;
 mod error;
@@ -39,5 +37,5 @@ use std::pin::Pin;
 use bytes::Bytes;
 use futures::Stream;
 
-/// The bytes of a file, in pieces.
+/// A file's bytes, in chunks.
 pub type ByteStream = Pin<Box<dyn Stream<Item = Result<Bytes>> + Send>>;

@@ -1,58 +1,57 @@
-//! What a snapshot says of itself.
+//! Metadata embedded in a snapshot.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{Error, Result};
 
-/// Version of the notes. Those of a higher one are refused.
+/// Format version. Higher versions are rejected.
 const FORMAT: u32 = 1;
 
-/// A revision that was the newest one at some time.
+/// The current revision at a point in time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Moment {
     /// The revision.
     pub revision: i64,
-    /// Milliseconds since 1970.
+    /// Unix milliseconds.
     pub at: i64,
 }
 
-/// Written into a snapshot by who takes it, and read wherever the file comes to.
+/// Metadata embedded when a snapshot is taken, so it travels with the file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Notes {
     format: u32,
     /// Name of the node that took it.
     pub node: String,
-    /// When, in milliseconds since 1970.
+    /// Creation time, in Unix milliseconds.
     pub created: i64,
-    /// Of an increment: the name of the snapshot that it goes on from.
+    /// If incremental: the name of its parent snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parent: Option<String>,
-    /// Of an increment: what the revisions in it were written at, in order.
+    /// If incremental: when its revisions were written, in order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moments: Vec<Moment>,
 }
 
 impl Notes {
-    /// Notes of a whole snapshot.
+    /// Notes of a full snapshot.
     #[must_use]
     pub fn new(node: &str, created: i64) -> Self {
         Self { format: FORMAT, node: node.to_owned(), created, ..Self::default() }
     }
 
-    /// As they are written into a snapshot.
+    /// Encodes them for a snapshot.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        // Text and numbers alone: it cannot fail.
+        // Only strings and numbers: cannot fail.
         serde_json::to_vec(self).unwrap_or_default().into()
     }
 
-    /// Reads them; a snapshot of an etcd has none.
+    /// Decodes them; etcd's snapshots have none.
     ///
     /// # Errors
-    /// [`Error::Damaged`] where they are no notes; [`Error::Refused`] where a newer skiff
-    /// wrote them.
+    /// [`Error::Damaged`] if they are invalid; [`Error::Refused`] if a newer skiff wrote them.
     pub fn decode(name: &str, notes: &[u8]) -> Result<Option<Self>> {
         if notes.is_empty() {
             return Ok(None);

@@ -1,5 +1,5 @@
-//! What is known of a file, kept beside it: JSON with a checksum of its own, so that a
-//! fault in it is never taken for one of the snapshot.
+//! The metadata sidecar of a file: JSON with its own checksum, so that its corruption is never
+//! mistaken for the snapshot's.
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 use crate::Info;
 use crate::sums::hex;
 
-/// Name of the folder of these files, below that of the snapshots; K3s's.
+/// The sidecar directory, under the snapshot directory, as in K3s.
 pub(crate) const FOLDER: &str = ".metadata";
 
 #[derive(Serialize, Deserialize)]
@@ -18,17 +18,17 @@ struct Sidecar {
     info: Box<RawValue>,
 }
 
-/// As it is kept.
+/// Encodes it.
 pub(crate) fn encode(info: &Info) -> Vec<u8> {
     let encode = || {
         let info = serde_json::value::to_raw_value(info)?;
         serde_json::to_vec(&Sidecar { sum: hex(&Sha256::digest(info.get())), info })
     };
-    // Text and numbers alone: it cannot fail.
+    // Only strings and numbers: cannot fail.
     encode().unwrap_or_default()
 }
 
-/// `None` where it is damaged or K3s's: the snapshot itself may be well.
+/// `None` if it is corrupt or K3s's: the snapshot itself may be intact.
 pub(crate) fn decode(text: &[u8]) -> Option<Info> {
     let sidecar: Sidecar = serde_json::from_slice(text).ok()?;
     let whole = hex(&Sha256::digest(sidecar.info.get())) == sidecar.sum;

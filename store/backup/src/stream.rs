@@ -1,4 +1,4 @@
-//! Between streams, which wait, and readers and writers, which block.
+//! Bridges async streams and blocking readers and writers.
 
 use std::io::{self, Read, Write};
 
@@ -11,13 +11,13 @@ use crate::{ByteStream, Error, Result};
 
 /// Bytes sent at a time.
 pub(crate) const CHUNK: usize = 256 << 10;
-/// Chunks that wait for the stream's reader.
+/// Chunks buffered for the reader.
 const CHUNKS: usize = 4;
 
-/// A piece; `None` where the file has ended as it should.
+/// A chunk; `None` marks a clean end of file.
 type Sent = Result<Option<Bytes>>;
 
-/// Reads a stream. Blocks: for a thread of its own.
+/// A blocking stream reader, for its own thread.
 pub(crate) struct Incoming {
     pieces: mpsc::Receiver<Sent>,
     piece: Bytes,
@@ -25,7 +25,7 @@ pub(crate) struct Incoming {
     task: AbortHandle,
 }
 
-/// Ends the reading of a stream when it is dropped.
+/// Aborts reading a stream when it is dropped.
 pub(crate) struct Reading(AbortHandle);
 
 impl Drop for Reading {
@@ -35,7 +35,7 @@ impl Drop for Reading {
 }
 
 impl Incoming {
-    /// A task reads the stream on: where the runtime stops, the thread does not go on alone.
+    /// A task polls the stream, so the thread does not continue after the runtime stops.
     pub(crate) fn new(mut stream: ByteStream) -> Self {
         let (pieces, sent) = mpsc::channel(CHUNKS);
         let task = tokio::spawn(async move {
@@ -50,7 +50,7 @@ impl Incoming {
         Self { pieces: sent, piece: Bytes::new(), ended: false, task: task.abort_handle() }
     }
 
-    /// For who waits for the thread, and may give up.
+    /// A guard for a cancellable wait on the thread.
     pub(crate) fn reading(&self) -> Reading {
         Reading(self.task.clone())
     }
@@ -71,19 +71,19 @@ impl Read for Incoming {
     }
 }
 
-/// What went through a reader or a writer, as it was before; else what `or` makes of it.
+/// Recovers an error that passed through a reader or writer; otherwise converts it with `or`.
 pub(crate) fn unwrapped(error: io::Error, or: impl FnOnce(io::Error) -> Error) -> Error {
     error.downcast::<Error>().unwrap_or_else(or)
 }
 
-/// Writes a stream. Blocks: for a thread of its own.
+/// A blocking stream writer, for its own thread.
 pub(crate) struct Outgoing {
     pieces: mpsc::Sender<Sent>,
     buffer: BytesMut,
 }
 
-/// A writer, and the stream of what is written. A writer that is dropped before
-/// [`Outgoing::finish`] makes the stream fail: nobody takes a part for the whole.
+/// A writer and the stream of its output. Dropping the writer before [`Outgoing::finish`] fails the
+/// stream, so that partial output is never taken as complete.
 pub(crate) fn pipe() -> (Outgoing, ByteStream) {
     let (pieces, sent) = mpsc::channel::<Sent>(CHUNKS);
     let stream = futures::stream::unfold(Some(sent), |sent| async {
@@ -109,13 +109,13 @@ impl Outgoing {
         self.send(Ok(None))
     }
 
-    /// Lets the stream fail with this.
+    /// Fails the stream with an error.
     pub(crate) fn fail(pieces: &mpsc::Sender<Sent>, error: Error) {
-        // Where nobody reads any more, nobody needs to know.
+        // If the reader is gone, the error is irrelevant.
         let _ = pieces.blocking_send(Err(error));
     }
 
-    /// For [`Outgoing::fail`], once the writer itself is part of others.
+    /// For [`Outgoing::fail`], once the writer is wrapped in other writers.
     pub(crate) fn alarm(&self) -> mpsc::Sender<Sent> {
         self.pieces.clone()
     }

@@ -1,20 +1,20 @@
-//! Checksums of a file as it lies in a place, part by part.
+//! Per-part checksums of a stored file.
 
 use futures::StreamExt;
 use sha2::{Digest, Sha256};
 
 use crate::{ByteStream, Error, Info, Result};
 
-/// What [`Info`] says of a file's bytes.
+/// The size and checksums in [`Info`].
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub(crate) struct Sums {
-    /// How many there are.
+    /// Size in bytes.
     pub(crate) size: u64,
     /// [`Info::sums`].
     pub(crate) parts: Vec<String>,
 }
 
-/// Takes them.
+/// Hashes them.
 #[derive(Default)]
 pub(crate) struct Summing {
     sums: Sums,
@@ -54,8 +54,8 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// The same stream, which fails where it is not what is known of the file. Its last part
-/// is compared at its end: what came before must not be believed earlier.
+/// Wraps a stream to fail if it does not match the metadata. The last part is verified at the end,
+/// so do not trust the data before then.
 pub(crate) fn compared(content: ByteStream, info: &Info) -> ByteStream {
     let state = (content, Summing::default(), info.clone());
     Box::pin(futures::stream::try_unfold(state, |(mut content, mut summing, info)| async {

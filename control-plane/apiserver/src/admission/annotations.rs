@@ -1,4 +1,4 @@
-//! What plugins add to the audit event of the request that they see.
+//! Audit annotations that admission plugins add to a request's event.
 //!
 //! Upstream: `k8s.io/apiserver/pkg/audit/context.go`, which also keeps them in the request's context.
 

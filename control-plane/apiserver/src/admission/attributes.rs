@@ -1,4 +1,4 @@
-//! A write as plugins see it, and what many of them ask about it.
+//! Admission attributes: the write that plugins see, and common queries on it.
 //!
 //! Upstream: `k8s.io/apiserver/pkg/admission/attributes.go`.
 

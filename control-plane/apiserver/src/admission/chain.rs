@@ -40,7 +40,7 @@ pub(crate) struct Chain {
     builtin: Vec<Box<dyn AdmissionPlugin>>,
     /// Those, and the plugins after them.
     dynamic: Vec<Box<dyn AdmissionPlugin>>,
-    /// What upstream does in the storage of a resource, between the two phases. No flag disables it.
+    /// Checks that upstream runs in a resource's storage, between the two phases. No flag disables them.
     strategies: Vec<Box<dyn AdmissionPlugin>>,
     authorizer: Arc<Authorizer>,
 }
@@ -146,7 +146,7 @@ impl Chain {
         admit_all(&self.strategies, listers, &mut attrs).await
     }
 
-    /// The validating phase. Quota is last, so that what is refused has not been charged.
+    /// The validating phase. Quota is last, so that a rejected request is not charged.
     pub(crate) async fn validate(&self, listers: &dyn Listers, attributes: Attributes<'_>) -> Result<()> {
         for plugins in [&self.strategies, &self.builtin, &self.dynamic] {
             for plugin in plugins {

@@ -1,4 +1,4 @@
-//! What admission policies and webhooks have in common: which phase calls them, and with what.
+//! Code shared by admission policies and webhooks: their phases and inputs.
 //!
 //! Upstream: `k8s.io/apiserver/pkg/admission/plugin/policy/generic` and `webhook/generic`.
 
@@ -11,7 +11,7 @@ use crate::error::Result;
 use crate::lister::Listers;
 use crate::request::{RequestContext, Target};
 
-/// The group of their own configuration, to which they never apply: nobody can lock themselves out.
+/// The group of their own configuration, which is exempt so that admins cannot be locked out.
 pub(super) const GROUP: &str = "admissionregistration.k8s.io";
 
 /// A plugin that users configure through the API; either mutating or validating.

@@ -1,4 +1,4 @@
-//! Privilege escalation prevention: a role or binding is written only by who holds all that it grants, or has
+//! Privilege escalation prevention: to write a role or binding, a user must hold all that it grants, or have
 //! the verb `escalate` or `bind`. Upstream: the `policybased` storages of pkg/registry/rbac.
 
 use std::collections::BTreeSet;
@@ -96,7 +96,7 @@ impl Escalation {
         Err(Error::forbidden(&target.resource, &target.name, why))
     }
 
-    /// What of `granted` the user does not hold in the target's namespace.
+    /// The `granted` rules that the user lacks in the target's namespace.
     async fn missing(
         &self,
         user: &User,
@@ -140,7 +140,7 @@ impl AdmissionPlugin for Escalation {
     }
 }
 
-/// What the garbage collector changes needs no check. A label does: it can aggregate a role into another.
+/// Garbage collector changes need no check. A label does: it can aggregate a role into another.
 fn without_gc_fields(object: &Value) -> Value {
     let fields = ["ownerReferences", "finalizers", "managedFields", "resourceVersion", "selfLink"];
     object::without(object.clone(), "metadata", &fields)

@@ -1,4 +1,4 @@
-//! The plugin `EventRateLimit`: token buckets for the writes of events, kept by each server for itself.
+//! The plugin `EventRateLimit`: per-server token buckets for event writes.
 //!
 //! Upstream: `plugin/pkg/admission/eventratelimit`.
 
@@ -39,7 +39,7 @@ struct Limit {
     cache_size: usize,
 }
 
-/// What has a bucket of its own.
+/// The scope of a bucket.
 #[derive(Clone, Copy, Debug, Deserialize)]
 enum Scope {
     Server,

@@ -65,7 +65,7 @@ impl LimitRanger {
     }
 }
 
-/// Gives containers the requests and limits that they do not set, and says so in an annotation.
+/// Defaults containers' unset requests and limits, and records that in an annotation.
 fn set_defaults(pod: &mut Value, limits: &[LimitRangeItem]) {
     let (mut requests, mut most) = (ResourceList::new(), ResourceList::new());
     for limit in limits.iter().filter(|limit| limit.type_ == "Container") {

@@ -15,7 +15,7 @@ use crate::request::{RequestContext, Target};
 use crate::resource::{Connector, Resource};
 use crate::scheme::normalize;
 
-/// What a request does.
+/// The operation.
 #[derive(Clone, Copy)]
 pub(super) enum Action {
     Write(Operation),
@@ -58,7 +58,7 @@ impl<'a> AdmissionRequest<'a> {
         }
     }
 
-    /// What the request is, without its objects.
+    /// The request, without its objects.
     fn request(&self) -> Json {
         let resource = &self.target.resource;
         let (operation, kind) = match self.action {

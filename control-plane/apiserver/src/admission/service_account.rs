@@ -18,7 +18,7 @@ use crate::resource::{Registry, Resource, SubresourceKind};
 
 /// The mount path of the token.
 const PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
-/// What the name of the token's volume begins with.
+/// Name prefix of the token volume.
 const VOLUME_PREFIX: &str = "kube-api-access-";
 /// The token's lifetime; the kubelet refreshes it well before.
 const TOKEN_SECONDS: i64 = 3607;
@@ -119,7 +119,7 @@ impl AdmissionPlugin for ServiceAccount {
 /// A secret that a pod names.
 struct SecretUse<'a> {
     name: &'a str,
-    /// What names it, as messages say.
+    /// The referrer, for messages.
     user: String,
 }
 

@@ -18,10 +18,10 @@ const SECONDS: i64 = 300;
 pub(super) const NOT_READY: &str = "node.kubernetes.io/not-ready";
 const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 
-/// Lets pods that do not say otherwise stay five minutes on a node that is not ready or unreachable.
+/// By default, lets pods tolerate a not-ready or unreachable node for five minutes.
 pub struct DefaultTolerationSeconds;
 
-/// Whether a toleration says something about pods that must go because of a taint.
+/// Whether a toleration covers eviction for a taint.
 fn is_about(toleration: &Value, taint: &str) -> bool {
     let is = |field: &str, wanted: &str| {
         toleration[field].as_str().is_none_or(|own| own.is_empty() || own == wanted)

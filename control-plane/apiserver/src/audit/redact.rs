@@ -16,8 +16,8 @@ pub(super) fn body(object_ref: &Value, body: &mut Value) {
     body.pointer_mut(pointer).into_iter().for_each(leaves);
 }
 
-/// A Secret, a list or Table of them, a patch, DeleteOptions or a Status. What is not known to be harmless goes: a
-/// misspelt `stringData` is as secret as the real one, and an error's message may quote the request.
+/// A Secret, a list or Table of them, a patch, DeleteOptions or a Status. Anything not known to be safe is
+/// redacted: a misspelt `stringData` is as secret as the real one, and an error may quote the request.
 fn secret(value: &mut Value) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(secret),

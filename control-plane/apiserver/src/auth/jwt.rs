@@ -18,7 +18,7 @@ pub(super) struct Jwt<'a> {
     pub(super) header: Header,
     /// A JSON object.
     pub(super) claims: Value,
-    /// What the signature is of.
+    /// The signing input.
     pub(super) signed: &'a str,
     /// In base64url.
     pub(super) signature: &'a str,

@@ -27,7 +27,7 @@ const INVALID_SINCE: &str = "kubernetes.io/legacy-token-invalid-since";
 /// How long a request waits for the label [`LAST_USED`] to be written.
 const LABEL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What is read of an object that a token depends on.
+/// The fields read from an object that a token is bound to.
 #[derive(Deserialize)]
 struct Referent {
     metadata: Metadata,

@@ -13,7 +13,7 @@ use crate::error::Error;
 #[derive(Debug, Clone)]
 pub(crate) struct Authenticated {
     pub(crate) user: User,
-    /// Those of the audiences asked about that the token is for; never empty.
+    /// The requested audiences that the token is valid for; never empty.
     pub(crate) audiences: Vec<String>,
 }
 

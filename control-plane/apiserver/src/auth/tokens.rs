@@ -13,15 +13,15 @@ use super::{AuthenticationConfig, ServiceKeys, User};
 use crate::object;
 use crate::request::user::CREDENTIAL_ID;
 
-/// The longest that may be asked for.
+/// Maximum requested lifetime.
 pub(crate) const MAX_SECONDS: i64 = 1 << 32;
-/// The shortest that may be asked for.
+/// Minimum requested lifetime.
 pub(crate) const MIN_SECONDS: i64 = 10 * 60;
 /// Clocks may differ by so much.
 pub(super) const LEEWAY_SECONDS: i64 = 60;
 /// The lifetime that the ServiceAccount admission plugin asks for, by which its tokens are recognised.
 const INJECTED_SECONDS: i64 = 60 * 60 + 7;
-/// What `service-account-extend-token-expiration` makes of it, for clients that read their token only once.
+/// Its extension by `service-account-extend-token-expiration`, for clients that read their token only once.
 const EXTENDED_SECONDS: i64 = 365 * 24 * 60 * 60;
 const LEGACY_ISSUER: &str = "kubernetes/serviceaccount";
 
@@ -137,7 +137,7 @@ pub(super) enum Binding {
 #[derive(Debug, Clone)]
 pub(super) struct Verified {
     pub(super) user: User,
-    /// Those of the audiences asked about that it is for.
+    /// The requested audiences that it is valid for.
     pub(super) audiences: Vec<String>,
     pub(super) namespace: String,
     pub(super) account: Bound,

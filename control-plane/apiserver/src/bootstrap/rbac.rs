@@ -23,7 +23,7 @@ const FORMER_AUTOUPDATE: &str = "rbac.authorization.k8s.io/autoupdate";
 const RESOURCES: [&str; 4] = ["clusterroles", "roles", "clusterrolebindings", "rolebindings"];
 
 impl ApiServer {
-    /// Ends when the authorizer knows the result. With nothing to change it costs one list of each resource.
+    /// Returns once the authorizer has synced. With nothing to change it costs one list of each resource.
     pub(super) async fn reconcile_rbac(&self) -> Result<()> {
         let mut existing = HashMap::new();
         for plural in RESOURCES {

@@ -1,4 +1,4 @@
-//! What a client that follows sees, however far it is behind.
+//! What a watch client sees, however far it lags.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ fn subject() -> Subject {
 }
 
 impl Subject {
-    /// The cache, which begins to fill when it is asked for first.
+    /// The cache, which starts filling on first use.
     fn cache(&self) -> Arc<Cache> {
         self.caches.of(Registry::builtin().get("", "v1", "configmaps").unwrap()).unwrap()
     }

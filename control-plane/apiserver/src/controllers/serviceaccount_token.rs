@@ -106,7 +106,7 @@ impl ApiServer {
                         // An admission webhook's message may quote the Secret.
                         let (code, reason) = (error.code(), error.reason());
                         tracing::warn!(namespace, name, code, reason, "failed to reconcile a token Secret");
-                        // What is invalid, as a change of an immutable Secret, stays so.
+                        // An invalid write, such as changing an immutable Secret, is not retried.
                         failed.extend((code != 422).then_some(key));
                     }
                     _ => {}

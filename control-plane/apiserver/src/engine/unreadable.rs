@@ -1,6 +1,6 @@
 //! Stored objects that cannot be read: corrupt, nested too deeply, or encrypted with a key that is not here.
 //!
-//! Lists and watches leave them out. They can be deleted. Where one is a policy, what it might forbid is refused.
+//! Lists and watches omit them. They can be deleted. An unreadable policy fails closed.
 //!
 //! Upstream: `AllowUnsafeMalformedObjectDeletion` and `registry/generic/registry/corrupt_obj_deleter.go`.
 

@@ -190,7 +190,8 @@ impl Engine {
         // converted cannot be stored.
         if target.part.is_none() || resource.custom.is_some() || resource.strategy.conversion.is_some() {
             let mut found = resource.validate(new, Some(live));
-            // What an earlier release accepted stays writable in its other fields, and so can lose its finalizers.
+            // An object that an earlier release accepted stays writable in its other fields, so its finalizers can be
+            // removed.
             if !found.is_empty() && resource.custom.is_none() {
                 let stored: HashSet<_> = resource
                     .validate(live, Some(live))

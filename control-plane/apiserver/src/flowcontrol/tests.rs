@@ -14,7 +14,7 @@ const LEVELS: [&str; 4] = ["catch-all", "exempt", "high", "low"];
 enum Op {
     /// A request of a flow, in a level.
     Enter(usize, u64),
-    /// Some request ends, or is given up.
+    /// A request finishes or is cancelled.
     Leave(usize),
     /// The limits change; levels may go.
     Configure(Vec<(usize, Limits)>),
@@ -39,7 +39,7 @@ fn op() -> impl Strategy<Value = Op> {
     ]
 }
 
-/// Requests, as those see it who made them.
+/// Requests, as their clients see them.
 struct World {
     seats: Seats<usize>,
     places: Vec<(usize, Ticket)>,
@@ -125,7 +125,7 @@ impl World {
                 assert!(level.queues.values().all(|queue| queue.waiting.len() <= limits.length));
             }
         }
-        // Exempt requests may take what others were about to borrow: they alone exceed the sum.
+        // Exempt requests may take seats that others were about to borrow: only they exceed the total.
         let is_exempt = |exempt: bool| levels().filter(move |level| level.limits.exempt == exempt);
         if !self.is_settling && is_exempt(true).all(|level| level.taken() == 0) {
             let own: usize = levels().map(|level| level.limits.nominal).sum();
@@ -182,7 +182,7 @@ proptest! {
     fn flows_that_all_want_more_have_as_much(seats in 1..12usize, flows in 2..5u64) {
         let mut world = plain(seats, 100);
         for request in 0..flows * 50 {
-            // The first one has taken all seats before the others come.
+            // The first one takes all seats before the others arrive.
             prop_assert!(world.enter("catch-all", request / 50).is_ok());
         }
         for _ in 0..seats {
@@ -209,7 +209,7 @@ fn seats_are_lent_and_come_back() {
     let mut world = World::new(&[(0, limits(0, 0, 0)), (2, limits(4, 3, 4)), (3, limits(1, 0, 9))]);
     let mut enter = |level| world.enter(level, 0).map(|waits| if waits { "waits" } else { "works" });
     assert_eq!([(); 5].map(|()| enter("low")), ["works", "works", "works", "works", "waits"].map(Ok));
-    // What it never lends is there at once; what it lent, when one ends.
+    // Non-lendable seats are available at once; lent ones when a request ends.
     assert_eq!([(); 2].map(|()| enter("high")), ["works", "waits"].map(Ok));
     assert_eq!(enter("catch-all"), Ok("waits"), "nothing is its own, and it must not borrow");
     world.leave(0);

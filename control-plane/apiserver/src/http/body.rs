@@ -86,7 +86,7 @@ pub(super) async fn weight(content: &str, body: &Bytes) -> Result<usize> {
 }
 
 fn estimate(body: &[u8], is_yaml: bool, is_json_patch: bool) -> usize {
-    // An alias begins a token; a wildcard in RBAC or a schedule stands in quotes.
+    // An alias starts a token; a wildcard in RBAC or a schedule is quoted.
     let is_alias =
         |pair: &[u8]| pair[1] == b'*' && !b"\"'".contains(&pair[0]) && !pair[0].is_ascii_alphanumeric();
     let has_aliases = is_yaml && body.contains(&b'&') && body.windows(2).any(is_alias);

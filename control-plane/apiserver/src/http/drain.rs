@@ -1,6 +1,6 @@
 //! Reads the body of a request that was refused, as Go's `net/http` does.
 //!
-//! A body that is dropped unread resets its HTTP/2 stream, and some clients then lose the answer.
+//! Dropping an unread body resets its HTTP/2 stream, and some clients then lose the response.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -70,7 +70,7 @@ mod tests {
 
     use super::*;
 
-    /// How many of these pieces are read from a body that nobody wanted.
+    /// How many of these chunks are read from a dropped body.
     async fn read_after_drop(pieces: Vec<Bytes>) -> usize {
         let (seen, all_seen) = mpsc::unbounded();
         let pieces = futures::stream::iter(pieces).inspect(move |_| seen.unbounded_send(()).unwrap());

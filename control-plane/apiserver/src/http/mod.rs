@@ -309,7 +309,7 @@ async fn audit_request_body(body: Body, audit_event: &mut Option<AuditEvent>) ->
     let sent = read(body).await?;
     let weight = offload::weigh(&sent, offload::weight).await?;
     if offload::is_heavy(weight) {
-        // The event keeps a parsed copy. A request reserves once, and what else it needs is not known yet.
+        // The event keeps a parsed copy. A request reserves once, and its other needs are not known yet.
         offload::reserve(weight.max(offload::EXPANDS)).await?;
     }
     audit_event.request(&sent);

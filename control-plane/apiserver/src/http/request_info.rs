@@ -1,4 +1,4 @@
-//! What a request asks for, from its method and URL alone: the attributes that are authorized and routed.
+//! The request attributes used for authorization and routing, parsed from the method and URL alone.
 //! Upstream: `RequestInfo` in apiserver/pkg/endpoints/request.
 
 use axum::http::{Method, Uri};

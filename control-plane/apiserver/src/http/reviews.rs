@@ -112,14 +112,14 @@ impl SelectorAttributes {
     }
 }
 
-/// Says that only `usable` of a selector's terms count, unless those are all. Fewer terms allow no more.
+/// Reports that only `usable` of a selector's terms apply, if not all do. Dropping terms never allows more.
 fn ignored(field: &str, usable: usize, all: usize) -> Option<String> {
     let how = if usable > 0 { "partially ignored" } else { "ignored" };
     (usable < all).then(|| format!("spec.resourceAttributes.{field} {how} due to parse error"))
 }
 
 impl Attributes {
-    /// The field selector as a query has it, and what was ignored of it.
+    /// The field selector in query form, and its ignored terms.
     fn field_selector(&self) -> (String, Option<String>) {
         let Some(selector) = &self.field_selector else { return (String::new(), None) };
         if selector.raw_selector.is_empty() {
@@ -133,7 +133,7 @@ impl Attributes {
         }
     }
 
-    /// What was ignored of the label selector. Neither RBAC nor the Node authorizer reads the rest.
+    /// The label selector's ignored terms. Neither RBAC nor the Node authorizer reads the rest.
     fn label_selector_error(&self) -> Option<String> {
         let selector = self.label_selector.as_ref()?;
         if selector.raw_selector.parse::<LabelSelector>().is_err() {

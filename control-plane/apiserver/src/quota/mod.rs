@@ -26,13 +26,13 @@ pub fn write(usage: &Usage) -> Value {
     quota::format(usage).into_iter().map(|(name, quantity)| (name, quantity.0)).collect()
 }
 
-/// What an object uses. One that does not fit its schema is only counted.
+/// An object's usage. One that does not match its schema is only counted.
 #[must_use]
 pub fn of(resource: &Resource, value: &Value) -> Usage {
     item(resource, value).usage(object::now())
 }
 
-/// What an object uses, for admission, which must fail closed.
+/// An object's usage, for admission, which must fail closed.
 pub(crate) fn checked_usage(resource: &Resource, value: &Value) -> Result<Usage> {
     match Item::from_value(&resource.group, &resource.plural, value) {
         Ok(item) => Ok(item.usage(object::now())),
@@ -78,7 +78,7 @@ fn requirements(resources: &Value) -> ResourceRequirements {
     ResourceRequirements { requests: Some(requests), limits: Some(limits), ..ResourceRequirements::default() }
 }
 
-/// A pod with only what its requests, limits and QoS class follow from.
+/// A pod with only the fields that determine requests, limits and QoS class.
 pub(crate) fn pod_resources(pod: &Value) -> Pod {
     let spec = &pod["spec"];
     let container = |container: &Value| Container {

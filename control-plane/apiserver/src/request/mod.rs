@@ -1,4 +1,4 @@
-//! What the layers above know of a request: its user, its options and the object that it names.
+//! The request context: its user, its options and its target object.
 //!
 //! Upstream: `k8s.io/apiserver/pkg/endpoints/request`.
 

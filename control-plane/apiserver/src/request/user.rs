@@ -13,7 +13,7 @@ pub(crate) const AUTHENTICATED: &str = "system:authenticated";
 
 const UNAUTHENTICATED: &str = "system:unauthenticated";
 const ANONYMOUS: &str = "system:anonymous";
-/// The extra that tells one credential of a user from another.
+/// The extra that distinguishes a user's credentials.
 pub(crate) const CREDENTIAL_ID: &str = "authentication.kubernetes.io/credential-id";
 
 /// The identity of a requester. Upstream: `user.Info`.

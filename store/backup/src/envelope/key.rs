@@ -1,4 +1,4 @@
-//! Keys that encrypt snapshots.
+//! Snapshot encryption keys.
 
 use std::fmt;
 use std::fs::File;
@@ -14,12 +14,12 @@ use crate::{Error, Result};
 
 /// Bytes of a key.
 const LEN: usize = 32;
-/// More than any file with a key has.
+/// Size limit of a key file.
 const MOST: u64 = 1 << 10;
 /// Hashed with a key for its id.
 const ID: &[u8] = b"skiff snapshot key id";
 
-/// A key, which shows nothing of itself but its id.
+/// A key, which exposes only its id.
 #[derive(Clone)]
 pub struct Key {
     secret: [u8; LEN],
@@ -29,11 +29,11 @@ impl Key {
     /// Bytes of an id.
     pub(super) const ID_LEN: usize = 8;
 
-    /// Reads a file that only its owner can read, with 32 random bytes in it, as they are
-    /// or in base64: `openssl rand -base64 32` makes one.
+    /// Reads an owner-only file of 32 random bytes, raw or in base64, as `openssl rand -base64 32`
+    /// generates.
     ///
     /// # Errors
-    /// [`Error::Refused`] where it is none; [`Error::Place`] where it cannot be read.
+    /// [`Error::Refused`] if it is invalid; [`Error::Place`] if it is unreadable.
     pub fn from_file(path: &Path) -> Result<Self> {
         let failed = |error| Error::place(path.display(), error);
         let refused = |what: &str| Error::Refused(format!("{}: {what}", path.display()));
@@ -68,7 +68,7 @@ impl Key {
         &self.secret
     }
 
-    /// What tells it from others, and nothing of the key: in hexadecimal.
+    /// A hex id that reveals nothing of the key.
     #[must_use]
     pub fn id(&self) -> String {
         crate::sums::hex(&self.id_bytes())

@@ -1,7 +1,7 @@
-//! What a snapshot is wrapped in: compressed first, then encrypted.
+//! The snapshot envelope: compression, then encryption.
 //!
-//! The endings of a file's name say how (`.zip`, `.zst`, then `.enc`), for people. A file
-//! is opened by what is in it: it may have been renamed.
+//! The file extensions (`.zip`, `.zst`, then `.enc`) are informational. The format is detected from
+//! the content, as the file may have been renamed.
 
 mod key;
 mod seal;
@@ -16,7 +16,7 @@ pub use key::Key;
 pub(crate) use unwrap::unwrap;
 pub(crate) use wrap::{Wrapping, wrap};
 
-/// Ending of what is encrypted.
+/// Extension of encrypted files.
 const ENCRYPTED: &str = ".enc";
 
 /// How a file is compressed.
@@ -26,7 +26,7 @@ pub enum Compression {
     /// Not at all: etcd's tools read the file as it is.
     #[default]
     None,
-    /// As K3s and RKE2 do it: they restore such a file, as do we theirs.
+    /// As in K3s and RKE2: they can restore our files, and we theirs.
     Zip,
     /// Zstandard: smaller than [`Compression::Zip`], in a fraction of its time.
     Zstd,
@@ -41,12 +41,12 @@ impl Compression {
         }
     }
 
-    /// A file's name with its endings.
+    /// A file name with its extensions.
     pub(crate) fn name(self, base: &str, encrypted: bool) -> String {
         format!("{base}{}{}", self.ending(), if encrypted { ENCRYPTED } else { "" })
     }
 
-    /// A file's name without its endings, and what they say.
+    /// A file's base name, and what its extensions indicate.
     pub(crate) fn of_name(name: &str) -> (&str, Self, bool) {
         let plain = name.strip_suffix(ENCRYPTED);
         let encrypted = plain.is_some();

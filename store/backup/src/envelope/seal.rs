@@ -1,4 +1,4 @@
-//! The encryption of a file.
+//! File encryption.
 //!
 //! | bytes | what |
 //! |---|---|
@@ -8,11 +8,11 @@
 //! | 32 | salt, random for each file |
 //! | then | chunks: 64 KiB of content, the last one less or as many, each with 16 bytes of tag |
 //!
-//! Each chunk is sealed by ChaCha20-Poly1305. Its key comes from the file's by HKDF with
-//! SHA-256, from the salt and with all 52 bytes before the chunks as the info: changed
-//! ones open nothing. Its nonce is the chunk's number in 11 bytes, big endian, and a byte
-//! that is 1 for the last chunk and 0 for others (the STREAM construction): a chunk that is
-//! changed, missing, swapped or added is found, and so is an end that is none.
+//! Each chunk is sealed with ChaCha20-Poly1305. Its key is derived from the key file by
+//! HKDF-SHA-256, with the salt, and all 52 header bytes as the info, so a modified header fails to
+//! decrypt. Its nonce is the chunk number in 11 big-endian bytes, plus a byte that is 1 for the
+//! last chunk and 0 otherwise (the STREAM construction): a modified, missing, reordered or added
+//! chunk is detected, as is truncation.
 
 use std::io::{self, Read, Write};
 
@@ -40,7 +40,7 @@ struct Chunks {
 }
 
 impl Chunks {
-    /// `None` where the library will not: it has no reason to.
+    /// `None` on a library error, which is not expected.
     fn new(key: &Key, header: &[u8; HEADER]) -> Option<Self> {
         let salt = Salt::new(HKDF_SHA256, &header[SALT_AT..]).extract(key.secret());
         let info: [&[u8]; 1] = [header];
@@ -52,13 +52,13 @@ impl Chunks {
         let mut nonce = [0; NONCE_LEN];
         nonce[3..NONCE_LEN - 1].copy_from_slice(&self.next.to_be_bytes());
         nonce[NONCE_LEN - 1] = last.into();
-        // 2^64 chunks are more than there can be.
+        // 2^64 chunks cannot be reached.
         self.next += 1;
         Nonce::assume_unique_for_key(nonce)
     }
 }
 
-/// Encrypts what is written. Only what [`Sealer::finish`] has ended is whole.
+/// An encrypting writer. The output is complete only after [`Sealer::finish`].
 pub(super) struct Sealer<W> {
     out: W,
     chunks: Chunks,
@@ -108,13 +108,12 @@ impl<W: Write> Write for Sealer<W> {
     }
 }
 
-/// Decrypts. What it has read may be believed chunk by chunk; that it is all only at
-/// the end.
+/// A decrypting reader. Each chunk is authenticated as read; completeness only at the end.
 pub(super) struct Opener<R> {
     from: R,
     name: String,
     chunks: Chunks,
-    /// The chunk that comes next, sealed, and the first byte behind it.
+    /// The next sealed chunk, and the first byte after it.
     ahead: Vec<u8>,
     open: Vec<u8>,
     at: usize,
@@ -122,7 +121,7 @@ pub(super) struct Opener<R> {
 }
 
 impl<R: Read> Opener<R> {
-    /// Opens a file with the one of the keys that it was sealed with.
+    /// Opens a file with whichever key encrypted it.
     pub(super) fn new(name: &str, mut from: R, keys: &[Key]) -> Result<Self> {
         let mut header = [0; HEADER];
         from.read_exact(&mut header).map_err(|error| match error.kind() {

@@ -1,4 +1,4 @@
-//! Into the envelope and out of it.
+//! Envelope round trips.
 
 use std::io::Cursor;
 use std::os::unix::fs::PermissionsExt;
@@ -44,7 +44,7 @@ fn opened(file: &[u8], keys: &[Key]) -> Result<Vec<u8>> {
     unwrap("it", Cursor::new(file), keys, &std::env::temp_dir(), &mut out).map(|()| out)
 }
 
-/// Bytes that compress neither well nor not at all.
+/// Moderately compressible bytes.
 fn content(len: usize) -> Vec<u8> {
     (0..len as u32).map(|at| (at.wrapping_mul(2_654_435_761) >> 24) as u8 & 0x3f).collect()
 }
@@ -118,7 +118,7 @@ fn every_bit_of_an_encrypted_file_counts() {
         for bit in 0..file.len() * 8 {
             let mut bad = file.clone();
             bad[bit / 8] ^= 1 << (bit % 8);
-            // Without its first bytes it is a file without an envelope, which no reader of snapshots takes.
+            // Without its magic bytes it passes as an unwrapped file, which snapshot readers reject.
             let opened = opened(&bad, &keys);
             assert!(opened.is_err() || bit < 64 && opened.unwrap() == bad, "{compression:?}, bit {bit}");
         }
@@ -133,7 +133,7 @@ fn a_compressed_file_is_opened_whole_or_not_at_all() {
         for bit in 32..file.len() * 8 {
             let mut bad = file.clone();
             bad[bit / 8] ^= 1 << (bit % 8);
-            // Not every bit tells of the content: a time, say.
+            // Not every bit affects the content, e.g. a time.
             let opened = opened(&bad, &[]);
             assert!(opened.is_err() || opened.unwrap() == content, "{compression:?}, bit {bit}");
         }
@@ -207,7 +207,7 @@ fn names_tell_the_envelope() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
-    /// Nothing that comes from outside may cause a panic or be taken for a snapshot.
+    /// Arbitrary input must never cause a panic or be accepted as a snapshot.
     #[test]
     fn odd_files_are_refused(head in 0..3_usize, rest in proptest::collection::vec(any::<u8>(), 0..300)) {
         let head: &[u8] = [&b"skiffenc\0\0\0\x01"[..], b"PK\x03\x04", b"\x28\xb5\x2f\xfd"][head];

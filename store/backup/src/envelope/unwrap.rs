@@ -1,4 +1,4 @@
-//! Out of the envelope.
+//! Unwraps a snapshot.
 
 use std::io::{self, Cursor, Read, Seek, Write};
 use std::path::Path;
@@ -11,13 +11,13 @@ use crate::{Error, Result};
 
 const ZIP: &[u8] = b"PK\x03\x04";
 const ZSTD: &[u8] = b"\x28\xb5\x2f\xfd";
-/// Bytes that tell what a file is.
+/// Length of the magic bytes.
 const TELLING: u64 = 8;
 
-/// Writes what is in a file to `out`: blocks. `scratch` is a folder with room for the
-/// file, where it must be read from its end. Called `name` in errors.
+/// Writes a file's content to `out`; blocks. `scratch` is a directory with room for the file, in
+/// case it must be read from its end. Errors call it `name`.
 ///
-/// What was written counts only where this succeeds.
+/// The output is valid only if this succeeds.
 pub(crate) fn unwrap(
     name: &str,
     source: impl Read,
@@ -30,14 +30,14 @@ pub(crate) fn unwrap(
     if head == seal::MAGIC {
         decompress(name, seal::Opener::new(name, source, keys)?, scratch, out)
     } else if name.ends_with(super::ENCRYPTED) {
-        // Whoever can write where it lies has put another one in its place.
+        // Someone with write access to the backend replaced the file.
         Err(Error::damaged(name, "it is not encrypted, although its name says so"))
     } else {
         decompress(name, source, scratch, out)
     }
 }
 
-/// The first bytes, and all of them.
+/// Peeks at the first bytes.
 fn look(mut source: impl Read) -> io::Result<(Vec<u8>, impl Read)> {
     let mut head = Vec::new();
     source.by_ref().take(TELLING).read_to_end(&mut head)?;
@@ -57,7 +57,7 @@ fn decompress(name: &str, source: impl Read, scratch: &Path, out: &mut impl Writ
     }
 }
 
-/// Where the entries are is told at the end of an archive.
+/// An archive's central directory is at its end.
 fn unzip(name: &str, mut source: impl Read, scratch: &Path, out: &mut impl Write) -> Result<()> {
     let failed = |error| unwrapped(error, |error| fault(name, error));
     let in_scratch = |error| unwrapped(error, |error| Error::place(scratch.display(), error));
@@ -74,7 +74,7 @@ fn unzip(name: &str, mut source: impl Read, scratch: &Path, out: &mut impl Write
     io::copy(&mut content, out).map_err(failed).map(drop)
 }
 
-/// What a decompressor says of its input is a fault of that; the system's errors are not.
+/// Decompressor errors mean corrupt input; system errors do not.
 fn fault(name: &str, error: io::Error) -> Error {
     match error.raw_os_error() {
         Some(_) => Error::place(name, error),

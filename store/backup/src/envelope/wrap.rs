@@ -1,4 +1,4 @@
-//! Into the envelope.
+//! Wraps a snapshot.
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
@@ -16,17 +16,17 @@ use crate::{ByteStream, Error, Result};
 
 /// How a snapshot is to be wrapped.
 pub(crate) struct Wrapping {
-    /// Name of the snapshot, without endings.
+    /// Snapshot name, without extensions.
     pub(crate) base: String,
     pub(crate) compression: Compression,
     pub(crate) key: Option<Key>,
-    /// Bytes of the snapshot: fewer or more are a fault.
+    /// Snapshot size; any other length is an error.
     pub(crate) size: u64,
-    /// Counts those that are done.
+    /// Counts processed bytes.
     pub(crate) done: Arc<AtomicU64>,
 }
 
-/// Wraps a snapshot. Answers the file, and, once that was read to its end, its checksums.
+/// Wraps a snapshot. Returns the file, and its checksums once it is fully read.
 pub(crate) fn wrap(content: ByteStream, wrapping: Wrapping) -> (ByteStream, JoinHandle<Result<Sums>>) {
     let (out, file) = pipe();
     let source = Incoming::new(content);
@@ -60,7 +60,7 @@ fn compress<W: Write>(source: Incoming, wrapping: &Wrapping, mut out: W) -> io::
         }
         Compression::Zip => {
             let mut zip = ZipWriter::new_stream(out);
-            // Room for lengths above 4 GiB has to be made before the length is known.
+            // ZIP64, for sizes above 4 GiB, must be chosen before the size is known.
             zip.start_file(&wrapping.base, SimpleFileOptions::default().large_file(true))?;
             copy(source, wrapping, &mut zip)?;
             Ok(zip.finish()?.into_inner())
@@ -94,7 +94,7 @@ fn copy(mut source: Incoming, wrapping: &Wrapping, out: &mut impl Write) -> io::
     Ok(())
 }
 
-/// Takes the checksums of what goes to the places.
+/// Checksums the data sent to the backends.
 struct Summed {
     out: Outgoing,
     summing: Summing,

@@ -1,4 +1,4 @@
-//! A folder on this machine.
+//! A local directory.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read, Write};
@@ -15,21 +15,21 @@ use crate::repository::UNPACKED;
 use crate::stream::{CHUNK, Outgoing, pipe};
 use crate::{ByteStream, Error, Info, Result, sidecar};
 
-/// Names of files that are not whole yet: no snapshot's.
+/// Names of partial files, never valid for a snapshot.
 const PART: (&str, &str) = (".snapshot-", ".part");
-/// Who writes such a file writes it on sooner than this, or ended without deleting it.
+/// A partial file unmodified for this long was left by a dead writer.
 const LEFT: Duration = Duration::from_secs(60 * 60);
-/// Who compares snapshots is done sooner than this after it began.
+/// Age after which a diff's scratch directory is abandoned.
 const LEFT_UNPACKED: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// A folder; it and its files are for their owner alone.
+/// A directory; it and its files are owner-only.
 #[derive(Debug, Clone)]
 pub struct Folder {
     dir: PathBuf,
 }
 
 impl Folder {
-    /// The folder, which is made once something is kept there.
+    /// The directory is created on the first write.
     pub fn new(dir: impl Into<PathBuf>) -> Self {
         Self { dir: dir.into() }
     }
@@ -67,7 +67,7 @@ impl Folder {
         let mut found = Vec::new();
         for entry in entries {
             let name = entry.map_err(self.failed())?.file_name();
-            // Who has such a name did not get it from us, nor from K3s.
+            // Neither we nor K3s create such names.
             let Some(name) = name.to_str().filter(|name| check_name(name).is_ok()) else { continue };
             found.extend(self.find_now(name)?);
         }
@@ -94,13 +94,13 @@ impl Folder {
         Ok(Some(info))
     }
 
-    /// A file that has no name yet, and is deleted where it gets none.
+    /// A temporary file, deleted unless it is persisted.
     fn part(&self, dir: &Path) -> io::Result<NamedTempFile> {
         DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
         tempfile::Builder::new().prefix(PART.0).suffix(PART.1).tempfile_in(dir)
     }
 
-    /// Deletes what processes left that were killed while they wrote or compared.
+    /// Deletes leftovers of processes killed during a write or a diff.
     fn sweep(&self) -> io::Result<()> {
         for entry in fs::read_dir(&self.dir)? {
             let entry = entry?;
@@ -116,14 +116,14 @@ impl Folder {
         Ok(())
     }
 
-    /// Gives a whole file its name, with what is known of it beside it.
+    /// Renames a complete file into place, with its sidecar.
     fn keep(&self, info: &Info, part: NamedTempFile) -> Result<()> {
         part.as_file().sync_all().map_err(self.failed())?;
         let known = self.dir.join(sidecar::FOLDER);
         let mut beside = self.part(&known).map_err(self.failed())?;
         beside.write_all(&sidecar::encode(info)).map_err(self.failed())?;
         beside.as_file().sync_all().map_err(self.failed())?;
-        // Two that write the same name: the second must not replace what is beside the first.
+        // With two writers of one name, the second must not replace the first's sidecar.
         let dir = File::open(&self.dir).map_err(self.failed())?;
         dir.lock().map_err(self.failed())?;
         if self.path(&info.name).exists() {
@@ -195,7 +195,7 @@ impl Backend for Folder {
                         return Ok(());
                     }
                 };
-                // Nobody reads on.
+                // The reader is gone.
                 sent?;
             }
         });

@@ -1,4 +1,4 @@
-//! Where snapshots are kept.
+//! Snapshot backends.
 
 mod bucket;
 mod folder;
@@ -11,39 +11,39 @@ pub use folder::Folder;
 
 use crate::{ByteStream, Info, Result};
 
-/// What is known of a file once it was read to its end.
+/// A file's metadata, available once it is fully read.
 pub type Told = BoxFuture<'static, Result<Info>>;
 
-/// A place that keeps files with what is known of them.
+/// A backend that stores files and their metadata.
 ///
-/// Names are those of files, without a folder; [`check_name`] says which are allowed.
+/// Names are file names without a directory; [`check_name`] validates them.
 #[async_trait]
 pub trait Backend: Send + Sync + 'static {
-    /// The file's URL: where a person finds it. Holds no secret.
+    /// The file's URL, for display. Contains no secret.
     fn location(&self, name: &str) -> String;
 
-    /// All snapshots, oldest first. A file of somebody else's that looks like one is told
-    /// of too, with what can be known of it.
+    /// All snapshots, oldest first. Foreign files that look like snapshots are included, with the
+    /// metadata that can be derived.
     async fn list(&self) -> Result<Vec<Info>>;
 
-    /// What is known of one file; `None` where it is not there.
+    /// One file's metadata; `None` if it is not found.
     async fn find(&self, name: &str) -> Result<Option<Info>>;
 
-    /// Keeps a file, and what is known of it. It has its name once it is whole and durable,
-    /// and replaces none. Answers what is known.
+    /// Stores a file and its metadata. It gets its name once complete and durable, and never
+    /// overwrites. Returns the metadata.
     async fn write(&self, name: &str, content: ByteStream, told: Told) -> Result<Info>;
 
-    /// Reads a file as it is: what is known of it is not compared.
+    /// Reads a raw file, without verifying its checksums.
     async fn read(&self, name: &str) -> Result<ByteStream>;
 
-    /// Deletes a file and what is known of it. It is no fault if it is gone already.
+    /// Deletes a file and its metadata. A missing file is not an error.
     async fn delete(&self, name: &str) -> Result<()>;
 }
 
 #[doc(hidden)]
 pub use Backend as Place;
 
-/// Whether a snapshot may be called so: K3s's names, without a folder.
+/// Validates a snapshot name: K3s's names, without a directory.
 ///
 /// # Errors
 /// [`crate::Error::Refused`].
@@ -58,12 +58,12 @@ pub fn check_name(name: &str) -> Result<()> {
     Ok(())
 }
 
-/// As every place lists them.
+/// Sorts in listing order.
 fn sort(found: &mut [Info]) {
     found.sort_by(|a, b| (a.created, &a.name).cmp(&(b.created, &b.name)));
 }
 
-/// There is such a file already.
+/// The file already exists.
 fn taken(location: &str) -> crate::Error {
     crate::Error::Refused(format!("{location} already exists"))
 }

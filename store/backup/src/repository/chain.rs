@@ -1,41 +1,40 @@
-//! Which snapshots lead to a state.
+//! Resolves snapshot chains.
 //!
-//! A place may hold several histories: each restore to an older state begins a new one,
-//! which gives out the revisions after that state again. Nothing says so in the snapshots,
-//! but their times do: where a later one is of a lower revision, the history went back
-//! between them.
+//! A backend may hold several histories: each restore to an older state starts a new one, which
+//! reuses the revisions after that state. Snapshots do not record this, but their times reveal it:
+//! if a later one has a lower revision, there was a rollback between them.
 //!
-//! Not noticed: a restore of what an earlier restore had left behind, to a higher revision
-//! than that of the moment. Who did that names the snapshot.
+//! Not detected: restoring a history that an earlier restore abandoned, at a higher revision than
+//! the current one. The user must then name the snapshot.
 
 use std::collections::BTreeMap;
 
 use super::Repository;
 use crate::{Error, Info, Result};
 
-/// By how many milliseconds the clocks of two nodes may differ.
+/// Tolerated clock skew between nodes, in milliseconds.
 const SKEW: i64 = 10_000;
 
-/// The state that is wanted.
+/// The restore target.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Target {
     /// All that a snapshot holds.
     Snapshot(String),
-    /// The newest state there is.
+    /// The latest state.
     Newest,
     /// As of a revision.
     Revision(i64),
-    /// As of a moment, in milliseconds since 1970.
+    /// As of a time, in Unix milliseconds.
     Time(i64),
 }
 
 impl Repository {
-    /// The whole snapshot and the increments on top of it, in order, that lead to a state.
-    /// Of [`Target::Revision`] and [`Target::Time`] the last one may go beyond it. Where
-    /// several histories have the revision it is the newest one's.
+    /// The full snapshot and the increments on top of it, in order, that reach a target. For
+    /// [`Target::Revision`] and [`Target::Time`] the last may overshoot. If several histories have
+    /// the revision, the newest is used.
     ///
     /// # Errors
-    /// [`Error::Refused`] where nothing leads there; what a place said that may have it.
+    /// [`Error::Refused`] if no chain reaches it; the error of a backend that may have it.
     pub async fn chain(&self, target: &Target) -> Result<Vec<Info>> {
         self.chains(target).await.map(|mut chains| chains.swap_remove(0))
     }
@@ -44,7 +43,7 @@ impl Repository {
     /// first: at least one.
     ///
     /// # Errors
-    /// As there.
+    /// The same.
     pub async fn chains(&self, target: &Target) -> Result<Vec<Vec<Info>>> {
         let listing = self.list().await;
         let found = chains(&listing.found, target);
@@ -52,7 +51,7 @@ impl Repository {
     }
 }
 
-/// Snapshots by their names; of copies the first that something is known of.
+/// Snapshots by name; among copies, the first with metadata.
 struct Links<'a>(BTreeMap<&'a str, &'a Info>);
 
 impl<'a> Links<'a> {
@@ -67,16 +66,16 @@ impl<'a> Links<'a> {
         Self(links)
     }
 
-    /// From the whole snapshot to this one.
+    /// The chain from the full snapshot to it.
     ///
     /// # Errors
-    /// The name of the snapshot whose parent is missing, or no such.
+    /// The name of the snapshot whose parent is missing or invalid.
     fn to(&self, last: &'a Info) -> Result<Vec<&'a Info>, &'a str> {
         let mut chain = vec![last];
         let mut next = last;
         while next.parent.is_some() || next.since.is_some() {
             let parent = next.parent.as_deref().and_then(|parent| self.0.get(parent)).copied();
-            // More links than there are snapshots: they lead to each other.
+            // More links than snapshots means a cycle.
             let parent = parent.filter(|parent| joins(parent, next) && chain.len() < self.0.len());
             next = parent.ok_or(next.name.as_str())?;
             chain.push(next);
@@ -86,7 +85,7 @@ impl<'a> Links<'a> {
     }
 }
 
-/// Nothing is missing between a snapshot and what goes on from it.
+/// Whether there is no gap between a snapshot and its child.
 fn joins(parent: &Info, next: &Info) -> bool {
     parent.revision == 0 || next.since == Some(parent.revision)
 }
@@ -142,8 +141,7 @@ fn newest_first<'a>(infos: impl Iterator<Item = &'a Info>) -> Vec<&'a Info> {
     infos
 }
 
-/// Increments that were taken over a moment, which tell what was when; then all that is
-/// older.
+/// Increments that span the time, and so map it to a revision; then all older snapshots.
 fn as_of<'a>(links: &Links<'a>, at: i64) -> Vec<&'a Info> {
     let spans = |info: &&Info| {
         let parent = info.parent.as_deref().and_then(|parent| links.0.get(parent));
@@ -154,11 +152,11 @@ fn as_of<'a>(links: &Links<'a>, at: i64) -> Vec<&'a Info> {
     found
 }
 
-/// What leads to a revision, by history, the newest first.
+/// Chains to a revision, by history, the newest first.
 fn histories<'a>(links: &Links<'a>, revision: i64) -> Vec<Vec<&'a Info>> {
     let all = || links.0.values().copied();
     let lower: Vec<_> = all().filter(|info| (1..revision).contains(&info.revision)).collect();
-    // When the history went back below the revision; never for the one that counts.
+    // When the history was rolled back below the revision; never for the current one.
     let ended = |info: &Info| {
         let later = lower.iter().filter(|other| {
             let skew = if other.node == info.node { 0 } else { SKEW };
@@ -174,8 +172,8 @@ fn histories<'a>(links: &Links<'a>, revision: i64) -> Vec<Vec<&'a Info>> {
     }
     let mut groups: Vec<_> = groups.into_values().rev().collect();
     for group in &mut groups {
-        // A whole snapshot of a later revision may have forgotten this one; of increments and of
-        // whole ones, the less there is beyond it the better.
+        // A full snapshot of a later revision may have compacted this one; within increments and
+        // within full ones, prefer the least overshoot.
         group.sort_by_key(|info| (info.since.is_none() && info.revision > revision, info.revision));
     }
     groups
@@ -187,7 +185,7 @@ mod tests {
 
     use super::*;
 
-    /// A whole snapshot; or an increment on top of another.
+    /// A full snapshot, or an increment on top of another.
     fn info(name: &str, created: i64, revision: i64, parent: Option<&Info>) -> Info {
         Info {
             created,
@@ -254,11 +252,11 @@ mod tests {
     /// What a server does, once a second.
     #[derive(Debug, Clone)]
     enum Step {
-        /// Writes so much.
+        /// Writes revisions.
         Write(i64),
-        /// Node 0 or 1 takes a whole snapshot, or goes on from its last one.
+        /// Node 0 or 1 takes a full snapshot, or an increment on its last one.
         Save { node: usize, whole: bool },
-        /// Back to this one of all snapshots.
+        /// Restores this snapshot.
         Restore(prop::sample::Index),
         /// This one is lost.
         Lose(prop::sample::Index),
@@ -276,19 +274,19 @@ mod tests {
         proptest::collection::vec(step, 1..60)
     }
 
-    /// What was written at each revision, in one history: a number that none else has.
+    /// The write at each revision of one history, as a unique number.
     type History = Vec<u64>;
 
     proptest! {
-        /// Whatever chain is found, it makes the state that was; and the newest history's
-        /// where that has the revision.
+        /// Any chain found restores a state that existed: the newest history's, if that has the
+        /// revision.
         #[test]
         fn a_chain_makes_the_state_that_was(steps in steps()) {
             let (mut now, mut written, mut lost) = (History::new(), 0, false);
             let mut last: [Option<Info>; 2] = [None, None];
             let mut taken: Vec<(Info, History)> = Vec::new();
             for (second, step) in steps.into_iter().enumerate() {
-                // Further apart than clocks may be.
+                // Further apart than the clock skew.
                 let at = (second as i64 + 1) * 2 * SKEW;
                 match step {
                     Step::Write(count) => for _ in 0..count {
@@ -337,8 +335,8 @@ mod tests {
                         prop_assert!(history(&pair[1].name).starts_with(history(&pair[0].name)));
                     }
                 }
-                // The newest history counts, where it leads there. The first snapshot after a restore tells
-                // of that: without it nobody knows.
+                // The newest history wins if it reaches the revision. Only the first snapshot after
+                // a restore reveals that history.
                 let wanted = now.get(..revision as usize).filter(|_| !lost);
                 let has = |info: &&Info| wanted.is_some_and(|wanted| history(&info.name).starts_with(wanted));
                 if infos.iter().filter(leads).filter(has).any(|info| complete(&info)) {

@@ -1,4 +1,4 @@
-//! What changed between two snapshots.
+//! Compares two snapshots.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -15,28 +15,28 @@ use super::verify::inside;
 use super::{Progress, Repository, Target};
 use crate::{Error, Result};
 
-/// What folders with unpacked snapshots are called.
+/// Name prefix of directories of unpacked snapshots.
 pub(crate) const UNPACKED: &str = "skiff-diff-";
-/// Pairs of each side that wait to be compared.
+/// Key-values buffered per side.
 const AHEAD: usize = 16;
 
 /// How a key of the second snapshot differs from the first one's.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Change {
-    /// It is in the second one alone.
+    /// Only in the second one.
     Added(KeyValue),
-    /// It is in both, and not the same: written again, or with another lease.
+    /// In both, but rewritten or with a different lease.
     Changed {
         /// As in the first one.
         before: KeyValue,
         /// As in the second one.
         after: KeyValue,
     },
-    /// It is in the first one alone.
+    /// Only in the first one.
     Removed(KeyValue),
 }
 
-/// The pairs of a snapshot, in the order of their keys.
+/// A snapshot's key-values, in key order.
 struct Pairs {
     received: mpsc::Receiver<Result<KeyValue>>,
     next: Option<KeyValue>,
@@ -50,13 +50,12 @@ impl Pairs {
 }
 
 impl Repository {
-    /// Gives `visit` every key that differs between two snapshots as of their newest
-    /// revisions, in order. Both are unpacked into [`Repository::with_scratch`]'s folder;
-    /// memory is taken for a few pairs alone. Of an increment, what it makes of those that
-    /// it goes on from is compared.
+    /// Calls `visit`, in order, for every key that differs between two snapshots at their latest
+    /// revisions. Both are unpacked into [`Repository::with_scratch`]'s directory; only a few
+    /// key-values are in memory. For an increment, the state of its whole chain is compared.
     ///
     /// # Errors
-    /// As [`Repository::chain`] and [`Repository::fetch`]; what `visit` fails with.
+    /// As [`Repository::chain`] and [`Repository::fetch`]; errors of `visit`.
     pub async fn diff(
         &self,
         first: &str,
@@ -98,17 +97,17 @@ impl Repository {
                 send.blocking_send(Ok(pair)).map_err(stopped)
             };
             if let Err(error) = each_live(engine.as_ref(), &mut visit) {
-                // Where nobody reads any more, nobody needs to know.
+                // If the reader is gone, the error is irrelevant.
                 let _ = send.blocking_send(Err(inside(&name, error)));
             }
-            // Its files are deleted when nobody has them open.
+            // Its files are deleted once they are closed.
             drop(engine);
             drop(dir);
         });
         Ok(Pairs { received, next: None })
     }
 
-    /// The state that a snapshot leads to.
+    /// The state that a snapshot restores.
     async fn filled(&self, name: &str, dir: &TempDir, progress: &dyn Progress) -> Result<Arc<dyn Engine>> {
         let mut chain = Vec::new();
         for info in self.chain(&Target::Snapshot(name.to_owned())).await? {

@@ -1,4 +1,4 @@
-//! Getting a snapshot back.
+//! Downloads a snapshot.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -15,16 +15,15 @@ use crate::sums::compared;
 use crate::{Error, Info, Result};
 
 impl Repository {
-    /// Writes a snapshot as etcd's tools read it, out of its envelope, to a file that does
-    /// not exist. Every part of it has been compared with its checksum; where one place's
-    /// is damaged, that of the next is taken. Answers what is known of it.
+    /// Unwraps a snapshot into a new file that etcd's tools can read. Every part is verified
+    /// against its checksum; if one backend's copy is corrupt, the next is used. Returns its
+    /// metadata.
     ///
-    /// Of a file that somebody else put there no checksum is known: what is in it is checked
-    /// where it is opened, by [`skiff_store::etcd_snapshot`].
+    /// A foreign file has no known checksums: its content is verified when it is opened, by
+    /// [`skiff_store::etcd_snapshot`].
     ///
     /// # Errors
-    /// [`Error::Refused`] where no place has it, or no key fits; [`Error::Damaged`]; what the
-    /// disk said.
+    /// [`Error::Refused`] if no backend has it, or no key matches; [`Error::Damaged`]; disk errors.
     pub async fn fetch(&self, name: &str, into: &Path, progress: &dyn Progress) -> Result<Info> {
         if into.exists() {
             return Err(Error::Refused(format!("{} already exists", into.display())));
@@ -66,8 +65,7 @@ impl Repository {
         Ok(Some(info))
     }
 
-    /// Writes what is in a place's file into another, which is empty. `scratch` is a folder
-    /// with room.
+    /// Unwraps a backend's file into an empty file. `scratch` is a directory with free space.
     pub(super) async fn open(
         &self,
         place: &dyn Backend,
@@ -90,7 +88,7 @@ impl Repository {
     }
 }
 
-/// The folder that a file is in.
+/// A file's parent directory.
 fn folder_of(file: &Path) -> PathBuf {
     match file.parent() {
         Some(dir) if !dir.as_os_str().is_empty() => dir.to_owned(),
@@ -98,7 +96,7 @@ fn folder_of(file: &Path) -> PathBuf {
     }
 }
 
-/// Writes a file; its faults are told from those of what is read meanwhile.
+/// A file writer whose errors are distinguished from read errors.
 struct Target {
     file: File,
     dir: PathBuf,

@@ -1,4 +1,4 @@
-//! What is done with snapshots, over all places at once.
+//! Snapshot operations across all backends.
 
 mod chain;
 mod diff;
@@ -20,20 +20,20 @@ use crate::envelope::Key;
 use crate::place::Backend;
 use crate::{Error, Info, Result};
 
-/// Who is told how far something is.
+/// Receives progress updates.
 pub trait Progress: Send + Sync {
-    /// So many bytes of so many; 0 for a total that is not known.
+    /// Bytes done and total; a total of 0 is unknown.
     fn at(&self, step: &'static str, done: u64, total: u64);
 }
 
-/// Tells nobody.
+/// Ignores them.
 pub struct Silent;
 
 impl Progress for Silent {
     fn at(&self, _: &'static str, _: u64, _: u64) {}
 }
 
-/// Snapshots in one or several places: a folder, and a bucket beside it.
+/// Snapshots in one or more backends, such as a directory and a bucket.
 #[derive(Clone)]
 pub struct Repository {
     places: Vec<Arc<dyn Backend>>,
@@ -41,37 +41,37 @@ pub struct Repository {
     scratch: PathBuf,
 }
 
-/// What there is, and which places did not tell.
+/// Snapshots found, and backend errors.
 pub struct Listing {
-    /// Snapshots, oldest first; one that is in two places is there twice.
+    /// Snapshots, oldest first; one that is in two backends is listed twice.
     pub found: Vec<Info>,
-    /// Why a place did not answer.
+    /// Errors of failed backends.
     pub problems: Vec<Error>,
 }
 
 impl Repository {
-    /// Those in these places; the first one is asked first.
+    /// A repository of these backends, tried in order.
     #[must_use]
     pub fn new(places: Vec<Arc<dyn Backend>>) -> Self {
         Self { places, keys: Vec::new(), scratch: std::env::temp_dir() }
     }
 
-    /// With another place, which is asked first.
+    /// Adds a backend that is tried first.
     #[must_use]
     pub fn with_first(mut self, place: Arc<dyn Backend>) -> Self {
         self.places.insert(0, place);
         self
     }
 
-    /// With keys: the first one encrypts new snapshots, each opens those that it encrypted.
+    /// Sets the keys: the first encrypts new snapshots, and each decrypts those it encrypted.
     #[must_use]
     pub fn with_keys(mut self, keys: Vec<Key>) -> Self {
         self.keys = keys;
         self
     }
 
-    /// With another folder than the system's for what is unpacked to be looked at. It needs
-    /// room for a whole snapshot, and must be there.
+    /// Sets the scratch directory for unpacking, instead of the system's. It must exist and have
+    /// room for a full snapshot.
     #[must_use]
     pub fn with_scratch(mut self, dir: impl Into<PathBuf>) -> Self {
         self.scratch = dir.into();
@@ -82,7 +82,7 @@ impl Repository {
         !self.keys.is_empty()
     }
 
-    /// Lists what all places have.
+    /// Lists all backends.
     pub async fn list(&self) -> Listing {
         let mut listing = Listing { found: Vec::new(), problems: Vec::new() };
         for place in &self.places {
@@ -95,11 +95,11 @@ impl Repository {
         listing
     }
 
-    /// Deletes a snapshot in every place that has it.
+    /// Deletes a snapshot from every backend.
     ///
     /// # Errors
-    /// [`Error::Refused`] where no place has it, or increments go on from it; what the first
-    /// place said that cannot delete it: it is gone from the others.
+    /// [`Error::Refused`] if no backend has it, or increments depend on it; the error of the first
+    /// backend that fails: it is still deleted from the others.
     pub async fn delete(&self, name: &str) -> Result<()> {
         let mut listing = self.list().await;
         if let Some(next) = listing.found.iter().find(|info| info.parent.as_deref() == Some(name)) {
@@ -123,11 +123,11 @@ impl Repository {
         problem.map_or(Ok(()), Err)
     }
 
-    /// Deletes, in each place, the oldest of those that `chosen` names until `keep` are left,
-    /// but none that one which stays goes on from. Answers the names of those deleted.
+    /// In each backend, deletes the oldest snapshots that match `chosen` until `keep` remain,
+    /// except those that a retained one depends on. Returns the deleted names.
     ///
     /// # Errors
-    /// What the first place said that failed; the others have been thinned out all the same.
+    /// The error of the first backend that failed; the others are still pruned.
     pub async fn prune(&self, keep: usize, chosen: impl Fn(&Info) -> bool) -> Result<Vec<String>> {
         let mut gone = BTreeSet::new();
         let mut problem = None;
@@ -147,7 +147,7 @@ async fn prune_place(
     gone: &mut BTreeSet<String>,
 ) -> Result<()> {
     let listed = place.list().await?;
-    // The newest first: who is stopped in between leaves no increment without its parent.
+    // Newest first, so that an interruption leaves no increment without its parent.
     for info in superfluous(&listed, keep, chosen).into_iter().rev() {
         place.delete(&info.name).await?;
         gone.insert(info.name.clone());
@@ -155,14 +155,14 @@ async fn prune_place(
     Ok(())
 }
 
-/// What may go of a listing, oldest first.
+/// The prunable snapshots, oldest first.
 fn superfluous(listed: &[Info], keep: usize, chosen: impl Fn(&Info) -> bool) -> Vec<&Info> {
     let ours: Vec<&Info> = listed.iter().filter(|info| chosen(info)).collect();
     let old = &ours[..ours.len().saturating_sub(keep)];
     let by_name: BTreeMap<&str, &Info> = listed.iter().map(|info| (info.name.as_str(), info)).collect();
     let goes: BTreeSet<&str> = old.iter().map(|info| info.name.as_str()).collect();
     let mut needed = BTreeSet::new();
-    // Nobody knows what a link goes on from that nothing is told of beside it.
+    // The parent of a link without a sidecar is unknown.
     let mut unclear = i64::MIN;
     for info in listed.iter().filter(|info| !goes.contains(info.name.as_str())) {
         let mut next = info;
@@ -204,7 +204,7 @@ mod tests {
         assert_eq!(names(&all, 2), ["a", "b", "c"]);
         assert_eq!(names(&all, 1), ["a", "b", "c"]);
         assert_eq!(names(&all, 0), ["a", "b", "c", "d", "e"]);
-        // What was known of it is lost.
+        // Its metadata is lost.
         all[3] = Info::of_name("d", 3);
         assert_eq!(names(&all, 1), [""; 0]);
     }

@@ -13,17 +13,17 @@ use crate::place::Backend;
 use crate::sums::compared;
 use crate::{Error, Info, Kind, Notes, Result};
 
-/// Between two words on how far something is.
+/// Interval between progress reports.
 const TOLD: Duration = Duration::from_millis(200);
 
-/// What is to be taken.
+/// A save request.
 #[derive(Debug, Clone)]
 pub struct Save {
-    /// Name of the file, without endings.
+    /// File name, without extensions.
     pub name: String,
     /// Why.
     pub kind: Kind,
-    /// Who, when, and what an increment goes on from.
+    /// Node, time, and an increment's parent.
     pub notes: Notes,
     /// Only what changed after this revision: that of the parent in the notes.
     pub since: Option<i64>,
@@ -31,17 +31,17 @@ pub struct Save {
     pub compression: Compression,
 }
 
-/// What became of a snapshot.
+/// The outcome of a save.
 #[derive(Debug)]
 #[must_use = "a backend may have failed"]
 pub struct Saved {
-    /// As it lies in each place that has it: at least one.
+    /// Its metadata in each backend that stored it: at least one.
     pub kept: Vec<Info>,
-    /// The places that did not take it.
+    /// The backends that failed.
     pub failed: Vec<Failure>,
 }
 
-/// A place that did not do what it was to.
+/// A backend's failure.
 #[derive(Debug)]
 pub struct Failure {
     /// The URL that the file would have there.
@@ -51,10 +51,10 @@ pub struct Failure {
 }
 
 impl Repository {
-    /// Takes a snapshot of a store, once, and keeps it in every place.
+    /// Takes one snapshot of a store and saves it to every backend.
     ///
     /// # Errors
-    /// The store's; where no place took it, what the first one said.
+    /// The store's; if every backend failed, the first one's error.
     pub async fn save(&self, store: &dyn Store, save: &Save, progress: &dyn Progress) -> Result<Saved> {
         let name = save.compression.name(&save.name, self.encrypts());
         let mut saved = Saved { kept: Vec::new(), failed: Vec::new() };
@@ -69,7 +69,7 @@ impl Repository {
                     source.get_or_insert_with(|| (place.as_ref(), info.clone()));
                     saved.kept.push(info);
                 }
-                // No other place would get more of it.
+                // Other backends would fail the same way.
                 Err(error @ Error::Store(_)) => return Err(error),
                 Err(error) => saved.failed.push(Failure { location: place.location(&name), error }),
             }
@@ -77,7 +77,7 @@ impl Repository {
         saved.checked("no snapshot storage is configured")
     }
 
-    /// Takes the snapshot, and keeps it in one place.
+    /// Takes the snapshot and saves it to one backend.
     async fn take(
         &self,
         store: &dyn Store,
@@ -120,12 +120,10 @@ impl Repository {
         telling(progress, "write", size, &done, place.write(name, file, Box::pin(told))).await
     }
 
-    /// Copies a snapshot to the places that lack it, from the first one that has it. Where
-    /// none lacks it nothing is done.
+    /// Copies a snapshot from the first backend that has it to those that lack it, if any.
     ///
     /// # Errors
-    /// [`Error::Refused`] where no place has it; where nobody could take it, what the first
-    /// place said.
+    /// [`Error::Refused`] if no backend has it; if every copy failed, the first backend's error.
     pub async fn copy(&self, name: &str, progress: &dyn Progress) -> Result<Saved> {
         let mut saved = Saved { kept: Vec::new(), failed: Vec::new() };
         let mut lacking = Vec::new();
@@ -162,7 +160,7 @@ impl Saved {
     }
 }
 
-/// Copies a file from one place to another, if it is what was written there.
+/// Copies a file between backends, verifying its checksums.
 async fn relay(from: &dyn Backend, info: &Info, to: &dyn Backend, progress: &dyn Progress) -> Result<Info> {
     let done = Arc::new(AtomicU64::new(0));
     let content = counted(compared(from.read(&info.name).await?, info), done.clone());
@@ -179,7 +177,7 @@ pub(super) fn counted(content: crate::ByteStream, done: Arc<AtomicU64>) -> crate
     }))
 }
 
-/// Waits for something, and tells how far it is.
+/// Awaits a future, reporting progress.
 pub(super) async fn telling<T>(
     progress: &dyn Progress,
     step: &'static str,

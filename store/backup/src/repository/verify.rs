@@ -1,4 +1,4 @@
-//! Reading a snapshot back.
+//! Snapshot verification.
 
 use std::fs::File;
 use std::io::Seek;
@@ -9,32 +9,32 @@ use super::{Progress, Repository};
 use crate::place::Backend;
 use crate::{Error, Info, Notes, Result};
 
-/// What is in a snapshot, as `etcdutl snapshot status` counts it.
+/// Snapshot statistics, as in `etcdutl snapshot status`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Report {
-    /// The copies that were read, all of them whole and equal.
+    /// The copies that were read, all intact and identical.
     pub copies: Vec<Info>,
     /// CRC-32C of everything in it.
     pub hash: u32,
     /// Revision of the store in it.
     pub revision: i64,
-    /// An increment: it holds what changed after this revision.
+    /// If incremental: it holds the changes after this revision.
     pub since: Option<i64>,
-    /// What it says of itself; `None` where no skiff took it.
+    /// Its notes; `None` if skiff did not take it.
     pub notes: Option<Notes>,
-    /// Entries, versions of keys among them.
+    /// Entries, including key versions.
     pub total_keys: u64,
     /// Bytes of the database.
     pub total_size: u64,
 }
 
 impl Repository {
-    /// Reads a snapshot back from every place that has it: compares each part with its
-    /// checksum, opens it and walks through all of it.
+    /// Verifies a snapshot in every backend that has it: checks each part's checksum, then opens
+    /// and scans it.
     ///
     /// # Errors
-    /// [`Error::Damaged`] where a copy is damaged, whatever the others are; [`Error::Refused`]
-    /// where no place has it, or no key fits; what a place said that cannot be read.
+    /// [`Error::Damaged`] if any copy is corrupt; [`Error::Refused`] if no backend has it, or no
+    /// key matches; the error of an unreadable backend.
     pub async fn verify(&self, name: &str, progress: &dyn Progress) -> Result<Report> {
         let mut found: Option<Report> = None;
         for place in &self.places {
@@ -72,7 +72,7 @@ impl Repository {
         })
     }
 
-    /// A place's file, out of its envelope and open. It has no name, and is gone with this.
+    /// A backend's file, unwrapped into an anonymous file that is deleted on drop.
     pub(super) async fn opened(
         &self,
         place: &dyn Backend,
@@ -90,7 +90,7 @@ impl Repository {
     }
 }
 
-/// What is wrong with the content of a file.
+/// An error in a file's content.
 pub(super) fn inside(location: &str, error: skiff_store::Error) -> Error {
     match error {
         skiff_store::Error::Corruption(what) => Error::damaged(location, what),

@@ -22,7 +22,7 @@ pub(in crate::admission) trait ConfigKind: DeserializeOwned {
     /// Each `apiVersion` with its `kind`, the preferred first; empty for an unversioned format.
     const VERSIONS: &'static [(&'static str, &'static str)];
 
-    /// What the types of its fields do not ensure.
+    /// Checks what the field types cannot.
     fn check(&self) -> Result<(), Invalid> {
         Ok(())
     }
@@ -65,10 +65,10 @@ impl ConfigKind for AdmissionConfiguration {
     ];
 }
 
-/// A configuration that is not decoded yet, and where it comes from.
+/// An undecoded configuration and its source.
 pub(super) struct Section {
     path: PathBuf,
-    /// What messages begin with: the plugin's name, for a configuration within the main file.
+    /// The message prefix: the plugin's name, for a configuration within the main file.
     prefix: String,
     value: Value,
 }

@@ -56,12 +56,12 @@ pub enum AdmissionConfigError {
         /// Why not.
         error: std::io::Error,
     },
-    /// The file, or one that it names, is invalid or asks for what this server does not do.
+    /// The file, or one that it references, is invalid or uses an unsupported setting.
     #[error("admission-control-config-file {}: {problem}", path.display())]
     Invalid {
         /// The file.
         path: PathBuf,
-        /// Where in it, and what.
+        /// Location and cause.
         problem: String,
     },
 }
@@ -84,7 +84,7 @@ impl AdmissionConfig {
     /// is read here. An element of either list may hold several names, separated by commas.
     ///
     /// # Errors
-    /// A plugin is unknown or in both lists; the file cannot be read, is invalid, or asks for what is not done.
+    /// A plugin is unknown or in both lists; the file is unreadable, invalid, or uses an unsupported setting.
     pub fn from_flags(
         enable: &[String],
         disable: &[String],

@@ -96,7 +96,7 @@ pub(super) fn app_armor(pod: &Pod, _: Version) -> Option<Violation> {
     )
 }
 
-/// What is said of containers that add capabilities other than these.
+/// The violation of containers that add capabilities other than these.
 pub(super) fn added_beyond(pod: &Pod, allowed: &[&str]) -> Option<String> {
     let offence = pod.offence(Vec::new(), |container| {
         let capabilities = container.security_context.iter().flat_map(|context| &context.capabilities);
@@ -182,7 +182,7 @@ pub(super) fn proc_mount(pod: &Pod, version: Version) -> Option<Violation> {
     }
 }
 
-/// What is forbidden in `seLinuxOptions`, in the order of the message.
+/// Forbidden `seLinuxOptions` fields, in message order.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum SeLinux {
     Type(String),

@@ -1,4 +1,4 @@
-//! The plugin `PodSecurity`: holds pods to the Pod Security Standards that their namespace asks for, and warns about
+//! The plugin `PodSecurity`: enforces a namespace's Pod Security Standards on pods, and warns about
 //! the templates of pod controllers.
 //!
 //! Upstream: `k8s.io/pod-security-admission/admission`.
@@ -33,7 +33,7 @@ pub struct PodSecurity {
 }
 
 impl PodSecurity {
-    /// Looks at the namespaces of this registry. One without labels is `privileged`.
+    /// Reads namespaces from this registry. One without labels is `privileged`.
     ///
     /// # Errors
     /// It has none.

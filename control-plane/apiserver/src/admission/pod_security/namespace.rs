@@ -55,7 +55,7 @@ impl PodSecurity {
         Ok(())
     }
 
-    /// The warning for an exempt namespace whose labels ask for something.
+    /// The warning for an exempt namespace whose labels set a policy.
     fn ignored_labels(&self, name: &str, namespace: &Value, policy: Policy) -> Option<String> {
         let defaults = self.config.policy(|_| None).0.modes();
         let is_default =

@@ -1,4 +1,4 @@
-//! What the checks read of a pod or a pod template.
+//! The pod and pod template fields that checks read.
 
 use std::collections::BTreeMap;
 
@@ -40,7 +40,7 @@ pub(super) struct Spec {
     pub(super) runtime_class_name: Option<String>,
 }
 
-/// Who in a pod sets something that is forbidden.
+/// The parts of a pod that set a forbidden value.
 pub(super) struct Offenders<T> {
     /// `pod`, `containers "a", "b"`.
     pub(super) setters: Vec<String>,

@@ -12,7 +12,7 @@ use crate::admission::config::{ConfigKind, Invalid};
 use crate::error::Cause;
 use crate::resource::Names;
 
-/// What labels and audit annotations begin with.
+/// Prefix of labels and audit annotations.
 pub(super) const PREFIX: &str = "pod-security.kubernetes.io";
 
 #[derive(Debug, thiserror::Error)]

@@ -1,4 +1,4 @@
-//! `limitedResources`: what may be used only where a quota covers it.
+//! `limitedResources`: resources that require a covering quota.
 //!
 //! Upstream: `k8s.io/apiserver/pkg/admission/plugin/resourcequota/apis/resourcequota`.
 

@@ -1,6 +1,6 @@
-//! The plugin `ResourceQuota`: nothing is created or grows beyond a namespace's quotas. Usage is charged to their
-//! status before the object is written, so that concurrent requests cannot exceed one together; the quota controller
-//! gives back what was charged in vain.
+//! The plugin `ResourceQuota`: rejects creates and updates that exceed a namespace's quotas. Usage
+//! is charged to their status before the object is written, so that concurrent requests cannot
+//! exceed one together; the quota controller releases charges for failed writes.
 //!
 //! Upstream: `k8s.io/apiserver/pkg/admission/plugin/resourcequota`.
 
@@ -90,7 +90,8 @@ impl ResourceQuota {
             if resource.builtin() == "Pod" {
                 check_specified(quota, object).map_err(|why| forbidden(target, why))?;
             }
-            // An object that enters the scope of a quota is new to it. What an update frees, the controller gives back.
+            // An object entering a quota's scope is charged in full. The controller releases usage that an update
+            // frees.
             let was_counted = attributes.old.is_some_and(|old| quota::concerns(quota, resource, old));
             let mut amounts = if was_counted { growth.clone() } else { usage.clone() };
             amounts.retain(|name, amount| *amount > 0 && !quota["spec"]["hard"][name].is_null());
@@ -129,11 +130,11 @@ fn shown(usage: &Usage) -> String {
     amounts.join(",")
 }
 
-/// What every container must specify where a quota limits it.
+/// Resources that every container must specify if a quota limits them.
 const REQUIRED: [&str; 6] =
     ["cpu", "limits.cpu", "limits.memory", "memory", "requests.cpu", "requests.memory"];
 
-/// Finds what the containers of a pod do not specify, and a quota must know.
+/// Finds resources that a quota requires and a pod's containers omit.
 fn check_specified(quota: &Value, pod: &Value) -> Result<(), String> {
     let spec = &pod["spec"];
     let is_set = |side: &str| spec["resources"][side].as_object().is_some_and(|amounts| !amounts.is_empty());
@@ -182,7 +183,7 @@ fn spend(quota: &Value, wanted: &Usage) -> Result<Usage, String> {
     }
 }
 
-/// A quota that was deleted meanwhile limits nothing.
+/// A concurrently deleted quota limits nothing.
 fn unless_gone<T>(outcome: Result<T>) -> Result<Option<T>> {
     match outcome {
         Err(error) if error.code() == 404 => Ok(None),
@@ -209,7 +210,7 @@ impl AdmissionPlugin for ResourceQuota {
             return Ok(());
         }
         let _turn = self.turn(&target.namespace).await?;
-        // No quota is charged for what another one refuses.
+        // No quota is charged if another one rejects.
         if writer.dry_run || charges.len() > 1 {
             for Charge { quota, amounts } in &charges {
                 if let Some(quota) = unless_gone(listers.get(quota, false).await)? {

@@ -1,4 +1,4 @@
-//! Why authentication cannot be set up as the flags say.
+//! Errors in the authentication flags.
 
 use std::path::PathBuf;
 
@@ -13,9 +13,9 @@ pub enum AuthenticationConfigError {
     InvalidFlag {
         /// The flag, without dashes.
         flag: String,
-        /// What was given.
+        /// The value.
         value: String,
-        /// What is expected.
+        /// The expected form.
         reason: String,
     },
     /// Flags contradict each other, or one needs another.
@@ -34,7 +34,7 @@ pub enum AuthenticationConfigError {
     Malformed {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The cause.
         reason: String,
     },
     /// Fields of an `AuthenticationConfiguration`, or the `oidc-*` flags that stand for them, are wrong.

@@ -43,7 +43,7 @@ const FLAGS: [&str; 21] = [
     "service-account-max-token-expiration",
     "token-auth-file",
 ];
-/// What load balancers ask for without credentials. As with K3s, nothing else is anonymous by default.
+/// Paths that load balancers probe without credentials. As with K3s, nothing else is anonymous by default.
 const HEALTH: [&str; 3] = ["/healthz", "/livez", "/readyz"];
 const WEBHOOK_CACHE_TTL: Duration = Duration::from_secs(2 * 60);
 

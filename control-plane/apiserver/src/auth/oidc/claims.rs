@@ -10,7 +10,7 @@ use crate::request::user::CREDENTIAL_ID;
 /// The CEL variables.
 pub(super) const CLAIMS: &str = "claims";
 pub(super) const USER: &str = "user";
-/// What all expressions may cost together for one token.
+/// Total CEL cost budget for one token.
 const MAX_COST: u64 = 1_000_000;
 
 #[derive(Debug)]

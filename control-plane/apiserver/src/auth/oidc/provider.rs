@@ -21,7 +21,7 @@ use crate::auth::jwt::Jwt;
 
 /// Between two fetches, however many tokens name unknown keys.
 const MIN_INTERVAL: Duration = Duration::from_secs(5);
-/// Between two fetches that no token asks for, after a failure.
+/// Delay before a background fetch, after a failure.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// After so long, keys that the issuer has withdrawn are dropped.
 const MAX_AGE: Duration = Duration::from_secs(5 * 60);
@@ -65,7 +65,7 @@ pub(super) struct Provider {
     client: Client,
     /// None until a fetch has succeeded; one that fails leaves them as they are.
     keys: RwLock<Option<Arc<[Jwk]>>>,
-    /// Locked while a fetch is under way.
+    /// Locked during a fetch.
     last_fetch: Arc<Mutex<Option<Fetch>>>,
 }
 
@@ -126,7 +126,7 @@ impl Provider {
         }
     }
 
-    /// In a task of its own, so that a client that hangs up does not cancel it for the others.
+    /// In its own task, so that a client disconnect does not cancel it for the others.
     fn spawn_fetch(self: &Arc<Self>, mut last: OwnedMutexGuard<Option<Fetch>>) -> JoinHandle<()> {
         let provider = self.clone();
         tokio::spawn(async move {

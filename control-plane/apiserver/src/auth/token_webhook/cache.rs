@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 const MAX_ENTRIES: usize = 4096;
 
-/// Stands for a token and the audiences that were asked about.
+/// Identifies a token and the requested audiences.
 pub(super) type Key = [u8; 32];
 
 pub(super) fn key(token: &str, audiences: &[String]) -> Key {

@@ -1,4 +1,4 @@
-//! The kubeconfig file that says where a token webhook is. Upstream: apiserver/pkg/util/webhook.
+//! The kubeconfig file of a token webhook. Upstream: apiserver/pkg/util/webhook.
 
 use std::path::Path;
 

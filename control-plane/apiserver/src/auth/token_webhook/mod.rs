@@ -27,7 +27,7 @@ const BACKOFF: [Duration; 2] = [Duration::from_millis(500), Duration::from_milli
 /// Of a webhook's reason for a denial.
 const MAX_REASON_CHARS: usize = 256;
 
-/// Go writes null for what is empty.
+/// Go encodes empty values as null.
 #[derive(Deserialize)]
 struct TokenReview {
     status: Option<Status>,

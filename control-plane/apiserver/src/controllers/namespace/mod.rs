@@ -173,7 +173,7 @@ impl ApiServer {
         let mut remaining = RemainingContent::default();
         for resource in resources {
             remaining.add(resource, &self.delete_all_in(resource, &namespace.name).await?)?;
-            // What pods use must outlive them.
+            // Pods' dependencies must outlive them.
             if resource.builtin() == "Pod" && !remaining.is_empty() {
                 break;
             }

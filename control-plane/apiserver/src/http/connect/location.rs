@@ -13,7 +13,7 @@ use crate::request::Target;
 use crate::server::ApiServer;
 use crate::webhook::ReadyEndpoint;
 
-/// Where the kubelet listens unless its Node says otherwise.
+/// The kubelet's port, unless its Node sets another.
 const KUBELET_PORT: u16 = 10250;
 /// Endpoints of a Service whose pods are looked up before giving up.
 const MAX_CANDIDATES: usize = 16;

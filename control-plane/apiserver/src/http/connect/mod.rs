@@ -38,7 +38,7 @@ use crate::resource::Connector;
 use crate::server::ApiServer;
 
 impl ApiServer {
-    /// Authorizes, admits and forwards a request. `users` are who it acts as, and who sent it.
+    /// Authorizes, admits and forwards a request. `users` are the effective and the authenticated user.
     pub(super) async fn serve_connect(
         &self,
         route: Route,

@@ -11,7 +11,7 @@ use crate::error::{Cause, Error, Result};
 use crate::http::path::Parameters;
 use crate::resource::Connector;
 
-/// What must be escaped in a path.
+/// Characters to escape in a path.
 const PATH: &AsciiSet =
     &CONTROLS.add(b' ').add(b'"').add(b'#').add(b'%').add(b'<').add(b'>').add(b'?').add(b'`');
 

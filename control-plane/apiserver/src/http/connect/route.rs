@@ -17,7 +17,7 @@ pub(in crate::http) struct Route {
     pub(super) verb: &'static str,
     /// The path up to the subresource, as the client wrote it.
     pub(super) prefix: String,
-    /// What follows that: empty, or with a leading slash.
+    /// The rest: empty, or with a leading slash.
     pub(super) path: String,
 }
 

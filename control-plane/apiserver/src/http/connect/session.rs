@@ -33,7 +33,7 @@ impl Session {
         Session { stop, held: Arc::default() }
     }
 
-    /// Keeps something until the stream is over: its audit event, its place in a gauge.
+    /// Holds a guard until the stream ends: its audit event, its gauge count.
     pub(in crate::http) fn hold(&self, guard: impl Send + 'static) {
         self.held.lock().push(Box::new(guard));
     }
@@ -65,8 +65,8 @@ impl Session {
         });
     }
 
-    /// Ties a response to the session. A body that the server's stop cuts short ends in an error, so that the client
-    /// does not take it for complete.
+    /// Ties a response to the session. A body cut short by shutdown ends in an error, so that the
+    /// client does not treat it as complete.
     pub(super) fn attach(self, mut response: Response) -> Response {
         response.extensions_mut().insert(self.clone());
         if response.status() == StatusCode::SWITCHING_PROTOCOLS

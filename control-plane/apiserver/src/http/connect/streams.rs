@@ -150,7 +150,7 @@ pub(super) fn client_upgrade(parts: &mut Parts) -> Result<OnUpgrade> {
     upgrade.ok_or_else(|| Error::bad_request("Upgrade request required"))
 }
 
-/// Passes on a backend's answer to an upgrade request, and after a 101 the bytes both ways.
+/// Relays a backend's response to an upgrade request, and after a 101 the bytes both ways.
 pub(super) async fn relay_upgrade(
     mut response: Response,
     session: &Session,

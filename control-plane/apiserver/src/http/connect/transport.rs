@@ -1,4 +1,4 @@
-//! One HTTP/1.1 request to a kubelet or a pod, over a connection of its own by way of the node.
+//! One HTTP/1.1 request to a kubelet or a pod, over a dedicated connection through the node.
 
 use std::io;
 use std::net::SocketAddr;
@@ -87,7 +87,7 @@ impl Backend {
 }
 
 impl ApiServer {
-    /// Sends a request; returns when the response's head is there. Dropping its body closes the connection.
+    /// Sends a request; returns when the response headers arrive. Dropping its body closes the connection.
     ///
     /// # Errors
     /// 503, with the cause.

@@ -10,8 +10,8 @@ use crate::rbac::PolicyRule;
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 
-/// For all four kinds. An update is checked in what it changes, so that an object which was stored without
-/// these checks can still lose its finalizers.
+/// For all four kinds. An update is validated only where it changes, so that finalizers can still
+/// be removed from an object stored without these checks.
 pub(super) fn validate(new: &Value, old: Option<&Value>) -> Vec<Cause> {
     let namespaced = !object::text(new, "metadata.namespace").is_empty();
     let changed = |field: &str| new.get(field).filter(|value| old.is_none_or(|old| old[field] != **value));

@@ -31,7 +31,7 @@ pub enum EncryptionConfigError {
     Invalid {
         /// Its path.
         field: String,
-        /// What is wrong.
+        /// The cause.
         why: String,
     },
 }

@@ -1,5 +1,5 @@
-//! Listings, which the S3 library does not offer (unfinished uploads) or gives up at a
-//! foreign object with an odd name.
+//! Listings that the S3 library lacks (incomplete uploads), or fails on when a foreign object has
+//! an unusual name.
 
 use std::time::Duration;
 
@@ -14,16 +14,16 @@ use tokio::time::Instant;
 use super::listing::{Object, Objects, Page, Query, Upload, Uploads};
 use crate::{Error, Result};
 
-/// Waits before another try: first so long, then twice as long each time.
+/// The initial retry delay; it doubles on each attempt.
 const FIRST_WAIT: Duration = Duration::from_millis(100);
 const LONGEST_WAIT: Duration = Duration::from_secs(15);
-/// Bytes of a page of a listing: 1000 keys of 1024 bytes, and what stands around them.
+/// Size limit of a listing page: 1000 keys of 1024 bytes, plus markup.
 const PAGE: usize = 8 << 20;
 const MAX_PAGES: usize = 10_000;
 /// What SigV4 encodes in a query. A space as `+` is a plus to some services.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
-/// Asks a bucket for listings.
+/// Lists a bucket.
 pub(super) struct Api {
     pub(super) http: HttpClient,
     pub(super) s3: AmazonS3,
@@ -33,24 +33,24 @@ pub(super) struct Api {
     pub(super) timeout: Duration,
 }
 
-/// Why a request failed, and whether it is of use to try again.
+/// Why a request failed, and whether it is retryable.
 struct Failed {
     why: String,
     passing: bool,
 }
 
 impl Api {
-    /// The objects right below a prefix, which ends with a slash or is empty.
+    /// The objects directly under a prefix, which ends with a slash or is empty.
     pub(super) async fn objects(&self, prefix: &str) -> Result<Vec<Object>> {
         self.list::<Objects>(&[("list-type", "2"), ("prefix", prefix), ("delimiter", "/")]).await
     }
 
-    /// Uploads below a prefix that were neither ended nor given up.
+    /// Uploads under a prefix that were neither completed nor aborted.
     pub(super) async fn uploads(&self, prefix: &str) -> Result<Vec<Upload>> {
         self.list::<Uploads>(&[("uploads", ""), ("prefix", prefix)]).await
     }
 
-    /// The items of all pages. Keys are asked for URL-encoded: XML cannot hold every character of one.
+    /// The items of all pages. Keys are requested URL-encoded: XML cannot represent every character.
     async fn list<P: Page>(&self, query: &[(&str, &str)]) -> Result<Vec<P::Item>> {
         let (mut found, mut from) = (Vec::new(), Query::new());
         for _ in 0..MAX_PAGES {

@@ -10,14 +10,14 @@ use reqwest::{NoProxy, Proxy, Url};
 use super::{BucketConfig, tls};
 use crate::{Error, Result};
 
-/// Who does not accept a connection by then does not answer.
+/// The connect timeout.
 const CONNECT: Duration = Duration::from_secs(10);
-/// Where machines of a cloud ask for their role: never through a proxy.
+/// The cloud instance metadata range: never proxied.
 const METADATA: &str = "169.254.0.0/16";
-/// Bytes that are looked at of an answer that says what went wrong.
+/// Maximum bytes read of an error response.
 const SAID: usize = 64 << 10;
 
-/// Makes the client of a bucket.
+/// Builds a bucket's client.
 pub(super) fn client(config: &BucketConfig) -> Result<HttpClient> {
     // It follows no redirect: the signature would not be valid for another host.
     let mut builder = skiff_tls::https::external(tls::config(config)?)
@@ -36,7 +36,7 @@ pub(super) fn client(config: &BucketConfig) -> Result<HttpClient> {
 }
 
 fn proxy(url: &str) -> Result<Proxy> {
-    // It is not repeated: it may hold a password.
+    // Not echoed: it may hold a password.
     let refused = || Error::Refused("invalid S3 proxy: expected a URL with a scheme and a host".to_owned());
     let url: Url = url.parse().map_err(|_| refused())?;
     if !url.has_host() {
@@ -45,7 +45,7 @@ fn proxy(url: &str) -> Result<Proxy> {
     Proxy::all(url).map_err(|_| refused())
 }
 
-/// Gives the S3 library the one client there is.
+/// Gives the S3 library our single client.
 #[derive(Debug)]
 pub(super) struct Connector(pub(super) HttpClient);
 
@@ -80,13 +80,13 @@ impl HttpService for Client {
     }
 }
 
-/// Why a request got no answer.
+/// A transport error.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 struct Why(String);
 
-/// What an error says with all that led to it: the outermost one of a refused certificate says only that
-/// the request was not sent.
+/// An error with its chain of causes: for a rejected certificate, the outermost says only that the
+/// request was not sent.
 fn with_causes(error: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(error.source(), |cause| cause.source());
     causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")

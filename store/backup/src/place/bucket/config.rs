@@ -1,51 +1,50 @@
-//! How a bucket is reached: K3s's settings.
+//! S3 settings, as in K3s.
 
 use std::fmt;
 use std::time::Duration;
 
 use crate::{Error, Result};
 
-/// Amazon's own; with the region in its name it answers for each.
+/// Amazon's endpoint; each region's adds the region name.
 const AMAZON: &str = "s3.amazonaws.com";
 
-/// How a bucket is reached. An empty text means that nothing was set.
+/// S3 connection settings. An empty string means unset.
 #[derive(Clone, PartialEq, Eq)]
 pub struct BucketConfig {
     /// Host of the service, and its port if it is not the usual one.
     pub endpoint: String,
-    /// Authorities of the endpoint's certificate instead of the system's: files, or PEM in
-    /// base64, with spaces between them; or PEM.
+    /// CAs for the endpoint instead of the system's: space-separated files or base64 PEM; or PEM.
     pub endpoint_ca: String,
-    /// Believe any certificate.
+    /// Skip TLS verification.
     pub skip_ssl_verify: bool,
-    /// With [`BucketConfig::secret_key`] who we are; without both what the environment,
-    /// the shared credentials file or the machine's IAM role gives.
+    /// Our credentials, with [`BucketConfig::secret_key`]; if both are unset, those of the
+    /// environment, the shared credentials file or the machine's IAM role.
     pub access_key: String,
     /// The secret of the access key.
     pub secret_key: String,
-    /// Of a key that counts for a while.
+    /// For temporary credentials.
     pub session_token: String,
     /// Name of the bucket.
     pub bucket: String,
-    /// Where the bucket's name stands in its URL.
+    /// The bucket addressing style.
     pub bucket_lookup: Lookup,
     /// The bucket's region.
     pub region: String,
     /// Folder in the bucket.
     pub folder: String,
-    /// URL of a proxy; `none` for none, whatever the environment says.
+    /// Proxy URL; `none` disables it, overriding the environment.
     pub proxy: String,
     /// Speak HTTP without TLS.
     pub insecure: bool,
-    /// How long one request may take, with all that is tried again. A file goes there by one
-    /// for each [`Bucket::PART`](super::Bucket::PART) bytes.
+    /// Timeout of one request, including retries. An upload takes one request per
+    /// [`Bucket::PART`](super::Bucket::PART) bytes.
     pub timeout: Duration,
 }
 
-/// Where a bucket's name stands.
+/// Bucket addressing style.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Lookup {
-    /// As the service wants it: in the host of those that are known for it.
+    /// Virtual-hosted style for services known to support it.
     #[default]
     Auto,
     /// In the host.
@@ -106,7 +105,7 @@ impl fmt::Debug for BucketConfig {
 pub(super) struct Urls {
     /// Of the bucket.
     pub(super) bucket: String,
-    /// Of what the bucket's name is added to as a path, unless it is in the host.
+    /// The base URL; the bucket name is appended as a path, unless it is in the host.
     pub(super) endpoint: String,
     pub(super) in_host: bool,
 }
@@ -133,7 +132,7 @@ impl BucketConfig {
         let in_host = match self.bucket_lookup {
             Lookup::Dns => true,
             Lookup::Path => false,
-            // No certificate counts for a name with dots below that of the service.
+            // The service's wildcard certificate does not cover a name with dots.
             Lookup::Auto if self.bucket.contains('.') && !self.insecure => false,
             Lookup::Auto => ["amazonaws.com", "amazonaws.com.cn", "aliyuncs.com", "storage.googleapis.com"]
                 .iter()

@@ -1,5 +1,5 @@
-//! Credentials where the settings give none, in the order of K3s's chain of minio-go providers: the
-//! environment, the shared credentials file (`FileAWSCredentials`), then the machine's IAM role.
+//! Default credentials, in the order of K3s's chain of minio-go providers: the environment, the
+//! shared credentials file (`FileAWSCredentials`), then the machine's IAM role.
 
 use std::collections::HashMap;
 use std::io::{self, Read};
@@ -32,7 +32,7 @@ fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-/// A builder with the keys or the role that the environment names. It does not say where the bucket is.
+/// A builder with the environment's keys or role. It does not set the bucket's location.
 pub(super) fn of_environment() -> AmazonS3Builder {
     VARIABLES.iter().fold(AmazonS3Builder::new(), |builder, name| {
         match (variable(name), name.to_ascii_lowercase().parse::<AmazonS3ConfigKey>()) {
@@ -67,7 +67,7 @@ pub(super) struct Profile {
 }
 
 impl Profile {
-    /// The one to use; none where the environment has keys, which come first.
+    /// The profile to use; none if the environment has keys, which take precedence.
     pub(super) fn of_environment() -> Option<Profile> {
         Profile::choose(variable, std::env::home_dir())
     }
@@ -127,7 +127,7 @@ fn section<'a>(text: &'a str, name: &str) -> Option<HashMap<String, &'a str>> {
     found
 }
 
-/// A comment begins a line or follows white space; elsewhere `#` and `;` belong to a secret.
+/// A comment starts a line or follows whitespace; elsewhere `#` and `;` belong to a secret.
 fn without_comment(line: &str) -> &str {
     let begins = |at: &usize| line[..*at].chars().next_back().is_none_or(char::is_whitespace);
     line.match_indices(['#', ';']).map(|(at, _)| at).find(begins).map_or(line, |at| &line[..at])
@@ -137,7 +137,7 @@ fn unquoted(value: &str) -> &str {
     ['"', '\''].iter().find_map(|quote| value.strip_prefix(*quote)?.strip_suffix(*quote)).unwrap_or(value)
 }
 
-/// A profile's keys, or else the role's. The file is read for each request, so rotated keys count at once.
+/// A profile's keys, or else the role's. The file is read for each request, so rotated keys apply at once.
 #[derive(Debug)]
 pub(super) struct Chain {
     profile: Profile,

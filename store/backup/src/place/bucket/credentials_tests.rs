@@ -2,7 +2,7 @@ use std::path::Path;
 
 use super::*;
 
-/// Stands in for the metadata service.
+/// A fake metadata service.
 #[derive(Debug)]
 struct Role(Option<&'static str>);
 

@@ -12,7 +12,7 @@ pub(super) type Query = Vec<(&'static str, String)>;
 pub(super) trait Page: DeserializeOwned {
     type Item;
 
-    /// Its items with their keys decoded, and the parameters that ask for the next page, if there is one.
+    /// Its items with decoded keys, and the query for the next page, if any.
     fn open(self) -> (Vec<Self::Item>, Option<Query>);
 }
 
@@ -48,7 +48,7 @@ impl Page for Objects {
             // Opaque: it is never encoded.
             Some(vec![("continuation-token", self.next_continuation_token)])
         } else if self.is_truncated {
-            // A service that knows only the first version of ListObjects.
+            // A service that supports only ListObjects v1.
             let marker = match (self.next_marker.as_str(), self.contents.last()) {
                 ("", Some(last)) => last.key.clone(),
                 (marker, _) => self.encoding_type.decode(marker),
@@ -61,7 +61,7 @@ impl Page for Objects {
     }
 }
 
-/// An upload that was begun.
+/// An incomplete upload.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Upload {
@@ -95,7 +95,7 @@ impl Page for Uploads {
     }
 }
 
-/// The `EncodingType` of an answer. A service that ignores the request for one leaves it out.
+/// A response's `EncodingType`. A service that ignores the parameter omits it.
 #[derive(Debug, Default, Deserialize)]
 #[serde(transparent)]
 struct Encoding(String);

@@ -1,9 +1,8 @@
-//! A bucket of S3, or of a service that speaks like it.
+//! An S3-compatible bucket. Upstream: K3s's `pkg/etcd/s3`.
 //!
-//! Files lie in the folder that is set, what is known of them below it in `.metadata`, both
-//! as K3s keeps them. A file goes there in parts of equal size; each that fails is sent
-//! again, by itself. It is there once all of it is. What a process left that ended in
-//! between is given up by the next that writes.
+//! As in K3s, files are stored in the configured folder, with their metadata in `.metadata` below
+//! it. Uploads are multipart, with equal parts that are retried individually. A file appears only
+//! once complete. The next writer aborts uploads left by an interrupted process.
 
 mod api;
 mod client;
@@ -33,14 +32,14 @@ use crate::{ByteStream, Error, Info, Result, sidecar};
 use api::Api;
 use credentials::{Chain, Profile};
 
-/// Requests of a listing that are under way at once.
+/// Concurrent requests per listing.
 const AT_ONCE: usize = 32;
-/// Parts of a file that are on their way into the bucket at once.
+/// Concurrent part uploads per file.
 const PARTS: usize = 2;
-/// Bytes of a file that one request reads, and such requests under way at once.
+/// Bytes per read request, and the number of concurrent reads.
 const READ: u64 = 4 << 20;
 const READS: usize = 4;
-/// More than what is known of any file has.
+/// Size limit of a metadata sidecar.
 const MOST_KNOWN: u64 = 16 << 20;
 
 /// A folder in a bucket.
@@ -51,7 +50,7 @@ pub struct Bucket {
     shown: String,
     folder: Path,
     timeout: Duration,
-    /// What was read of files before, with the tag of what it was read from.
+    /// Cached metadata, with the ETag of the sidecar it came from.
     known: Mutex<HashMap<String, (String, Option<Info>)>>,
 }
 
@@ -62,13 +61,13 @@ impl fmt::Debug for Bucket {
 }
 
 impl Bucket {
-    /// Bytes of a file that one request takes into the bucket. A file has at most 10,000 such parts: 156 GiB.
+    /// Upload part size. A file has at most 10,000 parts: 156 GiB.
     pub const PART: usize = 16 << 20;
 
-    /// The bucket. Nothing is asked of it yet.
+    /// Builds the backend; sends no request.
     ///
     /// # Errors
-    /// [`Error::Refused`] where a setting cannot be.
+    /// [`Error::Refused`] if a setting is invalid.
     pub fn new(config: BucketConfig) -> Result<Self> {
         let urls = config.urls()?;
         let refused = |error: &dyn fmt::Display| Error::Refused(format!("invalid S3 configuration: {error}"));
@@ -92,7 +91,7 @@ impl Bucket {
             .with_virtual_hosted_style_request(urls.in_host)
             .with_allow_http(config.insecure)
             .with_retry(retry)
-            // Not every service knows the request that deletes many.
+            // Not every service supports bulk delete.
             .with_disable_bulk_delete(true)
             .with_http_connector(client::Connector(http.clone()));
         if !config.session_token.is_empty() {
@@ -128,7 +127,7 @@ impl Bucket {
         self.folder.clone().join(sidecar::FOLDER).join(name)
     }
 
-    /// Waits for an answer, not longer than is set.
+    /// Awaits a response within the timeout.
     async fn within<T>(&self, answer: impl Future<Output = object_store::Result<T>>) -> Result<T, Fault> {
         let answer = tokio::time::timeout(self.timeout, answer).await;
         answer.map_err(|_| Fault::Late(self.timeout))?.map_err(Fault::Said)
@@ -146,7 +145,7 @@ impl Bucket {
         }
     }
 
-    /// What is kept beside a file; `None` where that is nothing, or cannot be understood.
+    /// A file's sidecar metadata; `None` if it is missing or invalid.
     async fn beside(&self, name: &str) -> Result<Option<Info>> {
         let read = async {
             let found = self.s3.get(&self.sidecar(name)).await?;
@@ -165,8 +164,7 @@ impl Bucket {
         Info { name: name.to_owned(), location: self.location(name), ..known }
     }
 
-    /// What is kept beside files, by their names. What was read before and is the same
-    /// still is not read again.
+    /// Sidecar metadata by file name. Unchanged sidecars are served from the cache.
     async fn all_beside(&self) -> Result<HashMap<String, (String, Option<Info>)>> {
         let prefix = format!("{}/", self.folder.clone().join(sidecar::FOLDER));
         let listed = self.api.objects(&prefix).await?;
@@ -195,7 +193,7 @@ fn last(key: &str) -> Option<&str> {
     check_name(name).is_ok().then_some(name)
 }
 
-/// Why a bucket did not do something.
+/// A failed bucket operation.
 #[derive(Debug, thiserror::Error)]
 enum Fault {
     #[error("no response within {0:?}")]
@@ -217,7 +215,7 @@ impl Backend for Bucket {
         let mut beside = self.all_beside().await?;
         let mut found: Vec<_> = objects
             .iter()
-            // An empty object is what some tools make for a folder.
+            // Some tools create an empty object as a folder marker.
             .filter(|object| object.size > 0)
             .filter_map(|object| {
                 let name = last(&object.key)?;
@@ -251,7 +249,7 @@ impl Backend for Bucket {
             return Err(Error::Refused(format!("snapshot {location} not found")));
         };
         let (s3, path, timeout) = (self.s3.clone(), self.path(name), self.timeout);
-        // Part by part: each may be tried again for as long as is set, however many there are.
+        // Read in parts: each gets the full retry timeout, however many there are.
         let parts = (0..found.size).step_by(READ as usize).map(move |from| {
             let options = GetOptions {
                 range: Some(GetRange::Bounded(from..found.size.min(from + READ))),

@@ -1,4 +1,4 @@
-//! Whom a bucket's client believes.
+//! TLS trust of the S3 client.
 
 use std::sync::Arc;
 
@@ -13,8 +13,7 @@ use skiff_tls::{HostCheck, Roots, ServerVerifier};
 use super::BucketConfig;
 use crate::{Error, Result};
 
-/// TLS settings by those of the bucket. The provider is named: none is installed for the
-/// whole process.
+/// The bucket's TLS config. The crypto provider is explicit: no process-wide one is installed.
 pub(super) fn config(config: &BucketConfig) -> Result<ClientConfig> {
     let provider = Arc::new(ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider.clone())
@@ -44,7 +43,7 @@ fn roots(endpoint_ca: &str) -> Result<Roots> {
     Roots::new(certificates).map_err(refused)
 }
 
-/// What the setting leads to: PEM.
+/// Resolves the setting to PEM.
 fn texts(endpoint_ca: &str) -> Result<Vec<Vec<u8>>> {
     if endpoint_ca.contains("-----BEGIN") {
         return Ok(vec![endpoint_ca.as_bytes().to_vec()]);

@@ -1,4 +1,4 @@
-//! Files on their way into a bucket.
+//! Multipart uploads to a bucket.
 
 use bytes::Bytes;
 use chrono::{TimeDelta, Utc};
@@ -12,9 +12,9 @@ use super::{Bucket, PARTS, last};
 use crate::place::Told;
 use crate::{ByteStream, Error, Info, Result, sidecar};
 
-/// Parts that a file may have in S3.
+/// S3's limit on parts per file.
 const MOST_PARTS: usize = 10_000;
-/// An upload that was begun so long ago is nobody's any more.
+/// Age after which an upload counts as abandoned.
 const LEFT: TimeDelta = TimeDelta::days(1);
 
 /// Cuts a stream into parts of [`Bucket::PART`] bytes; the last one may be shorter.
@@ -48,7 +48,7 @@ fn len(part: &[Bytes]) -> usize {
 }
 
 impl Bucket {
-    /// Moves a file into the bucket, under a name that is free.
+    /// Uploads a file under an unused name.
     pub(super) async fn upload(&self, name: &str, content: ByteStream, told: Told) -> Result<Info> {
         let path = self.path(name);
         let mut cut = Cut { content: content.fuse(), rest: Bytes::new() };
@@ -66,7 +66,7 @@ impl Bucket {
             let info = self.describe(name, told).await?;
             match self.within(self.s3.complete_multipart(&path, &id, parts)).await {
                 Ok(_) => Ok(info),
-                // Where the answer was lost, the next try finds no such upload any more.
+                // If the response was lost, the retry no longer finds the upload.
                 Err(fault) => match self.head(name).await {
                     Ok(Some(found)) if found.size == info.size => Ok(info),
                     _ => Err(self.failed(fault)),
@@ -104,7 +104,7 @@ impl Bucket {
         parts.enumerate().map(send).buffered(PARTS).try_collect().await
     }
 
-    /// Keeps what is known of a file; before that is there, so that it is never alone.
+    /// Writes the sidecar, before the file appears so that it never lacks one.
     async fn describe(&self, name: &str, told: Told) -> Result<Info> {
         let info = Info { location: self.shown.clone() + name, ..told.await? };
         let path = self.sidecar(name);
@@ -113,20 +113,20 @@ impl Bucket {
         Ok(info)
     }
 
-    /// Deletes the parts of an upload that will not be ended.
+    /// Aborts an upload, deleting its parts.
     async fn give_up(&self, path: &Path, id: &MultipartId) {
         if let Err(error) = self.within(self.s3.abort_multipart(path, id)).await {
             tracing::warn!(%path, %error, "failed to abort an incomplete multipart upload; its parts remain in the bucket for now");
         }
     }
 
-    /// Deletes the parts of uploads that nobody goes on with: those of this file, and old
-    /// ones of snapshots. They cost room, and no listing shows them.
+    /// Aborts abandoned uploads: those of this file, and old ones of snapshots. They use storage,
+    /// and no object listing shows them.
     async fn give_up_others(&self, path: &Path) {
         let uploads = match self.api.uploads(self.folder.as_ref()).await {
             Ok(uploads) => uploads,
             Err(error) => {
-                // Not every service has such a list, nor may everybody read it.
+                // Not every service or user can list incomplete uploads.
                 tracing::debug!(%error, "failed to list incomplete multipart uploads");
                 return;
             }
@@ -134,7 +134,7 @@ impl Bucket {
         for upload in uploads {
             let name = last(&upload.key).unwrap_or_default();
             let of = self.path(name);
-            // The folder may be shared with others, whose uploads are not ours to end.
+            // The folder may be shared; never abort other programs' uploads.
             let is_ours = of.as_ref() == upload.key && Info::has_time(name);
             if of == *path || is_ours && Utc::now() - upload.initiated > LEFT {
                 self.give_up(&of, &upload.upload_id).await;

@@ -1,4 +1,4 @@
-//! Defaults of a deployment, and what must not be made up.
+//! Deployment defaults, and fields that must stay unset.
 
 use serde_json::json;
 

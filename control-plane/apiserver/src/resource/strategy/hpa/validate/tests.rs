@@ -1,4 +1,4 @@
-//! What is refused, in which words.
+//! Invalid inputs and their error messages.
 
 use serde_json::json;
 
