@@ -33,14 +33,14 @@ mod util;
 use std::path::Path;
 use std::process::ExitCode;
 
-/// Profiles of the heap need an allocator that keeps them.
+/// Heap profiles need an allocator that records them.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Exit code for a command line that cannot be used, as with Go's flags.
 const USAGE: u8 = 2;
 
-/// Runs a command with the arguments behind its name.
+/// Runs a command with the arguments after its name.
 type Run = fn(std::vec::IntoIter<String>) -> ExitCode;
 
 const COMMANDS: [(&str, Run); 14] = [
@@ -68,7 +68,7 @@ fn main() -> ExitCode {
         eprintln!("skiff: {error}");
         return ExitCode::from(USAGE);
     }
-    // Arguments that are no text cannot be any flag of ours.
+    // Non-UTF-8 arguments cannot be any flag of ours.
     let arguments: Vec<String> =
         std::env::args_os().map(|argument| argument.to_string_lossy().into_owned()).collect();
     let mut arguments = arguments.into_iter();
@@ -106,7 +106,7 @@ fn command(name: &str) -> Option<Run> {
     COMMANDS.iter().find(|(known, _)| *known == name).map(|(_, run)| *run)
 }
 
-/// `skiff help`; with the words of a command behind it, the `--help` of that.
+/// `skiff help`; followed by a command, that command's `--help`.
 fn help(mut words: std::vec::IntoIter<String>) -> ExitCode {
     let Some(name) = words.next().filter(|name| !["help", "version"].contains(&name.as_str())) else {
         print!("{}", cli::help::SKIFF);

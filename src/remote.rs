@@ -77,7 +77,7 @@ pub(crate) async fn ask(
 /// Why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Failed {
-    /// Something given cannot be used.
+    /// An argument is invalid.
     #[error("{0}")]
     Given(String),
     /// It is unreachable or untrusted.

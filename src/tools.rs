@@ -112,7 +112,7 @@ impl Tool {
 impl ClusterPaths {
     fn find(tool: &str, given: Option<PathBuf>) -> ClusterPaths {
         let given = given.or_else(|| variable("SKIFF_DATA_DIR").map(PathBuf::from));
-        // Other variables are for a server, and may not be good ones.
+        // Other variables are for a server, and may be invalid.
         let environment = process::environment().filter(|(name, _)| name.starts_with("SKIFF_CONFIG"));
         let settings = match Settings::parse_layers(&SERVER, [], environment) {
             Ok(Request::Run(settings)) => Some(settings),

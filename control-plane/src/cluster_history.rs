@@ -170,7 +170,7 @@ mod tests {
         let lineage = ClusterHistory::stored(&records).await.unwrap();
         assert!(lineage.has_replaced(1) && lineage.has_replaced(7));
         assert!(!lineage.has_replaced(3) && !lineage.has_replaced(5));
-        // Gone back to the data of 1.
+        // Rolled back to the data of 1.
         record(&records, 1, &[]).await.unwrap();
         let lineage = ClusterHistory::stored(&records).await.unwrap();
         assert!(!lineage.has_replaced(1) && lineage.has_replaced(3));

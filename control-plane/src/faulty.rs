@@ -51,7 +51,7 @@ impl FaultyStore {
         })
     }
 
-    /// Fails after so many more requests.
+    /// Fails after this many more requests.
     pub(crate) fn arm(&self, before: usize, fault: Fault) {
         *self.armed.lock() = Some(Armed { fault, before, hit: false });
     }

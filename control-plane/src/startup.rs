@@ -46,7 +46,7 @@ pub fn warn_replaced(replaced: &[String]) {
     }
 }
 
-/// Sees to it that the data names its cluster, and those that this one replaced.
+/// Records the cluster's ID, and those it replaced, in the datastore.
 ///
 /// # Errors
 /// The file of replaced cluster IDs cannot be read or deleted.

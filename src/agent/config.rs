@@ -37,7 +37,7 @@ pub(super) struct Config {
 }
 
 impl Config {
-    /// Types and checks the settings.
+    /// Parses and validates the settings.
     ///
     /// # Errors
     /// A flag is invalid; the message names it.

@@ -19,7 +19,7 @@ pub(crate) const FOLLOW_INTERVAL: Duration = Duration::from_secs(30);
 /// Timeout for dialing a node port on behalf of a server.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Starts the balancer at a port of loopback; 0 for any that is free.
+/// Starts the balancer on a loopback port; 0 picks a free one.
 ///
 /// # Errors
 /// The port cannot be bound.

@@ -15,7 +15,7 @@ use super::node::{Joined, ManagedRuntime};
 use super::{EMBEDDED_MARK, PASSWORD_FILE};
 use crate::process;
 
-/// The list of servers of the last run, below the agent's directory.
+/// The saved server list, under the agent's directory.
 const SERVERS_FILE: &str = "etc/skiff-agent-load-balancer.json";
 
 /// Runs an agent until a signal or a fatal error.

@@ -7,15 +7,14 @@ pub(crate) enum Kind {
     Text,
     /// `--flag`, `--flag=false`; as Go's flags, it never takes the next argument.
     Bool,
-    /// A whole number.
+    /// An integer.
     Int,
     /// A Go duration: `10s`, `1m30s`, `100ms`.
     Duration,
-    /// Texts separated by commas; a file may give a YAML list. Given several
-    /// times on a layered command line, they add up.
+    /// Comma-separated strings; a file may give a YAML list. Repeats on a layered command line
+    /// accumulate.
     List,
-    /// A text with any commas, which may be given several times; a file may give
-    /// a YAML list.
+    /// A repeatable string that may contain commas; a file may give a YAML list.
     Strings,
     /// One of these words.
     Choice(&'static [&'static str]),
@@ -137,11 +136,11 @@ pub(crate) struct Flag {
     pub(crate) kind: Kind,
     /// The default, as one would type it.
     pub(crate) default: &'static str,
-    /// The heading it stands under.
+    /// Its `--help` heading.
     pub(crate) group: Group,
     /// One sentence.
     pub(crate) help: &'static str,
-    /// Other spellings: older names of etcd's.
+    /// Aliases: etcd's older names.
     pub(crate) aliases: &'static [&'static str],
     /// Key in the file where it is not the name: `section.key`.
     pub(crate) file_key: Option<&'static str>,

@@ -38,7 +38,7 @@ impl Settings {
         }
     }
 
-    /// The same for a command that takes words among its flags; returns these too.
+    /// The same for a command with positional arguments; returns these too.
     pub(crate) fn parse_layers_with_words(
         table: &'static Table,
         arguments: impl IntoIterator<Item = String>,

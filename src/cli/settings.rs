@@ -34,7 +34,7 @@ pub(crate) enum UsageError {
     /// A flag at the end that needs a value.
     #[error("flag --{0} needs a value")]
     MissingValue(String),
-    /// Something that is no flag.
+    /// An argument that is not a flag.
     #[error("{0:?} is not a flag")]
     NotAFlag(String),
     /// A flag that cannot be honoured.
@@ -55,7 +55,7 @@ pub(crate) enum UsageError {
     },
 }
 
-/// Between the values of a flag that may be given several times.
+/// Separates the values of a repeatable flag.
 pub(super) const SEPARATOR: &str = "\n";
 
 fn hint(suggestion: Option<&str>) -> String {
@@ -67,9 +67,9 @@ fn hint(suggestion: Option<&str>) -> String {
 pub(crate) enum Request {
     /// Run with these settings.
     Run(Settings),
-    /// Print the help and end.
+    /// Print the help and exit.
     Help,
-    /// Print the version and end.
+    /// Print the version and exit.
     Version,
 }
 
@@ -115,7 +115,7 @@ impl Settings {
         }
     }
 
-    /// The same for a command that takes words among its flags; returns these too.
+    /// The same for a command with positional arguments; returns these too.
     pub(crate) fn parse_with_words(
         table: &'static Table,
         arguments: impl IntoIterator<Item = String>,
@@ -240,7 +240,7 @@ impl Settings {
         Ok(())
     }
 
-    /// True if the setting was given, by whatever way.
+    /// True if the setting was given by any source.
     pub(crate) fn given(&self, name: &str) -> bool {
         self.values.contains_key(name)
     }

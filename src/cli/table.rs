@@ -1,7 +1,7 @@
 //! The flags of `skiff etcd`: the one table that parsing, environment, config
 //! file, `--help` and `docs/reference/etcd-flags.md` are made from.
 //!
-//! Every default stands here and nowhere else.
+//! Every default is defined only here.
 
 use super::flag::{Effect, Flag, Group, Kind, Table};
 

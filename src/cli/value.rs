@@ -29,7 +29,7 @@ pub(crate) fn bool(text: &str) -> Result<bool, String> {
     }
 }
 
-/// Reads a whole number: decimal, or hexadecimal after `0x`, `_` between digits.
+/// Parses an integer: decimal, or hexadecimal after `0x`, `_` between digits.
 pub(crate) fn int(text: &str) -> Result<i64, String> {
     let (negative, digits) = match text.strip_prefix('-') {
         Some(rest) => (true, rest),

@@ -16,7 +16,7 @@ pub(crate) use tls::TlsArgs;
 
 use crate::cli::{Settings, nearest, value};
 
-/// Why a component's flag stops the start.
+/// A fatal error in a component's flag.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ArgError {
     /// Ignoring it would weaken safety.
@@ -77,7 +77,7 @@ impl Arg {
 /// How an unsupported flag is handled.
 #[derive(Clone, Copy)]
 enum Rule {
-    /// It is warned of.
+    /// It causes a warning.
     Harmless,
     /// Skiff implements this value; any other is less strict, and causes a warning.
     Stricter(&'static str),
@@ -85,7 +85,7 @@ enum Rule {
     Only(&'static str, &'static str),
     /// It is refused unless it is empty, and why.
     Refused(&'static str),
-    /// It is refused where its value turns something off, and else warned of.
+    /// It is refused if its value turns something off; otherwise it causes a warning.
     Switches(fn(&str) -> bool),
 }
 
@@ -95,7 +95,7 @@ pub(crate) struct Component {
     flags: &'static [&'static str],
     /// The safety settings that are honoured, so that a misspelt one is noticed.
     honoured: &'static [&'static str],
-    /// Names, separated by white space, and their rule; a final `*` stands for any ending. The first that fits counts.
+    /// Whitespace-separated names and their rule; a final `*` matches any suffix. The first match wins.
     rules: &'static [(&'static str, Rule)],
 }
 
@@ -116,7 +116,7 @@ impl Component {
         rules.find(|(names, _)| names.split_whitespace().any(fits)).map(|(_, rule)| *rule)
     }
 
-    /// Judges an argument that is not honoured.
+    /// Classifies an unsupported argument.
     ///
     /// # Errors
     /// Ignoring it would weaken safety.

@@ -25,7 +25,7 @@ impl TlsArgs {
     pub(crate) fn take(&mut self, arg: &Arg) -> Result<bool, ArgError> {
         match (arg.name.as_str(), arg.value.as_str()) {
             ("tls-min-version", "VersionTLS13") => self.only_tls13 = true,
-            // Nothing below TLS 1.2 is ever spoken.
+            // Nothing below TLS 1.2 is ever negotiated.
             ("tls-min-version", "" | "VersionTLS10" | "VersionTLS11" | "VersionTLS12") => {
                 self.only_tls13 = false
             }

@@ -8,7 +8,7 @@ use crate::cli::Settings;
 /// Reads the flags, with etcd's rules.
 ///
 /// # Errors
-/// Outputs that do not go together, or a rotation that cannot be.
+/// Conflicting outputs, or invalid rotation settings.
 pub(super) fn from_settings(settings: &Settings) -> Result<LogOptions, String> {
     let outputs = outputs(settings)?;
     let rotation = match settings.bool("enable-log-rotation") {

@@ -1,5 +1,5 @@
-//! The API server's way to kubelets and pods: the nodes' tunnels, so that no port of a node need be open.
-//! K3s: `--egress-selector-mode=pod`.
+//! The API server's egress to kubelets and pods: the nodes' tunnels, so that no node port need be
+//! open. K3s: `--egress-selector-mode=pod`.
 
 use std::io;
 use std::net::SocketAddr;

@@ -112,7 +112,7 @@ impl ServerNode {
         );
         let _tunnels =
             connection::tunnels(&identity, &balancer, self.node.addresses.clone(), joined.policy());
-        // The address that others reach this server by need not lead to it from here.
+        // This server's advertised address may not be reachable from here.
         let route = |server: ServerAddress| match server.to_string() == self.advertised {
             true => seed.clone(),
             false => server,

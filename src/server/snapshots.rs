@@ -117,7 +117,7 @@ pub(crate) fn is_s3_turned_off(settings: &Settings) -> bool {
     !settings.bool("etcd-s3") && settings.origin("etcd-s3") > Some(Origin::File)
 }
 
-/// The bucket, where there is to be one.
+/// The bucket, if one is configured.
 ///
 /// # Errors
 /// A flag is invalid; the message names it.

@@ -14,7 +14,7 @@ use tokio_rustls::TlsConnector;
 /// A connection to something on a node.
 pub type Connection = Box<dyn Io>;
 
-/// Opens connections by way of a node. Errors name the node and the cause: users read them.
+/// Opens connections through a node. Errors name the node and the cause: users read them.
 #[async_trait]
 pub trait NodeDialer: Send + Sync {
     /// Connects to the kubelet's port on the node itself.

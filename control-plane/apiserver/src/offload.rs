@@ -34,7 +34,7 @@ const MAX_WAIT: Duration = Duration::from_secs(30);
 /// Memory for each byte of a text that is parsed and copied.
 pub(crate) const PER_BYTE: usize = 16;
 
-/// Of the process, as memory is.
+/// Process-wide, like memory.
 static WRITES: Semaphore = Semaphore::const_new(BUDGET);
 static READS: Semaphore = Semaphore::const_new(BUDGET);
 
@@ -111,8 +111,8 @@ pub(crate) fn is_heavy(memory: usize) -> bool {
     memory >= INLINE
 }
 
-/// Announces work that takes about so much memory. Only the first heavy one of a request counts: to wait for more
-/// while holding some could deadlock.
+/// Reserves an estimated amount of memory. Only a request's first heavy reservation counts: waiting
+/// for more while holding some could deadlock.
 ///
 /// # Errors
 /// 429: no share became free in time.

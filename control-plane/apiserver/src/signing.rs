@@ -30,7 +30,7 @@ impl Requested {
     /// Parses a CSR's `spec.request`.
     ///
     /// # Errors
-    /// It is no certificate request, or is not signed by its own key.
+    /// It is not a CSR, or is not signed by its own key.
     pub fn of(object: &Value) -> Result<Requested, String> {
         let CertificateRequest { common_name, organizations, host_sans, other_sans } =
             CertificateRequest::parse(&pem(object)?).map_err(|error| error.to_string())?;

@@ -88,7 +88,7 @@ async fn servers_that_start_together_agree() {
     assert!([a, b, c, d].iter().all(Result::is_ok));
     let bundles: Vec<Vec<u8>> = all.iter().map(|pki| pki.bundle(Ca::Server).unwrap()).collect();
     assert!(bundles.windows(2).all(|pair| pair[0] == pair[1]));
-    // With tokens of their own only one of them is the first.
+    // With different tokens, only one of them bootstraps.
     let (records, one, two) = (in_memory(), pki(dir.path(), "e"), pki(dir.path(), "f"));
     let (first, second) = (config(&["one-token"]), config(&["two-token"]));
     let (one, two) = tokio::join!(reconcile(&records, &one, &first), reconcile(&records, &two, &second));
@@ -119,7 +119,7 @@ async fn a_rotated_token_is_everyones_at_once() {
     assert!(reconcile(&records, &stranger, &config(&["new-token"])).await.is_ok());
 }
 
-/// A server that runs.
+/// A running server.
 async fn running(records: &Records, pki: &Pki, token: &str) -> SharedSecrets {
     let established = reconcile(records, pki, &config(&[token])).await.unwrap();
     SharedSecrets::new(records.clone(), established.key, established.secrets)
@@ -158,7 +158,7 @@ async fn rotated_cas_reach_every_server_and_the_old_ones_are_dropped_last() {
     assert!(has_rotated(&records, NodeKind::Server, "a").await.unwrap());
     assert!(!has_rotated(&records, NodeKind::Server, "c").await.unwrap(), "it has the files of before");
 
-    // The token too is replaced while the third is away; its start finds both.
+    // The token is also rotated while the third is down; it picks up both at start.
     rotate(&records, &second, &shared_of_second, Some("another-token".into())).await.unwrap();
     let started = reconcile(&records, &away, &config(&["the-token"])).await.unwrap();
     assert_eq!(started.secrets.server, "another-token");
@@ -177,7 +177,7 @@ async fn rotated_cas_reach_every_server_and_the_old_ones_are_dropped_last() {
     replace(&records, &first, &shared, &Files::new(), false).await.unwrap();
 }
 
-/// Whether a server takes something over.
+/// Whether a server adopts a change.
 async fn takes(records: &Records, pki: &Pki, shared: &SharedSecrets) -> bool {
     sync(records, pki, shared).await.unwrap().news
 }

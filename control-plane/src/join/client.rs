@@ -11,17 +11,16 @@ use rustls::{ClientConfig, RootCertStore};
 use skiff_tls::https;
 use skiff_token::{AnyCertificate, CaBundle, Credentials, wire};
 
-/// How long a call may take, connecting included. A server may wait for its
-/// datastore.
+/// Call timeout, including connecting. A server may wait for its datastore.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Connecting may take this long.
+/// The connect timeout.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Line limit of a streamed response.
 const MAX_LINE: usize = 16 << 20;
-/// The port where a URL names none.
+/// The default port of a URL.
 const DEFAULT_PORT: u16 = 6443;
 
-/// Where a supervisor is.
+/// A supervisor's URL.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServerUrl {
     host: String,
@@ -38,7 +37,7 @@ impl std::fmt::Display for ServerUrl {
 }
 
 impl ServerUrl {
-    /// One of this host and port.
+    /// From a host and port.
     #[must_use]
     pub fn new(host: &str, port: u16) -> ServerUrl {
         ServerUrl { host: host.to_owned(), port }

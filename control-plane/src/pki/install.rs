@@ -90,7 +90,7 @@ mod tests {
         assert_eq!(install(tls, &of("old")), Ok(Vec::new()));
         let there = || of("").into_keys().map(|name| fs::read_to_string(tls.join(name)).unwrap());
         assert!(there().all(|text| text == "old"));
-        // Crashed while writing beside.
+        // Crashed while staging.
         files::write(&tls.join(UNFINISHED).join("server-ca.crt"), b"half").unwrap();
         assert_eq!(finish(tls), Ok(Vec::new()));
         assert!(there().all(|text| text == "old"));

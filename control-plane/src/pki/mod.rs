@@ -187,8 +187,8 @@ impl Pki {
         install::install(&self.dir, files)
     }
 
-    /// Makes every certificate that is missing, [due](CertificateInfo::is_due) for renewal, by another CA, or
-    /// lacks a name; returns which.
+    /// Issues every certificate that is missing, [due](CertificateInfo::is_due) for renewal, signed
+    /// by another CA, or lacks a SAN; returns which.
     ///
     /// # Errors
     /// A CA or a file cannot be used.

@@ -106,7 +106,7 @@ fn custom_cas_are_used() {
     fs::remove_file(tls.join("server-ca.key")).unwrap();
     let error = pki.ensure_cas().unwrap_err();
     assert!(error.contains("provide both"), "{error}");
-    // A leaf is no CA.
+    // A leaf is not a CA.
     let leaf = fs::read(pki.file("client-admin", "crt")).unwrap();
     files::write(&tls.join("server-ca.crt"), &leaf).unwrap();
     files::write(&tls.join("server-ca.key"), &fs::read(pki.file("client-admin", "key")).unwrap()).unwrap();

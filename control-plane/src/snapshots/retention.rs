@@ -127,7 +127,7 @@ mod tests {
         assert_eq!(surplus(all.iter().collect(), 9, 100), [""; 0]);
     }
 
-    /// Puts a file into a directory, with this beside it.
+    /// Writes a file and its sidecar to a directory.
     async fn put(folder: &Folder, info: Info) {
         let content = futures::stream::iter([Ok(bytes::Bytes::from_static(b"x"))]);
         let told = info.clone();

@@ -117,7 +117,7 @@ mod tests {
         }
         let first = tasks.next().await;
         assert_eq!(first, S3Task::Upload("a".to_owned()));
-        // It is on its way.
+        // It is in progress.
         tasks.replace(vec!["a".to_owned(), "b".to_owned()]);
         tasks.done(&first);
         tasks.requeue(["z".to_owned(), "c".to_owned()].into_iter());

@@ -45,7 +45,7 @@ async fn list(manager: &SnapshotManager) -> Vec<String> {
     let answer = manager.answer(request, &Silent).await.unwrap();
     assert!(!answer.to_string().contains("token-hash"), "{answer}");
     let list: FileList = serde_json::from_value(answer).unwrap();
-    // Many are of the same second here.
+    // Many share the same timestamp.
     let mut names: Vec<String> = list.items.into_iter().map(|file| file.spec.snapshot_name).collect();
     names.sort();
     names
@@ -184,7 +184,7 @@ async fn changes_are_archived_in_few_files_and_lead_to_every_revision() {
         }
     }
 
-    // A whole one by the schedule takes over, once the old chain has reached it.
+    // A scheduled full snapshot takes over, once the old chain has reached it.
     manager.on_schedule().await.unwrap();
     let whole = links(&manager).await.into_iter().find(|info| info.kind == Kind::Scheduled).unwrap().name;
     for key in ["x", "y"] {

@@ -62,7 +62,7 @@ impl Reserved {
         })
     }
 
-    /// An agent beside a server with `--disable-agent` has that host's names and addresses by right.
+    /// An agent on a `--disable-agent` server's host may use that host's names and addresses.
     fn is_on_this_host(&self, node: &Requester<'_>) -> bool {
         node.remote.is_some_and(|remote| remote.is_loopback() || has_address(&self.own, remote))
     }

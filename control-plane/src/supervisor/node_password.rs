@@ -27,7 +27,7 @@ const LOG_N: u8 = 14;
 const MAX_LOG_N: u8 = 18;
 /// Longest password, in bytes.
 const MAX_LENGTH: usize = 512;
-/// Hashes that are computed at a time: each takes memory and a thread.
+/// Limits concurrent hashing: each takes memory and a thread.
 static HASHING: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(2));
 
 #[derive(Serialize, Deserialize)]
@@ -73,7 +73,7 @@ impl Supervisor {
         self.records.change(&[unchanged, put]).await.map(drop).map_err(|e| HttpError::from_store(&e))
     }
 
-    /// Frees the name of each Node that is deleted, for as long as it is polled. Every server does.
+    /// Releases each deleted Node's name, while polled. Runs on every server.
     pub async fn free_names_of_deleted_nodes(&self) {
         // The first revision that is not handled yet; 0 for the next one.
         let mut next = 0;

@@ -64,7 +64,7 @@ fn request(
     request.body(Body::from(body)).unwrap()
 }
 
-/// One of the server's own certificates, as a client shows it.
+/// One of the server's own certificates, as a client presents it.
 fn shown(supervisor: &Supervisor, path: &str) -> ClientCertificate {
     let pem = std::fs::read(supervisor.pki.file(path, "crt")).unwrap();
     ClientCertificate(CertificateDer::from_pem_slice(&pem).unwrap())
@@ -225,7 +225,7 @@ async fn a_nodes_name_is_its_own() {
         request.extensions_mut().insert(ClientCertificate(certificate.clone()));
         assert_eq!(ask(&router, request).await.0.as_u16(), expected, "{name} {password}");
     }
-    // A name that is refused is not taken either.
+    // A rejected name is not reserved.
     let service = [("skiff-node-name", "kubernetes.default.svc"), ("skiff-node-password", "x")];
     assert_eq!(sign("/v1-skiff/serving-kubelet.crt", Some(NODE), &service).await.0, StatusCode::FORBIDDEN);
     assert_eq!(node_password::names(&supervisor.records).await.unwrap(), ["n1"]);

@@ -153,7 +153,7 @@ pub async fn list(records: &Records) -> Result<Vec<BootstrapToken>, String> {
     Ok(tokens)
 }
 
-/// Deletes one, by its ID; returns whether it was there.
+/// Deletes one by its ID; returns whether it existed.
 ///
 /// # Errors
 /// The datastore request failed.

@@ -1,9 +1,9 @@
-//! One fault of one field. Upstream: `field.Error` and `metav1.StatusCause`.
+//! A field validation error. Upstream: `field.Error` and `metav1.StatusCause`.
 
 use serde_json::Value;
 use skiff_apimachinery::limits::{self, quoted, truncated};
 
-/// One thing that is wrong with an object.
+/// One validation error of an object.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cause {
     /// `FieldValueRequired`, `FieldValueInvalid`, ...
@@ -24,7 +24,7 @@ impl Cause {
         Cause { reason: "FieldValueRequired", message, field: field.into() }
     }
 
-    /// A field has a value that it must not have.
+    /// A field has an invalid value.
     pub fn invalid(field: impl Into<String>, value: &Value, why: impl std::fmt::Display) -> Cause {
         Cause {
             reason: "FieldValueInvalid",
@@ -48,12 +48,12 @@ impl Cause {
         }
     }
 
-    /// A field must not be set as it is.
+    /// A field's value is forbidden.
     pub fn forbidden(field: impl Into<String>, why: &str) -> Cause {
         Cause { reason: "FieldValueForbidden", message: format!("Forbidden: {why}"), field: field.into() }
     }
 
-    /// A field has none of the values that are known.
+    /// A field has an unsupported value.
     pub fn unsupported(field: impl Into<String>, value: &str, known: &[&str]) -> Cause {
         let known: Vec<String> = known.iter().map(|known| format!("{known:?}")).collect();
         let message =

@@ -45,7 +45,7 @@ impl Error {
         self
     }
 
-    /// Lists causes, as many as [`limits::CAUSES`].
+    /// Lists causes, at most [`limits::CAUSES`].
     #[must_use]
     pub fn with_causes(mut self, causes: &[Cause]) -> Error {
         let causes = causes.iter().take(limits::CAUSES).map(|cause| {

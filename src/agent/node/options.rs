@@ -1,6 +1,6 @@
 //! The flags of a node, as the settings of the kubelet and of containerd.
 //!
-//! They are typed when the node starts, not when the process does: a bad value stops the node alone.
+//! They are parsed when the node starts, not when the process does: a bad value stops only the node.
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -71,7 +71,7 @@ impl Options {
         Options { dir: data_dir.join("agent"), node_dir, listen, kubelet_args, settings: settings.clone() }
     }
 
-    /// Types and checks them, for a node of a cluster.
+    /// Parses and validates them for a cluster node.
     ///
     /// # Errors
     /// A flag is invalid; the message names it.

@@ -14,7 +14,7 @@ use skiff_kube::pod;
 use skiff_kubelet_server::Host;
 use skiff_tunnel::{Policy, Refusal, Target};
 
-/// The policy of a node's tunnels. Clones are the same policy.
+/// The policy of a node's tunnels. Clones share state.
 #[derive(Clone)]
 pub(crate) struct TunnelPolicy(Arc<Shared>);
 
@@ -27,7 +27,7 @@ struct Shared {
 }
 
 impl TunnelPolicy {
-    /// That of a node with these addresses, whose kubelet listens at `kubelet`, without pods yet.
+    /// The policy of a node with these addresses and a kubelet at `kubelet`, with no pods yet.
     pub(crate) fn new(addresses: Vec<IpAddr>, mut kubelet: SocketAddr) -> TunnelPolicy {
         if kubelet.ip().is_unspecified() {
             kubelet.set_ip(Ipv4Addr::LOCALHOST.into());

@@ -26,7 +26,7 @@ pub(crate) enum Fault {
 }
 
 impl Fault {
-    /// One that may go away.
+    /// A temporary fault.
     pub(crate) fn temporary(cause: impl ToString) -> Fault {
         Fault::Temporary(cause.to_string())
     }

@@ -264,13 +264,13 @@ async fn external_runtime(config: &Config, socket: &Path) -> Result<Runtime, Fau
     Ok(Runtime { cri: Cri::new(socket, images), cni_bin_dir, image_failures: None })
 }
 
-/// Makes a Warning event on the Node of each file in `agent/images` that fails, or fails in another way.
+/// Emits a Warning event on the Node for each new or changed failure of a file in `agent/images`.
 async fn report_image_failures(
     kubelet: &Kubelet,
     failures: Option<watch::Receiver<ImageFailures>>,
 ) -> Infallible {
     let Some(mut failures) = failures else { return std::future::pending().await };
-    // Events would be given up while there is no API server.
+    // Events would be dropped while there is no API server.
     let _ = kubelet.node().wait_for(Option::is_some).await;
     let mut reported = ImageFailures::new();
     loop {

@@ -104,7 +104,7 @@ fn invalid_settings_are_rejected_with_etcds_messages() {
         let error = from_flags(&files, flags).unwrap_err();
         assert!(error.contains(want), "{flags:?}: {error}");
     }
-    // Go's short names, and suites that are passed over beside one that is offered.
+    // Go's short names, and unsupported suites that are ignored next to a supported one.
     let options = from_flags(
         &files,
         &["--cipher-suites=TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305,TLS_ECDHE_RSA_WITH_RC4_128_SHA"],

@@ -85,7 +85,7 @@ pub(super) struct Config {
     pub(super) settings: critical::Settings,
     /// The controllers and scheduler to run next to the API server.
     pub(super) components: Vec<Component>,
-    /// The packaged components that are not wanted.
+    /// The disabled packaged components.
     pub(super) disabled: Vec<String>,
     /// The pod CIDRs.
     pub(super) pod_networks: PodNetworks,
@@ -121,14 +121,14 @@ pub(super) struct Config {
     pub(super) warnings: Vec<String>,
 }
 
-/// The parts of the control plane that were not left out.
+/// The enabled control plane components.
 fn components(settings: &Settings) -> Vec<Component> {
     let all =
         [("disable-controller-manager", Component::Controllers), ("disable-scheduler", Component::Scheduler)];
     all.into_iter().filter(|(flag, _)| !settings.bool(flag)).map(|(_, component)| component).collect()
 }
 
-/// Judges the arguments of the scheduler and the controller manager; returns `terminated-pod-gc-threshold`.
+/// Checks the arguments of the scheduler and the controller manager; returns `terminated-pod-gc-threshold`.
 fn controller_args(settings: &Settings, warnings: &mut Vec<String>) -> Result<Option<usize>, ArgError> {
     SCHEDULER.args(settings).iter().try_for_each(|arg| SCHEDULER.ignore(arg, warnings))?;
     let mut threshold = None;
@@ -154,7 +154,7 @@ impl Config {
         KubeconfigOptions { layout: &self.layout, port: self.listen_port, copy: self.kubeconfig.as_ref() }
     }
 
-    /// Types and checks the settings.
+    /// Parses and validates the settings.
     ///
     /// # Errors
     /// A flag is invalid; the message names it.

@@ -1,4 +1,4 @@
-//! The plugin `LimitPodHardAntiAffinityTopology`: no pod keeps others out of more than its own node.
+//! The plugin `LimitPodHardAntiAffinityTopology`: required anti-affinity may only use the node topology.
 //!
 //! Upstream: `plugin/pkg/admission/antiaffinity`.
 

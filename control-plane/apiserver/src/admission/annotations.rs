@@ -12,14 +12,14 @@ tokio::task_local! {
     static ANNOTATIONS: RefCell<BTreeMap<String, String>>;
 }
 
-/// Runs a request, and returns the audit annotations that it gave rise to.
+/// Runs a request, and returns the audit annotations that it produced.
 pub(crate) async fn annotated<T>(request: impl Future<Output = T>) -> (T, BTreeMap<String, String>) {
     ANNOTATIONS.scope(RefCell::default(), async { (request.await, ANNOTATIONS.with(RefCell::take)) }).await
 }
 
 /// Annotates the current request.
 pub(super) fn annotate(key: impl Into<String>, value: impl Into<String>) {
-    // The writes of controllers in this process are no requests, and have no audit event.
+    // In-process controller writes are not requests, and have no audit event.
     let _ = ANNOTATIONS.try_with(|annotations| {
         let mut annotations = annotations.borrow_mut();
         if annotations.len() < MAX_ANNOTATIONS {

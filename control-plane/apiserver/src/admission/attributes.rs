@@ -18,7 +18,7 @@ use crate::storage::Stored;
 
 /// The lists of a pod's spec that hold containers.
 pub(super) const CONTAINER_LISTS: [&str; 3] = ["initContainers", "containers", "ephemeralContainers"];
-/// The most problems that one refusal lists.
+/// Maximum problems listed in a denial.
 const MAX_PROBLEMS: usize = 100;
 
 /// A validated write, in the validating phase. Upstream: `admission.Attributes`.
@@ -31,10 +31,10 @@ pub struct Attributes<'a> {
     pub target: &'a Target,
     /// The operation.
     pub operation: Operation,
-    /// The object as it would be; none where it is deleted. For `scale`, `binding`, `eviction` and `token` it is
+    /// The new object; `None` for a deletion. For `scale`, `binding`, `eviction` and `token` it is
     /// of the subresource's kind.
     pub object: Option<&'a Value>,
-    /// The object as it is; none where it is created.
+    /// The old object; `None` for a creation.
     pub old: Option<&'a Value>,
 }
 
@@ -67,7 +67,7 @@ impl<'a> Attributes<'a> {
 }
 
 impl<'a> MutableAttributes<'a> {
-    /// The same write, to be read only.
+    /// A read-only view of the write.
     pub(crate) fn attributes(&self) -> Attributes<'_> {
         let MutableAttributes { writer, target, operation, old, .. } = *self;
         Attributes { writer, target, operation, object: self.object.as_deref(), old }
@@ -120,7 +120,7 @@ pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
-/// The same to change them; unlike indexing, it adds no field.
+/// The mutable version; unlike indexing, it adds no field.
 pub(super) fn items_mut<'a>(
     owner: &'a mut Value,
     list: &str,

@@ -50,7 +50,7 @@ impl Classes {
         })
     }
 
-    /// Does the work of one of the three plugins alone.
+    /// Restricts it to one of the three plugins.
     pub(super) fn only(self, plugin: Plugin) -> Classes {
         Classes { plugin: Some(plugin), ..self }
     }

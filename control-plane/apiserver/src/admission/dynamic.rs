@@ -28,7 +28,7 @@ pub(super) trait Dispatcher: Send + Sync {
         object: &Value,
     ) -> Result<()>;
 
-    /// Has whatever matches the request change its object.
+    /// Runs the matching mutations on the request's object.
     async fn mutate(
         &self,
         listers: &dyn Listers,
@@ -36,7 +36,7 @@ pub(super) trait Dispatcher: Send + Sync {
         object: Option<&mut Value>,
     ) -> Result<()>;
 
-    /// Has whatever matches the request allow or deny it.
+    /// Runs the matching validations on the request.
     async fn review(
         &self,
         listers: &dyn Listers,

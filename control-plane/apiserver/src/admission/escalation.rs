@@ -16,9 +16,9 @@ use crate::rbac::{BudgetExceeded, Coverage, PolicyRule, quoted};
 use crate::request::Target;
 
 const GROUP: &str = "rbac.authorization.k8s.io";
-/// The comparisons that one check may take; binding `admin` takes about 100,000.
+/// Comparison budget of one check; binding `admin` takes about 100,000.
 const BUDGET: usize = 50_000_000;
-/// The missing permissions that a refusal names.
+/// Maximum missing permissions in a denial.
 const MAX_REPORTED: usize = 100;
 
 /// Prevents RBAC privilege escalation.

@@ -73,7 +73,7 @@ pub(super) struct EventRateLimit(Vec<Enforcer>);
 
 struct Enforcer {
     limit: Limit,
-    /// By the hash of their key, whose length is the client's choice.
+    /// Keyed by a hash, since the client controls the key's length.
     buckets: Mutex<LruCache<[u8; 32], Bucket>>,
 }
 

@@ -45,7 +45,7 @@ impl LimitRanger {
     ) -> Result<Vec<Vec<LimitRangeItem>>> {
         let applies = match (attributes.target.resource.builtin(), attributes.operation, attributes.part()) {
             ("Pod" | CLAIM, Operation::Create, None) => true,
-            // A range that came later must not keep a finalizer from being removed.
+            // A range created later must not block removing a finalizer.
             ("Pod", _, Some(SubresourceKind::Resize)) | (CLAIM, Operation::Update, None) => {
                 attributes.old.is_some_and(|old| object::text(old, "metadata.deletionTimestamp").is_empty())
             }
@@ -139,7 +139,7 @@ fn violations(limit: &LimitRangeItem, requests: &ResourceList, limits: &Resource
     found
 }
 
-/// The requests and limits in an object that limits of a type are about.
+/// An object's requests and limits that a limit type applies to.
 fn subjects(kind: &str, object: &Value, limit_type: &str) -> Vec<(ResourceList, ResourceList)> {
     let spec = &object["spec"];
     match (kind, limit_type) {

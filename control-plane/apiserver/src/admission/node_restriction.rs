@@ -102,7 +102,7 @@ impl AdmissionPlugin for NodeRestriction {
             ("CSINode", ..) => is_own("CSINode"),
             ("ResourceSlice", _, Operation::Create) => write.resource_slice(write.new, "create"),
             ("ResourceSlice", _, Operation::Delete) => write.resource_slice(write.old, "delete"),
-            // The authorizer has seen whose it is; it must stay that node's.
+            // The authorizer has checked its node, which must not change.
             ("ResourceSlice", ..) if write.changes("spec.nodeName") => {
                 write.resource_slice(write.new, "update")
             }

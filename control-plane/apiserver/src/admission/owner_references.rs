@@ -72,7 +72,7 @@ impl AdmissionPlugin for OwnerReferencesPermissionEnforcement {
         }
         if attributes.old.is_some() {
             let mut authz = attributes.authorizer_attributes("delete");
-            // The status of an object brings its metadata along.
+            // A status update includes the object's metadata.
             if attributes.part() == Some(SubresourceKind::Status) {
                 authz.subresource = "";
             }

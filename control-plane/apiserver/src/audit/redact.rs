@@ -44,7 +44,7 @@ fn annotations(metadata: &mut Value) {
     foreign.for_each(|(_, value)| leaves(value));
 }
 
-/// Keys stay, and so does null, by which a patch deletes.
+/// Keeps keys, and null, which means deletion in a patch.
 fn leaves(value: &mut Value) {
     match value {
         Value::Null => {}

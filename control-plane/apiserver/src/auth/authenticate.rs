@@ -177,7 +177,7 @@ impl Authenticator {
         })
     }
 
-    /// Reviews a token for these audiences; none given stands for this server's.
+    /// Reviews a token for these audiences; by default, for this server's.
     pub(crate) async fn review(
         &self,
         listers: &dyn Listers,
@@ -188,7 +188,7 @@ impl Authenticator {
         let mut reasons = Vec::new();
         if !token.is_empty() && token.len() <= MAX_TOKEN_BYTES {
             let jwt = Jwt::parse(token);
-            // One that rejects leaves the token to the next: a webhook may know another cluster's tokens.
+            // After a rejection the next one is tried: a webhook may know another cluster's tokens.
             for source in
                 [Source::File, Source::ServiceAccount, Source::Bootstrap, Source::Oidc, Source::Webhook]
             {

@@ -53,7 +53,7 @@ impl<'a> AuthorizerAttributes<'a> {
         }
     }
 
-    /// Whether a resource is meant, and not a non-resource URL.
+    /// Whether it is a resource request, not a non-resource URL.
     pub(crate) fn is_resource_request(&self) -> bool {
         !self.resource.is_empty() || self.path.is_empty()
     }

@@ -14,7 +14,7 @@ use crate::webhook::{client_tls, error_chain};
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
-/// Why there is no usable response. None holds anything of a body, which may have a token in it.
+/// A failed fetch. No variant includes the body, which may contain a token.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(super) enum FetchError {
     #[error("{0}")]

@@ -1,4 +1,4 @@
-//! A JWT in compact form, taken apart. Nothing in it is to be believed before its signature is verified.
+//! A parsed compact JWT. Never trust its contents before its signature is verified.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -10,7 +10,7 @@ use serde_json::Value;
 pub(super) struct Header {
     pub(super) alg: String,
     pub(super) kid: Option<String>,
-    /// Extensions that must be understood; none is.
+    /// Critical extensions; none is supported.
     crit: Option<Value>,
 }
 

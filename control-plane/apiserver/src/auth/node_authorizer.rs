@@ -196,8 +196,8 @@ impl Nodes {
         pod.fields().get(self.node_name_field).is_some_and(|name| **name == *node)
     }
 
-    /// Whether a pod of the node in this very namespace refers to something. A mirror pod opens nothing: the
-    /// node wrote it.
+    /// Whether a pod of the node in this namespace has a matching reference. A mirror pod grants
+    /// nothing: the node wrote it.
     fn any_pod(&self, node: &str, namespace: &str, refers: &dyn Fn(&Pod) -> bool) -> bool {
         // To the cache, no namespace means all of them.
         !namespace.is_empty() && {

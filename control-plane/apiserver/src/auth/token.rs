@@ -42,7 +42,7 @@ pub(super) enum TokenError {
     Webhook(FetchError),
     #[error("{0}")]
     WebhookDenied(String),
-    /// Nothing is known of the token.
+    /// The token could not be checked.
     #[error("{0}")]
     Storage(#[from] Error),
 }

@@ -17,7 +17,7 @@ use crate::request::user::CREDENTIAL_ID;
 pub(crate) const MAX_SECONDS: i64 = 1 << 32;
 /// Minimum requested lifetime.
 pub(crate) const MIN_SECONDS: i64 = 10 * 60;
-/// Clocks may differ by so much.
+/// The tolerated clock skew.
 pub(super) const LEEWAY_SECONDS: i64 = 60;
 /// The lifetime that the ServiceAccount admission plugin asks for, by which its tokens are recognised.
 const INJECTED_SECONDS: i64 = 60 * 60 + 7;
@@ -261,7 +261,7 @@ impl Tokens {
         self.sign(&claims).map(|token| (token, end))
     }
 
-    /// Makes the token of a Secret of type `kubernetes.io/service-account-token`. It has no expiry and no audience.
+    /// Issues the token of a Secret of type `kubernetes.io/service-account-token`. It has no expiry and no audience.
     ///
     /// # Errors
     /// As [`Tokens::make`].

@@ -64,7 +64,7 @@ async fn a_client_that_lags_behind_loses_nothing() {
     assert_eq!(objects.len(), 1);
     let mut slow = subject.cache().watch(first);
     let mut expected = Vec::new();
-    // More than the cache remembers: each change holds two objects.
+    // More than the cache retains: each change holds two objects.
     for number in 0..12 {
         let name = format!("big-{number}");
         let revision = subject.put(&name, 0, 1 << 20).await;

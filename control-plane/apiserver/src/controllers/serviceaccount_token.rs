@@ -24,9 +24,9 @@ use crate::storage::Stored;
 const TYPE: &str = "kubernetes.io/service-account-token";
 const ACCOUNT_NAME: &str = "kubernetes.io/service-account.name";
 const ACCOUNT_UID: &str = "kubernetes.io/service-account.uid";
-/// After a watch has failed.
+/// Delay after a failed watch.
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
-/// Between two attempts for a Secret that could not be reconciled.
+/// Retry interval for a Secret that could not be reconciled.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Deserialize)]
@@ -78,7 +78,7 @@ fn keys(secrets: &Cache, namespace: &str) -> Vec<Key> {
 }
 
 impl ApiServer {
-    /// Reconciles token Secrets for as long as it is polled.
+    /// Reconciles token Secrets until dropped.
     pub(crate) async fn run_tokens_controller(&self) {
         while let Err(error) = self.watch_token_secrets().await {
             tracing::warn!(%error, "failed to watch token Secrets; retrying");

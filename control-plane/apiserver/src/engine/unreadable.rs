@@ -59,7 +59,7 @@ impl Engine {
         Ok(Deleted { answer: metadata::success(resource, &known), gone: true, revision })
     }
 
-    /// Refuses a write that an unreadable policy might forbid. Admission has filled the caches of those it obeys.
+    /// Rejects a write that an unreadable policy might forbid. Admission has already synced the policy caches.
     ///
     /// # Errors
     /// 500, which names the policy.

@@ -16,7 +16,7 @@ enum Op {
     Enter(usize, u64),
     /// A request finishes or is cancelled.
     Leave(usize),
-    /// The limits change; levels may go.
+    /// The limits change; levels may be removed.
     Configure(Vec<(usize, Limits)>),
 }
 
@@ -45,7 +45,7 @@ struct World {
     places: Vec<(usize, Ticket)>,
     waiting: BTreeSet<usize>,
     made: usize,
-    /// Limits were lowered: until enough have left, there are more than may be.
+    /// Limits were lowered: usage may exceed them until enough requests finish.
     is_settling: bool,
 }
 

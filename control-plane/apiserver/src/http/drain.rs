@@ -13,7 +13,7 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Limited};
 use hyper::body::{Frame, SizeHint};
 
-/// How much is read and thrown away, and for how long.
+/// Size and time limits for discarding a body.
 const MAX_BYTES: usize = 256 << 10;
 const TIMEOUT: Duration = Duration::from_secs(1);
 

@@ -90,8 +90,8 @@ impl RequestInfo {
     }
 }
 
-/// Go drops a parameter with a semicolon or a broken escape. An aggregated API server would then list
-/// everything, so the selector of such a query earns no rights.
+/// Go drops a parameter with a semicolon or a broken escape. An aggregated API server would then
+/// list everything, so such a query's selector is ignored for authorization.
 fn is_unambiguous(query: &str) -> bool {
     let is_escape =
         |rest: &str| rest.as_bytes().get(..2).is_some_and(|hex| hex.iter().all(u8::is_ascii_hexdigit));

@@ -1,4 +1,4 @@
-//! The subresources that lead to a node instead of the store. Upstream: pkg/registry/core/{pod,node,service}/rest.
+//! Subresources served by a node instead of the store. Upstream: pkg/registry/core/{pod,node,service}/rest.
 
 use super::Resource;
 
@@ -64,7 +64,7 @@ impl Connector {
 }
 
 impl Resource {
-    /// Its subresources that lead to a node.
+    /// Its connect subresources.
     #[must_use]
     pub fn connectors(&self) -> &'static [Connector] {
         match self.builtin() {

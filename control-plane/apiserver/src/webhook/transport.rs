@@ -1,4 +1,4 @@
-//! Pooled HTTPS connections to a webhook or an aggregated API: direct, or by way of the nodes of its pods.
+//! Pooled HTTPS connections to a webhook or an aggregated API: direct, or through the nodes of its pods.
 
 use std::io;
 use std::net::SocketAddr;
@@ -28,7 +28,7 @@ use crate::egress::{Connection, NodeDialer, handshake};
 #[derive(Clone)]
 pub(crate) enum Transport {
     Direct(reqwest::Client),
-    /// reqwest takes no connections from elsewhere.
+    /// reqwest cannot use external connections.
     Tunnelled(Box<Client<Connector, Full<Bytes>>>),
 }
 

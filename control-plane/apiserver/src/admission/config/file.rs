@@ -28,7 +28,7 @@ pub(in crate::admission) trait ConfigKind: DeserializeOwned {
     }
 }
 
-/// A field of a configuration with a value that it must not have.
+/// A configuration field with an invalid value.
 #[derive(Debug, thiserror::Error)]
 #[error("{field}: {why}")]
 pub(in crate::admission) struct Invalid {
@@ -165,7 +165,7 @@ fn text(bytes: Vec<u8>) -> Option<String> {
     char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<_, _>>().ok()
 }
 
-/// A key without a value is as good as absent.
+/// A key without a value is treated as absent.
 fn remove_nulls(value: &mut Value) {
     match value {
         Value::Object(fields) => {

@@ -42,7 +42,7 @@ pub enum AdmissionConfigError {
         /// The name.
         name: String,
     },
-    /// A plugin is to be enabled that this server does not have.
+    /// An enabled plugin is not supported by this server.
     #[error("enable-admission-plugins plugin {0} is not supported")]
     UnsupportedPlugin(String),
     /// Both flags name a plugin.
@@ -53,7 +53,7 @@ pub enum AdmissionConfigError {
     Read {
         /// The file.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         error: std::io::Error,
     },
     /// The file, or one that it references, is invalid or uses an unsupported setting.

@@ -16,7 +16,7 @@ pub(super) const APP_ARMOR_ANNOTATION: &str = "container.apparmor.security.beta.
 const SECCOMP_POD_ANNOTATION: &str = "seccomp.security.alpha.kubernetes.io/pod";
 const SECCOMP_CONTAINER_ANNOTATION: &str = "container.seccomp.security.alpha.kubernetes.io/";
 
-/// The capabilities that may be added: those that runtimes give by default, but for `NET_RAW`.
+/// The capabilities that may be added: the runtimes' defaults, except `NET_RAW`.
 const CAPABILITIES: [&str; 13] = [
     "AUDIT_WRITE",
     "CHOWN",
@@ -33,7 +33,7 @@ const CAPABILITIES: [&str; 13] = [
     "SYS_CHROOT",
 ];
 
-/// The safe sysctls, each with the minor version from which on it is allowed.
+/// The safe sysctls, each with the first minor version that allows it.
 const SYSCTLS: [(&str, u64); 12] = [
     ("kernel.shm_rmid_forced", 0),
     ("net.ipv4.ip_local_port_range", 0),

@@ -20,8 +20,8 @@ pub(super) fn violation(reason: &'static str, detail: String) -> Option<Violatio
 
 type Check = fn(&Pod, Version) -> Option<Violation>;
 
-/// The controls of `baseline`, in the order of messages. With each, the minor version from which on a control of
-/// `restricted` replaces it at that level.
+/// The controls of `baseline`, in message order, each with the minor version from which a
+/// `restricted` control replaces it at that level.
 const BASELINE: [(Check, Option<u64>); 12] = [
     (baseline::app_armor, None),
     (baseline::capabilities, Some(22)),
@@ -37,7 +37,7 @@ const BASELINE: [(Check, Option<u64>); 12] = [
     (baseline::host_process, None),
 ];
 
-/// The controls of `restricted`, each with the minor version that brought it.
+/// The controls of `restricted`, each with the minor version that added it.
 const RESTRICTED: [(Check, u64); 7] = [
     (restricted::privilege_escalation, 8),
     (restricted::capabilities, 22),

@@ -25,7 +25,7 @@ use crate::error::{Error, Result};
 use crate::lister::Listers;
 use crate::resource::{Registry, Resource, SubresourceKind};
 
-/// Holds pods to the standard of their namespace.
+/// Enforces a namespace's standard on its pods.
 pub struct PodSecurity {
     namespaces: Getter,
     pods: Arc<Resource>,
@@ -102,8 +102,8 @@ impl PodSecurity {
     }
 }
 
-/// Whether an update has a pod run something else, or less confined. Other updates pass, so that a pod from before
-/// the policy can still be relabelled and deleted.
+/// Whether an update changes what a pod runs or how it is confined. Other updates pass, so that a
+/// pod from before the policy can still be relabelled and deleted.
 fn is_significant(pod: &Value, old: &Value) -> bool {
     fn images(pod: &Value) -> impl Iterator<Item = &Value> {
         CONTAINER_LISTS

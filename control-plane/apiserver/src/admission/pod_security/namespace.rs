@@ -17,7 +17,7 @@ use crate::error::{Error, Result};
 use crate::lister::Listers;
 use crate::storage::Stored;
 
-/// The existing pods that are checked at most, and for how long.
+/// Limits on checking existing pods: count and time.
 const MAX_PODS: usize = 3000;
 const TIMEOUT: Duration = Duration::from_secs(1);
 

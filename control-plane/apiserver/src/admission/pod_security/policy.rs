@@ -50,7 +50,7 @@ impl FromStr for Level {
     }
 }
 
-/// The Kubernetes release whose standards are meant.
+/// The Kubernetes version of the standards.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Version {
     Minor(u64),

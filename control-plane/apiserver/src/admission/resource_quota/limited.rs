@@ -22,7 +22,7 @@ pub(in crate::admission) struct ResourceQuotaConfig {
 struct LimitedResource {
     api_group: String,
     resource: String,
-    /// Parts of the names of amounts.
+    /// Substrings of resource names.
     match_contains: Vec<String>,
     match_scopes: Vec<ScopeRequirement>,
 }

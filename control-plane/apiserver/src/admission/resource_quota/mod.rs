@@ -32,7 +32,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 pub struct ResourceQuota {
     quotas: Arc<Resource>,
     config: ResourceQuotaConfig,
-    /// The requests of a namespace take turns, rather than conflict over its quotas until they give up.
+    /// Serializes a namespace's requests, so that they do not conflict on its quotas until retries run out.
     turns: Mutex<HashMap<String, Weak<tokio::sync::Mutex<()>>>>,
 }
 
@@ -121,7 +121,7 @@ fn is_charged(attributes: Attributes<'_>, object: &Value) -> bool {
     }
 }
 
-/// Amounts as messages have them: `pods=1,requests.cpu=500m`.
+/// Formats usage for messages: `pods=1,requests.cpu=500m`.
 fn shown(usage: &Usage) -> String {
     let amounts = quota::write(usage);
     let amounts = amounts.as_object().into_iter().flatten();
@@ -160,7 +160,7 @@ fn check_specified(quota: &Value, pod: &Value) -> Result<(), String> {
     ))
 }
 
-/// The usage of a quota after a charge; or why that is too much.
+/// A quota's usage after a charge, or why it is exceeded.
 fn spend(quota: &Value, wanted: &Usage) -> Result<Usage, String> {
     let (hard, mut used) = (quota::read(&quota["spec"]["hard"]), quota::read(&quota["status"]["used"]));
     let name = object::text(quota, "metadata.name");

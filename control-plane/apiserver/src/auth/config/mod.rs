@@ -53,7 +53,7 @@ const WEBHOOK_CACHE_TTL: Duration = Duration::from_secs(2 * 60);
 pub struct AuthenticationConfig {
     pub(super) anonymous: Anonymous,
     pub(super) service_accounts: TokenSettings,
-    /// Legacy tokens end with their Secret and ServiceAccount.
+    /// Legacy tokens are valid only while their Secret and ServiceAccount exist.
     pub(super) service_account_lookup: bool,
     pub(super) token_file: Option<Arc<TokenFile>>,
     pub(super) oidc: Issuers,

@@ -107,7 +107,7 @@ impl Input<'_> {
         match mapping {
             None => Ok(String::new()),
             Some(Mapping::Claim { name, prefix }) => match self.value[name].as_str() {
-                // A prefix alone would be one name for all whose claim is empty.
+                // A bare prefix would give all users with an empty claim the same name.
                 Some("") => Ok(String::new()),
                 Some(text) => Ok(format!("{prefix}{text}")),
                 None => Err(OidcError::Claim { name: name.clone(), expected: "a string" }),

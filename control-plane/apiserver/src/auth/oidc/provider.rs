@@ -19,11 +19,11 @@ use super::spec::IssuerSpec;
 use crate::auth::http_client::{self, ClientError, FetchError};
 use crate::auth::jwt::Jwt;
 
-/// Between two fetches, however many tokens name unknown keys.
+/// Minimum interval between fetches, however many tokens name unknown keys.
 const MIN_INTERVAL: Duration = Duration::from_secs(5);
 /// Delay before a background fetch, after a failure.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
-/// After so long, keys that the issuer has withdrawn are dropped.
+/// Age after which keys that the issuer has withdrawn are dropped.
 const MAX_AGE: Duration = Duration::from_secs(5 * 60);
 const MAX_KEYS: usize = 100;
 const MAX_REDIRECTS: usize = 5;

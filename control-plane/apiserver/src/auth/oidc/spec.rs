@@ -169,7 +169,7 @@ fn validate_url(field: String, text: &str) -> Option<Cause> {
 }
 
 impl JwtAuthenticatorSpec {
-    /// The result is of no use where causes were added.
+    /// The result is invalid if causes were added.
     pub(super) fn compile(&self, path: &str, causes: &mut Vec<Cause>) -> ClaimMapper {
         let mut mapper = ClaimMapper::default();
         self.compile_claim_rules(path, &mut mapper, causes);

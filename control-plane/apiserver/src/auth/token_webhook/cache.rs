@@ -20,7 +20,7 @@ pub(super) fn key(token: &str, audiences: &[String]) -> Key {
     hash.finalize().into()
 }
 
-/// Entries end after one time to live, or the oldest first when there are too many.
+/// Entries expire after the TTL; the oldest is evicted when the cache is full.
 pub(super) struct Cache<T> {
     ttl: Duration,
     entries: HashMap<Key, T>,

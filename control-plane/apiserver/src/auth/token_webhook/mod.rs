@@ -22,9 +22,9 @@ use super::token::{Authenticated, TokenError, intersection};
 use super::{AuthenticationConfigError, User};
 
 const MAX_IN_FLIGHT: usize = 64;
-/// Before the second and the third attempt.
+/// Delays before the second and third attempts.
 const BACKOFF: [Duration; 2] = [Duration::from_millis(500), Duration::from_millis(750)];
-/// Of a webhook's reason for a denial.
+/// Length limit of a denial reason.
 const MAX_REASON_CHARS: usize = 256;
 
 /// Go encodes empty values as null.
@@ -55,7 +55,7 @@ pub(super) struct TokenWebhook {
     api_version: String,
     in_flight: Semaphore,
     accepted: Mutex<Cache<Authenticated>>,
-    /// With the webhook's reason. Apart, so that a flood of wrong tokens evicts no good one.
+    /// With the webhook's reason. Separate, so that a flood of invalid tokens evicts no valid one.
     denied: Mutex<Cache<Option<String>>>,
 }
 

@@ -1,5 +1,5 @@
-//! Which node, address and container a request means.
-//! Upstream: `ResourceLocation` and `validateContainer` in pkg/registry/core/{pod,node,service}.
+//! Resolves a request's node, address and container. Upstream: `ResourceLocation` and
+//! `validateContainer` in pkg/registry/core/{pod,node,service}.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -233,7 +233,7 @@ impl ApiServer {
         wanted.backend(pod.host(wanted.name)?, pod.ips().next(), port)
     }
 
-    /// Without a port it is the kubelet. No other port is shown the API server's certificate.
+    /// The default port is the kubelet's. No other port gets the API server's certificate.
     pub(super) async fn node_location(&self, target: &Target) -> Result<Backend> {
         let wanted = ProxyName::parse(target)?;
         let node: Node = self.view("nodes", "", wanted.name).await?;

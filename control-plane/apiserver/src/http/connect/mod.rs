@@ -2,8 +2,8 @@
 //! Upstream: `ConnectResource` in apiserver/pkg/endpoints/handlers, pkg/registry/core/{pod,node,service}/rest.
 //!
 //! * `route`: their paths. `options`: their queries.
-//! * `location`: which node, address and container is meant.
-//! * `transport`: one HTTP/1.1 request by way of a node.
+//! * `location`: resolves the node, address and container.
+//! * `transport`: one HTTP/1.1 request through a node.
 //! * `streams`: logs, exec, attach, port-forward. `proxy`: the three proxies.
 //! * `session`: how long a response or an upgraded connection lives.
 //!

@@ -1,4 +1,4 @@
-//! `PodLogOptions`, `PodExecOptions` and their kin: read from a client's query, written into the kubelet's.
+//! `PodLogOptions`, `PodExecOptions` and the like: parsed from a client's query, encoded into the kubelet's.
 
 use std::ops::Not;
 

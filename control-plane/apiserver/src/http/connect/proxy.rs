@@ -70,7 +70,7 @@ impl ApiServer {
                 "the backend switched protocols without an upgrade request",
             ));
         }
-        // The backend's HTTP version and reason phrase are not the client's business.
+        // The backend's HTTP version and reason phrase are not relayed.
         *response.version_mut() = Default::default();
         response.extensions_mut().clear();
         remove_hop_by_hop(response.headers_mut());

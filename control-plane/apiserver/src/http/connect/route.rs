@@ -22,7 +22,7 @@ pub(in crate::http) struct Route {
 }
 
 impl Route {
-    /// `None` where the path is of something else.
+    /// `None` for any other path.
     ///
     /// # Errors
     /// 405: the subresource does not take the method. 400: a name is not UTF-8.

@@ -144,7 +144,7 @@ fn accept(headers: &HeaderMap, protocol: &'static str) -> Result<Response> {
     response.map(|response| response.map(Body::from)).map_err(|error| Error::bad_request(error.to_string()))
 }
 
-/// The client's connection, to be had after a 101 response.
+/// The client's connection, available after a 101 response.
 pub(super) fn client_upgrade(parts: &mut Parts) -> Result<OnUpgrade> {
     let upgrade = parts.extensions.remove::<OnUpgrade>().filter(|_| websocket::is_upgrade(&parts.headers));
     upgrade.ok_or_else(|| Error::bad_request("Upgrade request required"))

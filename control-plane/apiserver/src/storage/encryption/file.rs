@@ -16,11 +16,11 @@ use super::{GroupResource, Providers};
 const API_VERSION: &str = "apiserver.config.k8s.io/v1";
 const KIND: &str = "EncryptionConfiguration";
 
-/// Why a file is no EncryptionConfiguration that can be used. No message holds a secret.
+/// An invalid EncryptionConfiguration file. No message contains a secret.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum EncryptionConfigError {
-    /// It is no YAML or JSON.
+    /// It is not YAML or JSON.
     #[error("it is neither YAML nor JSON")]
     Syntax,
     /// A field is unknown, or of another type.

@@ -60,7 +60,7 @@ pub(in crate::storage) struct Transformer {
 }
 
 impl Transformer {
-    /// `None` where the secret has no length that the cipher takes.
+    /// `None` if the secret's length is invalid for the cipher.
     pub(in crate::storage) fn new(cipher: Cipher, name: &str, secret: Vec<u8>) -> Option<Transformer> {
         let prefix = format!("k8s:enc:{}:v1:{name}:", cipher.name());
         cipher.key_lengths().contains(&secret.len()).then_some(Transformer { cipher, prefix, secret })
@@ -89,7 +89,7 @@ impl Transformer {
         Ok([self.prefix.as_bytes(), &nonce, &data].concat())
     }
 
-    /// The object; `None` where the value is not of this key, or is damaged.
+    /// The plaintext; `None` if the value uses another key or is corrupt.
     pub(in crate::storage) fn decrypt(&self, key: &[u8], stored: &[u8]) -> Option<Vec<u8>> {
         let rest = stored.strip_prefix(self.prefix.as_bytes())?;
         let (nonce, data) = rest.split_at_checked(self.cipher.nonce_length())?;
