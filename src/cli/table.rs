@@ -184,7 +184,7 @@ const FLAGS: &[Flag] = &[
 
     off("initial-election-tick-advance", Bool, "true", "the first election always starts as early as possible"),
     off("max-snapshots", Int, "5", "old snapshots are deleted as soon as they are no longer needed"),
-    off("max-wals", Int, "5", "WAL segments are deleted or reused as soon as they are no longer needed"),
+    off("max-wals", Int, "5", "old WAL segments are deleted or reused as soon as they are no longer needed"),
     off("memory-mlock", Bool, "false", "memory is not locked").or(&["experimental-memory-mlock"]),
     off("backend-bbolt-freelist-type", Text, "map", NO_BBOLT).or(&["experimental-backend-bbolt-freelist-type"]),
     off("backend-batch-interval", Duration, "0s", NO_BBOLT),

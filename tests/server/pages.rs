@@ -217,7 +217,8 @@ fn servers_and_kine_on_a_database() {
     let postgres = db.inside(|| PostgresServer::start_with(Disk::Relaxed, &["listen_addresses=*", &hba]));
     let mut machines = [1, 2, 3].map(|number| Machine::new(&lab, number));
     for machine in &mut machines {
-        machine.host.script(&format!("ln -s {} bin/psql", PostgresServer::psql().display()));
+        std::os::unix::fs::symlink(PostgresServer::psql(), machine.host.dir.join("bin/psql"))
+            .expect("a link");
         machine.host.set("PGPORT", postgres.port.to_string());
     }
     // What psql would prompt for.
