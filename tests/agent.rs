@@ -269,5 +269,5 @@ fn deleting_a_node_frees_its_name_and_an_agent_with_the_token_takes_it_back() {
     assert!(!well && log.contains("another password"), "{log}");
     create_and_delete_node();
     join_and_stop("reinstalled");
-    agent("first").wait_for("does not confirm that the node's name");
+    agent("first").wait_for("did not confirm this node's name");
 }

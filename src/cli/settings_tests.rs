@@ -101,7 +101,7 @@ fn a_flag_without_effect_is_named() {
     let settings = parse(&["--backend-batch-limit=5"]).unwrap();
     assert_eq!(
         settings.warnings,
-        ["--backend-batch-limit has no effect: the state is kept in RocksDB, not in bbolt"]
+        ["--backend-batch-limit has no effect: the storage backend is RocksDB, not bbolt"]
     );
 }
 

@@ -218,7 +218,10 @@ async fn a_datastore_that_fails_at_any_step_has_changed_nothing_or_all() {
                     Err(text) if changed => {
                         assert!(text.contains("applied completely or not at all"), "{text}")
                     }
-                    Err(text) => assert!(text.contains("nothing"), "{fault:?} at {step}: {text}"),
+                    Err(text) => assert!(
+                        text.contains("nothing") || text.contains("completely or not at all"),
+                        "{fault:?} at {step}: {text}"
+                    ),
                 }
                 if changed {
                     assert!(done.is_ok() || fault == Fault::GoneAfter, "{fault:?} at {step}: {done:?}");

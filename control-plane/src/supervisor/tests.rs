@@ -397,7 +397,7 @@ async fn snapshots_are_for_servers_and_told_of_in_lines() {
     assert!(matches!(told.last(), Some(Line::Done(done)) if done["created"][0].is_string()), "{text}");
     let wrong = request("POST", "/db/snapshot", Some(SERVER), &lines, br#"{"operation":"delete"}"#.to_vec());
     let (_, text) = ask(&router, wrong).await;
-    assert!(text.contains(r#"{"failed":"name the snapshots"#), "{text}");
+    assert!(text.contains(r#"{"failed":"specify the snapshots"#), "{text}");
 }
 
 /// Adds members, but the response is lost.

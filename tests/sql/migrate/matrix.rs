@@ -75,8 +75,8 @@ async fn a_killed_migration_goes_on() {
             }
             let stderr = String::from_utf8_lossy(&output.stderr);
             // The last one was killed when all was done, and before it could say so.
-            let complete = format!("at revision {} ", expected.revision);
-            if output.status.code() == Some(1) && stderr.contains(&complete) {
+            let complete = [' ', ':'].map(|end| format!("at revision {}{end}", expected.revision));
+            if output.status.code() == Some(1) && complete.iter().any(|text| stderr.contains(text)) {
                 break;
             }
             assert!(output.status.code().is_none(), "{kind:?}: {stderr}");

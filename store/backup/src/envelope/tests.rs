@@ -150,7 +150,7 @@ fn the_wrong_key_is_told_at_once() {
     let error = opened(&file, &[]).unwrap_err().to_string();
     assert_eq!(error, format!("it is encrypted with key {}; no key was given", key(1).id()));
     let error = opened(&file, &[key(2)]).unwrap_err().to_string();
-    assert_eq!(error, format!("it is encrypted with key {}; given: {}", key(1).id(), key(2).id()));
+    assert_eq!(error, format!("it is encrypted with key {}; keys given: {}", key(1).id(), key(2).id()));
     assert_eq!(opened(&file, &[key(2), key(1)]).unwrap(), b"x");
 }
 

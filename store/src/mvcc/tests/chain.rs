@@ -98,7 +98,7 @@ fn only_what_follows_each_other_is_put_together() {
     let second = taken(&mvcc, Some(3)).unwrap();
     assert!(refusal(&[], None).contains("no snapshot"));
     let increment = first;
-    assert!(refusal(std::slice::from_ref(&increment), None).contains("after revision 2"));
+    assert!(refusal(std::slice::from_ref(&increment), None).contains("incremental from revision 2"));
     let chain = [whole, second];
     assert!(refusal(&chain, None).contains("ends at revision 2, the next one begins at 3"));
     let [whole, second] = chain;
