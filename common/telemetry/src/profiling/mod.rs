@@ -2,7 +2,7 @@
 //! format and at the paths of Go's, so that `go tool pprof` reads them.
 //!
 //! A CPU profile samples the stack 100 times per second of CPU time. Only one runs at a time, for at most
-//! [`MAX_SECONDS`].
+//! `MAX_SECONDS`.
 //!
 //! With `--enable-pprof` the allocator samples the heap from startup on; without it, not at all.
 //!
