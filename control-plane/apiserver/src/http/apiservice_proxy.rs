@@ -169,7 +169,7 @@ mod tests {
             .collect();
         let mut user = User::known("jane", vec!["staff".to_owned()]);
         user.extra.insert("example.com/Teams".to_owned(), vec!["a".to_owned(), "b".to_owned()]);
-        set_identity_headers(&mut headers, &user).expect("he can be named");
+        set_identity_headers(&mut headers, &user).expect("the user fits into headers");
         let told: Vec<(&str, &str)> =
             headers.iter().map(|(name, value)| (name.as_str(), value.to_str().expect("text"))).collect();
         assert_eq!(told.len(), 6, "{told:?}");
