@@ -17,6 +17,7 @@
 //! time: whoever drives the state machine keeps the leases' clock.
 
 mod adopt;
+mod apply;
 mod audit;
 mod compaction;
 pub mod compare;
@@ -27,6 +28,7 @@ mod evaluate_auth;
 mod export;
 mod export_view;
 mod fill;
+mod format;
 mod hash;
 mod history;
 mod index_file;
@@ -50,24 +52,23 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use prost::Message;
 
-use crate::api::{EncodedRange, Read, ReadReply, SnapshotSpec, SnapshotStream, WriteReply};
-use crate::auth::{Access, Caller, Permit, TokenChange};
-use crate::engine::{Batch, Cf, Engine};
+use crate::api::{EncodedRange, Read, ReadReply, SnapshotSpec, SnapshotStream};
+use crate::auth::{Access, Caller, Permit};
+use crate::engine::Engine;
 use crate::error::{Error, Result};
 use crate::etcd_snapshot;
 use crate::failpoint::{Point, reach};
 use crate::mvcc::compaction::Compaction;
 use crate::mvcc::encoded::Encoded;
-use crate::mvcc::evaluate::Evaluator;
 use crate::mvcc::read::Chunks;
-use crate::mvcc::state::{FORMAT_ROW, STATE_ROW, State};
+use crate::mvcc::state::{FORMAT_ROW, State};
 use crate::mvcc::view::View;
 use crate::pb::etcdserverpb as pb;
-use crate::pb::skiff::v1::{Command, StoredLease, StoredState};
-use crate::watch::{Hub, PublishedEvent, WatchSpec, Watcher};
+use crate::pb::skiff::v1::{StoredLease, StoredState};
+use crate::watch::{Hub, WatchSpec, Watcher};
 
+pub use apply::{Entry, EntryOutcome, LeaseChange};
 pub use audit::{Audit, IndexFile, audit};
 pub use digest::Digest;
 pub use evaluate::MAX_LEASE_TTL;
@@ -76,17 +77,13 @@ pub use export_view::ExportView;
 #[doc(hidden)]
 pub use export_view::ExportView as Chronicle;
 pub use fill::Filler;
+use format::check_format;
+pub use format::{FORMAT, stored_format};
 pub use prepared::{Change, Prepared, SmallRow};
 pub use range::KeyRange;
 pub use rebase::{Rebase, rebase};
 pub(crate) use sorter::Sorted;
 pub use unreadable::Unreadable;
-
-/// Highest version of the stored format that is known. A store of a higher one
-/// is refused. A store is of version 2 once auth was on in it.
-pub const FORMAT: u32 = 2;
-/// Version of a new store.
-const NEW_FORMAT: u32 = 1;
 
 /// Settings of the state machine. None of them changes what a command does.
 #[derive(Debug, Clone)]
@@ -125,42 +122,6 @@ impl Default for MvccConfig {
             watch_threads: true,
         }
     }
-}
-
-/// A log entry to apply.
-#[derive(Debug, Clone)]
-pub struct Entry {
-    /// Term of the entry.
-    pub term: u64,
-    /// Index of the entry.
-    pub index: u64,
-    /// The log's own record of this position (applied id, membership), stored
-    /// in the same atomic batch; opaque here.
-    pub position: Bytes,
-    /// The commands; none for entries of the log itself.
-    pub commands: Vec<Command>,
-}
-
-/// A lease's change, for the one who keeps time.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum LeaseChange {
-    /// A lease was granted.
-    Granted(StoredLease),
-    /// A lease was revoked or has expired.
-    Revoked(i64),
-    /// The remaining time of a lease was recorded.
-    Checkpointed(StoredLease),
-}
-
-/// The outcome of applying one entry.
-#[derive(Debug, Default)]
-pub struct EntryOutcome {
-    /// One answer a command, in order.
-    pub replies: Vec<Result<WriteReply>>,
-    /// Leases that changed.
-    pub leases: Vec<LeaseChange>,
-    /// Tokens given out and dropped.
-    pub tokens: Vec<TokenChange>,
 }
 
 /// What readers, the watch hub and the applier share.
@@ -249,106 +210,6 @@ impl Mvcc {
             && let Err(error) = old_engine.flush()
         {
             tracing::debug!(%error, "failed to flush a replaced state");
-        }
-        Ok(())
-    }
-
-    /// Applies entries in order, in one atomic batch, then publishes them to
-    /// readers and watchers. One outcome an entry. Only one caller at a time.
-    ///
-    /// # Errors
-    /// Only faults of the engine: nothing was applied, and the caller must
-    /// retry the same entries or stop.
-    pub fn apply(&self, entries: &[Entry]) -> Result<Vec<EntryOutcome>> {
-        let _applier = self.applier.lock();
-        let prepared = self.evaluate(entries)?;
-        self.publish(prepared)
-    }
-
-    /// As [`Mvcc::apply`], for whoever must not wait. `None` where it would have to, where the commands may read
-    /// much, or where it fails: nothing was applied.
-    pub fn apply_at_once(&self, entries: &[Entry]) -> Option<Vec<EntryOutcome>> {
-        let _applier = self.applier.try_lock()?;
-        if !light::are_light(&self.shared.view().state, entries) {
-            return None;
-        }
-        let prepared = self.evaluate(entries).ok()?;
-        self.shared.engine().write_at_once(&prepared.batch).then(|| self.show(prepared))
-    }
-
-    /// Evaluates entries as [`Mvcc::apply`] does and changes nothing yet: for
-    /// whoever must make the outcome durable elsewhere first.
-    ///
-    /// # Errors
-    /// Only faults of the engine.
-    pub fn prepare(&self, entries: &[Entry]) -> Result<Prepared> {
-        self.evaluate(entries)
-    }
-
-    /// Applies what was prepared.
-    ///
-    /// # Errors
-    /// Faults of the engine; or that something else was applied meanwhile.
-    /// Nothing was applied then.
-    pub fn commit(&self, prepared: Prepared) -> Result<Vec<EntryOutcome>> {
-        let _applier = self.applier.lock();
-        let (base, applied) = (prepared.base.state.stored.applied_index, self.applied_index());
-        if base != applied {
-            return Err(Error::Other(format!(
-                "prepared after entry {base}, but {applied} was applied since"
-            )));
-        }
-        self.publish(prepared)
-    }
-
-    fn evaluate(&self, entries: &[Entry]) -> Result<Prepared> {
-        let base = self.shared.view();
-        self.check_order(&base, entries)?;
-        let mut evaluator = Evaluator::new((*base).clone());
-        let mut outcomes = Vec::with_capacity(entries.len());
-        for entry in entries {
-            outcomes.push(evaluator.entry(entry.term, entry.index, &entry.commands)?);
-        }
-        let Evaluator { view, mut batch, events, .. } = evaluator;
-        let mut state = view.state;
-        if let Some(last) = entries.last() {
-            state.stored.applied_index = last.index;
-            state.stored.applied_term = last.term;
-            state.stored.position = last.position.clone();
-            batch.put(Cf::Meta, STATE_ROW, state.stored.encode_to_vec());
-        }
-        Ok(Prepared { base, state, batch, events, outcomes })
-    }
-
-    /// Writes and publishes; the caller holds the applier's lock.
-    fn publish(&self, mut prepared: Prepared) -> Result<Vec<EntryOutcome>> {
-        if prepared.batch.ops.is_empty() {
-            return Ok(prepared.outcomes);
-        }
-        self.shared.engine().write(std::mem::take(&mut prepared.batch))?;
-        Ok(self.show(prepared))
-    }
-
-    /// Lets readers and watchers see what was written.
-    fn show(&self, prepared: Prepared) -> Vec<EntryOutcome> {
-        let Prepared { base, state, events, outcomes, .. } = prepared;
-        let revision = state.stored.revision;
-        let next = Arc::new(base.later(state, self.shared.engine().snapshot()));
-        self.shared.current.write().1 = next;
-        self.hub.publish(revision, events.into_iter().map(PublishedEvent::from).collect());
-        outcomes
-    }
-
-    fn check_order(&self, view: &View, entries: &[Entry]) -> Result<()> {
-        let mut applied = view.state.stored.applied_index;
-        for entry in entries {
-            if entry.index <= applied {
-                return Err(Error::Other(format!(
-                    "log entry {} cannot be applied after entry {applied}",
-                    entry.index
-                )));
-            }
-            applied = entry.index;
         }
         Ok(())
     }
@@ -670,37 +531,6 @@ fn load(engine: &dyn Engine, config: &MvccConfig) -> Result<(View, Compaction)> 
     let compaction = Compaction::load(snapshot.as_ref())?;
     let state = State::load(snapshot.as_ref(), &compaction.stored, config.index_file.as_deref())?;
     Ok((View::new(state, snapshot), compaction))
-}
-
-fn check_format(engine: &dyn Engine) -> Result<()> {
-    if stored_format(engine)?.is_none() {
-        let mut batch = Batch::default();
-        batch.put(Cf::Meta, FORMAT_ROW, NEW_FORMAT.to_be_bytes().to_vec());
-        engine.write(batch)?;
-    }
-    Ok(())
-}
-
-/// The format the store was written in; `None` in an empty one.
-///
-/// # Errors
-/// Where this version does not know it.
-pub fn stored_format(engine: &dyn Engine) -> Result<Option<u32>> {
-    match engine.snapshot().get(Cf::Meta, FORMAT_ROW)? {
-        Some(bytes) => {
-            let format = <[u8; 4]>::try_from(&bytes[..])
-                .map(u32::from_be_bytes)
-                .map_err(|_| Error::Corruption(format!("row meta/format: {bytes:02x?}")))?;
-            if format > FORMAT {
-                return Err(Error::Storage(format!(
-                    "the store was written in format {format} by a newer skiff; this binary reads up to \
-                     format {FORMAT}: start the newer binary, or restore a snapshot"
-                )));
-            }
-            Ok(Some(format))
-        }
-        None => Ok(None),
-    }
 }
 
 #[cfg(test)]

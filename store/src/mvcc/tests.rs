@@ -6,13 +6,19 @@ use std::sync::Arc;
 use bytes::Bytes;
 use proptest::prelude::*;
 
+use prost::Message;
+
+use super::state::STATE_ROW;
 use super::*;
+use crate::api::WriteReply;
 use crate::engine::mem::MemEngine;
 use crate::engine::rocks::{RocksEngine, RocksOptions};
+use crate::engine::{Batch, Cf};
 use crate::error::ApiError;
 use crate::pb::etcdserverpb::range_request::{SortOrder, SortTarget};
 use crate::pb::etcdserverpb::request_op::Request;
 use crate::pb::mvccpb::KeyValue;
+use crate::pb::skiff::v1::Command;
 use crate::pb::skiff::v1::LeaseRevoke;
 use crate::pb::skiff::v1::command::Op;
 use crate::watch::History;
