@@ -22,6 +22,8 @@ pub const FILE_VALUES: usize = 6 * VALUES;
 pub const FILE_BYTES: usize = 64 << 20;
 /// Causes, conflicts or unknown fields that one error names.
 pub const CAUSES: usize = 100;
+/// Errors that the validation of one object collects.
+pub const FIELD_ERRORS: usize = 1000;
 /// Bytes of a value, a key or a path that an error quotes.
 pub const QUOTE_BYTES: usize = 1 << 10;
 /// Bytes of the message of one cause, or of one warning.

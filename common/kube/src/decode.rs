@@ -1,11 +1,13 @@
 //! Decodes objects that the API accepts and k8s-openapi does not. Without this, one such object would stop the
 //! controller that reads it.
 
+use k8s_openapi::jiff::Timestamp;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 /// The latest time that jiff, and so `meta::Time`, can hold. The API takes all of the year 9999.
 const MAX_TIME: &str = "9999-12-30T22:00:00Z";
+const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
 /// Maps with users' keys, whose values are no times whatever they look like.
 const USER_MAPS: [&str; 7] =
     ["annotations", "data", "labels", "matchLabels", "nodeSelector", "selector", "volumeAttributes"];
@@ -17,27 +19,41 @@ pub fn decode<T: DeserializeOwned>(json: &[u8]) -> Result<T, serde_json::Error> 
 
 fn repaired(json: &[u8]) -> Option<Vec<u8>> {
     let mut object: Value = serde_json::from_slice(json).ok()?;
-    clamp_times(&mut object);
+    repair(&mut object);
+    serde_json::to_vec(&object).ok()
+}
+
+/// Makes an object fit its struct: clamps times, gives required ones that are null Go's zero time, and removes
+/// the apiVersion and kind of claim templates.
+pub fn repair(object: &mut Value) {
+    repair_times(object);
     // A StatefulSet's claim templates may have any apiVersion and kind.
     if let Some(Value::Array(templates)) = object.pointer_mut("/spec/volumeClaimTemplates") {
         for template in templates.iter_mut().filter_map(Value::as_object_mut) {
             template.retain(|field, _| field != "apiVersion" && field != "kind");
         }
     }
-    serde_json::to_vec(&object).ok()
+}
+
+/// Whether a time is Go's zero time, which stands for one that was not set.
+pub fn is_zero_time(time: Timestamp) -> bool {
+    ZERO_TIME.parse().is_ok_and(|zero: Timestamp| zero == time)
 }
 
 /// The parser has bounded the depth.
-fn clamp_times(value: &mut Value) {
+fn repair_times(value: &mut Value) {
     match value {
-        Value::Array(items) => items.iter_mut().for_each(clamp_times),
+        Value::Array(items) => items.iter_mut().for_each(repair_times),
         Value::Object(fields) => {
             for (name, value) in fields.iter_mut().filter(|(name, _)| !USER_MAPS.contains(&name.as_str())) {
                 let is_time =
                     ["Time", "Timestamp", "At", "time", "timeAdded"].iter().any(|end| name.ends_with(end));
                 match value {
                     Value::String(text) if is_time && is_too_late(text) => MAX_TIME.clone_into(text),
-                    value => clamp_times(value),
+                    Value::Null if name == "lastTransitionTime" || name == "lastObservedTime" => {
+                        *value = ZERO_TIME.into();
+                    }
+                    value => repair_times(value),
                 }
             }
         }

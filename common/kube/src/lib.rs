@@ -41,12 +41,12 @@ pub use k8s_openapi::api::core::v1 as core;
 pub use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 pub use k8s_openapi::apimachinery::pkg::apis::meta::v1 as meta;
 pub use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-pub use k8s_openapi::{ByteString, api, jiff};
+pub use k8s_openapi::{ByteString, Metadata, Resource, api, apiextensions_apiserver, jiff, kube_aggregator};
 
 pub use backoff::Backoff;
 pub use cache::{Cached, Lister, WatchEvent};
 pub use client::{ByteStream, Client, Method, Request};
-pub use decode::decode;
+pub use decode::{decode, is_zero_time, repair};
 pub use error::Error;
 pub use https::{HttpsClient, TlsSource};
 pub use loopback::{Loopback, LoopbackServer, Written};

@@ -1,6 +1,7 @@
 //! A field validation error. Upstream: `field.Error` and `metav1.StatusCause`.
 
 use serde_json::Value;
+use skiff_apimachinery::field;
 use skiff_apimachinery::limits::{self, quoted, truncated};
 
 /// One validation error of an object.
@@ -12,6 +13,12 @@ pub struct Cause {
     pub message: String,
     /// Where: `spec.containers[0].name`.
     pub field: String,
+}
+
+impl From<field::Error> for Cause {
+    fn from(error: field::Error) -> Cause {
+        Cause { reason: error.kind.reason(), message: error.body(), field: error.field }
+    }
 }
 
 impl Cause {

@@ -183,8 +183,10 @@ impl Error {
             format!("{}: {}", quoted(&cause.field), truncated(&cause.message, limits::CAUSE_BYTES))
         };
         let mut lines: Vec<String> = causes.iter().take(limits::CAUSES).map(line).collect();
-        if causes.len() > lines.len() {
-            lines.push(format!("and {} more", causes.len() - lines.len()));
+        let mut seen = std::collections::HashSet::new();
+        lines.retain(|line| seen.insert(line.clone()));
+        if causes.len() > limits::CAUSES {
+            lines.push(format!("and {} more", causes.len() - limits::CAUSES));
         }
         let listed = match lines.as_slice() {
             [one] => one.clone(),

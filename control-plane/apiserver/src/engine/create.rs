@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::{Engine, RequestContext, Target, metadata, storage_prefix, storage_version, subresource};
+use super::{
+    Engine, RequestContext, Target, metadata, storage_prefix, storage_version, subresource, validate,
+};
 use crate::admission::{Attributes, ConnectAttributes, MutableAttributes, Operation};
 use crate::error::{Error, Result};
 use crate::object;
@@ -55,13 +57,6 @@ impl Engine {
     ) -> Result<Value> {
         metadata::fill_system_fields(&mut new, resource, namespace)?;
         resource.set_defaults(&mut new);
-        if resource.has_status()
-            && !resource.strategy.keeps_status
-            && let Some(fields) = new.as_object_mut()
-        {
-            fields.shift_remove("status");
-        }
-        (resource.strategy.created)(&mut new);
         let schema = &resource.schema()?;
         let mut new = normalize(new, schema)?;
         if !applied {
@@ -69,11 +64,17 @@ impl Engine {
         }
         let name = object::text(&new, "metadata.name").to_owned();
         let target = Target { resource: resource.clone(), namespace: namespace.to_owned(), name, part: None };
+        let system_fields = metadata::system_fields(&new);
         self.admit(ctx, &target, Operation::Create, Some(&mut new), None).await?;
-        if resource.builtin() == "Pod" {
-            // Admission may have added resources that change the QoS class. Unless it is normalized again, its
-            // first update would increment the generation.
-            (resource.strategy.created)(&mut new);
+        metadata::preserve_immutable(&mut new, &system_fields)?;
+        if resource.has_status()
+            && !resource.strategy.keeps_status
+            && let Some(fields) = new.as_object_mut()
+        {
+            fields.shift_remove("status");
+            new = normalize(new, schema)?;
+        }
+        if resource.prepare_for_create(&mut new) {
             new = normalize(new, schema)?;
         }
         let allocated = self.allocate(ctx, &target, &mut new, None).await?;
@@ -91,12 +92,7 @@ impl Engine {
 
     /// Validation, and then the validating phase of admission.
     async fn validate_create(&self, ctx: &RequestContext, target: &Target, new: &Value) -> Result<()> {
-        let resource = &target.resource;
-        let mut causes = metadata::validate(new, None, resource);
-        causes.extend(resource.validate(new, None));
-        if !causes.is_empty() {
-            return Err(Error::invalid(resource, &target.name, &causes));
-        }
+        validate(ctx, target, new, None)?;
         self.admit_validating(ctx, target, Operation::Create, Some(new), None).await
     }
 

@@ -1,11 +1,11 @@
-//! The system fields of ObjectMeta, `generateName`, and the validation of metadata.
+//! The system fields of ObjectMeta, and `generateName`.
 //!
-//! Upstream: `k8s.io/apimachinery/pkg/api/validation`.
+//! Upstream: `k8s.io/apiserver/pkg/registry/rest`.
 
 use rand::RngExt;
 use serde_json::{Map, Value, json};
 
-use crate::error::{Cause, Error, Result};
+use crate::error::{Error, Result};
 use crate::object;
 use crate::resource::Resource;
 
@@ -15,8 +15,16 @@ const ALPHABET: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
 const SUFFIX: usize = 5;
 /// Maximum length of the `generateName` prefix.
 const MAX_BASE: usize = 63 - SUFFIX;
-/// Maximum total size of annotations, in bytes.
-const MAX_ANNOTATIONS: usize = 256 << 10;
+/// The fields that no update changes.
+const SYSTEM_FIELDS: [&str; 7] = [
+    "name",
+    "namespace",
+    "uid",
+    "generation",
+    "creationTimestamp",
+    "deletionTimestamp",
+    "deletionGracePeriodSeconds",
+];
 
 /// Sets the UID, creationTimestamp, namespace and generation of a new object.
 pub(super) fn fill_system_fields(object: &mut Value, resource: &Resource, namespace: &str) -> Result<()> {
@@ -55,16 +63,22 @@ pub(super) fn generate_name(object: &mut Value) -> Result<bool> {
     Ok(true)
 }
 
-/// Restores the immutable metadata from `old`, and increments the generation if the spec changed.
-pub(super) fn preserve_immutable(new: &mut Value, old: &Value, resource: &Resource) -> Result<()> {
-    let before = old["metadata"].as_object();
-    let immutable =
-        ["uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "generation"];
-    for field in immutable.into_iter().chain(["name", "namespace", "generateName"]) {
-        let value = before.and_then(|before| before.get(field)).cloned();
-        object::set(new, field, value)?;
-    }
-    if resource.strategy.counted && desired_state(new) != desired_state(old) {
+/// An object with only the system fields of another.
+pub(super) fn system_fields(object: &Value) -> Value {
+    let fields = SYSTEM_FIELDS
+        .iter()
+        .filter_map(|field| Some(((*field).to_owned(), object["metadata"].get(field)?.clone())));
+    json!({ "metadata": fields.collect::<Map<_, _>>() })
+}
+
+/// Restores the system fields from `old`.
+pub(super) fn preserve_immutable(new: &mut Value, old: &Value) -> Result<()> {
+    SYSTEM_FIELDS.iter().try_for_each(|field| object::set(new, field, old["metadata"].get(field).cloned()))
+}
+
+/// Increments the generation if the spec changed, unless the strategy already has.
+pub(super) fn update_generation(new: &mut Value, old: &Value) -> Result<()> {
+    if new["metadata"]["generation"] == old["metadata"]["generation"] && has_other_spec(new, old) {
         increment_generation(new)?;
     }
     Ok(())
@@ -76,84 +90,12 @@ pub(super) fn increment_generation(object: &mut Value) -> Result<()> {
     object::set(object, "generation", Some((generation + 1).into()))
 }
 
-/// Everything but metadata and status.
-fn desired_state(object: &Value) -> Map<String, Value> {
-    let fields = object.as_object().into_iter().flatten();
-    let ignored = ["metadata", "status", "kind", "apiVersion"];
-    fields
-        .filter(|(name, _)| !ignored.contains(&name.as_str()))
-        .map(|(k, v)| (k.clone(), v.clone()))
-        .collect()
-}
-
-/// Validates name, labels, annotations and finalizers.
-pub(super) fn validate(object: &Value, old: Option<&Value>, resource: &Resource) -> Vec<Cause> {
-    let mut causes = Vec::new();
-    let name = object::text(object, "metadata.name");
-    if old.is_none() {
-        match resource.strategy.names.problem(name) {
-            _ if name.is_empty() => {
-                causes.push(Cause::required("metadata.name", "name or generateName is required"));
-            }
-            Some(problem) => causes.push(Cause::invalid("metadata.name", &name.into(), problem)),
-            None => {}
-        }
-    }
-    let entries = |path| object::at(object, path).and_then(Value::as_object).into_iter().flatten();
-    for (key, value) in entries("metadata.labels") {
-        if !is_qualified(key) {
-            causes.push(Cause::invalid("metadata.labels", &key.as_str().into(), KEY));
-        }
-        let text = value.as_str().unwrap_or_default();
-        if !text.is_empty() && !is_name(text) {
-            causes.push(Cause::invalid("metadata.labels", &text.into(), VALUE));
-        }
-    }
-    let mut size = 0;
-    for (key, value) in entries("metadata.annotations") {
-        size += key.len() + value.as_str().map_or(0, str::len);
-        if !is_qualified(&key.to_lowercase()) {
-            causes.push(Cause::invalid("metadata.annotations", &key.as_str().into(), KEY));
-        }
-    }
-    if size > MAX_ANNOTATIONS {
-        let message = format!("Too long: may not be more than {MAX_ANNOTATIONS} bytes");
-        causes.push(Cause { reason: "FieldValueTooLong", message, field: "metadata.annotations".to_owned() });
-    }
-    if let Some(old) = old.filter(|old| object::at(old, "metadata.deletionTimestamp").is_some()) {
-        let before = object::finalizers(old);
-        let new: Vec<String> =
-            object::finalizers(object).into_iter().filter(|f| !before.contains(f)).collect();
-        if !new.is_empty() {
-            let why = format!(
-                "no new finalizers can be added if the object is being deleted, found new finalizers []string{{{}}}",
-                new.iter().map(|name| format!("{name:?}")).collect::<Vec<_>>().join(", ")
-            );
-            causes.push(Cause::forbidden("metadata.finalizers", &why));
-        }
-    }
-    causes
-}
-
-const KEY: &str = "name part must consist of alphanumeric characters, '-', '_' or '.', and must start and end with an \
-                   alphanumeric character (e.g. 'MyName',  or 'my.name',  or '123-abc', regex used for validation is \
-                   '([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]')";
-const VALUE: &str = "a valid label must be an empty string or consist of alphanumeric characters, '-', '_' or '.', \
-                     and must start and end with an alphanumeric character (e.g. 'MyValue',  or 'my_value',  or \
-                     '12345', regex used for validation is '(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?')";
-
-/// Whether a key is a qualified name, such as `example.com/name`.
-fn is_qualified(key: &str) -> bool {
-    match key.split_once('/') {
-        Some((domain, name)) => crate::resource::Names::Subdomain.problem(domain).is_none() && is_name(name),
-        None => is_name(key),
-    }
-}
-
-fn is_name(text: &str) -> bool {
-    let ends = |c: Option<char>| c.is_some_and(|c| c.is_ascii_alphanumeric());
-    let inner = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
-    text.len() <= 63 && text.chars().all(inner) && ends(text.chars().next()) && ends(text.chars().last())
+/// Whether two objects differ outside of metadata and status.
+fn has_other_spec(one: &Value, other: &Value) -> bool {
+    let names = [one, other].into_iter().filter_map(Value::as_object).flat_map(Map::keys);
+    names
+        .filter(|name| !["metadata", "status", "kind", "apiVersion"].contains(&name.as_str()))
+        .any(|name| one.get(name) != other.get(name))
 }
 
 /// Checks UID and resourceVersion preconditions; 409 if one fails.

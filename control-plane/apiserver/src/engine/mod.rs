@@ -91,6 +91,16 @@ fn storage_prefix(resource: &Resource) -> Result<&str> {
     Ok(&storage.prefix)
 }
 
+/// Validates a write and records its warnings; 422 if it is invalid.
+fn validate(ctx: &RequestContext, target: &Target, new: &Value, old: Option<&Value>) -> Result<()> {
+    let validated = target.resource.validate_write(new, old, target.part.as_ref().map(|part| part.part));
+    if !validated.causes.is_empty() {
+        return Err(Error::invalid(&target.resource, &target.name, &validated.causes));
+    }
+    validated.warnings.into_iter().for_each(|warning| ctx.warn(warning));
+    Ok(())
+}
+
 /// Whether two objects are semantically equal.
 fn is_same(one: &Value, other: &Value) -> bool {
     crate::object::essence(one) == crate::object::essence(other)

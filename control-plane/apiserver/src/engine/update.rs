@@ -2,14 +2,12 @@
 //!
 //! Upstream: `Store.Update` and `rest.BeforeUpdate`.
 
-use std::collections::HashSet;
-
 use serde_json::Value;
 use skiff_store_api::pb::mvccpb::KeyValue;
 
 use super::{
     Change, Engine, MAX_CONFLICT_RETRIES, RequestContext, Target, change, is_same, metadata, storage_prefix,
-    storage_version, subresource,
+    storage_version, subresource, validate,
 };
 use crate::admission::Operation;
 use crate::error::{Error, Result};
@@ -19,7 +17,7 @@ use crate::scheme::normalize;
 use crate::storage::Outcome;
 
 /// The kinds that an update creates if they are absent. Upstream: `AllowCreateOnUpdate`.
-const CREATED_ON_UPDATE: [&str; 9] = [
+const CREATED_ON_UPDATE: [&str; 10] = [
     "ClusterRole",
     "ClusterRoleBinding",
     "Endpoints",
@@ -28,6 +26,7 @@ const CREATED_ON_UPDATE: [&str; 9] = [
     "LimitRange",
     "Role",
     "RoleBinding",
+    "RuntimeClass",
     "Service",
 ];
 
@@ -122,24 +121,8 @@ impl Engine {
             self.admit(ctx, target, Operation::Update, Some(&mut scale), Some(&target.view(&live))).await?;
             new = target.merge_into(scale, &live);
         }
-        metadata::preserve_immutable(&mut new, &live, resource)?;
-        match subresource {
-            None => {
-                resource.set_defaults(&mut new);
-                (resource.strategy.updated)(&mut new, &live);
-            }
-            Some(SubresourceKind::EphemeralContainers | SubresourceKind::Resize) => {
-                resource.set_defaults(&mut new)
-            }
-            // Scheduling is not a change of the spec that `observedGeneration` follows.
-            Some(SubresourceKind::Binding) => {
-                object::set(&mut new, "generation", object::at(&live, "metadata.generation").cloned())?;
-            }
-            // The CRD's schema applies to the status too.
-            Some(_) if resource.custom.is_some() => resource.set_defaults(&mut new),
-            Some(SubresourceKind::Status) => (resource.strategy.reported)(&mut new, &live),
-            Some(_) => {}
-        }
+        metadata::preserve_immutable(&mut new, &live)?;
+        resource.set_defaults(&mut new);
         let whole = &resource.schema()?;
         let mut new = normalize(new, whole)?;
         if applied {
@@ -150,10 +133,18 @@ impl Engine {
         // A scale was admitted above, a binding before it came here.
         if !matches!(subresource, Some(SubresourceKind::Scale | SubresourceKind::Binding)) {
             self.admit(ctx, target, Operation::Update, Some(&mut new), Some(&live)).await?;
+            // Admission may change only what the request may.
+            let managed = new.pointer_mut("/metadata/managedFields").map(Value::take);
+            new = target.merge_into(new, &live);
+            object::set(&mut new, "managedFields", managed)?;
+            metadata::preserve_immutable(&mut new, &live)?;
         }
-        if subresource.is_none() {
-            // The generation counts what is stored: admission may have made a change, or undone one.
-            metadata::preserve_immutable(&mut new, &live, resource)?;
+        if resource.prepare_for_update(&mut new, &live, subresource) {
+            new = normalize(new, whole)?;
+        }
+        // Scheduling is not a change of the spec that `observedGeneration` follows.
+        if resource.strategy.counted && subresource != Some(SubresourceKind::Binding) {
+            metadata::update_generation(&mut new, &live)?;
         }
         let allocated = self.allocate(ctx, target, &mut new, Some(&live)).await?;
         if let Err(error) = self.validate_update(ctx, target, &new, &live).await {
@@ -184,30 +175,7 @@ impl Engine {
         new: &Value,
         live: &Value,
     ) -> Result<()> {
-        let resource = &target.resource;
-        let mut causes = metadata::validate(new, Some(live), resource);
-        // A CRD's schema covers the whole object, whichever subresource is written; and an object that cannot be
-        // converted cannot be stored.
-        if target.part.is_none() || resource.custom.is_some() || resource.strategy.conversion.is_some() {
-            let mut found = resource.validate(new, Some(live));
-            // An object that an earlier release accepted stays writable in its other fields, so its finalizers can be
-            // removed.
-            if !found.is_empty() && resource.custom.is_none() {
-                let stored: HashSet<_> = resource
-                    .validate(live, Some(live))
-                    .into_iter()
-                    .map(|old| (old.field, old.message))
-                    .collect();
-                found.retain(|cause| !stored.contains(&(cause.field.clone(), cause.message.clone())));
-            }
-            causes.extend(found);
-        }
-        if let Some(part) = &target.part {
-            causes.extend(resource.validate_subresource(part.part, new, live));
-        }
-        if !causes.is_empty() {
-            return Err(Error::invalid(resource, &target.name, &causes));
-        }
+        validate(ctx, target, new, Some(live))?;
         match target.part.as_ref().map(|part| part.part) {
             Some(SubresourceKind::Binding) => Ok(()),
             Some(SubresourceKind::Scale) => {

@@ -52,12 +52,13 @@ impl RequestContext {
         }
     }
 
-    /// Adds a warning; those beyond the first 50 are dropped.
+    /// Adds a warning; repeated ones and those beyond the first 50 are dropped.
     pub fn warn(&self, warning: impl Into<String>) {
         const MAX_WARNINGS: usize = 50;
         let mut warnings = self.warnings.lock();
-        if warnings.len() < MAX_WARNINGS {
-            warnings.push(limits::truncated(warning.into(), limits::CAUSE_BYTES));
+        let warning = limits::truncated(warning.into(), limits::CAUSE_BYTES);
+        if warnings.len() < MAX_WARNINGS && !warnings.contains(&warning) {
+            warnings.push(warning);
         }
     }
 }

@@ -12,6 +12,7 @@
 //!
 //! Upstream: `pkg/registry`.
 
+mod behavior;
 pub mod columns;
 mod connect;
 mod crd;
@@ -20,7 +21,6 @@ pub mod strategy;
 mod table;
 
 use std::borrow::Cow;
-use std::collections::HashSet;
 use std::sync::Arc;
 
 use serde_json::Value;
@@ -170,52 +170,6 @@ impl Resource {
             Some(custom) => Ok(custom.schema.clone()),
             None => crate::scheme::schema(&self.group, &self.version, &self.kind).cloned(),
         }
-    }
-
-    /// Sets the default values of omitted fields.
-    pub fn set_defaults(&self, object: &mut Value) {
-        match &self.custom {
-            Some(custom) => custom.schema.fill_defaults(object),
-            None => strategy::apply_defaults(&self.kind, object),
-        }
-    }
-
-    /// Validates an object; `old` is set for an update.
-    #[must_use]
-    pub fn validate(&self, object: &Value, old: Option<&Value>) -> Vec<Cause> {
-        let defaulted = old.filter(|_| strategy::has_pods(self.builtin())).map(|old| self.defaulted(old));
-        let old = defaulted.as_ref().or(old);
-        let mut causes = (self.strategy.validate)(object, old);
-        if let Some(old) = old.filter(|_| !causes.is_empty()) {
-            // Ratcheting: errors that the old object already had are allowed, or its finalizers could never be
-            // removed.
-            let before = (self.strategy.validate)(old, None);
-            let before: HashSet<_> = before.iter().map(|cause| (&cause.field, &cause.message)).collect();
-            causes.retain(|cause| !before.contains(&(&cause.field, &cause.message)));
-        }
-        causes.extend(self.custom.iter().flat_map(|custom| custom.validate(object, old)));
-        causes
-    }
-
-    /// Validates an update through a subresource.
-    #[must_use]
-    pub fn validate_subresource(&self, part: SubresourceKind, object: &Value, old: &Value) -> Vec<Cause> {
-        match part {
-            SubresourceKind::Scale if self.custom.is_none() => strategy::replicas(object),
-            SubresourceKind::EphemeralContainers => {
-                strategy::validate_ephemeral_containers(object, &self.defaulted(old))
-            }
-            SubresourceKind::Resize => strategy::validate_resize(object, &self.defaulted(old)),
-            _ => Vec::new(),
-        }
-    }
-
-    /// The old object with today's defaults, which may be more than when it was written.
-    fn defaulted(&self, old: &Value) -> Value {
-        let mut defaulted = old.clone();
-        self.set_defaults(&mut defaulted);
-        let normalize = self.schema().and_then(|schema| crate::scheme::normalize(defaulted.clone(), &schema));
-        normalize.unwrap_or(defaulted)
     }
 
     /// Whether stored objects can be served without conversion or defaulting.

@@ -3,6 +3,8 @@
 //!
 //! Upstream: the `strategy.go` of each resource in `pkg/registry`.
 
+#![allow(dead_code, unused_imports)] // TRANSITION
+
 mod configmap_secret;
 mod defaults;
 mod events;

@@ -1,0 +1,144 @@
+//! Calls the strategy of a resource: the typed one of a built-in kind (`skiff-strategy`), the schema of a custom
+//! resource, and the hooks of its [`Strategy`](super::Strategy).
+
+use std::collections::HashSet;
+
+use serde_json::Value;
+use skiff_apimachinery::validation;
+use skiff_strategy::{Kind, Subresource as Typed, meta};
+
+use super::{Names, Resource, SubresourceKind, strategy};
+use crate::error::Cause;
+
+/// The outcome of validation.
+#[derive(Debug, Default)]
+pub(crate) struct Validated {
+    /// Why the object is invalid.
+    pub(crate) causes: Vec<Cause>,
+    /// The warnings about a valid object.
+    pub(crate) warnings: Vec<String>,
+}
+
+impl From<skiff_strategy::Validated> for Validated {
+    fn from(validated: skiff_strategy::Validated) -> Validated {
+        Validated {
+            causes: validated.errors.into_iter().map(Cause::from).collect(),
+            warnings: validated.warnings,
+        }
+    }
+}
+
+impl SubresourceKind {
+    /// The subresource as strategies know it; `None` for those whose body is another kind.
+    fn typed(self) -> Option<Typed> {
+        match self {
+            SubresourceKind::Status => Some(Typed::Status),
+            SubresourceKind::Finalize => Some(Typed::Finalize),
+            SubresourceKind::Approval => Some(Typed::Approval),
+            SubresourceKind::EphemeralContainers => Some(Typed::EphemeralContainers),
+            SubresourceKind::Resize => Some(Typed::Resize),
+            SubresourceKind::Scale
+            | SubresourceKind::Binding
+            | SubresourceKind::Eviction
+            | SubresourceKind::Token => None,
+        }
+    }
+}
+
+impl Resource {
+    fn typed(&self) -> Option<&'static dyn Kind> {
+        self.custom.is_none().then(|| skiff_strategy::lookup(&self.group, &self.version, &self.kind))?
+    }
+
+    /// Sets the default values of omitted fields.
+    pub fn set_defaults(&self, object: &mut Value) {
+        match (&self.custom, self.typed()) {
+            (Some(custom), _) => custom.schema.fill_defaults(object),
+            (None, Some(kind)) => drop(kind.set_defaults(object)),
+            (None, None) => strategy::apply_defaults(&self.kind, object),
+        }
+    }
+
+    /// Sets the fields that the server owns in a new object; returns whether it may have changed.
+    pub(crate) fn prepare_for_create(&self, object: &mut Value) -> bool {
+        if let Some(kind) = self.typed() {
+            return kind.prepare_for_create(object);
+        }
+        (self.strategy.created)(object);
+        true
+    }
+
+    /// The same for an update.
+    pub(crate) fn prepare_for_update(
+        &self,
+        object: &mut Value,
+        old: &Value,
+        part: Option<SubresourceKind>,
+    ) -> bool {
+        match (self.typed(), part) {
+            (_, Some(part)) if part.typed().is_none() => return false,
+            (Some(kind), _) => {
+                return kind.prepare_for_update(object, old, part.and_then(SubresourceKind::typed));
+            }
+            (None, None) => (self.strategy.updated)(object, old),
+            (None, Some(SubresourceKind::Status)) => (self.strategy.reported)(object, old),
+            (None, Some(_)) => return false,
+        }
+        true
+    }
+
+    /// Validates an object; `old` is set for an update.
+    #[must_use]
+    pub fn validate(&self, object: &Value, old: Option<&Value>) -> Vec<Cause> {
+        self.validate_write(object, old, None).causes
+    }
+
+    /// Validates an update through a subresource.
+    #[must_use]
+    pub fn validate_subresource(&self, part: SubresourceKind, object: &Value, old: &Value) -> Vec<Cause> {
+        self.validate_write(object, Some(old), Some(part)).causes
+    }
+
+    /// Validates any write, metadata included.
+    pub(crate) fn validate_write(
+        &self,
+        object: &Value,
+        old: Option<&Value>,
+        part: Option<SubresourceKind>,
+    ) -> Validated {
+        match (self.typed(), old, part.map(SubresourceKind::typed)) {
+            (Some(kind), None, _) => return kind.validate(object).into(),
+            (Some(kind), Some(old), None | Some(Some(_))) => {
+                return kind.validate_update(object, old, part.and_then(SubresourceKind::typed)).into();
+            }
+            _ => {}
+        }
+        let name = match self.strategy.names {
+            Names::Label => validation::dns1123_label,
+            Names::Subdomain => validation::dns1123_subdomain,
+            Names::Path | Names::Address => validation::path_segment_name,
+        };
+        let mut causes: Vec<Cause> =
+            meta::validate_custom_metadata(object, old, name).into_iter().map(Cause::from).collect();
+        match part {
+            Some(SubresourceKind::Scale) if self.custom.is_none() => {
+                causes.extend(strategy::replicas(object))
+            }
+            Some(SubresourceKind::Binding) => {}
+            _ => causes.extend(self.validate_untyped(object, old)),
+        }
+        Validated { causes, warnings: Vec::new() }
+    }
+
+    fn validate_untyped(&self, object: &Value, old: Option<&Value>) -> Vec<Cause> {
+        let mut causes = (self.strategy.validate)(object, old);
+        if let Some(old) = old.filter(|_| !causes.is_empty()) {
+            // Ratcheting, as for typed kinds.
+            let existing = (self.strategy.validate)(old, Some(old));
+            let existing: HashSet<_> = existing.iter().map(|cause| (&cause.field, &cause.message)).collect();
+            causes.retain(|cause| !existing.contains(&(&cause.field, &cause.message)));
+        }
+        causes.extend(self.custom.iter().flat_map(|custom| custom.validate(object, old)));
+        causes
+    }
+}

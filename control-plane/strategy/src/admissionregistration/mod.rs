@@ -1,0 +1,5 @@
+//! The API group `admissionregistration`.
+
+use crate::prelude::*;
+
+pub(crate) static KINDS: Kinds = &[];

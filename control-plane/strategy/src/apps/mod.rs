@@ -1,0 +1,5 @@
+//! The API group `apps`.
+
+use crate::prelude::*;
+
+pub(crate) static KINDS: Kinds = &[];

@@ -1,0 +1,5 @@
+//! The API group `batch`.
+
+use crate::prelude::*;
+
+pub(crate) static KINDS: Kinds = &[];

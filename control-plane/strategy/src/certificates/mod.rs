@@ -1,0 +1,5 @@
+//! The API group `certificates`.
+
+use crate::prelude::*;
+
+pub(crate) static KINDS: Kinds = &[];

@@ -1,0 +1,5 @@
+//! The API group `coordination`.
+
+use crate::prelude::*;
+
+pub(crate) static KINDS: Kinds = &[];

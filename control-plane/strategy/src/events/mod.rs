@@ -1,0 +1,5 @@
+//! The API group `events`.
+
+use crate::prelude::*;
+
+pub(crate) static KINDS: Kinds = &[];

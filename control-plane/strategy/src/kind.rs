@@ -1,0 +1,212 @@
+//! Runs a typed strategy on JSON objects.
+
+use std::collections::HashSet;
+use std::marker::PhantomData;
+
+use serde_json::Value;
+use skiff_apimachinery::field::{ErrorList, ErrorType};
+
+use crate::meta;
+use crate::strategy::{Strategy, Subresource};
+
+/// The outcome of validation.
+#[derive(Debug, Default)]
+pub struct Validated {
+    /// Why the object is invalid; empty if it is valid.
+    pub errors: ErrorList,
+    /// The warnings about a valid object.
+    pub warnings: Vec<String>,
+}
+
+/// The strategy of a built-in kind, on objects that its schema has decoded.
+///
+/// A method that changes an object returns whether it did; the object must then be decoded by its schema again. It
+/// leaves alone an object that does not fit the kind's struct, which validation rejects.
+pub trait Kind: Sync {
+    /// Its group, version and kind.
+    fn gvk(&self) -> (&'static str, &'static str, &'static str);
+
+    /// Sets the defaults of omitted fields.
+    fn set_defaults(&self, object: &mut Value) -> bool;
+
+    /// Sets the fields that the server owns in a new object.
+    fn prepare_for_create(&self, object: &mut Value) -> bool;
+
+    /// Sets the fields that the server owns in an update.
+    fn prepare_for_update(&self, object: &mut Value, old: &Value, subresource: Option<Subresource>) -> bool;
+
+    /// Validates a new object.
+    fn validate(&self, object: &Value) -> Validated;
+
+    /// Validates an update. Errors that the old object has too are allowed (ratcheting), so what an earlier
+    /// release accepted can be changed in other fields, and can lose its finalizers.
+    fn validate_update(&self, object: &Value, old: &Value, subresource: Option<Subresource>) -> Validated;
+}
+
+/// The kinds of a module.
+pub(crate) type Kinds = &'static [&'static dyn Kind];
+
+struct Typed<T>(PhantomData<fn(T)>);
+
+/// The [`Kind`] of a struct.
+pub(crate) const fn kind<T: Strategy>() -> &'static dyn Kind {
+    &Typed::<T>(PhantomData)
+}
+
+impl<T: Strategy> Kind for Typed<T> {
+    fn gvk(&self) -> (&'static str, &'static str, &'static str) {
+        (T::GROUP, T::VERSION, T::KIND)
+    }
+
+    fn set_defaults(&self, object: &mut Value) -> bool {
+        edit(object, &T::set_defaults)
+    }
+
+    fn prepare_for_create(&self, object: &mut Value) -> bool {
+        edit(object, &T::prepare_for_create)
+    }
+
+    fn prepare_for_update(&self, object: &mut Value, old: &Value, subresource: Option<Subresource>) -> bool {
+        let Ok(old) = decode::<T>(old) else { return false };
+        edit(object, &|new: &mut T| match subresource {
+            None => new.prepare_for_update(&old),
+            Some(subresource) => new.prepare_for_subresource(&old, subresource),
+        })
+    }
+
+    fn validate(&self, object: &Value) -> Validated {
+        let new = match decode::<T>(object) {
+            Ok(new) => new,
+            Err(error) => return undecodable(&error),
+        };
+        let mut errors = ErrorList::default();
+        meta::validate_name(new.metadata(), T::NAME, &mut errors);
+        meta::validate_object_meta(new.metadata(), T::STANDARD_FINALIZERS, &mut errors);
+        new.validate(&mut errors);
+        let warnings = if errors.is_empty() { new.warnings(None) } else { Vec::new() };
+        Validated { errors, warnings }
+    }
+
+    fn validate_update(&self, object: &Value, old: &Value, subresource: Option<Subresource>) -> Validated {
+        let (new, old) = match (decode::<T>(object), decode::<T>(old)) {
+            (Ok(new), Ok(old)) => (new, old),
+            (Err(error), _) | (_, Err(error)) => return undecodable(&error),
+        };
+        let errors = ratcheted(&new, &old, |new, errors| {
+            meta::validate_object_meta_update(new.metadata(), old.metadata(), T::STANDARD_FINALIZERS, errors);
+            match subresource {
+                None => new.validate_update(&old, errors),
+                Some(subresource) => new.validate_subresource(&old, subresource, errors),
+            }
+        });
+        let warnings = match subresource {
+            _ if !errors.is_empty() => Vec::new(),
+            None => new.warnings(Some(&old)),
+            Some(subresource) => new.subresource_warnings(&old, subresource),
+        };
+        Validated { errors, warnings }
+    }
+}
+
+/// The errors that `validate` finds in `new` and not in `old`.
+pub(crate) fn ratcheted<T>(new: &T, old: &T, validate: impl Fn(&T, &mut ErrorList)) -> ErrorList {
+    let mut errors = ErrorList::default();
+    validate(new, &mut errors);
+    if !errors.is_empty() {
+        let mut existing = ErrorList::default();
+        validate(old, &mut existing);
+        let existing: HashSet<_> = existing.iter().collect();
+        errors.retain(|error| !existing.contains(error));
+    }
+    errors
+}
+
+fn undecodable(error: &serde_json::Error) -> Validated {
+    let mut validated = Validated::default();
+    validated.errors.add(ErrorType::Internal, "<nil>", error);
+    validated
+}
+
+fn decode<T: Strategy>(object: &Value) -> Result<T, serde_json::Error> {
+    T::deserialize(object).or_else(|_| decode_repaired(object))
+}
+
+fn decode_repaired<T: Strategy>(object: &Value) -> Result<T, serde_json::Error> {
+    let mut repaired = object.clone();
+    skiff_kube::repair(&mut repaired);
+    if let Some(fields) = repaired.as_object_mut() {
+        fields.retain(|name, _| name != "apiVersion" && name != "kind");
+    }
+    T::deserialize(&repaired)
+}
+
+/// Changes a JSON object through its struct. Only what `change` changes is written back, since the struct cannot
+/// hold every value that the API accepts.
+fn edit<T: Strategy>(object: &mut Value, change: &dyn Fn(&mut T)) -> bool {
+    // managedFields are most of an object, and no strategy reads them.
+    let managed_fields = object.pointer_mut("/metadata/managedFields").map(Value::take);
+    let encoded = decode::<T>(object).ok().and_then(|before| {
+        let mut after = before.clone();
+        change(&mut after);
+        (after != before).then(|| serde_json::to_value(before).ok().zip(serde_json::to_value(after).ok()))?
+    });
+    if let Some(managed_fields) = managed_fields {
+        object["metadata"]["managedFields"] = managed_fields;
+    }
+    encoded.map(|(before, after)| overlay(object, &before, after)).is_some()
+}
+
+/// Applies the differences between `before` and `after` to `object`.
+fn overlay(object: &mut Value, before: &Value, after: Value) {
+    match (object, before, after) {
+        (Value::Object(fields), Value::Object(before), Value::Object(after)) => {
+            fields.retain(|name, _| after.contains_key(name) || !before.contains_key(name));
+            for (name, after) in after {
+                match before.get(&name) {
+                    Some(before) if *before == after => {}
+                    before => {
+                        overlay(fields.entry(name).or_insert(Value::Null), before.unwrap_or_default(), after)
+                    }
+                }
+            }
+        }
+        (Value::Array(items), Value::Array(before), Value::Array(after))
+            if items.len() == after.len() && before.len() == after.len() =>
+        {
+            let changed =
+                items.iter_mut().zip(before).zip(after).filter(|((_, before), after)| *before != after);
+            changed.for_each(|((item, before), after)| overlay(item, before, after));
+        }
+        (object, _, after) => *object = after,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{create, update};
+
+    #[test]
+    fn what_the_struct_cannot_hold_survives_an_edit() {
+        let never = "9999-12-31T23:59:59Z";
+        let mut pod = json!({
+            "metadata": {"managedFields": [{"manager": "m"}]},
+            "spec": {"containers": [{"name": "c"}]},
+            "status": {"startTime": never},
+        });
+        assert!(crate::lookup("", "v1", "Pod").unwrap().set_defaults(&mut pod));
+        assert_eq!(pod["spec"]["restartPolicy"], "Always");
+        assert_eq!(pod["status"]["startTime"], never);
+        assert_eq!(pod["metadata"]["managedFields"], json!([{"manager": "m"}]));
+    }
+
+    #[test]
+    fn an_invalid_stored_object_can_change_but_not_get_worse() {
+        let stored = "{apiVersion: v1, kind: ConfigMap, metadata: {name: a}, data: {a/b: x}}";
+        assert_eq!(create(stored).errors, ["data[a/b]: FieldValueInvalid"]);
+        assert_eq!(update(stored, "{data: {c: x}}").errors, [""; 0]);
+        assert_eq!(update(stored, "{data: {c/d: x}}").errors, ["data[c/d]: FieldValueInvalid"]);
+    }
+}

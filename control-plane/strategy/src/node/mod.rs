@@ -1,0 +1,5 @@
+//! The API group `node`.
+
+use crate::prelude::*;
+
+pub(crate) static KINDS: Kinds = &[];

@@ -1,0 +1,5 @@
+//! The API group `resource`.
+
+use crate::prelude::*;
+
+pub(crate) static KINDS: Kinds = &[];

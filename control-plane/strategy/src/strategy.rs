@@ -1,0 +1,79 @@
+//! The behaviour of one kind.
+//!
+//! Upstream: `RESTCreateStrategy` and `RESTUpdateStrategy` in `k8s.io/apiserver/pkg/registry/rest`.
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use skiff_apimachinery::field::ErrorList;
+use skiff_apimachinery::validation;
+use skiff_kube::meta::ObjectMeta;
+use skiff_kube::{Metadata, Resource};
+
+/// Returns the problems of an object's name.
+pub(crate) type NameFormat = fn(&str) -> Vec<String>;
+
+/// A subresource that writes a part of its object and has rules of its own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Subresource {
+    /// `status`.
+    Status,
+    /// `finalize`, of a Namespace.
+    Finalize,
+    /// `approval`, of a CertificateSigningRequest.
+    Approval,
+    /// `ephemeralcontainers`, of a Pod.
+    EphemeralContainers,
+    /// `resize`, of a Pod.
+    Resize,
+}
+
+/// A write calls, in order: `set_defaults`, mutating admission, a `prepare` method, a `validate` method, and if
+/// there is no error a `warnings` method.
+///
+/// Objects are as Go would encode them: a field with `omitempty` that is no pointer is `None` if it is empty or
+/// zero, and a struct that is no pointer is always `Some`.
+///
+/// The caller validates `metadata`, resets the status on create and update, keeps what a subresource may not write,
+/// and increments the generation when the spec changes. It also ratchets: an error that validating the old object
+/// against itself gives is dropped, so no rule needs to check whether the old object broke it too.
+pub(crate) trait Strategy:
+    Resource + Metadata<Ty = ObjectMeta> + Clone + PartialEq + Serialize + DeserializeOwned + 'static
+{
+    /// The format of its names.
+    const NAME: NameFormat = validation::dns1123_subdomain;
+    /// Whether a finalizer without a domain is an error, unless Kubernetes defines it.
+    const STANDARD_FINALIZERS: bool = true;
+
+    /// Sets defaults. It runs on every write and on reads of stored objects, so it must be idempotent.
+    fn set_defaults(&mut self) {}
+
+    /// Sets the fields that the server owns, and drops those of disabled features.
+    fn prepare_for_create(&mut self) {}
+
+    /// The same for an update.
+    fn prepare_for_update(&mut self, _old: &Self) {}
+
+    /// The same for an update through a subresource.
+    fn prepare_for_subresource(&mut self, _old: &Self, _subresource: Subresource) {}
+
+    /// Validates a new object.
+    fn validate(&self, errors: &mut ErrorList);
+
+    /// Validates an update.
+    fn validate_update(&self, _old: &Self, errors: &mut ErrorList) {
+        self.validate(errors);
+    }
+
+    /// Validates an update through a subresource.
+    fn validate_subresource(&self, _old: &Self, _subresource: Subresource, _errors: &mut ErrorList) {}
+
+    /// The warnings about a valid object; `old` is set for an update.
+    fn warnings(&self, _old: Option<&Self>) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// The warnings about a valid update through a subresource.
+    fn subresource_warnings(&self, _old: &Self, _subresource: Subresource) -> Vec<String> {
+        Vec::new()
+    }
+}
