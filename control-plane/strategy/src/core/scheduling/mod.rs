@@ -1,35 +1,22 @@
 //! The fields that constrain scheduling: affinity, tolerations and topology spread.
+//!
+//! Upstream: their rules in `pkg/apis/core/validation`, and `pkg/api/node`.
 
-use skiff_kube::core::{Affinity, NodeSelector, PodSpec, Toleration, TopologySpreadConstraint};
+mod affinity;
+mod label_keys;
+mod node_selector;
+mod tolerations;
+mod topology_spread;
+mod warnings;
 
-use crate::prelude::*;
+pub(crate) use affinity::validate_affinity;
+pub(crate) use label_keys::merge_label_keys;
+pub(crate) use node_selector::validate_node_selector;
+pub(crate) use tolerations::{TAINT_EFFECTS, validate_tolerations};
+pub(crate) use topology_spread::validate_topology_spread;
+pub(crate) use warnings::{deprecated_node_label, node_selector_term_warnings, scheduling_warnings};
 
-/// Upstream: `ValidateNodeSelector`.
-pub(crate) fn validate_node_selector(_selector: &NodeSelector, _path: &Path, _errors: &mut ErrorList) {}
-
-/// Upstream: `validateAffinity`.
-pub(crate) fn validate_affinity(_affinity: &Affinity, _path: &Path, _errors: &mut ErrorList) {}
-
-/// Upstream: `ValidateTolerations`.
-pub(crate) fn validate_tolerations(_tolerations: &[Toleration], _path: &Path, _errors: &mut ErrorList) {}
-
-/// Upstream: `validateTopologySpreadConstraints`.
-pub(crate) fn validate_topology_spread(
-    _constraints: &[TopologySpreadConstraint],
-    _path: &Path,
-    _errors: &mut ErrorList,
-) {
-}
-
-/// Merges `matchLabelKeys` and `mismatchLabelKeys` of a new pod's affinity and spread constraints into their selectors.
-pub(crate) fn merge_label_keys(_pod: &mut skiff_kube::core::Pod) {}
-
-/// The warnings about nodeSelector, affinity and spread constraints of the pod spec at `path`.
-pub(crate) fn scheduling_warnings(_spec: &PodSpec, _path: &Path) -> Vec<String> {
-    Vec::new()
-}
-
-/// The message about a deprecated node label. Upstream: `GetNodeLabelDeprecatedMessage`.
-pub(crate) fn deprecated_node_label(_key: &str) -> Option<String> {
-    None
-}
+/// The field of an affinity's hard terms.
+const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
+/// The field of an affinity's weighted terms.
+const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
