@@ -24,6 +24,7 @@ mod rotation;
 mod snapshots;
 mod tools;
 mod traffic;
+mod upstream_components;
 
 use hosts::{Host, Lab, eventually};
 use rustix::process::Signal;

@@ -10,6 +10,7 @@
 #![allow(dead_code, unused_imports)] // TRANSITION
 
 pub mod admissionregistration;
+pub mod apiextensions;
 pub mod apiregistration;
 pub mod apps;
 pub mod autoscaling;
@@ -52,6 +53,7 @@ static GROUPS: &[&prelude::Kinds] = &[
     &core::pod::KINDS,
     &core::volume::KINDS,
     &admissionregistration::KINDS,
+    &apiextensions::KINDS,
     &apiregistration::KINDS,
     &apps::KINDS,
     &autoscaling::KINDS,
@@ -70,8 +72,8 @@ static GROUPS: &[&prelude::Kinds] = &[
     &storage::KINDS,
 ];
 
-/// The strategy of a built-in kind. There is none for kinds that are not stored, for CustomResourceDefinitions,
-/// and for `autoscaling/v1`, which is converted first.
+/// The strategy of a built-in kind. There is none for kinds that are not stored, and
+/// for `autoscaling/v1`, which is converted first.
 pub fn lookup(group: &str, version: &str, kind: &str) -> Option<&'static dyn Kind> {
     GROUPS.iter().flat_map(|kinds| kinds.iter().copied()).find(|known| known.gvk() == (group, version, kind))
 }

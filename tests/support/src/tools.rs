@@ -1,4 +1,4 @@
-//! The real etcd and its tools, fetched by `tests/oracle.sh`.
+//! Real programs for the tests: etcd, kubectl, Helm and upstream's control plane, fetched by the scripts in `tests`.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -57,6 +57,17 @@ pub fn kubectl() -> PathBuf {
         assert!(fetched, "{} could not get a kubectl", script.display());
     }
     kubectl
+}
+
+/// Finds `helm`, `kube-controller-manager` or `kube-scheduler`, installing them first when they are missing.
+///
+/// # Panics
+/// When they cannot be installed; the message says why.
+pub fn kubernetes(program: &str) -> PathBuf {
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join("kubernetes.sh");
+    let status = Command::new("sh").arg(&script).status();
+    assert!(status.is_ok_and(|status| status.success()), "{} could not install {program}", script.display());
+    build_dir().join("kubernetes").join("bin").join(program)
 }
 
 /// The result of a finished command.

@@ -26,3 +26,4 @@ mod services;
 mod streams;
 mod watches;
 mod webhooks;
+mod wire;

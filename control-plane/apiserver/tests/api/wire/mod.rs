@@ -1,0 +1,1 @@
+//! The wire protocol: options, encodings, headers and health checks.

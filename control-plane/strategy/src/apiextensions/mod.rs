@@ -1,0 +1,5 @@
+//! The API group `apiextensions`.
+
+use crate::prelude::*;
+
+pub(crate) static KINDS: Kinds = &[];

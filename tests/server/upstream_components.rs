@@ -1,0 +1,1 @@
+//! Upstream's kube-controller-manager and kube-scheduler in place of Skiff's.
