@@ -1,46 +1,75 @@
-//! Printer columns of the resources that are not workloads or Services.
+//! Printer columns of the resources that are not about workloads, networking, storage or admission.
+
+use std::collections::BTreeSet;
 
 use serde_json::Value;
 
 use super::text::{self, NONE};
-use super::{Cell, Column, NAME, OLD, made, number, text as path, wide};
+use super::{Cell, Column, NAME, OLD, field, made, number, text as path, wide};
 use crate::object;
 
 /// The columns of ConfigMaps.
-pub const CONFIG_MAP: &[Column] =
-    &[NAME, made("Data", |v| (text::count(v, "data") + text::count(v, "binaryData")).to_string()), OLD];
+pub const CONFIG_MAP: &[Column] = &[
+    NAME,
+    Column::new("Data", Cell::Json(|v| (text::count(v, "data") + text::count(v, "binaryData")).into())),
+    OLD,
+];
 /// The columns of Secrets.
 pub const SECRET: &[Column] =
-    &[NAME, Column::new("Type", Cell::Text("type", "")), Column::new("Data", Cell::Count("data")), OLD];
+    &[NAME, field("Type", "type"), Column::new("Data", Cell::Count("data")).declared("string"), OLD];
 /// The columns of ServiceAccounts.
-pub const SERVICE_ACCOUNT: &[Column] = &[NAME, Column::new("Secrets", Cell::Count("secrets")), OLD];
+pub const SERVICE_ACCOUNT: &[Column] = super::AGE;
+/// The columns of ComponentStatuses.
+pub const COMPONENT_STATUS: &[Column] = &[
+    NAME,
+    made("Status", |v| {
+        if v["conditions"][0]["status"] == "True" { "Healthy" } else { "Unhealthy" }.to_owned()
+    }),
+    made("Message", |v| text::each(v, "conditions", "message")),
+    made("Error", |v| text::each(v, "conditions", "error")),
+];
 /// The columns of Namespaces.
-pub const NAMESPACE: &[Column] = &[NAME, Column::new("Status", Cell::Text("status.phase", "")), OLD];
+pub const NAMESPACE: &[Column] = &[NAME, field("Status", "status.phase"), OLD];
 
 /// The columns of Events.
 pub const EVENT: &[Column] = &[
     made("Last Seen", |v| {
-        let times = ["series.lastObservedTime", "lastTimestamp", "eventTime", "firstTimestamp"];
-        let last = times.iter().find_map(|path| object::time(v, path));
-        last.map_or("<unknown>".to_owned(), |last| super::duration::human(object::now() - last))
+        since(v, &["series.lastObservedTime", "lastTimestamp", "firstTimestamp", "eventTime"])
     }),
-    Column::new("Type", Cell::Text("type", "")),
-    Column::new("Reason", Cell::Text("reason", "")),
+    field("Type", "type"),
+    field("Reason", "reason"),
     made("Object", |v| {
         let kind = object::text(v, "involvedObject.kind").to_lowercase();
-        format!("{kind}/{}", object::text(v, "involvedObject.name"))
+        match object::text(v, "involvedObject.name") {
+            "" => kind,
+            name => format!("{kind}/{name}"),
+        }
     }),
     Column::wide("Subobject", Cell::Text("involvedObject.fieldPath", "")),
-    wide("Source", |v| match (object::text(v, "source.component"), object::text(v, "source.host")) {
-        ("", _) => object::text(v, "reportingComponent").to_owned(),
-        (component, "") => component.to_owned(),
-        (component, host) => format!("{component}, {host}"),
+    wide("Source", |v| {
+        let component = text::first_of(v, &["source.component", "reportingComponent"]);
+        match text::first_of(v, &["source.host", "reportingInstance"]) {
+            "" => component.to_owned(),
+            instance => format!("{component}, {instance}"),
+        }
     }),
     made("Message", |v| object::text(v, "message").trim().to_owned()),
-    Column::wide("First Seen", Cell::Since("firstTimestamp")),
-    Column::wide("Count", Cell::Text("count", "1")),
+    wide("First Seen", |v| since(v, &["firstTimestamp", "eventTime"])),
+    Column::wide(
+        "Count",
+        Cell::Json(|v| {
+            let count = v["series"]["count"].as_i64().or(v["count"].as_i64().filter(|count| *count != 0));
+            count.unwrap_or(1).into()
+        }),
+    ),
     Column::wide("Name", Cell::Name),
 ];
+
+/// The time since the first of these timestamps that is set.
+fn since(event: &Value, paths: &[&str]) -> String {
+    let time = paths.iter().find_map(|path| object::time(event, path));
+    time.map_or("<unknown>".to_owned(), |time| super::duration::human(object::now() - time))
+}
 
 /// The columns of Nodes.
 pub const NODE: &[Column] = &[
@@ -61,16 +90,20 @@ pub const NODE: &[Column] = &[
             None if key == "kubernetes.io/role" => Some(text::plain(value)),
             None => None,
         };
-        let mut roles: Vec<String> = labels.into_iter().flatten().filter_map(role).collect();
-        roles.sort();
-        text::join(roles)
+        text::join(labels.into_iter().flatten().filter_map(role).collect::<BTreeSet<_>>())
     }),
     OLD,
-    Column::new("Version", Cell::Text("status.nodeInfo.kubeletVersion", "")),
+    field("Version", "status.nodeInfo.kubeletVersion"),
     wide("Internal-IP", |v| address(v, "InternalIP")),
     wide("External-IP", |v| address(v, "ExternalIP")),
     Column::wide("OS-Image", Cell::Text("status.nodeInfo.osImage", "<unknown>")),
-    Column::wide("Kernel-Version", Cell::Text("status.nodeInfo.kernelVersion", "<unknown>")),
+    wide("Kernel-Version", |v| {
+        let kernel = text::plain(&Cell::Text("status.nodeInfo.kernelVersion", "<unknown>").of(v, 0));
+        match object::text(v, "status.nodeInfo.architecture") {
+            "" => kernel,
+            architecture => format!("{kernel} ({architecture})"),
+        }
+    }),
     Column::wide("Container-Runtime", Cell::Text("status.nodeInfo.containerRuntimeVersion", "<unknown>")),
 ];
 
@@ -80,43 +113,6 @@ fn address(node: &Value, kind: &str) -> String {
     found.map_or(NONE, |address| object::text(address, "address")).to_owned()
 }
 
-/// The columns of PersistentVolumes.
-pub const VOLUME: &[Column] = &[
-    NAME,
-    Column::new("Capacity", Cell::Text("spec.capacity.storage", "")),
-    made("Access Modes", |v| text::access_modes(v, "spec.accessModes")),
-    Column::new("Reclaim Policy", Cell::Text("spec.persistentVolumeReclaimPolicy", "")),
-    made("Status", |v| match object::at(v, "metadata.deletionTimestamp") {
-        Some(_) => "Terminating".to_owned(),
-        None => object::text(v, "status.phase").to_owned(),
-    }),
-    made("Claim", |v| match object::text(v, "spec.claimRef.name") {
-        "" => String::new(),
-        name => format!("{}/{name}", object::text(v, "spec.claimRef.namespace")),
-    }),
-    Column::new("StorageClass", Cell::Text("spec.storageClassName", "")),
-    Column::new("VolumeAttributesClass", Cell::Text("spec.volumeAttributesClassName", "<unset>")),
-    Column::new("Reason", Cell::Text("status.reason", "")),
-    OLD,
-    Column::wide("VolumeMode", Cell::Text("spec.volumeMode", "<unset>")),
-];
-
-/// The columns of PersistentVolumeClaims.
-pub const CLAIM: &[Column] = &[
-    NAME,
-    made("Status", |v| match object::at(v, "metadata.deletionTimestamp") {
-        Some(_) => "Terminating".to_owned(),
-        None => object::text(v, "status.phase").to_owned(),
-    }),
-    Column::new("Volume", Cell::Text("spec.volumeName", "")),
-    Column::new("Capacity", Cell::Text("status.capacity.storage", "")),
-    made("Access Modes", |v| text::access_modes(v, "status.accessModes")),
-    Column::new("StorageClass", Cell::Text("spec.storageClassName", "")),
-    Column::new("VolumeAttributesClass", Cell::Text("spec.volumeAttributesClassName", "<unset>")),
-    OLD,
-    Column::wide("VolumeMode", Cell::Text("spec.volumeMode", "<unset>")),
-];
-
 /// The columns of ResourceQuotas.
 pub const QUOTA: &[Column] =
     &[NAME, made("Request", |v| quota(v, false)), made("Limit", |v| quota(v, true)), OLD];
@@ -124,17 +120,14 @@ pub const QUOTA: &[Column] =
 fn quota(value: &Value, limits: bool) -> String {
     let hard = object::at(value, "status.hard").and_then(Value::as_object);
     let used = object::at(value, "status.used");
-    let mut parts: Vec<String> = hard
-        .into_iter()
-        .flatten()
-        .filter(|(name, _)| name.starts_with("limits.") == limits)
-        .map(|(name, hard)| {
-            let used = used.and_then(|used| used.get(name)).map_or("0".to_owned(), text::plain);
-            format!("{name}: {used}/{}", text::plain(hard))
-        })
-        .collect();
-    parts.sort();
-    parts.join(", ")
+    let mut hard: Vec<_> =
+        hard.into_iter().flatten().filter(|(name, _)| name.starts_with("limits.") == limits).collect();
+    hard.sort_by_key(|(name, _)| *name);
+    let part = |(name, hard): (&String, &Value)| {
+        let used = used.and_then(|used| used.get(name)).map_or("0".to_owned(), text::plain);
+        format!("{name}: {used}/{}", text::plain(hard))
+    };
+    hard.into_iter().map(part).collect::<Vec<_>>().join(", ")
 }
 
 /// The columns of ControllerRevisions.
@@ -145,23 +138,19 @@ pub const REVISION: &[Column] = &[
         owners.find(|owner| object::flag(owner, "controller")).map_or(NONE.to_owned(), |owner| {
             let group = object::text(owner, "apiVersion").split_once('/').map_or("", |(group, _)| group);
             let kind = object::text(owner, "kind").to_lowercase();
-            let dot = if group.is_empty() { "" } else { "." };
-            format!("{kind}{dot}{group}/{}", object::text(owner, "name"))
+            format!("{}/{}", text::qualified(&kind, group), object::text(owner, "name"))
         })
     }),
-    number("Revision", "revision"),
+    number("Revision", "revision").declared("string"),
     OLD,
 ];
-
-/// The columns of webhook configurations.
-pub const WEBHOOKS: &[Column] = &[NAME, Column::new("Webhooks", Cell::Count("webhooks")), OLD];
 
 /// The columns of CertificateSigningRequests.
 pub const SIGNING_REQUEST: &[Column] = &[
     NAME,
     OLD,
     Column::new("SignerName", Cell::Text("spec.signerName", NONE)),
-    Column::new("Requestor", Cell::Text("spec.username", "")),
+    field("Requestor", "spec.username"),
     made("RequestedDuration", |v| {
         let seconds = object::at(v, "spec.expirationSeconds").and_then(Value::as_i64);
         seconds.map_or(NONE.to_owned(), super::duration::human)
@@ -178,36 +167,6 @@ pub const SIGNING_REQUEST: &[Column] = &[
         format!("{decided}{failed}{issued}")
     }),
 ];
-
-/// The columns of IngressClasses.
-pub const INGRESS_CLASS: &[Column] = &[
-    NAME,
-    Column::new("Controller", Cell::Text("spec.controller", "")),
-    made("Parameters", |v| match object::at(v, "spec.parameters") {
-        None => NONE.to_owned(),
-        Some(to) => {
-            let group = object::text(to, "apiGroup");
-            let dot = if group.is_empty() { "" } else { "." };
-            format!("{}{dot}{group}/{}", object::text(to, "kind"), object::text(to, "name"))
-        }
-    }),
-    OLD,
-];
-/// The columns of IPAddresses.
-pub const IP_ADDRESS: &[Column] = &[
-    NAME,
-    made("ParentRef", |v| {
-        let part = |field| object::at(v, "spec.parentRef").map_or("", |parent| object::text(parent, field));
-        let texts = ["resource", "namespace", "name"].map(part);
-        texts.into_iter().filter(|text| !text.is_empty()).collect::<Vec<_>>().join("/")
-    }),
-];
-/// The columns of NetworkPolicies.
-pub const NETWORK_POLICY: &[Column] =
-    &[NAME, made("Pod-Selector", |v| text::selector(v, "spec.podSelector")), OLD];
-/// The columns of ServiceCIDRs.
-pub const SERVICE_CIDR: &[Column] =
-    &[NAME, made("CIDRs", |v| text::join(text::items(v, "spec.cidrs").iter().map(text::plain))), OLD];
 
 /// The columns of RoleBindings and ClusterRoleBindings.
 pub const BINDING: &[Column] = &[
@@ -236,68 +195,25 @@ pub const DEVICE_CLAIM: &[Column] = &[
     made("State", |v| {
         let allocated = object::at(v, "status.allocation").is_some();
         let reserved = text::count(v, "status.reservedFor") > 0;
-        let state = match (allocated, reserved) {
-            (true, true) => "allocated,reserved",
-            (true, false) => "allocated",
-            _ => "pending",
-        };
-        let deleted = object::at(v, "metadata.deletionTimestamp").is_some();
-        if deleted { format!("deleted,{state}") } else { state.to_owned() }
+        let deleted = text::is_deleting(v);
+        let states = [
+            ("deleted", deleted),
+            ("pending", !allocated && !deleted),
+            ("allocated", allocated),
+            ("reserved", allocated && reserved),
+        ];
+        text::join(states.iter().filter(|(_, holds)| *holds).map(|(state, _)| (*state).to_owned()))
     }),
     OLD,
 ];
 /// The columns of ResourceSlices.
 pub const DEVICE_SLICE: &[Column] = &[
     NAME,
-    Column::new("Node", Cell::Text("spec.nodeName", "")),
-    Column::new("Driver", Cell::Text("spec.driver", "")),
-    Column::new("Pool", Cell::Text("spec.pool.name", "")),
+    field("Node", "spec.nodeName"),
+    field("Driver", "spec.driver"),
+    field("Pool", "spec.pool.name"),
     OLD,
 ];
-/// The columns of CSIDrivers.
-pub const CSI_DRIVER: &[Column] = &[
-    NAME,
-    Column::new("AttachRequired", Cell::Text("spec.attachRequired", "true")),
-    Column::new("PodInfoOnMount", Cell::Text("spec.podInfoOnMount", "false")),
-    Column::new("StorageCapacity", Cell::Text("spec.storageCapacity", "false")),
-    made("TokenRequests", |v| match text::each(v, "spec.tokenRequests", "audience") {
-        none if none == NONE => "<unset>".to_owned(),
-        audiences => audiences,
-    }),
-    Column::new("RequiresRepublish", Cell::Text("spec.requiresRepublish", "false")),
-    made("Modes", |v| text::join(text::items(v, "spec.volumeLifecycleModes").iter().map(text::plain))),
-    OLD,
-];
-/// The columns of CSINodes.
-pub const CSI_NODE: &[Column] = &[NAME, Column::new("Drivers", Cell::Count("spec.drivers")), OLD];
-/// The columns of CSIStorageCapacities.
-pub const CSI_CAPACITY: &[Column] = super::CREATED;
-/// The columns of StorageClasses.
-pub const STORAGE_CLASS: &[Column] = &[
-    made("Name", |v| {
-        let is_default = object::at(v, "metadata.annotations")
-            .and_then(|notes| notes.get("storageclass.kubernetes.io/is-default-class"))
-            .is_some_and(|value| value == "true");
-        let name = object::text(v, "metadata.name");
-        if is_default { format!("{name} (default)") } else { name.to_owned() }
-    }),
-    Column::new("Provisioner", Cell::Text("provisioner", "")),
-    Column::new("ReclaimPolicy", Cell::Text("reclaimPolicy", "Delete")),
-    Column::new("VolumeBindingMode", Cell::Text("volumeBindingMode", "Immediate")),
-    Column::new("AllowVolumeExpansion", Cell::Text("allowVolumeExpansion", "false")),
-    OLD,
-];
-/// The columns of VolumeAttachments.
-pub const ATTACHMENT: &[Column] = &[
-    NAME,
-    Column::new("Attacher", Cell::Text("spec.attacher", "")),
-    Column::new("PV", Cell::Text("spec.source.persistentVolumeName", "")),
-    Column::new("Node", Cell::Text("spec.nodeName", "")),
-    Column::new("Attached", Cell::Text("status.attached", "false")),
-    OLD,
-];
-/// The columns of VolumeAttributesClasses.
-pub const VOLUME_CLASS: &[Column] = &[NAME, Column::new("DriverName", Cell::Text("driverName", "")), OLD];
 /// The columns of APIServices.
 pub const API_SERVICE: &[Column] = &[
     NAME,
@@ -305,9 +221,12 @@ pub const API_SERVICE: &[Column] = &[
         "" => "Local".to_owned(),
         name => format!("{}/{name}", object::text(v, "spec.service.namespace")),
     }),
-    made("Available", |v| match text::condition(v, "Available") {
-        "True" | "" => text::condition(v, "Available").to_owned(),
-        state => format!("{state} ({})", text::of_condition(v, "Available", "reason")),
+    made("Available", |v| {
+        match (text::condition(v, "Available"), text::of_condition(v, "Available", "reason")) {
+            ("", _) => "Unknown".to_owned(),
+            (status @ "True", _) | (status, "") => status.to_owned(),
+            (status, reason) => format!("{status} ({reason})"),
+        }
     }),
     OLD,
 ];
@@ -323,19 +242,19 @@ pub const BUDGET: &[Column] = &[
 pub const PRIORITY: &[Column] = &[
     NAME,
     number("Value", "value"),
-    Column::new("Global-Default", Cell::Text("globalDefault", "false")),
+    Column::new("Global-Default", Cell::Flag("globalDefault", false)),
     OLD,
     Column::new("PreemptionPolicy", Cell::Text("preemptionPolicy", "PreemptLowerPriority")),
 ];
 /// The columns of Leases.
-pub const LEASE: &[Column] = &[NAME, Column::new("Holder", Cell::Text("spec.holderIdentity", "")), OLD];
+pub const LEASE: &[Column] = &[NAME, field("Holder", "spec.holderIdentity"), OLD];
 /// The columns of RuntimeClasses.
 pub const RUNTIME: &[Column] = &[NAME, path("Handler", "handler"), OLD];
 /// The columns of FlowSchemas.
 pub const FLOW: &[Column] = &[
     NAME,
     path("PriorityLevel", "spec.priorityLevelConfiguration.name"),
-    number("MatchingPrecedence", "spec.matchingPrecedence"),
+    number("MatchingPrecedence", "spec.matchingPrecedence").declared("string"),
     path("DistinguisherMethod", "spec.distinguisherMethod.type"),
     OLD,
     made("MissingPL", |v| match text::condition(v, "Dangling") {
@@ -347,9 +266,13 @@ pub const FLOW: &[Column] = &[
 pub const LEVEL: &[Column] = &[
     NAME,
     path("Type", "spec.type"),
-    path("NominalConcurrencyShares", "spec.limited.nominalConcurrencyShares"),
-    path("Queues", "spec.limited.limitResponse.queuing.queues"),
-    path("HandSize", "spec.limited.limitResponse.queuing.handSize"),
-    path("QueueLengthLimit", "spec.limited.limitResponse.queuing.queueLengthLimit"),
+    Column::new("NominalConcurrencyShares", Cell::Json(|v| limited(v, "nominalConcurrencyShares"))),
+    Column::new("Queues", Cell::Json(|v| limited(v, "limitResponse.queuing.queues"))),
+    Column::new("HandSize", Cell::Json(|v| limited(v, "limitResponse.queuing.handSize"))),
+    Column::new("QueueLengthLimit", Cell::Json(|v| limited(v, "limitResponse.queuing.queueLengthLimit"))),
     OLD,
 ];
+
+fn limited(level: &Value, path: &str) -> Value {
+    object::at(&level["spec"]["limited"], path).cloned().unwrap_or_else(|| NONE.into())
+}

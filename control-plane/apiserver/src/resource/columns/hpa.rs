@@ -18,8 +18,8 @@ pub const SCALER: &[Column] = &[
     }),
     made("Targets", targets),
     Column::new("MinPods", Cell::Text("spec.minReplicas", "<unset>")),
-    number("MaxPods", "spec.maxReplicas"),
-    number("Replicas", "status.currentReplicas"),
+    number("MaxPods", "spec.maxReplicas").declared("string"),
+    number("Replicas", "status.currentReplicas").declared("string"),
     OLD,
 ];
 

@@ -2,21 +2,30 @@
 //!
 //! Upstream: `pkg/printers/internalversion`.
 
+mod admission;
 mod cluster;
+mod custom;
 mod duration;
 mod hpa;
+mod network;
 mod path;
 mod pod;
+mod storage;
 mod text;
 mod workloads;
 
 use serde_json::{Value, json};
 
+pub use self::admission::*;
 pub use self::cluster::*;
+pub use self::custom::PrinterColumn;
 pub(super) use self::duration::human;
 pub use self::hpa::*;
+pub use self::network::*;
 pub use self::path::Path;
 pub(super) use self::path::shown;
+pub(crate) use self::pod::row_condition as pod_row_condition;
+pub use self::storage::*;
 pub use self::workloads::*;
 use crate::object;
 
@@ -29,6 +38,10 @@ pub struct Column {
     pub cell: Cell,
     /// Shown only with `-o wide`.
     pub wide: bool,
+    /// Its declared type, where that is not the type of its cells.
+    declared: Option<&'static str>,
+    /// It has the format `name`: kubectl prefixes its cells with the kind where it prints several.
+    is_name: bool,
 }
 
 /// How a cell is computed from an object.
@@ -50,15 +63,27 @@ pub enum Cell {
     Since(&'static str),
     /// Computed by a function.
     Made(fn(&Value) -> String),
+    /// The boolean at a path, or the fallback.
+    Flag(&'static str, bool),
+    /// Computed by a function that may return a number.
+    Json(fn(&Value) -> Value),
 }
 
 impl Column {
     const fn new(name: &'static str, cell: Cell) -> Column {
-        Column { name, cell, wide: false }
+        Column { name, cell, wide: false, declared: None, is_name: matches!(cell, Cell::Name) }
     }
 
     const fn wide(name: &'static str, cell: Cell) -> Column {
-        Column { name, cell, wide: true }
+        Column { wide: true, ..Column::new(name, cell) }
+    }
+
+    const fn declared(self, declared: &'static str) -> Column {
+        Column { declared: Some(declared), ..self }
+    }
+
+    const fn name_format(self) -> Column {
+        Column { is_name: true, ..self }
     }
 
     /// Its `TableColumnDefinition`.
@@ -67,12 +92,13 @@ impl Column {
         let kind = match self.cell {
             Cell::Number(_) | Cell::Count(_) => "integer",
             Cell::Created => "date",
+            Cell::Flag(..) => "boolean",
             _ => "string",
         };
-        let format = if matches!(self.cell, Cell::Name) { "name" } else { "" };
+        let format = if self.is_name { "name" } else { "" };
         json!({
             "name": self.name,
-            "type": kind,
+            "type": self.declared.unwrap_or(kind),
             "format": format,
             "description": "",
             "priority": i32::from(self.wide),
@@ -85,7 +111,7 @@ impl Cell {
     #[must_use]
     pub fn of(&self, value: &Value, now: i64) -> Value {
         let since = |path| match object::time(value, path) {
-            Some(then) => duration::human(now - then).into(),
+            Some(then) => duration::human(now.saturating_sub(then)).into(),
             None => "<unknown>".into(),
         };
         match *self {
@@ -100,9 +126,13 @@ impl Cell {
             },
             Cell::Number(path) => object::at(value, path).cloned().unwrap_or_else(|| 0.into()),
             Cell::Count(path) => text::count(value, path).into(),
-            Cell::Since(path) if object::at(value, path).is_none() => "<none>".into(),
+            Cell::Since(path) if object::text(value, path).is_empty() => "<none>".into(),
             Cell::Since(path) => since(path),
             Cell::Made(make) => make(value).into(),
+            Cell::Flag(path, other) => {
+                object::at(value, path).and_then(Value::as_bool).unwrap_or(other).into()
+            }
+            Cell::Json(make) => make(value),
         }
     }
 }
@@ -112,6 +142,11 @@ const OLD: Column = Column::new("Age", Cell::Age);
 
 const fn text(name: &'static str, path: &'static str) -> Column {
     Column::new(name, Cell::Text(path, "<none>"))
+}
+
+/// A column that is empty where its field is.
+const fn field(name: &'static str, path: &'static str) -> Column {
+    Column::new(name, Cell::Text(path, ""))
 }
 
 const fn made(name: &'static str, make: fn(&Value) -> String) -> Column {

@@ -1,8 +1,10 @@
 //! The JSONPath subset of a CRD's printer columns: `.status.conditions[?(@.type=="Ready")].status`.
 //!
-//! Ranges, unions and formats, which kubectl's `-o jsonpath` also has, are not needed for columns.
+//! Unions, recursive descent and formats, which kubectl's `-o jsonpath` also has, are not supported.
 //!
 //! Upstream: `k8s.io/client-go/util/jsonpath`.
+
+use std::cmp::Ordering;
 
 use serde_json::Value;
 
@@ -19,9 +21,23 @@ enum Step {
     /// A negative index counts from the end.
     Index(i64),
     All,
-    /// A filter: the items whose field equals this string.
-    Where(Path, String),
+    /// `[start:end]`.
+    Slice(Option<i64>, Option<i64>),
+    /// A filter: the items whose field compares to this literal in one of these ways.
+    Where(Path, &'static [Ordering], String),
+    /// A filter: the items that have this field.
+    Having(Path),
 }
+
+/// The operators of filters; one that is a prefix of another comes after it.
+const OPERATORS: [(&str, &[Ordering]); 6] = [
+    ("==", &[Ordering::Equal]),
+    ("!=", &[Ordering::Less, Ordering::Greater]),
+    ("<=", &[Ordering::Less, Ordering::Equal]),
+    (">=", &[Ordering::Greater, Ordering::Equal]),
+    ("<", &[Ordering::Less]),
+    (">", &[Ordering::Greater]),
+];
 
 impl Path {
     /// Parses a path; `None` if it is invalid.
@@ -69,16 +85,36 @@ impl Step {
             (Step::All, Value::Object(fields)) => fields.values().collect(),
             (Step::All, Value::Array(items)) => items.iter().collect(),
             (Step::Index(index), Value::Array(items)) => {
-                let length = i64::try_from(items.len()).unwrap_or(i64::MAX);
-                let index = if *index < 0 { length + index } else { *index };
-                usize::try_from(index).ok().and_then(|index| items.get(index)).into_iter().collect()
+                position(*index, items).and_then(|index| items.get(index)).into_iter().collect()
             }
-            (Step::Where(path, text), Value::Array(items)) => {
-                let is = |item: &&Value| path.find(item).first().is_some_and(|value| shown(value) == *text);
-                items.iter().filter(is).collect()
+            (Step::Slice(start, end), Value::Array(items)) => {
+                let bound =
+                    |bound: Option<i64>, default| bound.map_or(Some(default), |at| position(at, items));
+                let range = bound(*start, 0).zip(bound(*end, items.len()));
+                range.and_then(|(start, end)| items.get(start..end)).into_iter().flatten().collect()
+            }
+            (Step::Where(path, orderings, literal), Value::Array(items)) => {
+                let holds = |value: &&Value| orderings.contains(&compare(value, literal));
+                items.iter().filter(|item| path.find(item).first().is_some_and(holds)).collect()
+            }
+            (Step::Having(path), Value::Array(items)) => {
+                items.iter().filter(|item| !path.find(item).is_empty()).collect()
             }
             _ => Vec::new(),
         }
+    }
+}
+
+/// An index as counted from the start.
+fn position(index: i64, items: &[Value]) -> Option<usize> {
+    let distance = usize::try_from(index.unsigned_abs()).ok()?;
+    if index < 0 { items.len().checked_sub(distance) } else { Some(distance) }
+}
+
+fn compare(value: &Value, literal: &str) -> Ordering {
+    match value.as_f64().zip(literal.parse::<f64>().ok()) {
+        Some((value, literal)) => value.total_cmp(&literal),
+        None => shown(value).as_str().cmp(literal),
     }
 }
 
@@ -114,9 +150,23 @@ fn step(inner: &str) -> Option<Step> {
         return Some(Step::All);
     }
     if let Some(condition) = inner.strip_prefix("?(").and_then(|text| text.strip_suffix(')')) {
-        let (path, text) = condition.split_once("==")?;
+        let (path, rest) =
+            condition.split_at(condition.find(['=', '!', '<', '>']).unwrap_or(condition.len()));
         let path = Path::parse(path.trim().strip_prefix('@')?)?;
-        return Some(Step::Where(path, unquoted(text).unwrap_or_else(|| text.trim().to_owned())));
+        if rest.is_empty() {
+            return Some(Step::Having(path));
+        }
+        let (orderings, literal) =
+            OPERATORS.iter().find_map(|(sign, orderings)| Some((orderings, rest.strip_prefix(sign)?)))?;
+        return Some(Step::Where(
+            path,
+            orderings,
+            unquoted(literal).unwrap_or_else(|| literal.trim().to_owned()),
+        ));
+    }
+    if let Some((start, end)) = inner.split_once(':').filter(|_| unquoted(inner).is_none()) {
+        let bound = |text: &str| (!text.is_empty()).then(|| text.parse()).transpose().ok();
+        return Some(Step::Slice(bound(start)?, bound(end)?));
     }
     unquoted(inner).map(Step::Field).or_else(|| inner.trim().parse().ok().map(Step::Index))
 }
@@ -160,6 +210,10 @@ mod tests {
         assert_eq!(found(".status.conditions[*].type"), "Ready,Late");
         assert_eq!(found(r".metadata.annotations.a\.b/c"), "note");
         assert_eq!(found(".metadata.annotations['a.b/c']"), "note");
+        assert_eq!(found(".status.conditions[-1:].type"), "Late");
+        assert_eq!(found(".status.conditions[:1].type"), "Ready");
+        assert_eq!(found(".status.conditions[?(@.status != 'True')].type"), "Late");
+        assert_eq!(found(".status.conditions[?(@.status)].type"), "Ready,Late");
         assert_eq!(found(".spec.nothing"), "");
         assert_eq!(Path::parse(&format!(".a{}", "[?(@.a".repeat(100_000))), None);
         for wrong in ["spec", ".a[", ".a[?(b)]", ".a[x]", ".."] {

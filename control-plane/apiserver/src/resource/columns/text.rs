@@ -36,9 +36,40 @@ pub(super) fn join(texts: impl IntoIterator<Item = String>) -> String {
     if texts.is_empty() { NONE.to_owned() } else { texts.join(",") }
 }
 
-/// A field of all items at a path.
+/// A field of all items at a path, joined with commas.
 pub(super) fn each(value: &Value, path: &str, field: &str) -> String {
-    join(items(value, path).iter().map(|item| object::text(item, field).to_owned()))
+    items(value, path).iter().map(|item| object::text(item, field)).collect::<Vec<_>>().join(",")
+}
+
+/// The first three texts and the number of the others; `empty` if there are none.
+pub(super) fn first_three(texts: impl Iterator<Item = String>, count: usize, empty: &str) -> String {
+    let first = texts.take(3).collect::<Vec<_>>().join(",");
+    match count {
+        4.. => format!("{first} + {} more...", count - 3),
+        _ if first.is_empty() => empty.to_owned(),
+        _ => first,
+    }
+}
+
+/// The first non-empty string of these paths.
+pub(super) fn first_of<'a>(value: &'a Value, paths: &[&str]) -> &'a str {
+    paths.iter().map(|path| object::text(value, path)).find(|text| !text.is_empty()).unwrap_or_default()
+}
+
+/// `name.group`, or the name alone in the core group.
+pub(super) fn qualified(name: &str, group: &str) -> String {
+    if group.is_empty() { name.to_owned() } else { format!("{name}.{group}") }
+}
+
+/// The name, marked if one of these annotations makes it the default class.
+pub(super) fn class_name(class: &Value, annotations: &[&str]) -> String {
+    let is_default = annotations.iter().any(|key| class["metadata"]["annotations"][key] == "true");
+    format!("{}{}", object::text(class, "metadata.name"), if is_default { " (default)" } else { "" })
+}
+
+/// Whether the object has a deletionTimestamp.
+pub(super) fn is_deleting(value: &Value) -> bool {
+    !object::text(value, "metadata.deletionTimestamp").is_empty()
 }
 
 /// Labels: `a=b,c=d`, sorted.
@@ -54,32 +85,24 @@ pub(super) fn labels(value: &Value, path: &str) -> String {
 /// Formats a LabelSelector in its string form.
 pub(super) fn selector(value: &Value, path: &str) -> String {
     let Some(selector) = object::at(value, path) else { return NONE.to_owned() };
-    let labels = labels(selector, "matchLabels");
+    let labels = selector["matchLabels"].as_object().into_iter().flatten();
+    let labels = labels.map(|(key, value)| (key.as_str(), format!("{key}={}", plain(value))));
     let expressions = items(selector, "matchExpressions").iter().map(|expression| {
         let key = object::text(expression, "key");
-        let values: Vec<String> = items(expression, "values").iter().map(plain).collect();
+        let mut values: Vec<String> = items(expression, "values").iter().map(plain).collect();
+        values.sort();
         let values = values.join(",");
-        match object::text(expression, "operator") {
+        let text = match object::text(expression, "operator") {
             "In" => format!("{key} in ({values})"),
             "NotIn" => format!("{key} notin ({values})"),
             "Exists" => key.to_owned(),
             _ => format!("!{key}"),
-        }
+        };
+        (key, text)
     });
-    join(std::iter::once(labels).filter(|labels| labels != NONE).chain(expressions))
-}
-
-/// Access modes, abbreviated.
-pub(super) fn access_modes(value: &Value, path: &str) -> String {
-    let short = |mode: &Value| match mode.as_str().unwrap_or_default() {
-        "ReadWriteOnce" => "RWO".to_owned(),
-        "ReadOnlyMany" => "ROX".to_owned(),
-        "ReadWriteMany" => "RWX".to_owned(),
-        "ReadWriteOncePod" => "RWOP".to_owned(),
-        other => other.to_owned(),
-    };
-    let modes: Vec<String> = items(value, path).iter().map(short).collect();
-    modes.join(",")
+    let mut requirements: Vec<_> = labels.chain(expressions).collect();
+    requirements.sort_by_key(|(key, _)| *key);
+    join(requirements.into_iter().map(|(_, text)| text))
 }
 
 /// The status of a condition; empty if it is absent.
