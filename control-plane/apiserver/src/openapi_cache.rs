@@ -1,11 +1,15 @@
-//! Caches the OpenAPI documents, each built on first use, until the served resources change.
+//! Caches the OpenAPI documents, each built on first use, until the served resources change. They are kept
+//! compressed: with their descriptions they have megabytes, and clients accept gzip.
 //!
 //! Upstream: `k8s.io/kube-openapi/pkg/cached`.
 
 use std::collections::BTreeMap;
+use std::io::{self, Read};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use flate2::Compression;
+use flate2::bufread::{GzDecoder, GzEncoder};
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 
@@ -21,8 +25,22 @@ struct State {
 }
 
 pub(crate) struct Document {
-    pub(crate) text: Bytes,
+    pub(crate) gzip: Bytes,
+    /// Of the uncompressed text.
     pub(crate) hash: String,
+}
+
+impl Document {
+    pub(crate) fn text(&self) -> io::Result<Vec<u8>> {
+        read_all(GzDecoder::new(&*self.gzip))
+    }
+}
+
+fn read_all(mut reader: impl Read) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    reader.read_to_end(&mut bytes)?;
+    bytes.shrink_to_fit();
+    Ok(bytes)
 }
 
 impl OpenApiCache {
@@ -33,23 +51,24 @@ impl OpenApiCache {
         state.cleared += 1;
     }
 
-    pub(crate) fn get(&self, path: &str, make: impl FnOnce() -> Vec<u8>) -> Arc<Document> {
+    pub(crate) fn get(&self, path: &str, make: impl FnOnce() -> Vec<u8>) -> io::Result<Arc<Document>> {
         let cleared = {
             let state = self.0.lock();
             if let Some(document) = state.documents.get(path) {
-                return document.clone();
+                return Ok(document.clone());
             }
             state.cleared
         };
         let text = make();
         let hash = Sha256::digest(&text).iter().map(|byte| format!("{byte:02X}")).collect();
-        let document = Arc::new(Document { text: text.into(), hash });
+        let gzip = read_all(GzEncoder::new(&*text, Compression::new(2)))?.into();
+        let document = Arc::new(Document { gzip, hash });
         let mut state = self.0.lock();
         // The cache may have been invalidated while the document was built.
         if state.cleared == cleared {
             state.documents.insert(path.to_owned(), document.clone());
         }
-        document
+        Ok(document)
     }
 }
 
@@ -64,8 +83,8 @@ mod tests {
             documents.clear();
             b"old".to_vec()
         };
-        assert_eq!(documents.get("a", making).text, "old");
-        assert_eq!(documents.get("a", || b"new".to_vec()).text, "new");
-        assert_eq!(documents.get("a", || b"newer".to_vec()).text, "new");
+        assert_eq!(documents.get("a", making).unwrap().text().unwrap(), b"old");
+        assert_eq!(documents.get("a", || b"new".to_vec()).unwrap().text().unwrap(), b"new");
+        assert_eq!(documents.get("a", || b"newer".to_vec()).unwrap().text().unwrap(), b"new");
     }
 }

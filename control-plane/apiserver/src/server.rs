@@ -5,6 +5,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use skiff_store_api::Store;
@@ -27,6 +28,10 @@ use crate::webhook::{FrontProxy, WebhookClient};
 /// The Kubernetes version that is served.
 const MAJOR: &str = "1";
 const MINOR: &str = "36";
+/// Upstream's default of `--request-timeout`.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// Longer timeouts are as good as none, and could overflow a deadline.
+const MAX_REQUEST_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// The options of an API server.
 pub struct Options {
@@ -68,6 +73,8 @@ pub struct Config {
     pub authentication: AuthenticationConfig,
     /// Encryption at rest, beside [`Options::encryption`].
     pub encryption: EncryptionConfig,
+    /// The longest time that a request may take, unless it is long-running; `None` for a minute.
+    pub request_timeout: Option<Duration>,
 }
 
 /// Serves the Kubernetes API.
@@ -88,6 +95,7 @@ pub struct ApiServer {
     pub(crate) audit: Option<Arc<Audit>>,
     pub(crate) documents: OpenApiCache,
     pub(crate) flow_control: FlowControl,
+    pub(crate) request_timeout: Duration,
     pub(crate) version: Value,
     pub(crate) address: String,
     pub(crate) reached: Option<SocketAddr>,
@@ -144,6 +152,7 @@ impl ApiServer {
             audit: options.audit.map(Arc::new),
             documents: OpenApiCache::default(),
             flow_control: FlowControl::new(options.seats),
+            request_timeout: config.request_timeout.unwrap_or(REQUEST_TIMEOUT).min(MAX_REQUEST_TIMEOUT),
             version: version(&options.version),
             address: options.address,
             reached: options.reached,

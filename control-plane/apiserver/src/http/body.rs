@@ -136,6 +136,17 @@ pub(super) fn binary(body: &[u8], default: &Gvk) -> Result<Value> {
     protobuf::decode(body, Schemas::builtin(), Some(default)).map_err(|e| Error::bad_request(e.to_string()))
 }
 
+/// Decodes options, such as DeleteOptions, ignoring their apiVersion and unknown fields. Any media type but YAML is
+/// taken for JSON.
+///
+/// # Errors
+/// 400 if they are malformed.
+pub(super) fn options(content: &str, body: &[u8], schema: &Schema) -> Result<Value> {
+    let document = Document::parse(body, if content == YAML { Syntax::Yaml } else { Syntax::Json });
+    let decoded = document.and_then(|document| document.decode(schema, FieldValidation::Ignore));
+    decoded.map(|(options, _)| options).map_err(|error| Error::bad_request(error.to_string()))
+}
+
 /// Parses JSON or YAML without a schema, for patches and apply configurations.
 ///
 /// # Errors

@@ -193,8 +193,8 @@ pub(super) fn aggregated(served: Served<'_>, version: &str, core: bool) -> Value
                 })
                 .collect();
             let metadata = match *group {
-                "" => json!({ "creationTimestamp": null }),
-                name => json!({ "name": name, "creationTimestamp": null }),
+                "" => json!({}),
+                name => json!({ "name": name }),
             };
             json!({ "metadata": metadata, "versions": versions })
         })

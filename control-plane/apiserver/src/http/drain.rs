@@ -1,31 +1,79 @@
-//! Reads the body of a request that was refused, as Go's `net/http` does.
+//! Reads the rest of a request body that no handler wanted, as Go's `net/http` does.
 //!
-//! Dropping an unread body resets its HTTP/2 stream, and some clients then lose the response.
+//! An HTTP/1.1 connection can only be reused once the body is read. Dropping an unread body in HTTP/2 resets its
+//! stream, and some clients then lose the response.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use axum::body::{Body, HttpBody};
-use axum::http::HeaderMap;
-use axum::http::header::EXPECT;
+use axum::http::header::{CONNECTION, EXPECT};
+use axum::http::request::Parts;
+use axum::http::{HeaderValue, StatusCode, Version};
+use axum::response::Response;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Limited};
 use hyper::body::{Frame, SizeHint};
+use tokio::sync::oneshot;
 
 /// Size and time limits for discarding a body.
 const MAX_BYTES: usize = 256 << 10;
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The same body, whose rest is read when it is dropped. A client that waits for `100 Continue` sends none.
-pub(super) fn on_drop(headers: &HeaderMap, body: Body) -> Body {
-    if body.is_end_stream() || headers.contains_key(EXPECT) { body } else { Body::new(Draining(Some(body))) }
+/// Receives the rest of a body that is dropped before its end.
+pub(super) struct Unread {
+    /// The rest, and whether the client is sending it.
+    rest: oneshot::Receiver<(Body, bool)>,
+    version: Version,
 }
 
-/// `None` once the body has ended.
-struct Draining(Option<Body>);
+/// The same body, and what is left of it once it is dropped. There is nothing to drain of an empty one.
+pub(super) fn track(parts: &Parts, body: Body) -> (Body, Option<Unread>) {
+    if body.is_end_stream() {
+        return (body, None);
+    }
+    let (sender, rest) = oneshot::channel();
+    let tracked = Tracked { body, sender: Some(sender), is_sent: !parts.headers.contains_key(EXPECT) };
+    (Body::new(tracked), Some(Unread { rest, version: parts.version }))
+}
 
-impl HttpBody for Draining {
+impl Unread {
+    /// Discards the rest. Where that fails, the response tells an HTTP/1.1 client that its connection ends.
+    pub(super) async fn drain(mut self, response: &mut Response) {
+        let Ok((rest, is_sent)) = self.rest.try_recv() else { return };
+        let drained = async move { is_sent && discard(rest).await };
+        if self.version > Version::HTTP_11 {
+            tokio::spawn(drained);
+        } else if response.status() != StatusCode::SWITCHING_PROTOCOLS && !drained.await {
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+    }
+}
+
+/// Whether the body ends within the limits.
+async fn discard(body: Body) -> bool {
+    let read = async {
+        let mut rest = Limited::new(body, MAX_BYTES);
+        while let Some(frame) = rest.frame().await {
+            if frame.is_err() {
+                return false;
+            }
+        }
+        true
+    };
+    tokio::time::timeout(TIMEOUT, read).await.unwrap_or(false)
+}
+
+struct Tracked {
+    body: Body,
+    /// `None` once the body has ended.
+    sender: Option<oneshot::Sender<(Body, bool)>>,
+    /// False while the client waits for `100 Continue`, which the first read sends.
+    is_sent: bool,
+}
+
+impl HttpBody for Tracked {
     type Data = Bytes;
     type Error = axum::Error;
 
@@ -33,31 +81,29 @@ impl HttpBody for Draining {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        let Some(body) = &mut self.0 else { return Poll::Ready(None) };
-        let frame = ready!(Pin::new(body).poll_frame(context));
+        self.is_sent = true;
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
         if !matches!(frame, Some(Ok(_))) {
-            self.0 = None;
+            self.sender = None;
         }
         Poll::Ready(frame)
     }
 
     fn is_end_stream(&self) -> bool {
-        self.0.as_ref().is_none_or(Body::is_end_stream)
+        self.body.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.0.as_ref().map_or_else(|| SizeHint::with_exact(0), Body::size_hint)
+        self.body.size_hint()
     }
 }
 
-impl Drop for Draining {
+impl Drop for Tracked {
     fn drop(&mut self) {
-        let Some(body) = self.0.take().filter(|body| !body.is_end_stream()) else { return };
-        let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
-        runtime.spawn(tokio::time::timeout(TIMEOUT, async {
-            let mut rest = Limited::new(body, MAX_BYTES);
-            while let Some(Ok(_)) = rest.frame().await {}
-        }));
+        if let Some(sender) = self.sender.take().filter(|_| !self.body.is_end_stream()) {
+            // A proxy may still be forwarding the body when the response is out; nobody waits for the rest then.
+            let _ = sender.send((std::mem::take(&mut self.body), self.is_sent));
+        }
     }
 }
 
@@ -70,17 +116,23 @@ mod tests {
 
     use super::*;
 
-    /// How many of these chunks are read from a dropped body.
-    async fn read_after_drop(pieces: Vec<Bytes>) -> usize {
+    /// How many of these chunks are read from a dropped body, and whether the connection is closed.
+    async fn drop_body(version: Version, pieces: Vec<Bytes>) -> (usize, bool) {
         let (seen, all_seen) = mpsc::unbounded();
         let pieces = futures::stream::iter(pieces).inspect(move |_| seen.unbounded_send(()).unwrap());
-        drop(on_drop(&HeaderMap::new(), Body::from_stream(pieces.map(Ok::<_, Infallible>))));
-        all_seen.count().await
+        let (parts, ()) = axum::http::Request::builder().version(version).body(()).unwrap().into_parts();
+        let (body, unread) = track(&parts, Body::from_stream(pieces.map(Ok::<_, Infallible>)));
+        drop(body);
+        let mut response = Response::default();
+        unread.unwrap().drain(&mut response).await;
+        (all_seen.count().await, response.headers().contains_key(CONNECTION))
     }
 
     #[tokio::test]
     async fn a_dropped_body_is_read_up_to_the_limit() {
-        assert_eq!(read_after_drop(vec![Bytes::from_static(b"{}"); 3]).await, 3);
-        assert_eq!(read_after_drop(vec![Bytes::from(vec![0; MAX_BYTES]); 10]).await, 2);
+        for (version, closes) in [(Version::HTTP_11, true), (Version::HTTP_2, false)] {
+            assert_eq!(drop_body(version, vec![Bytes::from_static(b"{}"); 3]).await, (3, false));
+            assert_eq!(drop_body(version, vec![Bytes::from(vec![0; MAX_BYTES]); 10]).await, (2, closes));
+        }
     }
 }

@@ -12,7 +12,7 @@ use super::negotiate::{Media, Representation, ResponseFormat, SERVED};
 use crate::engine::{Listed, served};
 use crate::error::{Error, Result};
 use crate::request::Target;
-use crate::resource::Resource;
+use crate::resource::{Column, Resource, SubresourceKind, columns};
 use crate::storage::Stored;
 use crate::{object, offload};
 
@@ -25,12 +25,16 @@ pub(super) enum Included {
 }
 
 impl Included {
-    pub(super) fn read(text: &str) -> Result<Included> {
+    pub(super) fn read(format: ResponseFormat, text: &str) -> Result<Included> {
         match text {
+            _ if !matches!(format.form, Representation::Table(_)) => Ok(Included::Metadata),
             "" | "Metadata" => Ok(Included::Metadata),
             "None" => Ok(Included::Nothing),
             "Object" => Ok(Included::Object),
-            other => Err(Error::bad_request(format!("unrecognized includeObject value: {other:?}"))),
+            other => Err(Error::bad_request(format!(
+                "Unable to convert to Table as requested: includeObject: Invalid value: {other:?}: must be 'Metadata', \
+                 'Object', 'None', or empty"
+            ))),
         }
     }
 }
@@ -69,10 +73,8 @@ impl Encoder {
 
     /// Encodes an object in the served version.
     pub(super) fn object(&self, object: &Value) -> Result<Vec<u8>> {
-        if self.answer.media == Media::Protobuf {
-            return binary(object);
-        }
-        Ok(self.shown(object, true)?.to_string().into_bytes())
+        let shown = self.shown(object, true)?;
+        if self.answer.media == Media::Protobuf { binary(&shown) } else { Ok(shown.to_string().into_bytes()) }
     }
 
     /// The negotiated representation of an object. With `columns`, a Table includes its column definitions.
@@ -114,8 +116,16 @@ impl Encoder {
                 listed.objects.iter().map(|object| self.value(object)).collect::<Result<Vec<_>>>()?;
             return Ok(self.table(form, meta, &objects, true).to_string().into_bytes());
         }
+        let (kind, version) = match self.answer.form {
+            Representation::Metadata(version) => ("PartialObjectMetadataList".to_owned(), version.to_owned()),
+            _ => (kind, version),
+        };
         if self.answer.media == Media::Protobuf {
-            let items = listed.objects.iter().map(|object| self.value(object)).collect::<Result<Vec<_>>>()?;
+            let item = |object: &Stored| match self.answer.form {
+                Representation::Metadata(version) => Ok(metadata(&self.value(object)?, version)),
+                _ => self.value(object),
+            };
+            let items = listed.objects.iter().map(|object| item(object)).collect::<Result<Vec<_>>>()?;
             let mut list = json!({ "kind": kind, "apiVersion": version, "metadata": meta });
             list["items"] = items.into();
             return binary(&list).or_else(|_| {
@@ -126,10 +136,6 @@ impl Encoder {
                 binary(&list)
             });
         }
-        let (kind, version) = match self.answer.form {
-            Representation::Metadata(version) => ("PartialObjectMetadataList".to_owned(), version.to_owned()),
-            _ => (kind, version),
-        };
         let length: usize = listed.objects.iter().map(|object| object.json().len() + 1).sum();
         let mut text = Vec::with_capacity(length + 256);
         text.extend(
@@ -180,22 +186,27 @@ impl Encoder {
 
     /// Encodes a watch event whose object is not stored: a bookmark or an error.
     pub(super) fn event_of(&self, kind: &str, object: &Value, first: bool) -> Result<Vec<u8>> {
-        if self.answer.media == Media::Protobuf {
-            let (schema, _) = schema_of(object)?;
-            return protobuf::watch_frame(kind, object, schema).map_err(|e| Error::internal(e.to_string()));
-        }
         let object = self.shown(object, first)?;
+        if self.answer.media == Media::Protobuf {
+            let (schema, _) = schema_of(&object)?;
+            return protobuf::watch_frame(kind, &object, schema).map_err(|e| Error::internal(e.to_string()));
+        }
         Ok(format!("{{\"type\":\"{kind}\",\"object\":{object}}}\n").into_bytes())
     }
 
-    fn table(&self, version: &str, meta: Value, objects: &[Value], columns: bool) -> Value {
+    fn table(&self, version: &str, meta: Value, objects: &[Value], with_definitions: bool) -> Value {
         let now = object::now();
-        let shown = self.resource().columns;
-        let own = self.resource().custom.as_ref().map_or(&[][..], |custom| &custom.columns);
+        let (shown, own) = match &self.target.part {
+            Some(part) if part.part == SubresourceKind::Scale => (columns::SCALE, &[][..]),
+            _ => (
+                self.resource().columns,
+                self.resource().custom.as_ref().map_or(&[][..], |custom| &custom.columns),
+            ),
+        };
         let mut table = json!({ "kind": "Table", "apiVersion": version, "metadata": meta });
-        let definitions = shown.iter().map(crate::resource::Column::definition);
+        let definitions = shown.iter().map(Column::definition);
         let definitions = definitions.chain(own.iter().map(|column| column.definition()));
-        table["columnDefinitions"] = definitions.filter(|_| columns).collect();
+        table["columnDefinitions"] = definitions.filter(|_| with_definitions).collect();
         let rows = objects.iter().map(|object| {
             let kept = match self.resource().strategy.conversion {
                 Some(conversion) => {
@@ -212,7 +223,13 @@ impl Encoder {
                 Included::Metadata => metadata(object, version),
                 Included::Object => object.clone(),
             };
-            json!({ "cells": cells, "object": included })
+            let mut row = json!({ "cells": cells, "object": included });
+            if self.resource().builtin() == "Pod"
+                && let Some(condition) = columns::pod_row_condition(object)
+            {
+                row["conditions"] = json!([condition]);
+            }
+            row
         });
         table["rows"] = rows.collect();
         table

@@ -1,68 +1,131 @@
-//! `/healthz`, `/livez` and `/readyz`.
+//! `/healthz`, `/livez` and `/readyz`, and their named checks.
 //!
 //! Upstream: `k8s.io/apiserver/pkg/server/healthz`.
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
 use axum::http::StatusCode;
 use axum::response::Response;
+use futures::future::join_all;
 
 use super::path::Parameters;
 use super::plain;
 use crate::server::ApiServer;
 
 const TEXT: &str = "text/plain; charset=utf-8";
+/// How long a check may take.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What a check looks at.
+#[derive(Clone, Copy)]
+enum Check {
+    Ping,
+    Datastore,
+    /// The caches that authorization reads are filled.
+    Informers,
+    /// The bootstrap objects exist.
+    Bootstrap,
+    Shutdown,
+}
+
+/// Why a check fails.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Failure {
+    #[error("{0}")]
+    Fault(String),
+    #[error("the datastore is not responding")]
+    Unresponsive,
+    #[error("not finished")]
+    NotFinished,
+    #[error("process is shutting down")]
+    ShuttingDown,
+}
+
+/// The checks by upstream's names, and whether only `/readyz` has them. Upstream's others have no counterpart.
+const CHECKS: [(&str, Check, bool); 11] = [
+    ("ping", Check::Ping, false),
+    ("etcd", Check::Datastore, false),
+    ("etcd-readiness", Check::Datastore, true),
+    ("informer-sync", Check::Informers, true),
+    ("poststarthook/start-system-namespaces-controller", Check::Bootstrap, false),
+    ("poststarthook/rbac/bootstrap-roles", Check::Bootstrap, false),
+    ("poststarthook/scheduling/bootstrap-system-priority-classes", Check::Bootstrap, false),
+    ("poststarthook/priority-and-fairness-config-producer", Check::Bootstrap, false),
+    ("poststarthook/bootstrap-controller", Check::Bootstrap, false),
+    ("poststarthook/start-kubernetes-service-cidr-controller", Check::Bootstrap, false),
+    ("shutdown", Check::Shutdown, true),
+];
 
 impl ApiServer {
-    /// `/healthz`, `/livez`, `/readyz`, and their single checks.
-    pub(super) async fn health(&self, segments: &[&str], parameters: &Parameters) -> Response {
-        let probe = segments[0];
-        let fault = self.engine.storage.fault();
-        let etcd = match &fault {
-            Some(fault) => {
-                tracing::warn!(probe, fault, "the etcd check failed");
-                Err(fault.as_str())
-            }
-            None => self.reaches_store().await,
-        };
-        let mut checks = vec![("ping", Ok(())), ("etcd", etcd)];
-        let prepared = if self.is_prepared() { Ok(()) } else { Err("not finished") };
-        checks.push(("poststarthook/rbac/bootstrap-roles", prepared));
-        if probe == "readyz" {
-            let stopping = *self.stop.borrow();
-            checks.push(("shutdown", if stopping { Err("process is shutting down") } else { Ok(()) }));
-        }
-        if let Some(wanted) = segments.get(1..).filter(|rest| !rest.is_empty()) {
-            let wanted = wanted.join("/");
-            return match checks.iter().find(|(name, _)| *name == wanted) {
-                Some((_, Ok(()))) => plain(StatusCode::OK, TEXT, "ok"),
-                Some((_, Err(problem))) => {
-                    let text = format!("internal server error: {problem}\n");
-                    plain(StatusCode::INTERNAL_SERVER_ERROR, TEXT, text)
+    /// Serves a probe, or the one of its checks that `name` has the segments of.
+    pub(super) async fn health(&self, probe: &str, name: &[&str], parameters: &Parameters) -> Response {
+        let checks = CHECKS.iter().filter(|(_, _, only_readyz)| !only_readyz || probe == "readyz");
+        if !name.is_empty() {
+            let name = name.join("/");
+            let Some((_, check, _)) = checks.into_iter().find(|(known, ..)| *known == name) else {
+                return plain(StatusCode::NOT_FOUND, TEXT, "404 page not found\n");
+            };
+            return match self.check(*check).await {
+                Ok(()) => plain(StatusCode::OK, TEXT, "ok"),
+                Err(why) => {
+                    plain(StatusCode::INTERNAL_SERVER_ERROR, TEXT, format!("internal server error: {why}\n"))
                 }
-                None => plain(StatusCode::NOT_FOUND, TEXT, "404 page not found\n"),
             };
         }
-        let excluded = parameters.get("exclude");
-        let lines = checks.iter().map(|(name, state)| match state {
-            _ if *name == excluded => format!("[+]{name} excluded: ok\n"),
-            Ok(()) => format!("[+]{name} ok\n"),
-            Err(_) => format!("[-]{name} failed: reason withheld\n"),
+        let mut unknown: BTreeSet<&str> = parameters.all("exclude").collect();
+        let checks: Vec<_> = checks.map(|&(name, check, _)| (name, check, unknown.remove(name))).collect();
+        let lines = checks.into_iter().map(|(name, check, is_excluded)| async move {
+            match is_excluded {
+                true => format!("[+]{name} excluded: ok\n"),
+                false if self.check(check).await.is_ok() => format!("[+]{name} ok\n"),
+                false => format!("[-]{name} failed: reason withheld\n"),
+            }
         });
-        let lines: String = lines.collect();
-        let well = checks.iter().all(|(name, state)| state.is_ok() || *name == excluded);
-        match (well, parameters.is_on("verbose")) {
-            (true, false) => plain(StatusCode::OK, TEXT, "ok"),
-            (true, true) => plain(StatusCode::OK, TEXT, format!("{lines}{probe} check passed\n")),
-            (false, _) => {
+        let mut lines = join_all(lines).await;
+        let has_failed = lines.iter().any(|line| line.starts_with("[-]"));
+        if !unknown.is_empty() {
+            let names = unknown.iter().map(|name| format!("{name:?}")).collect::<Vec<_>>().join(",");
+            lines.push(format!("warn: some health checks cannot be excluded: no matches for {names}\n"));
+        }
+        let lines = lines.concat();
+        match (has_failed, parameters.has("verbose")) {
+            (false, false) => plain(StatusCode::OK, TEXT, "ok"),
+            (false, true) => plain(StatusCode::OK, TEXT, format!("{lines}{probe} check passed\n")),
+            (true, _) => {
                 plain(StatusCode::INTERNAL_SERVER_ERROR, TEXT, format!("{lines}{probe} check failed\n"))
             }
         }
     }
 
-    async fn reaches_store(&self) -> Result<(), &'static str> {
-        let read = self.engine.storage.get("health", "-", false);
-        match tokio::time::timeout(std::time::Duration::from_secs(2), read).await {
-            Ok(Ok(_)) => Ok(()),
-            _ => Err("the datastore is not responding"),
+    async fn check(&self, check: Check) -> Result<(), Failure> {
+        match check {
+            Check::Datastore => self.check_datastore().await,
+            Check::Informers => match tokio::time::timeout(TIMEOUT, self.wait_for_rbac_caches()).await {
+                Ok(Ok(())) => Ok(()),
+                _ => Err(Failure::NotFinished),
+            },
+            Check::Bootstrap if !self.is_prepared() => Err(Failure::NotFinished),
+            Check::Shutdown if *self.stop.borrow() => Err(Failure::ShuttingDown),
+            Check::Ping | Check::Bootstrap | Check::Shutdown => Ok(()),
         }
+    }
+
+    pub(super) async fn check_datastore(&self) -> Result<(), Failure> {
+        if let Some(fault) = self.engine.storage.fault() {
+            tracing::warn!(fault, "the etcd check failed");
+            return Err(Failure::Fault(fault));
+        }
+        match tokio::time::timeout(TIMEOUT, self.engine.storage.get("health", "-", false)).await {
+            Ok(Ok(_)) => Ok(()),
+            _ => Err(Failure::Unresponsive),
+        }
+    }
+
+    async fn wait_for_rbac_caches(&self) -> crate::error::Result<()> {
+        for resource in self.registry.of("rbac.authorization.k8s.io", "v1") {
+            self.engine.caches.of(resource)?.wait_for_revision(1).await?;
+        }
+        Ok(())
     }
 }

@@ -36,8 +36,7 @@ impl ApiServer {
         let change = match verb {
             Verb::Get => {
                 let stored = self.engine.get(&target, false).await?;
-                let encoder =
-                    Encoder { answer: ResponseFormat::PLAIN, target, included: Included::read("")? };
+                let encoder = Encoder { answer: ResponseFormat::PLAIN, target, included: Included::Metadata };
                 return Ok(Written { body: encoder.stored(&stored)?.into(), revision: stored.revision });
             }
             Verb::Create => {

@@ -1,11 +1,12 @@
 //! The HTTP filter chain (authentication, impersonation, audit, flow control, authorization) and the handlers.
 //!
-//! * `request_info`, `path`, `negotiate`, `body`, `encode`: parsing requests and encoding responses.
+//! * `request_info`, `path`, `options`, `timeout`, `negotiate`, `body`, `encode`, `response`: parsing requests and encoding responses.
 //! * `handlers`, `watch`: the verbs of resources.
 //! * `non_persisted`, `binding`, `eviction`, `token_request`, `reviews`: POSTs whose body is not stored.
+//! * `component_status`: the one resource that is computed on request.
 //! * `connect`: logs, exec, attach, port-forward and the proxies.
 //! * `apiservice_proxy`: aggregated APIs.
-//! * `discovery`, `openapi`, `health`, `metrics`: non-resource URLs.
+//! * `non_resource`, `discovery`, `openapi`, `health`, `metrics`: non-resource URLs.
 //!
 //! Upstream: `k8s.io/apiserver/pkg/endpoints`.
 
@@ -13,6 +14,7 @@ mod apiservice_path;
 mod apiservice_proxy;
 mod binding;
 mod body;
+mod component_status;
 mod connect;
 mod discovery;
 mod drain;
@@ -24,21 +26,25 @@ mod loopback;
 mod metrics;
 mod negotiate;
 mod non_persisted;
+mod non_resource;
 mod openapi;
+mod options;
 mod path;
 mod request_info;
+mod response;
 mod reviews;
+mod timeout;
 mod token_request;
 mod unauthenticated;
 mod watch;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER, WARNING};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::Response;
@@ -51,17 +57,18 @@ use skiff_apimachinery::limits::Meter;
 
 use self::body::read;
 use self::connect::{Route, Session};
-use self::discovery::Served;
 use self::handlers::ResourceRequest;
 use self::metrics::{Counted, RequestLabels};
-use self::negotiate::{Media, ResponseFormat};
+use self::negotiate::ResponseFormat;
 use self::path::{Parameters, Verb};
 use self::request_info::RequestInfo;
+use self::response::{add_warnings, error_response, plain, with_etag, with_hash};
 use crate::aggregation::ApiService;
 use crate::audit::AuditEvent;
 use crate::auth::{AuthorizerAttributes, User, X509Identity, impersonated};
 use crate::error::{Error, Result};
 use crate::flowcontrol::{Flow, Seat};
+use crate::request::deadline;
 use crate::server::ApiServer;
 use crate::{object, offload};
 use skiff_kube::recovery::recover;
@@ -75,6 +82,8 @@ struct RequestState {
     metric_labels: RequestLabels,
     audit_event: Option<AuditEvent>,
     flow: Option<Arc<Flow>>,
+    /// They are sent with an error too.
+    warnings: Vec<String>,
 }
 
 impl ApiServer {
@@ -126,10 +135,14 @@ impl ApiServer {
 
     async fn respond(&self, request: Request) -> Response {
         let (parts, body) = request.into_parts();
-        let body = drain::on_drop(&parts.headers, body);
+        let (body, unread) = drain::track(&parts, body);
         let wanted = ResponseFormat::wanted(&parts.headers).unwrap_or(ResponseFormat::PLAIN);
-        let mut state =
-            RequestState { metric_labels: RequestLabels::path(&parts.method), audit_event: None, flow: None };
+        let mut state = RequestState {
+            metric_labels: RequestLabels::path(&parts.method),
+            audit_event: None,
+            flow: None,
+            warnings: Vec::new(),
+        };
         let began = Instant::now();
         let (answer, annotations) =
             crate::admission::annotated(recover(self.answer(parts, body, &mut state))).await;
@@ -137,6 +150,7 @@ impl ApiServer {
             audit_event.annotate(annotations);
         }
         let mut answer = answer.unwrap_or_else(|error| error_response(&error, wanted));
+        add_warnings(&mut answer, &state.warnings);
         if let Some(flow) = &state.flow {
             flow.set_response_headers(answer.headers_mut());
         }
@@ -146,7 +160,11 @@ impl ApiServer {
             }
             None => answer,
         };
-        state.metric_labels.answered(began.elapsed(), answer)
+        let mut answer = state.metric_labels.answered(began.elapsed(), answer);
+        if let Some(unread) = unread {
+            unread.drain(&mut answer).await;
+        }
+        answer
     }
 
     /// Starts the audit event, waits for a flow-control seat, and authorizes. The request may run while it holds
@@ -193,9 +211,13 @@ impl ApiServer {
         self.forward(api_service, users.0, parts, body, is_long_running).await
     }
 
-    async fn answer(&self, mut parts: Parts, body: Body, state: &mut RequestState) -> Result<Response> {
-        let path = parts.uri.path().to_owned();
-        let user = self.authenticator.identify(&self.engine, &path, &parts.headers, &parts.extensions).await;
+    /// Authenticates a request and serves it within its timeout.
+    async fn answer(&self, parts: Parts, body: Body, state: &mut RequestState) -> Result<Response> {
+        let began = tokio::time::Instant::now();
+        let user = self
+            .authenticator
+            .identify(&self.engine, parts.uri.path(), &parts.headers, &parts.extensions)
+            .await;
         let user = user.inspect_err(|error| state.audit_event = self.audit_failed_login(&parts, error))?;
         let real = self.audit.as_ref().map(|_| user.clone());
         let real = real.as_ref();
@@ -209,15 +231,36 @@ impl ApiServer {
                 audit.begin(&parts, real, &info.authorizer_attributes(real), &info.version)
             });
         })?;
+        let timeout = match timeout::is_long_running(&info) {
+            true => None,
+            false => Some(timeout::parse(Parameters::of(&parts.uri)?.get("timeout"), self.request_timeout)?),
+        };
+        let routed = pin!(self.route(&info, (user, real), parts, body, state));
+        match timeout {
+            Some(timeout) => deadline::until(began + timeout, routed).await,
+            None => routed.await,
+        }
+    }
+
+    /// Authorizes a request and passes it to its handler. `users` are the effective and the authenticated user.
+    async fn route(
+        &self,
+        info: &RequestInfo,
+        (user, real): (User, Option<&User>),
+        mut parts: Parts,
+        body: Body,
+        state: &mut RequestState,
+    ) -> Result<Response> {
+        let path = parts.uri.path().to_owned();
         let api_services = self.api_services.borrow().clone();
         if let Some(api_service) = api_services.at(&path) {
-            return self.serve_aggregated(api_service, &info, (&user, real), parts, body, state).await;
+            return self.serve_aggregated(api_service, info, (&user, real), parts, body, state).await;
         }
         let call = match Route::parse(&self.registry, &parts.method, &path) {
             Ok(Some(route)) => {
                 return self.serve_connect(route, (user, real), parts, body, state).boxed().await;
             }
-            Ok(None) => path::parse(&self.registry(), &parts.method, &info),
+            Ok(None) => path::parse(&self.registry(), &parts.method, info),
             Err(error) => Err(error),
         };
         let parameters = Parameters::of(&parts.uri)?;
@@ -234,65 +277,10 @@ impl ApiServer {
         let _counted = (call.verb != Verb::Watch).then(|| Counted::in_flight(call.verb.writes()));
         offload::authorized(call.verb.writes());
         let body = audit_request_body(body, &mut state.audit_event).await?;
-        let ctx = handlers::request_context(user, &parts, &parameters)?;
-        self.serve(call, ResourceRequest { parts, parameters, body, ctx }).await
-    }
-
-    /// Serves a non-resource URL.
-    async fn serve_non_resource(
-        &self,
-        parts: &Parts,
-        path: &str,
-        parameters: &Parameters,
-    ) -> Result<Response> {
-        if parts.method != Method::GET && parts.method != Method::HEAD {
-            return Err(Error::method_not_allowed());
-        }
-        let segments: Vec<&str> = path.trim_matches('/').split('/').collect();
-        let (registry, api_services) = (&*self.registry(), &*self.api_services.borrow().clone());
-        let served = Served { registry, api_services };
-        let document = match segments.as_slice() {
-            ["healthz" | "livez" | "readyz", ..] => return Ok(self.health(&segments, parameters).await),
-            ["openapi", ..] => return self.openapi(&segments, parts),
-            ["metrics"] => return metrics::page(&self.engine.caches),
-            ["debug", "api_priority_and_fairness", name] => {
-                let table = self.flow_control.dump(name).ok_or_else(Error::unknown_resource)?;
-                return Ok(plain(StatusCode::OK, "text/plain; charset=utf-8", table));
-            }
-            ["version"] => Some(self.version.clone()),
-            ["openid", "v1", "jwks"] => Some(self.tokens.public()),
-            [".well-known", "openid-configuration"] => Some(self.issuer()),
-            ["api" | "apis"] => {
-                let core = segments == ["api"];
-                if let Some(version) = discovery::aggregated_version(&parts.headers) {
-                    let all = discovery::aggregated(served, version, core);
-                    let kind = format!(
-                        "application/json;g=apidiscovery.k8s.io;v={version};as=APIGroupDiscoveryList"
-                    );
-                    return Ok(with_etag(&parts.headers, &kind, all.to_string().into_bytes()));
-                }
-                Some(if core { discovery::core_versions(&self.address) } else { discovery::groups(served) })
-            }
-            ["api", version] => discovery::resources(registry, "", version),
-            ["apis", group] => discovery::group(served, group),
-            ["apis", group, version] => discovery::resources(registry, group, version),
-            [""] => Some(paths(served)),
-            _ => None,
-        };
-        match document {
-            Some(document) => {
-                let answer = ResponseFormat::wanted(&parts.headers).unwrap_or(ResponseFormat::PLAIN);
-                let text = match answer.media {
-                    // Some documents have no protobuf encoding.
-                    Media::Protobuf => encode::binary(&document).map(|text| (answer, text)),
-                    _ => Ok((answer, document.to_string().into_bytes())),
-                };
-                let (answer, text) =
-                    text.unwrap_or_else(|_| (ResponseFormat::PLAIN, document.to_string().into_bytes()));
-                Ok(plain(StatusCode::OK, answer.content_type(false), text))
-            }
-            None => Ok(plain(StatusCode::NOT_FOUND, "text/plain; charset=utf-8", "404 page not found\n")),
-        }
+        let mut ctx = options::context(user, &parts);
+        let response = self.serve(call, ResourceRequest { parts, parameters, body, ctx: &mut ctx }).await;
+        state.warnings = ctx.warnings.into_inner();
+        response
     }
 }
 
@@ -352,98 +340,4 @@ async fn audit_response(
         }
         Err(error) => error_response(&error, ResponseFormat::PLAIN),
     }
-}
-
-/// Encodes an error as a Status in the negotiated format.
-fn error_response(error: &Error, wanted: ResponseFormat) -> Response {
-    if error.code() >= 500 {
-        tracing::warn!(%error, code = error.code(), "API request failed");
-    }
-    let status = error.status();
-    let (content_type, text) = match wanted.media {
-        Media::Protobuf => match encode::binary(&status) {
-            Ok(text) => (negotiate::PROTOBUF, text),
-            Err(_) => (negotiate::JSON, status.to_string().into_bytes()),
-        },
-        _ => (negotiate::JSON, status.to_string().into_bytes()),
-    };
-    let code = StatusCode::from_u16(error.code()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    let mut response = plain(code, content_type, text);
-    if let Some(seconds) = error.retry_seconds() {
-        response.headers_mut().insert(RETRY_AFTER, HeaderValue::from(seconds));
-    }
-    response
-}
-
-/// A response with the request's warnings.
-fn respond(
-    code: u16,
-    answer: ResponseFormat,
-    text: Vec<u8>,
-    ctx: &crate::request::RequestContext,
-) -> Response {
-    let code = StatusCode::from_u16(code).unwrap_or(StatusCode::OK);
-    let mut response = plain(code, answer.content_type(false), text);
-    add_warnings(&mut response, ctx);
-    response
-}
-
-fn add_warnings(response: &mut Response, ctx: &crate::request::RequestContext) {
-    for warning in ctx.warnings.lock().iter() {
-        let quoted: String = warning.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
-        let quoted = quoted.replace('\\', "\\\\").replace('"', "\\\"");
-        if let Ok(value) = HeaderValue::from_str(&format!("299 - \"{quoted}\"")) {
-            response.headers_mut().append(WARNING, value);
-        }
-    }
-}
-
-fn plain(code: StatusCode, content_type: &str, text: impl Into<Body>) -> Response {
-    let mut response = Response::new(text.into());
-    *response.status_mut() = code;
-    let headers = response.headers_mut();
-    if let Ok(value) = HeaderValue::from_str(content_type) {
-        headers.insert(CONTENT_TYPE, value);
-    }
-    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache, private"));
-    response
-}
-
-/// A response with an ETag; 304 if it matches `If-None-Match`.
-fn with_etag(headers: &axum::http::HeaderMap, content_type: &str, text: Vec<u8>) -> Response {
-    use axum::http::header::{ETAG, IF_NONE_MATCH, VARY};
-    use sha2::{Digest, Sha256};
-    let hash: String = Sha256::digest(&text).iter().map(|byte| format!("{byte:02X}")).collect();
-    let tag = format!("\"{hash}\"");
-    let known = headers.get(IF_NONE_MATCH).is_some_and(|known| known.as_bytes() == tag.as_bytes());
-    let mut response = match known {
-        true => plain(StatusCode::NOT_MODIFIED, content_type, Vec::new()),
-        false => plain(StatusCode::OK, content_type, text),
-    };
-    if let Ok(tag) = HeaderValue::from_str(&tag) {
-        response.headers_mut().insert(ETAG, tag);
-    }
-    response.headers_mut().insert(VARY, HeaderValue::from_static("Accept"));
-    response
-}
-
-/// `/`: the list of paths.
-fn paths(served: Served<'_>) -> Value {
-    let mut paths = vec!["/api".to_owned(), "/api/v1".to_owned(), "/apis".to_owned()];
-    for (group, versions) in served.groups().iter().filter(|(group, _)| !group.is_empty()) {
-        paths.push(format!("/apis/{group}"));
-        paths.extend(versions.iter().map(|version| format!("/apis/{group}/{version}")));
-    }
-    let own = [
-        "/healthz",
-        "/livez",
-        "/metrics",
-        "/openapi/v2",
-        "/openapi/v3",
-        "/openid/v1/jwks",
-        "/readyz",
-        "/version",
-    ];
-    paths.extend(own.map(str::to_owned));
-    serde_json::json!({ "paths": paths })
 }

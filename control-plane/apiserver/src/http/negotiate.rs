@@ -6,11 +6,13 @@ use axum::http::HeaderMap;
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
 
 use crate::error::{Error, Result};
-use crate::resource::Resource;
+use crate::request::Target;
+use crate::resource::SubresourceKind;
 
 pub(super) const JSON: &str = "application/json";
 pub(super) const YAML: &str = "application/yaml";
 pub(super) const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
+const META_V1: &str = "meta.k8s.io/v1";
 /// The supported media types, for error messages.
 pub(super) const SERVED: &str = "application/json, application/yaml, application/vnd.kubernetes.protobuf";
 
@@ -45,7 +47,7 @@ impl ResponseFormat {
     pub(super) const PLAIN: ResponseFormat =
         ResponseFormat { media: Media::Json, form: Representation::Whole };
 
-    /// The first supported format in `Accept`.
+    /// The supported format that `Accept` prefers.
     ///
     /// # Errors
     /// 406 if there is none.
@@ -53,15 +55,18 @@ impl ResponseFormat {
         ResponseFormat::first(headers, |_| true)
     }
 
-    /// The same among the formats of a resource: custom resources have no protobuf, and non-persisted ones no
-    /// Table.
+    /// The same among the formats of a resource: of custom resources only the metadata has a protobuf encoding, and
+    /// a body that is not stored has no Table.
     ///
     /// # Errors
     /// 406 if there is none.
-    pub(super) fn about(resource: &Resource, headers: &HeaderMap) -> Result<ResponseFormat> {
+    pub(super) fn about(target: &Target, headers: &HeaderMap) -> Result<ResponseFormat> {
+        let (resource, part) = (&target.resource, target.part.as_ref().map(|part| part.part));
         ResponseFormat::first(headers, |answer| match (answer.media, answer.form) {
-            (Media::Protobuf, _) => resource.custom.is_none(),
-            (_, Representation::Table(_)) => resource.storage.is_some(),
+            (Media::Protobuf, Representation::Whole) => resource.custom.is_none(),
+            (_, Representation::Table(_)) => {
+                part.map_or(&*resource.verbs, |part| SubresourceKind::verbs(part)) != ["create"]
+            }
             _ => true,
         })
     }
@@ -71,8 +76,11 @@ impl ResponseFormat {
         if wanted.peek().is_none() {
             return Ok(ResponseFormat::PLAIN);
         }
-        let mut clauses = wanted.flat_map(|value| value.split(','));
-        clauses.find_map(|text| clause(text).filter(&is_served)).ok_or_else(|| Error::not_acceptable(SERVED))
+        let clauses = wanted.flat_map(|value| value.split(','));
+        let served = clauses.filter_map(|text| Some((clause(text).filter(&is_served)?, quality(text))));
+        // Of equal elements, `min_by` returns the first.
+        let best = served.min_by(|(_, one), (_, other)| other.total_cmp(one));
+        best.map(|(format, _)| format).ok_or_else(|| Error::not_acceptable(SERVED))
     }
 
     /// The value of `Content-Type`.
@@ -98,18 +106,25 @@ fn clause(clause: &str) -> Option<ResponseFormat> {
     };
     let version = match parameter("v") {
         "v1beta1" => "meta.k8s.io/v1beta1",
-        _ => "meta.k8s.io/v1",
+        _ => META_V1,
     };
     let form = match parameter("as") {
         "" => Representation::Whole,
         // Tables have no protobuf encoding.
         "Table" if media != Media::Protobuf => Representation::Table(version),
-        "PartialObjectMetadata" | "PartialObjectMetadataList" if media != Media::Protobuf => {
+        "PartialObjectMetadata" | "PartialObjectMetadataList"
+            if media != Media::Protobuf || version == META_V1 =>
+        {
             Representation::Metadata(version)
         }
         _ => return None,
     };
     Some(ResponseFormat { media, form })
+}
+
+/// The parameter `q` of a clause.
+fn quality(clause: &str) -> f32 {
+    parts(clause).1.find(|(key, _)| *key == "q").and_then(|(_, value)| value.parse().ok()).unwrap_or(1.0)
 }
 
 /// A media type, and its parameters.
@@ -147,9 +162,10 @@ mod tests {
         let metadata = "application/vnd.kubernetes.protobuf;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json";
         assert_eq!(
             wanted(metadata),
-            Ok(ResponseFormat { media: Media::Json, form: Representation::Metadata("meta.k8s.io/v1") })
+            Ok(ResponseFormat { media: Media::Protobuf, form: Representation::Metadata("meta.k8s.io/v1") })
         );
         assert_eq!(wanted("text/html, */*;q=0.8"), Ok(ResponseFormat::PLAIN));
+        assert_eq!(wanted("application/yaml;q=0.5, application/json"), Ok(ResponseFormat::PLAIN));
         assert_eq!(wanted("text/html"), Err(406));
     }
 }

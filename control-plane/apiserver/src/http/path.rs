@@ -2,6 +2,7 @@
 //!
 //! Upstream: `k8s.io/apiserver/pkg/endpoints/installer.go`.
 
+use std::num::{IntErrorKind, ParseIntError};
 use std::sync::Arc;
 
 use axum::extract::Query;
@@ -82,6 +83,11 @@ impl Parameters {
         self.0.iter().find(|(key, _)| key == name).map_or("", |(_, value)| value)
     }
 
+    /// Whether a name is given, even without a value.
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.0.iter().any(|(key, _)| key == name)
+    }
+
     /// Every value of a name, in order.
     pub(super) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
         self.0.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
@@ -97,7 +103,11 @@ impl Parameters {
     pub(super) fn number(&self, name: &str) -> Result<i64> {
         match self.get(name) {
             "" => Ok(0),
-            text => text.parse().map_err(|_| Error::bad_request(format!("{name}: {text:?} is not a number"))),
+            text => text.parse().map_err(|error: ParseIntError| {
+                let overflows = matches!(error.kind(), IntErrorKind::PosOverflow | IntErrorKind::NegOverflow);
+                let why = if overflows { "value out of range" } else { "invalid syntax" };
+                Error::bad_request(format!("strconv.ParseInt: parsing {text:?}: {why}"))
+            }),
         }
     }
 }

@@ -22,7 +22,7 @@ use super::encode::Encoder;
 use super::path::Parameters;
 use crate::cache::{CacheWatcher, Change};
 use crate::engine::{ListQuery, ResourceVersionMatch, parse_version};
-use crate::error::{Cause, Error, Result};
+use crate::error::{Error, Result};
 use crate::selector::Selector;
 use crate::storage::Stored;
 
@@ -40,40 +40,17 @@ struct WatchOptions {
     selector: Selector,
     /// The revision to start after; `None` to start with the current objects.
     after: Option<i64>,
-    /// `sendInitialEvents`: send the current objects first, even with a resourceVersion.
-    initial: bool,
+    /// `sendInitialEvents`: whether to send the current objects first. By default only a watch without a
+    /// resourceVersion does.
+    initial: Option<bool>,
     bookmarks: bool,
     timeout: Duration,
 }
 
 impl WatchOptions {
     fn read(encoder: &Encoder, parameters: &Parameters) -> Result<WatchOptions> {
-        let target = &encoder.target;
-        let mut fields = parameters.get("fieldSelector").to_owned();
-        if !target.name.is_empty() {
-            let comma = if fields.is_empty() { "" } else { "," };
-            fields = format!("{fields}{comma}metadata.name={}", target.name);
-        }
-        let selector =
-            Selector::new(&target.resource, &target.namespace, parameters.get("labelSelector"), &fields)?;
-        let forbidden = |why| {
-            let cause = Cause::forbidden("resourceVersionMatch", why);
-            Err(Error::invalid_kind("meta.k8s.io", "ListOptions", "", &[cause]))
-        };
-        let matching = parameters.get("resourceVersionMatch");
-        let said = !parameters.get("sendInitialEvents").is_empty();
-        if said && matching.is_empty() {
-            return forbidden("sendInitialEvents requires setting resourceVersionMatch to NotOlderThan");
-        }
-        if !matching.is_empty() && !said {
-            return forbidden(
-                "resourceVersionMatch is forbidden for watch unless sendInitialEvents is provided",
-            );
-        }
-        if said && matching != "NotOlderThan" {
-            return forbidden("sendInitialEvents requires setting resourceVersionMatch to NotOlderThan");
-        }
-        let initial = parameters.is_on("sendInitialEvents");
+        let selector = super::handlers::selector(&encoder.target, parameters)?;
+        let initial = parameters.has("sendInitialEvents").then(|| parameters.is_on("sendInitialEvents"));
         let after = match parameters.get("resourceVersion") {
             "" => None,
             text => Some(parse_version(text)?).filter(|revision| *revision > 0),
@@ -102,15 +79,16 @@ pub(super) async fn answer(
     let resource = encoder.target.resource.clone();
     let cache = server.engine.caches.of(&resource)?;
     let mut waiting = VecDeque::new();
-    let after = match wanted.after.filter(|_| !wanted.initial) {
-        Some(after) => after,
-        None => {
+    let after = match (wanted.after, wanted.initial) {
+        (Some(after), None | Some(false)) => after,
+        (None, Some(false)) => server.engine.storage.revision().await?,
+        (None, None) | (_, Some(true)) => {
             let version =
                 wanted.after.map_or(ResourceVersionMatch::Newest, ResourceVersionMatch::NotOlderThan);
             let query = ListQuery { version, ..ListQuery::newest(wanted.selector.clone()) };
             let listed = server.engine.list(&resource, &query).await?;
             waiting.extend(listed.objects.into_iter().map(Frame::Added));
-            if wanted.initial && wanted.bookmarks {
+            if wanted.initial.is_some() && wanted.bookmarks {
                 waiting.push_back(Frame::InitialEnd(listed.revision));
             }
             listed.revision
@@ -238,7 +216,7 @@ impl Watch {
     /// The object of a bookmark, which has only a resourceVersion.
     fn bookmark_at(&self, revision: i64, ends_initial: bool) -> Value {
         let resource = &self.encoder.target.resource;
-        let mut metadata = json!({ "resourceVersion": revision.to_string(), "creationTimestamp": null });
+        let mut metadata = json!({ "resourceVersion": revision.to_string() });
         if ends_initial {
             metadata["annotations"] = json!({ INITIAL_END: "true" });
         }

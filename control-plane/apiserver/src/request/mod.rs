@@ -2,6 +2,7 @@
 //!
 //! Upstream: `k8s.io/apiserver/pkg/endpoints/request`.
 
+pub(crate) mod deadline;
 mod target;
 pub(crate) mod user;
 

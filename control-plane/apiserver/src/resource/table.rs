@@ -1,6 +1,6 @@
 //! The built-in resources: those that Kubernetes 1.36 serves by default.
 //!
-//! Not here yet: `componentstatuses`. The subresources that lead to a node are [`super::Connector`]s.
+//! The subresources that lead to a node are [`super::Connector`]s.
 
 use super::columns::{self, Column};
 use super::strategy::{self, Strategy};
@@ -102,6 +102,18 @@ impl Row {
         self.strategy = strategy;
         self
     }
+
+    /// Delete returns the object. Upstream: `ReturnDeletedObject`.
+    const fn returned(mut self) -> Row {
+        self.strategy.returned = true;
+        self
+    }
+
+    /// It has no `metadata.generation`.
+    const fn uncounted(mut self) -> Row {
+        self.strategy.counted = false;
+        self
+    }
 }
 
 const POD_FIELDS: &[(&str, &str, &str)] = &[
@@ -155,6 +167,9 @@ const NO_COLLECTION: &[&str] = &["create", "delete", "get", "list", "patch", "up
 
 const CORE: &[Row] = &[
     Row { verbs: CREATE, prefix: None, ..row("Binding", "bindings") },
+    Row { verbs: &["get", "list"], prefix: None, ..wide("ComponentStatus", "componentstatuses") }
+        .short(&["cs"])
+        .prints(columns::COMPONENT_STATUS),
     row("ConfigMap", "configmaps").short(&["cm"]).prints(columns::CONFIG_MAP).does(strategy::CONFIG_MAP),
     row("Endpoints", "endpoints").short(&["ep"]).at("services/endpoints").prints(columns::ENDPOINTS),
     row("Event", "events").short(&["ev"]).fields(EVENT_FIELDS).prints(columns::EVENT).does(strategy::EVENT),
@@ -189,7 +204,7 @@ const CORE: &[Row] = &[
         .fields(POD_FIELDS)
         .prints(columns::POD)
         .does(strategy::POD),
-    row("PodTemplate", "podtemplates").prints(columns::POD_TEMPLATE).does(Strategy::RETURNED),
+    row("PodTemplate", "podtemplates").prints(columns::POD_TEMPLATE).does(Strategy::COUNTED).returned(),
     row("ReplicationController", "replicationcontrollers")
         .short(&["rc"])
         .in_all()
@@ -264,8 +279,12 @@ const BATCH: &[Row] = &[
 ];
 
 const ADMISSION: &[Row] = &[
-    wide("MutatingAdmissionPolicy", "mutatingadmissionpolicies").extends().does(Strategy::COUNTED),
+    wide("MutatingAdmissionPolicy", "mutatingadmissionpolicies")
+        .prints(columns::MUTATING_POLICY)
+        .extends()
+        .does(Strategy::COUNTED),
     wide("MutatingAdmissionPolicyBinding", "mutatingadmissionpolicybindings")
+        .prints(columns::POLICY_BINDING)
         .extends()
         .does(Strategy::COUNTED),
     wide("MutatingWebhookConfiguration", "mutatingwebhookconfigurations")
@@ -273,10 +292,12 @@ const ADMISSION: &[Row] = &[
         .prints(columns::WEBHOOKS)
         .does(Strategy::COUNTED),
     wide("ValidatingAdmissionPolicy", "validatingadmissionpolicies")
+        .prints(columns::VALIDATING_POLICY)
         .extends()
         .with(&[STATUS])
         .does(Strategy::COUNTED),
     wide("ValidatingAdmissionPolicyBinding", "validatingadmissionpolicybindings")
+        .prints(columns::POLICY_BINDING)
         .extends()
         .does(Strategy::COUNTED),
     wide("ValidatingWebhookConfiguration", "validatingwebhookconfigurations")
@@ -301,7 +322,8 @@ const SCALER: Row = row("HorizontalPodAutoscaler", "horizontalpodautoscalers")
     .with(&[STATUS])
     .stored_as("autoscaling/v2")
     .prints(columns::SCALER)
-    .does(strategy::SCALER);
+    .does(strategy::SCALER)
+    .uncounted();
 
 const CERTIFICATES: &[Row] = &[wide("CertificateSigningRequest", "certificatesigningrequests")
     .short(&["csr"])
@@ -338,31 +360,38 @@ const RBAC: &[Row] = &[
 ];
 
 const DEVICES: &[Row] = &[
-    wide("DeviceClass", "deviceclasses").does(Strategy::COUNTED),
+    wide("DeviceClass", "deviceclasses").does(Strategy::COUNTED).returned(),
     row("ResourceClaim", "resourceclaims")
         .with(&[STATUS])
         .prints(columns::DEVICE_CLAIM)
-        .does(strategy::SPEC_KEPT),
-    row("ResourceClaimTemplate", "resourceclaimtemplates"),
+        .does(strategy::SPEC_KEPT)
+        .returned(),
+    row("ResourceClaimTemplate", "resourceclaimtemplates").returned(),
     wide("ResourceSlice", "resourceslices")
         .fields(&[("spec.driver", "spec.driver", ""), ("spec.nodeName", "spec.nodeName", "")])
         .prints(columns::DEVICE_SLICE)
-        .does(Strategy::COUNTED),
+        .does(Strategy::COUNTED)
+        .returned(),
 ];
 
 const STORAGE: &[Row] = &[
-    wide("CSIDriver", "csidrivers").prints(columns::CSI_DRIVER).does(Strategy::COUNTED),
-    wide("CSINode", "csinodes").prints(columns::CSI_NODE),
+    wide("CSIDriver", "csidrivers").prints(columns::CSI_DRIVER).does(Strategy::COUNTED).returned(),
+    wide("CSINode", "csinodes").prints(columns::CSI_NODE).returned(),
     row("CSIStorageCapacity", "csistoragecapacities").prints(columns::CSI_CAPACITY),
     wide("StorageClass", "storageclasses")
         .short(&["sc"])
         .prints(columns::STORAGE_CLASS)
-        .does(strategy::STORAGE_CLASS),
+        .does(strategy::STORAGE_CLASS)
+        .returned(),
     wide("VolumeAttachment", "volumeattachments")
         .with(&[STATUS])
         .prints(columns::ATTACHMENT)
-        .does(strategy::SPEC_KEPT),
-    wide("VolumeAttributesClass", "volumeattributesclasses").short(&["vac"]).prints(columns::VOLUME_CLASS),
+        .does(strategy::SPEC_KEPT)
+        .returned(),
+    wide("VolumeAttributesClass", "volumeattributesclasses")
+        .short(&["vac"])
+        .prints(columns::VOLUME_CLASS)
+        .returned(),
 ];
 
 /// Groups and versions in the order of discovery, the preferred version of a group first.
@@ -392,7 +421,7 @@ const GROUPS: &[(&str, &str, &[Row])] = &[
     ("authentication.k8s.io", "v1", AUTHENTICATION),
     ("authorization.k8s.io", "v1", AUTHORIZATION),
     ("autoscaling", "v2", &[SCALER]),
-    ("autoscaling", "v1", &[SCALER.does(strategy::SCALER_V1)]),
+    ("autoscaling", "v1", &[SCALER.does(strategy::SCALER_V1).uncounted()]),
     ("batch", "v1", BATCH),
     ("certificates.k8s.io", "v1", CERTIFICATES),
     ("networking.k8s.io", "v1", NETWORKING),

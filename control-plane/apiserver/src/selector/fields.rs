@@ -30,11 +30,10 @@ impl FieldSelector {
         let mut terms = Vec::new();
         for fields::Term { field, value, equal } in fields::parse(text)? {
             let field = index_of(field, resource).ok_or_else(|| {
-                Error::bad_request(format!(
-                    "Unable to find {:?} that match label selector \"\", field selector {text:?}: field label not \
-                     supported: {field}",
-                    format!("{}, Resource={}", resource.api_version(), resource.plural)
-                ))
+                Error::bad_request(match resource.fields.is_empty() && resource.custom.is_none() {
+                    true => format!("{field:?} is not a known field selector: only \"metadata.name\", \"metadata.namespace\""),
+                    false => format!("field label not supported: {field}"),
+                })
             })?;
             terms.push(Term { field, value, equal });
         }
@@ -67,7 +66,11 @@ impl FieldSelector {
 fn index_of(field: &str, resource: &Resource) -> Option<usize> {
     match field {
         "metadata.name" => Some(NAME),
-        "metadata.namespace" if resource.namespaced => Some(NAME + 1),
+        "metadata.namespace"
+            if resource.namespaced || resource.fields.is_empty() && resource.custom.is_none() =>
+        {
+            Some(NAME + 1)
+        }
         _ => resource.fields.iter().position(|known| known.name == field).map(|index| index + 2),
     }
 }

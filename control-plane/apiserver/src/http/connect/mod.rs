@@ -26,9 +26,9 @@ use serde::de::DeserializeOwned;
 use self::options::{PortForwardOptions, ProxyOptions, RemoteCommandOptions};
 pub(super) use self::route::Route;
 pub(super) use self::session::Session;
+use super::RequestState;
 use super::metrics::RequestLabels;
 use super::path::Parameters;
-use super::{RequestState, add_warnings, handlers};
 use crate::admission::ConnectAttributes;
 use crate::audit::AuditEvent;
 use crate::auth::{AuthorizerAttributes, User};
@@ -70,13 +70,14 @@ impl ApiServer {
             self.authorizer.check(&AuthorizerAttributes { verb: "create", ..authz }).await?;
         }
         state.audit_event.iter_mut().for_each(AuditEvent::allow);
-        // Nothing is written, and a proxy's query is the backend's: no `dryRun` here.
-        let ctx = handlers::request_context(user, &parts, &Parameters::default())?;
+        if route.connector != Connector::Log && Parameters::of(&parts.uri)?.has("dryRun") {
+            return Err(Error::bad_request("dryRun is not supported"));
+        }
+        let ctx = super::options::context(user, &parts);
         let session = Session::new(self.stop.clone());
         let response = session.until_stop(self.connect_to(&route, &ctx, &session, parts, body)).await;
-        let mut response = response.ok_or_else(session::stopping)??;
-        add_warnings(&mut response, &ctx);
-        Ok(session.attach(response))
+        state.warnings = ctx.warnings.into_inner();
+        Ok(session.attach(response.ok_or_else(session::stopping)??))
     }
 
     async fn connect_to(

@@ -2,15 +2,18 @@
 //!
 //! Upstream: `k8s.io/kube-openapi/pkg/handler3`.
 
+mod descriptions;
+
 use std::sync::Arc;
 
+use axum::body::Body;
 use axum::http::request::Parts;
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::Response;
 use serde_json::{Value, json};
 use skiff_schema::openapi;
 
-use super::{plain, with_etag};
+use super::{plain, with_etag, with_hash};
 use crate::error::{Error, Result};
 use crate::openapi_cache::Document;
 use crate::resource::Registry;
@@ -29,11 +32,11 @@ impl ApiServer {
                 let accepted = parts.headers.get(header::ACCEPT).and_then(|value| value.to_str().ok());
                 let takes = |form: &str| accepted.is_none_or(|accepted| accepted.contains(form));
                 let (form, document) = match () {
-                    () if takes("json") || takes("*/*") => (json, self.swagger()),
-                    () if takes(BINARY) || takes(BINARY_BEFORE) => (BINARY, self.binary_swagger()),
+                    () if takes("json") || takes("*/*") => (json, self.swagger()?),
+                    () if takes(BINARY) || takes(BINARY_BEFORE) => (BINARY, self.binary_swagger()?),
                     () => return Err(Error::not_acceptable(&format!("{json}, {BINARY}"))),
                 };
-                Ok(with_etag(&parts.headers, form, document.text.to_vec()))
+                serve(&parts.headers, form, &document)
             }
             ["openapi", "v3"] => {
                 let mut paths = serde_json::Map::new();
@@ -44,7 +47,7 @@ impl ApiServer {
                         } else {
                             format!("apis/{group}/{version}")
                         };
-                        let hash = &self.document(group, version).hash;
+                        let hash = &self.document(group, version)?.hash;
                         let url = format!("/openapi/v3/{path}?hash={hash}");
                         paths.insert(path, json!({ "serverRelativeURL": url }));
                     }
@@ -64,13 +67,13 @@ impl ApiServer {
     }
 
     /// The OpenAPI v2 document.
-    fn swagger(&self) -> Arc<Document> {
-        self.documents.get("v2", || self.all().to_string().into_bytes())
+    fn swagger(&self) -> Result<Arc<Document>> {
+        self.documents.get("v2", || self.all().to_string().into_bytes()).map_err(Error::internal)
     }
 
     /// The same in protobuf.
-    fn binary_swagger(&self) -> Arc<Document> {
-        self.documents.get("v2 in protobuf", || openapi::binary(&self.all()))
+    fn binary_swagger(&self) -> Result<Arc<Document>> {
+        self.documents.get("v2 in protobuf", || openapi::binary(&self.all())).map_err(Error::internal)
     }
 
     fn all(&self) -> Value {
@@ -79,22 +82,22 @@ impl ApiServer {
         let of = |(group, versions): &(&str, Vec<&str>)| {
             versions.iter().flat_map(|version| described(&registry, group, version)).collect::<Vec<_>>()
         };
-        openapi::v2(&groups.iter().flat_map(of).collect::<Vec<_>>())
+        descriptions::add(openapi::v2(&groups.iter().flat_map(of).collect::<Vec<_>>()))
     }
 
-    fn document(&self, group: &str, version: &str) -> Arc<Document> {
+    fn document(&self, group: &str, version: &str) -> Result<Arc<Document>> {
         let path = format!("{group}/{version}");
-        self.documents.get(&path, || {
-            openapi::v3(group, version, &described(&self.registry(), group, version)).to_string().into_bytes()
-        })
+        let build =
+            || descriptions::add(openapi::v3(group, version, &described(&self.registry(), group, version)));
+        self.documents.get(&path, || build().to_string().into_bytes()).map_err(Error::internal)
     }
 
     fn described(&self, group: &str, version: &str, parts: &Parts) -> Result<Response> {
         if self.registry().of(group, version).next().is_none() {
             return Err(Error::unknown_resource());
         }
-        let document = self.document(group, version);
-        let mut response = with_etag(&parts.headers, "application/json", document.text.to_vec());
+        let document = self.document(group, version)?;
+        let mut response = serve(&parts.headers, "application/json", &document)?;
         // The URL contains the hash of the content, so it can be cached forever.
         if parts.uri.query().is_some_and(|query| query.contains(&document.hash)) {
             let forever = HeaderValue::from_static("public, max-age=31536000");
@@ -102,6 +105,22 @@ impl ApiServer {
         }
         Ok(response)
     }
+}
+
+/// Serves a document, compressed if the client accepts that.
+fn serve(headers: &HeaderMap, content_type: &str, document: &Document) -> Result<Response> {
+    let encodings = headers.get(header::ACCEPT_ENCODING).and_then(|value| value.to_str().ok());
+    let is_gzip = encodings.is_some_and(|encodings| encodings.split(',').any(|one| one.trim() == "gzip"));
+    let body: Body = match is_gzip {
+        true => document.gzip.clone().into(),
+        false => document.text().map_err(Error::internal)?.into(),
+    };
+    let mut response = with_hash(headers, content_type, &document.hash, body);
+    response.headers_mut().append(header::VARY, HeaderValue::from_static("Accept-Encoding"));
+    if is_gzip && response.status() == StatusCode::OK {
+        response.headers_mut().insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+    }
+    Ok(response)
 }
 
 /// The resources and subresources of a group and version.

@@ -1,0 +1,97 @@
+//! Routes the non-resource URLs: discovery, OpenAPI, health, metrics and the version.
+//!
+//! Upstream: `k8s.io/apiserver/pkg/server/routes`.
+
+use axum::http::request::Parts;
+use axum::http::{Method, StatusCode};
+use axum::response::Response;
+use serde_json::Value;
+
+use super::discovery::{self, Served};
+use super::negotiate::{Media, ResponseFormat};
+use super::path::Parameters;
+use super::{encode, metrics, plain, with_etag};
+use crate::error::{Error, Result};
+use crate::server::ApiServer;
+
+impl ApiServer {
+    /// Serves a non-resource URL.
+    pub(super) async fn serve_non_resource(
+        &self,
+        parts: &Parts,
+        path: &str,
+        parameters: &Parameters,
+    ) -> Result<Response> {
+        if parts.method != Method::GET && parts.method != Method::HEAD {
+            return Err(Error::method_not_allowed());
+        }
+        let segments: Vec<&str> = path.trim_matches('/').split('/').collect();
+        let (registry, api_services) = (&*self.registry(), &*self.api_services.borrow().clone());
+        let served = Served { registry, api_services };
+        let document = match segments.as_slice() {
+            [probe @ ("healthz" | "livez" | "readyz"), check @ ..] => {
+                return Ok(self.health(probe, check, parameters).await);
+            }
+            ["openapi", ..] => return self.openapi(&segments, parts),
+            ["metrics"] => return metrics::page(&self.engine.caches),
+            ["debug", "api_priority_and_fairness", name] => {
+                let table = self.flow_control.dump(name).ok_or_else(Error::unknown_resource)?;
+                return Ok(plain(StatusCode::OK, "text/plain; charset=utf-8", table));
+            }
+            ["version"] => Some(self.version.clone()),
+            ["openid", "v1", "jwks"] => Some(self.tokens.public()),
+            [".well-known", "openid-configuration"] => Some(self.issuer()),
+            ["api" | "apis"] => {
+                let core = segments == ["api"];
+                if let Some(version) = discovery::aggregated_version(&parts.headers) {
+                    let all = discovery::aggregated(served, version, core);
+                    let kind = format!(
+                        "application/json;g=apidiscovery.k8s.io;v={version};as=APIGroupDiscoveryList"
+                    );
+                    return Ok(with_etag(&parts.headers, &kind, all.to_string().into_bytes()));
+                }
+                Some(if core { discovery::core_versions(&self.address) } else { discovery::groups(served) })
+            }
+            ["api", version] => discovery::resources(registry, "", version),
+            ["apis", group] => discovery::group(served, group),
+            ["apis", group, version] => discovery::resources(registry, group, version),
+            [""] => Some(paths(served)),
+            _ => None,
+        };
+        match document {
+            Some(document) => {
+                let answer = ResponseFormat::wanted(&parts.headers).unwrap_or(ResponseFormat::PLAIN);
+                let text = match answer.media {
+                    // Some documents have no protobuf encoding.
+                    Media::Protobuf => encode::binary(&document).map(|text| (answer, text)),
+                    _ => Ok((answer, document.to_string().into_bytes())),
+                };
+                let (answer, text) =
+                    text.unwrap_or_else(|_| (ResponseFormat::PLAIN, document.to_string().into_bytes()));
+                Ok(plain(StatusCode::OK, answer.content_type(false), text))
+            }
+            None => Ok(plain(StatusCode::NOT_FOUND, "text/plain; charset=utf-8", "404 page not found\n")),
+        }
+    }
+}
+
+/// `/`: the list of paths.
+fn paths(served: Served<'_>) -> Value {
+    let mut paths = vec!["/api".to_owned(), "/api/v1".to_owned(), "/apis".to_owned()];
+    for (group, versions) in served.groups().iter().filter(|(group, _)| !group.is_empty()) {
+        paths.push(format!("/apis/{group}"));
+        paths.extend(versions.iter().map(|version| format!("/apis/{group}/{version}")));
+    }
+    let own = [
+        "/healthz",
+        "/livez",
+        "/metrics",
+        "/openapi/v2",
+        "/openapi/v3",
+        "/openid/v1/jwks",
+        "/readyz",
+        "/version",
+    ];
+    paths.extend(own.map(str::to_owned));
+    serde_json::json!({ "paths": paths })
+}
