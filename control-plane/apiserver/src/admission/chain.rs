@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use serde_json::Value;
 use tokio::sync::watch;
 
 use super::affinity::LimitPodHardAntiAffinityTopology;
@@ -25,7 +26,7 @@ use super::topology::PodTopologyLabels;
 use super::{
     AdmissionPlugin, Attributes, Classes, ConnectAttributes, DefaultTolerationSeconds, Escalation,
     LimitRanger, MutableAttributes, NamespaceLifecycle, NodeRestriction, Operation, PodSecurity, Policies,
-    Priority, ResourceQuota, ServiceAccount, SigningRequests, Webhooks,
+    Priority, ResourceQuota, ServiceAccount, SigningRequests, Webhooks, reinvocation,
 };
 use crate::auth::Authorizer;
 use crate::error::Result;
@@ -134,16 +135,31 @@ impl Chain {
     /// The mutating phase. Returns the first denial.
     pub(crate) async fn admit(&self, listers: &dyn Listers, mut attrs: MutableAttributes<'_>) -> Result<()> {
         admit_all(&self.builtin, listers, &mut attrs).await?;
-        // Built-in plugins change only pods and new objects.
-        let may_reinvoke =
-            attrs.operation == Operation::Create || attrs.attributes().written("Pod").is_some();
-        let before = attrs.object.as_deref().filter(|_| may_reinvoke).cloned();
-        admit_all(&self.dynamic, listers, &mut attrs).await?;
-        // A sidecar that a webhook has injected needs its token and its default resources too.
-        if before.is_some_and(|before| Some(&before) != attrs.object.as_deref()) {
-            admit_all(&self.builtin, listers, &mut attrs).await?;
-        }
+        reinvocation::scope(self.admit_dynamic(listers, &mut attrs)).await?;
         admit_all(&self.strategies, listers, &mut attrs).await
+    }
+
+    /// Runs the policies and webhooks of users, and then everything again if one of them changed the object: a
+    /// sidecar that a webhook has injected needs its token and its default resources too.
+    async fn admit_dynamic(&self, listers: &dyn Listers, attrs: &mut MutableAttributes<'_>) -> Result<()> {
+        // Built-in plugins change only pods and new objects.
+        let may_change = attrs.operation == Operation::Create || attrs.attributes().written("Pod").is_some();
+        let snapshot =
+            |attrs: &MutableAttributes<'_>| attrs.object.as_deref().filter(|_| may_change).cloned();
+        let differs = |before: Option<Value>, attrs: &MutableAttributes<'_>| {
+            before.is_some_and(|before| Some(&before) != attrs.object.as_deref())
+        };
+        let before = snapshot(attrs);
+        admit_all(&self.dynamic, listers, attrs).await?;
+        if !reinvocation::begin_second_round() && !differs(before, attrs) {
+            return Ok(());
+        }
+        let before = snapshot(attrs);
+        admit_all(&self.builtin, listers, attrs).await?;
+        if differs(before, attrs) {
+            reinvocation::changed();
+        }
+        admit_all(&self.dynamic, listers, attrs).await
     }
 
     /// The validating phase. Quota is last, so that a rejected request is not charged.

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use serde_json::Value;
 
 use super::match_resources::{Action, PendingRequest};
-use super::{AdmissionPlugin, Attributes, ConnectAttributes, MutableAttributes};
+use super::{AdmissionPlugin, Attributes, ConnectAttributes, MutableAttributes, reinvocation};
 use crate::error::Result;
 use crate::lister::Listers;
 use crate::request::{RequestContext, Target};
@@ -18,6 +18,11 @@ pub(super) const GROUP: &str = "admissionregistration.k8s.io";
 #[async_trait]
 pub(super) trait Dispatcher: Send + Sync {
     fn mutates(&self) -> bool;
+
+    /// Whether it takes part in the second round of mutations; see [`reinvocation`].
+    fn reinvokes(&self) -> bool {
+        false
+    }
 
     /// Validates an object of [`GROUP`].
     async fn check_configuration(
@@ -49,7 +54,10 @@ pub(super) trait Dispatcher: Send + Sync {
 impl<T: Dispatcher> AdmissionPlugin for T {
     async fn admit(&self, listers: &dyn Listers, attrs: MutableAttributes<'_>) -> Result<()> {
         let MutableAttributes { writer, target, operation, object, old } = attrs;
-        if !self.mutates() || target.resource.group == GROUP {
+        if !self.mutates()
+            || target.resource.group == GROUP
+            || reinvocation::is_second_round() && !self.reinvokes()
+        {
             return Ok(());
         }
         let action = Action::Write(operation);

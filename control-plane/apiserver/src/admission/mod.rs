@@ -29,6 +29,7 @@ mod owner_references;
 mod parse_cache;
 mod pod_security;
 mod priority;
+mod reinvocation;
 mod resize;
 mod resource_quota;
 mod service_account;

@@ -32,6 +32,7 @@ use crate::client_config::{Location, WebhookClientConfig};
 use crate::egress::NodeDialer;
 use crate::error::{Error, Result};
 use crate::object;
+use crate::request::deadline;
 use crate::resource::{Registry, Resource};
 
 /// Cached HTTP clients: one for each client config and set of endpoints.
@@ -99,11 +100,12 @@ impl WebhookClient {
         self.clients.lock().clear();
     }
 
-    /// Posts a review and returns its response, which must echo `request.uid`.
+    /// Posts a review and returns the answer. The parameter `timeout` tells the webhook how long it has, in whole
+    /// seconds.
     ///
     /// # Errors
-    /// The call failed, or the response is invalid.
-    pub(crate) async fn review(
+    /// The call failed, or the answer is not JSON.
+    pub(crate) async fn post(
         &self,
         caches: &Caches,
         endpoint: &WebhookClientConfig,
@@ -111,6 +113,11 @@ impl WebhookClient {
         timeout: Duration,
     ) -> Result<Json, String> {
         let url = endpoint.url();
+        // Earlier releases stored URLs with a query.
+        let separator = if url.contains('?') { '&' } else { '?' };
+        let seconds =
+            deadline::remaining().map_or(timeout, |left| left.min(timeout)).as_millis().div_ceil(1000);
+        let url = format!("{url}{separator}timeout={}s", seconds.max(1));
         let with_url = |problem: String| format!("Post {url:?}: {problem}");
         let client = self.transport(caches, endpoint).await.map_err(|why| with_url(why.message))?;
         let call = client.send(
@@ -119,13 +126,7 @@ impl WebhookClient {
             headers(&[("content-type", "application/json")]),
             review.to_string().into(),
         );
-        let mut answer = read_response(call, timeout).await.map_err(&with_url)?;
-        let response = answer.get_mut("response").map(Json::take).unwrap_or_default();
-        let expected = &review["request"]["uid"];
-        if response["uid"] != *expected {
-            return Err(format!("expected response.uid={expected}, got {}", response["uid"]));
-        }
-        Ok(response)
+        read_response(call, timeout).await.map_err(&with_url)
     }
 
     /// GETs a path from an aggregated API server, as `system:kube-aggregator`.
@@ -251,7 +252,13 @@ impl ConversionClient for WebhookClient {
         review: &Json,
         timeout: Duration,
     ) -> Result<Json, String> {
-        self.review(caches, endpoint, review, timeout).await
+        let mut answer = self.post(caches, endpoint, review, timeout).await?;
+        let response = answer.get_mut("response").map(Json::take).unwrap_or_default();
+        let expected = &review["request"]["uid"];
+        if response["uid"] != *expected {
+            return Err(format!("expected response.uid={expected}, got {}", response["uid"]));
+        }
+        Ok(response)
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde_json::Value as Json;
 
+use super::response::{V1, V1BETA1};
 use crate::admission::cel::{MatchConditions, NAMES};
 use crate::admission::match_resources::MatchResources;
 use crate::client_config::WebhookClientConfig;
@@ -16,6 +17,12 @@ use crate::object;
 #[derive(Debug)]
 pub(super) struct Webhook {
     pub(super) name: String,
+    /// Unique among all configurations.
+    pub(super) id: String,
+    /// The apiVersion of its AdmissionReviews.
+    pub(super) review_version: &'static str,
+    /// `reinvocationPolicy: IfNeeded`.
+    pub(super) is_reinvocable: bool,
     pub(super) endpoint: WebhookClientConfig,
     pub(super) match_resources: MatchResources,
     pub(super) conditions: MatchConditions,
@@ -26,14 +33,41 @@ pub(super) struct Webhook {
     pub(super) may_run_dry: bool,
 }
 
+/// The reasons of a denial that are passed on, since clients act on them.
+const REASONS: [&str; 12] = [
+    "AlreadyExists",
+    "BadRequest",
+    "Conflict",
+    "Forbidden",
+    "Gone",
+    "InternalError",
+    "Invalid",
+    "NotFound",
+    "ServiceUnavailable",
+    "Timeout",
+    "TooManyRequests",
+    "Unauthorized",
+];
 /// Upstream's default.
 const TIMEOUT: i64 = 10;
 
 impl Webhook {
-    pub(super) fn read(webhook: &Json) -> Webhook {
+    /// The webhooks of a configuration.
+    pub(super) fn read_all(configuration: &Json) -> Vec<Webhook> {
+        let name = object::text(configuration, "metadata.name");
+        let webhooks = configuration["webhooks"].as_array().into_iter().flatten().enumerate();
+        webhooks.map(|(index, webhook)| Webhook::read(webhook, format!("webhook/{name}/{index}"))).collect()
+    }
+
+    fn read(webhook: &Json, id: String) -> Webhook {
+        let mut versions = webhook["admissionReviewVersions"].as_array().into_iter().flatten();
+        let version = versions.find(|version| *version == "v1" || *version == "v1beta1");
         let seconds = webhook["timeoutSeconds"].as_i64().unwrap_or(TIMEOUT).clamp(1, 30);
         Webhook {
             name: object::text(webhook, "name").to_owned(),
+            id,
+            review_version: if version.is_some_and(|version| version == "v1beta1") { V1BETA1 } else { V1 },
+            is_reinvocable: webhook["reinvocationPolicy"] == "IfNeeded",
             endpoint: WebhookClientConfig::read(&webhook["clientConfig"]),
             match_resources: MatchResources::read(webhook, false),
             // A condition that does not compile was rejected on write; without it the webhook is called.
@@ -55,8 +89,8 @@ impl Webhook {
                 problems.push(Cause::unsupported(field("sideEffects"), effects, &["None", "NoneOnDryRun"]));
             }
             let versions = webhook["admissionReviewVersions"].as_array().into_iter().flatten();
-            if !versions.into_iter().any(|version| version == "v1") {
-                let why = "must include at least one of v1";
+            if !versions.into_iter().any(|version| version == "v1" || version == "v1beta1") {
+                let why = "must include at least one of v1, v1beta1";
                 problems.push(Cause::invalid(
                     field("admissionReviewVersions"),
                     &webhook["admissionReviewVersions"],
@@ -88,6 +122,10 @@ impl Webhook {
             422 => "Invalid",
             _ => "BadRequest",
         };
-        Error::new(code, reason, message)
+        Error::new(
+            code,
+            REASONS.into_iter().find(|known| status["reason"] == *known).unwrap_or(reason),
+            message,
+        )
     }
 }

@@ -3,25 +3,24 @@
 //! Upstream: `k8s.io/apiserver/pkg/admission/plugin/webhook`.
 
 mod config;
+mod response;
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use futures::future::join_all;
 use serde_json::{Value as Json, json};
-use skiff_apimachinery::json;
-use skiff_apimachinery::limits::Meter;
 use skiff_cel::Budget;
 use skiff_schema::patch;
 
 use self::config::Webhook;
+use self::response::CallError;
 use super::annotations::annotate;
 use super::cel::CelAuthorizer;
 use super::dynamic::{Dispatcher, GROUP};
 use super::match_resources::{AdmissionRequest, PendingRequest, namespace_of};
 use super::parse_cache::ParseCache;
+use super::reinvocation;
 use crate::auth::Authorizer;
 use crate::error::{Error, Result};
 use crate::lister::Listers;
@@ -95,21 +94,28 @@ impl Webhooks {
         request["object"] = subject.object.cloned().unwrap_or_default();
         request["oldObject"] = subject.old.cloned().unwrap_or_default();
         let review =
-            json!({ "apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "request": request });
-        let calls = self.webhook_client.review(listers.caches(), &webhook.endpoint, &review, webhook.timeout);
-        let response = match calls.await {
-            Ok(response) => response,
-            Err(why) if webhook.ignores_failures => {
-                // The error may quote the response, which may quote the request.
-                let is_secret = subject.target.resource.builtin() == "Secret";
-                let why = if is_secret { "hidden, since the object is a Secret" } else { why.as_str() };
-                tracing::warn!(webhook = webhook.name, %why, "failed calling webhook, failing open");
-                return Ok(None);
-            }
-            Err(why) => {
-                return Err(Error::internal(format!("failed calling webhook {:?}: {why}", webhook.name)));
-            }
-        };
+            json!({ "apiVersion": webhook.review_version, "kind": "AdmissionReview", "request": request });
+        let answer =
+            self.webhook_client.post(listers.caches(), &webhook.endpoint, &review, webhook.timeout).await;
+        let answer = answer.map_err(CallError::Transport);
+        let (response, patch) =
+            match answer.and_then(|answer| response::verify(&review, answer, self.mutates)) {
+                Ok(verified) => verified,
+                Err(why) if webhook.ignores_failures => {
+                    // The error may quote the response, which may quote the request.
+                    let is_secret = subject.target.resource.builtin() == "Secret";
+                    let why = if is_secret {
+                        "hidden, since the object is a Secret".to_owned()
+                    } else {
+                        why.to_string()
+                    };
+                    tracing::warn!(webhook = webhook.name, %why, "failed calling webhook, failing open");
+                    return Ok(None);
+                }
+                Err(why) => {
+                    return Err(Error::internal(format!("failed calling webhook {:?}: {why}", webhook.name)));
+                }
+            };
         for warning in response["warnings"].as_array().into_iter().flatten().filter_map(Json::as_str) {
             subject.writer.warn(warning);
         }
@@ -119,15 +125,7 @@ impl Webhooks {
         if response["allowed"] != true {
             return Err(webhook.refusal(&response["status"]));
         }
-        let wrong = |why: String| Error::internal(format!("admission webhook {:?}: {why}", webhook.name));
-        match object::text(&response, "patch") {
-            "" => Ok(None),
-            _ if !self.mutates => Err(wrong("may not change the object".to_owned())),
-            encoded => {
-                let bytes = STANDARD.decode(encoded).map_err(|error| wrong(error.to_string()))?;
-                json::parse(&bytes, &Meter::object()).map(Some).map_err(|error| wrong(error.to_string()))
-            }
-        }
+        Ok(patch)
     }
 
     /// All webhooks, by the names of their configurations. If there are any, it also fetches what their selectors and
@@ -145,10 +143,7 @@ impl Webhooks {
             pending.namespace = namespace_of(listers, &self.namespaces, pending.target).await?;
         }
         configurations.sort_by(|one, other| one.name().cmp(other.name()));
-        let all = |configuration: &Json| {
-            configuration["webhooks"].as_array().into_iter().flatten().map(Webhook::read).collect()
-        };
-        configurations.iter().map(|configuration| self.read.of(configuration, all)).collect()
+        configurations.iter().map(|configuration| self.read.of(configuration, Webhook::read_all)).collect()
     }
 }
 
@@ -156,6 +151,10 @@ impl Webhooks {
 impl Dispatcher for Webhooks {
     fn mutates(&self) -> bool {
         self.mutates
+    }
+
+    fn reinvokes(&self) -> bool {
+        true
     }
 
     async fn check_configuration(
@@ -182,18 +181,25 @@ impl Dispatcher for Webhooks {
     ) -> Result<()> {
         let webhooks = self.all(listers, &mut pending).await?;
         for webhook in webhooks.iter().flat_map(|webhooks| webhooks.iter()) {
+            if !reinvocation::should_call(&webhook.id) {
+                continue;
+            }
             let subject = pending.subject(object.as_deref());
             if !self.matches(webhook, &subject)? {
                 continue;
             }
             let patch = self.call(listers, webhook, &subject).await?;
             drop(subject);
+            let mut has_changed = false;
             if let (Some(patch), Some(object)) = (patch, object.as_deref_mut()) {
                 let wrong =
                     |why: String| Error::internal(format!("admission webhook {:?}: {why}", webhook.name));
                 let changed = patch::json(object, &patch).map_err(|error| wrong(error.to_string()))?;
-                *object = pending.accept(object, changed)?.map_err(|why| wrong(why.to_owned()))?;
+                let changed = pending.accept(object, changed)?.map_err(|why| wrong(why.to_owned()))?;
+                has_changed = changed != *object;
+                *object = changed;
             }
+            reinvocation::called(webhook.id.clone(), webhook.is_reinvocable, has_changed);
         }
         Ok(())
     }
