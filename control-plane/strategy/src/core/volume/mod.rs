@@ -1,43 +1,30 @@
 //! The volumes of pods, PersistentVolumes and PersistentVolumeClaims.
+//!
+//! Upstream: their parts of `pkg/apis/core`, `pkg/api/persistentvolume` and `pkg/api/persistentvolumeclaim`.
 
-use skiff_kube::core::{PersistentVolumeClaim, PersistentVolumeClaimSpec, Volume};
-use skiff_kube::meta::ObjectMeta;
+mod claim;
+mod claim_spec;
+mod defaults;
+mod in_tree;
+mod paths;
+mod persistent_volume;
+mod pod_volumes;
+mod projected;
+mod source;
+#[cfg(test)]
+mod tests;
+mod warnings;
 
+use skiff_kube::core::{PersistentVolume, PersistentVolumeClaim};
+
+pub(crate) use self::claim_spec::{claim_spec_warnings, validate_claim_spec, validate_template_metadata};
+pub(crate) use self::defaults::{set_claim_defaults, set_persistent_source_defaults, set_volume_defaults};
+pub(crate) use self::paths::{validate_local_descending_path, validate_path_no_backsteps};
+pub(crate) use self::persistent_volume::validate_inline_volume_spec;
+pub(crate) use self::pod_volumes::validate_volumes;
+pub(crate) use self::projected::validate_token_expiration;
+pub(crate) use self::source::validate_csi_driver_name;
+pub(crate) use self::warnings::volume_warnings;
 use crate::prelude::*;
 
-pub(crate) static KINDS: Kinds = &[];
-
-/// Sets the defaults of a pod's volume.
-pub(crate) fn set_volume_defaults(_volume: &mut Volume) {}
-
-/// Validates the volumes at `path`, and returns the valid ones. `pod` is absent for a template. Upstream: `ValidateVolumes`.
-pub(crate) fn validate_volumes<'a>(
-    volumes: &'a [Volume],
-    _pod: Option<&ObjectMeta>,
-    _path: &Path,
-    _errors: &mut ErrorList,
-) -> Vec<&'a Volume> {
-    volumes.iter().collect()
-}
-
-/// The warnings about the volumes of the pod spec at `path`: removed plugins, ephemeral claims, overlapping paths.
-pub(crate) fn volume_warnings(_volumes: &[Volume], _path: &Path) -> Vec<String> {
-    Vec::new()
-}
-
-/// Upstream: `validateLocalDescendingPath`.
-pub(crate) fn validate_local_descending_path(_value: &str, _path: &Path, _errors: &mut ErrorList) {}
-
-/// Upstream: `validatePathNoBacksteps`.
-pub(crate) fn validate_path_no_backsteps(_value: &str, _path: &Path, _errors: &mut ErrorList) {}
-
-/// Sets the defaults of a claim, or of a StatefulSet's claim template.
-pub(crate) fn set_claim_defaults(_claim: &mut PersistentVolumeClaim) {}
-
-/// Upstream: `ValidatePersistentVolumeClaimSpec`.
-pub(crate) fn validate_claim_spec(_spec: &PersistentVolumeClaimSpec, _path: &Path, _errors: &mut ErrorList) {}
-
-/// Upstream: `GetWarningsForPersistentVolumeClaimSpec`.
-pub(crate) fn claim_spec_warnings(_spec: &PersistentVolumeClaimSpec, _path: &Path) -> Vec<String> {
-    Vec::new()
-}
+pub(crate) static KINDS: Kinds = &[kind::<PersistentVolume>(), kind::<PersistentVolumeClaim>()];
