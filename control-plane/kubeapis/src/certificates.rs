@@ -5,7 +5,7 @@
 use rustls_pki_types::CertificateSigningRequestDer;
 use rustls_pki_types::pem::PemObject;
 use x509_parser::prelude::{
-    AttributeTypeAndValue, FromDer, GeneralName, ParsedExtension, X509CertificationRequest,
+    AttributeTypeAndValue, FromDer, GeneralName, ParsedExtension, Pem, X509CertificationRequest,
 };
 
 /// Signs client certificates for the API server.
@@ -73,4 +73,28 @@ impl CertificateRequest {
 /// Whether a CSR's condition with this status is in effect. Old clients set none, which counts as `True`.
 pub fn is_in_effect(condition_status: &str) -> bool {
     condition_status != "False"
+}
+
+/// Why `status.certificate` is invalid.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CertificateError {
+    /// It has no PEM block.
+    #[error("must contain at least one CERTIFICATE PEM block")]
+    Empty,
+    /// It has a block of another type, such as a key.
+    #[error("only CERTIFICATE PEM blocks are allowed, found {0:?}")]
+    BlockType(String),
+    /// A block is no X.509 certificate.
+    #[error("x509: malformed certificate")]
+    Malformed,
+}
+
+/// Checks that PEM holds certificates and nothing else.
+pub fn check_certificates(pem: &[u8]) -> Result<(), CertificateError> {
+    let mut blocks = Pem::iter_from_buffer(pem).map_while(Result::ok).peekable();
+    blocks.peek().ok_or(CertificateError::Empty)?;
+    blocks.try_for_each(|block| match block.label.as_str() {
+        "CERTIFICATE" => block.parse_x509().map(drop).map_err(|_| CertificateError::Malformed),
+        _ => Err(CertificateError::BlockType(block.label)),
+    })
 }

@@ -1,4 +1,4 @@
-//! CertificateSigningRequests: what their strategy does with the requester and the conditions, and the plugins
+//! CertificateSigningRequests: records the requester, and has the plugins
 //! `CertificateApproval`, `CertificateSigning` and `CertificateSubjectRestriction`.
 //!
 //! Upstream: `pkg/registry/certificates/certificates` and `plugin/pkg/admission/certificates`.
@@ -12,17 +12,14 @@ use serde_json::{Value, json};
 use super::config::{AdmissionConfig, Plugin};
 use super::{AdmissionPlugin, Attributes, MutableAttributes, Operation};
 use crate::auth::{Authorizer, AuthorizerAttributes};
-use crate::error::{Cause, Error, Result};
+use crate::error::{Error, Result};
 use crate::lister::Listers;
 use crate::object;
 use crate::request::{RequestContext, Target};
 use crate::resource::SubresourceKind;
 use crate::signing::{self, Requested};
 
-/// The conditions that cannot be removed.
-const DECISIONS: [&str; 2] = ["Approved", "Denied"];
-
-/// The admission plugins and the strategy of CertificateSigningRequests.
+/// The admission plugins of CertificateSigningRequests.
 pub struct SigningRequests {
     authorizer: Arc<Authorizer>,
     enabled: BTreeSet<Plugin>,
@@ -78,22 +75,10 @@ impl AdmissionPlugin for SigningRequests {
         if target.resource.builtin() != "CertificateSigningRequest" || attrs.operation == Operation::Delete {
             return Ok(());
         }
-        match (attrs.old, target.part.as_ref().map(|part| part.part)) {
-            (None, _) => {
-                sign_for(new, writer);
-                Ok(())
-            }
-            (Some(old), Some(SubresourceKind::Approval)) if new["status"] != old["status"] => {
-                date(new);
-                check_decisions(target, new, old)
-            }
-            (Some(old), Some(SubresourceKind::Status)) if new["status"] != old["status"] => {
-                keep_decisions(new, old);
-                date(new);
-                check_certificate(target, new, old)
-            }
-            _ => Ok(()),
+        if attrs.old.is_none() {
+            sign_for(new, writer);
         }
+        Ok(())
     }
 
     async fn validate(&self, _listers: &dyn Listers, attributes: Attributes<'_>) -> Result<()> {
@@ -145,57 +130,4 @@ fn check_groups(target: &Target, request: &Value, signer: &str) -> Result<()> {
             Err(Error::forbidden(&target.resource, &target.name, why))
         }
     }
-}
-
-fn conditions(request: &Value) -> impl Iterator<Item = &Value> {
-    request["status"]["conditions"].as_array().into_iter().flatten()
-}
-
-/// Defaults the timestamps of conditions to now.
-fn date(request: &mut Value) {
-    let now = object::timestamp(object::now());
-    for condition in request["status"]["conditions"].as_array_mut().into_iter().flatten() {
-        for field in ["lastUpdateTime", "lastTransitionTime"] {
-            if condition[field].is_null() {
-                condition[field] = now.clone().into();
-            }
-        }
-    }
-}
-
-/// Approved and Denied are permanent and mutually exclusive.
-fn check_decisions(target: &Target, new: &Value, old: &Value) -> Result<()> {
-    let field = "status.conditions";
-    let refuse = |why: String| {
-        let cause = Cause::invalid(field, &new["status"]["conditions"], why);
-        Err(Error::invalid(&target.resource, &target.name, &[cause]))
-    };
-    if DECISIONS.iter().all(|decision| signing::is(new, decision)) {
-        return refuse("Approved and Denied conditions are mutually exclusive".to_owned());
-    }
-    match conditions(old).find(|condition| !conditions(new).any(|known| known["type"] == condition["type"])) {
-        Some(gone) => refuse(format!("updates may not remove a condition of type {}", gone["type"])),
-        None => Ok(()),
-    }
-}
-
-/// A status update cannot approve or deny.
-fn keep_decisions(new: &mut Value, old: &Value) {
-    let is_decision = |condition: &Value| DECISIONS.iter().any(|decision| condition["type"] == *decision);
-    let others = conditions(new).filter(|condition| !is_decision(condition)).cloned();
-    let all: Vec<Value> =
-        conditions(old).filter(|condition| is_decision(condition)).cloned().chain(others).collect();
-    if !all.is_empty() {
-        new["status"]["conditions"] = all.into();
-    }
-}
-
-/// An issued certificate is immutable.
-fn check_certificate(target: &Target, new: &Value, old: &Value) -> Result<()> {
-    let before = object::text(old, "status.certificate");
-    if before.is_empty() || before == object::text(new, "status.certificate") {
-        return Ok(());
-    }
-    let why = "updates may not modify existing certificate content";
-    Err(Error::invalid(&target.resource, &target.name, &[Cause::forbidden("status.certificate", why)]))
 }
