@@ -98,9 +98,16 @@ pub fn essence(object: &Value) -> Value {
     let mut object = object.clone();
     if let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut) {
         metadata.shift_remove("resourceVersion");
-        let managers = metadata.get_mut("managedFields").and_then(Value::as_array_mut);
-        for manager in managers.into_iter().flatten().filter_map(Value::as_object_mut) {
-            manager.shift_remove("time");
+        if let Some(Value::Array(managers)) = metadata.get_mut("managedFields") {
+            managers
+                .iter_mut()
+                .filter_map(Value::as_object_mut)
+                .for_each(|entry| drop(entry.shift_remove("time")));
+            // They are ordered by time.
+            let identity = ["manager", "operation", "apiVersion", "subresource"];
+            managers.sort_by(|a, b| {
+                identity.map(|key| a[key].as_str()).cmp(&identity.map(|key| b[key].as_str()))
+            });
         }
     }
     object

@@ -64,7 +64,7 @@ impl Change {
         live: &Value,
         schema: &Schema,
     ) -> Result<Value> {
-        let mut view = target.view(live);
+        let mut view = target.view_for_update(live);
         let patched = match self {
             Change::Edit(Edit(edit)) => {
                 edit(&mut view)?;
@@ -127,19 +127,35 @@ pub(super) fn applied(
     Ok(apply::apply(live, configuration, schema, &who, force)?)
 }
 
-/// A PUT of a custom resource must carry a resourceVersion.
+/// The built-in kinds whose PUT must carry a resourceVersion. Upstream: those without `AllowUnconditionalUpdate`.
+const VERSIONED: [&str; 15] = [
+    "APIService",
+    "CSIDriver",
+    "CSINode",
+    "CSIStorageCapacity",
+    "CustomResourceDefinition",
+    "Lease",
+    "MutatingAdmissionPolicy",
+    "MutatingAdmissionPolicyBinding",
+    "MutatingWebhookConfiguration",
+    "PodDisruptionBudget",
+    "RuntimeClass",
+    "ValidatingAdmissionPolicy",
+    "ValidatingAdmissionPolicyBinding",
+    "ValidatingWebhookConfiguration",
+    "VolumeAttachment",
+];
+
+/// A PUT of a custom resource, or of one of the [`VERSIONED`] kinds, must carry a resourceVersion.
 fn check_versioned(target: &Target, new: &Value) -> Result<()> {
     let is_whole = target.part.as_ref().is_none_or(|part| part.part == SubresourceKind::Status);
     let is_versioned = !matches!(object::text(new, "metadata.resourceVersion"), "" | "0");
-    if is_versioned || !is_whole || target.resource.custom.is_none() {
+    let resource = &target.resource;
+    if is_versioned || !is_whole || resource.custom.is_none() && !VERSIONED.contains(&resource.builtin()) {
         return Ok(());
     }
-    let cause = Cause {
-        reason: "FieldValueInvalid",
-        message: "Invalid value: 0x0: must be specified for an update".to_owned(),
-        field: "metadata.resourceVersion".to_owned(),
-    };
-    Err(Error::invalid(&target.resource, &target.name, &[cause]))
+    let cause = Cause::invalid("metadata.resourceVersion", &0.into(), "must be specified for an update");
+    Err(Error::invalid_kind(&resource.group, &resource.plural, &target.name, &[cause]))
 }
 
 /// Checks the body's UID and resourceVersion against the live object.

@@ -13,6 +13,18 @@ use crate::object;
 use crate::resource::{Resource, Subresource, SubresourceKind};
 use crate::selector::LabelSelector;
 
+/// The kinds whose status subresource ignores metadata. Upstream: `ResetObjectMetaForStatus`.
+const STATUS_IGNORES_METADATA: [&str; 8] = [
+    "APIService",
+    "CustomResourceDefinition",
+    "FlowSchema",
+    "PriorityLevelConfiguration",
+    "ResourceClaim",
+    "ServiceCIDR",
+    "ValidatingAdmissionPolicy",
+    "VolumeAttachment",
+];
+
 impl Target {
     /// The object as this endpoint presents it: a Scale for `scale`, otherwise the object itself.
     #[must_use]
@@ -21,6 +33,15 @@ impl Target {
             Some(SubresourceKind::Scale) => scale(&self.resource, object),
             _ => object.clone(),
         }
+    }
+
+    /// The same with the managedFields that a write through this endpoint starts from.
+    pub(super) fn view_for_update(&self, object: &Value) -> Value {
+        let mut view = self.view(object);
+        if self.part.as_ref().is_some_and(|part| part.part == SubresourceKind::Scale) {
+            apply::managers_to_scale(object, &replicas_path(&self.resource), &mut view);
+        }
+        view
     }
 
     /// Merges the fields that this endpoint may write from `new` into `live`.
@@ -42,15 +63,19 @@ impl Target {
             }
             // The status subresource of a custom resource ignores metadata.
             Some(SubresourceKind::Status) if self.resource.custom.is_some() => take(&["/status"]),
+            Some(SubresourceKind::Status) if STATUS_IGNORES_METADATA.contains(&self.resource.builtin()) => {
+                take(&["/status"])
+            }
             Some(SubresourceKind::Status) => take(&["/status", "/metadata"]),
             Some(SubresourceKind::Approval) => take(&["/status/conditions", "/metadata"]),
-            Some(SubresourceKind::Finalize) => take(&["/spec/finalizers"]),
+            Some(SubresourceKind::Finalize) => take(&["/spec/finalizers", "/metadata"]),
             Some(SubresourceKind::EphemeralContainers) => take(&["/spec/ephemeralContainers"]),
             Some(SubresourceKind::Scale) => {
                 let mut whole = live.clone();
                 // Zero replicas is omitted when encoded.
                 let count = object::at(&new, "spec.replicas").filter(|count| !count.is_null()).cloned();
                 set_replicas(&self.resource, &mut whole, count.unwrap_or_else(|| 0.into()));
+                apply::managers_from_scale(&new, &replicas_path(&self.resource), &mut whole);
                 whole
             }
             Some(SubresourceKind::Resize) => resized(&new, live),
@@ -59,6 +84,14 @@ impl Target {
             }
             Some(SubresourceKind::Eviction | SubresourceKind::Token) => live.clone(),
         }
+    }
+
+    /// [`Target::merge_into`], with the managedFields of `new`.
+    pub(super) fn merge_with_managers(&self, mut new: Value, live: &Value) -> Result<Value> {
+        let managers = new.pointer_mut("/metadata/managedFields").map(Value::take);
+        let mut merged = self.merge_into(new, live);
+        object::set(&mut merged, "managedFields", managers)?;
+        Ok(merged)
     }
 }
 
@@ -95,11 +128,15 @@ fn scale_of(resource: &Resource) -> Option<&crate::resource::Scale> {
     resource.custom.as_ref()?.scale.as_ref()
 }
 
+/// The path of the desired replicas.
+fn replicas_path(resource: &Resource) -> Vec<&str> {
+    scale_of(resource).map_or("spec.replicas", |scale| &scale.wanted).split('.').collect()
+}
+
 /// Sets the desired replicas.
 fn set_replicas(resource: &Resource, object: &mut Value, count: Value) {
-    let path = scale_of(resource).map_or("spec.replicas", |scale| &scale.wanted);
     let mut current = object;
-    for field in path.split('.') {
+    for field in replicas_path(resource) {
         if !current.is_object() {
             *current = json!({});
         }
@@ -129,22 +166,44 @@ fn scale(resource: &Resource, object: &Value) -> Value {
         None => ("spec.replicas", "status.replicas"),
     };
     let count = |path| object::at(object, path).cloned().unwrap_or_else(|| 0.into());
-    json!({
+    let mut scale = json!({
         "kind": "Scale",
         "apiVersion": "autoscaling/v1",
         "metadata": metadata,
         "spec": { "replicas": count(wanted) },
         "status": { "replicas": count(has), "selector": selector },
-    })
+    });
+    if scale["spec"]["replicas"] == 0 {
+        scale["spec"] = json!({});
+    }
+    if selector.is_empty() {
+        scale = object::without(scale, "status", &["selector"]);
+    }
+    scale
 }
 
 /// The reset fields of an endpoint: it neither writes them nor records a manager for them.
 pub(super) fn reset(resource: &Resource, part: Option<SubresourceKind>) -> Result<FieldSet> {
-    let fields = match part {
-        None if resource.has_status() => json!({ "f:status": {} }),
-        None => json!({}),
-        Some(SubresourceKind::Status) => json!({ "f:spec": {} }),
-        Some(_) => json!({}),
+    let fields = match (part, resource.builtin()) {
+        (None, _) if resource.has_status() => json!({ "f:status": {} }),
+        (Some(SubresourceKind::Status), "CertificateSigningRequest") => {
+            json!({ "f:spec": {}, "f:status": { "f:conditions": {} } })
+        }
+        (Some(SubresourceKind::Status), "Deployment") => {
+            json!({ "f:spec": {}, "f:metadata": { "f:labels": {} } })
+        }
+        (Some(SubresourceKind::Status), "Pod") => {
+            json!({ "f:spec": {}, "f:metadata": { "f:ownerReferences": {} } })
+        }
+        (Some(SubresourceKind::Status), kind)
+            if kind.is_empty() || STATUS_IGNORES_METADATA.contains(&kind) =>
+        {
+            json!({ "f:spec": {}, "f:metadata": {} })
+        }
+        (Some(SubresourceKind::Status), _) => json!({ "f:spec": {} }),
+        (Some(SubresourceKind::Approval), _) => json!({ "f:spec": {}, "f:status": { "f:certificate": {} } }),
+        (Some(SubresourceKind::Finalize), _) => json!({ "f:status": {} }),
+        _ => json!({}),
     };
     Ok(FieldSet::from_fields_v1(&fields)?)
 }

@@ -10,7 +10,7 @@ use super::{
     storage_version, subresource, validate,
 };
 use crate::admission::Operation;
-use crate::error::{Error, Result};
+use crate::error::{Cause, Error, Result};
 use crate::object;
 use crate::resource::SubresourceKind;
 use crate::scheme::normalize;
@@ -107,40 +107,13 @@ impl Engine {
     ) -> Result<UpdateOutcome> {
         let resource = &target.resource;
         let live = storage_version::read(resource, kv)?;
-        let schema = &target.schema()?;
-        let changed = change.of(ctx, target, &live, schema)?;
-        if target.part.is_none() {
-            check_name(target, &changed)?;
-        }
-        let applied = matches!(change, Change::Apply { .. });
-        let managed = object::at(&changed, "metadata.managedFields").cloned();
-        let mut new = target.merge_into(changed, &live);
         let subresource = target.part.as_ref().map(|part| part.part);
-        if subresource == Some(SubresourceKind::Scale) {
-            let mut scale = target.view(&new);
-            self.admit(ctx, target, Operation::Update, Some(&mut scale), Some(&target.view(&live))).await?;
-            new = target.merge_into(scale, &live);
-        }
-        metadata::preserve_immutable(&mut new, &live)?;
-        resource.set_defaults(&mut new);
-        let whole = &resource.schema()?;
-        let mut new = normalize(new, whole)?;
-        if applied {
-            object::set(&mut new, "managedFields", managed)?;
-        } else {
-            subresource::track(ctx, resource, target.part.as_ref(), Some(&live), &mut new, whole)?;
-        }
-        // A scale was admitted above, a binding before it came here.
-        if !matches!(subresource, Some(SubresourceKind::Scale | SubresourceKind::Binding)) {
-            self.admit(ctx, target, Operation::Update, Some(&mut new), Some(&live)).await?;
-            // Admission may change only what the request may.
-            let managed = new.pointer_mut("/metadata/managedFields").map(Value::take);
-            new = target.merge_into(new, &live);
-            object::set(&mut new, "managedFields", managed)?;
-            metadata::preserve_immutable(&mut new, &live)?;
-        }
+        let mut new = match subresource {
+            Some(SubresourceKind::Scale) => self.scaled(ctx, target, change, &live).await?,
+            _ => self.admitted(ctx, target, change, &live).await?,
+        };
         if resource.prepare_for_update(&mut new, &live, subresource) {
-            new = normalize(new, whole)?;
+            new = normalize(new, &*resource.schema()?)?;
         }
         // Scheduling is not a change of the spec that `observedGeneration` follows.
         if resource.strategy.counted && subresource != Some(SubresourceKind::Binding) {
@@ -165,6 +138,65 @@ impl Engine {
             _ => {}
         }
         tried
+    }
+
+    /// The object after the change, defaulting, field management and mutating admission.
+    async fn admitted(
+        &self,
+        ctx: &RequestContext,
+        target: &Target,
+        change: &Change,
+        live: &Value,
+    ) -> Result<Value> {
+        let (resource, part) = (&target.resource, target.part.as_ref());
+        let changed = change.of(ctx, target, live, &*target.schema()?)?;
+        if part.is_none() {
+            check_name(target, &changed)?;
+        }
+        let is_applied = matches!(change, Change::Apply { .. });
+        let mut new = if is_applied {
+            target.merge_with_managers(changed, live)?
+        } else {
+            target.merge_into(changed, live)
+        };
+        metadata::preserve_immutable(&mut new, live)?;
+        resource.set_defaults(&mut new);
+        let schema = &resource.schema()?;
+        let mut new = normalize(new, schema)?;
+        // A Binding was admitted as such, and has no field manager.
+        if part.is_some_and(|part| part.part == SubresourceKind::Binding) {
+            return Ok(new);
+        }
+        if !is_applied {
+            subresource::track(ctx, resource, part, Some(live), &mut new, schema)?;
+        }
+        self.admit(ctx, target, Operation::Update, Some(&mut new), Some(live)).await?;
+        // Admission may change only what the request may.
+        let mut new = target.merge_with_managers(new, live)?;
+        metadata::preserve_immutable(&mut new, live)?;
+        Ok(new)
+    }
+
+    /// The same for the `scale` subresource, where these steps work on the Scale.
+    async fn scaled(
+        &self,
+        ctx: &RequestContext,
+        target: &Target,
+        change: &Change,
+        live: &Value,
+    ) -> Result<Value> {
+        let (resource, schema) = (&target.resource, &target.schema()?);
+        let (old, mut scale) = (target.view_for_update(live), change.of(ctx, target, live, schema)?);
+        if !matches!(change, Change::Apply { .. }) {
+            subresource::track(ctx, resource, target.part.as_ref(), Some(&old), &mut scale, schema)?;
+        }
+        self.admit(ctx, target, Operation::Update, Some(&mut scale), Some(&old)).await?;
+        let replicas = &scale["spec"]["replicas"];
+        if resource.custom.is_none() && replicas.as_i64().is_some_and(i64::is_negative) {
+            let cause = Cause::invalid("spec.replicas", replicas, "must be greater than or equal to 0");
+            return Err(Error::invalid_kind("autoscaling", "Scale", &target.name, &[cause]));
+        }
+        normalize(target.merge_into(scale, live), &*resource.schema()?)
     }
 
     /// Validation, and then the validating phase of admission.

@@ -9,6 +9,7 @@ use skiff_strategy::{Kind, Subresource as Typed, meta};
 
 use super::{Names, Resource, SubresourceKind, strategy};
 use crate::error::Cause;
+use crate::scheme::{normalize, schema};
 
 /// The outcome of validation.
 #[derive(Debug, Default)]
@@ -56,6 +57,19 @@ impl Resource {
             (Some(custom), _) => custom.schema.fill_defaults(object),
             (None, Some(kind)) => drop(kind.set_defaults(object)),
             (None, None) => strategy::apply_defaults(&self.kind, object),
+        }
+    }
+
+    /// Gives a built-in object in its storage version the defaults that it lacks, as one that an earlier release
+    /// or K3s wrote may.
+    pub(crate) fn default_stored(&self, object: &mut Value) {
+        let Some(storage) = &self.storage else { return };
+        let (group, version) = storage.api_version.split_once('/').unwrap_or(("", &storage.api_version));
+        if skiff_strategy::lookup(group, version, &self.kind).is_some_and(|kind| kind.set_defaults(object))
+            && let Ok(normal) =
+                schema(group, version, &self.kind).and_then(|schema| normalize(object.clone(), schema))
+        {
+            *object = normal;
         }
     }
 
@@ -108,6 +122,9 @@ impl Resource {
     ) -> Validated {
         match (self.typed(), old, part.map(SubresourceKind::typed)) {
             (Some(kind), None, _) => return kind.validate(object).into(),
+            (Some(_), Some(_), Some(None)) if part == Some(SubresourceKind::Scale) => {
+                return self.validate_write(object, old, None);
+            }
             (Some(kind), Some(old), None | Some(Some(_))) => {
                 return kind.validate_update(object, old, part.and_then(SubresourceKind::typed)).into();
             }

@@ -63,6 +63,7 @@ impl Stored {
         }
         if resource.custom.is_none() {
             drop_deep_managers(&mut value);
+            resource.default_stored(&mut value);
         }
         Stored::new(resource, value, kv.mod_revision)
     }

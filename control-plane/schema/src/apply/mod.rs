@@ -11,6 +11,7 @@ mod fields;
 mod last_applied;
 mod managers;
 mod merge;
+mod scale;
 mod set;
 mod shape;
 
@@ -19,6 +20,7 @@ use crate::decode::{Document, FieldValidation};
 use crate::{Schema, Type};
 use compare::Comparison;
 use managers::{Entry, Manager, Managers};
+pub use scale::{managers_from_scale, managers_to_scale};
 use serde_json::{Value, json};
 pub use set::FieldSet;
 use skiff_apimachinery::limits::{self, quoted};
