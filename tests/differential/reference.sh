@@ -14,7 +14,7 @@ for gate in ClearingNominatedNodeNameAfterBinding ContainerRestartRules DRAConsu
     DeploymentReplicaSetTerminatingReplicas EnvFiles HPAConfigurableTolerance HostnameOverride \
     ImageVolume MutableCSINodeAllocatableCount NominatedNodeNameForExpectation \
     PodTopologyLabelsAdmission RelaxedServiceNameValidation ResourceHealthStatus \
-    ServiceCIDRStatusFieldWiping StrictIPCIDRValidation; do
+    StrictIPCIDRValidation; do
     gates=$gates$gate=true,
 done
 

@@ -1,0 +1,1 @@
+# Differences from the reference server, each with a regular expression on the report of a case.
