@@ -4,6 +4,7 @@
 //! validations (patterns, bounds, rules) are separate and have their own errors.
 
 use crate::types::{Field, List, ListKind, Map, Object, Presence, Scalar, Strategy, Type};
+use crate::validate::Node;
 use crate::{Gvk, SchemaError, Schemas};
 use serde_json::{Map as Json, Value};
 use skiff_apimachinery::limits::{DEPTH, LimitError, Meter};
@@ -37,6 +38,9 @@ fn resource(object: Object) -> Object {
         field("kind", Type::Scalar(Scalar::String), false),
         field("metadata", metadata("Pod"), false),
     ];
+    for own in &mut fields {
+        own.default = object.field(&own.name).and_then(|declared| declared.default.clone());
+    }
     fields.extend(object.fields.iter().filter(|field| !OWN.contains(&field.name.as_str())).cloned());
     let whole = Object::new(object.name.clone(), fields, Vec::new());
     Object { atomic: object.atomic, open: object.open, ..whole }
@@ -78,6 +82,43 @@ impl Path {
         let result = run(self);
         self.0.pop();
         result
+    }
+}
+
+/// Replaces each null that is not `nullable` by its default. Without a default a field is removed, and a list item is
+/// left for validation to reject.
+pub(crate) fn prune_nulls(value: &mut Value, schema: Node<'_>, added: &Meter) -> Result<(), LimitError> {
+    // Returns whether the value is to be kept.
+    let prune = |value: &mut Value, schema: Node<'_>| {
+        if !value.is_null() || schema.flag("nullable") {
+            return prune_nulls(value, schema, added).map(|()| true);
+        }
+        let Some(default) = schema.get("default") else { return Ok(false) };
+        value.clone_from(default);
+        added.value(default, 0).map(|()| true)
+    };
+    match value {
+        Value::Object(fields) => {
+            let mut pruned = HashSet::new();
+            for (name, value) in fields.iter_mut() {
+                let may_change = value.is_null() || value.is_object() || value.is_array();
+                if may_change
+                    && let Some(schema) = schema.field(name)
+                    && !prune(value, schema)?
+                {
+                    pruned.insert(name.clone());
+                }
+            }
+            if !pruned.is_empty() {
+                fields.retain(|name, _| !pruned.contains(name));
+            }
+            Ok(())
+        }
+        Value::Array(items) => match schema.items() {
+            Some(schema) => items.iter_mut().try_for_each(|item| prune(item, schema).map(drop)),
+            None => Ok(()),
+        },
+        _ => Ok(()),
     }
 }
 
@@ -128,7 +169,9 @@ fn ty(schema: &Value, path: &mut Path) -> Result<Type, SchemaError> {
         Some("integer") if schema.get("format").and_then(Value::as_str) == Some("int32") => Scalar::Int32,
         Some("integer") => Scalar::Int64,
         Some(other) => return Err(path.error(format!("type {other:?} is not supported"))),
-        None if flag("x-kubernetes-preserve-unknown-fields") => return Ok(Type::Any),
+        None if flag("x-kubernetes-preserve-unknown-fields") => {
+            return if schema.contains_key("properties") { object(schema, path) } else { Ok(Type::Any) };
+        }
         None => return Err(path.error("type must not be empty for specified object fields")),
     };
     Ok(Type::Scalar(scalar))
@@ -137,9 +180,11 @@ fn ty(schema: &Value, path: &mut Path) -> Result<Type, SchemaError> {
 fn object(schema: &Json<String, Value>, path: &mut Path) -> Result<Type, SchemaError> {
     let flag = |name: &str| schema.get(name) == Some(&Value::Bool(true));
     let atomic = schema.get("x-kubernetes-map-type").and_then(Value::as_str) == Some("atomic");
-    let open = flag("x-kubernetes-preserve-unknown-fields");
+    let open = flag("x-kubernetes-preserve-unknown-fields") || flag("additionalProperties");
     match schema.get("additionalProperties") {
-        Some(Value::Bool(true)) => return Ok(Type::Map(Arc::new(Map { values: Type::Any, atomic }))),
+        Some(Value::Bool(true)) if !schema.contains_key("properties") => {
+            return Ok(Type::Map(Arc::new(Map { values: Type::Any, atomic })));
+        }
         Some(values @ Value::Object(_)) => {
             let values = path.below("additionalProperties".into(), |path| ty(values, path))?;
             return Ok(Type::Map(Arc::new(Map { values, atomic })));
@@ -165,7 +210,15 @@ fn object(schema: &Json<String, Value>, path: &mut Path) -> Result<Type, SchemaE
 
 fn array(schema: &Json<String, Value>, path: &mut Path) -> Result<Type, SchemaError> {
     let Some(items) = schema.get("items") else { return Err(path.error("items must be specified")) };
-    let items = path.below("items".into(), |path| ty(items, path))?;
+    let items = match path.below("items".into(), |path| ty(items, path))? {
+        // A list that preserves unknown fields does so in its items.
+        Type::Object(object)
+            if schema.get("x-kubernetes-preserve-unknown-fields") == Some(&Value::Bool(true)) =>
+        {
+            Type::Object(Object { open: true, ..(*object).clone() }.into())
+        }
+        items => items,
+    };
     let kind = match schema.get("x-kubernetes-list-type").and_then(Value::as_str) {
         Some("set") => ListKind::Set,
         Some("map") => {

@@ -1,6 +1,7 @@
 //! The registry of schemas by group, version and kind. Upstream: `runtime.Scheme`.
 
 use crate::types::{List, ListKind, Object, Scalar, Type};
+use crate::validate::Node;
 use crate::{builtin, custom};
 use serde_json::Value;
 use skiff_apimachinery::limits::Meter;
@@ -71,11 +72,14 @@ impl Schema {
         Ok(Self { gvk, root, source: Some(Arc::new(open_api_v3_schema.clone())) })
     }
 
-    /// Fills in the defaults that a custom resource's schema names, on writing and on reading.
+    /// Fills in the defaults that a custom resource's schema names, and prunes nulls, on writing and on reading.
     /// Built-in kinds have rules of their own, which are not in their schemas: nothing happens.
     pub fn fill_defaults(&self, object: &mut Value) {
         // Where this stops early the object is beyond the limits, and a write of it is refused.
-        let _ = custom::fill(object, &self.root, &Meter::object());
+        let added = Meter::object();
+        let pruned =
+            self.source.as_ref().map_or(Ok(()), |source| custom::prune_nulls(object, Node(source), &added));
+        let _ = pruned.and_then(|()| custom::fill(object, &self.root, &added));
     }
 
     /// The schema of the kind's list: `PodList` of `Pod`. A custom resource may name its list

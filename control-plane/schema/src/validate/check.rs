@@ -1,23 +1,31 @@
 //! Recursively validates values against their schema. Upstream:
 //! `k8s.io/kube-openapi/pkg/validation/validate`.
 
-use super::{Elements, Invalid, Problem};
+use super::{Elements, Invalid, Node, Problem, format, number};
 use regex::Regex;
 use serde_json::{Map, Value};
+use skiff_apimachinery::field::Path;
 use skiff_apimachinery::limits::{self, Meter, quoted};
 use std::collections::HashMap;
-
-type Schema = Map<String, Value>;
+use std::fmt::Display;
 
 pub(super) struct Check<'a> {
     patterns: &'a HashMap<String, Regex>,
+    /// Where validation began. Fields start with it; messages do not.
+    root: &'a Path,
     /// With its separators: `spec`, `.ports`, `[0]`.
     path: Vec<String>,
     found: Vec<Invalid>,
-    /// How many problems are looked for.
-    most: usize,
+    /// The checks that applied. Of failed alternatives, the one with the most is reported. Upstream: `MatchCount`.
+    matches: usize,
     /// A schema's size multiplies with an object's.
     steps: usize,
+}
+
+/// The outcome of one schema of `allOf`, `anyOf`, `oneOf` or `not`.
+struct Alternative {
+    found: Vec<Invalid>,
+    matches: usize,
 }
 
 /// A value as a problem keeps it.
@@ -28,19 +36,24 @@ fn shown(value: &Value) -> Value {
     }
 }
 
+/// The limit that a keyword sets on a count.
+fn limit(schema: Node<'_>, keyword: &str) -> Option<u64> {
+    schema.integer(keyword).map(|limit| limit.max(0).unsigned_abs())
+}
+
 impl<'a> Check<'a> {
     pub(super) fn run(
         patterns: &'a HashMap<String, Regex>,
-        object: &Value,
+        value: &Value,
         old: Option<&Value>,
-        schema: &Value,
+        schema: Node<'_>,
+        root: &'a Path,
     ) -> Vec<Invalid> {
-        let mut check =
-            Check { patterns, path: Vec::new(), found: Vec::new(), most: limits::CAUSES, steps: 0 };
-        check.value(object, old, schema);
+        let mut check = Check { patterns, root, path: Vec::new(), found: Vec::new(), matches: 0, steps: 0 };
+        check.value(value, old, schema);
         if check.steps > limits::VALIDATION_STEPS {
             let detail = format!("validation exceeded the limit of {} steps", limits::VALIDATION_STEPS);
-            return vec![Invalid { field: "<nil>".into(), problem: Problem::Value(Value::Null, detail) }];
+            return vec![Invalid { field: check.field(""), problem: Problem::Value(Value::Null, detail) }];
         }
         check.found
     }
@@ -48,182 +61,203 @@ impl<'a> Check<'a> {
     /// Counts steps; false where there is no use in taking them.
     fn take(&mut self, steps: usize) -> bool {
         self.steps = self.steps.saturating_add(steps);
-        self.steps <= limits::VALIDATION_STEPS && self.found.len() < self.most
+        self.steps <= limits::VALIDATION_STEPS && self.found.len() < limits::CAUSES
     }
 
     fn place(&self) -> String {
         quoted(self.path.concat())
     }
 
-    fn add(&mut self, problem: Problem) {
-        if self.take(20) {
-            let field = if self.path.is_empty() { "<nil>".into() } else { self.place() };
-            self.found.push(Invalid { field, problem });
+    fn field(&self, place: &str) -> String {
+        let field = if place.is_empty() { self.root.to_string() } else { self.root.child(place).to_string() };
+        if field.is_empty() { "<nil>".into() } else { field }
+    }
+
+    fn push(&mut self, invalid: Invalid) {
+        if self.take(20 + self.found.len()) && !self.found.contains(&invalid) {
+            self.found.push(invalid);
         }
     }
 
-    fn invalid(&mut self, value: &Value, detail: &str) {
-        let detail = format!("{} in body {detail}", self.place());
-        self.add(Problem::Value(shown(value), detail));
+    fn add(&mut self, problem: Problem) {
+        self.push(Invalid { field: self.field(&self.place()), problem });
     }
 
-    fn field(&mut self, name: &str, run: impl FnOnce(&mut Self)) {
+    /// Adds an invalid value; `detail` is given its place.
+    pub(super) fn add_value(&mut self, value: &Value, detail: impl FnOnce(&str) -> String) {
+        self.add(Problem::Value(shown(value), detail(&self.place())));
+    }
+
+    /// Adds an error that names its place only in its detail.
+    pub(super) fn add_to_root(&mut self, detail: impl FnOnce(&str) -> String) {
+        self.push(Invalid {
+            field: self.field(""),
+            problem: Problem::Value("".into(), detail(&self.place())),
+        });
+    }
+
+    pub(super) fn invalid(&mut self, value: &Value, detail: impl Display) {
+        self.add_value(value, |place| format!("{place} in body {detail}"));
+    }
+
+    fn below(&mut self, name: &str, run: impl FnOnce(&mut Self)) {
         let dot = if self.path.is_empty() { "" } else { "." };
         self.path.push(quoted(format_args!("{dot}{name}")));
         run(self);
         self.path.pop();
     }
 
-    /// Checks a value that took the place of another one. What is the same as before is not looked at.
-    pub(super) fn value(&mut self, value: &Value, old: Option<&Value>, schema: &Value) {
-        let Value::Object(schema) = schema else { return };
+    /// Checks a value, unless it equals the old one.
+    fn value(&mut self, value: &Value, old: Option<&Value>, schema: Node<'_>) {
         if !self.take(2) || old == Some(value) {
             return;
         }
-        if !self.type_fits(value, schema) {
-            return;
+        let type_ = if schema.is_int_or_string() { "" } else { schema.type_() };
+        let format =
+            schema.text("format").filter(|format| format::is_recognized(type_, format)).unwrap_or_default();
+        self.check_type(value, schema, format);
+        if !value.is_null() {
+            self.matches += if value.is_number() || value.is_array() { 6 } else { 5 };
+            self.junctors(value, schema);
         }
         match value {
-            Value::Object(fields) => self.object(fields, old, schema),
+            Value::String(text) => self.text(text, schema, format),
+            Value::Number(_) => self.number(value, schema, format),
             Value::Array(items) => self.list(items, old, schema),
-            Value::String(text) => self.text(text, schema),
-            Value::Number(_) => self.number(value, schema),
             _ => {}
         }
-        if !value.is_null() {
-            self.one_of_those(value, schema);
+        self.enumeration(value, schema);
+        if let Value::Object(fields) = value {
+            self.object(fields, old, schema);
         }
-        self.combined(value, schema);
     }
 
-    fn type_fits(&mut self, value: &Value, schema: &Schema) -> bool {
-        let flag = |name: &str| schema.get(name) == Some(&Value::Bool(true));
-        let Some(wanted) = schema.get("type").and_then(Value::as_str) else { return true };
-        let (found, fits) = match value {
-            Value::Null => ("null", flag("nullable")),
-            Value::Bool(_) => ("boolean", wanted == "boolean"),
-            Value::String(_) => ("string", wanted == "string"),
-            Value::Array(_) => ("array", wanted == "array"),
-            Value::Object(_) => ("object", wanted == "object"),
-            Value::Number(number)
-                if number.is_f64() && number.as_f64().is_some_and(|number| number.fract() != 0.0) =>
-            {
-                ("number", wanted == "number")
+    fn check_type(&mut self, value: &Value, schema: Node<'_>, format: &str) {
+        let wanted = if schema.is_int_or_string() { "integer,string" } else { schema.type_() };
+        if wanted.is_empty() && (format.is_empty() || value.is_null()) {
+            return;
+        }
+        let allows = |type_: &str| wanted.split(',').any(|wanted| wanted == type_);
+        let is_numeric = allows("integer") || allows("number");
+        let (found, found_format, also_fits) = match value {
+            Value::Null => ("null", None, schema.flag("nullable")),
+            Value::Bool(_) => ("boolean", Some(""), false),
+            Value::Object(_) => ("object", Some(""), false),
+            // Upstream leaves these to the check of the format, which ignores a list.
+            Value::String(_) => ("string", None, !format.is_empty() && !is_numeric),
+            Value::Array(_) => ("array", None, !format.is_empty() && !is_numeric),
+            Value::Number(number) if number.is_i64() => ("integer", Some("int64"), is_numeric),
+            Value::Number(number) => {
+                ("number", Some("float64"), is_numeric && number.as_f64().is_some_and(number::is_integer))
             }
-            Value::Number(_) => ("integer", wanted == "integer" || wanted == "number"),
         };
-        if !fits {
-            let detail = format!("{} in body must be of type {wanted}: {found:?}", self.place());
-            self.add(Problem::Type(found, detail));
+        self.matches += 1;
+        if also_fits || allows(found) {
+            self.matches += 1;
+            return;
         }
-        fits
+        let (wanted, found) =
+            found_format.filter(|_| !format.is_empty()).map_or((wanted, found), |found| (format, found));
+        self.add(Problem::Type(
+            found,
+            format!("{} in body must be of type {wanted}: {found:?}", self.place()),
+        ));
     }
 
-    fn object(&mut self, fields: &Map<String, Value>, old: Option<&Value>, schema: &Schema) {
-        let limit = |name: &str| schema.get(name).and_then(Value::as_u64);
-        let count = fields.len() as u64;
-        if let Some(least) = limit("minProperties").filter(|least| count < *least) {
-            self.invalid(&count.into(), &format!("should have at least {least} properties"));
-        }
-        if let Some(most) = limit("maxProperties").filter(|most| count > *most) {
-            self.add(Problem::TooMany(count, most));
-        }
-        let properties = schema.get("properties").and_then(Value::as_object);
+    fn object(&mut self, fields: &Map<String, Value>, old: Option<&Value>, schema: Node<'_>) {
+        self.count(
+            fields.len(),
+            limit(schema, "minProperties"),
+            limit(schema, "maxProperties"),
+            "properties",
+        );
+        let is_closed = schema.get("additionalProperties") == Some(&Value::Bool(false));
         for (name, value) in fields {
             if !self.take(1 + name.len() / 64) {
                 return;
             }
-            let known = properties.and_then(|properties| properties.get(name));
-            if let Some(schema) = known.or_else(|| schema.get("additionalProperties")) {
-                let old = old.and_then(|old| old.get(name));
-                self.field(name, |check| check.value(value, old, schema));
+            if let Some(schema) = schema.field(name) {
+                self.below(name, |check| check.value(value, old.and_then(|old| old.get(name)), schema));
+            } else if is_closed {
+                let detail =
+                    |place: &str| format!("{place}.{} in body is a forbidden property", quoted(name));
+                self.add_value(&name.as_str().into(), detail);
             }
         }
-        for name in
-            schema.get("required").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str)
-        {
+        for name in schema.texts("required") {
             if !self.take(1 + name.len() / 64) {
                 return;
             }
             if !fields.contains_key(name) {
-                self.field(name, |check| check.add(Problem::Required));
+                self.below(name, |check| check.add(Problem::Required));
             }
         }
     }
 
-    fn list(&mut self, items: &[Value], old: Option<&Value>, schema: &Schema) {
-        let limit = |name: &str| schema.get(name).and_then(Value::as_u64);
-        let count = items.len() as u64;
-        if let Some(least) = limit("minItems").filter(|least| count < *least) {
-            self.invalid(&count.into(), &format!("should have at least {least} items"));
+    fn list(&mut self, items: &[Value], old: Option<&Value>, schema: Node<'_>) {
+        if let Some(item_schema) = schema.items() {
+            // Only items that have keys can be correlated with the old ones.
+            let old = old.zip(schema.0.as_object()).and_then(|(old, schema)| Elements::by_keys(old, schema));
+            for (index, item) in items.iter().enumerate() {
+                if !self.take(1) {
+                    return;
+                }
+                self.path.push(format!("[{index}]"));
+                self.value(item, old.as_ref().and_then(|old| old.like(item)), item_schema);
+                self.path.pop();
+            }
         }
-        if let Some(most) = limit("maxItems").filter(|most| count > *most) {
+        self.count(items.len(), limit(schema, "minItems"), limit(schema, "maxItems"), "items");
+    }
+
+    fn count(&mut self, count: usize, least: Option<u64>, most: Option<u64>, unit: &str) {
+        let count = count as u64;
+        if let Some(least) = least.filter(|least| count < *least) {
+            self.invalid(&count.into(), format_args!("should have at least {least} {unit}"));
+        }
+        if let Some(most) = most.filter(|most| count > *most) {
             self.add(Problem::TooMany(count, most));
         }
-        // Only elements that have keys can be found again among those of before.
-        let old = old.and_then(|old| Elements::by_keys(old, schema));
-        let Some(schema) = schema.get("items") else { return };
-        for (index, item) in items.iter().enumerate() {
-            if !self.take(1) {
-                return;
-            }
-            let old = old.as_ref().and_then(|old| old.like(item));
-            self.path.push(format!("[{index}]"));
-            self.value(item, old, schema);
-            self.path.pop();
-        }
     }
 
-    fn text(&mut self, text: &str, schema: &Schema) {
-        let limit = |name: &str| schema.get(name).and_then(Value::as_u64);
+    fn text(&mut self, text: &str, schema: Node<'_>, format: &str) {
         self.take(text.len() / 64);
         let length = text.chars().count() as u64;
-        if let Some(most) = limit("maxLength").filter(|most| length > *most) {
+        if let Some(most) = limit(schema, "maxLength").filter(|most| length > *most) {
             self.add(Problem::TooLong(most));
-        }
-        if let Some(least) = limit("minLength").filter(|least| length < *least) {
-            self.invalid(&text.into(), &format!("should be at least {least} chars long"));
-        }
-        if let Some(pattern) = schema.get("pattern").and_then(Value::as_str)
+        } else if let Some(least) = limit(schema, "minLength").filter(|least| length < *least) {
+            self.invalid(&text.into(), format_args!("should be at least {least} chars long"));
+        } else if let Some(pattern) = schema.text("pattern")
             && self.take(text.len().saturating_mul(1 + pattern.len() / 16) / 64 + pattern.len() / 64)
             && self.patterns.get(pattern).is_some_and(|compiled| !compiled.is_match(text))
         {
-            self.invalid(&text.into(), &format!("should match '{}'", quoted(pattern)));
+            self.invalid(&text.into(), format_args!("should match '{}'", quoted(pattern)));
+        }
+        if let Some(is_valid) = format::lookup(format) {
+            self.matches += 1;
+            if self.take((text.len() + format.len()) / 8) && !is_valid(text) {
+                let detail = format!(
+                    "{} in body must be of type {}: {:?}",
+                    self.place(),
+                    quoted(format),
+                    quoted(text)
+                );
+                self.add(Problem::Format(quoted(text), detail));
+            }
         }
     }
 
-    fn number(&mut self, value: &Value, schema: &Schema) {
-        let number = value.as_f64().unwrap_or_default();
-        let limit = |name: &str| schema.get(name).filter(|limit| limit.is_number());
-        let strict = |name: &str| schema.get(name) == Some(&Value::Bool(true));
-        let beyond = |limit: &&Value, strict: bool, sign: f64| {
-            let distance = (number - limit.as_f64().unwrap_or_default()) * sign;
-            distance > 0.0 || (strict && distance == 0.0)
+    fn enumeration(&mut self, value: &Value, schema: Node<'_>) {
+        let allowed = schema.list("enum");
+        let is_value = |allowed: &Value| match allowed {
+            Value::Null => false,
+            Value::Number(number) if number.is_f64() || value.is_f64() => number.as_f64() == value.as_f64(),
+            allowed => allowed == value,
         };
-        let exclusive = strict("exclusiveMaximum");
-        if let Some(most) = limit("maximum").filter(|most| beyond(most, exclusive, 1.0)) {
-            self.invalid(
-                value,
-                &format!("should be less than {}{most}", if exclusive { "" } else { "or equal to " }),
-            );
-        }
-        let exclusive = strict("exclusiveMinimum");
-        if let Some(least) = limit("minimum").filter(|least| beyond(least, exclusive, -1.0)) {
-            self.invalid(
-                value,
-                &format!("should be greater than {}{least}", if exclusive { "" } else { "or equal to " }),
-            );
-        }
-        if let Some(factor) = limit("multipleOf")
-            && factor.as_f64().is_some_and(|factor| factor > 0.0 && (number / factor).fract() != 0.0)
+        if !allowed.is_empty()
+            && self.take(allowed.iter().map(limits::steps).sum::<usize>() / 4)
+            && !allowed.iter().any(is_value)
         {
-            self.invalid(value, &format!("should be a multiple of {factor}"));
-        }
-    }
-
-    fn one_of_those(&mut self, value: &Value, schema: &Schema) {
-        let Some(allowed) = schema.get("enum").and_then(Value::as_array) else { return };
-        if self.take(allowed.iter().map(limits::steps).sum::<usize>() / 4) && !allowed.contains(value) {
             let text = |value: &Value| value.as_str().map_or_else(|| quoted(value), quoted);
             let allowed: Vec<String> = allowed.iter().take(limits::CAUSES).map(text).collect();
             self.take(allowed.len());
@@ -231,28 +265,77 @@ impl<'a> Check<'a> {
         }
     }
 
-    /// `allOf`, `anyOf`, `oneOf`, `not`.
-    fn combined(&mut self, value: &Value, schema: &Schema) {
-        let fits = |check: &mut Self, schema: &Value| {
-            let mut inner = Check { path: Vec::new(), found: Vec::new(), most: 1, ..*check };
-            inner.value(value, None, schema);
-            check.steps = inner.steps;
-            inner.found.is_empty()
-        };
-        let several = |name: &str| schema.get(name).and_then(Value::as_array);
-        for schema in several("allOf").into_iter().flatten() {
-            self.value(value, None, schema);
+    /// Checks a value without reporting what is found. Nothing is ratcheted in it.
+    fn alternative(&mut self, value: &Value, schema: &Value) -> Alternative {
+        let outer = (std::mem::take(&mut self.found), std::mem::take(&mut self.matches));
+        self.value(value, None, Node(schema));
+        Alternative {
+            found: std::mem::replace(&mut self.found, outer.0),
+            matches: std::mem::replace(&mut self.matches, outer.1),
         }
-        if several("anyOf").is_some_and(|schemas| !schemas.iter().any(|schema| fits(self, schema))) {
-            self.invalid(value, "must validate at least one schema (anyOf)");
+    }
+
+    fn merge(&mut self, alternative: Alternative) {
+        self.matches += alternative.matches;
+        alternative.found.into_iter().for_each(|invalid| self.push(invalid));
+    }
+
+    /// How many of the schemas a value fits, counted up to `enough`; and the first that it fits, or else the best.
+    fn best(&mut self, value: &Value, schemas: &[Value], enough: usize) -> (usize, Option<Alternative>) {
+        let (mut valid, mut best) = (0, None::<Alternative>);
+        for schema in schemas {
+            if valid == enough || !self.take(1) {
+                break;
+            }
+            let next = self.alternative(value, schema);
+            let is_valid = next.found.is_empty();
+            if valid == 0 && (is_valid || best.as_ref().is_none_or(|best| next.matches > best.matches)) {
+                best = Some(next);
+            }
+            valid += usize::from(is_valid);
         }
-        if several("oneOf")
-            .is_some_and(|schemas| schemas.iter().filter(|schema| fits(self, schema)).count() != 1)
-        {
-            self.invalid(value, "must validate one and only one schema (oneOf)");
+        (valid, best)
+    }
+
+    fn junctors(&mut self, value: &Value, schema: Node<'_>) {
+        let fail = |check: &mut Self, rule: &str| check.add_to_root(|place| format!("{place:?} must {rule}"));
+        if let (valid, Some(best)) = self.best(value, schema.list("anyOf"), 1) {
+            if valid == 0 {
+                fail(self, "validate at least one schema (anyOf)");
+            }
+            self.merge(best);
         }
-        if schema.get("not").is_some_and(|schema| fits(self, schema)) {
-            self.invalid(value, "must not validate the schema (not)");
+        if let (valid, Some(best)) = self.best(value, schema.list("oneOf"), usize::MAX) {
+            match valid {
+                0 => fail(self, "validate one and only one schema (oneOf). Found none valid"),
+                1 => {}
+                _ => fail(
+                    self,
+                    &format!("validate one and only one schema (oneOf). Found {valid} valid alternatives"),
+                ),
+            }
+            self.merge(best);
+        }
+        let (all, mut valid) = (schema.list("allOf"), 0);
+        for schema in all {
+            if !self.take(1) {
+                return;
+            }
+            let next = self.alternative(value, schema);
+            valid += usize::from(next.found.is_empty());
+            self.merge(next);
+        }
+        if valid < all.len() {
+            fail(
+                self,
+                &format!(
+                    "validate all the schemas (allOf){}",
+                    if valid == 0 { ". None validated" } else { "" }
+                ),
+            );
+        }
+        if schema.get("not").is_some_and(|schema| self.alternative(value, schema).found.is_empty()) {
+            fail(self, "not validate the schema (not)");
         }
     }
 }

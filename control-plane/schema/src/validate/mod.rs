@@ -1,20 +1,28 @@
 //! OpenAPI schema validation of custom resources. Upstream:
 //! `k8s.io/apiextensions-apiserver/pkg/apiserver/validation`.
 //!
-//! Covers types, bounds, patterns, enums, `allOf`, `anyOf`, `oneOf` and `not`. Only numeric formats are
-//! checked. The `skiff-cel` crate evaluates `x-kubernetes-validations` rules.
+//! Covers types, formats, bounds, patterns, enums, `allOf`, `anyOf`, `oneOf`, `not` and list types. The
+//! `skiff-cel` crate evaluates `x-kubernetes-validations` rules.
 
 mod check;
 mod elements;
+pub mod format;
 mod invalid;
+mod list_type;
+mod node;
+mod number;
+pub mod re2;
 
 pub use elements::Elements;
 pub use invalid::{Invalid, Problem};
+pub use list_type::validate_list_types;
+pub use node::Node;
 
 use crate::SchemaError;
 use check::Check;
 use regex::Regex;
 use serde_json::Value;
+use skiff_apimachinery::field::{ErrorList, Path};
 use skiff_apimachinery::limits::{self, quoted};
 use std::collections::HashMap;
 
@@ -28,35 +36,37 @@ pub struct Rules {
 impl Rules {
     /// Takes the rules of an `openAPIV3Schema`.
     pub fn new(open_api_v3_schema: &Value) -> Result<Self, SchemaError> {
-        let mut patterns = HashMap::new();
-        collect(open_api_v3_schema, &mut patterns, &mut 0)?;
+        let (mut patterns, mut bytes) = (HashMap::new(), 0);
+        for pattern in Node(open_api_v3_schema).descendants().filter_map(|node| node.text("pattern")) {
+            if !patterns.contains_key(pattern) {
+                patterns.insert(pattern.to_owned(), compile(pattern, &mut bytes)?);
+            }
+        }
         Ok(Self { schema: open_api_v3_schema.clone(), patterns })
     }
 
-    /// What is wrong about an object; in the order of its schema. What a change leaves as it was is not held
-    /// against it: its definition may have become stricter since.
-    pub fn check(&self, object: &Value, old: Option<&Value>) -> Vec<Invalid> {
-        Check::run(&self.patterns, object, old, &self.schema)
+    /// The `openAPIV3Schema`.
+    pub fn schema(&self) -> Node<'_> {
+        Node(&self.schema)
     }
-}
 
-/// Compiles all patterns below a schema, and adds up their `bytes`.
-fn collect(
-    schema: &Value,
-    patterns: &mut HashMap<String, Regex>,
-    bytes: &mut usize,
-) -> Result<(), SchemaError> {
-    match schema {
-        Value::Object(fields) => {
-            if let Some(pattern) = fields.get("pattern").and_then(Value::as_str)
-                && !patterns.contains_key(pattern)
-            {
-                patterns.insert(pattern.into(), compile(pattern, bytes)?);
-            }
-            fields.values().try_for_each(|value| collect(value, patterns, bytes))
-        }
-        Value::Array(items) => items.iter().try_for_each(|item| collect(item, patterns, bytes)),
-        _ => Ok(()),
+    /// What is wrong about an object. Values that an update leaves unchanged are not checked (ratcheting): the
+    /// schema may have become stricter since.
+    pub fn check(&self, object: &Value, old: Option<&Value>) -> Vec<Invalid> {
+        Check::run(&self.patterns, object, old, self.schema(), &Path::default())
+    }
+
+    /// The same for the value at `path`, by `schema`, which is the whole schema or a part of it.
+    pub fn validate(
+        &self,
+        schema: Node<'_>,
+        value: &Value,
+        old: Option<&Value>,
+        path: &Path,
+        errors: &mut ErrorList,
+    ) {
+        let found = Check::run(&self.patterns, value, old, schema, path);
+        errors.extend(found.iter().filter_map(|invalid| invalid.problem.at(&invalid.field)));
     }
 }
 
@@ -66,9 +76,11 @@ fn compile(pattern: &str, bytes: &mut usize) -> Result<Regex, SchemaError> {
         path: "pattern".into(),
         reason: format!("{:?}: {}", quoted(pattern), quoted(reason)),
     };
+    // A stored CRD may have a pattern that only the regex crate accepts.
+    let translated = re2::translate(pattern).unwrap_or_else(|_| pattern.to_owned());
     let mut limit = limits::PATTERN_BYTES / 64;
     let compiled = loop {
-        match regex::RegexBuilder::new(pattern).size_limit(limit).build() {
+        match regex::RegexBuilder::new(&translated).size_limit(limit).build() {
             Err(regex::Error::CompiledTooBig(_)) if limit < limits::PATTERN_BYTES => limit *= 8,
             compiled => break compiled.map_err(|error| wrong(error.to_string()))?,
         }
@@ -107,6 +119,70 @@ mod tests {
         new["more"] = json!([part("a", 9), part("b", 1)]);
         new["spec"]["color"] = "red".into();
         assert_eq!(fields(&new), ["spec.name", "parts[0].size", "more[0].size"]);
+    }
+
+    #[test]
+    fn errors_read_as_upstreams() {
+        for (schema, value, expected) in [
+            (
+                json!({"type": "string"}),
+                json!(1),
+                r#"a: Invalid value: "integer": a in body must be of type string: "integer""#,
+            ),
+            (
+                json!({"type": "integer", "format": "int32"}),
+                json!("1"),
+                r#"a: Invalid value: "string": a in body must be of type integer: "string""#,
+            ),
+            (
+                json!({"type": "integer", "format": "int32"}),
+                json!(1_i64 << 31),
+                r#"<nil>: Invalid value: "": Checked value must be of type integer with format int32 in a"#,
+            ),
+            (
+                json!({"x-kubernetes-int-or-string": true}),
+                json!(true),
+                r#"a: Invalid value: "boolean": a in body must be of type integer,string: "boolean""#,
+            ),
+            (
+                json!({"type": "string", "format": "ipv4"}),
+                json!("x"),
+                r#"a: Invalid value: "x": a in body must be of type ipv4: "x""#,
+            ),
+            (
+                json!({"type": "string", "maxLength": 1, "pattern": "y"}),
+                json!("xx"),
+                "a: Too long: may not be more than 1 byte",
+            ),
+            (
+                json!({"type": "number", "maximum": 1e6}),
+                json!(1e6 + 0.5),
+                "a: Invalid value: 1000000.5: a in body should be less than or equal to 1e+06",
+            ),
+            (json!({"type": "number", "multipleOf": 0.1}), json!(0.3), ""),
+            (
+                json!({"type": "integer", "enum": [1, 2]}),
+                json!(3),
+                r#"a: Unsupported value: 3: supported values: "1", "2""#,
+            ),
+            (
+                json!({"oneOf": [{"required": ["b"]}, {"required": ["c"]}]}),
+                json!({}),
+                r#"<nil>: Invalid value: "": "a" must validate one and only one schema (oneOf). Found none valid; a.b: Required value"#,
+            ),
+            (json!({"x-kubernetes-list-type": "set"}), json!([1, 2, 1, 1]), "a[2]: Duplicate value: 1"),
+            (
+                json!({"x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["k"]}),
+                json!([{"k": 1, "v": 1}, {"k": 1}]),
+                r#"a[1]: Duplicate value: {"k":1}"#,
+            ),
+        ] {
+            let (rules, object) =
+                (Rules::new(&json!({"properties": {"a": schema}})).unwrap(), json!({"a": value}));
+            let mut errors = validate_list_types(&object, rules.schema());
+            rules.validate(rules.schema(), &object, None, &Path::default(), &mut errors);
+            assert_eq!(errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "), expected);
+        }
     }
 
     #[test]
