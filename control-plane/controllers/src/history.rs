@@ -2,11 +2,9 @@
 //!
 //! Upstream: `pkg/controller/history`.
 
-use std::collections::BTreeMap;
-
-use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
-use skiff_kube::api::apps::v1::ControllerRevision;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use skiff_kube::api::apps::v1::{ControllerRevision, DaemonSet, StatefulSet};
 use skiff_kube::controller::{ReconcileContext, delete_options};
 use skiff_kube::core::PodTemplateSpec;
 use skiff_kube::meta::ObjectMeta;
@@ -14,41 +12,83 @@ use skiff_kube::ownership::controller_ref;
 use skiff_kube::{Cached, Error, Lister, Object};
 
 use crate::util::controller_ref::ControllerRefManager;
-use crate::util::hash::compute_hash;
+use crate::util::hash::hash_revision;
+use crate::util::template::defaulted;
 
-/// The label that names the revision of a pod, and the hash of a ControllerRevision.
+/// The label that names the revision of a pod.
 pub(crate) const CONTROLLER_REVISION_HASH: &str = "controller-revision-hash";
 /// The default of `revisionHistoryLimit`.
 const DEFAULT_HISTORY_LIMIT: usize = 10;
 /// The hash collisions after which a reconcile fails.
-const MAX_COLLISIONS: i64 = 8;
+const MAX_COLLISIONS: i32 = 8;
+/// How much of its owner's name a revision's name has.
+const MAX_NAME_PREFIX: usize = 223;
+
+/// A kind whose templates are kept in ControllerRevisions.
+pub(crate) trait Revisioned: Object {
+    /// The label with the hash of a revision.
+    const HASH_LABEL: &'static str;
+
+    fn template(&self) -> Option<&PodTemplateSpec>;
+
+    fn collision_count(&self) -> Option<i32>;
+}
+
+macro_rules! revisioned {
+    ($kind:ty, $label:expr) => {
+        impl Revisioned for $kind {
+            const HASH_LABEL: &'static str = $label;
+
+            fn template(&self) -> Option<&PodTemplateSpec> {
+                self.spec.as_ref().map(|spec| &spec.template)
+            }
+
+            fn collision_count(&self) -> Option<i32> {
+                self.status.as_ref()?.collision_count
+            }
+        }
+    };
+}
+
+revisioned!(DaemonSet, CONTROLLER_REVISION_HASH);
+revisioned!(StatefulSet, "controller.kubernetes.io/hash");
 
 /// The `spec.template` of an owner, which is also the shape of a ControllerRevision's `data`.
-#[derive(Serialize, Deserialize)]
+#[derive(Deserialize)]
 struct TemplatePatch<T> {
     spec: TemplateField<T>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Deserialize)]
 struct TemplateField<T> {
     template: T,
 }
 
-/// The strategic merge patch that restores an owner's template. It is built from the stored JSON: a round trip
-/// through `PodTemplateSpec` could change it, and that would replace every pod.
-fn revision_data(owner: &[u8]) -> Result<Value, Error> {
-    let mut patch: TemplatePatch<Map<String, Value>> = serde_json::from_slice(owner)?;
-    patch.spec.template.insert("$patch".to_owned(), "replace".into());
-    Ok(serde_json::to_value(patch)?)
+/// The strategic merge patch that restores a template. Upstream's controllers compare it byte for byte with their
+/// own, which has its keys sorted.
+fn revision_data(template: &Value) -> Value {
+    let mut template = defaulted(template);
+    if let Some(fields) = template.as_object_mut() {
+        fields.insert("$patch".to_owned(), "replace".into());
+    }
+    template.sort_all_objects();
+    json!({ "spec": { "template": template } })
+}
+
+/// Whether a revision has this data, or would have it with the defaults that were added since it was created.
+fn has_data(revision: &ControllerRevision, wanted: &Value) -> bool {
+    data(revision) == wanted
+        || TemplatePatch::<Value>::deserialize(data(revision))
+            .is_ok_and(|patch| revision_data(&patch.spec.template) == *wanted)
 }
 
 fn data(revision: &ControllerRevision) -> &Value {
     revision.data.as_ref().map_or(&Value::Null, |data| &data.0)
 }
 
-/// The hash of a revision's data.
+/// The hash in the labels of a DaemonSet's revision and of its pods.
 pub(crate) fn revision_hash(revision: &ControllerRevision) -> &str {
-    revision.label(CONTROLLER_REVISION_HASH).unwrap_or_default()
+    revision.label(CONTROLLER_REVISION_HASH).unwrap_or(revision.name())
 }
 
 /// The pod template that a revision holds.
@@ -75,42 +115,42 @@ pub(crate) struct History {
     pub(crate) update: ControllerRevision,
     /// The others, the oldest first.
     pub(crate) old: Vec<ControllerRevision>,
+    /// For the owner's status.
+    pub(crate) collision_count: i32,
 }
 
 impl History {
     /// Claims an owner's revisions, and ensures that the newest has its template. `cached` and `owner` are the
-    /// same object; `template` is its template.
-    pub(crate) async fn sync<O: Object>(
+    /// same object.
+    pub(crate) async fn sync<O: Revisioned>(
         context: &ReconcileContext,
         revisions: &Lister<ControllerRevision>,
         manager: &ControllerRefManager<'_, O>,
         cached: &Cached<O>,
         owner: &O,
-        template: &PodTemplateSpec,
     ) -> Result<History, Error> {
         revisions.wait_for_sync().await?;
         let claimed = manager.claim(revisions).await?;
         let mut old = claimed.iter().map(Cached::decode).collect::<Result<Vec<_>, _>>()?;
         old.sort_by_key(|revision| revision.revision);
         let newest = old.last().map_or(0, |revision| revision.revision);
-        let (next, wanted) = (newest.saturating_add(1), revision_data(cached.json())?);
-        let update = match old.iter().rposition(|revision| *data(revision) == wanted).map(|at| old.remove(at))
-        {
-            None => {
-                let labels = template.metadata.as_ref().and_then(|metadata| metadata.labels.clone());
-                create(context, revisions, owner, labels.unwrap_or_default(), &wanted, next).await?
-            }
-            // A rollback: the revision becomes the newest again.
-            Some(equal) if equal.revision < newest => {
-                let renumber = |revision: &mut ControllerRevision| {
-                    revision.revision = next;
-                    Ok(())
-                };
-                context.modify(revisions, &equal, renumber).await?
-            }
-            Some(equal) => equal,
-        };
-        Ok(History { update, old })
+        let next = newest.saturating_add(1);
+        let wanted = revision_data(&cached.project::<TemplatePatch<Value>>()?.spec.template);
+        let mut collision_count = owner.collision_count().unwrap_or(0);
+        let update =
+            match old.iter().rposition(|revision| has_data(revision, &wanted)).map(|at| old.remove(at)) {
+                None => create(context, revisions, owner, &wanted, next, &mut collision_count).await?,
+                // A rollback: the revision becomes the newest again.
+                Some(equal) if equal.revision < newest => {
+                    let renumber = |revision: &mut ControllerRevision| {
+                        revision.revision = next;
+                        Ok(())
+                    };
+                    context.modify(revisions, &equal, renumber).await?
+                }
+                Some(equal) => equal,
+            };
+        Ok(History { update, old, collision_count })
     }
 
     /// Deletes the oldest revisions that are not live, down to `revisionHistoryLimit`.
@@ -130,23 +170,28 @@ impl History {
     }
 }
 
-async fn create(
+async fn create<O: Revisioned>(
     context: &ReconcileContext,
     revisions: &Lister<ControllerRevision>,
-    owner: &impl Object,
-    mut labels: BTreeMap<String, String>,
+    owner: &O,
     wanted: &Value,
     number: i64,
+    collision_count: &mut i32,
 ) -> Result<ControllerRevision, Error> {
     let mut revision = ControllerRevision { revision: number, ..ControllerRevision::default() };
     revision.data.get_or_insert_default().0 = wanted.clone();
-    for collision_count in 0..=MAX_COLLISIONS {
-        let hash = compute_hash(wanted, collision_count);
-        labels.insert(CONTROLLER_REVISION_HASH.to_owned(), hash.clone());
+    let mut labels =
+        owner.template().and_then(|template| template.metadata.as_ref()?.labels.clone()).unwrap_or_default();
+    let prefix = &owner.name()[..owner.name().floor_char_boundary(MAX_NAME_PREFIX)];
+    for _ in 0..=MAX_COLLISIONS {
+        let hash = hash_revision(wanted, *collision_count);
+        labels.insert(O::HASH_LABEL.to_owned(), hash.clone());
         revision.metadata = ObjectMeta {
-            name: Some(format!("{}-{hash}", owner.name())),
+            name: Some(format!("{prefix}-{hash}")),
             namespace: owner.meta().namespace.clone(),
             labels: Some(labels.clone()),
+            // `kubectl rollout history` reads the change cause from them.
+            annotations: owner.meta().annotations.clone(),
             owner_references: Some(vec![controller_ref(owner)]),
             ..ObjectMeta::default()
         };
@@ -156,35 +201,14 @@ async fn create(
         }
         // Either the cache is stale or the hash collides.
         let existing = context.get_live(revisions, &revision.key()).await?;
-        if is_owned_by(&existing, owner) && data(&existing) == wanted {
+        if is_owned_by(&existing, owner) && has_data(&existing, wanted) {
             return Ok(existing);
         }
+        *collision_count = collision_count.saturating_add(1);
     }
     Err(Error::Status {
         code: 500,
         reason: "InternalError".to_owned(),
         message: format!("too many hash collisions: ControllerRevision {} already exists", revision.key()),
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn data_and_hash_are_those_of_earlier_releases() {
-        let template = concat!(
-            r#""metadata":{"creationTimestamp":null,"labels":{"b":"1","app":"web"}},"spec":{"containers":"#,
-            r#"[{"name":"c","image":"i","ports":[{"containerPort":80}],"resources":{}}],"futureField":true}"#,
-        );
-        let owner = format!(r#"{{"kind":"StatefulSet","spec":{{"replicas":1,"template":{{{template}}}}}}}"#);
-        let wanted = revision_data(owner.as_bytes()).unwrap();
-        let stored = format!(r#"{{"spec":{{"template":{{{template},"$patch":"replace"}}}}}}"#);
-        assert_eq!(wanted.to_string(), stored);
-        assert_eq!(compute_hash(&wanted, 0), "6dbbdc6579");
-
-        let revision = ControllerRevision::decode(format!(r#"{{"data":{stored}}}"#).as_bytes()).unwrap();
-        assert_eq!(*data(&revision), wanted);
-        assert_eq!(revision_template(&revision).unwrap().spec.unwrap().containers[0].name, "c");
-    }
 }

@@ -10,6 +10,7 @@ use skiff_kube::conditions::{self, Condition};
 use skiff_kube::controller::{Controller, ReconcileContext, ReconcileResult, Watch};
 use skiff_kube::core::{Pod, PodTemplateSpec, ReplicationController, ReplicationControllerStatus};
 use skiff_kube::labels::Selector;
+use skiff_kube::ownership::controller_of;
 use skiff_kube::{Error, HasStatus, Lister, ObjectKey, WatchEvent, now_seconds};
 
 use crate::manager::ControllerContext;
@@ -40,6 +41,7 @@ struct Observed {
     fully_labeled: i32,
     ready: i32,
     available: i32,
+    terminating: i32,
     /// The reason and the error of a failed creation or deletion.
     failure: Option<(&'static str, String)>,
 }
@@ -54,7 +56,7 @@ trait Replicated: Owner + HasStatus {
 }
 
 macro_rules! replicated {
-    ($kind:ty, $status:ident, $controller:literal) => {
+    ($kind:ty, $status:ident, $controller:literal $(, $terminating:ident)?) => {
         impl Replicated for $kind {
             const CONTROLLER: &'static str = $controller;
 
@@ -73,6 +75,7 @@ macro_rules! replicated {
                 status.fully_labeled_replicas = nonzero(observed.fully_labeled);
                 status.ready_replicas = nonzero(observed.ready);
                 status.available_replicas = nonzero(observed.available);
+                $(status.$terminating = Some(observed.terminating);)?
                 status.observed_generation = self.metadata.generation;
                 status.conditions = self.status.as_ref().and_then(|status| status.conditions.clone());
                 set_replica_failure(&mut status.conditions, observed);
@@ -82,7 +85,7 @@ macro_rules! replicated {
     };
 }
 
-replicated!(ReplicaSet, ReplicaSetStatus, "replicaset-controller");
+replicated!(ReplicaSet, ReplicaSetStatus, "replicaset-controller", terminating_replicas);
 replicated!(ReplicationController, ReplicationControllerStatus, "replication-controller");
 
 fn set_replica_failure<C: Condition>(list: &mut Option<Vec<C>>, observed: &Observed) {
@@ -115,12 +118,13 @@ impl<K: Replicated> Controller for ReplicaSetController<K> {
         let claimed =
             ControllerRefManager::new(context, &self.sets, &set, selector)?.claim(&self.pods).await?;
         let mut active = PodSummary::all(&claimed)?;
+        let terminating = count(active.iter().filter(|pod| pod.is_terminating()).count());
         active.retain(PodSummary::is_active);
         let managed = match set.is_deleting() {
             true => Ok(()),
             false => self.manage_replicas(context, &set, &active).await,
         };
-        let observed = observe(&set.spec(), &active, managed.as_ref().err());
+        let observed = observe(&set.spec(), &active, terminating, managed.as_ref().err());
         context.update_status(&self.sets, &set, set.new_status(&observed)).await?;
         managed?;
         Ok(next_available(&active, set.spec().min_ready_seconds, now_seconds()))
@@ -142,23 +146,31 @@ impl<K: Replicated> ReplicaSetController<K> {
                 .create((spec.replicas - active.len()).min(BURST_REPLICAS), &|_| pod.clone())
                 .await;
         }
-        control.delete(&pods_to_delete(active, active.len() - spec.replicas)).await
+        control.delete(&self.pods_to_delete(set, active, active.len() - spec.replicas)).await
+    }
+
+    /// Pods go first from the nodes that have the most, counting those of the other ReplicaSets of a Deployment.
+    fn pods_to_delete<'a>(&self, set: &K, active: &'a [PodSummary], surplus: usize) -> Vec<&'a PodSummary> {
+        if surplus == 0 {
+            return Vec::new();
+        }
+        let related = controller_of(set.meta()).map(|owner| self.sets.controlled_by(&owner.uid));
+        let siblings =
+            related.into_iter().flatten().filter_map(|set| set.uid().ok()).filter(|uid| uid != set.uid());
+        let mut others: Vec<_> = siblings.flat_map(|uid| self.pods.controlled_by(&uid)).collect();
+        others.retain(|pod| !pod.is_deleting() && !self.pods.is_terminal(pod));
+        let nodes =
+            active.iter().map(PodSummary::node_name).chain(others.iter().map(|pod| self.pods.node_name(pod)));
+        let mut per_node: HashMap<&str, usize> = HashMap::new();
+        nodes.for_each(|node| *per_node.entry(node).or_default() += 1);
+        let (mut ranked, now): (Vec<&PodSummary>, _) = (active.iter().collect(), now_seconds());
+        ranked.sort_by_cached_key(|pod| pod.deletion_rank(per_node[pod.node_name()], now));
+        ranked.truncate(surplus);
+        ranked
     }
 }
 
-fn pods_to_delete(active: &[PodSummary], surplus: usize) -> Vec<&PodSummary> {
-    if surplus == 0 {
-        return Vec::new();
-    }
-    let mut per_node: HashMap<&str, usize> = HashMap::new();
-    active.iter().for_each(|pod| *per_node.entry(pod.node_name()).or_default() += 1);
-    let (mut ranked, now): (Vec<&PodSummary>, _) = (active.iter().collect(), now_seconds());
-    ranked.sort_by_cached_key(|pod| pod.deletion_rank(per_node[pod.node_name()], now));
-    ranked.truncate(surplus);
-    ranked
-}
-
-fn observe(spec: &Spec<'_>, active: &[PodSummary], error: Option<&Error>) -> Observed {
+fn observe(spec: &Spec<'_>, active: &[PodSummary], terminating: i32, error: Option<&Error>) -> Observed {
     let now = now_seconds();
     let labels = spec.template.and_then(|template| template.metadata.as_ref()?.labels.as_ref());
     let has_all_labels = |pod: &PodSummary| {
@@ -171,6 +183,7 @@ fn observe(spec: &Spec<'_>, active: &[PodSummary], error: Option<&Error>) -> Obs
         fully_labeled: number(&has_all_labels),
         ready: number(&PodSummary::is_ready),
         available: number(&|pod| pod.is_available(spec.min_ready_seconds, now)),
+        terminating,
         failure: error.map(|error| (reason, error.to_string())),
     }
 }

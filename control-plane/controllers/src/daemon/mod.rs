@@ -33,6 +33,10 @@ use crate::util::pod_control::{PodControl, pod_from_template};
 
 /// Pods that one reconcile creates or deletes.
 const BURST_REPLICAS: usize = 250;
+/// The annotation in which the API server counts a DaemonSet's templates.
+const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
+/// The label with its value at a pod's creation.
+const POD_TEMPLATE_GENERATION: &str = "pod-template-generation";
 
 pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
     context.spawn(DaemonSetController {
@@ -76,13 +80,17 @@ impl Controller for DaemonSetController {
         let set = cached.decode()?;
         let Some(spec) = &set.spec else { return Ok(None) };
         let manager = ControllerRefManager::new(context, &self.sets, &set, Selector::new(&spec.selector)?)?;
-        let history =
-            History::sync(context, &self.revisions, &manager, &cached, &set, &spec.template).await?;
+        let history = History::sync(context, &self.revisions, &manager, &cached, &set).await?;
         let hash = revision_hash(&history.update);
 
         let mut pod = pod_from_template(&spec.template, &set);
         let labels = pod.metadata.labels.get_or_insert_default();
         labels.insert(CONTROLLER_REVISION_HASH.to_owned(), hash.to_owned());
+        if let Some(generation) =
+            set.annotation(TEMPLATE_GENERATION).and_then(|text| text.parse::<u64>().ok())
+        {
+            labels.insert(POD_TEMPLATE_GENERATION.to_owned(), generation.to_string());
+        }
         let pod_spec = pod.spec.get_or_insert_default();
         add_daemon_tolerations(pod_spec);
         let nodes = self.placements(&NodeConstraints::of(pod_spec)).await?;
@@ -91,10 +99,9 @@ impl Controller for DaemonSetController {
         let state =
             DaemonSetState { nodes, pods: by_node(&pods), min_ready_seconds, now: now_seconds(), hash };
 
-        let mut plan = plan(spec, &state);
-        let backoff = self.delay_failed_pods(&set, &mut plan, state.now);
+        let (plan, backoff) = self.plan(&set, spec, &state);
         let synced = self.sync_nodes(context, &set, &pod, plan).await;
-        context.update_status(&self.sets, &set, state.status(set.metadata.generation)).await?;
+        context.update_status(&self.sets, &set, state.status(&set, history.collision_count)).await?;
         synced?;
         let is_live = |revision: &ControllerRevision| {
             pods.iter().any(|pod| pod.cached.label(CONTROLLER_REVISION_HASH) == Some(revision_hash(revision)))
@@ -113,13 +120,39 @@ impl DaemonSetController {
         Ok(nodes.iter().map(|node| (node.clone(), constraints.placement(node))).collect())
     }
 
-    /// A pod that keeps failing on a node is replaced less and less often. Takes the failed pods that are in
+    /// What to do next, and when a back-off ends. A rolling update advances only while nothing else is to be done.
+    fn plan<'a>(
+        &self,
+        set: &DaemonSet,
+        spec: &DaemonSetSpec,
+        state: &'a DaemonSetState<'_>,
+    ) -> (Plan<'a>, Option<Duration>) {
+        let strategy = spec.update_strategy.clone().unwrap_or_default();
+        let is_rolling = strategy.type_.as_deref() != Some("OnDelete");
+        let update = strategy.rolling_update.filter(|_| is_rolling).unwrap_or_default();
+        let desired = count(state.desired_nodes().count());
+        let resolve = |value: Option<IntOrString>| {
+            value.and_then(|value| scaled(&value, desired.into(), Round::Up)).unwrap_or(0)
+        };
+        let max_surge = resolve(update.max_surge);
+        let mut plan = state.manage(max_surge > 0);
+        let backoff = self.delay_failed_pods(set, &mut plan, state.now);
+        if plan.is_empty() && is_rolling {
+            plan = match max_surge {
+                0 => state.rolling_update(resolve(update.max_unavailable).max(1)),
+                _ => state.surge(max_surge),
+            };
+        }
+        (plan, backoff)
+    }
+
+    /// A pod that keeps failing on a node is replaced less and less often. Takes the terminal pods that are in
     /// back-off out of the plan, and returns the shortest of their delays.
     fn delay_failed_pods(&self, set: &DaemonSet, plan: &mut Plan<'_>, now: i64) -> Option<Duration> {
         let (mut backoff, mut delays) = (self.failed_pods_backoff.lock(), Vec::new());
         plan.delete.retain(|pod| {
             let key = || (set.uid().to_owned(), pod.node_name().to_owned());
-            let delay = if pod.phase() == "Failed" { backoff.retry(key(), now).err() } else { None };
+            let delay = if pod.is_terminal() { backoff.retry(key(), now).err() } else { None };
             delays.extend(delay);
             delay.is_none()
         });
@@ -136,10 +169,20 @@ impl DaemonSetController {
     ) -> Result<(), Error> {
         plan.delete.truncate(BURST_REPLICAS);
         plan.create.truncate(BURST_REPLICAS);
-        for failed in plan.delete.iter().filter(|pod| pod.phase() == "Failed") {
-            let (key, node) = (failed.key(), failed.node_name());
-            let message = format!("Found failed daemon pod {key} on node {node}, will try to kill it");
-            context.warning(set, "FailedDaemonPod", message);
+        for pod in plan.delete.iter().filter(|pod| pod.is_terminal()) {
+            let place = format!("daemon pod {} on node {}", pod.key(), pod.node_name());
+            match pod.phase() {
+                "Failed" => context.warning(
+                    set,
+                    "FailedDaemonPod",
+                    format!("Found failed {place}, will try to kill it"),
+                ),
+                _ => context.normal(
+                    set,
+                    "SucceededDaemonPod",
+                    format!("Found succeeded {place}, will try to delete it"),
+                ),
+            }
         }
         let control = PodControl::new(context, &self.pods, set);
         control.delete(&plan.delete).await?;
@@ -154,23 +197,9 @@ impl DaemonSetController {
 
 fn by_node(pods: &[PodSummary]) -> HashMap<String, Vec<&PodSummary>> {
     let mut by_node: HashMap<_, Vec<_>> = HashMap::new();
-    pods.iter().for_each(|pod| by_node.entry(target_node(pod)).or_default().push(pod));
+    let mut pods: Vec<&PodSummary> =
+        pods.iter().filter(|pod| !(pod.is_terminal() && pod.is_deleting())).collect();
+    pods.sort_by_key(|pod| (pod.node_name().is_empty(), pod.created(), pod.name()));
+    pods.into_iter().for_each(|pod| by_node.entry(target_node(pod)).or_default().push(pod));
     by_node
-}
-
-/// A rolling update advances only while every node has the pods that it should have.
-fn plan<'a>(spec: &DaemonSetSpec, state: &'a DaemonSetState<'_>) -> Plan<'a> {
-    let strategy = spec.update_strategy.clone().unwrap_or_default();
-    let (update, desired) =
-        (strategy.rolling_update.unwrap_or_default(), count(state.desired_nodes().count()));
-    let resolve = |value: Option<IntOrString>| {
-        value.and_then(|value| scaled(&value, desired.into(), Round::Up)).unwrap_or(0)
-    };
-    let max_surge = resolve(update.max_surge);
-    let plan = state.manage(max_surge > 0);
-    if !plan.is_empty() || strategy.type_.as_deref() == Some("OnDelete") {
-        return plan;
-    }
-    let max_unavailable = if max_surge == 0 { resolve(update.max_unavailable).max(1) } else { 0 };
-    state.rolling_update(max_unavailable, max_surge)
 }

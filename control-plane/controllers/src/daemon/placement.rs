@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use skiff_kube::Cached;
-use skiff_kube::core::{Affinity, Node, NodeSelectorRequirement, PodSpec, Taint, Toleration};
+use skiff_kube::core::{
+    Affinity, Node, NodeSelectorRequirement, NodeSelectorTerm, PodSpec, Taint, Toleration,
+};
 use skiff_kube::scheduling::nodeaffinity::RequiredNodeAffinity;
 use skiff_kube::scheduling::taints::{NO_EXECUTE, NO_SCHEDULE, first_untolerated};
 
@@ -32,7 +34,16 @@ pub(super) fn add_daemon_tolerations(spec: &mut PodSpec) {
         effect: Some(effect.to_owned()),
         ..Toleration::default()
     });
-    spec.tolerations.get_or_insert_default().extend(tolerations);
+    let existing = spec.tolerations.get_or_insert_default();
+    for toleration in tolerations {
+        // One of the template that differs only in `tolerationSeconds` would still evict the pod.
+        let is_same =
+            |other: &Toleration| Toleration { toleration_seconds: None, ..other.clone() } == toleration;
+        match existing.iter_mut().find(|other| is_same(other)) {
+            Some(other) => other.toleration_seconds = None,
+            None => existing.push(toleration),
+        }
+    }
 }
 
 /// The fields of a node that decide which daemon pods run on it.
@@ -99,16 +110,13 @@ impl<'a> NodeConstraints<'a> {
 pub(super) fn set_target_node(spec: &mut PodSpec, node: &str) {
     let affinity = spec.affinity.get_or_insert_default().node_affinity.get_or_insert_default();
     let required = affinity.required_during_scheduling_ignored_during_execution.get_or_insert_default();
-    if required.node_selector_terms.is_empty() {
-        required.node_selector_terms.push(Default::default());
-    }
-    for term in &mut required.node_selector_terms {
-        term.match_fields = Some(vec![NodeSelectorRequirement {
-            key: "metadata.name".to_owned(),
-            operator: "In".to_owned(),
-            values: Some(vec![node.to_owned()]),
-        }]);
-    }
+    let name = NodeSelectorRequirement {
+        key: "metadata.name".to_owned(),
+        operator: "In".to_owned(),
+        values: Some(vec![node.to_owned()]),
+    };
+    required.node_selector_terms =
+        vec![NodeSelectorTerm { match_fields: Some(vec![name]), match_expressions: None }];
 }
 
 /// The node that a pod is bound or tied to; empty for neither.

@@ -5,7 +5,7 @@
 use std::collections::{HashMap, HashSet};
 
 use skiff_kube::Cached;
-use skiff_kube::api::apps::v1::DaemonSetStatus;
+use skiff_kube::api::apps::v1::{DaemonSet, DaemonSetStatus};
 use skiff_kube::core::Node;
 
 use super::placement::Placement;
@@ -16,7 +16,7 @@ use crate::util::pod::PodSummary;
 /// What one reconcile sees of a DaemonSet.
 pub(super) struct DaemonSetState<'a> {
     pub(super) nodes: Vec<(Cached<Node>, Placement)>,
-    /// By the name of their target node.
+    /// By the name of their target node, the oldest first; without those that are terminal and being deleted.
     pub(super) pods: HashMap<String, Vec<&'a PodSummary>>,
     pub(super) min_ready_seconds: i64,
     pub(super) now: i64,
@@ -43,12 +43,12 @@ impl DaemonSetState<'_> {
         self.pods.get(node.name()).map_or(&[], Vec::as_slice)
     }
 
-    fn active_on(&self, node: &Cached<Node>) -> Vec<&PodSummary> {
-        self.pods_on(node).iter().copied().filter(|pod| pod.is_active()).collect()
+    fn undeleted_on(&self, node: &Cached<Node>) -> impl Iterator<Item = &PodSummary> {
+        self.pods_on(node).iter().copied().filter(|pod| !pod.is_deleting())
     }
 
     fn is_available(&self, pod: &PodSummary) -> bool {
-        pod.is_active() && pod.is_available(self.min_ready_seconds, self.now)
+        pod.is_available(self.min_ready_seconds, self.now)
     }
 
     fn is_updated(&self, pod: &PodSummary) -> bool {
@@ -60,20 +60,22 @@ impl DaemonSetState<'_> {
         self.nodes.iter().filter(|(_, placement)| placement.should_run).map(|(node, _)| node)
     }
 
-    /// Creates missing pods, and deletes those that are terminal, duplicates, or on a node where they must not
-    /// run or that is gone.
+    /// Creates missing pods, and deletes those that are terminal, duplicates, on a node where they must not run, or
+    /// waiting for a node that is gone.
     pub(super) fn manage(&self, allows_surge: bool) -> Plan<'_> {
         let mut plan = Plan::default();
         for (node, placement) in &self.nodes {
-            let (all, mut active) = (self.pods_on(node), self.active_on(node));
-            plan.delete.extend(all.iter().filter(|pod| pod.is_terminal() && !pod.is_deleting()));
+            let (active, terminal): (Vec<_>, Vec<_>) =
+                self.undeleted_on(node).partition(|pod| pod.is_active());
+            plan.delete.extend(terminal);
             if !placement.should_continue_running {
                 plan.delete.extend(active);
-            } else if placement.should_run && all.is_empty() {
+            } else if placement.should_run
+                && (self.pods_on(node).is_empty() || allows_surge && active.is_empty())
+            {
                 plan.create.push(node.name());
             } else {
                 // The oldest stays; during a surge, the oldest updated one too.
-                active.sort_by_key(|pod| (pod.created(), pod.uid()));
                 let (new, old): (Vec<_>, Vec<_>) =
                     active.into_iter().partition(|pod| allows_surge && self.is_updated(pod));
                 plan.delete.extend(new.into_iter().skip(1).chain(old.into_iter().skip(1)));
@@ -81,51 +83,84 @@ impl DaemonSetState<'_> {
         }
         let nodes: HashSet<&str> = self.nodes.iter().map(|(node, _)| node.name()).collect();
         let stranded = self.pods.iter().filter(|(node, _)| !nodes.contains(node.as_str()));
-        plan.delete.extend(stranded.flat_map(|(_, pods)| pods).filter(|pod| pod.is_active()));
+        // The pod garbage collector deletes those that are bound.
+        let is_unbound = |pod: &&&PodSummary| pod.node_name().is_empty() && !pod.is_deleting();
+        plan.delete.extend(stranded.flat_map(|(_, pods)| pods).filter(is_unbound));
         plan
     }
 
-    /// The next step of a rolling update: deletes old pods, or with a surge creates their replacements first.
-    pub(super) fn rolling_update(&self, max_unavailable: i64, max_surge: i64) -> Plan<'_> {
-        let (mut plan, mut candidates) = (Plan::default(), Vec::new());
-        let (mut surging, mut unavailable) = (0, 0);
-        for node in self.desired_nodes() {
-            let active = self.active_on(node);
-            unavailable += i64::from(!active.iter().any(|pod| self.is_available(pod)));
-            let first = |updated: bool| active.iter().copied().find(|pod| self.is_updated(pod) == updated);
-            match (first(true), first(false)) {
+    /// A node's updated pod and its old one.
+    fn new_and_old(&self, node: &Cached<Node>) -> (Option<&PodSummary>, Option<&PodSummary>) {
+        let first = |updated: bool| self.undeleted_on(node).find(|pod| self.is_updated(pod) == updated);
+        (first(true), first(false))
+    }
+
+    /// The next step of a rolling update that deletes old pods first.
+    pub(super) fn rolling_update(&self, max_unavailable: i64) -> Plan<'_> {
+        let (mut plan, mut candidates, mut unavailable) = (Plan::default(), Vec::new(), 0);
+        for (node, placement) in &self.nodes {
+            match self.new_and_old(node) {
+                (None, None) if !placement.should_run && self.pods_on(node).is_empty() => {}
+                (Some(new), None) if self.is_available(new) => {}
+                (None, Some(old)) if self.is_available(old) => candidates.push(old),
                 // Deleting an unavailable pod costs no availability.
-                (_, Some(old)) if !self.is_available(old) => plan.delete.push(old),
-                (Some(new), Some(old)) if self.is_available(new) => plan.delete.push(old),
-                (Some(_), Some(_)) => surging += 1,
-                (None, Some(old)) => candidates.push((node.name(), old)),
-                (_, None) => {}
+                (None, Some(old)) => {
+                    plan.delete.push(old);
+                    unavailable += 1;
+                }
+                _ => unavailable += 1,
             }
         }
-        if max_surge > 0 {
-            let room = usize::try_from(max_surge - surging).unwrap_or(0);
-            plan.create.extend(candidates.into_iter().take(room).map(|(node, _)| node));
-        } else {
-            let room = usize::try_from(max_unavailable - unavailable).unwrap_or(0);
-            plan.delete.extend(candidates.into_iter().take(room).map(|(_, pod)| pod));
-        }
+        candidates.truncate(usize::try_from(max_unavailable - unavailable).unwrap_or(0));
+        plan.delete.extend(candidates);
         plan
     }
 
-    pub(super) fn status(&self, generation: Option<i64>) -> DaemonSetStatus {
-        let mut status = DaemonSetStatus { observed_generation: generation, ..DaemonSetStatus::default() };
+    /// The next step of a rolling update that creates the replacements first.
+    pub(super) fn surge(&self, max_surge: i64) -> Plan<'_> {
+        let (mut plan, mut candidates, mut unwanted) = (Plan::default(), Vec::new(), Vec::new());
+        let (mut surging, mut available) = (0, 0_usize);
+        for (node, placement) in &self.nodes {
+            let (new, old) = self.new_and_old(node);
+            available += usize::from(old.or(new).is_some_and(|pod| self.is_available(pod)));
+            let Some(old) = old else { continue };
+            match (new, placement.should_run, self.is_available(old)) {
+                (Some(new), ..) if self.is_available(new) || !old.is_ready() => plan.delete.push(old),
+                (Some(_), ..) => surging += 1,
+                (None, true, true) => candidates.push(node.name()),
+                (None, true, false) => plan.create.push(node.name()),
+                (None, false, true) => unwanted.push(old),
+                (None, false, false) => plan.delete.push(old),
+            }
+        }
+        candidates.truncate(usize::try_from(max_surge - surging).unwrap_or(0));
+        unwanted.truncate(available.saturating_sub(self.desired_nodes().count()));
+        plan.create.extend(candidates);
+        plan.delete.extend(unwanted);
+        plan
+    }
+
+    /// On a node with several pods, the oldest counts.
+    pub(super) fn status(&self, set: &DaemonSet, collision_count: i32) -> DaemonSetStatus {
+        let mut status = DaemonSetStatus {
+            observed_generation: set.metadata.generation,
+            collision_count: nonzero(collision_count),
+            conditions: set.status.as_ref().and_then(|status| status.conditions.clone()),
+            ..DaemonSetStatus::default()
+        };
         let (mut updated, mut available) = (0, 0);
         for (node, placement) in &self.nodes {
-            let active = self.active_on(node);
-            if !placement.should_run {
-                status.number_misscheduled += i32::from(!active.is_empty());
-                continue;
+            status.desired_number_scheduled += i32::from(placement.should_run);
+            match self.pods_on(node).first() {
+                None => {}
+                Some(_) if !placement.should_run => status.number_misscheduled += 1,
+                Some(pod) => {
+                    status.current_number_scheduled += 1;
+                    status.number_ready += i32::from(pod.is_ready());
+                    available += i32::from(self.is_available(pod));
+                    updated += i32::from(self.is_updated(pod));
+                }
             }
-            status.desired_number_scheduled += 1;
-            status.current_number_scheduled += i32::from(!active.is_empty());
-            status.number_ready += i32::from(active.iter().any(|pod| pod.is_ready()));
-            available += i32::from(active.iter().any(|pod| self.is_available(pod)));
-            updated += i32::from(active.iter().any(|pod| self.is_updated(pod)));
         }
         status.updated_number_scheduled = nonzero(updated);
         status.number_available = nonzero(available);

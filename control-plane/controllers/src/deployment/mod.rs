@@ -93,6 +93,7 @@ impl Controller for DeploymentController {
             // The garbage collector deletes its ReplicaSets; only the status is updated.
             None
         } else if paused || sets.all().any(|set| is_scaling_event(set, &strategy)) {
+            rollout.sync_revision(&mut sets).await?;
             rollout.scale(&sets).await?;
             if paused {
                 rollout.clean_up(&sets).await?;

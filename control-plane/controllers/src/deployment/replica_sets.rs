@@ -2,6 +2,8 @@
 //!
 //! Upstream: `pkg/controller/deployment/util`.
 
+use std::cmp::Reverse;
+
 use skiff_kube::api::apps::v1::{Deployment, ReplicaSet, ReplicaSetStatus};
 use skiff_kube::meta::ObjectMeta;
 use skiff_kube::{Cached, Error, Object};
@@ -13,6 +15,8 @@ use super::template::StoredTemplate;
 pub(super) const REVISION: &str = "deployment.kubernetes.io/revision";
 /// The earlier revisions of a ReplicaSet that was rolled back to.
 const REVISION_HISTORY: &str = "deployment.kubernetes.io/revision-history";
+/// The most bytes of that annotation; the oldest revisions are dropped.
+const MAX_REVISION_HISTORY: usize = 2000;
 /// The Deployment's replicas when the ReplicaSet was last scaled.
 const DESIRED_REPLICAS: &str = "deployment.kubernetes.io/desired-replicas";
 /// The same, plus maxSurge.
@@ -50,6 +54,15 @@ pub(super) fn available_replicas(set: &ReplicaSet) -> i64 {
     status_count(set, |status| status.available_replicas)
 }
 
+/// `status.terminatingReplicas`; `None` if its controller does not report them.
+pub(super) fn terminating_replicas(set: &ReplicaSet) -> Option<i64> {
+    match &set.status {
+        Some(ReplicaSetStatus { terminating_replicas: Some(count), .. }) => Some((*count).into()),
+        Some(ReplicaSetStatus { observed_generation: Some(1..), .. }) => None,
+        _ => Some(0),
+    }
+}
+
 fn status_count(set: &ReplicaSet, field: fn(&ReplicaSetStatus) -> Option<i32>) -> i64 {
     set.status.as_ref().and_then(field).unwrap_or(0).into()
 }
@@ -72,19 +85,18 @@ pub(super) fn is_scaling_event(set: &ReplicaSet, strategy: &Strategy) -> bool {
         && int_annotation(set, DESIRED_REPLICAS).is_some_and(|desired| desired != strategy.replicas)
 }
 
-/// Whether it is scaled to zero, its controller has observed that, and it is not being deleted yet.
+/// Whether it is scaled to zero, and its controller has observed that.
 pub(super) fn is_cleanable(set: &ReplicaSet) -> bool {
     let observed = set.status.as_ref().and_then(|status| status.observed_generation);
     replicas(set) == 0
         && actual_replicas(set) == 0
         && observed.unwrap_or(0) >= set.metadata.generation.unwrap_or(0)
-        && !set.is_deleting()
 }
 
 /// All ReplicaSets of a Deployment.
 #[derive(Debug, Default)]
 pub(super) struct ReplicaSets {
-    /// The oldest one with the Deployment's template.
+    /// The one with the Deployment's template; of several, the oldest with the highest revision.
     pub(super) new: Option<ReplicaSet>,
     /// The others, the oldest first.
     pub(super) old: Vec<ReplicaSet>,
@@ -97,15 +109,17 @@ impl ReplicaSets {
         decoded.sort_by_cached_key(|(set, _)| {
             (set.metadata.creation_timestamp.as_ref().map(|time| time.0), set.name().to_owned())
         });
-        let mut sets = ReplicaSets::default();
-        for (set, cached) in decoded {
-            if sets.new.is_none() && StoredTemplate::of(cached.json())?.equal_ignore_hash(template) {
-                sets.new = Some(set);
-            } else {
-                sets.old.push(set);
+        // New defaults can make two templates equal; the one that was rolled out last has the pods.
+        let mut order: Vec<usize> = (0..decoded.len()).collect();
+        order.sort_by_key(|&index| Reverse(revision(&decoded[index].0)));
+        let mut new = None;
+        for index in order {
+            if StoredTemplate::of(decoded[index].1.json())?.is_equivalent(template)? {
+                new = Some(decoded.remove(index).0);
+                break;
             }
         }
-        Ok(sets)
+        Ok(ReplicaSets { new, old: decoded.into_iter().map(|(set, _)| set).collect() })
     }
 
     /// The new one, then the old ones.
@@ -139,6 +153,11 @@ pub(super) fn set_new_replica_set_annotations(set: &mut ObjectMeta, deployment: 
             history.push(',');
         }
         history.push_str(&old);
+        while history.len() > MAX_REVISION_HISTORY
+            && let Some(comma) = history.find(',')
+        {
+            history.drain(..=comma);
+        }
     }
 }
 

@@ -5,7 +5,9 @@
 use skiff_kube::api::apps::v1::{Deployment, DeploymentCondition, DeploymentStatus};
 use skiff_kube::{Object, conditions, now, now_seconds};
 
-use super::replica_sets::{ReplicaSets, actual_replicas, available_replicas, ready_replicas, replicas};
+use super::replica_sets::{
+    ReplicaSets, actual_replicas, available_replicas, ready_replicas, replicas, terminating_replicas,
+};
 use super::rolling::Strategy;
 use super::saturate;
 use crate::util::nonzero;
@@ -15,6 +17,7 @@ const AVAILABLE: &str = "Available";
 const REPLICA_FAILURE: &str = "ReplicaFailure";
 
 const NEW_REPLICA_SET_AVAILABLE: &str = "NewReplicaSetAvailable";
+pub(super) const CREATE_ERROR: &str = "ReplicaSetCreateError";
 const TIMED_OUT: &str = "ProgressDeadlineExceeded";
 const PAUSED: &str = "DeploymentPaused";
 
@@ -43,7 +46,7 @@ pub(super) fn calculate(
         unavailable_replicas: count(sets.sum(replicas) - available),
         collision_count: old.and_then(|old| nonzero(old.collision_count?)),
         conditions: old.and_then(|old| old.conditions.clone()),
-        ..DeploymentStatus::default()
+        terminating_replicas: sets.all().map(terminating_replicas).sum::<Option<i64>>().map(saturate),
     };
     if available >= strategy.min_available() {
         let message = "Deployment has minimum availability.";
@@ -62,6 +65,20 @@ pub(super) fn calculate(
     (status, deadline)
 }
 
+/// The largest value stands for no deadline.
+fn progress_deadline(deployment: &Deployment) -> Option<i64> {
+    deployment.spec.as_ref()?.progress_deadline_seconds.filter(|seconds| *seconds < i32::MAX).map(i64::from)
+}
+
+/// The status of a Deployment whose new ReplicaSet was refused.
+pub(super) fn with_create_error(deployment: &Deployment, message: &str) -> DeploymentStatus {
+    let mut status = deployment.status.clone().unwrap_or_default();
+    if progress_deadline(deployment).is_some() {
+        set_condition(&mut status, PROGRESSING, "False", CREATE_ERROR, message);
+    }
+    status
+}
+
 /// Updates the condition Progressing; returns the seconds until the progress deadline.
 fn sync_progress(
     status: &mut DeploymentStatus,
@@ -71,6 +88,10 @@ fn sync_progress(
     new: Option<&NewReplicaSet>,
 ) -> Option<i64> {
     let spec = deployment.spec.as_ref()?;
+    let Some(deadline) = progress_deadline(deployment) else {
+        conditions::remove(&mut status.conditions, PROGRESSING);
+        return None;
+    };
     let reason =
         conditions::find(&status.conditions, PROGRESSING).map(|condition| text(&condition.reason).to_owned());
     let reason = reason.as_deref();
@@ -95,8 +116,6 @@ fn sync_progress(
         }
         _ => {}
     }
-    // The largest value stands for no deadline.
-    let deadline = i64::from(spec.progress_deadline_seconds.filter(|seconds| *seconds < i32::MAX)?);
     if old_replicas(status) == 0 && reason == Some(NEW_REPLICA_SET_AVAILABLE) {
         return None;
     }
@@ -186,6 +205,7 @@ mod tests {
         };
         let stored = json!({
             "observedGeneration": 3, "replicas": 2, "updatedReplicas": 2, "readyReplicas": 2, "availableReplicas": 2,
+            "terminatingReplicas": 0,
             "conditions": [condition(AVAILABLE, "MinimumReplicasAvailable"), condition(PROGRESSING, NEW_REPLICA_SET_AVAILABLE)],
         });
         let spec = json!({ "replicas": 2, "progressDeadlineSeconds": 600 });

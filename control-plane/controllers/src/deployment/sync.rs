@@ -14,10 +14,13 @@ use super::replica_sets::{
     revision, set_new_replica_set_annotations, set_replicas_annotations, size,
 };
 use super::rolling::{self, Size, Strategy};
-use super::status::NewReplicaSet;
+use super::status::{CREATE_ERROR, NewReplicaSet, with_create_error};
 use super::template::{POD_TEMPLATE_HASH, StoredTemplate};
 use super::{DeploymentController, saturate};
 use crate::history::{history_limit, is_owned_by};
+
+/// The longest name of a ReplicaSet.
+const MAX_NAME: usize = 253;
 
 /// A ReplicaSet to create, with the template exactly as the Deployment stores it.
 #[derive(Serialize)]
@@ -121,10 +124,10 @@ impl Rollout<'_> {
 
     /// Deletes the oldest empty ReplicaSets above `revisionHistoryLimit`.
     pub(super) async fn clean_up(&self, sets: &ReplicaSets) -> Result<(), Error> {
-        let mut cleanable: Vec<&ReplicaSet> = sets.old.iter().filter(|set| is_cleanable(set)).collect();
-        cleanable.sort_by_key(|set| revision(set));
-        cleanable.truncate(sets.old.len().saturating_sub(history_limit(self.spec.revision_history_limit)));
-        for set in cleanable {
+        let mut old: Vec<&ReplicaSet> = sets.old.iter().filter(|set| !set.is_deleting()).collect();
+        old.sort_by_key(|set| revision(set));
+        old.truncate(old.len().saturating_sub(history_limit(self.spec.revision_history_limit)));
+        for set in old.into_iter().filter(|set| is_cleanable(set)) {
             self.context.delete(&self.controller.sets, &set.key(), &delete_options(set.uid())).await?;
         }
         Ok(())
@@ -151,17 +154,22 @@ impl Rollout<'_> {
 
     /// Ensures that `sets.new` exists, and that it and the Deployment have the newest revision.
     async fn sync_new_replica_set(&self, sets: &mut ReplicaSets) -> Result<NewReplicaSet, Error> {
-        let next_revision = sets.next_revision();
-        let (outcome, new) = match sets.new.take() {
-            Some(set) => {
-                (NewReplicaSet::Found(set.name().to_owned()), self.update(set, next_revision).await?)
-            }
+        let outcome = match &sets.new {
+            Some(set) => NewReplicaSet::Found(set.name().to_owned()),
             None => {
                 let replicas = rolling::new_replicas(&self.strategy, sets.sum(replicas), 0);
-                let set = self.create(next_revision, replicas).await?;
-                (NewReplicaSet::Created(set.name().to_owned()), set)
+                let set = self.create(sets.next_revision(), replicas).await?;
+                NewReplicaSet::Created(sets.new.insert(set).name().to_owned())
             }
         };
+        self.sync_revision(sets).await?;
+        Ok(outcome)
+    }
+
+    /// Gives the new ReplicaSet, if there is one, and the Deployment the newest revision.
+    pub(super) async fn sync_revision(&self, sets: &mut ReplicaSets) -> Result<(), Error> {
+        let Some(new) = sets.new.take() else { return Ok(()) };
+        let new = self.update(new, sets.next_revision()).await?;
         let revision = revision(sets.new.insert(new)).to_string();
         if self.deployment.annotation(REVISION) != Some(&revision) {
             let change = |deployment: &mut Deployment| {
@@ -169,17 +177,18 @@ impl Rollout<'_> {
                 annotations.insert(REVISION.to_owned(), revision.clone());
                 Ok(())
             };
-            self.context.modify(&self.controller.deployments, self.deployment, change).await?;
+            // Written any other way, an annotation raises a Deployment's generation.
+            self.context
+                .modify_subresource(&self.controller.deployments, self.deployment, "status", &change)
+                .await?;
         }
-        Ok(outcome)
+        Ok(())
     }
 
     async fn update(&self, set: ReplicaSet, revision: i64) -> Result<ReplicaSet, Error> {
         let change = |set: &mut ReplicaSet| {
             set_new_replica_set_annotations(&mut set.metadata, self.deployment, revision);
-            if self.spec.min_ready_seconds.is_some() {
-                set.spec.get_or_insert_default().min_ready_seconds = self.spec.min_ready_seconds;
-            }
+            set.spec.get_or_insert_default().min_ready_seconds = self.spec.min_ready_seconds;
             Ok(())
         };
         // Nearly every reconcile changes nothing, and `modify` encodes the object twice to find that out.
@@ -195,7 +204,8 @@ impl Rollout<'_> {
         let (deployment, sets) = (self.deployment, &self.controller.sets);
         let collision_count = deployment.status.as_ref().and_then(|status| status.collision_count);
         let hash = self.template.hash(collision_count.unwrap_or(0))?;
-        let key = ObjectKey::new(deployment.namespace(), &format!("{}-{hash}", deployment.name()));
+        let prefix = &deployment.name()[..deployment.name().floor_char_boundary(MAX_NAME - 1 - hash.len())];
+        let key = ObjectKey::new(deployment.namespace(), &format!("{prefix}-{hash}"));
         let (mut template, mut selector) = (self.template.clone(), self.spec.selector.clone());
         template.labels_mut().insert(POD_TEMPLATE_HASH.to_owned(), hash.clone());
         selector.match_labels.get_or_insert_default().insert(POD_TEMPLATE_HASH.to_owned(), hash);
@@ -217,9 +227,12 @@ impl Rollout<'_> {
                 Ok(ReplicaSet::decode(&created)?)
             }
             Err(error) if error.is_already_exists() => self.resolve_collision(&key).await?.ok_or(error),
+            Err(error) if error.is_namespace_terminating() => Err(error),
             Err(error) => {
                 let message = format!("Failed to create new replica set {:?}: {error}", key.name);
-                self.context.warning(deployment, "ReplicaSetCreateError", message);
+                self.context.warning(deployment, CREATE_ERROR, &message);
+                let status = with_create_error(deployment, &message);
+                self.context.update_status(&self.controller.deployments, deployment, status).await?;
                 Err(error)
             }
         }
@@ -231,7 +244,7 @@ impl Rollout<'_> {
         let json = self.context.client().send(self.controller.sets.resource().get(key, "")).await?;
         let existing = ReplicaSet::decode(&json)?;
         if is_owned_by(&existing, self.deployment)
-            && StoredTemplate::of(&json)?.equal_ignore_hash(self.template)
+            && StoredTemplate::of(&json)?.is_equivalent(self.template)?
         {
             return Ok(Some(existing));
         }

@@ -1,5 +1,7 @@
 //! Creates and deletes the pods of a running Job. Upstream: `manageJob` of `pkg/controller/job`.
 
+use std::collections::HashSet;
+
 use skiff_kube::api::batch::v1::Job;
 use skiff_kube::controller::ReconcileContext;
 use skiff_kube::core::{EnvVar, EnvVarSource, ObjectFieldSelector, Pod};
@@ -9,8 +11,12 @@ use super::backoff::{IndexBackoff, job_retry_time};
 use super::pod::{COMPLETION_INDEX, JobPod};
 use super::tracking::TRACKING_FINALIZER;
 use super::{JobController, JobState, only_replace_failed_pods};
+use crate::util::controller_ref::add_finalizer;
 use crate::util::pod::PodSummary;
 use crate::util::pod_control::{BURST_REPLICAS, PodControl, pod_from_template};
+
+/// How much of a `generateName` the API server keeps.
+const MAX_GENERATE_NAME: usize = 58;
 
 impl JobState<'_> {
     /// How many pods should be active.
@@ -25,6 +31,19 @@ impl JobState<'_> {
         };
         wanted.try_into().unwrap_or(0)
     }
+
+    /// The active pods to delete: those whose index is out of range or has a better pod, and those above `wanted`.
+    fn surplus(&self, wanted: usize, now: i64) -> Vec<&JobPod> {
+        let (mut ranked, mut indexes) = (self.active.clone(), HashSet::new());
+        ranked.sort_by_cached_key(|pod| pod.deletion_rank(0, now));
+        let is_indexed = self.counts.completed_indexes.is_some();
+        let is_useful = |pod: &&JobPod| {
+            !is_indexed || self.counts.is_in_range(self.spec, pod) && indexes.insert(pod.index)
+        };
+        let (useful, mut surplus): (Vec<_>, Vec<_>) = ranked.into_iter().rev().partition(is_useful);
+        surplus.extend(useful.into_iter().skip(wanted).rev());
+        surplus
+    }
 }
 
 impl JobController {
@@ -36,10 +55,9 @@ impl JobController {
         index_backoff: Option<&IndexBackoff<'_>>,
     ) -> Result<Option<i64>, Error> {
         let (wanted, active, now) = (state.wanted_active(), state.active.len(), now_seconds());
-        if active > wanted {
-            let mut ranked = state.active.clone();
-            ranked.sort_by_cached_key(|pod| pod.deletion_rank(0, now));
-            return self.delete_pods(context, state.job, &ranked[..active - wanted]).await.map(|()| None);
+        let surplus = state.surplus(wanted, now);
+        if !surplus.is_empty() {
+            return self.delete_pods(context, state.job, &surplus).await.map(|()| None);
         }
         let terminating = if only_replace_failed_pods(state.spec) { state.terminating } else { 0 };
         let missing = (wanted - active).saturating_sub(terminating).min(BURST_REPLICAS);
@@ -53,7 +71,7 @@ impl JobController {
         }
         let control = PodControl::new(context, &self.pods, state.job);
         let mut pod = pod_from_template(&state.spec.template, state.job);
-        pod.metadata.finalizers.get_or_insert_default().push(TRACKING_FINALIZER.to_owned());
+        add_finalizer(&mut pod.metadata, TRACKING_FINALIZER);
         let active_indexes = state.active.iter().filter_map(|pod| pod.index).collect();
         let Some(pending) = state.counts.pending_indexes(state.spec, &active_indexes) else {
             return control.create(missing, &|_| pod.clone()).await.map(|()| None);
@@ -72,7 +90,7 @@ impl JobController {
         Ok(next_retry.filter(|_| indexes.len() < missing))
     }
 
-    /// Deletes active pods without counting them as failed.
+    /// Deletes active pods, which are not counted unless the status lists them already.
     pub(super) async fn delete_pods(
         &self,
         context: &ReconcileContext,
@@ -90,7 +108,9 @@ impl JobController {
 
 /// Gives a new pod its completion index: in its name, hostname, label, annotation and environment.
 fn with_index(mut pod: Pod, job: &Job, index: u64, backoff: Option<&IndexBackoff<'_>>) -> Pod {
-    pod.metadata.generate_name = Some(format!("{}-{index}-", job.name()));
+    let suffix = format!("-{index}-");
+    let prefix = &job.name()[..job.name().floor_char_boundary(MAX_GENERATE_NAME - suffix.len())];
+    pod.metadata.generate_name = Some(format!("{prefix}{suffix}"));
     pod.metadata.labels.get_or_insert_default().insert(COMPLETION_INDEX.to_owned(), index.to_string());
     let annotations = pod.metadata.annotations.get_or_insert_default();
     annotations.insert(COMPLETION_INDEX.to_owned(), index.to_string());
@@ -108,7 +128,10 @@ fn with_index(mut pod: Pod, job: &Job, index: u64, backoff: Option<&IndexBackoff
     };
     let spec = pod.spec.get_or_insert_default();
     for container in spec.containers.iter_mut().chain(spec.init_containers.iter_mut().flatten()) {
-        container.env.get_or_insert_default().push(variable.clone());
+        let env = container.env.get_or_insert_default();
+        if env.iter().all(|other| other.name != variable.name) {
+            env.push(variable.clone());
+        }
     }
     spec.hostname = Some(format!("{}-{index}", job.name()));
     pod

@@ -17,15 +17,16 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use skiff_kube::api::batch::v1::{Job, JobSpec, JobStatus};
-use skiff_kube::controller::{Controller, ReconcileContext, ReconcileResult, Watch, delete_options};
+use skiff_kube::controller::{Controller, ReconcileContext, ReconcileResult, Watch};
 use skiff_kube::core::Pod;
+use skiff_kube::meta::{DeleteOptions, Preconditions};
 use skiff_kube::{Error, Lister, Object, ObjectKey, WatchEvent, conditions, now, now_seconds, time};
 
 use self::backoff::IndexBackoff;
 use self::orphan::OrphanPodController;
 use self::outcome::Outcome;
 use self::pod::JobPod;
-use self::tracking::PodCounts;
+use self::tracking::{PodCounts, TRACKING_FINALIZER};
 use crate::manager::ControllerContext;
 use crate::util::controller_ref::{ControllerRefManager, owner_keys, selector_of};
 use crate::util::{count, nonzero};
@@ -90,7 +91,7 @@ impl<'a> JobState<'a> {
             status,
             pods,
             active: pods.iter().filter(|pod| pod.is_active()).collect(),
-            terminating: pods.iter().filter(|pod| pod.is_deleting() && !pod.is_terminal()).count(),
+            terminating: pods.iter().filter(|pod| pod.is_terminating()).count(),
             counts,
             start_time: status.start_time.as_ref().map_or_else(now_seconds, |time| time.0.as_second()),
         }
@@ -100,9 +101,10 @@ impl<'a> JobState<'a> {
         self.spec.suspend == Some(true)
     }
 
-    /// Seconds until `activeDeadlineSeconds` is reached.
+    /// Seconds until `activeDeadlineSeconds` is reached; a suspended Job has no deadline.
     fn until_deadline(&self) -> Option<i64> {
-        Some(self.start_time.saturating_add(self.spec.active_deadline_seconds?).saturating_sub(now_seconds()))
+        let deadline = self.spec.active_deadline_seconds.filter(|_| !self.is_suspended())?;
+        Some(self.start_time.saturating_add(deadline).saturating_sub(now_seconds()))
     }
 
     /// Whether no pod runs and all are counted, so that a Job with an outcome can finish.
@@ -117,17 +119,21 @@ impl<'a> JobState<'a> {
             // Upstream writes these two even where they are zero.
             ready: Some(count(self.active.iter().filter(|pod| pod.is_ready()).count())),
             terminating: Some(count(self.terminating)),
-            start_time: (!self.is_suspended()).then(|| time(self.start_time)),
+            start_time: self
+                .status
+                .start_time
+                .clone()
+                .or((!self.is_suspended()).then(|| time(self.start_time))),
             ..self.counts.to_status()
         };
-        if self.is_suspended() && outcome.is_none() {
+        if let Some(outcome) = outcome {
+            outcome.set_conditions(&mut status, self.is_drained());
+        } else if self.is_suspended() {
             conditions::set(&mut status.conditions, SUSPENDED, "True", "JobSuspended", "Job suspended");
+            status.start_time = None;
         } else if has_condition(self.job, SUSPENDED) {
             conditions::set(&mut status.conditions, SUSPENDED, "False", "JobResumed", "Job resumed");
             status.start_time = Some(now());
-        }
-        if let Some(outcome) = outcome {
-            outcome.set_conditions(&mut status, self.is_drained());
         }
         status
     }
@@ -145,45 +151,54 @@ impl Controller for JobController {
 
     async fn reconcile(&self, context: &ReconcileContext, key: &ObjectKey) -> ReconcileResult {
         let Some(job) = self.jobs.get_decoded(key)? else { return Ok(None) };
-        let Some(spec) = job.spec.as_ref().filter(|spec| !is_managed_externally(spec)) else {
-            return Ok(None);
-        };
-        let selector = selector_of(spec.selector.as_ref())?;
-        let claimed =
-            ControllerRefManager::new(context, &self.jobs, &job, selector)?.claim(&self.pods).await?;
-        let pods = claimed.iter().map(JobPod::new).collect::<Result<Vec<_>, _>>()?;
+        let Some(spec) = &job.spec else { return Ok(None) };
         let status = job.status.clone().unwrap_or_default();
-        if !job.is_deleting() && !is_finished(&job) {
-            return self.sync_job(context, &JobState::new(&job, spec, &status, &pods)).await;
-        }
-        for pod in &pods {
-            self.remove_tracking_finalizer(context, pod).await?;
+        if !is_managed_externally(spec) {
+            let manager =
+                ControllerRefManager::new(context, &self.jobs, &job, selector_of(spec.selector.as_ref())?)?;
+            let claimed = manager.with_finalizer(TRACKING_FINALIZER).claim(&self.pods).await?;
+            let pods = claimed.iter().map(JobPod::new).collect::<Result<Vec<_>, _>>()?;
+            if !job.is_deleting() && !is_finished(&job) {
+                return self.sync_job(context, JobState::new(&job, spec, &status, &pods)).await;
+            }
+            for pod in &pods {
+                self.remove_tracking_finalizer(context, pod).await?;
+            }
         }
         match spec.ttl_seconds_after_finished {
-            Some(ttl) if !job.is_deleting() => self.delete_after_ttl(context, &job, &status, ttl).await,
+            Some(ttl) if !job.is_deleting() && is_finished(&job) => {
+                self.delete_after_ttl(context, &job, &status, ttl).await
+            }
             _ => Ok(None),
         }
     }
 }
 
 impl JobController {
-    async fn sync_job(&self, context: &ReconcileContext, state: &JobState<'_>) -> ReconcileResult {
-        let outcome = Outcome::of(state);
-        if let Some(outcome) = outcome.as_ref().filter(|_| state.is_drained()) {
-            outcome.record_event(context, state.job);
+    async fn sync_job(&self, context: &ReconcileContext, mut state: JobState<'_>) -> ReconcileResult {
+        let outcome = Outcome::of(&state);
+        if outcome.as_ref().is_some_and(|outcome| !outcome.succeeded) {
+            state.counts.fail_remaining(state.spec, state.pods);
         }
+        let state = &state;
         context.update_status(&self.jobs, state.job, state.new_status(outcome.as_ref())).await?;
+        match (&outcome, state.is_suspended(), has_condition(state.job, SUSPENDED)) {
+            (Some(outcome), ..) if state.is_drained() => outcome.record_event(context, state.job),
+            (None, true, false) => context.normal(state.job, "Suspended", "Job suspended"),
+            (None, false, true) => context.normal(state.job, "Resumed", "Job resumed"),
+            _ => {}
+        }
         // Only now: a pod that lost its finalizer before the status listed it might never be counted.
         let index_backoff = IndexBackoff::of(state).filter(|_| outcome.is_none());
-        for pod in state.pods.iter().filter(|pod| pod.has_succeeded() || pod.has_failed(state.spec)) {
+        let is_listed = |pod: &&JobPod| {
+            pod.has_succeeded() || pod.has_failed(state.spec) || outcome.is_some() && pod.is_deleting()
+        };
+        for pod in state.pods.iter().filter(is_listed) {
             if !index_backoff.as_ref().is_some_and(|backoff| backoff.needs(pod)) {
                 self.remove_tracking_finalizer(context, pod).await?;
             }
         }
         if state.is_suspended() || outcome.is_some() {
-            if state.is_suspended() && !has_condition(state.job, SUSPENDED) {
-                context.normal(state.job, "Suspended", "Job suspended");
-            }
             return self.delete_pods(context, state.job, &state.active).await.map(|()| None);
         }
         let backoff = self.manage_pods(context, state, index_backoff.as_ref()).await?;
@@ -221,6 +236,16 @@ impl JobController {
         if remaining > 0 {
             return Ok(Some(Duration::from_secs(remaining.unsigned_abs())));
         }
-        context.delete(&self.jobs, &job.key(), &delete_options(job.uid())).await.map(|()| None)
+        // Its TTL may have been raised meanwhile.
+        let preconditions = Preconditions {
+            uid: job.metadata.uid.clone(),
+            resource_version: job.metadata.resource_version.clone(),
+        };
+        let options = DeleteOptions {
+            preconditions: Some(preconditions),
+            propagation_policy: Some("Foreground".to_owned()),
+            ..DeleteOptions::default()
+        };
+        context.delete(&self.jobs, &job.key(), &options).await.map(|()| None)
     }
 }

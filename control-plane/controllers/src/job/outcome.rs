@@ -16,7 +16,7 @@ const DEFAULT_BACKOFF_LIMIT: i32 = 6;
 /// How a Job finishes.
 #[derive(Debug)]
 pub(super) struct Outcome {
-    succeeded: bool,
+    pub(super) succeeded: bool,
     reason: String,
     message: String,
 }
@@ -44,12 +44,11 @@ impl Outcome {
 
     /// An outcome in the status is final while the last pods terminate.
     fn recorded(status: &JobStatus) -> Option<Outcome> {
-        if let Some(target) = conditions::find(&status.conditions, FAILURE_TARGET) {
-            return Some(Outcome::from_condition(false, target));
-        }
-        let met =
-            conditions::find(&status.conditions, SUCCESS_CRITERIA_MET).filter(|met| met.status == "True")?;
-        Some(Outcome::from_condition(true, met))
+        [(true, SUCCESS_CRITERIA_MET), (false, FAILURE_TARGET)].into_iter().find_map(|(succeeded, type_)| {
+            let condition =
+                conditions::find(&status.conditions, type_).filter(|found| found.status == "True")?;
+            Some(Outcome::from_condition(succeeded, condition))
+        })
     }
 
     fn failed(state: &JobState<'_>) -> Option<Outcome> {
@@ -102,7 +101,9 @@ impl Outcome {
         conditions::set(&mut status.conditions, interim, "True", &self.reason, &self.message);
         if is_drained {
             conditions::set(&mut status.conditions, terminal, "True", &self.reason, &self.message);
-            status.completion_time = self.succeeded.then(now);
+            // A finished Job has a `startTime`, which another server's clock may have set.
+            let started = status.start_time.get_or_insert_with(now).clone();
+            status.completion_time = self.succeeded.then(|| now().max(started));
         }
     }
 

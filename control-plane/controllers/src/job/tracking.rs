@@ -88,10 +88,14 @@ impl PodCounts {
         self.succeeded.count_untracked(&uids);
         self.failed.count_untracked(&uids);
         for pod in tracked() {
-            if pod.has_succeeded() && self.completed_indexes.is_none() {
+            if pod.has_failed(spec) {
+                self.list_as_failed(spec, pod);
+            // A pod that was listed as failed when its deletion began may still succeed.
+            } else if pod.has_succeeded()
+                && self.completed_indexes.is_none()
+                && !self.failed.uncounted.contains(pod.uid())
+            {
                 self.succeeded.uncounted.insert(pod.uid().to_owned());
-            } else if pod.has_failed(spec) && pod.failure_action(spec) != Action::Ignore {
-                self.failed.uncounted.insert(pod.uid().to_owned());
             }
         }
         let Some(completed) = &mut self.completed_indexes else { return };
@@ -103,6 +107,24 @@ impl PodCounts {
             let exhausted = pods.iter().filter(|pod| pod.has_failed(spec) && is_index_failed(spec, pod));
             *failed = failed.union(&exhausted.filter_map(index).collect()).difference(completed);
         }
+    }
+
+    /// Lists as failed the pods that a failing Job stops.
+    pub(super) fn fail_remaining(&mut self, spec: &JobSpec, pods: &[JobPod]) {
+        for pod in pods.iter().filter(|pod| pod.is_tracked() && !pod.has_succeeded()) {
+            self.list_as_failed(spec, pod);
+        }
+    }
+
+    fn list_as_failed(&mut self, spec: &JobSpec, pod: &JobPod) {
+        if self.is_in_range(spec, pod) && pod.failure_action(spec) != Action::Ignore {
+            self.failed.uncounted.insert(pod.uid().to_owned());
+        }
+    }
+
+    /// False for a pod of an Indexed Job whose index is missing or not below `completions`.
+    pub(super) fn is_in_range(&self, spec: &JobSpec, pod: &JobPod) -> bool {
+        self.completed_indexes.is_none() || pod.index.is_some_and(|index| index < completions(spec))
     }
 
     /// The indexes that are neither finished nor `active`; `None` unless the Job is Indexed.

@@ -3,6 +3,7 @@
 //!
 //! Upstream: `pkg/controller/statefulset`.
 
+mod claims;
 mod pod_control;
 mod state;
 
@@ -14,7 +15,7 @@ use skiff_kube::labels::Selector;
 use skiff_kube::{Error, Lister, ObjectKey, WatchEvent};
 
 use self::pod_control::StatefulPodControl;
-use self::state::StatefulSetState;
+use self::state::{StatefulSetState, ordinal};
 use crate::history::History;
 use crate::manager::ControllerContext;
 use crate::util::controller_ref::{ControllerRefManager, owner_keys};
@@ -53,12 +54,12 @@ impl Controller for StatefulSetController {
         let Some(spec) = &set.spec else { return Ok(None) };
         let manager = ControllerRefManager::new(context, &self.sets, set, Selector::new(&spec.selector)?)?;
         self.claims.wait_for_sync().await?;
-        let history = History::sync(context, &self.revisions, &manager, &cached, set, &spec.template).await?;
-        let pods = PodSummary::all(&manager.claim(&self.pods).await?)?;
+        let history = History::sync(context, &self.revisions, &manager, &cached, set).await?;
+        let is_member = |name: &str| ordinal(set, name).is_some();
+        let pods = PodSummary::all(&manager.claim_named(&self.pods, &is_member).await?)?;
         let state = StatefulSetState::new(set, spec, &history, pods);
 
         let control = StatefulPodControl { context, pods: &self.pods, claims: &self.claims, set, spec };
-        control.update_claim_owners(&state).await?;
         let applied = control.apply(&state, &state.plan()).await;
         context.update_status(&self.sets, set, state.status(set)).await?;
         applied?;

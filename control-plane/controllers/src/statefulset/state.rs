@@ -29,6 +29,7 @@ pub(super) struct StatefulSetState<'a> {
     max_unavailable: Option<i64>,
     /// `podManagementPolicy: Parallel`.
     parallel: bool,
+    collision_count: i32,
     pub(super) min_ready_seconds: i64,
     pub(super) now: i64,
 }
@@ -41,8 +42,8 @@ pub(super) struct Plan {
 }
 
 /// The number at the end of a pod's name.
-fn ordinal(set: &StatefulSet, pod: &PodSummary) -> Option<u64> {
-    pod.name().strip_prefix(set.name())?.strip_prefix('-')?.parse().ok()
+pub(super) fn ordinal(set: &StatefulSet, pod: &str) -> Option<u64> {
+    pod.strip_prefix(set.name())?.strip_prefix('-')?.parse().ok()
 }
 
 fn has_revision(pod: &PodSummary, revision: &ControllerRevision) -> bool {
@@ -67,7 +68,7 @@ impl<'a> StatefulSetState<'a> {
         let rolling = strategy.rolling_update.unwrap_or_default();
         let current = set.status.as_ref().and_then(|status| status.current_revision.as_deref());
         StatefulSetState {
-            pods: pods.into_iter().filter_map(|pod| Some((ordinal(set, &pod)?, pod))).collect(),
+            pods: pods.into_iter().filter_map(|pod| Some((ordinal(set, pod.name())?, pod))).collect(),
             ordinals: start..start + unsigned(spec.replicas).unwrap_or(1),
             current: history.old.iter().find(|old| Some(old.name()) == current).unwrap_or(&history.update),
             update: &history.update,
@@ -75,6 +76,7 @@ impl<'a> StatefulSetState<'a> {
             max_unavailable: (strategy.type_.as_deref() != Some("OnDelete"))
                 .then(|| max_unavailable(rolling.max_unavailable.as_ref(), spec.replicas.unwrap_or(1))),
             parallel: spec.pod_management_policy.as_deref() == Some("Parallel"),
+            collision_count: history.collision_count,
             min_ready_seconds: spec.min_ready_seconds.unwrap_or(0).into(),
             now: now_seconds(),
         }
@@ -116,8 +118,13 @@ impl<'a> StatefulSetState<'a> {
                 return plan;
             }
         }
-        for (ordinal, pod) in self.pods.iter().rev().filter(|(ordinal, _)| !self.ordinals.contains(ordinal)) {
-            if !pod.is_deleting() {
+        let condemned = || self.pods.iter().filter(|(ordinal, _)| !self.ordinals.contains(ordinal));
+        let first_unavailable =
+            condemned().find(|(_, pod)| !self.is_available(pod)).map(|(ordinal, _)| ordinal);
+        for (ordinal, pod) in condemned().rev() {
+            // An unavailable pod waits for the unavailable ones below it.
+            let is_due = self.parallel || self.is_available(pod) || first_unavailable == Some(ordinal);
+            if is_due && !pod.is_deleting() {
                 plan.delete.push(*ordinal);
             }
             if !self.parallel {
@@ -144,16 +151,15 @@ impl<'a> StatefulSetState<'a> {
     }
 
     pub(super) fn status(&self, set: &StatefulSet) -> StatefulSetStatus {
-        let number = |holds: &dyn Fn(&PodSummary) -> bool| {
-            count(self.pods.values().filter(|pod| !pod.is_terminal() && holds(pod)).count())
-        };
+        let number =
+            |holds: &dyn Fn(&PodSummary) -> bool| count(self.pods.values().filter(|pod| holds(pod)).count());
         let at =
             |revision: &ControllerRevision| number(&|pod| !pod.is_deleting() && has_revision(pod, revision));
         let (replicas, updated) = (number(&|_| true), at(self.update));
-        let ready = number(&|pod| pod.phase() == "Running" && pod.is_ready());
+        let is_ready = |pod: &PodSummary| pod.phase() == "Running" && pod.is_ready();
+        let ready = number(&is_ready);
         let is_all = |pods: i32| u64::try_from(pods) == Ok(self.ordinals.end - self.ordinals.start);
-        let complete =
-            [replicas, updated, ready].into_iter().all(is_all) && self.partition <= self.ordinals.start;
+        let complete = [replicas, updated, ready].into_iter().all(is_all) && self.max_unavailable.is_some();
         let current = if complete { self.update } else { self.current };
         StatefulSetStatus {
             observed_generation: set.metadata.generation,
@@ -162,11 +168,13 @@ impl<'a> StatefulSetState<'a> {
             current_replicas: nonzero(at(current)),
             updated_replicas: nonzero(updated),
             // Unlike the other counts, it is stored even where it is zero.
-            available_replicas: Some(number(&|pod| self.is_available(pod))),
+            available_replicas: Some(number(&|pod| {
+                is_ready(pod) && pod.is_available(self.min_ready_seconds, self.now)
+            })),
             current_revision: Some(current.name().to_owned()),
             update_revision: Some(self.update.name().to_owned()),
-            collision_count: set.status.as_ref().and_then(|status| nonzero(status.collision_count?)),
-            conditions: None,
+            collision_count: Some(self.collision_count),
+            conditions: set.status.as_ref().and_then(|status| status.conditions.clone()),
         }
     }
 }

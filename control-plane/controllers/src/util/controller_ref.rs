@@ -7,7 +7,7 @@ use skiff_kube::api::batch::v1::Job;
 use skiff_kube::controller::ReconcileContext;
 use skiff_kube::core::ReplicationController;
 use skiff_kube::labels::Selector;
-use skiff_kube::meta::LabelSelector;
+use skiff_kube::meta::{LabelSelector, ObjectMeta};
 use skiff_kube::ownership::{controller_of, controller_ref};
 use skiff_kube::{Cached, Error, Lister, Object, ObjectKey, WatchEvent};
 
@@ -48,12 +48,22 @@ pub(crate) fn selector_of(selector: Option<&LabelSelector>) -> Result<Selector, 
     selector.map_or_else(|| Ok(Selector::default()), Selector::new)
 }
 
+/// Adds a finalizer, unless it is there.
+pub(crate) fn add_finalizer(metadata: &mut ObjectMeta, finalizer: &str) {
+    let finalizers = metadata.finalizers.get_or_insert_default();
+    if !finalizers.iter().any(|other| other == finalizer) {
+        finalizers.push(finalizer.to_owned());
+    }
+}
+
 /// One owner, for one reconcile.
 pub(crate) struct ControllerRefManager<'a, O> {
     context: &'a ReconcileContext,
     owners: &'a Lister<O>,
     owner: &'a O,
     selector: Selector,
+    /// What an adopted object gets, besides the ownerReference.
+    finalizer: Option<&'static str>,
 }
 
 impl<'a, O: Object> ControllerRefManager<'a, O> {
@@ -67,12 +77,27 @@ impl<'a, O: Object> ControllerRefManager<'a, O> {
         if selector.is_empty() {
             return Err(Error::bad_request("the selector is empty, and would select everything"));
         }
-        Ok(ControllerRefManager { context, owners, owner, selector })
+        Ok(ControllerRefManager { context, owners, owner, selector, finalizer: None })
+    }
+
+    /// Adds a finalizer to each object that it adopts.
+    pub(crate) fn with_finalizer(self, finalizer: &'static str) -> Self {
+        ControllerRefManager { finalizer: Some(finalizer), ..self }
     }
 
     /// The owner's dependents of a kind, after adopting and releasing.
     pub(crate) async fn claim<K: Object>(&self, lister: &Lister<K>) -> Result<Vec<Cached<K>>, Error> {
-        let matches = |object: &Cached<K>| self.selector.matches(|key| object.label(key));
+        self.claim_named(lister, &|_| true).await
+    }
+
+    /// The same, for an owner whose dependents must also have certain names.
+    pub(crate) async fn claim_named<K: Object>(
+        &self,
+        lister: &Lister<K>,
+        is_member: &(dyn Fn(&str) -> bool + Sync),
+    ) -> Result<Vec<Cached<K>>, Error> {
+        let matches =
+            |object: &Cached<K>| self.selector.matches(|key| object.label(key)) && is_member(object.name());
         let (mut claimed, mismatched): (Vec<_>, Vec<_>) =
             lister.controlled_by(self.owner.uid()).into_iter().partition(matches);
         if self.owner.is_deleting() {
@@ -113,6 +138,9 @@ impl<'a, O: Object> ControllerRefManager<'a, O> {
             let owners = object.metadata_mut().owner_references.get_or_insert_default();
             owners.retain(|owner| owner.uid != reference.uid);
             owners.push(reference.clone());
+            if let Some(finalizer) = self.finalizer {
+                add_finalizer(object.metadata_mut(), finalizer);
+            }
             Ok(())
         });
         match adopted.await {

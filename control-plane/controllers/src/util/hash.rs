@@ -1,12 +1,14 @@
-//! The hash in `pod-template-hash` and `controller-revision-hash`. Stored objects are named after it, so it must
-//! never change.
+//! The hashes in `pod-template-hash` and `controller-revision-hash`, after which objects are named.
 //!
-//! Upstream: `controller.ComputeHash` and `history.HashControllerRevision`, whose values differ from these.
+//! Upstream: `history.HashControllerRevision`, and `controller.ComputeHash`, whose values differ from these since it
+//! hashes a dump of Go structs.
 
 use serde_json::Value;
 
 /// Without vowels and digits that look like them, so that a hash spells no word.
 const ALPHABET: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";
+const FNV_OFFSET: u32 = 0x811c_9dc5;
+const FNV_PRIME: u32 = 0x0100_0193;
 
 /// Hashes a JSON value, whatever the order of its fields, and a `collisionCount`.
 pub(crate) fn compute_hash(value: &Value, collision_count: i64) -> String {
@@ -15,11 +17,22 @@ pub(crate) fn compute_hash(value: &Value, collision_count: i64) -> String {
     if collision_count > 0 {
         hash.bytes(&collision_count.to_le_bytes());
     }
-    hash.0
-        .to_string()
-        .bytes()
-        .map(|digit| char::from(ALPHABET[usize::from(digit) % ALPHABET.len()]))
-        .collect()
+    encode(hash.0)
+}
+
+/// Hashes the data of a ControllerRevision, whose keys are sorted, and a `collisionCount`: FNV-1 of Go's JSON.
+pub(crate) fn hash_revision(data: &Value, collision_count: i32) -> String {
+    let mut text = data.to_string();
+    // These occur only in strings.
+    for escaped in ['<', '>', '&', '\u{2028}', '\u{2029}'] {
+        text = text.replace(escaped, &format!("\\u{:04x}", u32::from(escaped)));
+    }
+    text.push_str(&collision_count.to_string());
+    encode(text.bytes().fold(FNV_OFFSET, |hash, byte| hash.wrapping_mul(FNV_PRIME) ^ u32::from(byte)))
+}
+
+fn encode(hash: u32) -> String {
+    hash.to_string().bytes().map(|digit| char::from(ALPHABET[usize::from(digit) % ALPHABET.len()])).collect()
 }
 
 /// 32-bit FNV-1a.
@@ -27,14 +40,14 @@ struct Fnv(u32);
 
 impl Default for Fnv {
     fn default() -> Self {
-        Fnv(0x811c_9dc5)
+        Fnv(FNV_OFFSET)
     }
 }
 
 impl Fnv {
     fn bytes(&mut self, bytes: &[u8]) {
         for byte in bytes {
-            self.0 = (self.0 ^ u32::from(*byte)).wrapping_mul(0x0100_0193);
+            self.0 = (self.0 ^ u32::from(*byte)).wrapping_mul(FNV_PRIME);
         }
     }
 

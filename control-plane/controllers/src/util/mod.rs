@@ -5,6 +5,7 @@ pub(crate) mod hash;
 pub(crate) mod int_or_percent;
 pub(crate) mod pod;
 pub(crate) mod pod_control;
+pub(crate) mod template;
 
 /// A count in a status, which is left out where it is zero.
 pub(crate) fn nonzero(count: i32) -> Option<i32> {

@@ -6,10 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Deserialize;
-use skiff_kube::core::Pod;
+use skiff_kube::core::{Pod, PodStatus};
 use skiff_kube::meta::Time;
-use skiff_kube::{Cached, Error, ObjectKey};
+use skiff_kube::{Cached, Error, ObjectKey, conditions};
 
+/// The condition of a pod that is about to be deleted through no fault of its own.
+pub(crate) const DISRUPTION_TARGET: &str = "DisruptionTarget";
 const POD_DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
 
 /// The fields of a pod that decide how it counts. A reconcile reads all pods of its owner, and decoding their
@@ -47,7 +49,9 @@ struct Spec {
 #[serde(rename_all = "camelCase", default)]
 struct Status {
     phase: Option<String>,
+    reason: Option<String>,
     conditions: Option<Vec<Condition>>,
+    init_container_statuses: Option<Vec<ContainerStatus>>,
     container_statuses: Option<Vec<ContainerStatus>>,
 }
 
@@ -107,6 +111,16 @@ impl PodSummary {
         self.cached.is_deleting()
     }
 
+    /// Being deleted, and not terminal yet.
+    pub(crate) fn is_terminating(&self) -> bool {
+        self.is_deleting() && !self.is_terminal()
+    }
+
+    /// Whether the kubelet has evicted it.
+    pub(crate) fn is_evicted(&self) -> bool {
+        self.phase() == "Failed" && self.fields.status.reason.as_deref() == Some("Evicted")
+    }
+
     /// Neither terminal nor being deleted.
     pub(crate) fn is_active(&self) -> bool {
         !self.is_terminal() && !self.is_deleting()
@@ -133,15 +147,22 @@ impl PodSummary {
         seconds(self.fields.metadata.creation_timestamp.as_ref())
     }
 
+    /// The restarts of all its containers, init containers included.
     pub(crate) fn restarts(&self) -> i64 {
-        self.fields.status.container_statuses.iter().flatten().map(|container| container.restart_count).sum()
+        let status = &self.fields.status;
+        let containers = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
+        containers.map(|container| container.restart_count).sum()
+    }
+
+    fn max_restarts(&self) -> Option<i64> {
+        self.fields.status.container_statuses.iter().flatten().map(|container| container.restart_count).max()
     }
 
     pub(crate) fn annotation(&self, key: &str) -> Option<&str> {
         self.fields.metadata.annotations.as_ref()?.get(key).map(String::as_str)
     }
 
-    /// Sorts first the pod to delete first. `colocated` counts its owner's active pods on its node.
+    /// Sorts first the pod to delete first. `colocated` counts the related active pods on its node.
     pub(crate) fn deletion_rank(&self, colocated: usize, now: i64) -> impl Ord + use<> {
         let phase = match self.phase() {
             "Pending" => 0,
@@ -157,7 +178,7 @@ impl PodSummary {
             self.annotation(POD_DELETION_COST).and_then(|cost| cost.parse::<i64>().ok()).unwrap_or(0),
             Reverse(colocated),
             self.ready_since().map_or(0, age),
-            Reverse(self.restarts()),
+            Reverse(self.max_restarts().unwrap_or(0)),
             age(self.created()),
             self.uid().to_owned(),
         )
@@ -169,4 +190,12 @@ pub(crate) fn next_available(pods: &[PodSummary], min_ready_seconds: i64, now: i
     let waits = pods.iter().filter_map(|pod| Some(pod.ready_since()? + min_ready_seconds - now));
     let next = waits.filter(|wait| *wait > 0).min()?;
     Some(Duration::from_secs(next.unsigned_abs()))
+}
+
+/// A pod's status with this [`DISRUPTION_TARGET`] condition.
+pub(crate) fn with_disruption_target(pod: &Pod, value: &str, reason: &str, message: &str) -> PodStatus {
+    let mut status = pod.status.clone().unwrap_or_default();
+    conditions::set(&mut status.conditions, DISRUPTION_TARGET, value, reason, message).observed_generation =
+        pod.metadata.generation;
+    status
 }

@@ -14,7 +14,7 @@ use super::pod::PodSummary;
 /// Pods that one reconcile creates or deletes.
 pub(crate) const BURST_REPLICAS: usize = 500;
 /// Requests in flight for one owner.
-const MAX_BATCH: usize = 32;
+pub(crate) const MAX_BATCH: usize = 32;
 
 /// A pod from a template, controlled by `owner`, with the `generateName` of its name and a dash.
 pub(crate) fn pod_from_template(template: &PodTemplateSpec, owner: &impl Object) -> Pod {
