@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures::stream::{FuturesUnordered, SelectAll, StreamExt};
+use futures::stream::{self, BoxStream, FuturesUnordered, SelectAll, StreamExt};
 use tokio::time::Instant;
 
 pub use self::context::{ReconcileContext, delete_options};
@@ -40,6 +40,11 @@ pub trait Controller: Send + Sync {
     /// The resources that it watches. All have synced before the first event is handled, and each existing
     /// object is reported as added.
     fn watches(&self) -> Vec<Watch<'_>>;
+
+    /// Keys to reconcile that come from elsewhere, such as watches that it starts while it runs.
+    fn other_keys(&self) -> BoxStream<'_, Vec<ObjectKey>> {
+        stream::pending().boxed()
+    }
 
     /// Reconciles a key, whose object may be gone. No two workers have the same key at once.
     async fn reconcile(&self, context: &ReconcileContext, key: &ObjectKey) -> ReconcileResult;
@@ -108,7 +113,7 @@ impl Runner<'_> {
             }
         }
         let mut pacing = Pacing::new(Instant::now());
-        let mut workers = FuturesUnordered::new();
+        let (mut workers, mut other_keys) = (FuturesUnordered::new(), self.controller.other_keys().fuse());
         loop {
             let now = Instant::now();
             let paused = pacing.paused_until(now);
@@ -137,6 +142,7 @@ impl Runner<'_> {
                     }
                     metrics::added(name, added, queue.depth());
                 }
+                Some(keys) = other_keys.next() => keys.into_iter().for_each(|key| queue.add(key)),
                 Some((key, result, writes)) = workers.next(), if !workers.is_empty() => {
                     let now = Instant::now();
                     if pacing.finish(&key, writes, result.is_err(), now) {

@@ -3,11 +3,14 @@
 //!
 //! Upstream: `pkg/controller/resourcequota`.
 
-use std::collections::HashMap;
+mod monitor;
+
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures::stream::{self, BoxStream, StreamExt};
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::Value;
@@ -18,6 +21,7 @@ use skiff_kube::{Cached, Error, Lister, Loopback, ObjectKey, WatchEvent, now_sec
 use skiff_kubeapis::quota::{self, Item, Scopes, Usage};
 use tokio::time::Instant;
 
+use self::monitor::Monitors;
 use crate::manager::ControllerContext;
 
 /// How often a quota is recalculated without an event.
@@ -25,7 +29,7 @@ const RESYNC_PERIOD: Duration = Duration::from_secs(300);
 /// How long usage is not lowered after it has changed: admission charges an object before it is stored.
 const ADMISSION_GRACE: Duration = Duration::from_secs(1);
 
-/// The resources whose deletions replenish a quota at once. Others are counted at each resync.
+/// The resources that are always watched. Others are from when a quota counts them.
 const MONITORED: [(&str, &str); 13] = [
     ("", "pods"),
     ("", "services"),
@@ -48,6 +52,8 @@ pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
     context.spawn(ResourceQuotaController {
         quotas: context.lister()?,
         monitored,
+        counted: Monitors::default(),
+        crds: lister(&context.client, "apiextensions.k8s.io", "customresourcedefinitions")?,
         last_used: Mutex::default(),
     });
     Ok(())
@@ -77,6 +83,8 @@ fn spec(quota: &Cached<ResourceQuota>) -> Option<ResourceQuotaSpec> {
 struct ResourceQuotaController {
     quotas: Lister<ResourceQuota>,
     monitored: Vec<Lister<Value>>,
+    counted: Monitors,
+    crds: Lister<Value>,
     /// Each quota's `status.used` at its last reconcile, and since when it has been that.
     last_used: Mutex<HashMap<ObjectKey, (Usage, Instant)>>,
 }
@@ -119,16 +127,24 @@ impl ResourceQuotaController {
     }
 
     /// The listers of the resources that these hard limits may apply to.
-    fn listers(&self, client: &Arc<dyn Loopback>, hard: &Usage) -> Vec<Lister<Value>> {
+    async fn listers(&self, client: &Arc<dyn Loopback>, hard: &Usage) -> Result<Vec<Lister<Value>>, Error> {
         let is_limited = |resource: &ApiResource| {
             matches!(resource.group.as_str(), "" | "resource.k8s.io")
                 || hard.contains_key(&format!("count/{}", resource.qualified_name()))
         };
-        let monitored = self.monitored.iter().filter(|lister| is_limited(lister.resource())).cloned();
-        let counted = hard.keys().filter_map(|name| name.strip_prefix("count/"));
-        let counted = counted.map(|name| name.split_once('.').unwrap_or((name, "")));
-        let others = counted.filter(|(plural, group)| !MONITORED.contains(&(group, plural)));
-        monitored.chain(others.filter_map(|(plural, group)| lister(client, group, plural).ok())).collect()
+        let mut listers: Vec<_> =
+            self.monitored.iter().filter(|lister| is_limited(lister.resource())).cloned().collect();
+        for name in hard.keys() {
+            let Some(name) = name.strip_prefix("count/") else { continue };
+            let (plural, group) = name.split_once('.').unwrap_or((name, ""));
+            if !MONITORED.contains(&(group, plural))
+                && let Ok(lister) = lister(client, group, plural)
+            {
+                self.counted.ensure(&lister).await?;
+                listers.push(lister);
+            }
+        }
+        Ok(listers)
     }
 
     /// What a namespace uses of each hard limit, and when to calculate that again.
@@ -141,7 +157,7 @@ impl ResourceQuotaController {
         let (hard, scopes) = (quota::parse(spec.hard.as_ref()), Scopes::of(spec));
         let mut used: Usage = hard.keys().map(|name| (name.clone(), 0)).collect();
         let mut resync = RESYNC_PERIOD;
-        for lister in self.listers(client, &hard) {
+        for lister in self.listers(client, &hard).await? {
             lister.wait_for_sync().await?;
             let (objects, now) = (lister.list(namespace), now_seconds());
             let items = objects.iter().map(|object| item(lister.resource(), object));
@@ -174,7 +190,17 @@ impl Controller for ResourceQuotaController {
         for lister in &self.monitored {
             watches.push(lister.watch(|event| self.keys_for_object(lister.resource(), event)));
         }
+        watches.push(self.crds.watch(|_| {
+            self.counted.clear();
+            self.quotas_in("")
+        }));
         watches
+    }
+
+    fn other_keys(&self) -> BoxStream<'_, Vec<ObjectKey>> {
+        let keys =
+            |namespaces: HashSet<String>| namespaces.iter().flat_map(|name| self.quotas_in(name)).collect();
+        stream::repeat(()).then(|()| self.counted.next_namespaces()).map(keys).boxed()
     }
 
     async fn reconcile(&self, context: &ReconcileContext, key: &ObjectKey) -> ReconcileResult {
