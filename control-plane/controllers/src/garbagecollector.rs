@@ -218,10 +218,17 @@ impl GarbageCollector<'_> {
             tracing::debug!(kind = owner.kind, "the owner's kind is not served; its dependent is kept");
             return Ok(false);
         };
+        if resource.namespaced && dependent.namespace.is_empty() {
+            tracing::debug!(
+                kind = owner.kind,
+                "a cluster-scoped object names a namespaced owner; it is kept"
+            );
+            return Ok(false);
+        }
         // No object has a name that is not a valid path segment.
         let is_invalid_name =
             matches!(owner.name.as_str(), "" | "." | "..") || owner.name.contains(['/', '%']);
-        if is_invalid_name || resource.namespaced && dependent.namespace.is_empty() {
+        if is_invalid_name {
             return Ok(true);
         }
         let key = ObjectKey::new(&dependent.namespace, &owner.name);

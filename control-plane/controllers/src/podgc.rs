@@ -1,4 +1,5 @@
-//! Deletes the pods of nodes that no longer exist, and the oldest terminated pods above the threshold.
+//! Deletes the pods of nodes that no longer exist, the terminating pods that no kubelet will finish, and the oldest
+//! terminated pods above the threshold.
 //!
 //! Upstream: `pkg/controller/podgc`.
 
@@ -7,17 +8,20 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
+use serde::Deserialize;
 use skiff_kube::controller::{Controller, ReconcileContext, ReconcileResult, Watch, delete_options};
-use skiff_kube::core::{Node, Pod};
+use skiff_kube::core::{Node, NodeSpec, Pod, PodStatus};
 use skiff_kube::meta::DeleteOptions;
 use skiff_kube::{Cached, Error, Lister, ObjectKey, WatchEvent, conditions};
 use tokio::time::Instant;
 
 use crate::manager::ControllerContext;
-use crate::util::pod::PodSummary;
+use crate::util::pod::{PodSummary, with_disruption_target};
 
 /// How long a node must be missing before its pods are deleted: it may be about to be created again.
 const QUARANTINE_TIME: Duration = Duration::from_secs(40);
+/// The taint with which an administrator declares that a node is shut down.
+const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
 pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
     context.spawn(PodGcController {
@@ -26,6 +30,7 @@ pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
         missing_since: Mutex::default(),
         terminated_pod_threshold: context.options.terminated_pod_gc_threshold,
     });
+    context.spawn(TerminatingPodGcController { pods: context.lister()?, nodes: context.lister()? });
     Ok(())
 }
 
@@ -78,10 +83,10 @@ impl PodGcController {
                 .ok()
         };
         let mut oldest: Vec<PodSummary> = terminated.iter().filter_map(summary).collect();
-        oldest.sort_by_key(PodSummary::created);
+        oldest.sort_by_key(|pod| (!pod.is_evicted(), pod.created()));
         oldest.truncate(oldest.len().saturating_sub(self.terminated_pod_threshold));
         for pod in &oldest {
-            self.force_delete(context, pod).await?;
+            force_delete(context, &self.pods, pod).await?;
         }
         Ok(())
     }
@@ -104,29 +109,95 @@ impl PodGcController {
         let mut result = Ok(());
         for pod in self.pods.all() {
             if self.pods.node_name(&pod) == node.name {
-                result = result.and(self.fail_and_delete(context, &pod).await);
+                let status = |pod: &Pod| {
+                    with_disruption_target(pod, "True", "DeletionByPodGC", "PodGC: node no longer exists")
+                };
+                result = result.and(fail_and_delete(context, &self.pods, &pod, status).await);
             }
         }
         result?;
         self.missing_since.lock().remove(&node.name);
         Ok(None)
     }
+}
 
-    async fn fail_and_delete(&self, context: &ReconcileContext, cached: &Cached<Pod>) -> Result<(), Error> {
-        let summary = PodSummary::new(cached)?;
-        if !summary.is_terminal() {
-            let pod = cached.decode()?;
-            let mut status = pod.status.clone().unwrap_or_default();
-            status.phase = Some("Failed".to_owned());
-            let message = "PodGC: node no longer exists";
-            conditions::set(&mut status.conditions, "DisruptionTarget", "True", "DeletionByPodGC", message);
-            context.update_status(&self.pods, &pod, status).await?;
-        }
-        self.force_delete(context, &summary).await
+/// Deletes the terminating pods that have no node, or whose node is out of service. Its keys are those of pods.
+struct TerminatingPodGcController {
+    pods: Lister<Pod>,
+    nodes: Lister<Node>,
+}
+
+fn is_out_of_service(node: &Cached<Node>) -> bool {
+    #[derive(Deserialize)]
+    struct Partial {
+        spec: Option<NodeSpec>,
+    }
+    let taints = node.project::<Partial>().ok().and_then(|node| node.spec?.taints);
+    let is_ready =
+        |node: Node| node.status.is_some_and(|status| conditions::is_true(&status.conditions, "Ready"));
+    taints.iter().flatten().any(|taint| taint.key == OUT_OF_SERVICE) && !node.decode().is_ok_and(is_ready)
+}
+
+impl TerminatingPodGcController {
+    fn is_abandoned(&self, pod: &Cached<Pod>) -> bool {
+        pod.is_deleting()
+            && match self.pods.node_name(pod) {
+                "" => true,
+                node => {
+                    self.nodes.get(&ObjectKey::new("", node)).is_some_and(|node| is_out_of_service(&node))
+                }
+            }
     }
 
-    async fn force_delete(&self, context: &ReconcileContext, pod: &PodSummary) -> Result<(), Error> {
-        let options = DeleteOptions { grace_period_seconds: Some(0), ..delete_options(pod.uid()) };
-        context.delete(&self.pods, &pod.key(), &options).await
+    fn keys_for_node(&self, event: &WatchEvent<Node>) -> Vec<ObjectKey> {
+        let Some(node) = event.new.as_ref().filter(|node| is_out_of_service(node)) else { return Vec::new() };
+        let is_terminating_there =
+            |pod: &&Cached<Pod>| pod.is_deleting() && self.pods.node_name(pod) == node.name();
+        self.pods.all().iter().filter(is_terminating_there).map(Cached::key).collect()
     }
+}
+
+#[async_trait]
+impl Controller for TerminatingPodGcController {
+    fn name(&self) -> &'static str {
+        "terminating-pod-garbage-collector"
+    }
+
+    fn watches(&self) -> Vec<Watch<'_>> {
+        vec![
+            self.pods.watch(|event| {
+                event.new.iter().filter(|pod| self.is_abandoned(pod)).map(Cached::key).collect()
+            }),
+            self.nodes.watch(|event| self.keys_for_node(event)),
+        ]
+    }
+
+    async fn reconcile(&self, context: &ReconcileContext, key: &ObjectKey) -> ReconcileResult {
+        let Some(pod) = self.pods.get(key).filter(|pod| self.is_abandoned(pod)) else { return Ok(None) };
+        fail_and_delete(context, &self.pods, &pod, |pod| pod.status.clone().unwrap_or_default())
+            .await
+            .map(|()| None)
+    }
+}
+
+/// Deletes a pod at once. One that is not terminal first gets this status with the phase Failed, for which its Job
+/// may be waiting.
+async fn fail_and_delete(
+    context: &ReconcileContext,
+    pods: &Lister<Pod>,
+    cached: &Cached<Pod>,
+    status: fn(&Pod) -> PodStatus,
+) -> Result<(), Error> {
+    let summary = PodSummary::new(cached)?;
+    if !summary.is_terminal() {
+        let pod = cached.decode()?;
+        let (phase, observed_generation) = (Some("Failed".to_owned()), pod.metadata.generation);
+        context.update_status(pods, &pod, PodStatus { phase, observed_generation, ..status(&pod) }).await?;
+    }
+    force_delete(context, pods, &summary).await
+}
+
+async fn force_delete(context: &ReconcileContext, pods: &Lister<Pod>, pod: &PodSummary) -> Result<(), Error> {
+    let options = DeleteOptions { grace_period_seconds: Some(0), ..delete_options(pod.uid()) };
+    context.delete(pods, &pod.key(), &options).await
 }

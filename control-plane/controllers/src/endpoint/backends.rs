@@ -9,7 +9,7 @@ use skiff_kube::api::discovery::v1::EndpointPort;
 use skiff_kube::core::{ContainerPort, ObjectReference, Pod, PodIP, Service, ServicePort};
 use skiff_kube::{Cached, IntOrString, Object};
 
-use super::{address_type, publishes_not_ready};
+use super::{address_of_family, publishes_not_ready};
 
 /// One address of a pod behind a Service.
 #[derive(Debug, Clone, Default)]
@@ -25,6 +25,14 @@ pub(super) struct Backend {
     pub(super) hostname: Option<String>,
     pub(super) target_ref: ObjectReference,
     pub(super) ports: Vec<EndpointPort>,
+    pub(super) preference: Option<Preference>,
+}
+
+/// Which clients should prefer a backend, by its Service's `trafficDistribution`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Preference {
+    SameZone,
+    SameNode,
 }
 
 /// The fields of a pod that are decoded at each reconcile of its Services.
@@ -99,7 +107,7 @@ fn backend(service: &Service, pod: &Cached<Pod>, family: &str) -> Option<Backend
         return None;
     }
     let mut addresses = status.pod_ips.into_iter().flatten().map(|address| address.ip).chain(status.pod_ip);
-    let address = addresses.find(|address| !address.is_empty() && address_type(address) == family)?;
+    let address = addresses.find_map(|address| address_of_family(&address, family))?;
     let ready = status.conditions.iter().flatten().find(|condition| condition.r#type == "Ready");
     let (serving, terminating) = (ready.is_some_and(|ready| ready.status == "True"), pod.is_deleting());
     let service_ports = service.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
@@ -120,6 +128,11 @@ fn backend(service: &Service, pod: &Cached<Pod>, family: &str) -> Option<Backend
             ..ObjectReference::default()
         },
         ports,
+        preference: match service.spec.as_ref().and_then(|spec| spec.traffic_distribution.as_deref()) {
+            Some("PreferClose" | "PreferSameZone") => Some(Preference::SameZone),
+            Some("PreferSameNode") => Some(Preference::SameNode),
+            _ => None,
+        },
     })
 }
 

@@ -23,7 +23,11 @@ pub(super) async fn reconcile(
 ) -> Result<(), Error> {
     let mut published: Vec<&Backend> =
         backends.iter().filter(|backend| publishes_not_ready(service) || !backend.terminating).collect();
+    // A pod that has none of the Service's named ports serves nothing.
+    let has_ports = service.spec.as_ref().is_some_and(|spec| !items(&spec.ports).is_empty());
+    published.retain(|backend| !has_ports || !backend.ports.is_empty());
     let truncated = published.len() > MAX_CAPACITY;
+    published.sort_by_key(|backend| !backend.ready);
     published.truncate(MAX_CAPACITY);
     let subsets: Vec<_> =
         group_by_ports(published).map(|(ports, backends)| subset(ports, &backends)).collect();
@@ -55,8 +59,7 @@ pub(super) async fn reconcile(
             new.metadata.name = service.metadata.name.clone();
             update(&mut new)?;
             match context.create(lister, &new).await {
-                // The namespace is terminating.
-                Err(error) if error.is_forbidden() => Ok(()),
+                Err(error) if error.is_namespace_terminating() => Ok(()),
                 created => created.map(drop),
             }
         }

@@ -5,14 +5,16 @@
 use std::cmp::Reverse;
 use std::collections::HashSet;
 
-use skiff_kube::api::discovery::v1::{Endpoint, EndpointConditions, EndpointPort, EndpointSlice};
+use skiff_kube::api::discovery::v1::{
+    Endpoint, EndpointConditions, EndpointHints, EndpointPort, EndpointSlice, ForNode, ForZone,
+};
 use skiff_kube::controller::{ReconcileContext, Watch, delete_options};
 use skiff_kube::core::Service;
 use skiff_kube::meta::ObjectMeta;
 use skiff_kube::ownership::controller_ref;
 use skiff_kube::{Cached, Error, Lister, Object, ObjectKey};
 
-use super::backends::{Backend, group_by_ports};
+use super::backends::{Backend, Preference, group_by_ports};
 use super::{Labels, inherited_labels, items};
 
 const LABEL_SERVICE_NAME: &str = "kubernetes.io/service-name";
@@ -91,6 +93,10 @@ pub(super) async fn reconcile(
     let mut kept = HashSet::new();
     for DesiredSlice { index, ports, endpoints } in distribute(&existing, backends, zones) {
         let Some(index) = index else {
+            // The garbage collector would delete it again.
+            if service.is_deleting() {
+                continue;
+            }
             let (metadata, address_type) = (metadata.clone(), family.to_owned());
             let new =
                 EndpointSlice { metadata, address_type, endpoints: Some(endpoints), ports: Some(ports) };
@@ -123,7 +129,19 @@ struct DesiredSlice {
     endpoints: Vec<Endpoint>,
 }
 
+/// Upstream: `k8s.io/endpointslice/trafficdist`.
+fn hints(backend: &Backend, zone: Option<&str>) -> Option<EndpointHints> {
+    let preference = backend.preference.filter(|_| backend.ready)?;
+    let node = backend.node_name.clone().filter(|_| preference == Preference::SameNode);
+    let hints = EndpointHints {
+        for_zones: zone.map(|zone| vec![ForZone { name: zone.to_owned() }]),
+        for_nodes: node.map(|name| vec![ForNode { name }]),
+    };
+    (hints != EndpointHints::default()).then_some(hints)
+}
+
 fn endpoint(backend: &Backend, zones: Zones<'_>) -> Endpoint {
+    let zone = backend.node_name.as_deref().and_then(zones);
     Endpoint {
         addresses: vec![backend.address.clone()],
         conditions: Some(EndpointConditions {
@@ -134,7 +152,8 @@ fn endpoint(backend: &Backend, zones: Zones<'_>) -> Endpoint {
         target_ref: Some(backend.target_ref.clone()),
         hostname: backend.hostname.clone(),
         node_name: backend.node_name.clone(),
-        zone: backend.node_name.as_deref().and_then(zones),
+        hints: hints(backend, zone.as_deref()),
+        zone,
         ..Endpoint::default()
     }
 }

@@ -9,12 +9,14 @@ use skiff_kube::core::{self, EndpointAddress, EndpointSubset, Endpoints, Service
 use skiff_kube::{Error, Lister, Object, ObjectKey, WatchEvent};
 
 use super::endpointslice::ManagedSlices;
-use super::{address_type, items, pod_selector};
+use super::{address_of_family, items, pod_selector};
 
 pub(super) const MANAGED_BY: &str = "endpointslicemirroring-controller.k8s.io";
 const LABEL_SKIP_MIRROR: &str = "endpointslice.kubernetes.io/skip-mirror";
 /// Marks Endpoints that are only a leader election lock.
 const ANNOTATION_LEADER: &str = "control-plane.alpha.kubernetes.io/leader";
+/// The most that an EndpointSlice may hold.
+const MAX_ENDPOINTS_PER_SUBSET: usize = 1000;
 /// Annotations about the Endpoints object itself.
 const UNMIRRORED_ANNOTATIONS: [&str; 2] =
     ["kubectl.kubernetes.io/last-applied-configuration", "endpoints.kubernetes.io/last-change-trigger-time"];
@@ -65,15 +67,17 @@ impl MirroringController {
 fn mirror_addresses(subset: &EndpointSubset, family: &str) -> Vec<Endpoint> {
     let ready = items(&subset.addresses).iter().map(|address| (address, true));
     let not_ready = items(&subset.not_ready_addresses).iter().map(|address| (address, false));
-    let endpoint = |(address, ready): (&EndpointAddress, bool)| Endpoint {
-        addresses: vec![address.ip.clone()],
-        conditions: Some(EndpointConditions { ready: Some(ready), ..EndpointConditions::default() }),
-        hostname: address.hostname.clone(),
-        node_name: address.node_name.clone(),
-        target_ref: address.target_ref.clone(),
-        ..Endpoint::default()
+    let endpoint = |(address, ready): (&EndpointAddress, bool)| {
+        Some(Endpoint {
+            addresses: vec![address_of_family(&address.ip, family)?],
+            conditions: Some(EndpointConditions { ready: Some(ready), ..EndpointConditions::default() }),
+            hostname: address.hostname.clone(),
+            node_name: address.node_name.clone(),
+            target_ref: address.target_ref.clone(),
+            ..Endpoint::default()
+        })
     };
-    ready.chain(not_ready).filter(|(address, _)| address_type(&address.ip) == family).map(endpoint).collect()
+    ready.chain(not_ready).filter_map(endpoint).take(MAX_ENDPOINTS_PER_SUBSET).collect()
 }
 
 /// With the API server's defaults, so that an unchanged port compares equal.

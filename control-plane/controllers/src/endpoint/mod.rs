@@ -9,6 +9,7 @@ mod endpointslice;
 mod endpointslicemirroring;
 
 use std::collections::{BTreeMap, HashMap};
+use std::net::IpAddr;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
@@ -74,9 +75,17 @@ fn inherited_labels(service: &Service) -> Labels {
     labels
 }
 
-/// The IP family of an address.
-fn address_type(ip: &str) -> &'static str {
-    if ip.contains(':') { "IPv6" } else { "IPv4" }
+/// An address of an IP family in its canonical form, which an EndpointSlice requires. `None` for any other text,
+/// and for an address that the API server would refuse, and the whole object with it.
+fn address_of_family(text: &str, family: &str) -> Option<String> {
+    let address = text.parse::<IpAddr>().ok()?.to_canonical();
+    let (own_family, is_link_local) = match address {
+        IpAddr::V4(address) => ("IPv4", address.is_link_local()),
+        IpAddr::V6(address) => ("IPv6", address.is_unicast_link_local()),
+    };
+    let is_special =
+        is_link_local || address.is_loopback() || address.is_unspecified() || address.is_multicast();
+    (own_family == family && !is_special).then(|| address.to_string())
 }
 
 /// The items of a list; the API server may store an empty one as null, or omit it.
@@ -139,7 +148,13 @@ impl Controller for EndpointSliceController {
         let mut pods = self.pods.list(service.namespace());
         pods.retain(|pod| selector.matches(|label| pod.label(label)));
         let families = service.spec.as_ref().and_then(|spec| non_empty(spec.ip_families.clone()?));
-        for (index, family) in families.unwrap_or_else(|| vec!["IPv4".to_owned()]).iter().enumerate() {
+        let families = families.unwrap_or_else(|| vec!["IPv4".to_owned()]);
+        for slice in self.slices.of_service(key)? {
+            if !families.contains(&slice.address_type) {
+                self.slices.delete(context, &slice).await?;
+            }
+        }
+        for (index, family) in families.iter().enumerate() {
             let backends = backends::of(&service, &pods, family);
             endpointslice::reconcile(context, &self.slices, &service, family, &backends, &|node| {
                 self.zone(node)

@@ -8,7 +8,7 @@
 mod tainteviction;
 mod taints;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -16,12 +16,12 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 use skiff_kube::api::coordination::v1::Lease;
 use skiff_kube::controller::{Controller, ReconcileContext, ReconcileResult, Watch};
-use skiff_kube::core::{Node, NodeCondition, Pod};
+use skiff_kube::core::{Node, NodeCondition, Pod, Taint};
 use skiff_kube::scheduling::taints::NO_EXECUTE;
-use skiff_kube::{Cached, Error, Lister, Object, ObjectKey, WatchEvent, conditions};
+use skiff_kube::{Cached, Error, Lister, Object, ObjectKey, WatchEvent, conditions, now_seconds};
 use tokio::time::Instant;
 
-use self::tainteviction::{Eviction, evict_if_due};
+use self::tainteviction::{Eviction, TimedTaint, evict_if_due};
 use crate::manager::ControllerContext;
 
 /// Upstream's default for `--node-monitor-grace-period`.
@@ -51,13 +51,16 @@ struct NodeLifecycleController {
     pods: Lister<Pod>,
     /// When each node's last heartbeat was observed.
     heartbeats: Mutex<HashMap<String, Instant>>,
-    /// The nodes that are not ready or have a NoExecute taint: events of their pods requeue them.
-    evicting: Mutex<HashSet<String>>,
+    /// The nodes that are not ready or have a NoExecute taint: events of their pods requeue them. With each,
+    /// the Unix times at which its NoExecute taints were first observed, by their keys.
+    evicting: Mutex<HashMap<String, HashMap<String, i64>>>,
     last_eviction: Mutex<Option<Instant>>,
 }
 
-fn is_ready(node: &Node) -> bool {
-    node.status.as_ref().is_some_and(|status| conditions::is_true(&status.conditions, "Ready"))
+/// False for a node without a Ready condition, whose grace period has not ended yet.
+fn is_not_ready(node: &Node) -> bool {
+    let ready = node.status.as_ref().and_then(|status| conditions::find(&status.conditions, "Ready"));
+    ready.is_some_and(|ready| ready.status != "True")
 }
 
 /// A node's Ready condition, without decoding the rest.
@@ -105,7 +108,8 @@ impl NodeLifecycleController {
 
     fn on_pod_event(&self, event: &WatchEvent<Pod>) -> Vec<ObjectKey> {
         let evicting = self.evicting.lock();
-        let node = event.objects().map(|pod| self.pods.node_name(pod)).find(|node| evicting.contains(*node));
+        let node =
+            event.objects().map(|pod| self.pods.node_name(pod)).find(|node| evicting.contains_key(*node));
         node.map(|node| ObjectKey::new("", node)).into_iter().collect()
     }
 
@@ -131,7 +135,7 @@ impl NodeLifecycleController {
     /// Whether a node may get a NoExecute taint now. If no node is ready, this server is probably the one that is
     /// partitioned, and nothing is evicted. Upstream: full disruption mode.
     fn may_evict(&self, node: &Node) -> bool {
-        if is_ready(node) || taints::of(node).iter().any(taints::is_eviction_taint) {
+        if !is_not_ready(node) || taints::of(node).iter().any(taints::is_eviction_taint) {
             return true;
         }
         if !self.nodes.all().iter().filter_map(ready_condition).any(|ready| ready.status == "True") {
@@ -145,20 +149,33 @@ impl NodeLifecycleController {
         allowed
     }
 
+    /// A node's NoExecute taints. One without `timeAdded`, as `kubectl taint` writes it, counts from when it was
+    /// first observed.
+    fn observe_no_execute_taints<'a>(&self, node: &'a Node) -> Vec<TimedTaint<'a>> {
+        let mut evicting = self.evicting.lock();
+        let observed = evicting.remove(node.name()).unwrap_or_default();
+        let timed = |taint: &'a Taint| {
+            let added = taint.time_added.as_ref().map(|time| time.0.as_second());
+            (taint, added.or(observed.get(&taint.key).copied()).unwrap_or_else(now_seconds))
+        };
+        let taints: Vec<_> =
+            taints::of(node).iter().filter(|taint| taint.effect == NO_EXECUTE).map(timed).collect();
+        if !taints.is_empty() || is_not_ready(node) {
+            let observed = taints.iter().map(|(taint, since)| (taint.key.clone(), *since)).collect();
+            evicting.insert(node.name().to_owned(), observed);
+        }
+        taints
+    }
+
     /// Evicts a node's pods, and marks the others not ready if the node is not; returns when the next is due.
     async fn reconcile_pods(&self, context: &ReconcileContext, node: &Node) -> ReconcileResult {
-        let no_execute: Vec<_> = taints::of(node).iter().filter(|taint| taint.effect == NO_EXECUTE).collect();
-        if no_execute.is_empty() && is_ready(node) {
-            self.evicting.lock().remove(node.name());
+        let no_execute = self.observe_no_execute_taints(node);
+        if no_execute.is_empty() && !is_not_ready(node) {
             return Ok(None);
         }
-        self.evicting.lock().insert(node.name().to_owned());
         let mut delays = Vec::new();
         for cached in self.pods.all() {
-            if self.pods.node_name(&cached) != node.name()
-                || cached.is_deleting()
-                || self.pods.is_terminal(&cached)
-            {
+            if self.pods.node_name(&cached) != node.name() || cached.is_deleting() {
                 continue;
             }
             let pod = match cached.decode() {
@@ -175,7 +192,7 @@ impl NodeLifecycleController {
                 }
                 Eviction::Never => {}
             }
-            if !is_ready(node) {
+            if is_not_ready(node) && !self.pods.is_terminal(&cached) {
                 self.mark_pod_not_ready(context, &pod).await?;
             }
         }
@@ -187,7 +204,9 @@ impl NodeLifecycleController {
         let ready = pod.status.as_ref().filter(|status| conditions::is_true(&status.conditions, "Ready"));
         let Some(mut status) = ready.cloned() else { return Ok(()) };
         conditions::set(&mut status.conditions, "Ready", "False", "NodeNotReady", "");
-        context.update_status(&self.pods, pod, status).await
+        context.update_status(&self.pods, pod, status).await?;
+        context.warning(pod, "NodeNotReady", "Node is not ready");
+        Ok(())
     }
 }
 

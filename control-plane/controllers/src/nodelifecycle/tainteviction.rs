@@ -8,6 +8,8 @@ use skiff_kube::core::{Pod, Taint, Toleration};
 use skiff_kube::scheduling::taints::tolerates;
 use skiff_kube::{Error, Lister, Object, now_seconds};
 
+use crate::util::pod::with_disruption_target;
+
 /// What became of a pod.
 pub(super) enum Eviction {
     Deleted,
@@ -17,35 +19,42 @@ pub(super) enum Eviction {
     Never,
 }
 
+/// A NoExecute taint, and the Unix time since which its node has it.
+pub(super) type TimedTaint<'a> = (&'a Taint, i64);
+
 /// Deletes a pod if its toleration of these NoExecute taints has expired.
 pub(super) async fn evict_if_due(
     context: &ReconcileContext,
     pods: &Lister<Pod>,
     pod: &Pod,
-    taints: &[&Taint],
+    taints: &[TimedTaint<'_>],
 ) -> Result<Eviction, Error> {
     let (tolerations, now) = (skiff_kube::pod::spec(pod).tolerations.as_deref(), now_seconds());
-    match eviction_time(tolerations.unwrap_or_default(), taints, now) {
+    let created = pod.metadata.creation_timestamp.as_ref().map_or(0, |time| time.0.as_second());
+    match eviction_time(tolerations.unwrap_or_default(), taints, created) {
         None => Ok(Eviction::Never),
         Some(time) if time > now => Ok(Eviction::Pending(time.abs_diff(now))),
         Some(_) => {
             context.normal(pod, "TaintManagerEviction", format!("Marking for deletion Pod {}", pod.key()));
+            let message = "Taint manager: deleting due to NoExecute taint";
+            let status = with_disruption_target(pod, "True", "DeletionByTaintManager", message);
+            context.update_status(pods, pod, status).await?;
             context.delete(pods, &pod.key(), &delete_options(pod.uid())).await?;
             Ok(Eviction::Deleted)
         }
     }
 }
 
-/// The Unix time at which the first toleration expires; `None` for never.
-fn eviction_time(tolerations: &[Toleration], taints: &[&Taint], now: i64) -> Option<i64> {
-    let expiries = taints.iter().filter_map(|taint| {
-        let added = taint.time_added.as_ref().map_or(now, |time| time.0.as_second());
-        let mut matching = tolerations.iter().filter(|toleration| tolerates(toleration, taint)).peekable();
-        if matching.peek().is_none() {
-            return Some(added);
+/// The Unix time at which the first toleration of a pod expires; `None` for never. For each taint, the first
+/// toleration that matches counts.
+fn eviction_time(tolerations: &[Toleration], taints: &[TimedTaint<'_>], created: i64) -> Option<i64> {
+    let expiries = taints.iter().filter_map(|(taint, since)| {
+        match tolerations.iter().find(|toleration| tolerates(toleration, taint)) {
+            None => Some(0),
+            Some(toleration) => {
+                Some(created.max(*since).saturating_add(toleration.toleration_seconds?.max(0)))
+            }
         }
-        let seconds = matching.filter_map(|toleration| toleration.toleration_seconds).min()?;
-        Some(added.saturating_add(seconds.max(0)))
     });
     expiries.min()
 }
@@ -58,16 +67,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_shortest_toleration_counts() {
-        let added = 1_767_225_600;
-        let taint = Taint { time_added: Some(skiff_kube::time(added)), ..taint("a", NO_EXECUTE) };
-        let time = |tolerations: Value| {
-            eviction_time(&serde_json::from_value::<Vec<_>>(tolerations).unwrap(), &[&taint], added + 5)
+    fn the_first_matching_toleration_counts_from_when_pod_and_taint_met() {
+        let taint = taint("a", NO_EXECUTE);
+        let time = |tolerations: Value, created| {
+            eviction_time(&serde_json::from_value::<Vec<_>>(tolerations).unwrap(), &[(&taint, 1000)], created)
         };
-        assert_eq!(time(json!([])), Some(added));
-        assert_eq!(time(json!([{ "key": "a", "operator": "Exists" }])), None);
-        let two =
-            json!([{ "operator": "Exists" }, { "key": "a", "operator": "Exists", "tolerationSeconds": 300 }]);
-        assert_eq!(time(two), Some(added + 300));
+        let (forever, limited) = (
+            json!({ "operator": "Exists" }),
+            json!({ "key": "a", "operator": "Exists", "tolerationSeconds": 300 }),
+        );
+        assert_eq!(time(json!([]), 5), Some(0));
+        assert_eq!(time(json!([forever, limited]), 5), None);
+        assert_eq!(time(json!([limited, forever]), 5), Some(1300));
+        assert_eq!(time(json!([limited]), 2000), Some(2300));
     }
 }

@@ -41,7 +41,8 @@ fn is_managed(taint: &Taint) -> bool {
 pub(super) fn desired(node: &Node, may_evict: bool) -> Vec<Taint> {
     let mut desired = Vec::new();
     let key = match condition(node, "Ready").map(|ready| ready.status.as_str()) {
-        Some("True") => None,
+        // A node that never reports becomes Unknown when its grace period ends.
+        None | Some("True") => None,
         Some("False") => Some(NOT_READY),
         _ => Some(UNREACHABLE),
     };

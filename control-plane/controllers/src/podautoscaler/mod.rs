@@ -189,16 +189,11 @@ impl HpaSync<'_> {
 fn keys_for_hpa(event: &WatchEvent<HorizontalPodAutoscaler>) -> Vec<ObjectKey> {
     #[derive(Deserialize)]
     struct Partial {
-        metadata: Metadata,
+        spec: Option<HorizontalPodAutoscalerSpec>,
     }
-    #[derive(Deserialize)]
-    struct Metadata {
-        generation: Option<i64>,
-    }
-    let generation = |hpa: &Option<Cached<HorizontalPodAutoscaler>>| {
-        Some(hpa.as_ref()?.project::<Partial>().ok()?.metadata.generation)
-    };
-    if generation(&event.old) == generation(&event.new) { Vec::new() } else { event.keys() }
+    let spec =
+        |hpa: &Option<Cached<HorizontalPodAutoscaler>>| Some(hpa.as_ref()?.project::<Partial>().ok()?.spec);
+    if spec(&event.old) == spec(&event.new) { Vec::new() } else { event.keys() }
 }
 
 #[async_trait]
