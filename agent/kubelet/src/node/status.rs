@@ -126,11 +126,14 @@ fn set_condition(
 
 fn addresses(config: &Config) -> Vec<NodeAddress> {
     let of = |kind: &'static str| move |address: String| NodeAddress { type_: kind.to_owned(), address };
+    let mut seen = std::collections::HashSet::new();
     (config.node_ips.iter().map(ToString::to_string).map(of("InternalIP")))
         .chain(config.external_ips.iter().map(ToString::to_string).map(of("ExternalIP")))
         .chain(config.internal_dns.iter().cloned().map(of("InternalDNS")))
         .chain(config.external_dns.iter().cloned().map(of("ExternalDNS")))
         .chain([of("Hostname")(config.node_name.clone())])
+        // The API server refuses a status that repeats an address.
+        .filter(|address| seen.insert((address.type_.clone(), address.address.clone())))
         .collect()
 }
 

@@ -9,6 +9,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::{Value, json};
+use skiff_strategy::core::endpoints::is_endpoint_ip;
 
 use crate::bootstrap_policy::flowcontrol as flows;
 use crate::engine::Change;
@@ -104,7 +105,7 @@ impl ApiServer {
         self.engine.update(&RequestContext::server(), &target, &change).await.map(drop)
     }
 
-    /// Creates the `kubernetes` Service, and adds this server to its Endpoints and EndpointSlice.
+    /// Creates the `kubernetes` Service, with this server as an endpoint.
     async fn ensure_kubernetes_service(&self, service: IpAddr, server: SocketAddr) -> Result<()> {
         let labels = json!({ "component": "apiserver", "provider": "kubernetes" });
         let family = if service.is_ipv4() { "IPv4" } else { "IPv6" };
@@ -120,6 +121,12 @@ impl ApiServer {
             },
         });
         self.ensure("", "services", "default", object).await?;
+        // No pod can reach a loopback or link-local address, and validation refuses it as an endpoint.
+        if is_endpoint_ip(server.ip()) { self.publish_endpoint(server).await } else { Ok(()) }
+    }
+
+    /// Adds this server to the Endpoints and the EndpointSlice of the `kubernetes` Service.
+    async fn publish_endpoint(&self, server: SocketAddr) -> Result<()> {
         let address = server.ip().to_string();
         let endpoints = json!({
             "metadata": { "name": "kubernetes", "labels": { "endpointslice.kubernetes.io/skip-mirror": "true" } },
@@ -154,6 +161,13 @@ impl ApiServer {
             }
             Ok(())
         });
-        self.engine.update(&RequestContext::server(), target, &change).await.map(drop)
+        match self.engine.update(&RequestContext::server(), target, &change).await {
+            // An EndpointSlice holds one IP family, which may not be this server's.
+            Err(error) if error.code() == 422 => {
+                tracing::warn!(%error, "this server is not an endpoint of the kubernetes Service");
+                Ok(())
+            }
+            updated => updated.map(drop),
+        }
     }
 }

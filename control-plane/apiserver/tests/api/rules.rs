@@ -176,7 +176,7 @@ async fn an_event_has_a_source_by_whichever_name() {
     let server = Server::start().await;
     let event = json!({
         "regarding": { "kind": "Pod", "name": "p" }, "reportingController": "tests", "reason": "Test",
-        "eventTime": "2026-01-01T00:00:00.000000Z",
+        "type": "Normal", "action": "Test", "reportingInstance": "one", "eventTime": "2026-01-01T00:00:00.000000Z",
     });
     server.post("/apis/events.k8s.io/v1/namespaces/default/events", named("e", event)).await.good();
     let found = server.get(&format!("{DEFAULT}/events?fieldSelector=source%3Dtests")).await.good();

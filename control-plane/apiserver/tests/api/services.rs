@@ -49,7 +49,7 @@ async fn ports_on_nodes_are_given_out_once_and_given_back() {
     }
     ports.sort();
     assert_eq!(ports, [30_000, 30_001, 30_002, 30_003]);
-    assert_eq!(server.post(SERVICES, service("e", on_nodes())).await.bad().0, 422);
+    assert_eq!(server.post(SERVICES, service("e", on_nodes())).await.bad().0, 500);
     let inside = r#"{"spec":{"type":"ClusterIP","ports":[{"port":80,"nodePort":0}]}}"#;
     server.patch(&format!("{SERVICES}/a"), "merge-patch+json", inside).await.good();
     server.post(SERVICES, service("e", on_nodes())).await.good();
@@ -58,4 +58,64 @@ async fn ports_on_nodes_are_given_out_once_and_given_back() {
         server.get("/apis/networking.k8s.io/v1/ipaddresses").await.good()["items"].as_array().unwrap().len(),
         6
     );
+}
+
+#[tokio::test]
+async fn tcp_and_udp_share_a_node_port_and_local_traffic_gets_a_health_check() {
+    let server = Server::start().await;
+    let ports =
+        json!([{"name": "t", "port": 53}, {"name": "u", "port": 53, "protocol": "UDP", "nodePort": 30_002}]);
+    let spec = json!({"type": "LoadBalancer", "externalTrafficPolicy": "Local", "ports": ports});
+    let made = server.post(SERVICES, service("a", spec.clone())).await.good()["spec"].take();
+    assert_eq!([&made["ports"][0]["nodePort"], &made["ports"][1]["nodePort"]], [30_002, 30_002]);
+    let requesting =
+        json!({"type": "NodePort", "ports": [{"port": 80, "nodePort": made["healthCheckNodePort"]}]});
+    let refused = server.post(SERVICES, service("b", requesting.clone())).await;
+    assert!(refused.bad().2.ends_with("provided port is already allocated"), "{}", refused.body);
+
+    let path = format!("{SERVICES}/a");
+    assert_eq!(
+        server.put(&path, &service("a", spec)).await.good()["spec"]["healthCheckNodePort"],
+        made["healthCheckNodePort"]
+    );
+    server.patch(&path, "merge-patch+json", r#"{"spec":{"externalTrafficPolicy":"Cluster"}}"#).await.good();
+    server.post(SERVICES, service("b", requesting)).await.good();
+}
+
+#[tokio::test]
+async fn a_dry_run_gets_placeholders_and_keeps_nothing() {
+    let server = Server::start().await;
+    let dry = format!("{SERVICES}?dryRun=All");
+    let spec = server.post(&dry, service("a", json!({"type": "NodePort"}))).await.good()["spec"].take();
+    assert_eq!((&spec["clusterIP"], &spec["ports"][0]["nodePort"]), (&json!("10.43.0.0"), &json!(32_769)));
+    let fixed =
+        json!({"type": "NodePort", "clusterIP": "10.43.0.9", "ports": [{"port": 80, "nodePort": 30_001}]});
+    server.post(&dry, service("a", fixed.clone())).await.good();
+    server.post(SERVICES, service("a", fixed.clone())).await.good();
+    assert_eq!(server.post(&dry, service("b", fixed)).await.bad().0, 422);
+}
+
+#[tokio::test]
+async fn removing_the_last_finalizer_releases_everything() {
+    let server = Server::start().await;
+    let fixed =
+        json!({"type": "NodePort", "clusterIP": "10.43.0.9", "ports": [{"port": 80, "nodePort": 30_001}]});
+    let mut held = service("a", fixed.clone());
+    held["metadata"]["finalizers"] = json!(["example.com/cleanup"]);
+    server.post(SERVICES, held).await.good();
+    let path = format!("{SERVICES}/a");
+    server.delete(&path, json!({})).await.good();
+    assert_eq!(server.post(SERVICES, service("b", fixed.clone())).await.bad().0, 422);
+    server.patch(&path, "merge-patch+json", r#"{"metadata":{"finalizers":null}}"#).await.good();
+    server.post(SERVICES, service("b", fixed)).await.good();
+}
+
+#[tokio::test]
+async fn the_address_of_a_write_in_progress_is_not_taken_over() {
+    let server = Server::start().await;
+    let parent = json!({"resource": "services", "namespace": "default", "name": "soon"});
+    let address = json!({"metadata": {"name": "10.43.0.9"}, "spec": {"parentRef": parent}});
+    server.post("/apis/networking.k8s.io/v1/ipaddresses", address).await.good();
+    let refused = server.post(SERVICES, service("a", json!({"clusterIP": "10.43.0.9"}))).await;
+    assert!(refused.bad().2.ends_with("provided IP is already allocated"), "{}", refused.body);
 }

@@ -1,31 +1,36 @@
 //! The ClusterIP allocator and the NodePort allocator. A ClusterIP is allocated by creating the IPAddress object of
 //! that name; NodePorts are bits in one bitmap.
 //!
-//! Allocations for a write that fails are rolled back. If the server crashes first, an IPAddress leaks: random
-//! allocation skips it, and a Service that requests it gets it, since its owner does not exist.
+//! A write allocates before it is validated. If it fails, its allocations are rolled back; if it succeeds, those
+//! that the Service no longer has are released. A dry run stores nothing, and gets placeholders.
 //!
-//! Dual-stack Services are not implemented.
+//! A cluster has one Service CIDR, so only a headless Service without a selector can be dual-stack.
 //!
-//! Upstream: `pkg/registry/core/service/ipallocator`.
+//! Upstream: `pkg/registry/core/service/storage`.
 
+mod cluster_ip;
 mod node_port;
+mod ports;
 mod service_cidr;
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use serde_json::{Value, json};
+use serde::Deserialize;
+use serde_json::Value;
+use skiff_apimachinery::field::ErrorList;
+use skiff_apimachinery::validation::parse_ip_sloppy;
+use skiff_kube::core::ServiceSpec;
+use skiff_strategy::core::service::{IpFamily, ServiceNeeds, init_ip_families};
 
-use self::node_port::PortRequest;
 pub use self::service_cidr::Network;
+use super::update::should_delete_during_update;
 use super::{DeleteOptions, Engine, RequestContext, Target};
 use crate::error::{Cause, Error, Result};
-use crate::object;
 use crate::resource::Resource;
-
-/// Random addresses tried before the range counts as full.
-const MAX_RANDOM_ATTEMPTS: usize = 64;
+use crate::scheme::normalize;
 
 /// The ranges from which Services are allocated.
 #[derive(Debug, Clone)]
@@ -43,38 +48,81 @@ pub(crate) struct ServiceAllocator {
     pub(crate) addresses: Arc<Resource>,
 }
 
-/// The ClusterIP and NodePorts of a Service.
+/// ClusterIPs and NodePorts.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub(super) struct Allocation {
-    addresses: Vec<IpAddr>,
-    ports: Vec<u16>,
+    addresses: BTreeSet<IpAddr>,
+    ports: BTreeSet<i32>,
 }
 
 impl Allocation {
-    fn of(service: &Value) -> Allocation {
-        let ports = object::at(service, "spec.ports").and_then(Value::as_array).into_iter().flatten();
-        let ports = ports
-            .filter_map(|port| port["nodePort"].as_u64())
-            .chain(service["spec"]["healthCheckNodePort"].as_u64());
+    /// What a Service holds. A value in a field that its type does not use was never allocated to it.
+    fn of(spec: &ServiceSpec) -> Allocation {
+        let addresses = spec.cluster_ips.iter().flatten().filter(|_| spec.needs_cluster_ip());
+        let health_check = spec.health_check_node_port.filter(|_| spec.needs_health_check());
         Allocation {
-            addresses: object::text(service, "spec.clusterIP").parse().into_iter().collect(),
-            ports: ports.filter_map(|port| u16::try_from(port).ok()).filter(|port| *port > 0).collect(),
+            addresses: addresses.filter_map(|address| parse_ip_sloppy(address)).collect(),
+            ports: ports::node_ports(spec).chain(health_check).collect(),
         }
     }
 
     /// The set difference.
-    fn without(mut self, other: &Allocation) -> Allocation {
-        self.addresses.retain(|address| !other.addresses.contains(address));
-        self.ports.retain(|port| !other.ports.contains(port));
-        self
+    fn without(&self, other: &Allocation) -> Allocation {
+        Allocation { addresses: &self.addresses - &other.addresses, ports: &self.ports - &other.ports }
     }
 }
 
+/// The allocations of one write of a Service.
+struct Transaction<'a> {
+    engine: &'a Engine,
+    allocator: &'a ServiceAllocator,
+    service: &'a Target,
+    dry_run: bool,
+    taken: Allocation,
+}
+
+impl Transaction<'_> {
+    async fn allocate(&mut self, spec: &mut ServiceSpec, old: Option<&ServiceSpec>) -> Result<()> {
+        let family = IpFamily::of(self.allocator.ranges.network.first());
+        init_ip_families(spec, old, &[family]).map_err(|errors| self.invalid(errors))?;
+        // Validation rejects any other change of the address.
+        if spec.needs_cluster_ip()
+            && old.is_none_or(|old| !old.needs_cluster_ip() || old.cluster_ip.is_none())
+        {
+            self.allocate_cluster_ip(spec).await?;
+        }
+        self.allocate_ports(spec, old).await
+    }
+
+    fn invalid(&self, errors: ErrorList) -> Error {
+        let causes: Vec<Cause> = errors.into_iter().map(Cause::from).collect();
+        Error::invalid(&self.service.resource, &self.service.name, &causes)
+    }
+
+    /// The error of a value that cannot be allocated.
+    fn refusal(&self, field: &str, value: impl serde::Serialize, why: impl std::fmt::Display) -> Error {
+        let mut errors = ErrorList::default();
+        errors.invalid(field, value, why);
+        self.invalid(errors)
+    }
+}
+
+fn spec_of(service: &Value) -> Result<ServiceSpec> {
+    Option::<ServiceSpec>::deserialize(&service["spec"])
+        .map(Option::unwrap_or_default)
+        .map_err(Error::internal)
+}
+
 impl Engine {
-    /// Allocates the ClusterIP and NodePorts that a Service lacks; returns the new allocations.
+    fn service_allocator(&self, target: &Target) -> Option<&ServiceAllocator> {
+        self.services.as_ref().filter(|_| target.resource.builtin() == "Service")
+    }
+
+    /// Sets a Service's IP families, and allocates the ClusterIP and NodePorts that it lacks; returns the new
+    /// allocations.
     ///
     /// # Errors
-    /// 422 if a requested address or port is in use, or a range is full.
+    /// 422 if a requested family, address or port is unavailable; 500 if a range is full.
     pub(super) async fn allocate(
         &self,
         ctx: &RequestContext,
@@ -82,179 +130,64 @@ impl Engine {
         new: &mut Value,
         old: Option<&Value>,
     ) -> Result<Allocation> {
-        let is_service = target.resource.builtin() == "Service" && target.part.is_none();
-        let Some(services) = self.services.as_ref().filter(|_| is_service && !ctx.dry_run) else {
+        let Some(allocator) = self.service_allocator(target).filter(|_| target.part.is_none()) else {
             return Ok(Allocation::default());
         };
-        let had = old.map(Allocation::of).unwrap_or_default();
-        let mut taken = Allocation::default();
-        let provided = self.take(services, target, new, &had, &mut taken).await;
-        if let Err(error) = provided {
-            self.roll_back(&taken).await;
-            return Err(error);
-        }
-        Ok(taken)
-    }
-
-    async fn take(
-        &self,
-        services: &ServiceAllocator,
-        target: &Target,
-        new: &mut Value,
-        had: &Allocation,
-        taken: &mut Allocation,
-    ) -> Result<()> {
-        let refuse = |field: &str, value: Value, why: &str| {
-            Err(Error::invalid(&target.resource, &target.name, &[Cause::invalid(field, &value, why)]))
+        let (mut spec, old) = (spec_of(new)?, old.map(spec_of).transpose()?);
+        let mut transaction = Transaction {
+            engine: self,
+            allocator,
+            service: target,
+            dry_run: ctx.dry_run,
+            taken: Allocation::default(),
         };
-        let kind = object::text(new, "spec.type").to_owned();
-        let wanted = object::text(new, "spec.clusterIP").to_owned();
-        if kind != "ExternalName" && wanted != "None" {
-            let address = match wanted.parse::<IpAddr>() {
-                Ok(address) if had.addresses.contains(&address) => Some(address),
-                Ok(address) if !services.ranges.network.has(address) => {
-                    let why = format!(
-                        "failed to allocate IP {address}: the provided IP is not in the valid range {}",
-                        services.ranges.network
-                    );
-                    return refuse("spec.clusterIPs", json!([wanted]), &why);
-                }
-                Ok(address) => self.claim(services, target, address).await?.then_some(address),
-                Err(_) if !wanted.is_empty() => {
-                    return refuse("spec.clusterIPs[0]", wanted.into(), "must be a valid IP address");
-                }
-                Err(_) => self.draw(services, target).await?,
-            };
-            let Some(address) = address else {
-                let why = "failed to allocate IP: provided IP is already allocated, or the range is full";
-                return refuse("spec.clusterIPs", json!([wanted]), why);
-            };
-            if !had.addresses.contains(&address) {
-                taken.addresses.push(address);
-            }
-            let text = address.to_string();
-            new["spec"]["clusterIPs"] = json!([text]);
-            new["spec"]["clusterIP"] = text.into();
-            new["spec"]["ipFamilies"] = json!([if address.is_ipv4() { "IPv4" } else { "IPv6" }]);
-            new["spec"]["ipFamilyPolicy"] = "SingleStack".into();
-        } else if wanted == "None" {
-            new["spec"]["clusterIPs"] = json!(["None"]);
-        }
-        let on_nodes = kind == "NodePort"
-            || kind == "LoadBalancer" && new["spec"]["allocateLoadBalancerNodePorts"] != false;
-        let count = object::at(new, "spec.ports").and_then(Value::as_array).map_or(0, Vec::len);
-        for index in (0..count).filter(|_| on_nodes) {
-            let wanted = new["spec"]["ports"][index]["nodePort"].as_u64().unwrap_or(0);
-            let port = match u16::try_from(wanted) {
-                Ok(port) if had.ports.contains(&port) => continue,
-                Ok(0) => node_port::change(&self.storage, &services.ranges.ports, PortRequest::Any).await?,
-                Ok(port) => {
-                    node_port::change(&self.storage, &services.ranges.ports, PortRequest::Take(port)).await?
-                }
-                Err(_) => None,
-            };
-            let Some(port) = port else {
-                let range = &services.ranges.ports;
-                let why = format!(
-                    "provided port is already allocated, or not in the valid range {}-{}",
-                    range.start(),
-                    range.end()
-                );
-                return refuse(&format!("spec.ports[{index}].nodePort"), wanted.into(), &why);
-            };
-            taken.ports.push(port);
-            new["spec"]["ports"][index]["nodePort"] = port.into();
-        }
-        Ok(())
-    }
-
-    async fn draw(&self, services: &ServiceAllocator, target: &Target) -> Result<Option<IpAddr>> {
-        for _ in 0..MAX_RANDOM_ATTEMPTS {
-            let address = services.ranges.network.any();
-            if self.claim(services, target, address).await? {
-                return Ok(Some(address));
-            }
-        }
-        Ok(None)
-    }
-
-    /// Allocates an address if it is free or its Service no longer exists.
-    async fn claim(&self, services: &ServiceAllocator, target: &Target, address: IpAddr) -> Result<bool> {
-        let family = if address.is_ipv4() { "IPv4" } else { "IPv6" };
-        let parent = json!({ "group": "", "resource": "services", "namespace": target.namespace, "name": target.name });
-        let claim = json!({
-            "metadata": {
-                "name": address.to_string(),
-                "labels": { "ipaddress.kubernetes.io/ip-family": family, "ipaddress.kubernetes.io/managed-by": "ipallocator.k8s.io" },
-            },
-            "spec": { "parentRef": parent },
+        // Boxed, since allocating an address is itself a write.
+        let allocated = Box::pin(transaction.allocate(&mut spec, old.as_ref())).await.and_then(|()| {
+            new["spec"] = serde_json::to_value(spec).map_err(Error::internal)?;
+            *new = normalize(new.take(), &*target.resource.schema()?)?;
+            Ok(())
         });
-        let ctx = RequestContext::server();
-        match Box::pin(self.create(&ctx, &services.addresses, "", claim.clone())).await {
-            Ok(_) => return Ok(true),
-            Err(error) if error.code() != 409 => return Err(error),
-            Err(_) => {}
+        let taken = if ctx.dry_run { Allocation::default() } else { transaction.taken };
+        if allocated.is_err() {
+            self.roll_back(&taken).await;
         }
-        let holder = self.address(services, address);
-        let held = match self.get(&holder, false).await {
-            Ok(held) => held.value()?,
-            Err(error) if error.code() == 404 => return Ok(false),
-            Err(error) => return Err(error),
-        };
-        let text = |field: &str| object::text(&held, &format!("spec.parentRef.{field}")).to_owned();
-        let service =
-            Target { namespace: text("namespace"), name: text("name"), part: None, ..target.clone() };
-        match self.get(&service, false).await {
-            Ok(_) => Ok(false),
-            Err(error) if error.code() != 404 => Err(error),
-            Err(_) => {
-                // Conditional on the resourceVersion that was read, so that only one claimant wins.
-                let mut claim = claim;
-                claim["metadata"]["resourceVersion"] = held["metadata"]["resourceVersion"].clone();
-                let change = super::Change::Replace(claim);
-                match Box::pin(self.update(&ctx, &holder, &change)).await {
-                    Ok(_) => Ok(true),
-                    Err(error) if matches!(error.code(), 404 | 409) => Ok(false),
-                    Err(error) => Err(error),
-                }
-            }
-        }
+        allocated.map(|()| taken)
     }
 
-    fn address(&self, services: &ServiceAllocator, address: IpAddr) -> Target {
-        Target {
-            resource: services.addresses.clone(),
-            namespace: String::new(),
-            name: address.to_string(),
-            part: None,
-        }
-    }
-
-    /// Releases the allocations that a Service no longer has.
+    /// Releases the allocations that a Service no longer has; `new` is `None` after a deletion.
     pub(super) async fn release(&self, target: &Target, old: &Value, new: Option<&Value>) {
-        if target.resource.builtin() == "Service" && target.part.is_none() {
-            let kept = new.map(Allocation::of).unwrap_or_default();
-            self.roll_back(&Allocation::of(old).without(&kept)).await;
+        if self.service_allocator(target).is_none() {
+            return;
         }
+        let held = |service| spec_of(service).map(|spec| Allocation::of(&spec)).unwrap_or_default();
+        // An update that removes the last finalizer deletes the Service.
+        if let Some(new) = new.filter(|new| !should_delete_during_update(new, target)) {
+            return self.roll_back(&held(old).without(&held(new))).await;
+        }
+        self.roll_back(&held(old)).await;
     }
 
     /// Releases unused allocations. One that fails to be released stays allocated.
-    pub(super) async fn roll_back(&self, holdings: &Allocation) {
-        let Some(services) = &self.services else { return };
-        for address in &holdings.addresses {
-            let target = self.address(services, *address);
-            let gone =
-                Box::pin(self.delete(&RequestContext::server(), &target, &DeleteOptions::default())).await;
-            if let Err(error) = gone.map(drop).or_else(|e| if e.code() == 404 { Ok(()) } else { Err(e) }) {
+    pub(super) async fn roll_back(&self, unused: &Allocation) {
+        let Some(allocator) = &self.services else { return };
+        for address in &unused.addresses {
+            let target = Target::new(&allocator.addresses, "", &address.to_string());
+            if let Err(error) = self.delete_if_present(&target, &DeleteOptions::default()).await {
                 tracing::warn!(%address, %error, "failed to release a ClusterIP; it stays allocated");
             }
         }
-        for port in &holdings.ports {
-            if let Err(error) =
-                node_port::change(&self.storage, &services.ranges.ports, PortRequest::Free(*port)).await
-            {
+        for port in unused.ports.iter().filter_map(|port| u16::try_from(*port).ok()) {
+            let request = node_port::PortRequest::Free(port);
+            if let Err(error) = node_port::change(&self.storage, &allocator.ranges.ports, request).await {
                 tracing::warn!(port, %error, "failed to release a NodePort; it stays allocated");
             }
+        }
+    }
+
+    async fn delete_if_present(&self, target: &Target, options: &DeleteOptions) -> Result<()> {
+        match Box::pin(self.delete(&RequestContext::server(), target, options)).await {
+            Err(error) if error.code() != 404 => Err(error),
+            _ => Ok(()),
         }
     }
 }

@@ -7,6 +7,7 @@ use std::ops::RangeInclusive;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
+use skiff_store_api::pb::mvccpb::KeyValue;
 
 use crate::engine::MAX_CONFLICT_RETRIES;
 use crate::error::{Error, Result};
@@ -25,6 +26,14 @@ struct RangeAllocation {
 }
 
 impl RangeAllocation {
+    fn read(kv: Option<&KeyValue>) -> Result<RangeAllocation> {
+        let map: Option<Value> =
+            kv.map(|kv| serde_json::from_slice(&kv.value)).transpose().map_err(Error::internal)?;
+        let bytes =
+            STANDARD.decode(object::text(&map.unwrap_or_default(), "data")).map_err(Error::internal)?;
+        Ok(RangeAllocation { bytes })
+    }
+
     fn position(&self, port: usize) -> Option<usize> {
         self.bytes.len().checked_sub(port / 8 + 1)
     }
@@ -56,6 +65,12 @@ pub(super) enum PortRequest {
     Free(u16),
 }
 
+/// Whether a port is allocated.
+pub(super) async fn is_allocated(storage: &Storage, range: &RangeInclusive<u16>, port: u16) -> Result<bool> {
+    let taken = RangeAllocation::read(storage.get(PREFIX, KEY, false).await?.as_ref())?;
+    Ok(port.checked_sub(*range.start()).is_some_and(|offset| taken.has(offset.into())))
+}
+
 /// Updates the bitmap; returns the port, or `None` if it is unavailable.
 pub(super) async fn change(
     storage: &Storage,
@@ -65,12 +80,7 @@ pub(super) async fn change(
     let mut kv = storage.get(PREFIX, KEY, false).await?;
     let count = usize::from(range.end() - range.start()) + 1;
     for _ in 0..MAX_CONFLICT_RETRIES {
-        let map: Value = match &kv {
-            Some(kv) => serde_json::from_slice(&kv.value).map_err(Error::internal)?,
-            None => json!({}),
-        };
-        let bytes = STANDARD.decode(object::text(&map, "data")).map_err(Error::internal)?;
-        let mut taken = RangeAllocation { bytes };
+        let mut taken = RangeAllocation::read(kv.as_ref())?;
         let offset = |port: u16| port.checked_sub(*range.start()).map(usize::from).filter(|at| *at < count);
         let (position, takes) = match wish {
             PortRequest::Any => (draw(&taken, count), true),

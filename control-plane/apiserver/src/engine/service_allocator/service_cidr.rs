@@ -29,12 +29,23 @@ impl Network {
         self.address(1)
     }
 
-    /// A random address outside the lower band, which is reserved for static allocation.
-    #[must_use]
-    pub(super) fn any(&self) -> IpAddr {
-        let kept = (self.size() / 16).clamp(2, 256).min(self.size() - 2);
-        let free = self.size() - 1 - kept;
-        self.address(kept + rand::random::<u128>() % free)
+    /// The network's own address, which no Service gets.
+    pub(super) fn base(&self) -> IpAddr {
+        self.0.network()
+    }
+
+    /// Up to `count` distinct addresses in random order. The lower band is for static allocation, and is used only
+    /// where the rest has too few.
+    pub(super) fn candidates(&self, count: usize) -> Vec<IpAddr> {
+        let band = (self.size() / 16).clamp(2, 256).min(self.size() - 2);
+        let sample = |start: u128, end: u128, count: usize| {
+            let length = usize::try_from(end - start).unwrap_or(usize::MAX).min(u32::MAX as usize);
+            let offsets = rand::seq::index::sample(&mut rand::rng(), length, count.min(length));
+            offsets.into_iter().map(move |offset| self.address(start + offset as u128))
+        };
+        let mut addresses: Vec<IpAddr> = sample(band, self.size() - 1, count).collect();
+        addresses.extend(sample(2, band, count - addresses.len()));
+        addresses
     }
 
     /// Whether an address is allocatable in this CIDR.
@@ -88,11 +99,12 @@ mod tests {
         }
         for text in ["10.0.0.0/30", "10.43.0.0/16", "fd00::/112", "fd00::/8"] {
             let network: Network = text.parse().unwrap();
-            for _ in 0..50 {
-                let address = network.any();
+            for address in network.candidates(50) {
                 assert!(network.has(address) && address != network.first(), "{address} of {network}");
             }
         }
+        let all: std::collections::BTreeSet<_> = network.candidates(256).into_iter().collect();
+        assert_eq!(all.len(), 253, "every address but that of the API");
         for wrong in ["", "10.43.0.0", "10.43.0.0/33", "10.43.0.0/0", "10.0.0.0/31", "x/16"] {
             assert!(wrong.parse::<Network>().is_err(), "{wrong}");
         }

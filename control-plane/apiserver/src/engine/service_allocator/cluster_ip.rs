@@ -1,0 +1,147 @@
+//! Allocates a ClusterIP by creating its IPAddress.
+//!
+//! If the server crashes before it stores the Service, the IPAddress leaks. The next Service that requests or draws
+//! the address takes it over.
+//!
+//! Upstream: `pkg/registry/core/service/ipallocator`, and its repair controller.
+
+use std::net::IpAddr;
+
+use skiff_apimachinery::validation::parse_ip_sloppy;
+use skiff_kube::api::networking::v1::{IPAddress, IPAddressSpec, ParentReference};
+use skiff_kube::core::ServiceSpec;
+use skiff_kube::meta::ObjectMeta;
+use skiff_strategy::core::service::{IpFamily, ServiceNeeds};
+
+use super::Transaction;
+use crate::engine::{DeleteOptions, RequestContext, Target};
+use crate::error::{Error, Result};
+
+/// Addresses tried before the range counts as full.
+const MAX_ATTEMPTS: usize = 256;
+/// The age below which an IPAddress without its Service may belong to a write in progress.
+const LEAK_SECONDS: i64 = 60;
+const FIELD: &str = "spec.clusterIPs";
+const SERVICES: &str = "services";
+
+impl Transaction<'_> {
+    /// Allocates the requested address, or any.
+    pub(super) async fn allocate_cluster_ip(&mut self, spec: &mut ServiceSpec) -> Result<()> {
+        if spec.is_headless() {
+            return Ok(());
+        }
+        if let Some(requested) = &spec.cluster_ip {
+            // Validation reports what is no address.
+            let Some(address) = parse_ip_sloppy(requested) else { return Ok(()) };
+            return self.allocate_requested(address, &spec.cluster_ips).await;
+        }
+        let address = self.allocate_any().await?.to_string();
+        (spec.cluster_ips, spec.cluster_ip) = (Some(vec![address.clone()]), Some(address));
+        Ok(())
+    }
+
+    async fn allocate_requested(&mut self, address: IpAddr, requested: &Option<Vec<String>>) -> Result<()> {
+        let network = self.allocator.ranges.network;
+        let why = match (network.has(address), self.dry_run) {
+            (true, true) => return Ok(()),
+            (false, true) => {
+                format!(
+                    "the provided IP ({address}) is not in the valid range. The range of valid IPs is {network}"
+                )
+            }
+            (false, false) => "the provided network does not match the current range".to_owned(),
+            (true, false) => match self.claim(address).await {
+                Ok(true) => return Ok(()),
+                Ok(false) => "provided IP is already allocated".to_owned(),
+                Err(error) if error.code() == 422 => error.to_string(),
+                Err(error) => return Err(error),
+            },
+        };
+        Err(self.refusal(FIELD, requested, format!("failed to allocate IP {address}: {why}")))
+    }
+
+    async fn allocate_any(&mut self) -> Result<IpAddr> {
+        let network = self.allocator.ranges.network;
+        if self.dry_run {
+            return Ok(network.base());
+        }
+        for address in network.candidates(MAX_ATTEMPTS) {
+            match self.claim(address).await {
+                Ok(true) => return Ok(address),
+                Ok(false) => {}
+                // The IPAddress cannot name a Service whose name is invalid.
+                Err(error) if error.code() == 422 => {
+                    return Err(self.refusal(FIELD, [""], format!("failed to allocate IP: {error}")));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        let name = &self.service.name;
+        Err(Error::internal(format!("failed to allocate a serviceIP for Service {name:?}: range is full")))
+    }
+
+    /// Allocates an address if it is free or has leaked.
+    async fn claim(&mut self, address: IpAddr) -> Result<bool> {
+        let is_claimed =
+            self.create(address).await? || self.delete_leaked(address).await? && self.create(address).await?;
+        if is_claimed {
+            self.taken.addresses.insert(address);
+        }
+        Ok(is_claimed)
+    }
+
+    /// Creates an IPAddress; false if it exists.
+    async fn create(&self, address: IpAddr) -> Result<bool> {
+        let labels = [
+            ("ipaddress.kubernetes.io/ip-family", IpFamily::of(address).name()),
+            ("ipaddress.kubernetes.io/managed-by", "ipallocator.k8s.io"),
+        ];
+        let metadata = ObjectMeta {
+            name: Some(address.to_string()),
+            labels: Some(labels.map(|(key, value)| (key.to_owned(), value.to_owned())).into()),
+            ..ObjectMeta::default()
+        };
+        let parent_ref = ParentReference {
+            group: None,
+            resource: SERVICES.to_owned(),
+            namespace: Some(self.service.namespace.clone()),
+            name: self.service.name.clone(),
+        };
+        let object = serde_json::to_value(IPAddress { metadata, spec: IPAddressSpec { parent_ref } });
+        let (ctx, object) = (RequestContext::server(), object.map_err(Error::internal)?);
+        match self.engine.create(&ctx, &self.allocator.addresses, "", object).await {
+            Ok(_) => Ok(true),
+            Err(error) if error.code() == 409 => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Deletes an IPAddress whose Service does not exist; returns whether the address may now be free.
+    async fn delete_leaked(&self, address: IpAddr) -> Result<bool> {
+        let target = Target::new(&self.allocator.addresses, "", &address.to_string());
+        let IPAddress { metadata, spec: IPAddressSpec { parent_ref } } =
+            match self.engine.get(&target, false).await {
+                Ok(held) => serde_json::from_value(held.value()?).map_err(Error::internal)?,
+                Err(error) if error.code() == 404 => return Ok(true),
+                Err(error) => return Err(error),
+            };
+        let created = metadata.creation_timestamp.map_or(0, |time| time.0.as_second());
+        let is_recent = skiff_kube::now_seconds().saturating_sub(created) < LEAK_SECONDS;
+        if is_recent || parent_ref.group.is_some() || parent_ref.resource != SERVICES {
+            return Ok(false);
+        }
+        let parent =
+            Target::new(&self.service.resource, &parent_ref.namespace.unwrap_or_default(), &parent_ref.name);
+        match self.engine.get(&parent, false).await {
+            Ok(_) => return Ok(false),
+            Err(error) if error.code() != 404 => return Err(error),
+            Err(_) => {}
+        }
+        // Conditional on the UID that was read, so that a rival's new IPAddress stays.
+        let options = DeleteOptions { uid: metadata.uid.unwrap_or_default(), ..DeleteOptions::default() };
+        match self.engine.delete_if_present(&target, &options).await {
+            Err(error) if error.code() == 409 => Ok(false),
+            deleted => deleted.map(|()| true),
+        }
+    }
+}
