@@ -131,9 +131,7 @@ impl ApiServer {
         let served = watch::Sender::new(registry.clone());
         let admission =
             admission::chain(&config.admission, &served, &authorizer, &webhook_client).map_err(text)?;
-        let addresses = registry.get("networking.k8s.io", "v1", "ipaddresses").cloned();
-        let services = options.ranges.clone().zip(addresses);
-        let services = services.map(|(ranges, addresses)| ServiceAllocator { ranges, addresses });
+        let services = options.ranges.clone().and_then(|ranges| ServiceAllocator::new(ranges, &registry));
         let tokens = Arc::new(Tokens::with_config(&options.keys, &options.issuer, &config.authentication)?);
         Ok(Arc::new(ApiServer {
             engine: Engine::new(storage, caches, admission, services),

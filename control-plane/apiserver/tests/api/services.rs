@@ -103,11 +103,14 @@ async fn removing_the_last_finalizer_releases_everything() {
     let mut held = service("a", fixed.clone());
     held["metadata"]["finalizers"] = json!(["example.com/cleanup"]);
     server.post(SERVICES, held).await.good();
+    let endpoints = "/api/v1/namespaces/default/endpoints";
+    server.post(endpoints, json!({"metadata": {"name": "a"}})).await.good();
     let path = format!("{SERVICES}/a");
     server.delete(&path, json!({})).await.good();
     assert_eq!(server.post(SERVICES, service("b", fixed.clone())).await.bad().0, 422);
     server.patch(&path, "merge-patch+json", r#"{"metadata":{"finalizers":null}}"#).await.good();
     server.post(SERVICES, service("b", fixed)).await.good();
+    assert_eq!(server.get(&format!("{endpoints}/a")).await.code, 404);
 }
 
 #[tokio::test]

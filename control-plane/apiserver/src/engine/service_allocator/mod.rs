@@ -29,7 +29,7 @@ pub use self::service_cidr::Network;
 use super::update::should_delete_during_update;
 use super::{DeleteOptions, Engine, RequestContext, Target};
 use crate::error::{Cause, Error, Result};
-use crate::resource::Resource;
+use crate::resource::{Registry, Resource};
 use crate::scheme::normalize;
 
 /// The ranges from which Services are allocated.
@@ -43,9 +43,19 @@ pub struct Ranges {
 
 /// Allocates ClusterIPs and NodePorts.
 pub(crate) struct ServiceAllocator {
-    pub(crate) ranges: Ranges,
+    ranges: Ranges,
     /// The `ipaddresses` resource.
-    pub(crate) addresses: Arc<Resource>,
+    addresses: Arc<Resource>,
+    /// The `endpoints` resource.
+    endpoints: Arc<Resource>,
+}
+
+impl ServiceAllocator {
+    /// An allocator of `ranges`; `None` if the registry lacks the resources that it writes.
+    pub(crate) fn new(ranges: Ranges, registry: &Registry) -> Option<ServiceAllocator> {
+        let addresses = registry.get("networking.k8s.io", "v1", "ipaddresses")?.clone();
+        Some(ServiceAllocator { ranges, addresses, endpoints: registry.get("", "v1", "endpoints")?.clone() })
+    }
 }
 
 /// ClusterIPs and NodePorts.
@@ -154,15 +164,18 @@ impl Engine {
         allocated.map(|()| taken)
     }
 
-    /// Releases the allocations that a Service no longer has; `new` is `None` after a deletion.
+    /// Releases the allocations that a Service no longer has; `new` is `None` after a deletion. The Endpoints of a
+    /// deleted Service go with it.
     pub(super) async fn release(&self, target: &Target, old: &Value, new: Option<&Value>) {
-        if self.service_allocator(target).is_none() {
-            return;
-        }
+        let Some(allocator) = self.service_allocator(target) else { return };
         let held = |service| spec_of(service).map(|spec| Allocation::of(&spec)).unwrap_or_default();
         // An update that removes the last finalizer deletes the Service.
         if let Some(new) = new.filter(|new| !should_delete_during_update(new, target)) {
             return self.roll_back(&held(old).without(&held(new))).await;
+        }
+        let endpoints = Target::new(&allocator.endpoints, &target.namespace, &target.name);
+        if let Err(error) = self.delete_if_present(&endpoints, &DeleteOptions::default()).await {
+            tracing::warn!(target.namespace, target.name, %error, "failed to delete the Endpoints of a deleted Service");
         }
         self.roll_back(&held(old)).await;
     }
