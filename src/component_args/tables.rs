@@ -129,7 +129,7 @@ pub(crate) static APISERVER: Component = Component {
              etcd-readycheck-timeout event-ttl external-hostname goaway-chance http2-max-streams-per-connection \
              kubelet-preferred-address-types kubelet-timeout kubernetes-service-node-port \
              lease-reuse-duration-seconds livez-grace-period max-connection-bytes-per-sec \
-             max-mutating-requests-inflight max-requests-inflight min-request-timeout peer-* request-timeout \
+             max-mutating-requests-inflight max-requests-inflight min-request-timeout peer-* \
              requestheader-extra-headers-prefix requestheader-group-headers requestheader-uid-headers \
              requestheader-username-headers runtime-config-emulation-forward-compatible secure-port \
              service-cluster-ip-range service-node-port-range shutdown-* storage-* \

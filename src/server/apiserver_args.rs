@@ -12,7 +12,7 @@ use skiff_apiserver::auth::AuthenticationConfig;
 use skiff_apiserver::storage::EncryptionConfig;
 
 use super::audit::{AuditArgs, AuditLog};
-use crate::cli::Settings;
+use crate::cli::{Settings, value};
 use crate::component_args::{APISERVER, ArgError, TlsArgs};
 use skiff_net::serve::Stop;
 
@@ -33,6 +33,7 @@ pub(super) struct ApiServerArgs {
     authentication: Vec<(String, String)>,
     encryption_config: Option<PathBuf>,
     reloads_encryption_config: bool,
+    request_timeout: Option<Duration>,
 }
 
 impl ApiServerArgs {
@@ -52,6 +53,10 @@ impl ApiServerArgs {
                 "encryption-provider-config-automatic-reload" => {
                     args.reloads_encryption_config = arg.bool()?
                 }
+                "request-timeout" => match value::duration(&arg.value) {
+                    Ok(Duration::ZERO) => return Err(arg.invalid("must be greater than zero")),
+                    timeout => args.request_timeout = Some(timeout.map_err(|why| arg.invalid(why))?),
+                },
                 "bind-address" if arg.value == settings.text("bind-address") => {}
                 name if AuthenticationConfig::knows(name) => args.authentication.push((arg.name, arg.value)),
                 _ if args.tls.take(&arg)? || audit.take(&arg)? => {}
@@ -68,6 +73,7 @@ impl ApiServerArgs {
     /// A flag is invalid; the message names it.
     pub(super) fn load(&self) -> Result<skiff_apiserver::Config, String> {
         let mut config = skiff_apiserver::Config::default();
+        config.request_timeout = self.request_timeout;
         let (enable, disable) = (&self.enable_admission_plugins, &self.disable_admission_plugins);
         config.admission = AdmissionConfig::from_flags(enable, disable, self.admission_config.as_deref())
             .map_err(|error| format!("--{FLAG}: {error}"))?;

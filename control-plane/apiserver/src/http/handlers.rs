@@ -13,7 +13,7 @@ use super::negotiate::{self, ResponseFormat};
 use super::path::{Parameters, ResourceCall, Verb};
 use super::response::respond;
 use super::{ApiServer, body, options, watch};
-use crate::engine::{Change, Deleted, ListQuery, check_namespace};
+use crate::engine::{Change, Deleted, ListQuery, check_namespace, parse_version};
 use crate::error::{Error, Result};
 use crate::request::{RequestContext, Target};
 use crate::resource::Resource;
@@ -81,8 +81,15 @@ impl ApiServer {
             let status = self.get_component_status(&encoder.target.name).await?;
             return Ok(respond(200, encoder.answer, encoder.object(&status)?));
         }
-        let stale = parameters.get("resourceVersion") == "0";
-        let found = self.engine.get(&encoder.target, stale).await?;
+        let wanted = Some(parameters.get("resourceVersion")).filter(|version| !version.is_empty());
+        let wanted = wanted.map(parse_version).transpose()?;
+        if let Some(wanted @ 1..) = wanted {
+            let current = self.engine.storage.revision().await?;
+            if current < wanted {
+                return Err(Error::future_version(wanted, current));
+            }
+        }
+        let found = self.engine.get(&encoder.target, wanted == Some(0)).await?;
         Ok(respond(200, encoder.answer, encoder.stored(&found)?))
     }
 

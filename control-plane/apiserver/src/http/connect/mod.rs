@@ -37,6 +37,14 @@ use crate::request::RequestContext;
 use crate::resource::Connector;
 use crate::server::ApiServer;
 
+/// Whether a client expects the request to have no effect. A proxy's query is also its backend's, so only the API's
+/// own value counts there; upstream refuses any.
+fn asks_for_dry_run(connector: Connector, parts: &Parts) -> bool {
+    let parameters = Parameters::of(&parts.uri).unwrap_or_default();
+    connector != Connector::Log
+        && parameters.all("dryRun").any(|value| value == "All" || !connector.is_proxy())
+}
+
 impl ApiServer {
     /// Authorizes, admits and forwards a request. `users` are the effective and the authenticated user.
     pub(super) async fn serve_connect(
@@ -70,7 +78,7 @@ impl ApiServer {
             self.authorizer.check(&AuthorizerAttributes { verb: "create", ..authz }).await?;
         }
         state.audit_event.iter_mut().for_each(AuditEvent::allow);
-        if route.connector != Connector::Log && Parameters::of(&parts.uri)?.has("dryRun") {
+        if asks_for_dry_run(route.connector, &parts) {
             return Err(Error::bad_request("dryRun is not supported"));
         }
         let ctx = super::options::context(user, &parts);
