@@ -1,6 +1,7 @@
 //! The abstract syntax tree. Upstream: cel-go's `common/ast`.
 
 use crate::functions::Function;
+use crate::issue::Issue;
 use crate::value::Value;
 
 /// How deep expressions may be nested, chains of operators included.
@@ -10,8 +11,12 @@ pub(crate) const MAX_DEPTH: u16 = skiff_apimachinery::limits::CEL_DEPTH;
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) kind: Kind,
+    /// The byte offset that its errors point at. No two nodes of an expression have the same.
+    pub(crate) at: usize,
     /// Parts within parts.
     pub(crate) depth: u16,
+    /// It is a literal, or a list or map of literals, which cel-go builds only once.
+    pub(crate) is_constant: bool,
 }
 
 /// What a part does.
@@ -35,10 +40,7 @@ pub(crate) enum Kind {
         index: Box<Node>,
         optional: bool,
     },
-    Call {
-        function: &'static Function,
-        arguments: Vec<Node>,
-    },
+    Call(Box<Call>),
     Not(Box<Node>),
     Negate(Box<Node>),
     Binary {
@@ -56,6 +58,8 @@ pub(crate) enum Kind {
     /// Elements; those after `?` are left out where they are missing.
     List(Vec<(bool, Node)>),
     Map(Vec<(bool, Node, Node)>),
+    /// An object of a named type; the keys are string literals.
+    Message(String, Vec<(bool, Node, Node)>),
     Each(Box<Each>),
     /// A value with a name.
     Bind {
@@ -70,6 +74,17 @@ pub(crate) enum Kind {
         then: Box<Node>,
         flat: bool,
     },
+}
+
+/// A call of a function.
+#[derive(Debug)]
+pub(crate) struct Call {
+    pub(crate) name: String,
+    /// The first argument is the receiver.
+    pub(crate) is_method: bool,
+    /// None only in an expression that is never evaluated.
+    pub(crate) function: Option<&'static Function>,
+    pub(crate) arguments: Vec<Node>,
 }
 
 /// An operator between two values.
@@ -87,6 +102,26 @@ pub(crate) enum Operator {
     Multiply,
     Divide,
     Remainder,
+}
+
+impl Operator {
+    /// The name of its function.
+    pub(crate) fn function(self) -> &'static str {
+        match self {
+            Operator::Equal => "_==_",
+            Operator::NotEqual => "_!=_",
+            Operator::Less => "_<_",
+            Operator::LessOrEqual => "_<=_",
+            Operator::Greater => "_>_",
+            Operator::GreaterOrEqual => "_>=_",
+            Operator::In => "@in",
+            Operator::Add => "_+_",
+            Operator::Subtract => "_-_",
+            Operator::Multiply => "_*_",
+            Operator::Divide => "_/_",
+            Operator::Remainder => "_%_",
+        }
+    }
 }
 
 /// What is done with each element.
@@ -123,13 +158,21 @@ impl Node {
     ///
     /// # Errors
     /// It is nested too deeply.
-    pub(crate) fn new(kind: Kind) -> Result<Node, String> {
+    pub(crate) fn new(at: usize, kind: Kind) -> Result<Node, Issue> {
         let mut depth = 0;
-        kind.parts(&mut |part| depth = depth.max(part.depth));
+        let mut is_constant = matches!(kind, Kind::Literal(_) | Kind::List(_) | Kind::Map(_));
+        kind.parts(&mut |part| {
+            depth = depth.max(part.depth);
+            is_constant &= part.is_constant;
+        });
         if depth >= MAX_DEPTH {
-            return Err(format!("expression nesting exceeds {MAX_DEPTH} levels"));
+            return Err(Node::too_deep(at));
         }
-        Ok(Node { kind, depth: depth + 1 })
+        Ok(Node { kind, at, depth: depth + 1, is_constant })
+    }
+
+    pub(crate) fn too_deep(at: usize) -> Issue {
+        Issue::new(at, format_args!("expression nesting exceeds {MAX_DEPTH} levels"))
     }
 
     /// Whether it uses a name. Names that are bound within may hide it, which is not looked at.
@@ -142,19 +185,19 @@ impl Node {
 
 impl Kind {
     /// Shows each part within this one.
-    fn parts(&self, see: &mut dyn FnMut(&Node)) {
+    pub(crate) fn parts(&self, see: &mut dyn FnMut(&Node)) {
         match self {
             Kind::Literal(_) | Kind::Name(_) => {}
             Kind::Select { of, .. } | Kind::Has { of, .. } | Kind::Not(of) | Kind::Negate(of) => see(of),
             Kind::Index { of, index, .. } => [of, index].into_iter().for_each(|part| see(part)),
-            Kind::Call { arguments, .. } => arguments.iter().for_each(see),
+            Kind::Call(call) => call.arguments.iter().for_each(see),
             Kind::Binary { left, right, .. } => [left, right].into_iter().for_each(|part| see(part)),
             Kind::And(parts) | Kind::Or(parts) => parts.iter().for_each(see),
             Kind::Choice { condition, yes, no } => {
                 [condition, yes, no].into_iter().for_each(|part| see(part))
             }
             Kind::List(elements) => elements.iter().for_each(|(_, part)| see(part)),
-            Kind::Map(entries) => entries.iter().for_each(|(_, key, value)| {
+            Kind::Map(entries) | Kind::Message(_, entries) => entries.iter().for_each(|(_, key, value)| {
                 see(key);
                 see(value);
             }),

@@ -1,9 +1,12 @@
 //! The lexer. Upstream: the generated lexer in cel-go's `parser/gen`.
 
-/// A word, and where it begins.
+use crate::issue::Issue;
+
+/// A word, and where it begins and ends.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Token {
     pub(crate) at: usize,
+    pub(crate) end: usize,
     pub(crate) word: Word,
 }
 
@@ -30,7 +33,7 @@ const SIGNS: [&str; 24] = [
 ///
 /// # Errors
 /// Says what cannot be one, and where.
-pub(crate) fn tokens(text: &str) -> Result<Vec<Token>, String> {
+pub(crate) fn tokens(text: &str) -> Result<Vec<Token>, Issue> {
     let mut lexer = Lexer { text, at: 0 };
     let mut tokens = Vec::new();
     loop {
@@ -39,17 +42,9 @@ pub(crate) fn tokens(text: &str) -> Result<Vec<Token>, String> {
         if lexer.rest().is_empty() {
             return Ok(tokens);
         }
-        let word = lexer.word().map_err(|why| format!("{}: {why}", place(text, at)))?;
-        tokens.push(Token { at, word });
+        let word = lexer.word().map_err(|why| Issue::new(at, format_args!("Syntax error: {why}")))?;
+        tokens.push(Token { at, end: lexer.at, word });
     }
-}
-
-/// A position as people count it.
-pub(crate) fn place(text: &str, at: usize) -> String {
-    let before = text.get(..at).unwrap_or(text);
-    let line = before.matches('\n').count() + 1;
-    let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
-    format!("{line}:{column}")
 }
 
 struct Lexer<'a> {
@@ -100,7 +95,9 @@ impl Lexer<'_> {
             return Ok(Word::Name(name));
         }
         let sign = SIGNS.iter().find(|sign| rest.starts_with(**sign));
-        let sign = sign.ok_or_else(|| format!("token recognition error at: '{first}'"))?;
+        // Half of `==`, `&&` or `||` is reported with the character that should have completed it.
+        let shown = || rest.chars().take(if "=&|".contains(first) { 2 } else { 1 }).collect::<String>();
+        let sign = sign.ok_or_else(|| format!("token recognition error at: '{}'", shown()))?;
         self.at += sign.len();
         Ok(Word::Sign(sign))
     }

@@ -4,6 +4,8 @@
 use std::fmt;
 use std::sync::Arc;
 
+use skiff_apimachinery::validation;
+
 use super::{Function, method, text};
 use crate::budget::Budget;
 use crate::fault::Fault;
@@ -16,6 +18,10 @@ pub(super) const FUNCTIONS: &[Function] = &[
     method("subresource", 1, |values, _| with(values, |ask, value| ask.subresource = value)),
     method("namespace", 1, |values, _| with(values, |ask, value| ask.namespace = value)),
     method("name", 1, |values, _| with(values, |ask, value| ask.name = value)),
+    method("serviceAccount", 2, service_account),
+    // A check is made without its selectors, which can only deny more.
+    method("fieldSelector", 1, |values, _| with(values, |_, _| {})),
+    method("labelSelector", 1, |values, _| with(values, |_, _| {})),
     method("check", 1, check),
     method("allowed", 0, |values, _| Ok(Value::Bool(authority(values)?.allowed.unwrap_or(false)))),
     method("reason", 0, |values, _| authority(values).map(|_| Value::text(""))),
@@ -44,6 +50,11 @@ pub struct Ask {
 pub trait Authorizer: Send + Sync {
     /// Whether he may.
     fn may(&self, ask: &Ask) -> bool;
+
+    /// Whether a service account may.
+    fn service_account_may(&self, _namespace: &str, _name: &str, _ask: &Ask) -> bool {
+        false
+    }
 }
 
 /// A question in the making, or its answer.
@@ -53,6 +64,8 @@ pub struct Authority<'a> {
     ask: Arc<Ask>,
     /// What the request itself is about.
     request: Arc<Ask>,
+    /// The namespace and name of the service account that is asked about, in place of the writer.
+    service_account: Option<Arc<(String, String)>>,
     allowed: Option<bool>,
 }
 
@@ -60,7 +73,13 @@ impl<'a> Authority<'a> {
     /// For the writer of a request, and what it is about.
     #[must_use]
     pub fn new(authorizer: &'a dyn Authorizer, request: Ask) -> Authority<'a> {
-        Authority { authorizer, ask: Arc::default(), request: request.into(), allowed: None }
+        Authority {
+            authorizer,
+            ask: Arc::default(),
+            request: request.into(),
+            service_account: None,
+            allowed: None,
+        }
     }
 
     /// Bytes of the question, which each change copies.
@@ -98,10 +117,25 @@ fn with<'a>(values: &[Value<'a>], set: fn(&mut Ask, String)) -> Result<Value<'a>
     Ok(Value::Authority(authority))
 }
 
+fn service_account<'a>(values: &[Value<'a>], _: &Budget) -> Result<Value<'a>, Fault> {
+    let (namespace, name) = (text(values, 1)?, text(values, 2)?);
+    if !validation::dns1123_subdomain(name).is_empty() {
+        return Err(Fault::new("Invalid service account name"));
+    }
+    if !validation::dns1123_label(namespace).is_empty() {
+        return Err(Fault::new("Invalid service account namespace"));
+    }
+    let service_account = Some(Arc::new((namespace.to_string(), name.to_string())));
+    Ok(Value::Authority(Box::new(Authority { service_account, ..authority(values)?.clone() })))
+}
+
 fn check<'a>(values: &[Value<'a>], budget: &Budget) -> Result<Value<'a>, Fault> {
     let mut authority = Box::new(authority(values)?.clone());
     budget.pay(COST)?;
     Arc::make_mut(&mut authority.ask).verb = text(values, 1)?.to_string();
-    authority.allowed = Some(authority.authorizer.may(&authority.ask));
+    authority.allowed = Some(match authority.service_account.as_deref() {
+        Some((namespace, name)) => authority.authorizer.service_account_may(namespace, name, &authority.ask),
+        None => authority.authorizer.may(&authority.ask),
+    });
     Ok(Value::Authority(authority))
 }

@@ -18,6 +18,7 @@ pub use authority::{Ask, Authority, Authorizer};
 pub(crate) use lists::sort;
 pub use network::Cidr;
 pub(crate) use numbers::arithmetic;
+pub(crate) use patterns::is_malformed;
 pub use time::parse_span;
 pub(crate) use time::span_text;
 pub use url::Url;
@@ -92,10 +93,9 @@ pub(crate) fn find(name: &str, is_method: bool, arguments: usize) -> Result<&'st
         .ok_or_else(|| format!("found no matching overload for '{name}' with {arguments} arguments"))
 }
 
-/// Whether names of functions begin so, with a dot behind it.
-pub(crate) fn is_space(name: &str) -> bool {
-    name == "cel"
-        || all().any(|function| function.name.strip_prefix(name).is_some_and(|rest| rest.starts_with('.')))
+/// Whether a function that is no method has this name.
+pub(crate) fn is_global(name: &str) -> bool {
+    all().any(|function| function.name == name && !function.is_method)
 }
 
 /// An argument that has to be a text.

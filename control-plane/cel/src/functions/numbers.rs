@@ -1,12 +1,13 @@
 //! Arithmetic operators and the `math` extension. Upstream: cel-go's `common/types` and `ext.Math`.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use super::{Function, made, plain};
 use crate::budget::Budget;
 use crate::fault::Fault;
 use crate::syntax::Operator;
-use crate::value::{Value, compare};
+use crate::value::{Value, compare, identity};
 
 pub(super) const FUNCTIONS: &[Function] = &[
     plain("math.greatest", 1, |values, budget| extreme(values, budget, true)).or(15),
@@ -86,9 +87,20 @@ fn double(operator: Operator, left: f64, right: f64) -> Result<Value<'static>, F
 fn join<'a>(left: &Value<'a>, right: &Value<'a>, budget: &Budget) -> Result<Value<'a>, Fault> {
     budget.pay_list(left.len().unwrap_or(0) + right.len().unwrap_or(0))?;
     let mut elements = left.elements(budget)?;
+    let Some(keys) = left.list_keys() else {
+        elements.extend(right.elements(budget)?);
+        return Ok(Value::list(elements));
+    };
+    // Sets are united, and map lists merged by their keys.
+    let mut indexes = HashMap::new();
+    for (index, element) in elements.iter().enumerate() {
+        indexes.insert(identity(element, keys, budget)?, index);
+    }
     for element in right.elements(budget)? {
-        if !left.is_set() || !crate::value::is_in(&element, left, budget)? {
-            elements.push(element);
+        let index = *indexes.entry(identity(&element, keys, budget)?).or_insert(elements.len());
+        match elements.get_mut(index) {
+            Some(existing) => *existing = element,
+            None => elements.push(element),
         }
     }
     Ok(Value::List(Arc::new(elements)))

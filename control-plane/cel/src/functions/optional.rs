@@ -11,6 +11,8 @@ pub(super) const FUNCTIONS: &[Function] = &[
     plain("optional.none", 0, |_, _| Ok(Value::Optional(None))),
     plain("optional.of", 1, |values, _| Ok(Value::some(values[0].clone()))),
     plain("optional.ofNonZeroValue", 1, of_non_zero),
+    plain("optional.unwrap", 1, unwrap),
+    method("unwrapOpt", 0, unwrap),
     method("hasValue", 0, |values, _| inner(values).map(|value| Value::Bool(value.is_some()))),
     method("value", 0, value),
     method("or", 1, |values, _| match inner(values)? {
@@ -32,6 +34,15 @@ fn inner<'v, 'a>(values: &'v [Value<'a>]) -> Result<Option<&'v Arc<Value<'a>>>, 
 /// The value of an optional one, or a format that texts are checked by.
 fn value<'a>(values: &[Value<'a>], _: &Budget) -> Result<Value<'a>, Fault> {
     inner(values)?.map(|value| Value::clone(value)).ok_or_else(|| Fault::new("optional.none() dereference"))
+}
+
+/// The values that the optionals of a list have.
+fn unwrap<'a>(values: &[Value<'a>], budget: &Budget) -> Result<Value<'a>, Fault> {
+    let mut present = Vec::new();
+    for element in values[0].elements(budget)? {
+        present.extend(inner(&[element])?.map(|value| Value::clone(value)));
+    }
+    Ok(Value::list(present))
 }
 
 fn of_non_zero<'a>(values: &[Value<'a>], _: &Budget) -> Result<Value<'a>, Fault> {

@@ -85,3 +85,17 @@ fn find_all<'a>(values: &[Value<'a>], budget: &Budget) -> Result<Value<'a>, Faul
     let found = pattern.find_iter(text).take(most.min(limits::VALUES + 1));
     Ok(Value::list(found.map(|found| Value::Text(found.as_str().to_owned().into())).collect()))
 }
+
+/// Whether RE2 is certain to reject a pattern. The `regex` crate also rejects some that RE2 accepts.
+pub(crate) fn is_malformed(pattern: &str) -> bool {
+    const FAULTS: [&str; 5] =
+        ["unclosed group", "unopened group", "look-around", "missing expression", "incomplete escape"];
+    let Err(regex::Error::Syntax(error)) = RegexBuilder::new(pattern).size_limit(0).build() else {
+        return false;
+    };
+    let why = error.lines().last().unwrap_or_default();
+    let is_unclosed = why.contains("unclosed character class") && pattern.rfind('[') > pattern.rfind(']');
+    !pattern.contains("\\Q")
+        && !pattern.starts_with('{')
+        && (is_unclosed || FAULTS.iter().any(|fault| why.contains(fault)))
+}

@@ -18,7 +18,8 @@ pub(super) const FUNCTIONS: &[Function] = &[
             .map_err(|_| Fault::new("quantities must match the regular expression"))
     }),
     plain("isQuantity", 1, |values, _| Ok(Value::Bool(text(values, 0)?.parse::<Quantity>().is_ok()))),
-    method("sign", 0, |values, _| nanos(values, 0).map(|nanos| Value::Int(nanos.signum() as i64))),
+    plain("sign", 1, sign),
+    method("sign", 0, sign),
     method("isInteger", 0, |values, _| {
         nanos(values, 0).map(|nanos| Value::Bool(nanos % NANO == 0 && i64::try_from(nanos / NANO).is_ok()))
     }),
@@ -61,4 +62,8 @@ fn compare(values: &[Value<'_>], budget: &Budget) -> Result<i64, Fault> {
         }
         _ => Err(Fault::no_overload()),
     }
+}
+
+fn sign<'a>(values: &[Value<'a>], _: &Budget) -> Result<Value<'a>, Fault> {
+    nanos(values, 0).map(|nanos| Value::Int(nanos.signum() as i64))
 }

@@ -1,6 +1,7 @@
 //! Equality and ordering of values. Upstream: `Equal` and `Compare` in cel-go's `common/types`.
 
 use std::cmp::Ordering;
+use std::collections::BTreeMap;
 
 use serde_json::Value as Json;
 
@@ -78,11 +79,15 @@ fn equal_many<'a>(one: &Value<'a>, other: &Value<'a>, budget: &Budget) -> Result
     }
     if one.type_name() == "list" {
         let (ones, others) = (one.elements(budget)?, other.elements(budget)?);
-        // Of a set the order does not matter.
-        if one.is_set() {
-            for element in &ones {
-                if !is_among(element, &others, budget)? {
-                    return Ok(false);
+        if let Some(keys) = one.list_keys() {
+            let others: BTreeMap<_, _> = others
+                .iter()
+                .map(|other| Ok((identity(other, keys, budget)?, other)))
+                .collect::<Result<_, Fault>>()?;
+            for one in &ones {
+                match others.get(&identity(one, keys, budget)?) {
+                    Some(other) if equal(one, other, budget)? => {}
+                    _ => return Ok(false),
                 }
             }
             return Ok(true);
@@ -102,6 +107,25 @@ fn equal_many<'a>(one: &Value<'a>, other: &Value<'a>, budget: &Budget) -> Result
         }
     }
     Ok(true)
+}
+
+/// What identifies an element of a set, or of a map list with these key fields.
+pub(crate) fn identity(element: &Value<'_>, keys: &[Json], budget: &Budget) -> Result<String, Fault> {
+    let text = |value: &Value<'_>| match value {
+        Value::Time(time) => Ok(time.to_utc().to_string()),
+        Value::Double(number) => Ok(number.to_string()),
+        other => other.to_json(budget).map(|json| json.to_string()),
+    };
+    if keys.is_empty() {
+        return text(element);
+    }
+    let mut identity = String::new();
+    for key in keys.iter().filter_map(Json::as_str) {
+        budget.pay_bytes(key.len())?;
+        identity += &text(&element.get(&Key::Text(key.to_owned().into())).unwrap_or(Value::Null))?;
+        identity.push(',');
+    }
+    Ok(identity)
 }
 
 fn is_among<'a>(value: &Value<'a>, all: &[Value<'a>], budget: &Budget) -> Result<bool, Fault> {
@@ -170,9 +194,14 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// Whether the schema says that each element is there once, in no order.
-    pub(crate) fn is_set(&self) -> bool {
-        matches!(self, Value::Json(_, Some(schema)) if schema["x-kubernetes-list-type"] == "set")
+    /// The key fields of a map list, and none of a set. None for a list whose order matters.
+    pub(crate) fn list_keys(&self) -> Option<&'a [Json]> {
+        let Value::Json(_, Some(schema)) = self else { return None };
+        match schema["x-kubernetes-list-type"].as_str()? {
+            "set" => Some(&[]),
+            "map" => schema["x-kubernetes-list-map-keys"].as_array().map(Vec::as_slice),
+            _ => None,
+        }
     }
 
     /// Its elements, of a list.

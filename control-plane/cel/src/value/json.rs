@@ -56,6 +56,10 @@ pub(crate) fn field<'a>(json: &'a Json, schema: Option<&'a Json>, name: &str) ->
     let fields = json.as_object()?;
     let found = fields.get_key_value(name).or_else(|| fields.get_key_value(&unescaped(name)?));
     let (name, value) = found?;
+    // A declared field that is null counts as absent.
+    if value.is_null() && schema.is_some_and(|schema| schema["properties"].is_object()) {
+        return None;
+    }
     Some(Value::read(value, schema.and_then(|schema| of_field(schema, name))))
 }
 

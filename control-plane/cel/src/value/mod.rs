@@ -15,13 +15,32 @@ use skiff_schema::Quantity;
 
 use crate::functions::{Authority, Cidr, Url};
 
-pub(crate) use compare::{compare, equal, is_in, number};
+pub(crate) use compare::{compare, equal, identity, is_in, number};
 pub(crate) use json::{field, plain_name};
 pub use text::Text;
 
 /// Names of types that expressions may use, as in `type(x) == string`.
-pub(crate) const TYPES: [&str; 10] =
-    ["int", "uint", "double", "bool", "string", "bytes", "list", "map", "null_type", "type"];
+pub(crate) const TYPES: [&str; 19] = [
+    "int",
+    "uint",
+    "double",
+    "bool",
+    "string",
+    "bytes",
+    "list",
+    "map",
+    "null_type",
+    "type",
+    "optional_type",
+    "google.protobuf.Timestamp",
+    "google.protobuf.Duration",
+    "net.IP",
+    "net.CIDR",
+    "kubernetes.Quantity",
+    "kubernetes.URL",
+    "kubernetes.Semver",
+    "kubernetes.NamedFormat",
+];
 
 /// A value.
 #[derive(Debug, Clone)]

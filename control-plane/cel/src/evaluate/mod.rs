@@ -1,14 +1,19 @@
 //! The interpreter. Each node kind has its own function, which keeps stack frames small for deeply nested
 //! expressions. Upstream: cel-go's `interpreter`.
 
+mod accumulator;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+use accumulator::Accumulator;
 
 use crate::budget::Budget;
 use crate::fault::Fault;
 use crate::functions::arithmetic;
+use crate::runtime_cost;
 use crate::scope::{Scope, VARIABLES};
-use crate::syntax::{Each, Kind, Node, Operator, What};
+use crate::syntax::{Call, Each, Kind, Node, Operator, What};
 use crate::value::{Key, Value, compare, equal, field, is_in};
 
 /// What making a list and a map costs besides its elements, as upstream counts it.
@@ -32,10 +37,11 @@ struct Run<'s, 'a> {
 impl<'a> Run<'_, 'a> {
     fn value(&mut self, node: &'a Node) -> Outcome<'a> {
         self.budget.pay(1)?;
+        self.budget.charge(runtime_cost::of_node(node))?;
         let value = self.evaluate(node)?;
         match (&node.kind, &value) {
-            (Kind::List(_) | Kind::Map(_) | Kind::Each(_) | Kind::Opt { .. }, _)
-            | (Kind::Call { .. }, Value::Optional(_)) => value.check_depth(0, self.budget)?,
+            (Kind::List(_) | Kind::Map(_) | Kind::Message(..) | Kind::Each(_) | Kind::Opt { .. }, _)
+            | (Kind::Call(_), Value::Optional(_)) => value.check_depth(0, self.budget)?,
             // A field of the format `byte` is decoded each time.
             (Kind::Select { .. } | Kind::Index { .. }, _) => self.budget.pay(value.decoded_bytes() / 8)?,
             _ => {}
@@ -50,7 +56,7 @@ impl<'a> Run<'_, 'a> {
             Kind::Select { of, field, optional } => self.select(of, field, *optional),
             Kind::Has { of, field } => self.has(of, field),
             Kind::Index { of, index, optional } => self.index(of, index, *optional),
-            Kind::Call { function, arguments } => self.call(function.body, arguments),
+            Kind::Call(call) => self.call(call),
             Kind::Not(of) => self.truth(of).map(|value| Value::Bool(!value)),
             Kind::Negate(of) => self.negate(of),
             Kind::Binary { operator, left, right } => self.binary(*operator, left, right),
@@ -61,7 +67,7 @@ impl<'a> Run<'_, 'a> {
                 false => self.value(no),
             },
             Kind::List(elements) => self.list(elements),
-            Kind::Map(entries) => self.map(entries),
+            Kind::Map(entries) | Kind::Message(_, entries) => self.map(entries),
             Kind::Each(each) => self.each(each),
             Kind::Bind { name, value, then } => {
                 let value = self.value(value)?;
@@ -97,6 +103,7 @@ impl<'a> Run<'_, 'a> {
     /// The field of a value; none where it has none of that name.
     fn field_of(&mut self, of: &'a Node, name: &str) -> Result<Option<Value<'a>>, Fault> {
         if matches!(&of.kind, Kind::Name(known) if known == VARIABLES)
+            && !self.bound.iter().any(|(known, _)| *known == VARIABLES)
             && let Some(variable) = self.scope.variable(name)
         {
             return variable.clone().map(Some);
@@ -124,7 +131,7 @@ impl<'a> Run<'_, 'a> {
         if optional {
             return Ok(Value::Optional(self.field_of(of, name)?.map(Arc::new)));
         }
-        if matches!(of.kind, Kind::Name(_)) {
+        if matches!(&of.kind, Kind::Name(known) if known == VARIABLES) {
             let found = self.field_of(of, name)?;
             return found.ok_or_else(|| Fault::new(format!("no such key: {name}")));
         }
@@ -179,14 +186,22 @@ impl<'a> Run<'_, 'a> {
         }
     }
 
-    fn call(&mut self, body: crate::functions::Body, arguments: &'a [Node]) -> Outcome<'a> {
+    fn call(&mut self, call: &'a Call) -> Outcome<'a> {
+        let (body, arguments) = (call.function.ok_or_else(Fault::no_overload)?.body, &call.arguments);
         let mut values = Vec::with_capacity(arguments.len());
         for argument in arguments {
             values.push(self.value(argument)?);
+            // The alternative of an optional that has a value is not evaluated.
+            match (call.name.as_str(), values.as_slice()) {
+                ("orValue", [Value::Optional(Some(value))]) => return Ok(Value::clone(value)),
+                ("or", [present @ Value::Optional(Some(_))]) => return Ok(present.clone()),
+                _ => {}
+            }
         }
         // Any function may read or copy the texts that it is given.
         self.budget.pay(values.iter().map(Value::weight).sum())?;
         let made = body(&values, self.budget)?;
+        self.budget.charge(runtime_cost::of_call(call, &values, &made, self.budget)?)?;
         if let Value::List(elements) = &made
             && Arc::strong_count(elements) == 1
         {
@@ -203,9 +218,10 @@ impl<'a> Run<'_, 'a> {
         }
     }
 
-    fn binary(&mut self, operator: Operator, left: &'a Node, right: &'a Node) -> Outcome<'a> {
-        let (left, right) = (self.value(left)?, self.value(right)?);
+    fn binary(&mut self, operator: Operator, left: &'a Node, right_node: &'a Node) -> Outcome<'a> {
+        let (left, right) = (self.value(left)?, self.value(right_node)?);
         let budget = self.budget;
+        budget.charge(runtime_cost::of_operator(operator, &left, &right, right_node))?;
         Ok(Value::Bool(match operator {
             Operator::Equal => equal(&left, &right, budget)?,
             Operator::NotEqual => !equal(&left, &right, budget)?,
@@ -225,7 +241,7 @@ impl<'a> Run<'_, 'a> {
             match self.truth(part) {
                 Ok(value) if value == wanted => return Ok(Value::Bool(wanted)),
                 Ok(_) => {}
-                Err(fault) if fault.is_final => return Err(fault),
+                Err(fault) if fault.limit.is_some() => return Err(fault),
                 Err(fault) => failed = failed.or(Some(fault)),
             }
         }
@@ -286,7 +302,7 @@ impl<'a> Run<'_, 'a> {
         if matches!(each.what, What::Map | What::Entries) {
             self.budget.pay(MAP_COST)?;
         }
-        let mut sum = Sum::new(each.what);
+        let mut sum = Accumulator::new(each.what);
         for (key, value) in pairs {
             self.budget.pay(1)?;
             let item = if keys_only { key.clone() } else { value };
@@ -300,6 +316,7 @@ impl<'a> Run<'_, 'a> {
                 continue;
             }
             let made = self.with(&names, &each.body);
+            self.budget.charge(runtime_cost::of_iteration(each.what, made.as_ref().ok()))?;
             if sum.add(key, item, made, self.budget)? {
                 break;
             }
@@ -314,98 +331,5 @@ fn present<'a>(optional: bool, value: Value<'a>) -> Result<Option<Value<'a>>, Fa
         (false, value) => Ok(Some(value)),
         (true, Value::Optional(value)) => Ok(value.map(|value| Value::clone(&value))),
         (true, _) => Err(Fault::no_overload()),
-    }
-}
-
-/// What a macro has made so far.
-struct Sum<'a> {
-    what: What,
-    found: usize,
-    failed: Option<Fault>,
-    values: Vec<Value<'a>>,
-    /// What the values are sorted by.
-    by: Vec<Value<'a>>,
-    map: BTreeMap<Key<'a>, Value<'a>>,
-}
-
-impl<'a> Sum<'a> {
-    fn new(what: What) -> Sum<'a> {
-        Sum { what, found: 0, failed: None, values: Vec::new(), by: Vec::new(), map: BTreeMap::new() }
-    }
-
-    /// Takes what came of an element; answers whether the others do not matter any more.
-    fn add(
-        &mut self,
-        key: Value<'a>,
-        item: Value<'a>,
-        made: Outcome<'a>,
-        budget: &Budget,
-    ) -> Result<bool, Fault> {
-        let decides = match self.what {
-            What::All => Some(false),
-            What::Exists => Some(true),
-            _ => None,
-        };
-        if let Some(decides) = decides {
-            return match made {
-                Ok(Value::Bool(value)) => {
-                    self.found += usize::from(value == decides);
-                    Ok(value == decides)
-                }
-                Ok(_) => Err(Fault::no_overload()),
-                Err(fault) if fault.is_final => Err(fault),
-                // Another element may make up for it.
-                Err(fault) => {
-                    self.failed = self.failed.take().or(Some(fault));
-                    Ok(false)
-                }
-            };
-        }
-        let made = made?;
-        match self.what {
-            What::ExistsOne | What::Filter => {
-                let Value::Bool(holds) = made else { return Err(Fault::no_overload()) };
-                self.found += usize::from(holds);
-                self.values.extend(holds.then_some(item));
-            }
-            What::Map => {
-                budget.pay(key.weight())?;
-                let key = key.key().ok_or_else(Fault::no_overload)?;
-                self.map.insert(key, made);
-            }
-            What::Entries => {
-                let Value::Map(entries) = &made else { return Err(Fault::no_overload()) };
-                for (key, value) in entries.iter() {
-                    budget.pay(3 + key.value().weight())?;
-                    if self.map.insert(key.clone(), value.clone()).is_some() {
-                        return Err(Fault::new("insert failed: key already exists"));
-                    }
-                }
-            }
-            What::SortBy => {
-                self.by.push(made);
-                self.values.push(item);
-            }
-            _ => self.values.push(made),
-        }
-        Ok(false)
-    }
-
-    fn finish(self, budget: &Budget) -> Outcome<'a> {
-        if let Some(fault) = self.failed.filter(|_| self.found == 0) {
-            return Err(fault);
-        }
-        Ok(match self.what {
-            What::All => Value::Bool(self.found == 0),
-            What::Exists => Value::Bool(self.found > 0),
-            What::ExistsOne => Value::Bool(self.found == 1),
-            What::Filter | What::List => Value::list(self.values),
-            What::Map | What::Entries => Value::Map(Arc::new(self.map)),
-            What::SortBy => {
-                let pairs: Vec<_> = self.by.into_iter().zip(self.values).collect();
-                let pairs = crate::functions::sort(pairs, &|(by, _)| by, budget)?;
-                Value::list(pairs.into_iter().map(|(_, value)| value).collect())
-            }
-        })
     }
 }
