@@ -157,6 +157,10 @@ impl Controller for JobController {
             let manager =
                 ControllerRefManager::new(context, &self.jobs, &job, selector_of(spec.selector.as_ref())?)?;
             let claimed = manager.with_finalizer(TRACKING_FINALIZER).claim(&self.pods).await?;
+            // The cached copy of a pod that was just adopted lacks its finalizer; its event requeues the Job.
+            if claimed.iter().any(|pod| pod.controller().is_none()) {
+                return Ok(None);
+            }
             let pods = claimed.iter().map(JobPod::new).collect::<Result<Vec<_>, _>>()?;
             if !job.is_deleting() && !is_finished(&job) {
                 return self.sync_job(context, JobState::new(&job, spec, &status, &pods)).await;

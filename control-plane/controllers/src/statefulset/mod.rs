@@ -12,7 +12,7 @@ use skiff_kube::api::apps::v1::{ControllerRevision, StatefulSet};
 use skiff_kube::controller::{Controller, ReconcileContext, ReconcileResult, Watch};
 use skiff_kube::core::{PersistentVolumeClaim, Pod};
 use skiff_kube::labels::Selector;
-use skiff_kube::{Error, Lister, ObjectKey, WatchEvent};
+use skiff_kube::{Cached, Error, Lister, ObjectKey, WatchEvent};
 
 use self::pod_control::StatefulPodControl;
 use self::state::{StatefulSetState, ordinal};
@@ -38,6 +38,20 @@ struct StatefulSetController {
     revisions: Lister<ControllerRevision>,
 }
 
+impl StatefulSetController {
+    /// A claim that is gone may have held up a pod, or be missed by one.
+    fn keys_for_claim(&self, event: &WatchEvent<PersistentVolumeClaim>) -> Vec<ObjectKey> {
+        let Some(claim) = event.old.as_ref().filter(|_| event.new.is_none()) else { return Vec::new() };
+        let (prefix, _ordinal) = claim.name().rsplit_once('-').unwrap_or_default();
+        self.sets
+            .list(claim.namespace())
+            .iter()
+            .filter(|set| prefix.ends_with(set.name()))
+            .map(Cached::key)
+            .collect()
+    }
+}
+
 #[async_trait]
 impl Controller for StatefulSetController {
     fn name(&self) -> &'static str {
@@ -45,7 +59,11 @@ impl Controller for StatefulSetController {
     }
 
     fn watches(&self) -> Vec<Watch<'_>> {
-        vec![self.sets.watch(WatchEvent::keys), self.pods.watch(|event| owner_keys(&self.sets, event))]
+        vec![
+            self.sets.watch(WatchEvent::keys),
+            self.pods.watch(|event| owner_keys(&self.sets, event)),
+            self.claims.watch(|event| self.keys_for_claim(event)),
+        ]
     }
 
     async fn reconcile(&self, context: &ReconcileContext, key: &ObjectKey) -> ReconcileResult {
@@ -53,7 +71,6 @@ impl Controller for StatefulSetController {
         let set = &cached.decode()?;
         let Some(spec) = &set.spec else { return Ok(None) };
         let manager = ControllerRefManager::new(context, &self.sets, set, Selector::new(&spec.selector)?)?;
-        self.claims.wait_for_sync().await?;
         let history = History::sync(context, &self.revisions, &manager, &cached, set).await?;
         let is_member = |name: &str| ordinal(set, name).is_some();
         let pods = PodSummary::all(&manager.claim_named(&self.pods, &is_member).await?)?;
