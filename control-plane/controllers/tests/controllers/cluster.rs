@@ -10,9 +10,12 @@ use skiff_apiserver::error::Result;
 use skiff_apiserver::storage::Keys;
 use skiff_apiserver::{ApiServer, Client, Options, Ranges};
 use skiff_controllers::{Component, Manager};
+use skiff_kube::LoopbackServer;
+use skiff_store::StoreExt;
 use skiff_store::clock::SystemClock;
 use skiff_store::engine::mem::MemEngine;
 use skiff_store::local::{LocalConfig, LocalStore};
+use skiff_store::pb::etcdserverpb::PutRequest;
 use tokio::sync::watch;
 
 use crate::node;
@@ -24,6 +27,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 pub(crate) struct Cluster {
     pub(crate) client: Client,
     pub(crate) server: Arc<ApiServer>,
+    store: Arc<LocalStore>,
     _stop: watch::Sender<bool>,
     /// Whoever drops one stops what it is for.
     managers: Mutex<Vec<watch::Sender<bool>>>,
@@ -47,7 +51,7 @@ impl Cluster {
         let key = rcgen::KeyPair::generate().unwrap();
         let (stop, stopping) = watch::channel(false);
         let server = ApiServer::new(Options {
-            store,
+            store: store.clone(),
             keys: ServiceKeys { signing: key.serialize_pem(), checking: vec![key.public_key_pem()] },
             encryption: Keys::default(),
             audit: None,
@@ -66,7 +70,7 @@ impl Cluster {
         let running = server.clone();
         tokio::spawn(async move { running.run().await });
         let client = Client::new(server.clone(), "system:admin", "tests");
-        let cluster = Cluster { client, server, _stop: stop, managers: Mutex::default() };
+        let cluster = Cluster { client, server, store, _stop: stop, managers: Mutex::default() };
         // Without it no pod can be made.
         cluster.until(("", "serviceaccounts", "default"), |_| true).await;
         cluster.add_node("n1").await;
@@ -85,10 +89,20 @@ impl Cluster {
         identity: &str,
         complete: impl Fn(Manager) -> Manager,
     ) -> watch::Sender<bool> {
+        self.manage_through(&self.server, identity, complete)
+    }
+
+    /// The same with the loopback clients of a stand-in for the server.
+    pub(crate) fn manage_through(
+        &self,
+        server: &Arc<impl LoopbackServer>,
+        identity: &str,
+        complete: impl Fn(Manager) -> Manager,
+    ) -> watch::Sender<bool> {
         let (stop, stopping) = watch::channel(false);
         self.managers.lock().unwrap().push(stop.clone());
         for component in [Component::Controllers, Component::Scheduler] {
-            let manager = complete(Manager::new(self.server.clone(), component, identity).unwrap());
+            let manager = complete(Manager::new(server.clone(), component, identity).unwrap());
             let stopping = stopping.clone();
             tokio::spawn(async move { manager.run(stopping).await });
         }
@@ -139,6 +153,48 @@ impl Cluster {
         };
         let target = self.target(place);
         self.seen(&target, self.client.edit(&target, edit).await.unwrap()).await
+    }
+
+    pub(crate) async fn edit_status(
+        &self,
+        place: Place<'_>,
+        edit: impl Fn(&mut Value) + Send + Sync + 'static,
+    ) -> Value {
+        let edit = move |object: &mut Value| -> Result<()> {
+            edit(&mut object["status"]);
+            Ok(())
+        };
+        let target = self.target(place).below("status");
+        self.seen(&target, self.client.edit(&target, edit).await.unwrap()).await
+    }
+
+    /// Puts an object into the datastore as it is, as an earlier release may have left it.
+    pub(crate) async fn store(&self, place: Place<'_>, object: &Value) {
+        let key = format!("/registry/{}/default/{}", place.1, place.2);
+        let put = PutRequest { key: key.into(), value: object.to_string().into(), ..PutRequest::default() };
+        self.store.put(put).await.unwrap();
+        self.until(place, |_| true).await;
+    }
+
+    /// Defines the resource `things.example.com`, which has a scale subresource.
+    pub(crate) async fn define_things(&self) {
+        let place = ("apiextensions.k8s.io", "customresourcedefinitions", "things.example.com");
+        let version = json!({
+            "name": "v1", "served": true, "storage": true,
+            "schema": { "openAPIV3Schema": { "type": "object", "x-kubernetes-preserve-unknown-fields": true } },
+            "subresources": { "scale": { "specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas" } },
+        });
+        let names = json!({ "plural": "things", "kind": "Thing" });
+        let spec =
+            json!({ "group": "example.com", "scope": "Namespaced", "names": names, "versions": [version] });
+        self.create(place.0, place.1, json!({ "metadata": { "name": place.2 }, "spec": spec })).await;
+        self.until(place, |crd| condition(crd, "Established")["status"] == "True").await;
+    }
+
+    /// Waits for an event with a reason about the object of a name.
+    pub(crate) async fn until_event(&self, name: &str, reason: &str) -> Value {
+        let is = |event: &Value| event["involvedObject"]["name"] == name && event["reason"] == reason;
+        self.until_all("", "events", |events| events.iter().any(is)).await.into_iter().find(is).unwrap()
     }
 
     pub(crate) async fn delete(&self, place: Place<'_>, propagation: Propagation) {
@@ -229,4 +285,36 @@ pub(crate) fn template(app: &str, image: &str) -> Value {
 /// The names of objects.
 pub(crate) fn names(objects: &[Value]) -> Vec<&str> {
     objects.iter().map(|object| object["metadata"]["name"].as_str().unwrap()).collect()
+}
+
+/// A pod with the label `app`.
+pub(crate) fn pod(name: &str, app: &str, image: &str) -> Value {
+    let mut pod = template(app, image);
+    pod["metadata"]["name"] = name.into();
+    pod
+}
+
+/// A Deployment, ReplicaSet, StatefulSet or DaemonSet whose pods have its name in the label `app`.
+pub(crate) fn workload(name: &str, image: &str) -> Value {
+    let spec = json!({ "selector": { "matchLabels": { "app": name } }, "template": template(name, image) });
+    json!({ "metadata": { "name": name }, "spec": spec })
+}
+
+/// The ownerReferences of an object that `owner` controls.
+pub(crate) fn controlled_by(owner: &Value) -> Value {
+    json!([{
+        "apiVersion": owner["apiVersion"], "kind": owner["kind"], "controller": true, "blockOwnerDeletion": true,
+        "name": owner["metadata"]["name"], "uid": owner["metadata"]["uid"],
+    }])
+}
+
+/// An object's condition of a type, or null.
+pub(crate) fn condition<'a>(object: &'a Value, type_: &str) -> &'a Value {
+    let mut conditions = object["status"]["conditions"].as_array().into_iter().flatten();
+    conditions.find(|condition| condition["type"] == type_).unwrap_or_default()
+}
+
+/// Whether an object's controller has seen its spec.
+pub(crate) fn is_observed(object: &Value) -> bool {
+    object["status"]["observedGeneration"] == object["metadata"]["generation"]
 }

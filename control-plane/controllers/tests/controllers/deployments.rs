@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, names, template};
+use crate::cluster::{Cluster, condition, names, template};
 use crate::node::BROKEN;
 
 const PLACE: (&str, &str, &str) = ("apps", "deployments", "web");
@@ -32,11 +32,6 @@ fn is_done(replicas: u32) -> impl Fn(&Value) -> bool {
     }
 }
 
-fn condition<'a>(deployment: &'a Value, kind: &str) -> &'a Value {
-    let conditions = deployment["status"]["conditions"].as_array().unwrap();
-    conditions.iter().find(|condition| condition["type"] == kind).unwrap()
-}
-
 async fn set_image(cluster: &Cluster, image: &'static str) {
     let change =
         move |web: &mut Value| web["spec"]["template"]["spec"]["containers"][0]["image"] = image.into();
@@ -49,6 +44,10 @@ async fn a_new_template_replaces_the_old_one_and_can_be_undone() {
     cluster.create("apps", "deployments", deployment(4, "RollingUpdate")).await;
     let first = cluster.until(PLACE, is_done(4)).await;
     assert_eq!(first["metadata"]["annotations"]["deployment.kubernetes.io/revision"], "1");
+    assert_eq!(
+        (&first["metadata"]["generation"], &first["status"]["terminatingReplicas"]),
+        (&json!(1), &json!(0))
+    );
     let done =
         |web: &Value| is_done(4)(web) && condition(web, "Progressing")["reason"] == "NewReplicaSetAvailable";
     cluster.until(PLACE, done).await;
@@ -142,4 +141,26 @@ async fn few_old_templates_are_kept() {
     let mut images: Vec<&Value> = sets.iter().map(image).collect();
     images.sort_by_key(|image| image.to_string());
     assert_eq!(images, ["four", "three"], "{:?}", names(&sets));
+}
+
+#[tokio::test]
+async fn min_ready_seconds_reaches_the_replica_set_even_when_reset_or_paused() {
+    let cluster = Cluster::start().await;
+    let mut web = deployment(1, "RollingUpdate");
+    web["spec"]["minReadySeconds"] = 3600.into();
+    web["spec"]["progressDeadlineSeconds"] = i32::MAX.into();
+    cluster.create("apps", "deployments", web).await;
+    cluster.until(PLACE, |web| web["status"]["readyReplicas"] == 1).await;
+    cluster.edit(PLACE, |web| web["spec"]["paused"] = true.into()).await;
+    cluster.edit(PLACE, |web| web["spec"]["minReadySeconds"] = 0.into()).await;
+    let done = cluster.until(PLACE, is_done(1)).await;
+    assert!(condition(&done, "Progressing").is_null(), "it has no progress deadline: {done:#}");
+}
+
+#[tokio::test]
+async fn the_longest_name_leaves_room_for_the_hash() {
+    let (cluster, mut web, name) = (Cluster::start().await, deployment(1, "RollingUpdate"), "w".repeat(253));
+    web["metadata"]["name"] = name.clone().into();
+    cluster.create("apps", "deployments", web).await;
+    cluster.until(("apps", "deployments", &name), is_done(1)).await;
 }

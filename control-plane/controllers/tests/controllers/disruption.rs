@@ -1,8 +1,9 @@
 //! What happens to pods whose node is lost or that are evicted.
 
 use serde_json::{Value, json};
+use skiff_apiserver::engine::Propagation;
 
-use crate::cluster::{Cluster, template};
+use crate::cluster::{Cluster, condition, controlled_by, pod, template};
 
 #[tokio::test]
 async fn pods_leave_a_node_that_is_not_ready_when_their_patience_ends() {
@@ -50,6 +51,84 @@ async fn a_budget_says_how_many_pods_may_go() {
     let budget = cluster.until(place, allowed(1)).await;
     let status = &budget["status"];
     assert_eq!((&status["expectedPods"], &status["desiredHealthy"]), (&json!(4), &json!(3)));
+    assert_eq!(condition(&budget, "DisruptionAllowed")["observedGeneration"], 1);
     cluster.edit(("apps", "deployments", "web"), |web| web["spec"]["replicas"] = 8.into()).await;
     cluster.until(place, allowed(2)).await;
+}
+
+#[tokio::test]
+async fn a_budget_counts_the_scale_of_a_custom_resource_and_skips_unmanaged_pods() {
+    let cluster = Cluster::start().await;
+    cluster.define_things().await;
+    let thing = json!({ "apiVersion": "example.com/v1", "kind": "Thing", "metadata": { "name": "t" }, "spec": { "replicas": 3 } });
+    let (thing, mut owned) = (cluster.create("example.com", "things", thing).await, pod("owned", "web", "i"));
+    owned["metadata"]["ownerReferences"] = controlled_by(&thing);
+    cluster.create("", "pods", owned).await;
+    cluster.create("", "pods", pod("unmanaged", "web", "i")).await;
+    let spec = json!({ "maxUnavailable": 2, "selector": { "matchLabels": { "app": "web" } } });
+    cluster
+        .create("policy", "poddisruptionbudgets", json!({ "metadata": { "name": "web" }, "spec": spec }))
+        .await;
+    let is_counted =
+        |budget: &Value| budget["status"]["expectedPods"] == 3 && budget["status"]["disruptionsAllowed"] == 1;
+    cluster.until(("policy", "poddisruptionbudgets", "web"), is_counted).await;
+    cluster.until_event("web", "UnmanagedPods").await;
+
+    let without_selector = json!({ "metadata": { "name": "none" }, "spec": { "minAvailable": 1 } });
+    cluster.create("policy", "poddisruptionbudgets", without_selector).await;
+    cluster
+        .until(("policy", "poddisruptionbudgets", "none"), |budget| budget["status"]["desiredHealthy"] == 1)
+        .await;
+    cluster.until_event("none", "NoPods").await;
+}
+
+/// A running pod that a finalizer keeps after its deletion.
+async fn held_pod(cluster: &Cluster, tolerations: Value) -> (&'static str, &'static str, &'static str) {
+    let (place, mut held) = (("", "pods", "held"), pod("held", "x", "i"));
+    held["metadata"]["finalizers"] = json!(["example.com/hold"]);
+    held["spec"]["tolerations"] = tolerations;
+    cluster.create("", "pods", held).await;
+    cluster.until(place, |pod| pod["status"]["phase"] == "Running").await;
+    place
+}
+
+#[tokio::test]
+async fn a_toleration_expires_on_a_taint_without_a_time() {
+    let cluster = Cluster::start().await;
+    let place = held_pod(
+        &cluster,
+        json!([{ "key": "k", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 2 }]),
+    )
+    .await;
+    let tainted = std::time::Instant::now();
+    cluster
+        .edit(("", "nodes", "n1"), |node| {
+            node["spec"]["taints"] = json!([{ "key": "k", "effect": "NoExecute" }])
+        })
+        .await;
+    let pod = cluster.until(place, |pod| pod["metadata"]["deletionTimestamp"].is_string()).await;
+    assert!(tainted.elapsed().as_secs() >= 1, "it was tolerated at first");
+    assert_eq!(condition(&pod, "DisruptionTarget")["reason"], "DeletionByTaintManager");
+}
+
+#[tokio::test]
+async fn terminating_pods_of_a_node_that_is_out_of_service_fail() {
+    let cluster = Cluster::start().await;
+    let (place, node) = (held_pod(&cluster, json!([])).await, ("", "nodes", "n1"));
+    cluster.delete(place, Propagation::Background).await;
+    cluster
+        .edit_status(node, |status| status["conditions"] = json!([{ "type": "Ready", "status": "False" }]))
+        .await;
+    let taint = json!([{ "key": "node.kubernetes.io/out-of-service", "effect": "NoExecute" }]);
+    cluster.edit(node, move |node| node["spec"]["taints"] = taint.clone()).await;
+    cluster.until(place, |pod| pod["status"]["phase"] == "Failed").await;
+}
+
+#[tokio::test]
+async fn a_pod_whose_deletion_never_came_is_no_disruption_target() {
+    let cluster = Cluster::start().await;
+    let place = held_pod(&cluster, json!([])).await;
+    let stale = json!([{ "type": "DisruptionTarget", "status": "True", "lastTransitionTime": "2020-01-01T00:00:00Z" }]);
+    cluster.edit_status(place, move |status| status["conditions"] = stale.clone()).await;
+    cluster.until(place, |pod| condition(pod, "DisruptionTarget")["status"] == "False").await;
 }

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use skiff_apiserver::engine::Propagation;
 
-use crate::cluster::{Cluster, names};
+use crate::cluster::{Cluster, controlled_by, names};
 
 async fn map(cluster: &Cluster, name: &str, owners: &[(&Value, bool)]) -> Value {
     let owners = owners.iter().map(|(owner, blocks)| {
@@ -78,4 +78,21 @@ async fn what_is_left_alone_stays_and_belongs_to_nobody() {
     cluster.delete(place("owner"), Propagation::Orphan).await;
     cluster.until_gone(place("owner")).await;
     cluster.until(place("child"), |map| map["metadata"].get("ownerReferences").is_none()).await;
+}
+
+#[tokio::test]
+async fn a_cluster_scoped_object_that_names_a_namespaced_owner_stays() {
+    let cluster = Cluster::start().await;
+    let owner = map(&cluster, "owner", &[]).await;
+    let role = json!({ "metadata": { "name": "owned", "ownerReferences": controlled_by(&owner) } });
+    cluster.create("rbac.authorization.k8s.io", "clusterroles", role).await;
+    let child = map(&cluster, "child", &[(&owner, false)]).await;
+    map(&cluster, "grandchild", &[(&child, false)]).await;
+    cluster.delete(place("owner"), Propagation::Background).await;
+    cluster.until_gone(place("grandchild")).await;
+    cluster
+        .client
+        .get(&cluster.target(("rbac.authorization.k8s.io", "clusterroles", "owned")))
+        .await
+        .unwrap();
 }

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use skiff_apiserver::engine::Propagation;
 
-use crate::cluster::{Cluster, template};
+use crate::cluster::{Cluster, controlled_by, pod, template};
 use crate::node::{DONE, FAILS};
 
 const PLACE: (&str, &str, &str) = ("batch", "jobs", "work");
@@ -169,4 +169,93 @@ async fn pods_that_no_job_will_count_lose_the_tracking_finalizer() {
     cluster.until_all("", "pods", |pods| tracked(pods) == 1).await;
     cluster.delete(PLACE, Propagation::Background).await;
     cluster.until_all("", "pods", <[Value]>::is_empty).await;
+}
+
+#[tokio::test]
+async fn pods_that_a_deadline_stops_count_as_failed() {
+    let cluster = Cluster::start().await;
+    cluster
+        .create("batch", "jobs", job("i", json!({ "parallelism": 2, "podReplacementPolicy": "Failed" })))
+        .await;
+    cluster.until(PLACE, |job| job["status"]["ready"] == 2).await;
+    cluster.edit(PLACE, |job| job["spec"]["activeDeadlineSeconds"] = 1.into()).await;
+    let failed = cluster.until(PLACE, |job| holds(job, "Failed")).await;
+    assert_eq!((reason(&failed, "Failed"), &failed["status"]["failed"]), ("DeadlineExceeded", &json!(2)));
+}
+
+#[tokio::test]
+async fn a_suspended_job_has_no_deadline_but_can_fail() {
+    let cluster = Cluster::idle().await;
+    let more = json!({ "suspend": true, "activeDeadlineSeconds": 1, "backoffLimit": 0 });
+    cluster.create("batch", "jobs", job("i", more)).await;
+    cluster.edit_status(PLACE, |status| status["startTime"] = "2020-01-01T00:00:00Z".into()).await;
+    cluster.manage("a");
+    let suspended = cluster.until(PLACE, |job| holds(job, "Suspended")).await;
+    assert!(suspended["status"]["startTime"].is_null(), "{suspended:#}");
+    cluster.edit_status(PLACE, |status| status["failed"] = 1.into()).await;
+    let failed = cluster.until(PLACE, |job| holds(job, "Failed")).await;
+    assert!(holds(&failed, "Suspended") && failed["status"]["startTime"].is_string(), "{failed:#}");
+}
+
+#[tokio::test]
+async fn a_pod_that_succeeds_after_it_was_listed_as_failed_counts_once() {
+    let cluster = Cluster::idle().await;
+    let work = cluster.create("batch", "jobs", job(DONE, json!({}))).await;
+    let mut late = pod("late", "work", DONE);
+    late["metadata"]["labels"] = work["spec"]["template"]["metadata"]["labels"].clone();
+    late["metadata"]["finalizers"] = json!(["batch.kubernetes.io/job-tracking"]);
+    late["metadata"]["ownerReferences"] = controlled_by(&work);
+    late["spec"]["nodeName"] = "n1".into();
+    cluster.create("", "pods", late).await;
+    let late = cluster.until(("", "pods", "late"), |pod| pod["status"]["phase"] == "Succeeded").await;
+    let listed = json!({ "failed": [late["metadata"]["uid"]] });
+    cluster.edit_status(PLACE, move |status| status["uncountedTerminatedPods"] = listed.clone()).await;
+    cluster.manage("a");
+    let done = cluster.until(PLACE, |job| holds(job, "Complete")).await;
+    assert_eq!((&done["status"]["failed"], &done["status"]["succeeded"]), (&json!(1), &json!(1)));
+    assert_eq!(cluster.list("", "pods").await.len(), 2);
+}
+
+#[tokio::test]
+async fn an_adopted_pod_is_tracked_and_a_second_one_for_an_index_goes() {
+    let cluster = Cluster::idle().await;
+    let more = json!({ "completionMode": "Indexed", "completions": 2, "parallelism": 2 });
+    let work = cluster.create("batch", "jobs", job("i", more)).await;
+    for name in ["one", "two"] {
+        let mut orphan = pod(name, "work", "i");
+        orphan["metadata"]["labels"] = work["spec"]["template"]["metadata"]["labels"].clone();
+        orphan["metadata"]["annotations"] = json!({ "batch.kubernetes.io/job-completion-index": "0" });
+        cluster.create("", "pods", orphan).await;
+    }
+    cluster.manage("a");
+    let is_second = |pod: &Value| pod["metadata"]["generateName"] == "work-1-";
+    cluster
+        .until_all("", "pods", |pods| pods.len() == 2 && tracked(pods) == 2 && pods.iter().any(is_second))
+        .await;
+}
+
+#[tokio::test]
+async fn a_deleted_pod_that_never_had_a_node_fails_and_is_replaced() {
+    let (cluster, mut work) = (Cluster::start().await, job("i", json!({ "podReplacementPolicy": "Failed" })));
+    work["spec"]["template"]["spec"]["nodeSelector"] = json!({ "no": "node" });
+    cluster.create("batch", "jobs", work).await;
+    let pods = cluster.until_all("", "pods", |pods| pods.len() == 1).await;
+    cluster
+        .delete(("", "pods", pods[0]["metadata"]["name"].as_str().unwrap()), Propagation::Background)
+        .await;
+    cluster.until(PLACE, |job| job["status"]["failed"] == 1 && job["status"]["active"] == 1).await;
+}
+
+#[tokio::test]
+async fn a_job_of_another_controller_goes_after_its_ttl() {
+    let cluster = Cluster::start().await;
+    let more = json!({ "managedBy": "example.com/queue", "ttlSecondsAfterFinished": 0 });
+    cluster.create("batch", "jobs", job("i", more)).await;
+    let time = "2020-01-01T00:00:00Z";
+    let conditions = ["FailureTarget", "Failed"]
+        .map(|type_| json!({ "type": type_, "status": "True", "lastTransitionTime": time }));
+    cluster
+        .edit_status(PLACE, move |status| *status = json!({ "startTime": time, "conditions": conditions }))
+        .await;
+    cluster.until_gone(PLACE).await;
 }

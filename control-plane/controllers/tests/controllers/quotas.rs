@@ -116,3 +116,35 @@ async fn a_new_node_loses_its_taint_when_it_is_ready() {
     let target = cluster.target(("", "nodes", "new"));
     cluster.until_at(&target, |node| node.is_some_and(|node| node["spec"]["taints"][0].is_null())).await;
 }
+
+#[tokio::test]
+async fn a_deleted_custom_resource_is_given_back_at_once() {
+    const THINGS: &str = "count/things.example.com";
+    let cluster = Cluster::start().await;
+    let used = async |count: &str| {
+        cluster.until(("", "resourcequotas", "q"), |quota| quota["status"]["used"][THINGS] == count).await
+    };
+    cluster
+        .create(
+            "",
+            "resourcequotas",
+            json!({ "metadata": { "name": "q" }, "spec": { "hard": { THINGS: "1" } } }),
+        )
+        .await;
+    used("0").await;
+    // The second time, with a CRD that was deleted and created again.
+    for _ in 0..2 {
+        cluster.define_things().await;
+        for _ in 0..2 {
+            let thing =
+                json!({ "apiVersion": "example.com/v1", "kind": "Thing", "metadata": { "name": "t" } });
+            cluster.create("example.com", "things", thing).await;
+            used("1").await;
+            cluster.delete(("example.com", "things", "t"), Propagation::Background).await;
+            used("0").await;
+        }
+        let crd = ("apiextensions.k8s.io", "customresourcedefinitions", "things.example.com");
+        cluster.delete(crd, Propagation::Background).await;
+        cluster.until_at(&cluster.target(crd), |found| found.is_none()).await;
+    }
+}

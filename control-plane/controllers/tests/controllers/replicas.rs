@@ -80,3 +80,15 @@ async fn controllers_of_another_server_go_on() {
     cluster.create("apps", "replicasets", set("b", 1)).await;
     cluster.until(("apps", "replicasets", "b"), |set| set["status"]["readyReplicas"] == 1).await;
 }
+
+#[tokio::test]
+async fn terminating_pods_are_counted_apart() {
+    let (cluster, place, mut held) = (Cluster::start().await, ("apps", "replicasets", "a"), set("a", 2));
+    held["spec"]["template"]["metadata"]["finalizers"] = json!(["example.com/hold"]);
+    cluster.create("apps", "replicasets", held).await;
+    cluster.until(place, |set| set["status"]["readyReplicas"] == 2).await;
+    cluster.edit(place, |set| set["spec"]["replicas"] = 1.into()).await;
+    cluster
+        .until(place, |set| set["status"]["replicas"] == 1 && set["status"]["terminatingReplicas"] == 1)
+        .await;
+}

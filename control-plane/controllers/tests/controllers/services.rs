@@ -88,3 +88,34 @@ async fn endpoints_without_ports_keep_their_slice() {
     let later = cluster.until_all("discovery.k8s.io", "endpointslices", leads_to("192.0.2.2")).await;
     assert_eq!(later[0]["metadata"]["uid"], first[0]["metadata"]["uid"]);
 }
+
+#[tokio::test]
+async fn slices_have_hints_and_endpoints_omit_pods_without_the_port() {
+    let cluster = Cluster::start().await;
+    cluster
+        .edit(("", "nodes", "n1"), |node| {
+            node["metadata"]["labels"]["topology.kubernetes.io/zone"] = "z".into()
+        })
+        .await;
+    let mut portless = pod("portless", "i");
+    portless["spec"]["containers"][0]["ports"] = Value::Null;
+    for pod in [portless, pod("good", "i")] {
+        let created = cluster.create("", "pods", pod).await;
+        cluster
+            .until(("", "pods", created["metadata"]["name"].as_str().unwrap()), |pod| {
+                pod["status"]["phase"] == "Running"
+            })
+            .await;
+    }
+    let spec = json!({
+        "selector": { "app": "web" }, "ports": [{ "port": 80, "targetPort": "web" }], "trafficDistribution": "PreferSameNode",
+    });
+    cluster.create("", "services", json!({ "metadata": { "name": "web" }, "spec": spec })).await;
+    let endpoints = cluster.until(("", "endpoints", "web"), |_| true).await;
+    assert_eq!(endpoints["subsets"].as_array().map(Vec::len), Some(1), "{endpoints:#}");
+    let slices = cluster.until_all("discovery.k8s.io", "endpointslices", |all| !all.is_empty()).await;
+    assert_eq!(
+        slices[0]["endpoints"][0]["hints"],
+        json!({ "forZones": [{ "name": "z" }], "forNodes": [{ "name": "n1" }] })
+    );
+}

@@ -1,8 +1,9 @@
 //! Pods with names of their own, in order.
 
 use serde_json::{Value, json};
+use skiff_apiserver::engine::Propagation;
 
-use crate::cluster::{Cluster, names, template};
+use crate::cluster::{Cluster, controlled_by, names, pod, template};
 use crate::node::BROKEN;
 
 const PLACE: (&str, &str, &str) = ("apps", "statefulsets", "db");
@@ -96,4 +97,56 @@ async fn volumes_stay_when_the_user_has_thought_better_of_it() {
     };
     cluster.edit(PLACE, keep).await;
     cluster.until(claim, |claim| claim["metadata"].get("ownerReferences").is_none()).await;
+}
+
+#[tokio::test]
+async fn only_pods_with_its_names_are_adopted_and_their_identity_is_restored() {
+    let cluster = Cluster::start().await;
+    for name in ["db-0", "other-0"] {
+        cluster.create("", "pods", pod(name, "db", "i")).await;
+    }
+    let mut db = set(2, "i");
+    db["spec"]["updateStrategy"] = json!({ "type": "OnDelete" });
+    cluster.create("apps", "statefulsets", db).await;
+    cluster.until(PLACE, ready(2)).await;
+    cluster
+        .until(("", "pods", "db-0"), |pod| {
+            pod["metadata"]["labels"]["statefulset.kubernetes.io/pod-name"] == "db-0"
+        })
+        .await;
+    let other = cluster.until(("", "pods", "other-0"), |_| true).await;
+    assert!(other["metadata"]["ownerReferences"].is_null(), "{other:#}");
+    let is_told = |event: &Value| event["message"] == "Create Pod db-1 in StatefulSet db successful";
+    cluster.until_all("", "events", |events| events.iter().any(is_told)).await;
+}
+
+#[tokio::test]
+async fn a_pending_pod_gets_its_missing_claim_back() {
+    let (cluster, mut db) = (Cluster::start().await, set(1, "i"));
+    db["spec"]["template"]["spec"]["nodeSelector"] = json!({ "no": "node" });
+    cluster.create("apps", "statefulsets", db).await;
+    cluster.until(("", "pods", "db-0"), |_| true).await;
+    let claim = ("", "persistentvolumeclaims", "data-db-0");
+    let first = cluster.until(claim, |_| true).await;
+    cluster.delete(claim, Propagation::Background).await;
+    cluster.until(claim, |claim| claim["metadata"]["uid"] != first["metadata"]["uid"]).await;
+}
+
+#[tokio::test]
+async fn a_claim_with_another_controller_is_left_to_it() {
+    let (cluster, mut db) = (Cluster::start().await, set(2, "i"));
+    let owner = cluster.create("", "configmaps", json!({ "metadata": { "name": "owner" } })).await;
+    let mut claim = db["spec"]["volumeClaimTemplates"][0].clone();
+    claim["metadata"] = json!({ "name": "data-db-0", "ownerReferences": controlled_by(&owner) });
+    cluster.create("", "persistentvolumeclaims", claim).await;
+    db["spec"]["persistentVolumeClaimRetentionPolicy"] =
+        json!({ "whenDeleted": "Delete", "whenScaled": "Delete" });
+    cluster.create("apps", "statefulsets", db).await;
+    let own = ("", "persistentvolumeclaims", "data-db-1");
+    cluster.until(own, |claim| claim["metadata"]["ownerReferences"][0]["controller"] == true).await;
+    cluster.until_event("db", "ConflictingController").await;
+    cluster.edit(PLACE, |set| set["spec"]["replicas"] = 0.into()).await;
+    cluster.until(PLACE, ready(0)).await;
+    let claims = cluster.until_all("", "persistentvolumeclaims", |claims| claims.len() == 1).await;
+    assert_eq!(claims[0]["metadata"]["ownerReferences"], controlled_by(&owner));
 }

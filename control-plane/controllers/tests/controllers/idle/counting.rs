@@ -1,0 +1,121 @@
+//! A loopback client that counts what controllers ask of the API server.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::stream::BoxStream;
+use parking_lot::Mutex;
+use skiff_apiserver::ApiServer;
+use skiff_kube::cache::{RawEvent, RawObject, WatchCache};
+use skiff_kube::dynamic::ApiResource;
+use skiff_kube::metadata::MetadataWatch;
+use skiff_kube::{ByteStream, Client, Error, Loopback, LoopbackServer, ObjectKey, Request, Written};
+
+/// Wraps a server, one of its clients or one of its caches.
+pub(super) struct Counting<T> {
+    inner: T,
+    counts: Arc<Mutex<Counts>>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Counts {
+    /// By method and path, refused ones included.
+    pub(super) requests: BTreeMap<String, usize>,
+    /// Reads of one object from a cache, with which every reconcile begins.
+    pub(super) reads: BTreeMap<String, usize>,
+}
+
+impl<T> Counting<T> {
+    pub(super) fn new(inner: T) -> Arc<Self> {
+        Arc::new(Counting { inner, counts: Arc::default() })
+    }
+
+    /// What was counted since the last call.
+    pub(super) fn take(&self) -> Counts {
+        std::mem::take(&mut self.counts.lock())
+    }
+
+    fn wrap<U>(&self, inner: U) -> Arc<Counting<U>> {
+        Arc::new(Counting { inner, counts: self.counts.clone() })
+    }
+}
+
+impl LoopbackServer for Counting<Arc<ApiServer>> {
+    fn loopback(self: Arc<Self>, user: &str, field_manager: &str) -> Arc<dyn Loopback> {
+        self.wrap(self.inner.clone().loopback(user, field_manager))
+    }
+}
+
+#[async_trait]
+impl Client for Counting<Arc<dyn Loopback>> {
+    async fn send(&self, request: Request) -> Result<Bytes, Error> {
+        Ok(self.write(request).await?.body)
+    }
+
+    async fn watch(&self, path: String) -> Result<ByteStream, Error> {
+        self.inner.watch(path).await
+    }
+}
+
+#[async_trait]
+impl Loopback for Counting<Arc<dyn Loopback>> {
+    async fn write(&self, request: Request) -> Result<Written, Error> {
+        *self.counts.lock().requests.entry(format!("{} {}", request.method, request.path)).or_default() += 1;
+        self.inner.write(request).await
+    }
+
+    fn watch_cache(&self, resource: &ApiResource) -> Result<Arc<dyn WatchCache>, Error> {
+        Ok(self.wrap((resource.plural.clone(), self.inner.watch_cache(resource)?)))
+    }
+
+    fn watch_metadata(&self) -> Box<dyn MetadataWatch> {
+        self.inner.watch_metadata()
+    }
+
+    fn resource(&self, group: &str, plural: &str) -> Option<ApiResource> {
+        self.inner.resource(group, plural)
+    }
+
+    fn resource_for_group_kind(&self, group: &str, kind: &str) -> Option<ApiResource> {
+        self.inner.resource_for_group_kind(group, kind)
+    }
+
+    fn resource_for_kind(&self, api_version: &str, kind: &str) -> Option<ApiResource> {
+        self.inner.resource_for_kind(api_version, kind)
+    }
+
+    async fn wait_for_kind(&self, api_version: &str, kind: &str, timeout: Duration) -> Option<ApiResource> {
+        self.inner.wait_for_kind(api_version, kind, timeout).await
+    }
+}
+
+#[async_trait]
+impl WatchCache for Counting<(String, Arc<dyn WatchCache>)> {
+    fn get(&self, key: &ObjectKey) -> Option<Arc<dyn RawObject>> {
+        *self.counts.lock().reads.entry(format!("{} {key}", self.inner.0)).or_default() += 1;
+        self.inner.1.get(key)
+    }
+
+    fn list(&self, namespace: &str) -> Vec<Arc<dyn RawObject>> {
+        self.inner.1.list(namespace)
+    }
+
+    fn controlled_by(&self, uid: &str) -> Vec<Arc<dyn RawObject>> {
+        self.inner.1.controlled_by(uid)
+    }
+
+    async fn snapshot(&self) -> Result<(Vec<Arc<dyn RawObject>>, i64), Error> {
+        self.inner.1.snapshot().await
+    }
+
+    fn watch(&self, after: i64) -> BoxStream<'static, Result<Vec<RawEvent>, Error>> {
+        self.inner.1.watch(after)
+    }
+
+    async fn wait_for(&self, revision: i64) -> Result<(), Error> {
+        self.inner.1.wait_for(revision).await
+    }
+}
