@@ -21,6 +21,7 @@ async fn what_is_in_use_is_deleted_after_its_user() {
     }
     let volume = json!({
         "capacity": size, "volumeAttributesClassName": "fast", "claimRef": { "namespace": "default", "name": "used" },
+        "accessModes": ["ReadWriteOnce"], "csi": { "driver": "example.com", "volumeHandle": "v" },
     });
     cluster.create("", "persistentvolumes", named("v", volume)).await;
     let volume = ("", "persistentvolumes", "v");

@@ -63,10 +63,10 @@ async fn pod_security_relaxes_for_user_namespaces_from_1_35_on() {
             violations.into_iter().flatten().map(|one| one.split_once(" (").unwrap().0).collect();
         assert_eq!((&found[..], reply.code == 201), (reasons, reasons.is_empty()), "{message}");
     }
-    // An allowed source does not cover for a second one.
+    // An allowed source does not cover for a second one: validation rejects the pair.
     let volumes = json!([{ "name": "v", "emptyDir": {}, "hostPath": { "path": "/" } }]);
     let refused = send(&server, CREATE_POD, pod("p", json!({ "volumes": volumes }))).await;
-    assert!(refused.bad().2.contains("restricted volume type \"hostPath\""), "{}", refused.body);
+    assert!(refused.bad().2.contains("may not specify more than 1 volume type"), "{}", refused.body);
 }
 
 #[tokio::test]
