@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use skiff_kube::core::{Pod, PodCondition, PodStatus};
+use skiff_kube::core::{ContainerStatus, Pod, PodCondition, PodStatus};
 use skiff_kube::informer::{Change, Informer};
 use skiff_kube::meta::{DeleteOptions, Preconditions};
-use skiff_kube::pod::is_terminal;
+use skiff_kube::pod::{is_terminal, spec};
 use skiff_kube::{Api, Error, Object, ObjectKey, Patch};
 
 use super::{Pods, Stage, is_static, mirror};
@@ -120,6 +120,7 @@ fn merge(stored: &Pod, own: &PodStatus) -> PodStatus {
         node_allocatable_resource_claim_statuses: old.node_allocatable_resource_claim_statuses,
         ..own.clone()
     };
+    keep_completed_init_containers(stored, &mut merged);
     if mirror::mirrored_uid(stored).is_some() {
         merged.observed_generation = None;
     } else if is_terminal(stored) {
@@ -128,12 +129,46 @@ fn merge(stored: &Pod, own: &PodStatus) -> PodStatus {
     merged
 }
 
+/// A new sandbox runs the init containers again. The API server refuses the whole status if it shows that of one
+/// that has completed and whose restart policy is not `Always`, so such a run is reported only when it has ended.
+fn keep_completed_init_containers(stored: &Pod, merged: &mut PodStatus) {
+    let exit_code = |status: &ContainerStatus| Some(status.state.as_ref()?.terminated.as_ref()?.exit_code);
+    let spec = spec(stored);
+    let old = stored.status.iter().flat_map(|status| status.init_container_statuses.iter().flatten());
+    // All three lists are in the order of the spec.
+    let statuses = old.zip(merged.init_container_statuses.iter_mut().flatten());
+    for (container, (old, new)) in spec.init_containers.iter().flatten().zip(statuses) {
+        let policy = container.restart_policy.as_ref().or(spec.restart_policy.as_ref());
+        let runs_again = old.name == new.name && exit_code(old) == Some(0) && exit_code(new).is_none();
+        if runs_again && policy.is_some_and(|policy| policy != "Always") {
+            new.clone_from(old);
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
     use super::*;
     use crate::testing::object;
+
+    #[test]
+    fn a_completed_init_container_runs_again_only_under_always() {
+        let pod = |policy, state| {
+            object::<Pod>(json!({
+                "metadata": {},
+                "spec": {"restartPolicy": policy, "initContainers": [{"name": "i"}]},
+                "status": {"initContainerStatuses": [{"name": "i", "state": state}]},
+            }))
+        };
+        let (completed, running) = (json!({"terminated": {"exitCode": 0}}), json!({"running": {}}));
+        for (policy, expected) in [("Always", &running), ("OnFailure", &completed)] {
+            let merged = merge(&pod(policy, &completed), &pod(policy, &running).status.unwrap());
+            let expected = pod(policy, expected).status.unwrap();
+            assert_eq!(merged.init_container_statuses, expected.init_container_statuses);
+        }
+    }
 
     #[test]
     fn what_others_wrote_stays_and_a_terminal_phase_is_final() {

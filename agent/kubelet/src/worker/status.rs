@@ -191,6 +191,10 @@ impl Report<'_> {
             (Some(run), Some(waiting)) if !self.stopped && plan::will_restart(self.pod, member, run) => {
                 (waiting_state((waiting.reason, &waiting.message)), latest)
             }
+            // The API server would not let it leave `terminated` unless its restart policy says so.
+            (Some(run), None) if !self.stopped && run.stop.as_ref().is_some_and(|stop| stop.restart) => {
+                (waiting_state(("ContainerCreating", "")), latest)
+            }
             (Some(run), _) => (self.terminated(run), previous),
         };
         let running = latest.filter(|run| run.is_running());
@@ -242,9 +246,20 @@ mod tests {
     use serde_json::json;
 
     use super::super::plan::tests::view;
+    use super::super::view::Stop;
     use super::*;
     use crate::spec::members;
     use crate::testing::pod;
+
+    #[test]
+    fn a_container_that_a_resize_restarts_is_never_terminated() {
+        let pod = pod(json!({"restartPolicy": "OnFailure", "containers": [{"name": "a"}]}));
+        let mut view = view("a=0");
+        view.instances[0].stop = Some(Stop { message: String::new(), grace: None, restart: true });
+        let report = Report { pod: &pod, view: &view, runtime: "x", stopped: false, initialized: true };
+        let status = report.container(&members(&pod)[0], None);
+        assert_eq!(status.state, Some(waiting_state(("ContainerCreating", ""))));
+    }
 
     #[test]
     fn a_container_waits_only_if_it_will_run_again() {
