@@ -276,8 +276,10 @@ impl Error {
             "metadata": self.0.metadata,
             "status": "Failure",
             "message": self.0.message,
-            "reason": self.0.reason,
         });
+        if !self.0.reason.is_empty() {
+            status["reason"] = self.0.reason.into();
+        }
         if !self.0.details.is_empty() {
             status["details"] = self.0.details.clone().into();
         }

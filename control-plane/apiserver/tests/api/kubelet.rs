@@ -31,7 +31,13 @@ async fn start() -> (Server, Value) {
         "containers": [{ "name": "c", "image": "i", "resources": resources, "envFrom": [{ "secretRef": { "name": "s" } }] }],
     });
     server.post(PODS, json!({ "metadata": { "name": "p" }, "spec": spec })).await.good();
-    server.post(&format!("{PODS}/p/binding"), json!({ "target": { "name": "n1" } })).await.good();
+    server
+        .post(
+            &format!("{PODS}/p/binding"),
+            json!({ "metadata": { "name": "p" }, "target": { "name": "n1" } }),
+        )
+        .await
+        .good();
     let pod = eventually(async || {
         Some(as_node(&server, "GET", &format!("{PODS}/p"), Value::Null).await)
             .filter(|reply| reply.code == 200)
@@ -78,7 +84,7 @@ async fn a_node_reports_and_deletes_with_uid_preconditions() {
     let (uid, status) = (text(&pod, "/metadata/uid"), format!("{PODS}/p/status"));
     let patch = |uid: &str, ip: &str, condition: Value| {
         let ips = json!([{ "ip": ip }, { "$patch": "replace" }]);
-        json!({ "metadata": { "uid": uid }, "status": { "podIPs": ips, "conditions": [condition], "observedGeneration": 1 } })
+        json!({ "metadata": { "uid": uid }, "status": { "podIP": ip, "podIPs": ips, "conditions": [condition], "observedGeneration": 1 } })
     };
     let ready = json!({ "type": "Ready", "status": "True" });
     let first = as_node(&server, "PATCH", &status, patch(uid, "10.42.0.2", ready.clone())).await.good();

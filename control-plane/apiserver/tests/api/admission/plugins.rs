@@ -128,7 +128,7 @@ async fn a_pod_gets_the_zone_of_its_node() {
     send(
         &server,
         &format!("{CREATE_POD}/bound/binding"),
-        json!({ "target": { "kind": "Node", "name": "n1" } }),
+        json!({ "metadata": { "name": "bound" }, "target": { "kind": "Node", "name": "n1" } }),
     )
     .await
     .good();
