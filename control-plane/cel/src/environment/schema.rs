@@ -1,10 +1,12 @@
 //! The CEL type of a structural schema. Upstream: `SchemaDeclType` in `k8s.io/apiserver/pkg/cel/common`.
 
-use serde_json::Value as Json;
+use std::collections::HashSet;
+
+use serde_json::{Value as Json, json};
 use skiff_apimachinery::limits::{self, quoted};
 
 use crate::checker::{Decl, Type};
-use crate::parse::RESERVED;
+use crate::parse::is_reserved;
 
 /// The size of a request, which bounds every value that its schema does not.
 pub(super) const MAX_REQUEST_BYTES: u64 = 3 * 1024 * 1024;
@@ -69,14 +71,13 @@ fn object(schema: &Json, is_resource_root: bool, name: &str, depth: usize) -> (D
         .all(|field| field["type"] == "string");
     // These are accessible at the root of a resource, whatever its schema says.
     let implied = (is_resource_root && !has_meta).then(|| {
-        let string = serde_json::json!({ "type": "string" });
-        let metadata =
-            serde_json::json!({ "type": "object", "properties": { "name": string, "generateName": string } });
-        serde_json::json!({ "kind": string, "apiVersion": string, "metadata": metadata })
+        let string = json!({ "type": "string" });
+        let metadata = json!({ "type": "object", "properties": { "name": string, "generateName": string } });
+        json!({ "kind": string, "apiVersion": string, "metadata": metadata })
     });
     let implied = implied.unwrap_or_default();
     let own = declared.as_object().into_iter().flatten().filter(|(field, _)| implied.get(field).is_none());
-    let required: std::collections::HashSet<&str> =
+    let required: HashSet<&str> =
         schema["required"].as_array().into_iter().flatten().filter_map(Json::as_str).collect();
     let (mut fields, mut min_bytes) = (Vec::new(), 2);
     for (field, property) in own.chain(implied.as_object().into_iter().flatten()) {
@@ -93,7 +94,7 @@ fn object(schema: &Json, is_resource_root: bool, name: &str, depth: usize) -> (D
 
 /// The identifier of a property; none if it cannot have one.
 fn escape(name: &str) -> Option<String> {
-    if RESERVED.contains(&name) || ["true", "false", "null", "in"].contains(&name) {
+    if is_reserved(name) {
         return Some(format!("__{name}__"));
     }
     let is_escapable = name.starts_with(|c: char| !c.is_ascii_digit())

@@ -3,35 +3,46 @@
 
 use std::fmt::Write;
 
+use skiff_apimachinery::validation;
+
 use super::basic::double_text;
 use super::{Function, method, plain, span_text, text};
 use crate::budget::Budget;
 use crate::fault::Fault;
-use crate::functions::patterns::pattern;
 use crate::value::{Key, Value};
 
-/// Formats: their names, the longest text, and the pattern.
-const FORMATS: [(&str, usize, &str); 11] = [
-    ("dns1123Label", 63, "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"),
-    ("dns1123Subdomain", 253, "^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"),
-    ("dns1035Label", 63, "^[a-z]([-a-z0-9]*[a-z0-9])?$"),
-    ("dns1123LabelPrefix", 63, "^[a-z0-9]([-a-z0-9]*[a-z0-9-])?$"),
-    (
-        "dns1123SubdomainPrefix",
-        253,
-        "^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*[-.]?$",
-    ),
-    ("dns1035LabelPrefix", 63, "^[a-z]([-a-z0-9]*[a-z0-9-])?$"),
-    (
-        "qualifiedName",
-        317,
-        "^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?([A-Za-z0-9][-A-Za-z0-9_.]{0,61})?[A-Za-z0-9]$",
-    ),
-    ("labelValue", 63, "^(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?$"),
-    ("uuid", 36, "^(?i)[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}$"),
-    ("byte", usize::MAX, "^(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$"),
-    ("date", 10, "^\\d{4}-(0[1-9]|1[0-2])-(0[1-9]|[12]\\d|3[01])$"),
+/// Returns the problems of a string.
+type Validator = fn(&str) -> Vec<String>;
+
+const FORMATS: [(&str, Validator); 13] = [
+    ("dns1123Label", validation::dns1123_label),
+    ("dns1123Subdomain", validation::dns1123_subdomain),
+    ("dns1035Label", validation::dns1035_label),
+    ("dns1123LabelPrefix", |text| validation::dns1123_label(&completed(text))),
+    ("dns1123SubdomainPrefix", |text| validation::dns1123_subdomain(&completed(text))),
+    ("dns1035LabelPrefix", |text| validation::dns1035_label(&completed(text))),
+    ("qualifiedName", validation::qualified_name),
+    ("labelValue", validation::label_value),
+    ("uuid", |text| openapi("uuid", text, "does not match the UUID format")),
+    ("byte", |text| openapi("byte", text, "invalid base64")),
+    ("date", |text| openapi("date", text, "invalid date")),
+    ("datetime", |text| openapi("datetime", text, "invalid datetime")),
+    ("uri", |text| openapi("uri", text, &format!("parse {text:?}: invalid URI for request"))),
 ];
+
+/// A prefix may end in a dash, since more follows it.
+fn completed(prefix: &str) -> String {
+    prefix
+        .strip_suffix('-')
+        .filter(|rest| !rest.is_empty())
+        .map_or(prefix.to_owned(), |rest| format!("{rest}a"))
+}
+
+/// The problem of a string that does not have a format of OpenAPI.
+fn openapi(format: &str, text: &str, problem: &str) -> Vec<String> {
+    let is_valid = skiff_schema::validate::format::lookup(format).is_some_and(|is_valid| is_valid(text));
+    if is_valid { Vec::new() } else { vec![problem.to_owned()] }
+}
 
 macro_rules! named {
     ($($function:literal $at:literal),*) => {
@@ -58,23 +69,19 @@ pub(super) const FUNCTIONS: &[Function] = named![
     "format.labelValue" 7,
     "format.uuid" 8,
     "format.byte" 9,
-    "format.date" 10
+    "format.date" 10,
+    "format.datetime" 11,
+    "format.uri" 12
 ];
 
 /// What is wrong with a text, if anything is.
 fn validate<'a>(values: &[Value<'a>], budget: &Budget) -> Result<Value<'a>, Fault> {
     let Value::Format(name) = &values[0] else { return Err(Fault::no_overload()) };
-    let (name, longest, shape) =
-        FORMATS.iter().find(|(known, ..)| known == name).ok_or_else(Fault::no_overload)?;
+    let (_, validator) = FORMATS.iter().find(|(known, _)| known == name).ok_or_else(Fault::no_overload)?;
     let text = text(values, 1)?;
-    budget.pay_bytes(text.len().saturating_mul(8))?;
-    let mut problems = Vec::new();
-    if text.len() > *longest {
-        problems.push(format!("must be no more than {longest} characters"));
-    }
-    if !pattern(shape, budget)?.is_match(text) {
-        problems.push(format!("must be a valid {name}, which matches {shape}"));
-    }
+    // The problems repeat the rules of the format.
+    budget.pay_bytes(text.len().saturating_mul(8) + 512)?;
+    let problems = validator(text);
     if problems.is_empty() {
         return Ok(Value::Optional(None));
     }

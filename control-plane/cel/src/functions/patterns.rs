@@ -7,6 +7,7 @@ use std::sync::{Arc, LazyLock};
 use parking_lot::Mutex;
 use regex::{Regex, RegexBuilder};
 use skiff_apimachinery::limits;
+use skiff_schema::validate::re2;
 
 use super::{Function, int, method, plain, text};
 use crate::budget::Budget;
@@ -31,12 +32,14 @@ const BYTE_COST: usize = 50;
 static COMPILED: LazyLock<Mutex<HashMap<String, Arc<Regex>>>> = LazyLock::new(Mutex::default);
 
 /// A pattern, ready to be used.
-pub(super) fn pattern(text: &str, budget: &Budget) -> Result<Arc<Regex>, Fault> {
+fn pattern(text: &str, budget: &Budget) -> Result<Arc<Regex>, Fault> {
     if let Some(known) = COMPILED.lock().get(text) {
         return Ok(known.clone());
     }
     budget.pay(COST + text.len().saturating_mul(BYTE_COST))?;
-    let compile = |bytes| RegexBuilder::new(text).size_limit(bytes).build();
+    // A stored rule may have a pattern that only the `regex` crate accepts.
+    let translated = re2::translate(text);
+    let compile = |bytes| RegexBuilder::new(translated.as_deref().unwrap_or(text)).size_limit(bytes).build();
     let compiled = match compile(limits::PATTERN_BYTES / 32) {
         Err(regex::Error::CompiledTooBig(_)) => {
             budget.pay(LARGE_COST)?;
@@ -44,7 +47,10 @@ pub(super) fn pattern(text: &str, budget: &Budget) -> Result<Arc<Regex>, Fault> 
         }
         compiled => compiled,
     };
-    let compiled = Arc::new(compiled.map_err(|error| Fault::new(format!("error parsing regexp: {error}")))?);
+    let compiled = Arc::new(compiled.map_err(|error| match &translated {
+        Ok(_) => Fault::new(format!("error parsing regexp: {error}")),
+        Err(error) => Fault::new(error.to_string()),
+    })?);
     if text.len() > KEPT_BYTES {
         return Ok(compiled);
     }
@@ -86,16 +92,7 @@ fn find_all<'a>(values: &[Value<'a>], budget: &Budget) -> Result<Value<'a>, Faul
     Ok(Value::list(found.map(|found| Value::Text(found.as_str().to_owned().into())).collect()))
 }
 
-/// Whether RE2 is certain to reject a pattern. The `regex` crate also rejects some that RE2 accepts.
+/// Whether RE2 rejects a pattern.
 pub(crate) fn is_malformed(pattern: &str) -> bool {
-    const FAULTS: [&str; 5] =
-        ["unclosed group", "unopened group", "look-around", "missing expression", "incomplete escape"];
-    let Err(regex::Error::Syntax(error)) = RegexBuilder::new(pattern).size_limit(0).build() else {
-        return false;
-    };
-    let why = error.lines().last().unwrap_or_default();
-    let is_unclosed = why.contains("unclosed character class") && pattern.rfind('[') > pattern.rfind(']');
-    !pattern.contains("\\Q")
-        && !pattern.starts_with('{')
-        && (is_unclosed || FAULTS.iter().any(|fault| why.contains(fault)))
+    re2::translate(pattern).is_err()
 }

@@ -31,6 +31,12 @@ pub(crate) const RESERVED: [&str; 17] = [
     "while",
 ];
 
+/// Whether a word cannot be an identifier.
+#[must_use]
+pub fn is_reserved(word: &str) -> bool {
+    RESERVED.contains(&word) || ["true", "false", "null", "in"].contains(&word)
+}
+
 /// The tokens that can begin an operand, as cel-go's generated parser lists them.
 const OPERAND: &str = "{'[', '{', '(', '.', '-', '!', 'true', 'false', 'null', NUM_FLOAT, NUM_INT, NUM_UINT, \
                        STRING, BYTES, IDENTIFIER}";
