@@ -80,7 +80,7 @@ impl Target {
             }
             Some(SubresourceKind::Resize) => resized(&new, live),
             Some(SubresourceKind::Binding) => {
-                take(&["/spec/nodeName", "/status/conditions", "/metadata/annotations", "/metadata/labels"])
+                take(&["/spec/nodeName", "/status", "/metadata/annotations", "/metadata/labels"])
             }
             Some(SubresourceKind::Eviction | SubresourceKind::Token) => live.clone(),
         }
@@ -107,16 +107,21 @@ fn copy(from: &Value, to: &mut Value, path: &str) {
 }
 
 fn resized(new: &Value, live: &Value) -> Value {
+    fn containers<'a>(pod: &'a Value, list: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
+        pod.pointer(list).and_then(Value::as_array).into_iter().flatten()
+    }
     let mut whole = live.clone();
     for list in ["/spec/initContainers", "/spec/containers"] {
-        let wanted = new.pointer(list).and_then(Value::as_array);
-        for container in whole.pointer_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
-            let same =
-                wanted.and_then(|wanted| wanted.iter().find(|other| other["name"] == container["name"]));
-            if let Some(same) = same {
-                copy(same, container, "/resources");
-                copy(same, container, "/resizePolicy");
-            }
+        let names = |pod| containers(pod, list).map(|container| &container["name"]);
+        if !names(new).eq(names(live)) {
+            // For validation to refuse.
+            copy(new, &mut whole, list);
+            continue;
+        }
+        let merged = whole.pointer_mut(list).and_then(Value::as_array_mut).into_iter().flatten();
+        for (wanted, container) in containers(new, list).zip(merged) {
+            copy(wanted, container, "/resources");
+            copy(wanted, container, "/resizePolicy");
         }
     }
     copy(new, &mut whole, "/spec/resources");

@@ -17,11 +17,18 @@ impl ApiServer {
         ctx: &RequestContext,
         mut object: Value,
     ) -> Result<Value> {
+        let part = target.part.as_ref().map(|part| part.part);
+        if matches!(part, Some(SubresourceKind::Binding | SubresourceKind::Eviction))
+            && object::text(&object, "metadata.name") != target.name
+        {
+            let kind = &target.schema()?.gvk.kind;
+            return Err(Error::bad_request(format!("name in URL does not match name in {kind} object")));
+        }
         // `bind` admits a binding, since the scheduler calls it too; reviews are not admitted.
-        if target.part.as_ref().is_some_and(|part| part.part != SubresourceKind::Binding) {
+        if part.is_some_and(|part| part != SubresourceKind::Binding) {
             self.engine.admit_request(ctx, target, &mut object).await?;
         }
-        match target.part.as_ref().map(|part| part.part) {
+        match part {
             Some(SubresourceKind::Token) => {
                 NodeRestriction::admit_token_request(
                     &self.engine,
@@ -33,12 +40,6 @@ impl ApiServer {
                 )
                 .await?;
                 return self.token(target, ctx, object).await;
-            }
-            Some(SubresourceKind::Binding | SubresourceKind::Eviction)
-                if ![target.name.as_str(), ""].contains(&object::text(&object, "metadata.name")) =>
-            {
-                let kind = &target.schema()?.gvk.kind;
-                return Err(Error::bad_request(format!("name in URL does not match name in {kind} object")));
             }
             Some(SubresourceKind::Binding) => return self.bind(target, ctx, &object).await,
             Some(SubresourceKind::Eviction) => return self.evict(target, ctx, &object).await,

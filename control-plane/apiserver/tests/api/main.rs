@@ -18,6 +18,7 @@ mod node;
 mod objects;
 mod parts;
 mod patches;
+mod pods;
 mod policies;
 mod program;
 mod proxies;
