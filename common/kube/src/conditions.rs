@@ -1,6 +1,7 @@
 //! The conditions in a status, whatever their kind. Upstream: `meta.SetStatusCondition` and its copies per kind.
 
 use k8s_openapi::api::{apps, autoscaling, batch, certificates};
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions;
 
 use crate::meta::Time;
 use crate::{core, meta, now};
@@ -79,6 +80,7 @@ impl Text for Option<String> {
 }
 
 conditions![
+    apiextensions::v1::CustomResourceDefinitionCondition,
     apps::v1::DeploymentCondition,
     apps::v1::ReplicaSetCondition,
     autoscaling::v2::HorizontalPodAutoscalerCondition,
