@@ -4,6 +4,7 @@
 //! Upstream: `k8s.io/apimachinery`.
 
 pub mod document;
+pub mod duration;
 pub mod field;
 pub mod json;
 pub mod limits;

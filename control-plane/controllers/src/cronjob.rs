@@ -2,26 +2,26 @@
 //!
 //! Upstream: `pkg/controller/cronjob`.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use chrono::{DateTime, TimeZone};
-use chrono_tz::Tz;
+use chrono::{SecondsFormat, TimeZone};
 use croner::Cron;
-use croner::errors::CronError;
 use croner::parser::{CronParser, Seconds, Year};
 use skiff_kube::api::batch::v1::{CronJob, CronJobStatus, Job};
 use skiff_kube::controller::{Controller, ReconcileContext, ReconcileResult, Watch, delete_options};
 use skiff_kube::meta::ObjectMeta;
 use skiff_kube::ownership::controller_ref;
 use skiff_kube::{Cached, Error, Lister, Object, ObjectKey, WatchEvent, now_seconds, time};
+use skiff_kubeapis::cron::{self, ScheduleError, Tz};
 
 use crate::job::{COMPLETE, FAILED, has_condition, is_finished};
 use crate::manager::ControllerContext;
 use crate::util::controller_ref::controller_keys;
 
-/// Missed times that are iterated over; beyond, the most recent one is searched backwards from now.
-const MAX_MISSED: usize = 100;
+/// More missed times than these are worth an event.
+const MANY_MISSED: usize = 100;
 const SCHEDULED_TIMESTAMP: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
 const DEFAULT_SUCCESSFUL_JOBS_HISTORY_LIMIT: usize = 3;
 const DEFAULT_FAILED_JOBS_HISTORY_LIMIT: usize = 1;
@@ -31,58 +31,58 @@ pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
     Ok(())
 }
 
-#[derive(Debug, thiserror::Error)]
-enum ScheduleError {
-    #[error("unknown time zone {0}")]
-    UnknownTimeZone(String),
-    #[error(transparent)]
-    Syntax(#[from] CronError),
-}
-
 /// `spec.schedule` in `spec.timeZone`. All times are Unix times in seconds.
-struct Schedule {
-    cron: Cron,
-    zone: Tz,
+enum Schedule {
+    /// What validation accepts.
+    Standard(cron::Schedule),
+    /// What only stored CronJobs can have: `L`, `5#2`, or 7 for Sunday.
+    Extended(Box<Cron>, Tz),
 }
 
 impl Schedule {
-    /// An empty time zone is UTC.
-    fn parse(text: &str, zone: &str) -> Result<Schedule, ScheduleError> {
-        let zone = match zone {
-            "" => Tz::UTC,
-            name => name.parse().map_err(|_| ScheduleError::UnknownTimeZone(name.to_owned()))?,
-        };
-        let parser = CronParser::builder().seconds(Seconds::Disallowed).year(Year::Disallowed);
-        // robfig/cron, which upstream uses, accepts `0/15`.
-        let parser = parser.sloppy_ranges(true).build();
-        let text = if text.eq_ignore_ascii_case("@midnight") { "@daily" } else { text };
-        Ok(Schedule { cron: parser.parse(text)?, zone })
-    }
-
-    fn local(&self, time: i64) -> Option<DateTime<Tz>> {
-        self.zone.timestamp_opt(time, 0).single()
+    fn parse(text: &str, zone: Tz) -> Result<Schedule, ScheduleError> {
+        cron::Schedule::parse(text, zone).map(Schedule::Standard).or_else(|error| {
+            let parser = CronParser::builder().seconds(Seconds::Disallowed).year(Year::Disallowed);
+            let text = if text.eq_ignore_ascii_case("@midnight") { "@daily" } else { text };
+            let cron = parser.sloppy_ranges(true).build().parse(text).map_err(|_| error)?;
+            Ok(Schedule::Extended(Box::new(cron), zone))
+        })
     }
 
     /// The first scheduled time after `time`; `None` if there is none.
     fn next_after(&self, time: i64) -> Option<i64> {
-        self.cron.find_next_occurrence(&self.local(time)?, false).ok().map(|next| next.timestamp())
+        match self {
+            Schedule::Standard(schedule) => schedule.next_after(time),
+            Schedule::Extended(cron, zone) => {
+                let local = zone.timestamp_opt(time, 0).single()?;
+                cron.find_next_occurrence(&local, false).ok().map(|next| next.timestamp())
+            }
+        }
     }
 
-    /// The last scheduled time after `earliest` and up to `now`, and the one that follows.
-    fn most_recent_and_next(&self, earliest: i64, now: i64) -> (Option<i64>, Option<i64>) {
-        let (mut most_recent, mut next) = (None, self.next_after(earliest));
-        let mut missed = 0;
-        while let Some(time) = next.filter(|time| *time <= now) {
-            missed += 1;
-            if missed == MAX_MISSED {
-                let last =
-                    self.local(now).and_then(|now| self.cron.find_previous_occurrence(&now, true).ok());
-                let last = last.map_or(time, |last| last.timestamp());
-                return (Some(last), self.next_after(last));
-            }
-            (most_recent, next) = (Some(time), self.next_after(time));
+    /// The last scheduled time after `last` and up to `now`.
+    fn most_recent(&self, last: i64, now: i64) -> Option<i64> {
+        let due_after = |time| self.next_after(time).filter(|next| (time + 1..=now).contains(next));
+        let mut due = due_after(last)?;
+        if let Schedule::Standard(cron::Schedule::Every(seconds)) = self {
+            return Some(now - (now - due) % seconds);
         }
-        (most_recent, next)
+        // A bisection, since years of times may have been missed. None is due after `end`.
+        let mut end = now;
+        while due < end {
+            let middle = due + (end - due) / 2;
+            match due_after(middle) {
+                Some(later) => due = later,
+                None => end = middle,
+            }
+        }
+        Some(due)
+    }
+
+    /// Whether many times lie after `earliest` and up to `now`.
+    fn has_missed_many(&self, earliest: i64, now: i64) -> bool {
+        let times = std::iter::successors(self.next_after(earliest), |time| self.next_after(*time));
+        times.take_while(|time| *time <= now).nth(MANY_MISSED).is_some()
     }
 }
 
@@ -105,18 +105,21 @@ impl Controller for CronJobController {
         let Some(cron_job) = self.cron_jobs.get_decoded(key)? else { return Ok(None) };
         let jobs = self.jobs.controlled_by(cron_job.uid());
         let jobs = jobs.iter().map(Cached::decode).collect::<Result<Vec<Job>, _>>()?;
-        let mut active: Vec<Job> = jobs.iter().filter(|job| !is_finished(job)).cloned().collect();
         let mut status = cron_job.status.clone().unwrap_or_default();
+        record_job_events(context, &cron_job, &status, &jobs);
+        let mut active: Vec<Job> =
+            jobs.iter().filter(|job| is_scheduled(job) && !is_finished(job)).cloned().collect();
         let completed = jobs.iter().filter_map(|job| job.status.as_ref()?.completion_time.clone()).max();
         status.last_successful_time = status.last_successful_time.max(completed);
         let next = match cron_job.is_deleting() || cron_job.spec.suspend == Some(true) {
-            true => None,
-            false => self.run_schedule(context, &cron_job, &mut status, &mut active).await?,
+            true => Ok(None),
+            false => self.run_schedule(context, &cron_job, &mut status, &mut active).await,
         };
         status.active = (!active.is_empty()).then(|| active.iter().map(Job::reference).collect());
         context.update_status(&self.cron_jobs, &cron_job, status).await?;
+        // Also if no Job could be created: the finished ones may be what fills the quota.
         self.cleanup_finished_jobs(context, &cron_job, &jobs).await?;
-        Ok(next.map(|time| Duration::from_secs((time - now_seconds()).max(1).unsigned_abs())))
+        Ok(next?.map(|time| Duration::from_secs((time - now_seconds()).max(1).unsigned_abs())))
     }
 }
 
@@ -130,20 +133,24 @@ impl CronJobController {
         active: &mut Vec<Job>,
     ) -> Result<Option<i64>, Error> {
         let spec = &cron_job.spec;
-        let schedule = match Schedule::parse(&spec.schedule, spec.time_zone.as_deref().unwrap_or_default()) {
-            Ok(schedule) => schedule,
-            Err(error) => {
-                let message = format!("unparseable schedule: {:?} : {error}", spec.schedule);
-                context.warning(cron_job, "UnparseableSchedule", message);
-                return Ok(None);
-            }
-        };
+        let Some((schedule, zone)) = parse_schedule(context, cron_job) else { return Ok(None) };
         let last = status.last_schedule_time.as_ref().or(cron_job.metadata.creation_timestamp.as_ref());
         let (last, now) = (last.map_or(0, |time| time.0.as_second()), now_seconds());
         let earliest =
             spec.starting_deadline_seconds.map_or(last, |seconds| last.max(now.saturating_sub(seconds)));
-        let (due, next) = schedule.most_recent_and_next(earliest, now);
-        let Some(due) = due else { return Ok(next) };
+        let due = schedule.most_recent(last, now);
+        let next = schedule.next_after(due.unwrap_or(last));
+        let Some(due) = due.filter(|due| *due > earliest) else { return Ok(next) };
+        if schedule.has_missed_many(earliest, now) {
+            let advice = "Set or decrease .spec.startingDeadlineSeconds or check clock skew";
+            context.warning(cron_job, "TooManyMissedTimes", format!("too many missed start times. {advice}"));
+        }
+        let job = job_from_template(cron_job, due, zone);
+        // The status write after its creation was lost.
+        if active.iter().any(|active| active.name() == job.name()) {
+            status.last_schedule_time = Some(time(due));
+            return Ok(next);
+        }
         match spec.concurrency_policy.as_deref() {
             Some("Forbid") if !active.is_empty() => {
                 let message =
@@ -152,13 +159,14 @@ impl CronJobController {
                 return Ok(next);
             }
             Some("Replace") => {
-                for job in std::mem::take(active) {
-                    self.delete_job(context, cron_job, &job).await?;
+                while let Some(job) = active.last() {
+                    self.delete_job(context, cron_job, job).await?;
+                    active.pop();
                 }
             }
             _ => {}
         }
-        active.extend(self.create_job(context, cron_job, due).await?);
+        active.extend(self.create_job(context, cron_job, &job).await?);
         status.last_schedule_time = Some(time(due));
         Ok(next)
     }
@@ -168,9 +176,9 @@ impl CronJobController {
         &self,
         context: &ReconcileContext,
         cron_job: &CronJob,
-        scheduled: i64,
+        job: &Job,
     ) -> Result<Option<Job>, Error> {
-        match context.create(&self.jobs, &job_from_template(cron_job, scheduled)).await {
+        match context.create(&self.jobs, job).await {
             Ok(job) => {
                 context.normal(cron_job, "SuccessfulCreate", format!("Created job {}", job.name()));
                 Ok(Some(job))
@@ -196,7 +204,10 @@ impl CronJobController {
         ] {
             let limit = limit.and_then(|limit| limit.try_into().ok()).unwrap_or(default);
             let mut finished: Vec<&Job> = jobs.iter().filter(|job| has_condition(job, condition)).collect();
-            finished.sort_by_key(|job| &job.metadata.creation_timestamp);
+            finished.sort_by_key(|job| {
+                let start = job.status.as_ref().and_then(|status| status.start_time.as_ref());
+                (start.is_none(), start, job.name())
+            });
             for job in &finished[..finished.len().saturating_sub(limit)] {
                 self.delete_job(context, cron_job, job).await?;
             }
@@ -216,11 +227,59 @@ impl CronJobController {
     }
 }
 
+/// Whether the controller created the Job. One from `kubectl create job --from` has the CronJob as its owner too,
+/// but the `concurrencyPolicy` does not apply to it.
+fn is_scheduled(job: &Job) -> bool {
+    job.annotation(SCHEDULED_TIMESTAMP).is_some()
+}
+
+/// Reports how the Jobs differ from `status.active`.
+fn record_job_events(context: &ReconcileContext, cron_job: &CronJob, status: &CronJobStatus, jobs: &[Job]) {
+    let listed = || status.active.iter().flatten().filter_map(|job| job.name.as_deref());
+    let mut missing: HashSet<&str> = listed().collect();
+    for job in jobs {
+        let (name, was_active) = (job.name(), missing.remove(job.name()));
+        match [COMPLETE, FAILED].into_iter().find(|condition| has_condition(job, condition)) {
+            Some(condition) if was_active => {
+                let message = format!("Saw completed job: {name}, condition: {condition}");
+                context.normal(cron_job, "SawCompletedJob", message);
+            }
+            None if !is_scheduled(job) => {
+                let message = format!("Saw a job that the controller did not create or forgot: {name}");
+                context.warning(cron_job, "UnexpectedJob", message);
+            }
+            _ => {}
+        }
+    }
+    for name in listed().filter(|name| missing.contains(name)) {
+        context.normal(cron_job, "MissingJob", format!("Active job went missing: {name}"));
+    }
+}
+
+/// The schedule and `spec.timeZone`; `None`, with an event, if either is invalid.
+fn parse_schedule(context: &ReconcileContext, cron_job: &CronJob) -> Option<(Schedule, Tz)> {
+    let (text, name) = (&cron_job.spec.schedule, cron_job.spec.time_zone.as_deref().unwrap_or_default());
+    let warn = |reason, message: String| context.warning(cron_job, reason, message);
+    let zone = cron::time_zone(name)
+        .map_err(|error| warn("UnknownTimeZone", format!("invalid timeZone: {name:?}: {error}")))
+        .ok()?;
+    if text.contains("TZ") {
+        let page = "https://kubernetes.io/docs/concepts/workloads/controllers/cron-jobs/";
+        let problem = format!("CRON_TZ or TZ used in schedule {text:?} is not officially supported");
+        warn("UnsupportedSchedule", format!("{problem}, see {page} for more details"));
+    }
+    let schedule = Schedule::parse(text, zone)
+        .map_err(|error| warn("UnparseableSchedule", format!("unparseable schedule: {text:?} : {error}")));
+    Some((schedule.ok()?, zone))
+}
+
 /// Its name follows from the scheduled time, so that no time gets two Jobs.
-fn job_from_template(cron_job: &CronJob, scheduled: i64) -> Job {
+fn job_from_template(cron_job: &CronJob, scheduled: i64, zone: Tz) -> Job {
     let template = &cron_job.spec.job_template;
     let ObjectMeta { labels, mut annotations, .. } = template.metadata.clone().unwrap_or_default();
-    annotations.get_or_insert_default().insert(SCHEDULED_TIMESTAMP.to_owned(), time(scheduled).0.to_string());
+    let local =
+        zone.timestamp_opt(scheduled, 0).single().map(|time| time.to_rfc3339_opts(SecondsFormat::Secs, true));
+    annotations.get_or_insert_default().insert(SCHEDULED_TIMESTAMP.to_owned(), local.unwrap_or_default());
     let metadata = ObjectMeta {
         name: Some(format!("{}-{}", cron_job.name(), scheduled / 60)),
         namespace: cron_job.metadata.namespace.clone(),
@@ -236,30 +295,27 @@ fn job_from_template(cron_job: &CronJob, scheduled: i64) -> Job {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_step_may_follow_a_single_number() {
-        assert_eq!(Schedule::parse("5/15 * * * *", "").unwrap().next_after(6 * 60), Some(20 * 60));
+    const DAY: i64 = 24 * 3600;
+
+    fn parse(text: &str) -> Schedule {
+        Schedule::parse(text, Tz::UTC).unwrap()
     }
 
     #[test]
-    fn only_the_most_recent_missed_time_is_returned() {
-        let hourly = Schedule::parse("0 * * * *", "").unwrap();
-        assert_eq!(hourly.most_recent_and_next(0, 3599), (None, Some(3600)));
-        assert_eq!(hourly.most_recent_and_next(0, 3 * 3600 + 5), (Some(3 * 3600), Some(4 * 3600)));
-        // Years of missed times are not iterated over.
-        let minutes = Schedule::parse("* * * * *", "").unwrap();
-        assert_eq!(
-            minutes.most_recent_and_next(0, 1_000_000_030),
-            (Some(999_999_960 + 60), Some(1_000_000_080))
-        );
+    fn only_the_most_recent_missed_time_is_due() {
+        assert_eq!(parse("0 * * * *").most_recent(0, 3599), None);
+        assert_eq!(parse("0 * * * *").most_recent(0, 3 * 3600), Some(3 * 3600));
+        assert_eq!(parse("* * * * *").most_recent(0, 1_000_000_030), Some(1_000_000_020));
+        assert_eq!(parse("@every 100s").most_recent(7, 350), Some(307));
+        assert!(parse("* * * * *").has_missed_many(0, 101 * 60));
+        assert!(!parse("* * * * *").has_missed_many(0, 100 * 60));
     }
 
     #[test]
-    fn a_schedule_is_read_in_its_time_zone() {
-        let noon = Schedule::parse("0 12 * * *", "Europe/Berlin").unwrap();
-        assert_eq!(noon.next_after(0), Some(11 * 3600));
-        assert!(
-            Schedule::parse("0 12 * * *", "Mars/Base").is_err() && Schedule::parse("61 * * * *", "").is_err()
-        );
+    fn a_stored_schedule_that_validation_refuses_keeps_running() {
+        assert_eq!(parse("0 0 L * *").most_recent(0, 60 * DAY), Some(58 * DAY));
+        // The epoch is a Thursday.
+        assert_eq!(parse("0 0 * * 7").next_after(0), Some(3 * DAY));
+        assert!(Schedule::parse("61 * * * *", Tz::UTC).is_err());
     }
 }

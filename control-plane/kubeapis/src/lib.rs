@@ -5,6 +5,7 @@
 
 pub mod bootstrap_token;
 pub mod certificates;
+pub mod cron;
 pub mod ownership;
 pub mod quota;
 
