@@ -5,6 +5,8 @@
 mod affinity;
 mod label_keys;
 mod node_selector;
+#[cfg(test)]
+mod tests;
 mod tolerations;
 mod topology_spread;
 mod warnings;

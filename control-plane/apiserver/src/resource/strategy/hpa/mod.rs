@@ -1,83 +1,34 @@
-//! HorizontalPodAutoscalers: defaulting, validation (`validate`) and conversion to `autoscaling/v1` (`v1`).
+//! `autoscaling/v1` HorizontalPodAutoscalers, which are converted (`v1`) for the typed strategy of `autoscaling/v2`.
 //!
-//! Upstream: `pkg/apis/autoscaling`.
+//! Upstream: `pkg/apis/autoscaling/v1`.
 
 pub(super) mod v1;
-mod validate;
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use skiff_strategy::{Kind, Subresource};
 
-use super::defaults::fill;
-pub(super) use validate::validate;
+use crate::error::Cause;
 
-/// The metric source types, and the field of each.
-const SOURCES: [(&str, &str); 5] = [
-    ("ContainerResource", "containerResource"),
-    ("External", "external"),
-    ("Object", "object"),
-    ("Pods", "pods"),
-    ("Resource", "resource"),
-];
-
-/// The default target CPU utilization, in percent.
-const DEFAULT_CPU_UTILIZATION: i64 = 80;
-
-/// If `behavior` is set at all, its other fields get these defaults.
-const BEHAVIOR: &[(&str, &str)] = &[
-    ("!scaleUp.stabilizationWindowSeconds", "0"),
-    ("!scaleUp.selectPolicy", "\"Max\""),
-    (
-        "!scaleUp.policies",
-        r#"[{"type":"Pods","value":4,"periodSeconds":15},{"type":"Percent","value":100,"periodSeconds":15}]"#,
-    ),
-    ("!scaleDown.selectPolicy", "\"Max\""),
-    ("!scaleDown.policies", r#"[{"type":"Percent","value":100,"periodSeconds":15}]"#),
-];
-
-/// The source field of a MetricSpec or MetricStatus.
-fn source(metric: &Value) -> Option<&'static str> {
-    SOURCES.iter().find(|(kind, _)| metric["type"] == *kind).map(|(_, field)| *field)
+fn strategy() -> Option<&'static dyn Kind> {
+    skiff_strategy::lookup("autoscaling", "v2", "HorizontalPodAutoscaler")
 }
 
-/// The Resource metric for a target CPU utilization.
-fn cpu_metric(share: Value) -> Value {
-    json!({
-        "type": "Resource",
-        "resource": { "name": "cpu", "target": { "type": "Utilization", "averageUtilization": share } },
-    })
-}
-
-/// Sets the defaults of a HorizontalPodAutoscaler.
+/// Sets the defaults of `autoscaling/v2`.
 pub(super) fn set_defaults(hpa: &mut Value) {
-    let Some(spec) = hpa.get_mut("spec").filter(|spec| spec.is_object()) else { return };
-    if spec["metrics"].as_array().is_none_or(Vec::is_empty) {
-        spec["metrics"] = json!([cpu_metric(DEFAULT_CPU_UTILIZATION.into())]);
-    }
-    if let Some(behavior) = spec.get_mut("behavior").filter(|behavior| behavior.is_object()) {
-        fill(behavior, BEHAVIOR);
+    if let Some(strategy) = strategy() {
+        strategy.set_defaults(hpa);
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn what_is_left_out_is_as_usual() {
-        let mut hpa = json!({ "spec": { "maxReplicas": 3 } });
-        set_defaults(&mut hpa);
-        assert_eq!(hpa["spec"]["metrics"], json!([cpu_metric(80.into())]));
-        assert!(hpa["spec"].get("behavior").is_none(), "it is another one where nobody speaks of it");
-
-        let own = json!([{ "type": "Pods", "value": 1, "periodSeconds": 60 }]);
-        hpa["spec"]["behavior"] = json!({ "scaleDown": { "policies": own } });
-        set_defaults(&mut hpa);
-        let behavior = &hpa["spec"]["behavior"];
-        assert_eq!(behavior["scaleDown"], json!({ "policies": own, "selectPolicy": "Max" }));
-        assert_eq!(behavior["scaleUp"]["stabilizationWindowSeconds"], 0);
-        assert_eq!(behavior["scaleUp"]["policies"].as_array().map(Vec::len), Some(2));
-        let once = hpa.clone();
-        set_defaults(&mut hpa);
-        assert_eq!(hpa, once, "defaults of defaults change nothing");
-    }
+/// Validates the spec and the status of `autoscaling/v2`. The caller validates the metadata.
+pub(super) fn validate(hpa: &Value, old: Option<&Value>) -> Vec<Cause> {
+    let Some(strategy) = strategy() else { return Vec::new() };
+    let validated = match old {
+        None => vec![strategy.validate(hpa)],
+        Some(old) => {
+            [None, Some(Subresource::Status)].map(|part| strategy.validate_update(hpa, old, part)).into()
+        }
+    };
+    let errors = validated.into_iter().flat_map(|validated| validated.errors);
+    errors.filter(|error| !error.field.starts_with("metadata.")).map(Cause::from).collect()
 }

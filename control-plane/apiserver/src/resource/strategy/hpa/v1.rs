@@ -6,7 +6,6 @@
 use serde_json::{Map, Value, json};
 
 use super::super::Conversion;
-use super::{cpu_metric, set_defaults, source};
 use crate::error::{Cause, Result};
 use crate::object;
 use crate::scheme::{normalize, schema};
@@ -16,6 +15,15 @@ const BEHAVIOR: &str = "autoscaling.alpha.kubernetes.io/behavior";
 /// These two are parts of the status.
 const CURRENT: &str = "autoscaling.alpha.kubernetes.io/current-metrics";
 const CONDITIONS: &str = "autoscaling.alpha.kubernetes.io/conditions";
+
+/// The metric source types, and the field of each.
+const SOURCES: [(&str, &str); 5] = [
+    ("ContainerResource", "containerResource"),
+    ("External", "external"),
+    ("Object", "object"),
+    ("Pods", "pods"),
+    ("Resource", "resource"),
+];
 
 /// Converts between `autoscaling/v1` and the storage version.
 pub(in super::super) const CONVERSION: Conversion = Conversion {
@@ -27,6 +35,26 @@ pub(in super::super) const CONVERSION: Conversion = Conversion {
     },
     to_served: to_v1,
 };
+
+/// Sets the defaults of an `autoscaling/v1` HorizontalPodAutoscaler.
+pub(in super::super) fn set_defaults(hpa: &mut Value) {
+    if let Some(spec) = hpa.get_mut("spec").and_then(Value::as_object_mut) {
+        spec.entry("minReplicas").or_insert(1.into());
+    }
+}
+
+/// The source field of a MetricSpec or MetricStatus.
+fn source(metric: &Value) -> Option<&'static str> {
+    SOURCES.iter().find(|(kind, _)| metric["type"] == *kind).map(|(_, field)| *field)
+}
+
+/// The Resource metric for a target CPU utilization.
+fn cpu_metric(share: Value) -> Value {
+    json!({
+        "type": "Resource",
+        "resource": { "name": "cpu", "target": { "type": "Utilization", "averageUtilization": share } },
+    })
+}
 
 /// Converts to `autoscaling/v2`.
 fn newer(mut hpa: Value) -> Result<Value> {
@@ -68,10 +96,11 @@ fn keep(annotations: [&str; 2], new: &mut Value, old: &Value) {
 
 fn to_v2(hpa: &mut Value) {
     let share = remove(hpa, "spec", "targetCPUUtilizationPercentage");
-    let mut metrics: Vec<Value> = share.map(cpu_metric).into_iter().collect();
+    let mut metrics = Vec::new();
     if let Some(Value::Array(others)) = noted(hpa, METRICS) {
         metrics.extend(others.iter().map(|metric| renamed(metric, "target", false)));
     }
+    metrics.extend(share.map(cpu_metric));
     if !metrics.is_empty() {
         hpa["spec"]["metrics"] = metrics.into();
     }
@@ -93,7 +122,7 @@ fn to_v2(hpa: &mut Value) {
     if let Some(conditions) = noted(hpa, CONDITIONS) {
         hpa["status"]["conditions"] = conditions;
     }
-    set_defaults(hpa);
+    super::set_defaults(hpa);
 }
 
 fn to_v1(hpa: &mut Value) {
@@ -221,12 +250,12 @@ mod tests {
                 "maxReplicas": 3,
                 "scaleTargetRef": { "apiVersion": "apps/v1", "kind": "Deployment", "name": "web" },
                 "metrics": [
-                    cpu_metric(50.into()),
                     { "type": "Pods", "pods": {
                         "metric": { "name": "hits" }, "target": { "type": "AverageValue", "averageValue": "5" } } },
                     { "type": "Object", "object": {
                         "describedObject": service, "metric": { "name": "hits" },
                         "target": { "type": "Value", "value": "7" } } },
+                    cpu_metric(50.into()),
                 ],
                 "behavior": { "scaleDown": { "stabilizationWindowSeconds": 9 } },
             },
