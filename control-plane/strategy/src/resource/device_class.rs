@@ -11,6 +11,7 @@ use crate::prelude::*;
 pub(super) const MAX_CONFIGS: usize = 32;
 const MAX_SELECTORS: usize = 32;
 const MAX_EXPRESSION_BYTES: usize = 10 << 10;
+const MAX_EXPRESSION_COST: u64 = 1_000_000;
 const MAX_RAW_BYTES: usize = 10 << 10;
 
 impl Strategy for DeviceClass {
@@ -46,8 +47,10 @@ fn validate_expression(expression: &str, path: &Path, errors: &mut ErrorList) {
     if expression.len() > MAX_EXPRESSION_BYTES {
         return errors.too_long(path, MAX_EXPRESSION_BYTES);
     }
-    if let Err(problem) = skiff_cel::Expression::read(expression, &["device"]) {
-        errors.invalid(path, expression, format!("compilation failed: {problem}"));
+    match skiff_cel::compile_device_selector(expression) {
+        Ok(..=MAX_EXPRESSION_COST) => {}
+        Ok(_) => errors.forbidden(path, "too complex, exceeds cost limit"),
+        Err(detail) => errors.invalid(path, expression, detail),
     }
 }
 

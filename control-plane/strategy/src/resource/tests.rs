@@ -18,6 +18,7 @@ fn device_classes() {
         &[
             (&selector("device.driver == 'example.com'"), ""),
             (&selector("device.driver =="), "spec.selectors[0].cel.expression: FieldValueInvalid"),
+            (&selector("device.driver"), "spec.selectors[0].cel.expression: FieldValueInvalid"),
             ("{spec: {selectors: [{}]}}", "spec.selectors[0].cel: FieldValueRequired"),
             (
                 "{spec: {config: [{opaque: {driver: d}}]}}",
