@@ -63,6 +63,7 @@ impl Engine {
             subresource::track(ctx, resource, None, None, &mut new, schema)?;
         }
         let name = object::text(&new, "metadata.name").to_owned();
+        resource.check_crd_is_live(&name)?;
         let target = Target { resource: resource.clone(), namespace: namespace.to_owned(), name, part: None };
         let system_fields = metadata::system_fields(&new);
         self.admit(ctx, &target, Operation::Create, Some(&mut new), None).await?;

@@ -126,7 +126,9 @@ impl Engine {
         let grace = grace(&live, target, options);
         let finalizers = finalizers(&live, target, options);
         let (prefix, key, at) = (storage_prefix(resource)?, target.key(), kv.mod_revision);
-        if grace == 0 && finalizers.is_empty() && !has_spec_finalizers(&live, target) {
+        let terminating = resource.terminating_crd(&live)?;
+        if terminating.is_none() && grace == 0 && finalizers.is_empty() && !has_spec_finalizers(&live, target)
+        {
             let mut revision = at;
             if !ctx.dry_run {
                 match self.storage.delete(prefix, &key, at).await? {
@@ -141,7 +143,7 @@ impl Engine {
             };
             return Ok(Ok(Deleted { answer, gone: true, revision }));
         }
-        let waiting = marked(&live, grace, &finalizers, target)?;
+        let waiting = terminating.map_or_else(|| marked(&live, grace, &finalizers, target), Ok)?;
         if is_same(&waiting, &live) {
             return Ok(Ok(Deleted { answer: live, gone: false, revision: at }));
         }

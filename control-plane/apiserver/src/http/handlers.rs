@@ -39,7 +39,7 @@ fn deprecation_warning(resource: &Resource) -> Option<&str> {
     match resource.builtin() {
         "ComponentStatus" => Some("v1 ComponentStatus is deprecated in v1.19+"),
         "Endpoints" => Some("v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice"),
-        _ => None,
+        _ => resource.custom.as_ref()?.deprecation_warning.as_deref(),
     }
 }
 

@@ -120,6 +120,9 @@ impl Resource {
         old: Option<&Value>,
         part: Option<SubresourceKind>,
     ) -> Validated {
+        if let Some(custom) = &self.custom {
+            return custom.validate_write(object, old, part).into();
+        }
         match (self.typed(), old, part.map(SubresourceKind::typed)) {
             (Some(kind), None, _) => return kind.validate(object).into(),
             (Some(_), Some(_), Some(None)) if part == Some(SubresourceKind::Scale) => {
@@ -138,9 +141,7 @@ impl Resource {
         let mut causes: Vec<Cause> =
             meta::validate_custom_metadata(object, old, name).into_iter().map(Cause::from).collect();
         match part {
-            Some(SubresourceKind::Scale) if self.custom.is_none() => {
-                causes.extend(strategy::replicas(object))
-            }
+            Some(SubresourceKind::Scale) => causes.extend(strategy::replicas(object)),
             Some(SubresourceKind::Binding) => {}
             _ => causes.extend(self.validate_untyped(object, old)),
         }
@@ -155,7 +156,6 @@ impl Resource {
             let existing: HashSet<_> = existing.iter().map(|cause| (&cause.field, &cause.message)).collect();
             causes.retain(|cause| !existing.contains(&(&cause.field, &cause.message)));
         }
-        causes.extend(self.custom.iter().flat_map(|custom| custom.validate(object, old)));
         causes
     }
 }

@@ -1,38 +1,47 @@
-//! Validates a CustomResourceDefinition (CRD), and turns each served version into a [`Resource`].
+//! Turns each served version of a CustomResourceDefinition (CRD) into a [`Resource`].
 //!
-//! Upstream: `k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/validation`.
+//! Upstream: `crdHandler` in `k8s.io/apiextensions-apiserver/pkg/apiserver`.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use serde::Deserialize;
 use serde_json::{Value, json};
-use skiff_schema::validate::Rules;
-use skiff_schema::{Gvk, Schema, Schemas};
+use skiff_kube::conditions;
+use skiff_schema::{Gvk, Schema, SchemaError};
+use skiff_strategy::apiextensions::v1::{CustomResourceDefinitionNames, CustomResourceDefinitionStatus};
+use skiff_strategy::apiextensions::{Crd, CrdSpec, CrdVersion, CustomResourceValidator, is_builtin_group};
 
-use super::columns::{self, Path, human, shown};
-use super::{ALL_VERBS, Names, Resource, SelectableField, Storage, Strategy, Subresource, SubresourceKind};
+use super::columns::{self, PrinterColumn};
+use super::{ALL_VERBS, Resource, SelectableField, Storage, Strategy, Subresource, SubresourceKind};
 use crate::client_config::WebhookClientConfig;
-use crate::error::Cause;
+use crate::error::{Cause, Error, Result};
 use crate::object;
 
-/// Maximum `selectableFields` of one version.
-const MAX_SELECTABLE_FIELDS: usize = 8;
+/// The finalizer that holds a terminating CRD until its objects are deleted.
+pub(crate) const CLEANUP: &str = "customresourcecleanup.apiextensions.k8s.io";
+/// The condition of a CRD whose objects are being deleted.
+pub(crate) const TERMINATING: &str = "Terminating";
 
 /// One version of a CustomResourceDefinition.
 #[derive(Debug)]
 pub struct Custom {
     /// Its structural schema.
     pub schema: Arc<Schema>,
-    rules: Rules,
-    /// The rules of `x-kubernetes-validations`.
-    expressions: Option<skiff_cel::Rules>,
+    validator: CustomResourceValidator,
     /// The schema has defaults, which also apply on read.
     pub has_defaults: bool,
     /// Its `additionalPrinterColumns`.
     pub columns: Vec<PrinterColumn>,
     /// Its scale subresource.
     pub scale: Option<Scale>,
+    /// The warning that each request gets, if the version is deprecated.
+    pub deprecation_warning: Option<String>,
     /// The CRD's conversion strategy.
     pub(crate) conversion: Conversion,
+    /// The CRD is being deleted. It is set in place, since replacing the resource would end its watches.
+    pub(crate) terminating: AtomicBool,
 }
 
 /// The conversion strategy of a CRD.
@@ -42,45 +51,6 @@ pub(crate) enum Conversion {
     Names,
     /// `Webhook`.
     Webhook(WebhookClientConfig),
-}
-
-impl Conversion {
-    fn read(definition: &Value) -> Conversion {
-        let given = &definition["spec"]["conversion"];
-        match given["strategy"] == "Webhook" {
-            true => Conversion::Webhook(WebhookClientConfig::read(&given["webhook"]["clientConfig"])),
-            false => Conversion::Names,
-        }
-    }
-
-    /// Validates `spec.conversion`.
-    fn problems(given: &Value) -> Vec<Cause> {
-        let field = |name: &str| format!("spec.conversion.{name}");
-        let webhook = &given["webhook"];
-        match object::text(given, "strategy") {
-            "" | "None" if webhook.is_null() => Vec::new(),
-            "" | "None" => {
-                let why = "should not be set when strategy is not set to Webhook";
-                vec![Cause::forbidden(field("webhook"), why)]
-            }
-            "Webhook" if !webhook["clientConfig"].is_object() => {
-                let why = "required when strategy is set to Webhook";
-                vec![Cause::required(field("webhook.clientConfig"), why)]
-            }
-            "Webhook" => {
-                let mut problems =
-                    WebhookClientConfig::problems(&webhook["clientConfig"], &field("webhook.clientConfig"));
-                let mut versions = webhook["conversionReviewVersions"].as_array().into_iter().flatten();
-                if !versions.any(|version| version == "v1") {
-                    let (field, given) =
-                        (field("webhook.conversionReviewVersions"), &webhook["conversionReviewVersions"]);
-                    problems.push(Cause::invalid(field, given, "must include at least one of v1"));
-                }
-                problems
-            }
-            other => vec![Cause::unsupported(field("strategy"), other, &["None", "Webhook"])],
-        }
-    }
 }
 
 /// The field paths of a CRD's scale subresource.
@@ -94,305 +64,174 @@ pub struct Scale {
     pub selector: String,
 }
 
-/// An entry of `additionalPrinterColumns`.
-#[derive(Debug, Clone)]
-pub struct PrinterColumn {
-    name: String,
-    kind: String,
-    format: String,
-    description: String,
-    priority: i64,
-    path: Path,
-}
-
-impl PrinterColumn {
-    fn read(column: &Value) -> Option<PrinterColumn> {
-        let text = |field: &str| object::text(column, field).to_owned();
-        Some(PrinterColumn {
-            name: text("name"),
-            kind: text("type"),
-            format: text("format"),
-            description: text("description"),
-            priority: column["priority"].as_i64().unwrap_or(0),
-            path: Path::parse(object::text(column, "jsonPath"))?,
-        })
-    }
-
-    fn age() -> PrinterColumn {
-        let column = json!({ "name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp" });
-        // This constant path is valid.
-        PrinterColumn::read(&column).unwrap_or_else(|| unreachable!("the path of an age"))
-    }
-
-    /// Its `TableColumnDefinition`.
-    #[must_use]
-    pub fn definition(&self) -> Value {
-        json!({
-            "name": self.name,
-            "type": self.kind,
-            "format": self.format,
-            "description": self.description,
-            "priority": self.priority,
-        })
-    }
-
-    /// The cell for an object; `now` is a Unix time.
-    #[must_use]
-    pub fn cell(&self, value: &Value, now: i64) -> Value {
-        let found = self.path.find(value);
-        match (found.as_slice(), self.kind.as_str()) {
-            ([], _) => Value::Null,
-            ([time], "date") => match object::time(&json!({ "t": time }), "t") {
-                Some(then) => human(now - then).into(),
-                None => "<unknown>".into(),
-            },
-            ([one], "string") => shown(one).into(),
-            ([one], _) => (*one).clone(),
-            (many, _) => many.iter().map(|one| shown(one)).collect::<Vec<_>>().join(",").into(),
-        }
-    }
-}
-
 impl Custom {
-    /// Validates an object by the schema and the CEL rules; `old` is set for an update.
+    /// Validates an object; `old` is set for an update.
     #[must_use]
     pub fn validate(&self, object: &Value, old: Option<&Value>) -> Vec<Cause> {
-        let wrong = self.rules.check(object, old).into_iter();
-        let causes: Vec<Cause> = wrong
-            .map(|wrong| Cause {
-                reason: wrong.problem.reason(),
-                message: wrong.problem.to_string(),
-                field: wrong.field,
-            })
-            .collect();
-        // CEL rules assume that the object conforms to the schema.
-        let Some(rules) = self.expressions.as_ref().filter(|_| causes.is_empty()) else { return causes };
-        let broken = rules.check(object, old).into_iter();
-        broken
-            .map(|broken| Cause {
-                message: match broken.reason {
-                    "FieldValueForbidden" => format!("Forbidden: {}", broken.message),
-                    "FieldValueRequired" => format!("Required value: {}", broken.message),
-                    "FieldValueDuplicate" => format!("Duplicate value: {:?}", broken.kind),
-                    _ => format!("Invalid value: {:?}: {}", broken.kind, broken.message),
-                },
-                reason: broken.reason,
-                field: broken.field,
-            })
-            .collect()
+        self.validate_write(object, old, None).errors.into_iter().map(Cause::from).collect()
     }
 
-    /// Parses one version of a CRD.
-    fn read(definition: &Value, version: &Value) -> Result<Custom, (String, String)> {
-        let text = |path| object::text(definition, path);
-        let gvk = Gvk::new(text("spec.group"), object::text(version, "name"), text("spec.names.kind"));
-        let none = json!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true });
-        let schema = version["schema"].get("openAPIV3Schema").unwrap_or(&none);
-        let wrong = |error: skiff_schema::SchemaError| (error.path, error.reason);
-        let columns = version["additionalPrinterColumns"].as_array().filter(|columns| !columns.is_empty());
-        let columns = match columns {
-            Some(columns) => columns.iter().filter_map(PrinterColumn::read).collect(),
-            None => vec![PrinterColumn::age()],
-        };
-        let scale = version["subresources"].get("scale").filter(|scale| scale.is_object()).map(|scale| {
-            let path = |field: &str| object::text(scale, field).trim_start_matches('.').to_owned();
-            Scale {
-                wanted: path("specReplicasPath"),
-                has: path("statusReplicasPath"),
-                selector: path("labelSelectorPath"),
-            }
-        });
+    /// Validates any write, metadata included.
+    pub(super) fn validate_write(
+        &self,
+        object: &Value,
+        old: Option<&Value>,
+        part: Option<SubresourceKind>,
+    ) -> skiff_strategy::Validated {
+        match (old, part) {
+            (Some(old), Some(SubresourceKind::Status)) => self.validator.validate_status(object, old),
+            _ => self.validator.validate(object, old),
+        }
+    }
+
+    fn new(spec: &CrdSpec, version: &CrdVersion, kind: &str) -> Result<Custom, SchemaError> {
+        let anything = json!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true });
+        let schema = version.root().map_or(&anything, |root| root.0);
+        let path = |path: &str| path.trim_start_matches('.').to_owned();
+        let conversion = spec.conversion.as_ref().filter(|conversion| conversion.strategy == "Webhook");
         Ok(Custom {
-            schema: Arc::new(Schema::custom(gvk, schema).map_err(wrong)?),
-            rules: Rules::new(schema).map_err(wrong)?,
-            expressions: skiff_cel::Rules::read(schema)
-                .map_err(|(path, why)| (format!("openAPIV3Schema.{path}"), why))?,
-            has_defaults: schema.to_string().contains("\"default\":"),
-            columns,
-            scale,
-            conversion: Conversion::read(definition),
+            schema: Arc::new(Schema::custom(Gvk::new(&spec.group, &version.name, kind), schema)?),
+            validator: CustomResourceValidator::new(schema, version.scale())?,
+            has_defaults: version
+                .root()
+                .is_some_and(|root| root.descendants().any(|node| node.has("default"))),
+            columns: PrinterColumn::of_version(&json!(version.fields)),
+            scale: version.scale().map(|scale| Scale {
+                wanted: path(&scale.spec_replicas_path),
+                has: path(&scale.status_replicas_path),
+                selector: path(scale.label_selector_path.as_deref().unwrap_or_default()),
+            }),
+            deprecation_warning: deprecation_warning(spec, version),
+            conversion: conversion.map_or(Conversion::Names, |conversion| {
+                let config = conversion.webhook.as_ref().map(|webhook| &webhook.client_config);
+                Conversion::Webhook(WebhookClientConfig::read(&json!(config)))
+            }),
+            terminating: AtomicBool::new(false),
         })
     }
 }
 
-/// Why a CRD may not use this group. The group is its storage prefix: without a dot, or with a built-in group, its
-/// keys would collide with those of other objects.
-fn misplaced(group: &str, plural: &str) -> Option<(&'static str, String)> {
-    let builtin = || Schemas::builtin().iter().any(|schema| schema.gvk.group == group);
-    match () {
-        () if !group.contains('.') => {
-            Some(("spec.group", "should be a domain with at least one dot".to_owned()))
-        }
-        () if builtin() => Some(("spec.group", "is a group of built-in resources".to_owned())),
-        () => Names::Label.problem(plural).map(|problem| ("spec.names.plural", problem)),
-    }
+fn deprecation_warning(spec: &CrdSpec, version: &CrdVersion) -> Option<String> {
+    version.deprecated.filter(|deprecated| *deprecated)?;
+    version.deprecation_warning.clone().or_else(|| {
+        let name = |version: &CrdVersion| format!("{}/{} {}", spec.group, version.name, spec.names.kind);
+        let current =
+            spec.versions.iter().flatten().filter(|other| other.served && other.deprecated != Some(true));
+        let best = current.min_by_key(|other| version_priority(&other.name));
+        let better = best.filter(|best| version_priority(&best.name) < version_priority(&version.name));
+        let advice = better.map(|better| format!("; use {}", name(better))).unwrap_or_default();
+        Some(format!("{} is deprecated{advice}", name(version)))
+    })
 }
 
-/// The resources of a CRD, one for each served version. Versions that fail to parse are skipped.
-#[must_use]
-pub(crate) fn resources(definition: &Value) -> Vec<Resource> {
-    let spec = &definition["spec"];
-    if misplaced(object::text(spec, "group"), object::text(spec, "names.plural")).is_some() {
-        return Vec::new();
-    }
-    let versions = spec["versions"].as_array().map_or(&[][..], Vec::as_slice);
-    let kept = versions.iter().find(|version| object::flag(version, "storage"));
-    let Some(kept) = kept.map(|version| object::text(version, "name")) else { return Vec::new() };
-    let served = versions.iter().filter(|version| object::flag(version, "served"));
-    served.filter_map(|version| resource(definition, version, kept)).collect()
-}
-
-fn resource(definition: &Value, version: &Value, kept: &str) -> Option<Resource> {
-    let custom = Custom::read(definition, version).ok()?;
-    let (spec, names) = (&definition["spec"], &definition["spec"]["names"]);
-    let (group, plural) = (object::text(spec, "group"), object::text(names, "plural"));
-    let list = |field: &str| {
-        let list = names[field].as_array().into_iter().flatten().filter_map(Value::as_str);
-        list.map(str::to_owned).collect()
+/// The sort key for Kubernetes version priority: `v2`, `v1`, `v1beta1`, `v1alpha1`.
+pub(crate) fn version_priority(version: &str) -> impl Ord + use<> {
+    let number = |text: &str| text.parse::<u32>().unwrap_or(0);
+    let rest = version.strip_prefix('v').unwrap_or_default();
+    let digits = rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len());
+    let (major, stage) = rest.split_at(digits);
+    let (stage, minor) = match stage {
+        "" if !major.is_empty() => (0, 0),
+        _ if stage.starts_with("beta") && !major.is_empty() => (1, number(&stage[4..])),
+        _ if stage.starts_with("alpha") && !major.is_empty() => (2, number(&stage[5..])),
+        _ => (3, 0),
     };
-    let mut subresources = Vec::new();
-    for (name, part) in [("status", SubresourceKind::Status), ("scale", SubresourceKind::Scale)] {
-        if version["subresources"].get(name).is_some_and(|part| !part.is_null()) {
-            subresources.push(Subresource { name, part });
-        }
-    }
+    (stage, Reverse((number(major), minor)), version.to_owned())
+}
+
+/// Whether a CRD's group and plural are a storage prefix of their own. A stored CRD may never have been validated.
+fn has_own_prefix(spec: &CrdSpec) -> bool {
+    let is_label = skiff_apimachinery::validation::dns1123_label(&spec.names.plural).is_empty();
+    is_label && spec.group.contains('.') && !is_builtin_group(&spec.group)
+}
+
+/// The resources of a CRD under its accepted names, one for each served version whose schema compiles.
+pub(crate) fn resources(crd: &Crd, names: &CustomResourceDefinitionNames) -> Vec<Resource> {
+    let served = crd.spec.versions.iter().flatten().filter(|version| version.served);
+    served.filter_map(|version| resource(&crd.spec, version, names)).collect()
+}
+
+/// The resource of one version, served or not.
+pub(crate) fn resource(
+    spec: &CrdSpec,
+    version: &CrdVersion,
+    names: &CustomResourceDefinitionNames,
+) -> Option<Resource> {
+    let storage =
+        spec.versions.iter().flatten().find(|version| version.storage).filter(|_| has_own_prefix(spec))?;
+    let (group, plural) = (&spec.group, &spec.names.plural);
+    let custom = Custom::new(spec, version, &names.kind)
+        .inspect_err(|error| tracing::warn!(%error, group, plural, version = version.name, "failed to compile the schema of a CustomResourceDefinition; the version is not served"))
+        .ok()?;
+    let subresources = [
+        version.has_status().then_some(Subresource { name: "status", part: SubresourceKind::Status }),
+        version.scale().map(|_| Subresource { name: "scale", part: SubresourceKind::Scale }),
+    ];
+    let fields = version.selectable_fields.iter().flatten().map(|field| {
+        let path = field.json_path.trim_start_matches('.');
+        SelectableField { name: path.to_owned().into(), path: path.to_owned().into(), default: "" }
+    });
     Some(Resource {
-        group: group.to_owned(),
-        version: object::text(version, "name").to_owned(),
-        kind: object::text(names, "kind").to_owned(),
-        plural: plural.to_owned(),
-        singular: object::text(names, "singular").to_owned(),
-        short_names: list("shortNames"),
-        categories: list("categories"),
-        namespaced: spec["scope"] == "Namespaced",
+        group: group.clone(),
+        version: version.name.clone(),
+        kind: names.kind.clone(),
+        plural: plural.clone(),
+        singular: names.singular.clone().unwrap_or_default(),
+        short_names: names.short_names.clone().unwrap_or_default(),
+        categories: names.categories.clone().unwrap_or_default(),
+        namespaced: spec.scope == "Namespaced",
         verbs: ALL_VERBS.to_vec(),
-        subresources,
+        subresources: subresources.into_iter().flatten().collect(),
         storage: Some(Storage {
             prefix: format!("{group}/{plural}"),
-            api_version: format!("{group}/{kept}"),
+            api_version: format!("{group}/{}", storage.name),
         }),
-        fields: selectable(version).map(|path| field(path.trim_start_matches('.'))).collect(),
+        fields: fields.collect(),
         columns: columns::NAMED,
-        strategy: Strategy { counted: true, ..Strategy::PLAIN },
+        strategy: Strategy::COUNTED,
         custom: Some(Arc::new(custom)),
     })
 }
 
-/// The `selectableFields` of a version.
-fn selectable(version: &Value) -> impl Iterator<Item = &str> {
-    let fields = version["selectableFields"].as_array().into_iter().flatten();
-    fields.map(|field| object::text(field, "jsonPath"))
+/// Sets the `Terminating` condition of a CRD.
+pub(crate) fn set_terminating(crd: &mut Value, status: &str, reason: &str, message: &str) -> Result<()> {
+    let mut typed = CustomResourceDefinitionStatus::deserialize(&crd["status"]).unwrap_or_default();
+    conditions::set(&mut typed.conditions, TERMINATING, status, reason, message);
+    crd["status"]["conditions"] = serde_json::to_value(typed.conditions).map_err(Error::internal)?;
+    Ok(())
 }
 
-fn field(path: &str) -> SelectableField {
-    SelectableField { name: path.to_owned().into(), path: path.to_owned().into(), default: "" }
-}
-
-/// Validates `selectableFields`: each must be a scalar in the schema.
-fn check_selectable(version: &Value, place: &str) -> Vec<Cause> {
-    let paths: Vec<&str> = selectable(version).collect();
-    let mut causes = Vec::new();
-    if paths.len() > MAX_SELECTABLE_FIELDS {
-        let message = format!("Too many: {}: must have at most {MAX_SELECTABLE_FIELDS} items", paths.len());
-        causes.push(Cause { reason: "FieldValueTooMany", message, field: place.to_owned() });
-    }
-    for (index, path) in paths.iter().enumerate() {
-        let mut schema = &version["schema"]["openAPIV3Schema"];
-        let names = path.strip_prefix('.').unwrap_or_default().split('.');
-        names.for_each(|name| schema = &schema["properties"][name]);
-        let why = match object::text(schema, "type") {
-            _ if paths[..index].contains(path) => "is specified twice",
-            "string" | "boolean" | "integer" => continue,
-            "" => "is an invalid path: does not refer to a valid field",
-            _ => "is an invalid path: must refer to a field of type string, boolean or integer",
-        };
-        causes.push(Cause::invalid(format!("{place}[{index}].jsonPath"), &(*path).into(), why));
-    }
-    causes
-}
-
-/// Validates a CRD.
-pub(super) fn check(definition: &Value, old: Option<&Value>) -> Vec<Cause> {
-    let (spec, names) = (&definition["spec"], &definition["spec"]["names"]);
-    let (group, plural) = (object::text(spec, "group"), object::text(names, "plural"));
-    let mut causes = Vec::new();
-    for (field, value) in [
-        ("spec.group", group),
-        ("spec.names.plural", plural),
-        ("spec.names.kind", object::text(names, "kind")),
-    ] {
-        if value.is_empty() {
-            causes.push(Cause::required(field, ""));
+impl Resource {
+    /// Refuses to create a custom resource whose CRD is terminating.
+    pub(crate) fn check_crd_is_live(&self, name: &str) -> Result<()> {
+        match self.custom.as_ref().is_some_and(|custom| custom.terminating.load(Ordering::Acquire)) {
+            true => Err(Error::forbidden(
+                self,
+                name,
+                "create not allowed while custom resource definition is terminating",
+            )),
+            false => Ok(()),
         }
     }
-    if let Some((field, why)) = misplaced(group, plural).filter(|_| causes.is_empty()) {
-        causes.push(Cause::invalid(field, &object::text(definition, field).into(), why));
-    }
-    let (name, expected) = (object::text(definition, "metadata.name"), format!("{plural}.{group}"));
-    if name != expected {
-        causes.push(Cause::invalid(
-            "metadata.name",
-            &name.into(),
-            "must be spec.names.plural+\".\"+spec.group",
-        ));
-    }
-    let scope = object::text(spec, "scope");
-    if !matches!(scope, "Namespaced" | "Cluster") {
-        causes.push(Cause::unsupported("spec.scope", scope, &["Cluster", "Namespaced"]));
-    }
-    for field in ["group", "scope"] {
-        if old.is_some_and(|old| old["spec"][field] != spec[field]) {
-            causes.push(Cause::invalid(format!("spec.{field}"), &spec[field], "field is immutable"));
-        }
-    }
-    causes.extend(Conversion::problems(&spec["conversion"]));
-    let versions = spec["versions"].as_array().map_or(&[][..], Vec::as_slice);
-    if versions.iter().filter(|version| object::flag(version, "storage")).count() != 1 {
-        let why = "must have exactly one version marked as storage version";
-        causes.push(Cause::invalid("spec.versions", &spec["versions"], why));
-    }
-    for (index, version) in versions.iter().enumerate() {
-        for (number, column) in
-            version["additionalPrinterColumns"].as_array().into_iter().flatten().enumerate()
+
+    /// A CRD as its first deletion leaves it: terminating, with the [`CLEANUP`] finalizer. `None` for other objects.
+    pub(crate) fn terminating_crd(&self, live: &Value) -> Result<Option<Value>> {
+        if self.builtin() != "CustomResourceDefinition"
+            || !object::text(live, "metadata.deletionTimestamp").is_empty()
         {
-            if PrinterColumn::read(column).is_none() {
-                let field = format!("spec.versions[{index}].additionalPrinterColumns[{number}].jsonPath");
-                causes.push(Cause::invalid(field, &column["jsonPath"], "is not a valid field path"));
-            }
+            return Ok(None);
         }
-        causes.extend(check_selectable(version, &format!("spec.versions[{index}].selectableFields")));
-        let place = format!("spec.versions[{index}].schema");
-        if !version["schema"]["openAPIV3Schema"].is_object() {
-            causes.push(Cause::required(format!("{place}.openAPIV3Schema"), "schemas are required"));
-        } else if let Err((path, why)) = Custom::read(definition, version) {
-            causes.push(Cause {
-                reason: "FieldValueInvalid",
-                message: why,
-                field: format!("{place}.{path}"),
-            });
+        let (mut crd, mut finalizers) = (live.clone(), object::finalizers(live));
+        if !finalizers.iter().any(|finalizer| finalizer == CLEANUP) {
+            finalizers.push(CLEANUP.to_owned());
         }
+        object::set(&mut crd, "deletionTimestamp", Some(object::timestamp(object::now()).into()))?;
+        object::set(&mut crd, "finalizers", Some(finalizers.into()))?;
+        let message = "CustomResourceDefinition marked for deletion; CustomResource deletion will begin soon";
+        set_terminating(&mut crd, "True", "InstanceDeletionPending", message)?;
+        crate::scheme::normalize(crd, &*self.schema()?).map(Some)
     }
-    causes
 }
-
-/// Prepares a new CRD: defaults its names and adds the finalizer that deletes its objects first.
-pub(super) fn prepare(definition: &mut Value) {
-    let names = &mut definition["spec"]["names"];
-    let kind = object::text(names, "kind").to_owned();
-    for (field, value) in [("singular", kind.to_lowercase()), ("listKind", format!("{kind}List"))] {
-        if names[field].as_str().is_none_or(str::is_empty) {
-            names[field] = value.into();
-        }
-    }
-    let mut finalizers = object::finalizers(definition);
-    if !finalizers.iter().any(|finalizer| finalizer == CLEANUP) {
-        finalizers.push(CLEANUP.to_owned());
-    }
-    definition["metadata"]["finalizers"] = json!(finalizers);
-}
-
-/// The finalizer that holds a CRD until its objects are deleted.
-pub(crate) const CLEANUP: &str = "customresourcecleanup.apiextensions.k8s.io";
 
 // Former names.
 impl Custom {
@@ -407,38 +246,35 @@ impl Custom {
 mod tests {
     use super::*;
 
-    fn definition() -> Value {
-        json!({
-            "metadata": { "name": "trains.example.com" },
-            "spec": {
-                "group": "example.com", "scope": "Namespaced", "names": { "plural": "trains", "kind": "Train" },
-                "versions": [{
-                    "name": "v1", "served": true, "storage": true,
-                    "schema": { "openAPIV3Schema": { "type": "object", "properties": {
-                        "spec": { "type": "object", "properties": { "cars": { "type": "integer", "minimum": 1, "default": 3 } } },
-                    } } },
-                    "subresources": { "status": {}, "scale": { "specReplicasPath": ".spec.cars", "statusReplicasPath": ".status.cars" } },
-                    "additionalPrinterColumns": [{ "name": "Cars", "type": "integer", "jsonPath": ".spec.cars" }],
-                }],
-            },
-        })
+    fn served(group: &str, plural: &str) -> Vec<Resource> {
+        let crd = json!({ "spec": {
+            "group": group, "scope": "Namespaced", "names": { "plural": plural, "kind": "Train" },
+            "versions": [{
+                "name": "v1", "served": true, "storage": true,
+                "schema": { "openAPIV3Schema": { "type": "object", "properties": {
+                    "spec": { "type": "object", "properties": { "cars": { "type": "integer", "minimum": 1, "default": 3 } } },
+                } } },
+                "subresources": { "status": {}, "scale": { "specReplicasPath": ".spec.cars", "statusReplicasPath": ".status.cars" } },
+                "additionalPrinterColumns": [{ "name": "Cars", "type": "integer", "jsonPath": ".spec.cars" }],
+            }, { "name": "v1beta1", "served": true, "deprecated": true }, { "name": "v2" }],
+        } });
+        let crd: Crd = serde_json::from_value(crd).unwrap();
+        resources(&crd, &crd.spec.names)
     }
 
     #[test]
-    fn a_definition_becomes_a_resource() {
-        let mut definition = definition();
-        prepare(&mut definition);
-        assert!(check(&definition, None).is_empty());
-        let all = resources(&definition);
-        let [trains] = all.as_slice() else { panic!("{all:?}") };
-        assert_eq!(
-            (trains.singular.as_str(), trains.subresources.len(), trains.is_plain()),
-            ("train", 2, false)
-        );
-        let custom = trains.custom.as_ref().unwrap();
+    fn each_served_version_becomes_a_resource() {
+        let all = served("example.com", "trains");
+        let [v1, beta] = all.as_slice() else { panic!("{all:?}") };
+        assert_eq!((v1.subresources.len(), v1.is_plain()), (2, false));
+        let custom = v1.custom.as_ref().unwrap();
         assert_eq!(custom.columns[0].cell(&json!({ "spec": { "cars": 5 } }), 0), 5);
-        let wrong = custom.validate(&json!({ "spec": { "cars": 0 } }), None);
-        assert_eq!(wrong[0].field, "spec.cars");
+        let causes = custom.validate(&json!({ "metadata": { "name": "a" }, "spec": { "cars": 0 } }), None);
+        assert_eq!((causes[0].field.as_str(), &custom.deprecation_warning), ("spec.cars", &None));
+        assert_eq!(
+            beta.custom.as_ref().unwrap().deprecation_warning.as_deref(),
+            Some("example.com/v1beta1 Train is deprecated; use example.com/v1 Train")
+        );
     }
 
     /// Its objects would be the secrets of a namespace.
@@ -447,45 +283,14 @@ mod tests {
         for (group, plural) in
             [("secrets", "kube-system"), ("services", "specs"), ("apiextensions.k8s.io", "x")]
         {
-            let mut definition = definition();
-            definition["metadata"]["name"] = format!("{plural}.{group}").into();
-            definition["spec"]["group"] = group.into();
-            definition["spec"]["names"]["plural"] = plural.into();
-            let causes = check(&definition, None);
-            assert!(causes.iter().any(|cause| cause.field == "spec.group"), "{group}: {causes:?}");
-            assert!(resources(&definition).is_empty(), "{group}");
+            assert!(served(group, plural).is_empty(), "{group}");
         }
     }
 
     #[test]
-    fn what_is_wrong_with_a_definition_is_named() {
-        let fields = |change: fn(&mut Value)| {
-            let mut definition = definition();
-            change(&mut definition);
-            check(&definition, Some(&self::definition()))
-                .into_iter()
-                .map(|cause| cause.field)
-                .collect::<Vec<_>>()
-        };
-        assert_eq!(fields(|d| d["metadata"]["name"] = "x".into()), ["metadata.name"]);
-        assert_eq!(fields(|d| d["spec"]["scope"] = "Cluster".into()), ["spec.scope"]);
-        let conversion = |d: &mut Value| {
-            let webhook =
-                json!({ "clientConfig": { "url": "http://a" }, "conversionReviewVersions": ["v2"] });
-            d["spec"]["conversion"] = json!({ "strategy": "Webhook", "webhook": webhook });
-        };
-        let place = |field: &str| format!("spec.conversion.webhook.{field}");
-        assert_eq!(fields(conversion), [place("clientConfig.url"), place("conversionReviewVersions")]);
-        assert_eq!(fields(|d| d["spec"]["versions"][0]["storage"] = false.into()), ["spec.versions"]);
-        let schema =
-            |d: &mut Value| d["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["type"] = "strange".into();
-        assert!(fields(schema)[0].starts_with("spec.versions[0].schema.openAPIV3Schema"));
-        let selectable = |d: &mut Value| {
-            let paths =
-                [".spec.cars", ".spec", ".spec.color", ".spec.cars"].map(|path| json!({ "jsonPath": path }));
-            d["spec"]["versions"][0]["selectableFields"] = json!(paths);
-        };
-        let place = |index| format!("spec.versions[0].selectableFields[{index}].jsonPath");
-        assert_eq!(fields(selectable), [place(1), place(2), place(3)]);
+    fn versions_sort_by_priority() {
+        let mut versions = ["v1alpha1", "foo", "v1", "v10", "v2beta2", "v1beta1", "v2", "v1beta3"];
+        versions.sort_by_cached_key(|version| version_priority(version));
+        assert_eq!(versions, ["v10", "v2", "v1", "v2beta2", "v1beta3", "v1beta1", "v1alpha1", "foo"]);
     }
 }

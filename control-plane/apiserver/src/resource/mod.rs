@@ -15,7 +15,7 @@
 mod behavior;
 pub mod columns;
 mod connect;
-mod crd;
+pub(crate) mod crd;
 mod registry;
 pub mod strategy;
 mod table;
@@ -29,7 +29,7 @@ use skiff_status::{AsGroupResource, GroupResource};
 
 pub use columns::{Cell, Column};
 pub use connect::Connector;
-pub(crate) use crd::{CLEANUP, Conversion, resources as custom_resources};
+pub(crate) use crd::Conversion;
 pub use crd::{Custom, Scale};
 pub use registry::Registry;
 pub use strategy::{Names, Strategy};

@@ -25,6 +25,9 @@ fn definition() -> Value {
         } },
         "status": { "type": "object", "properties": { "cars": { "type": "integer" } } },
     } });
+    // Upstream rejects selectable fields that differ between versions whose schemas are the same.
+    let mut beta = schema.clone();
+    beta["description"] = "The beta version.".into();
     json!({
         "metadata": { "name": "trains.example.com" },
         "spec": {
@@ -39,7 +42,7 @@ fn definition() -> Value {
                     "additionalPrinterColumns": [{ "name": "Line", "type": "string", "jsonPath": ".spec.line" }],
                     "selectableFields": [{ "jsonPath": ".spec.line" }],
                 },
-                { "name": "v1beta1", "served": true, "storage": false, "schema": { "openAPIV3Schema": schema } },
+                { "name": "v1beta1", "served": true, "storage": false, "schema": { "openAPIV3Schema": beta } },
             ],
         },
     })
@@ -233,9 +236,12 @@ async fn a_program_of_the_users_converts_between_versions() {
     // What was written before another version is kept stays readable.
     definition["spec"]["versions"][0]["storage"] = false.into();
     definition["spec"]["versions"][1]["storage"] = true.into();
-    let path = format!("{DEFINITIONS}/trains.example.com");
-    server.patch(&path, "merge-patch+json", &json!({ "spec": definition["spec"] }).to_string()).await.good();
-    while definitions.next().await.unwrap()["object"]["status"]["storedVersions"] != json!(["v1", "v2"]) {}
+    definition["spec"]["names"]["shortNames"] = json!(["tr"]);
+    let (path, patch) = (format!("{DEFINITIONS}/trains.example.com"), json!({ "spec": definition["spec"] }));
+    let patched = server.patch(&path, "merge-patch+json", &patch.to_string()).await.good();
+    assert_eq!(patched["status"]["storedVersions"], json!(["v1", "v2"]));
+    // The new name is accepted once the new versions are served.
+    while definitions.next().await.unwrap()["object"]["status"]["acceptedNames"]["shortNames"].is_null() {}
     assert_eq!(server.get(&format!("{newer}/a")).await.good()["spec"]["cars"].as_array().unwrap().len(), 2);
     assert_eq!(server.get(&format!("{TRAINS}/a")).await.good()["spec"]["cars"], 2);
 
@@ -270,6 +276,59 @@ async fn objects_go_before_their_definition() {
     while server.get(TRAINS).await.code != 404 {}
 }
 
+/// Waits until a CRD has a condition with this reason.
+async fn until_reason(server: &Server, name: &str, reason: &str) {
+    let mut events =
+        server.watch(&format!("{DEFINITIONS}?watch=1&fieldSelector=metadata.name%3D{name}")).await;
+    while !events.next().await.unwrap()["object"]["status"]["conditions"].to_string().contains(reason) {}
+}
+
+#[tokio::test]
+async fn a_terminating_crd_refuses_creates_and_waits_for_its_objects() {
+    let (server, path) = (server().await, format!("{DEFINITIONS}/trains.example.com"));
+    assert_eq!(server.get(&path).await.good()["metadata"].get("finalizers"), None);
+    train(&server, "a", json!({ "line": "S1" })).await.good();
+    let held = format!("{TRAINS}/a");
+    server.patch(&held, "merge-patch+json", r#"{"metadata":{"finalizers":["example.com/a"]}}"#).await.good();
+    let deleted = server.delete(&path, json!({})).await.good();
+    assert_eq!(deleted["metadata"]["finalizers"], json!(["customresourcecleanup.apiextensions.k8s.io"]));
+    until_reason(&server, "trains.example.com", "InstanceDeletionInProgress").await;
+    let refused = train(&server, "b", json!({ "line": "S1" })).await;
+    assert!(refused.bad().2.ends_with("create not allowed while custom resource definition is terminating"));
+    let mut definitions = server.watch(&format!("{DEFINITIONS}?watch=1")).await;
+    server.patch(&held, "merge-patch+json", r#"{"metadata":{"finalizers":null}}"#).await.good();
+    while definitions.told().await.0 != "DELETED" {}
+}
+
+#[tokio::test]
+async fn a_crd_is_served_once_its_names_are_free() {
+    let (server, trams) = (server().await, TRAINS.replace("trains", "trams"));
+    let mut second = definition();
+    second["metadata"]["name"] = "trams.example.com".into();
+    second["spec"]["names"] = json!({ "plural": "trams", "kind": "Tram", "shortNames": ["tr"] });
+    server.post(DEFINITIONS, second).await.good();
+    until_reason(&server, "trams.example.com", "ShortNamesConflict").await;
+    assert_eq!(server.get(&trams).await.code, 404);
+    server.delete(&format!("{DEFINITIONS}/trains.example.com"), json!({})).await.good();
+    until_reason(&server, "trams.example.com", "InitialNamesAccepted").await;
+    server.get(&trams).await.good();
+}
+
+#[tokio::test]
+async fn a_crd_without_served_versions_leaves_no_objects() {
+    let (server, path) = (server().await, format!("{DEFINITIONS}/trains.example.com"));
+    train(&server, "a", json!({ "line": "S1" })).await.good();
+    let unserve = [0, 1]
+        .map(|at| json!({ "op": "replace", "path": format!("/spec/versions/{at}/served"), "value": false }));
+    server.patch(&path, "json-patch+json", &json!(unserve).to_string()).await.good();
+    let mut definitions = server.watch(&format!("{DEFINITIONS}?watch=1")).await;
+    server.delete(&path, json!({})).await.good();
+    while definitions.told().await.0 != "DELETED" {}
+    server.post(DEFINITIONS, definition()).await.good();
+    until_reason(&server, "trains.example.com", "InitialNamesAccepted").await;
+    assert_eq!(server.get(TRAINS).await.good()["items"], json!([]));
+}
+
 #[tokio::test]
 async fn a_definition_that_makes_no_sense_is_refused() {
     let server = Server::start().await;
@@ -277,7 +336,7 @@ async fn a_definition_that_makes_no_sense_is_refused() {
     wrong["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"] = json!({});
     let refused = server.post(DEFINITIONS, wrong).await;
     assert_eq!(refused.bad().0, 422);
-    assert!(refused.bad().2.contains("type must not be empty"), "{}", refused.body);
+    assert!(refused.bad().2.contains("type: Required value: must not be empty"), "{}", refused.body);
 }
 
 #[tokio::test]

@@ -192,8 +192,7 @@ pub const SLICE: Strategy =
 /// For IPAddresses.
 pub const ADDRESS: Strategy = Strategy { names: Names::Address, ..Strategy::PLAIN };
 /// For CustomResourceDefinitions.
-pub const DEFINITION: Strategy =
-    Strategy { counted: true, created: super::crd::prepare, validate: super::crd::check, ..Strategy::PLAIN };
+pub const DEFINITION: Strategy = Strategy::COUNTED;
 /// For CertificateSigningRequests.
 pub const SIGNING_REQUEST: Strategy = Strategy {
     names: Names::Path,

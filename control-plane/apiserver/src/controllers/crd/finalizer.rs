@@ -1,0 +1,82 @@
+//! Deletes the custom resources of a terminating CRD, and then removes its finalizer.
+//!
+//! Upstream: `k8s.io/apiextensions-apiserver/pkg/controller/finalizer`.
+
+use std::sync::Arc;
+
+use skiff_kube::conditions;
+use skiff_strategy::apiextensions::Crd;
+use skiff_strategy::apiextensions::v1::CustomResourceDefinitionStatus;
+
+use crate::engine::{Change, DeleteOptions, ListQuery, Propagation};
+use crate::error::Result;
+use crate::object;
+use crate::request::{RequestContext, Target};
+use crate::resource::Resource;
+use crate::resource::crd::{self, CLEANUP, TERMINATING};
+use crate::selector::Selector;
+use crate::server::ApiServer;
+
+/// Whether a CRD waits for its objects to be deleted.
+pub(super) fn is_pending(crd: &Crd) -> bool {
+    crd.metadata.deletion_timestamp.is_some()
+        && crd.metadata.finalizers.iter().flatten().any(|name| name == CLEANUP)
+}
+
+pub(super) fn mark_in_progress(crd: &Crd, status: &mut CustomResourceDefinitionStatus) {
+    if is_pending(crd) {
+        let message = "CustomResource deletion is in progress";
+        conditions::set(&mut status.conditions, TERMINATING, "True", "InstanceDeletionInProgress", message);
+    }
+}
+
+impl ApiServer {
+    /// `target` is the CRD's status. Returns false while objects remain.
+    pub(super) async fn finalize_crd(
+        &self,
+        target: &Target,
+        crd: &Crd,
+        served: &[Arc<Resource>],
+    ) -> Result<bool> {
+        // The storage version, served or not: the conversion webhook may already be gone.
+        let storage_version =
+            served.iter().find(|resource| resource.is_storage_version()).cloned().or_else(|| {
+                let version = crd.spec.versions.iter().flatten().find(|version| version.storage)?;
+                crd::resource(&crd.spec, version, &crd.spec.names).map(Arc::new)
+            });
+        if let Some(resource) = storage_version
+            && !self.delete_custom_resources(&resource).await?
+        {
+            return Ok(false);
+        }
+        // Watchers must get the DELETED events before their watch is terminated.
+        for resource in served {
+            self.engine.caches.drained(resource).await;
+        }
+        let uid = crd.metadata.uid.clone().unwrap_or_default();
+        let change = Change::edit(move |crd| {
+            if object::text(crd, "metadata.uid") != uid {
+                return Ok(());
+            }
+            if let Some(finalizers) = crd["metadata"]["finalizers"].as_array_mut() {
+                finalizers.retain(|finalizer| finalizer != CLEANUP);
+            }
+            crd::set_terminating(crd, "False", "InstanceDeletionCompleted", "removed all instances")
+        });
+        self.update_crd(target, &change).await.map(|()| true)
+    }
+
+    /// Returns whether none is left.
+    async fn delete_custom_resources(&self, resource: &Arc<Resource>) -> Result<bool> {
+        let all = ListQuery::newest(Selector::default());
+        let (one, mut unreadable) = (ListQuery { limit: 1, ..all.clone() }, Vec::new());
+        let found = self.engine.list_reporting_unreadable(resource, &one, &mut unreadable).await?;
+        if found.objects.is_empty() && unreadable.is_empty() {
+            return Ok(true);
+        }
+        let options =
+            DeleteOptions { propagation: Some(Propagation::Background), ..DeleteOptions::default() };
+        self.engine.delete_collection(&RequestContext::server(), resource, &all, &options).await?;
+        Ok(self.engine.list(resource, &one).await?.objects.is_empty())
+    }
+}
