@@ -215,6 +215,7 @@ async fn an_event_is_the_same_in_both_groups() {
         "metadata": {"name": "e"},
         "regarding": {"kind": "Pod", "name": "p"},
         "note": "hello",
+        "type": "Normal", "action": "Greet", "reason": "Met", "reportingController": "tests", "reportingInstance": "one",
         "eventTime": "2026-01-01T00:00:00.000000Z",
     });
     server.post("/apis/events.k8s.io/v1/namespaces/default/events", event).await.good();

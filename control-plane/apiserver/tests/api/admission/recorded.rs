@@ -19,7 +19,9 @@ fn summary(step: &Value, reply: &Reply) -> Value {
     let warning = |header: &hyper::header::HeaderValue| -> String {
         serde_json::from_str(header.to_str().unwrap().strip_prefix("299 - ").unwrap()).unwrap()
     };
-    let warnings: Vec<String> = reply.headers.get_all("warning").iter().map(warning).collect();
+    let mut warnings: Vec<String> = reply.headers.get_all("warning").iter().map(warning).collect();
+    // New in 1.36.
+    warnings.retain(|warning| !warning.starts_with("spec.externalIPs is deprecated"));
     if !warnings.is_empty() {
         summary["warnings"] = warnings.into();
     }
