@@ -34,6 +34,10 @@ impl Strategy for CSIDriver {
         if old.spec.prevent_pod_scheduling_if_missing.is_none() {
             self.prepare_for_create();
         }
+        // A new CSIDriver has no generation; its first change makes it 1.
+        if self.spec != old.spec {
+            self.metadata.generation = Some(old.metadata.generation.unwrap_or(0).saturating_add(1));
+        }
     }
 
     fn validate(&self, errors: &mut ErrorList) {
