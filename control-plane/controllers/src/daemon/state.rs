@@ -67,12 +67,13 @@ impl DaemonSetState<'_> {
         for (node, placement) in &self.nodes {
             let (active, terminal): (Vec<_>, Vec<_>) =
                 self.undeleted_on(node).partition(|pod| pod.is_active());
+            // A failed pod is replaced only once it is deleted, which its back-off delays.
+            let is_vacant =
+                self.pods_on(node).is_empty() || allows_surge && active.is_empty() && terminal.is_empty();
             plan.delete.extend(terminal);
             if !placement.should_continue_running {
                 plan.delete.extend(active);
-            } else if placement.should_run
-                && (self.pods_on(node).is_empty() || allows_surge && active.is_empty())
-            {
+            } else if placement.should_run && is_vacant {
                 plan.create.push(node.name());
             } else {
                 // The oldest stays; during a surge, the oldest updated one too.

@@ -11,6 +11,7 @@ use skiff_apiserver::engine::{Propagation, Target};
 
 use self::counting::Counting;
 use crate::cluster::{Cluster, condition, controlled_by, pod, workload};
+use crate::node::FAILS;
 
 /// After so long, a back-off that began at 50 ms allows two more attempts in a `WINDOW`.
 const SETTLE: Duration = Duration::from_secs(5);
@@ -219,6 +220,11 @@ async fn an_hpa_without_metrics_and_deletions_that_cannot_finish_wait_quietly() 
             .until(("", "configmaps", plural), |map| map["metadata"]["deletionTimestamp"].is_string())
             .await;
     }
+    let mut unbound = pod("held", "x", "i");
+    unbound["metadata"]["finalizers"] = json!([HOLD]);
+    unbound["spec"]["nodeSelector"] = json!({ "no": "node" });
+    cluster.create("", "pods", unbound).await;
+    cluster.delete(("", "pods", "held"), Propagation::Background).await;
     let namespace = ("", "namespaces", "held");
     cluster.create("", "namespaces", json!({ "metadata": { "name": "held" } })).await;
     let maps = cluster.client.resource("", "configmaps").unwrap();
@@ -233,4 +239,17 @@ async fn an_hpa_without_metrics_and_deletions_that_cannot_finish_wait_quietly() 
     cluster.until_at(&Target::new(&maps, "held", "m"), is_deleting).await;
     cluster.until_event("web", "FailedGetResourceMetric").await;
     assert_idle(&cluster, &server, 2).await;
+}
+
+#[tokio::test]
+async fn a_daemon_set_whose_pods_fail_backs_off_even_with_a_surge() {
+    let (cluster, mut set) = (Cluster::idle().await, workload("agent", FAILS));
+    set["spec"]["updateStrategy"] = json!({ "rollingUpdate": { "maxSurge": 1, "maxUnavailable": 0 } });
+    cluster.create("apps", "daemonsets", set).await;
+    let server = manage(&cluster);
+    cluster.until_event("agent", "FailedDaemonPod").await;
+    server.take();
+    tokio::time::sleep(WINDOW).await;
+    let created = server.take().requests.remove("POST /api/v1/namespaces/default/pods");
+    assert!(created.is_some_and(|pods| pods <= MAX_ATTEMPTS), "{created:?}");
 }
