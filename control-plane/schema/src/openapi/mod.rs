@@ -1,8 +1,8 @@
 //! The OpenAPI documents served to clients. Upstream: `k8s.io/kube-openapi`.
 //!
 //! They contain what kubectl needs: fields, list merge strategies, and each resource's operations and
-//! parameters. The data of built-in kinds has no field descriptions, so only metadata fields are described.
-//! Custom resources use the descriptions in their CRD.
+//! parameters. The data of built-in kinds has no field descriptions, so only metadata fields are described
+//! here; the API server adds upstream's. Custom resources use the descriptions in their CRD.
 
 mod definitions;
 mod operations;

@@ -62,11 +62,26 @@ fn value(out: &mut Writer, tag: u32, ty: &Type, value: &Value) -> Result<(), Unf
         Type::Either(either) => out.message(tag, |out| self::either(out, either, value)),
         Type::Any => out.message(tag, |out| {
             if !value.is_null() {
-                out.bytes(1, value.to_string().as_bytes());
+                out.bytes(1, raw_json(value).as_bytes());
             }
             Ok(())
         }),
     }
+}
+
+/// JSON as Go writes it, with HTML's special characters escaped. Upstream's controllers compare the data of
+/// ControllerRevisions with their own encoding byte by byte.
+fn raw_json(value: &Value) -> String {
+    let mut escaped = String::new();
+    for c in value.to_string().chars() {
+        match c {
+            '<' | '>' | '&' | '\u{2028}' | '\u{2029}' => {
+                escaped.push_str(&format!("\\u{:04x}", u32::from(c)))
+            }
+            _ => escaped.push(c),
+        }
+    }
+    escaped
 }
 
 fn items(out: &mut Writer, tag: u32, list: &List, value: &Value) -> Result<(), Unfit> {
@@ -167,4 +182,13 @@ fn int_or_string(out: &mut Writer, tag: u32, value: &Value) -> Result<(), Unfit>
         out.bytes(3, text.as_bytes());
         Ok(())
     })
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn raw_json_is_escaped_as_by_go() {
+        let value = serde_json::json!({ "b": "x && y > é", "a": 1 });
+        assert_eq!(super::raw_json(&value), r#"{"b":"x \u0026\u0026 y \u003e é","a":1}"#);
+    }
 }
