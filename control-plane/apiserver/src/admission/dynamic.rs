@@ -24,14 +24,16 @@ pub(super) trait Dispatcher: Send + Sync {
         false
     }
 
-    /// Validates an object of [`GROUP`].
+    /// Checks an object of [`GROUP`] beyond what its strategy validates.
     async fn check_configuration(
         &self,
-        listers: &dyn Listers,
-        writer: &RequestContext,
-        target: &Target,
-        object: &Value,
-    ) -> Result<()>;
+        _listers: &dyn Listers,
+        _writer: &RequestContext,
+        _target: &Target,
+        _object: &Value,
+    ) -> Result<()> {
+        Ok(())
+    }
 
     /// Runs the matching mutations on the request's object.
     async fn mutate(

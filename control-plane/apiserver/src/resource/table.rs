@@ -109,7 +109,7 @@ impl Row {
         self
     }
 
-    /// It has no `metadata.generation`.
+    /// It has no `metadata.generation`, or its strategy keeps that by a rule of its own.
     const fn uncounted(mut self) -> Row {
         self.strategy.counted = false;
         self
@@ -375,7 +375,7 @@ const DEVICES: &[Row] = &[
 ];
 
 const STORAGE: &[Row] = &[
-    wide("CSIDriver", "csidrivers").prints(columns::CSI_DRIVER).does(Strategy::COUNTED).returned(),
+    wide("CSIDriver", "csidrivers").prints(columns::CSI_DRIVER).returned(),
     wide("CSINode", "csinodes").prints(columns::CSI_NODE).returned(),
     row("CSIStorageCapacity", "csistoragecapacities").prints(columns::CSI_CAPACITY),
     wide("StorageClass", "storageclasses")
@@ -454,7 +454,8 @@ const GROUPS: &[(&str, &str, &[Row])] = &[
         &[wide("PriorityClass", "priorityclasses")
             .short(&["pc"])
             .prints(columns::PRIORITY)
-            .does(strategy::PRIORITY_CLASS)],
+            .does(strategy::PRIORITY_CLASS)
+            .uncounted()],
     ),
     ("coordination.k8s.io", "v1", &[row("Lease", "leases").prints(columns::LEASE)]),
     (

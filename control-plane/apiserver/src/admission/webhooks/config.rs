@@ -1,6 +1,6 @@
-//! Parses and validates the webhooks of a Mutating- or ValidatingWebhookConfiguration.
+//! Parses the webhooks of a Mutating- or ValidatingWebhookConfiguration.
 //!
-//! Upstream: `pkg/apis/admissionregistration/validation`.
+//! Upstream: `k8s.io/apiserver/pkg/admission/plugin/webhook/accessors.go`.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::response::{V1, V1BETA1};
 use crate::admission::cel::{MatchConditions, NAMES};
 use crate::admission::match_resources::MatchResources;
 use crate::client_config::WebhookClientConfig;
-use crate::error::{Cause, Error};
+use crate::error::Error;
 use crate::object;
 
 /// One webhook of a configuration.
@@ -76,32 +76,6 @@ impl Webhook {
             ignores_failures: webhook["failurePolicy"] == "Ignore",
             may_run_dry: matches!(object::text(webhook, "sideEffects"), "None" | "NoneOnDryRun"),
         }
-    }
-
-    /// Validates the webhooks of a configuration.
-    pub(super) fn problems(configuration: &Json) -> Vec<Cause> {
-        let mut problems = Vec::new();
-        for (at, webhook) in configuration["webhooks"].as_array().into_iter().flatten().enumerate() {
-            let field = |name: &str| format!("webhooks[{at}].{name}");
-            problems.extend(WebhookClientConfig::problems(&webhook["clientConfig"], &field("clientConfig")));
-            let effects = object::text(webhook, "sideEffects");
-            if !matches!(effects, "None" | "NoneOnDryRun") {
-                problems.push(Cause::unsupported(field("sideEffects"), effects, &["None", "NoneOnDryRun"]));
-            }
-            let versions = webhook["admissionReviewVersions"].as_array().into_iter().flatten();
-            if !versions.into_iter().any(|version| version == "v1" || version == "v1beta1") {
-                let why = "must include at least one of v1, v1beta1";
-                problems.push(Cause::invalid(
-                    field("admissionReviewVersions"),
-                    &webhook["admissionReviewVersions"],
-                    why,
-                ));
-            }
-            problems.extend(
-                MatchConditions::read(&webhook["matchConditions"], &field("matchConditions"), &NAMES).1,
-            );
-        }
-        problems
     }
 
     /// The error for a denial.

@@ -25,7 +25,6 @@ use crate::auth::Authorizer;
 use crate::error::{Error, Result};
 use crate::lister::Listers;
 use crate::object;
-use crate::request::{RequestContext, Target};
 use crate::resource::{Registry, Resource};
 use crate::webhook::WebhookClient;
 
@@ -71,7 +70,10 @@ impl Webhooks {
             return Ok(false);
         }
         let cel_authorizer = CelAuthorizer::new(&self.authorizer, &subject.writer.user);
-        match webhook.conditions.hold(&cel_authorizer.scope(subject), &Budget::new(Budget::OBJECT)) {
+        match webhook
+            .conditions
+            .hold(&cel_authorizer.scope(subject), &Budget::of_cost(Budget::MATCH_CONDITIONS))
+        {
             Ok(matches) => Ok(matches),
             Err(_) if webhook.ignores_failures => Ok(false),
             Err(why) => Err(Error::forbidden(&subject.target.resource, &subject.target.name, why)),
@@ -155,22 +157,6 @@ impl Dispatcher for Webhooks {
 
     fn reinvokes(&self) -> bool {
         true
-    }
-
-    async fn check_configuration(
-        &self,
-        _: &dyn Listers,
-        _: &RequestContext,
-        target: &Target,
-        object: &Json,
-    ) -> Result<()> {
-        if target.resource.kind != self.configurations.kind {
-            return Ok(());
-        }
-        match Webhook::problems(object).as_slice() {
-            [] => Ok(()),
-            problems => Err(Error::invalid(&target.resource, &target.name, problems)),
-        }
     }
 
     async fn mutate(

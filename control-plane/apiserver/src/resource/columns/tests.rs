@@ -48,3 +48,18 @@ fn a_pods_state_is_that_of_its_containers() {
     });
     assert_eq!(cell(&starting, 2), "Init:0/2");
 }
+
+#[test]
+fn restarts_of_init_containers_count_only_while_they_run() {
+    let cells = |init: serde_json::Value, main: serde_json::Value| {
+        let pod = json!({
+            "spec": {"containers": [{}, {}], "initContainers": [{"name": "i"}]},
+            "status": {"initContainerStatuses": [{"name": "i", "restartCount": 4, "state": init}], "containerStatuses": main},
+        });
+        json!([1, 2, 3].map(|column| POD[column].cell.of(&pod, 0)))
+    };
+    let ended = |code: i32, reason: &str| json!({"terminated": {"exitCode": code, "reason": reason}});
+    assert_eq!(cells(ended(1, ""), json!([])), json!(["0/2", "Init:ExitCode:1", "4"]));
+    let main = json!([{"state": ended(0, "Completed")}, {"state": ended(1, "Error")}]);
+    assert_eq!(cells(ended(0, "Completed"), main), json!(["0/2", "Error", "0"]));
+}
