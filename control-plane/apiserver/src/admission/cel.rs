@@ -47,8 +47,19 @@ fn read(json: Option<&Json>) -> Value<'_> {
 
 impl skiff_cel::Authorizer for CelAuthorizer<'_> {
     fn may(&self, ask: &Ask) -> bool {
+        self.allows(self.user, ask)
+    }
+
+    fn service_account_may(&self, namespace: &str, name: &str, ask: &Ask) -> bool {
+        let groups = vec!["system:serviceaccounts".to_owned(), format!("system:serviceaccounts:{namespace}")];
+        self.allows(&User::known(&format!("system:serviceaccount:{namespace}:{name}"), groups), ask)
+    }
+}
+
+impl CelAuthorizer<'_> {
+    fn allows(&self, user: &User, ask: &Ask) -> bool {
         self.authorizer.allows_cached(&AuthorizerAttributes {
-            user: self.user,
+            user,
             verb: &ask.verb,
             group: &ask.group,
             resource: &ask.resource,

@@ -153,3 +153,27 @@ async fn a_bound_policy_changes_objects() {
         "{message}"
     );
 }
+
+#[tokio::test]
+async fn a_policy_is_reinvoked_after_a_later_mutation() {
+    let server = Server::start().await;
+    let path = |plural: &str| format!("{REGISTRATION}/{plural}");
+    // Bindings apply in the order of their names.
+    for (name, reinvocation, data) in
+        [("a", "IfNeeded", "{'seen': string('b' in object.data)}"), ("b", "Never", "{'b': ''}")]
+    {
+        let apply = json!({ "expression": format!("Object{{data: {data}}}") });
+        let mutation = json!({ "patchType": "ApplyConfiguration", "applyConfiguration": apply });
+        let spec = json!({ "reinvocationPolicy": reinvocation, "mutations": [mutation] });
+        server.post(&path("mutatingadmissionpolicies"), policy(name, spec)).await.good();
+        let binding = json!({ "metadata": { "name": name }, "spec": { "policyName": name } });
+        server.post(&path("mutatingadmissionpolicybindings"), binding).await.good();
+    }
+    for number in 0.. {
+        let made = map(&server, &format!("try-{number}"), json!({ "x": "" })).await.good();
+        if made["data"]["b"] == "" && made["data"]["seen"].is_string() {
+            assert_eq!(made["data"]["seen"], "true");
+            break;
+        }
+    }
+}

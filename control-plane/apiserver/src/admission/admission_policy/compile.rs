@@ -34,6 +34,8 @@ pub(super) struct Policy {
     pub(super) parameters: Option<(String, String)>,
     /// `failurePolicy: Ignore`.
     ignores_failures: bool,
+    /// `reinvocationPolicy: IfNeeded`.
+    pub(super) is_reinvocable: bool,
     /// Its compilation errors.
     pub(super) problems: Vec<Cause>,
 }
@@ -139,6 +141,7 @@ impl Policy {
             mutations,
             parameters,
             ignores_failures: spec["failurePolicy"] == "Ignore",
+            is_reinvocable: spec["reinvocationPolicy"] == "IfNeeded",
             problems: reader.0,
         }
     }

@@ -1,8 +1,6 @@
 //! The plugins `ValidatingAdmissionPolicy` and `MutatingAdmissionPolicy`: CEL policies that apply through their
 //! bindings.
 //!
-//! `reinvocationPolicy` is not implemented: a policy runs once, before any webhook.
-//!
 //! Upstream: `k8s.io/apiserver/pkg/admission/plugin/policy`.
 
 mod compile;
@@ -21,6 +19,7 @@ use super::cel::CelAuthorizer;
 use super::dynamic::{Dispatcher, GROUP};
 use super::match_resources::{AdmissionRequest, PendingRequest, namespace_of};
 use super::parse_cache::ParseCache;
+use super::reinvocation;
 use crate::auth::{Authorizer, AuthorizerAttributes};
 use crate::cache::Cache;
 use crate::error::{Error, Result};
@@ -114,7 +113,7 @@ impl Policies {
         Err(Error::forbidden(&target.resource, &target.name, why))
     }
 
-    /// Validates a policy or a binding itself.
+    /// Authorizes the author of a policy or a binding.
     async fn check(
         &self,
         listers: &dyn Listers,
@@ -123,18 +122,12 @@ impl Policies {
         object: &Json,
     ) -> Result<()> {
         match target.resource.builtin() {
-            kind if kind == self.policies.kind => {
-                let policy = Policy::read(object);
-                if !policy.problems.is_empty() {
-                    return Err(Error::invalid(&target.resource, &target.name, &policy.problems));
+            kind if kind == self.policies.kind => match &Policy::read(object).parameters {
+                Some(kind) => {
+                    self.authorize_param_access(writer, target, kind, &Binding::read(&Json::Null)).await
                 }
-                match &policy.parameters {
-                    Some(kind) => {
-                        self.authorize_param_access(writer, target, kind, &Binding::read(&Json::Null)).await
-                    }
-                    None => Ok(()),
-                }
-            }
+                None => Ok(()),
+            },
             kind if kind == self.bindings.kind => {
                 let binding = Binding::read(object);
                 let policies = listers.caches().of(&self.policies)?;
@@ -207,8 +200,8 @@ fn evaluate_with_param(
     cel_authorizer: &CelAuthorizer<'_>,
 ) -> Vec<PolicyViolation> {
     let mut scope = cel_authorizer.scope(subject).with("params", Value::read(parameter, None));
-    let budget = Budget::new(Budget::OBJECT);
-    match policy.conditions.hold(&scope, &budget) {
+    let budget = Budget::of_cost(Budget::OBJECT);
+    match policy.conditions.hold(&scope, &Budget::of_cost(Budget::MATCH_CONDITIONS)) {
         Ok(true) => {}
         Ok(false) => return Vec::new(),
         Err(why) => return policy.failure(&why),
@@ -222,6 +215,10 @@ fn evaluate_with_param(
         match check.holds.holds(&scope, &budget) {
             Ok(true) => {}
             Ok(false) => violations.push(check.violation(&scope, &budget)),
+            Err(fault) if fault.is_out_of_budget() => {
+                violations.extend(policy.failure(&fault.to_string()));
+                break;
+            }
             Err(fault) => {
                 let why = format!("expression '{}' resulted in error: {fault}", check.holds.text());
                 violations.extend(policy.failure(&why));
@@ -235,6 +232,10 @@ fn evaluate_with_param(
 impl Dispatcher for Policies {
     fn mutates(&self) -> bool {
         self.mutates
+    }
+
+    fn reinvokes(&self) -> bool {
+        true
     }
 
     async fn check_configuration(
@@ -255,9 +256,12 @@ impl Dispatcher for Policies {
     ) -> Result<()> {
         let Some(object) = object else { return Ok(()) };
         for bound in self.bound(listers, &mut pending).await? {
-            if bound.matches(&pending.subject(Some(object))) {
-                self.change(listers, &pending, object, &bound.policy, &bound.binding, bound.stored.name())
-                    .await?;
+            let id = format!("MutatingAdmissionPolicyBinding/{}", bound.stored.name());
+            if reinvocation::should_call(&id) && bound.matches(&pending.subject(Some(object))) {
+                let BoundPolicy { policy, binding, stored } = &bound;
+                let has_changed =
+                    self.change(listers, &pending, object, policy, binding, stored.name()).await?;
+                reinvocation::called(id, policy.is_reinvocable, has_changed);
             }
         }
         Ok(())

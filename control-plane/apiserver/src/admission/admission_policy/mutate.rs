@@ -14,7 +14,7 @@ use crate::error::{Error, Result};
 use crate::lister::Listers;
 
 impl Policies {
-    /// Applies a mutating policy for one binding.
+    /// Applies a mutating policy for one binding; returns whether it changed the object.
     pub(super) async fn change(
         &self,
         listers: &dyn Listers,
@@ -23,7 +23,7 @@ impl Policies {
         policy: &Policy,
         binding: &Binding,
         name: &str,
-    ) -> Result<()> {
+    ) -> Result<bool> {
         let refuse = |why: String| {
             let policy = &binding.policy;
             let why =
@@ -55,11 +55,10 @@ impl Policies {
             Ok(changed)
         });
         match outcome {
-            Ok(changed) => *object = changed,
-            Err(why) if policy.failure(&why).is_empty() => {}
-            Err(why) => return Err(refuse(why)),
+            Ok(changed) => Ok(std::mem::replace(object, changed) != *object),
+            Err(why) if policy.failure(&why).is_empty() => Ok(false),
+            Err(why) => Err(refuse(why)),
         }
-        Ok(())
     }
 
     /// Applies the mutations with one parameter.
@@ -108,9 +107,9 @@ impl Policies {
     ) -> Result<Option<Json>, String> {
         let subject = pending.subject(Some(object));
         let cel_authorizer = CelAuthorizer::new(&self.authorizer, &pending.writer.user);
-        let budget = Budget::new(Budget::OBJECT);
+        let budget = Budget::of_cost(Budget::OBJECT);
         let mut scope = cel_authorizer.scope(&subject).with("params", Value::read(parameter, None));
-        if is_first && !policy.conditions.hold(&scope, &budget)? {
+        if is_first && !policy.conditions.hold(&scope, &Budget::of_cost(Budget::MATCH_CONDITIONS))? {
             return Ok(None);
         }
         for (name, variable) in &policy.variables {
