@@ -59,40 +59,7 @@ fn duration<'a>(values: &[Value<'a>], _: &Budget) -> Result<Value<'a>, Fault> {
 /// Lengths of time as Go writes them: `1h30m`, `-1.5s`, `100ms`.
 #[must_use]
 pub fn parse_span(text: &str) -> Option<TimeDelta> {
-    const UNITS: [(&str, f64); 8] = [
-        ("ns", 1.0),
-        ("us", 1e3),
-        ("µs", 1e3),
-        ("μs", 1e3),
-        ("ms", 1e6),
-        ("s", 1e9),
-        ("m", 60e9),
-        ("h", 3600e9),
-    ];
-    let (is_negative, mut rest) = match text.strip_prefix('-') {
-        Some(rest) => (true, rest),
-        None => (false, text.strip_prefix('+').unwrap_or(text)),
-    };
-    if rest == "0" {
-        return Some(TimeDelta::zero());
-    }
-    let mut nanos: i128 = 0;
-    if rest.is_empty() {
-        return None;
-    }
-    while !rest.is_empty() {
-        let end = rest.find(|c: char| !c.is_ascii_digit() && c != '.').filter(|end| *end > 0)?;
-        let (number, after) = rest.split_at(end);
-        let (unit, size) = UNITS.iter().find(|(unit, _)| after.starts_with(unit))?;
-        let part = match number.parse::<i64>() {
-            Ok(number) => i128::from(number) * (*size as i128),
-            Err(_) => (number.parse::<f64>().ok()? * size) as i128,
-        };
-        nanos = nanos.checked_add(part)?;
-        rest = &after[unit.len()..];
-    }
-    let nanos = i64::try_from(if is_negative { -nanos } else { nanos }).ok()?;
-    Some(TimeDelta::nanoseconds(nanos))
+    skiff_apimachinery::duration::parse(text).ok().map(TimeDelta::nanoseconds)
 }
 
 /// A length of time in seconds, as protobuf writes it.
