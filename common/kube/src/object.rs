@@ -3,8 +3,8 @@
 use std::fmt;
 
 use k8s_openapi::api::{
-    apps, authentication, authorization, autoscaling, batch, certificates, coordination, discovery, node,
-    policy, rbac, storage,
+    admissionregistration, apps, authentication, authorization, autoscaling, batch, certificates,
+    coordination, discovery, node, policy, rbac, storage,
 };
 use k8s_openapi::{Metadata, Resource};
 
@@ -152,6 +152,7 @@ macro_rules! objects_with_status {
 }
 
 objects_with_status![
+    admissionregistration::v1::ValidatingAdmissionPolicy => admissionregistration::v1::ValidatingAdmissionPolicyStatus,
     apps::v1::DaemonSet => apps::v1::DaemonSetStatus,
     apps::v1::Deployment => apps::v1::DeploymentStatus,
     apps::v1::ReplicaSet => apps::v1::ReplicaSetStatus,

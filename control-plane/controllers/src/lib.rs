@@ -28,6 +28,7 @@ mod resourcequota;
 mod statefulset;
 mod storage_protection;
 mod util;
+mod validatingadmissionpolicystatus;
 
 pub use skiff_addons::AddOns;
 

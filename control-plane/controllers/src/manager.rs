@@ -26,7 +26,7 @@ const RESTART_DELAY: Duration = Duration::from_secs(5);
 /// Starts the controllers of one module.
 type Start = fn(&mut ControllerContext) -> Result<(), Error>;
 
-const CONTROLLERS: [Start; 18] = [
+const CONTROLLERS: [Start; 19] = [
     crate::bootstrap::start,
     crate::certificates::start,
     crate::clusterroleaggregation::start,
@@ -45,6 +45,7 @@ const CONTROLLERS: [Start; 18] = [
     crate::resourcequota::start,
     crate::statefulset::start,
     crate::storage_protection::start,
+    crate::validatingadmissionpolicystatus::start,
 ];
 
 /// A component of the control plane with a leader election of its own.

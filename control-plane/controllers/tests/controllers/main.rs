@@ -1,6 +1,7 @@
 //! Controllers on a real API over a store in memory, with a node that only says what it does.
 
 mod addons;
+mod admission_policies;
 mod autoscaling;
 mod bounds;
 mod cluster;
