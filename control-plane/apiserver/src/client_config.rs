@@ -8,7 +8,6 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value as Json;
 
-use crate::error::Cause;
 use crate::object;
 
 /// The location and TLS settings of a webhook or an aggregated API server.
@@ -64,18 +63,5 @@ impl WebhookClientConfig {
                 format!("https://{name}.{namespace}.svc/{path}")
             }
         }
-    }
-
-    /// Validates the `clientConfig` at a field path.
-    pub(crate) fn problems(given: &Json, field: &str) -> Vec<Cause> {
-        let mut problems = Vec::new();
-        if given["url"].is_string() == given["service"].is_object() {
-            problems.push(Cause::required(field, "exactly one of url or service is required"));
-        }
-        if given["url"].as_str().is_some_and(|url| !url.starts_with("https://")) {
-            let why = "'https' is the only allowed URL scheme; desired format: https://host[/path]";
-            problems.push(Cause::invalid(format!("{field}.url"), &given["url"], why));
-        }
-        problems
     }
 }
