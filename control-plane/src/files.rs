@@ -94,7 +94,8 @@ pub fn read(path: &Path) -> Result<Option<Vec<u8>>, String> {
 /// As [`read`], or it is not UTF-8.
 pub fn read_line(path: &Path) -> Result<Option<String>, String> {
     let Some(bytes) = read(path)? else { return Ok(None) };
-    let text = String::from_utf8(bytes).map_err(|_| format!("{} is not valid UTF-8", path.display()))?;
+    let text =
+        skiff_apimachinery::text::decode(&bytes).map_err(|error| format!("{}: {error}", path.display()))?;
     Ok(Some(text.trim().to_owned()))
 }
 

@@ -1,26 +1,18 @@
 //! The config file: YAML with the flags' names as keys, and etcd's two
 //! sections for TLS.
 
-use std::io::Read;
-
-use yaml_rust2::scanner::{Scanner, TokenType};
-use yaml_rust2::{Yaml, YamlLoader};
+use skiff_apimachinery::document::Node;
+use skiff_apimachinery::{text, yaml};
 
 use super::flag::{Flag, Kind};
 use super::table::ETCD;
 
 /// Largest file that is read as YAML, in bytes.
 const MAX_FILE_BYTES: usize = 1 << 20;
-/// Deepest nesting; settings need three levels.
-const MAX_DEPTH: usize = 16;
 
 /// Reads a file up to the size limit; it may be an endless device.
 pub(crate) fn read(path: &str) -> Result<String, String> {
-    let failed = |e: std::io::Error| format!("failed to read: {e}");
-    let file = std::fs::File::open(path).map_err(failed)?;
-    let mut text = String::new();
-    file.take(MAX_FILE_BYTES as u64 + 1).read_to_string(&mut text).map_err(failed)?;
-    Ok(text)
+    text::read(path, MAX_FILE_BYTES).map_err(|error| format!("failed to read: {error}"))
 }
 
 /// The file's entries: key (`section.key` inside a section) and value as text; a
@@ -31,26 +23,20 @@ pub(crate) fn entries(text: &str) -> Result<Vec<(String, String)>, String> {
 
 /// The same with the items of a list apart; a plain value is a list of one.
 pub(crate) fn lists(text: &str) -> Result<Vec<(String, Vec<String>)>, String> {
-    if text.len() > MAX_FILE_BYTES {
-        return Err(format!("larger than {MAX_FILE_BYTES} bytes"));
-    }
-    check_shape(text)?;
-    let documents = YamlLoader::load_from_str(text).map_err(|e| format!("invalid YAML: {e}"))?;
-    let Some(root) = documents.into_iter().next() else { return Ok(Vec::new()) };
+    let (root, _) = yaml::parse_with(text, resolve)
+        .map_err(|error| format!("invalid YAML in line {}: {}", error.line(), error.problem()))?;
     let mut entries = Vec::new();
     match root {
-        Yaml::Null => {}
-        Yaml::Hash(map) => {
-            for (key, value) in map {
-                let key = scalar(&key).ok_or("keys must be strings")?;
+        Node::Null => {}
+        Node::Object(fields) => {
+            for (key, value) in fields {
                 match value {
-                    Yaml::Hash(section) => {
+                    Node::Object(section) => {
                         for (inner, value) in section {
-                            let inner = scalar(&inner).ok_or("keys must be strings")?;
-                            push(&mut entries, format!("{key}.{inner}"), &value)?;
+                            push(&mut entries, format!("{key}.{inner}"), value)?;
                         }
                     }
-                    value => push(&mut entries, key, &value)?,
+                    value => push(&mut entries, key, value)?,
                 }
             }
         }
@@ -59,33 +45,39 @@ pub(crate) fn lists(text: &str) -> Result<Vec<(String, Vec<String>)>, String> {
     Ok(entries)
 }
 
-/// Refuses input that would exhaust the loader's stack (deep nesting) or memory (aliases, which it copies).
-fn check_shape(text: &str) -> Result<(), String> {
-    let mut depth = 0_usize;
-    for token in Scanner::new(text.chars()) {
-        match token.1 {
-            TokenType::Alias(_) => return Err("YAML aliases (*name) are not supported".to_owned()),
-            TokenType::BlockSequenceStart
-            | TokenType::BlockMappingStart
-            | TokenType::FlowSequenceStart
-            | TokenType::FlowMappingStart => depth += 1,
-            TokenType::BlockEnd | TokenType::FlowSequenceEnd | TokenType::FlowMappingEnd => {
-                depth = depth.saturating_sub(1);
-            }
-            _ => {}
-        }
-        if depth > MAX_DEPTH {
-            return Err(format!("nested deeper than {MAX_DEPTH} levels"));
-        }
-    }
-    Ok(())
+/// A warning for each key that a file repeats. As in K3s and etcd, the last value counts.
+pub(crate) fn repeated_keys(text: &str, path: &str) -> Vec<String> {
+    let report = yaml::parse_with(text, resolve).ok().and_then(|(_, report)| report).unwrap_or_default();
+    report.lines().skip(1).map(|line| format!("{path}: {}; the last value counts", line.trim())).collect()
 }
 
-fn push(entries: &mut Vec<(String, Vec<String>)>, key: String, value: &Yaml) -> Result<(), String> {
+/// What a scalar without quotes means. Only its flag tells whether `no` is a name or a boolean, and `0644` is a
+/// file mode and not 420, so this is less than YAML 1.1 does; see [`boolean`].
+fn resolve(text: String) -> Node {
+    let radix = |prefix, radix| i64::from_str_radix(text.strip_prefix(prefix)?, radix).ok();
+    match text.as_str() {
+        "" | "~" | "null" | "Null" | "NULL" => Node::Null,
+        "True" | "TRUE" | "False" | "FALSE" => Node::String(text.to_lowercase()),
+        _ => Node::String(
+            radix("0x", 16).or(radix("0o", 8)).or(radix("", 10)).map_or(text, |number| number.to_string()),
+        ),
+    }
+}
+
+/// The value of a flag, with YAML 1.1's other words for true and false replaced if it is a boolean.
+pub(crate) fn boolean(flag: &Flag, text: String) -> String {
+    match (flag.kind, text.to_lowercase().as_str()) {
+        (Kind::Bool, "y" | "yes" | "on") => true.to_string(),
+        (Kind::Bool, "n" | "no" | "off") => false.to_string(),
+        _ => text,
+    }
+}
+
+fn push(entries: &mut Vec<(String, Vec<String>)>, key: String, value: Node) -> Result<(), String> {
     let values = match value {
-        Yaml::Null => return Ok(()), // as if it were not there
-        Yaml::Array(items) => {
-            let items: Option<Vec<String>> = items.iter().map(scalar).collect();
+        Node::Null => return Ok(()), // as if it were not there
+        Node::List(items) => {
+            let items: Option<Vec<String>> = items.into_iter().map(scalar).collect();
             items.ok_or_else(|| format!("key {key}: nested lists are not supported"))?
         }
         other => vec![scalar(other).ok_or_else(|| format!("key {key}: expected a scalar value"))?],
@@ -94,12 +86,10 @@ fn push(entries: &mut Vec<(String, Vec<String>)>, key: String, value: &Yaml) -> 
     Ok(())
 }
 
-fn scalar(value: &Yaml) -> Option<String> {
+fn scalar(value: Node) -> Option<String> {
     match value {
-        Yaml::String(text) | Yaml::Real(text) => Some(text.clone()),
-        Yaml::Integer(number) => Some(number.to_string()),
-        Yaml::Boolean(truth) => Some(truth.to_string()),
-        Yaml::Null => Some(String::new()),
+        Node::String(text) => Some(text),
+        Node::Null => Some(String::new()),
         _ => None,
     }
 }
@@ -113,7 +103,7 @@ pub(crate) fn flag_of(key: &str) -> Option<&'static Flag> {
 pub(crate) fn normalize(flag: &Flag, text: String) -> String {
     match flag.kind {
         Kind::Duration if !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit()) => text + "ns",
-        _ => text,
+        _ => boolean(flag, text),
     }
 }
 

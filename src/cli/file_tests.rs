@@ -40,8 +40,46 @@ fn deep_nesting_does_not_take_the_stack() {
 
 #[test]
 fn a_file_without_end_is_not_read_to_its_end() {
-    let text = read("/dev/zero").unwrap();
-    assert!(entries(&text).unwrap_err().contains("larger than"));
+    assert!(read("/dev/zero").unwrap_err().contains("larger than"));
+}
+
+#[test]
+fn a_file_reads_the_same_however_an_editor_saved_it() {
+    let clean = "token: no\ntls-san: [a, b]\nmode: 0644\n";
+    let expected = [("token", "no"), ("tls-san", "a,b"), ("mode", "644")]
+        .map(|(key, value)| (key.to_owned(), value.to_owned()));
+    let marked = format!("\u{feff}{}", clean.replace('\n', "\r\n"));
+    let variants = [
+        clean.as_bytes().to_vec(),
+        marked.clone().into_bytes(),
+        marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        clean.replace(": ", ":\t").into_bytes(),
+        clean.replace("[a, b]", "[\n  a,\n  b,\n]").into_bytes(),
+    ];
+    let file = tempfile::NamedTempFile::new().unwrap();
+    for bytes in variants {
+        std::fs::write(file.path(), &bytes).unwrap();
+        assert_eq!(entries(&read(file.path().to_str().unwrap()).unwrap()).unwrap(), expected, "{bytes:?}");
+    }
+}
+
+#[test]
+fn yes_and_no_are_booleans_only_for_boolean_flags() {
+    let value = |key, text: &str| normalize(flag_of(key).unwrap(), text.to_owned());
+    assert_eq!(
+        [value("enable-pprof", "Yes"), value("enable-pprof", "off"), value("name", "no")],
+        ["true", "false", "no"]
+    );
+}
+
+#[test]
+fn errors_and_repeated_keys_name_their_line() {
+    assert!(entries("a: 1\nb: c: d\n").unwrap_err().starts_with("invalid YAML in line 2: "));
+    assert_eq!(entries("a: 1\na: 2\n").unwrap(), [("a".to_owned(), "2".to_owned())]);
+    assert_eq!(
+        repeated_keys("a: 1\na: 2\n", "f"),
+        ["f: line 2: key \"a\" already set in map; the last value counts"]
+    );
 }
 
 fn any_value() -> impl Strategy<Value = String> {

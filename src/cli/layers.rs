@@ -208,6 +208,7 @@ fn read(
     let shown = path.display().to_string();
     let failed = |problem| UsageError::File { path: shown.clone(), problem };
     let text = file::read(&shown).map_err(failed)?;
+    warnings.extend(file::repeated_keys(&text, &shown));
     for (key, values) in file::lists(&text).map_err(failed)? {
         let (name, adds) = match key.strip_suffix('+') {
             Some(name) => (name, true),
@@ -224,7 +225,7 @@ fn read(
         if !adds {
             given.values.clear();
         }
-        given.values.extend(values);
+        given.values.extend(values.into_iter().map(|value| file::boolean(flag, value)));
         given.place = place;
     }
     Ok(())

@@ -172,6 +172,7 @@ impl Settings {
                 .warnings
                 .push(format!("--{name} (or its environment variable) is ignored: --config-file is given"));
         }
+        settings.warnings.extend(file::repeated_keys(&text, path));
         for (key, text) in file::entries(&text).map_err(problem)? {
             match file::flag_of(&key) {
                 Some(flag) => {

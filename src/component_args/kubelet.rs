@@ -3,9 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use skiff_apimachinery::document::Node;
+use skiff_apimachinery::{limits, text, yaml};
 use skiff_kubelet::FlagEffect;
 use skiff_kubelet_server::Transport;
-use yaml_rust2::parser::{Event, Parser};
 
 use super::tables::KUBELET;
 use super::{Arg, ArgError, TlsArgs};
@@ -84,6 +85,17 @@ impl KubeletArgs {
     }
 }
 
+/// The first key at any depth that is a safety setting.
+fn safety_field(node: &Node) -> Option<&str> {
+    match node {
+        Node::Object(fields) => fields.iter().find_map(|(key, value)| {
+            if SAFETY_FIELDS.contains(&key.as_str()) { Some(key.as_str()) } else { safety_field(value) }
+        }),
+        Node::List(items) => items.iter().find_map(safety_field),
+        _ => None,
+    }
+}
+
 /// Refuses a KubeletConfiguration, or a directory of drop-ins, that holds a safety setting.
 fn check_config_files(arg: &Arg) -> Result<(), ArgError> {
     let unreadable =
@@ -97,22 +109,16 @@ fn check_config_files(arg: &Arg) -> Result<(), ArgError> {
         Err(_) => vec![path.to_owned()],
     };
     for file in files {
-        let text = match std::fs::read_to_string(&file) {
+        let text = match text::read(&file, limits::BYTES) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
             read => read.map_err(|error| unreadable(&file, &error))?,
         };
-        let mut parser = Parser::new_from_str(text.trim_start_matches('\u{feff}'));
-        loop {
-            match parser.next_token().map_err(|error| unreadable(&file, &error))?.0 {
-                Event::Scalar(field, ..) if SAFETY_FIELDS.contains(&field.as_str()) => {
-                    let file = file.display();
-                    return Err(arg.refused(format!(
-                        "{file} sets {field}, but the file is not applied; use the kubelet flag instead"
-                    )));
-                }
-                Event::StreamEnd => break,
-                _ => {}
-            }
+        let documents = yaml::parse_all(&text).map_err(|error| unreadable(&file, &error))?;
+        if let Some(field) = documents.iter().find_map(|(document, _)| safety_field(document)) {
+            let file = file.display();
+            return Err(arg.refused(format!(
+                "{file} sets {field}, but the file is not applied; use the kubelet flag instead"
+            )));
         }
     }
     Ok(())

@@ -34,17 +34,12 @@ fn block(value: &Value, depth: usize, text: &mut String) {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use yaml_rust2::YamlLoader;
 
     use super::*;
 
     #[test]
     fn yaml_round_trips() {
-        let text = yaml(&json!({"a": [], "b": [{"c": "x: \"y\"", "d": {"e": 1}}, true], "f": {}}));
-        let read = &YamlLoader::load_from_str(&text).unwrap()[0];
-        assert_eq!(read["b"][0]["c"].as_str(), Some("x: \"y\""));
-        assert_eq!(read["b"][0]["d"]["e"].as_i64(), Some(1));
-        assert_eq!(read["b"][1].as_bool(), Some(true));
-        assert!(read["a"].as_vec().is_some_and(Vec::is_empty), "{text}");
+        let value = json!({"a": [], "b": [{"c": "x: \"y\"", "d": {"e": 1}}, true], "f": {}});
+        assert_eq!(skiff_apimachinery::yaml::parse(&yaml(&value)).unwrap().0.into_value(), value);
     }
 }

@@ -1,14 +1,16 @@
 //! Reading and replacing small files.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read, Write};
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
+
+use skiff_apimachinery::text;
 
 use crate::Error;
 
 /// The largest text file that is read.
-const MAX_TEXT: u64 = 1 << 20;
+const MAX_TEXT: usize = 1 << 20;
 
 /// Runs file operations off the async workers.
 pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
@@ -41,28 +43,7 @@ pub(crate) fn replace(path: &Path, text: &str) -> Result<bool, Error> {
 
 /// Reads a text file that a person has saved.
 pub(crate) fn read_text(path: &Path) -> io::Result<String> {
-    let mut bytes = Vec::new();
-    File::open(path)?.take(MAX_TEXT + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > MAX_TEXT {
-        return Err(io::Error::new(io::ErrorKind::FileTooLarge, "it is larger than 1 MiB"));
-    }
-    decode(&bytes).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "it is neither UTF-8 nor UTF-16"))
-}
-
-/// UTF-8 or UTF-16, without the byte order mark and with LF for every line end.
-fn decode(bytes: &[u8]) -> Option<String> {
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        let (pairs, rest) = bytes.as_chunks();
-        String::from_utf16(&pairs.iter().copied().map(unit).collect::<Vec<_>>())
-            .ok()
-            .filter(|_| rest.is_empty())
-    };
-    let text = match bytes {
-        [0xff, 0xfe, ..] => utf16(u16::from_le_bytes)?,
-        [0xfe, 0xff, ..] => utf16(u16::from_be_bytes)?,
-        _ => str::from_utf8(bytes).ok()?.to_owned(),
-    };
-    Some(text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n"))
+    text::read(path, MAX_TEXT).map(|text| text::with_line_feeds(&text))
 }
 
 /// A TOML string.
@@ -92,6 +73,8 @@ mod tests {
             units().flat_map(u16::to_le_bytes).collect(),
             units().flat_map(u16::to_be_bytes).collect(),
         ];
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let decode = |bytes: &[u8]| fs::write(&file, bytes).and_then(|()| read_text(file.path())).ok();
         for bytes in saved {
             assert_eq!(decode(&bytes).as_deref(), Some("ä\nb\n"), "{bytes:?}");
         }

@@ -10,5 +10,6 @@ pub mod json;
 pub mod limits;
 pub mod quantity;
 pub mod selector;
+pub mod text;
 pub mod validation;
 pub mod yaml;

@@ -1,16 +1,14 @@
 //! YAML, as upstream reads it: version 1.1's words for true and false, octal numbers, merged
-//! keys. Of a body only the first document counts; files may have several.
+//! keys, and flow collections and quoted scalars that continue at any indentation. Of a body only the first document counts; files may have several.
 //!
 //! Upstream: `sigs.k8s.io/yaml`.
 
 use crate::document::Node;
 use crate::limits::{self, LimitError, Meter};
+use granit_parser::{Event, Marker, Parser, ScalarStyle, StrInput, Tag};
 use serde_json::Number;
-use std::cell::Cell;
+use std::borrow::Cow;
 use std::collections::HashMap;
-use std::str::Chars;
-use yaml_rust2::parser::{Event, Parser, Tag};
-use yaml_rust2::scanner::{Marker, ScanError, Scanner, TScalarStyle};
 
 /// Why a text is not YAML.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -20,22 +18,44 @@ pub struct YamlError {
     problem: String,
 }
 
+impl YamlError {
+    /// The line of the error, from 1.
+    pub fn line(&self) -> usize {
+        self.line
+    }
+
+    /// What is wrong there.
+    pub fn problem(&self) -> &str {
+        &self.problem
+    }
+}
+
 /// A document: its value, and what is wrong about keys that are there twice.
 pub type Read = (Node, Option<String>);
 
 /// Reads the first document of a text.
 pub fn parse(text: &str) -> Result<Read, YamlError> {
-    Ok(Reader::new(text, limits::BYTES, limits::VALUES)?.document()?.unwrap_or((Node::Null, None)))
+    parse_with(text, resolve)
+}
+
+/// The same with another meaning of scalars without quotes.
+pub fn parse_with(text: &str, resolve: fn(String) -> Node) -> Result<Read, YamlError> {
+    Ok(Reader::new(text, limits::BYTES, resolve)?.document()?.unwrap_or((Node::Null, None)))
 }
 
 /// Reads all documents of a text.
 pub fn parse_all(text: &str) -> Result<Vec<Read>, YamlError> {
-    let mut reader = Reader::new(text, limits::FILE_BYTES, limits::FILE_VALUES)?;
+    // Files that were concatenated keep their byte order marks.
+    const MARKED_LINE: &str = "\n\u{feff}";
+    let text: Cow<'_, str> =
+        if text.contains(MARKED_LINE) { text.replace(MARKED_LINE, "\n").into() } else { text.into() };
+    let mut reader = Reader::new(&text, limits::FILE_BYTES, resolve)?;
     std::iter::from_fn(|| reader.document().transpose()).collect()
 }
 
 struct Reader<'a> {
-    parser: Parser<Chars<'a>>,
+    parser: Parser<'a, StrInput<'a>>,
+    resolve: fn(String) -> Node,
     anchors: HashMap<usize, Node>,
     /// Counts the document that is being read, with its aliases expanded.
     document: Meter,
@@ -45,16 +65,17 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    fn new(text: &'a str, max_bytes: usize, max_values: usize) -> Result<Reader<'a>, YamlError> {
+    fn new(text: &'a str, max_bytes: usize, resolve: fn(String) -> Node) -> Result<Reader<'a>, YamlError> {
         if text.len() > max_bytes {
             return Err(YamlError { line: 1, problem: LimitError::Bytes(max_bytes).to_string() });
         }
-        // A key, a colon, the value and a comma.
-        if has_more_tokens(text, 4 * max_values) {
-            return Err(YamlError { line: 1, problem: LimitError::Values(max_values).to_string() });
-        }
+        let options = granit_parser::options! {
+            block_scalar_eof_without_line_feed: true,
+            block_scalar_indent_at_least_one: true,
+        };
         Ok(Reader {
-            parser: Parser::new_from_str(text.strip_prefix('\u{feff}').unwrap_or(text)),
+            parser: Parser::new_from_str_with_options(text.trim_start_matches('\u{feff}'), options),
+            resolve,
             anchors: HashMap::new(),
             document: Meter::object(),
             file: Meter::envelope(),
@@ -67,8 +88,8 @@ impl<'a> Reader<'a> {
         self.document = Meter::object();
         let node = loop {
             match self.next()? {
-                (Event::StreamEnd, _) => return Ok(None),
-                (Event::StreamStart | Event::DocumentStart | Event::DocumentEnd, _) => {}
+                (Event::StreamEnd { .. }, _) => return Ok(None),
+                (Event::StreamStart { .. } | Event::DocumentStart { .. } | Event::DocumentEnd { .. }, _) => {}
                 event => break self.node(event, 0)?,
             }
         };
@@ -78,8 +99,17 @@ impl<'a> Reader<'a> {
         Ok(Some((node, duplicates)))
     }
 
-    fn next(&mut self) -> Result<(Event, Marker), YamlError> {
-        self.parser.next_token().map_err(|error: ScanError| at(error.marker(), error.info()))
+    fn next(&mut self) -> Result<(Event<'a>, Marker), YamlError> {
+        match self.parser.next_event() {
+            Some(Ok((event, span))) => Ok((event, span.start)),
+            Some(Err(error)) => Err(at(error.marker(), &error.info())),
+            None => Err(YamlError { line: 1, problem: "unexpected end of stream".to_owned() }),
+        }
+    }
+
+    fn scalar(&self, text: Cow<'_, str>, style: ScalarStyle, tag: Option<&Tag>) -> Node {
+        let plain = style == ScalarStyle::Plain && tag.is_none_or(|tag| tag.suffix() != "str");
+        if plain { (self.resolve)(text.into_owned()) } else { Node::String(text.into_owned()) }
     }
 
     fn count(
@@ -90,22 +120,22 @@ impl<'a> Reader<'a> {
         count(&self.document).and_then(|()| count(&self.file)).map_err(|error| at(marker, &error.to_string()))
     }
 
-    fn node(&mut self, (event, marker): (Event, Marker), depth: usize) -> Result<Node, YamlError> {
+    fn node(&mut self, (event, marker): (Event<'_>, Marker), depth: usize) -> Result<Node, YamlError> {
         let (node, anchor) = match event {
-            Event::Scalar(text, style, anchor, tag) => {
-                let node = scalar(text, style, tag);
+            Event::Scalar { value, style, anchor_id: anchor, tag, .. } => {
+                let node = self.scalar(value, style, tag.as_deref());
                 self.count(&marker, |meter| node.measure(meter, depth))?;
                 (node, anchor)
             }
-            Event::SequenceStart(anchor, _) => {
+            Event::SequenceStart { anchor_id: anchor, .. } => {
                 self.count(&marker, |meter| meter.open(depth))?;
                 (self.list(depth)?, anchor)
             }
-            Event::MappingStart(anchor, _) => {
+            Event::MappingStart { anchor_id: anchor, .. } => {
                 self.count(&marker, |meter| meter.open(depth))?;
                 (self.object(depth)?, anchor)
             }
-            Event::Alias(anchor) => return self.alias(anchor, &marker, depth),
+            Event::Alias { anchor_id: anchor, .. } => return self.alias(anchor, &marker, depth),
             _ => return Err(at(&marker, "did not find expected node content")),
         };
         self.anchor(anchor, &node, &marker)?;
@@ -130,14 +160,14 @@ impl<'a> Reader<'a> {
         Ok(node.clone())
     }
 
-    fn key(&mut self, event: Event, marker: &Marker) -> Result<String, YamlError> {
+    fn key(&mut self, event: Event<'_>, marker: &Marker) -> Result<String, YamlError> {
         let node = match event {
-            Event::Scalar(text, style, anchor, tag) => {
-                let node = scalar(text, style, tag);
+            Event::Scalar { value, style, anchor_id: anchor, tag, .. } => {
+                let node = self.scalar(value, style, tag.as_deref());
                 self.anchor(anchor, &node, marker)?;
                 Some(node)
             }
-            Event::Alias(anchor) => self.anchors.get(&anchor).cloned(),
+            Event::Alias { anchor_id: anchor, .. } => self.anchors.get(&anchor).cloned(),
             _ => None,
         };
         let key = node.and_then(key).ok_or_else(|| at(marker, "invalid map key"))?;
@@ -149,7 +179,7 @@ impl<'a> Reader<'a> {
         let mut items = Vec::new();
         loop {
             match self.next()? {
-                (Event::SequenceEnd, _) => return Ok(Node::List(items)),
+                (Event::SequenceEnd { .. }, _) => return Ok(Node::List(items)),
                 event => items.push(self.node(event, depth + 1)?),
             }
         }
@@ -161,8 +191,9 @@ impl<'a> Reader<'a> {
         let mut merged = Vec::new();
         loop {
             let (event, marker) = self.next()?;
-            let merge = matches!(&event, Event::Scalar(text, TScalarStyle::Plain, ..) if text == "<<");
-            if event == Event::MappingEnd {
+            let merge =
+                matches!(&event, Event::Scalar { value, style: ScalarStyle::Plain, .. } if value == "<<");
+            if matches!(event, Event::MappingEnd { .. }) {
                 break;
             }
             let key = self.key(event, &marker)?;
@@ -194,23 +225,6 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// The parser scans a whole flow collection, at about 100 bytes a token, before it yields its first value: too late
-/// for a meter. This stops at the limit.
-fn has_more_tokens(text: &str, max: usize) -> bool {
-    // Of two tokens in a row one at least is punctuation, or has a line break before it.
-    if 2 * text.bytes().filter(|byte| byte.is_ascii_punctuation() || byte.is_ascii_control()).count() < max {
-        return false;
-    }
-    let ended = Cell::new(false);
-    let end = std::iter::from_fn(|| {
-        ended.set(true);
-        None
-    });
-    let mut scanner = Scanner::new(text.strip_prefix('\u{feff}').unwrap_or(text).chars().chain(end));
-    // The parser reports syntax errors.
-    (0..max).all(|_| scanner.fetch_next_token().is_ok() && !ended.get())
-}
-
 /// The objects that `<<` merges.
 fn sources(node: Node) -> Vec<Vec<(String, Node)>> {
     match node {
@@ -218,11 +232,6 @@ fn sources(node: Node) -> Vec<Vec<(String, Node)>> {
         Node::List(items) => items.into_iter().flat_map(sources).collect(),
         _ => Vec::new(),
     }
-}
-
-fn scalar(text: String, style: TScalarStyle, tag: Option<Tag>) -> Node {
-    let plain = style == TScalarStyle::Plain && tag.is_none_or(|tag| tag.suffix != "str");
-    if plain { resolve(text) } else { Node::String(text) }
 }
 
 fn excessive(marker: &Marker, error: LimitError) -> YamlError {
@@ -284,3 +293,7 @@ fn number(text: &str) -> Option<Number> {
 fn at(marker: &Marker, problem: &str) -> YamlError {
     YamlError { line: marker.line(), problem: limits::quoted(problem) }
 }
+
+#[cfg(test)]
+#[path = "yaml_tests.rs"]
+mod tests;

@@ -4,17 +4,14 @@
 
 use std::io;
 use std::path::Path;
-use std::string::FromUtf8Error;
 
 use serde_json::Value;
+use skiff_apimachinery::{limits, text};
 use skiff_kube::recovery::Panicked;
 use skiff_schema::decode::{DecodeError, Document};
-use tokio::io::AsyncReadExt;
 
 use crate::objectset::Gvk;
 
-/// The size of the largest file.
-const MAX_BYTES: u64 = 64 << 20;
 /// Metadata that the server sets, which the output of `kubectl get -o yaml` has.
 const SERVER_FIELDS: &[&str] =
     &["creationTimestamp", "generation", "managedFields", "resourceVersion", "selfLink", "uid"];
@@ -24,10 +21,6 @@ const SERVER_FIELDS: &[&str] =
 pub(crate) enum ManifestError {
     #[error(transparent)]
     Io(#[from] io::Error),
-    #[error("the file is larger than {MAX_BYTES} bytes")]
-    TooLarge,
-    #[error(transparent)]
-    Encoding(#[from] FromUtf8Error),
     #[error(transparent)]
     Syntax(#[from] DecodeError),
     #[error("document {document}: an object has no {field}")]
@@ -77,13 +70,10 @@ impl Unstructured {
 }
 
 pub(crate) async fn read(path: &Path) -> Result<String, ManifestError> {
-    // The size that a file claims may be wrong, or grow.
-    let mut bytes = Vec::new();
-    tokio::fs::File::open(path).await?.take(MAX_BYTES + 1).read_to_end(&mut bytes).await?;
-    if bytes.len() as u64 > MAX_BYTES {
-        return Err(ManifestError::TooLarge);
-    }
-    Ok(String::from_utf8(bytes)?)
+    let path = path.to_owned();
+    Ok(tokio::task::spawn_blocking(move || text::read(path, limits::FILE_BYTES))
+        .await
+        .map_err(|_| Panicked)??)
 }
 
 /// The objects in YAML or JSON documents: Namespaces first, then CRDs, since the others may need them.

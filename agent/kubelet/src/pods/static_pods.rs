@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::fs;
-use std::io::{self, Read};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ const PATH: &str = "skiff.io/manifest-path";
 /// In the folder of a static pod: the pod as it was started.
 const REMEMBERED: &str = "static-pod.json";
 /// The largest file.
-const MAX_BYTES: u64 = 1 << 20;
+const MAX_BYTES: usize = 1 << 20;
 
 /// Whether a pod comes from a file. One from the API server has a resourceVersion, whatever it says of itself.
 pub(crate) fn is_static(pod: &Pod) -> bool {
@@ -36,8 +36,6 @@ pub(crate) fn is_static(pod: &Pod) -> bool {
 enum ManifestError {
     #[error(transparent)]
     Read(#[from] io::Error),
-    #[error("it has more than {MAX_BYTES} bytes")]
-    TooLarge,
     #[error(transparent)]
     Yaml(#[from] yaml::YamlError),
     #[error("it must hold one v1 Pod, and holds {0} documents")]
@@ -149,10 +147,7 @@ fn list(path: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 fn read(file: &Path, node: &str) -> Result<Pod, ManifestError> {
-    let mut text = String::new();
-    if fs::File::open(file)?.take(MAX_BYTES + 1).read_to_string(&mut text)? as u64 > MAX_BYTES {
-        return Err(ManifestError::TooLarge);
-    }
+    let text = skiff_apimachinery::text::read(file, MAX_BYTES)?;
     let mut pod = parse(&text, node)?;
     pod.metadata
         .annotations

@@ -75,9 +75,9 @@ impl Document {
                 }
             },
             Syntax::Yaml => {
-                let text = std::str::from_utf8(body)
-                    .map_err(|_| DecodeError::Syntax("yaml: invalid leading UTF-8 octet".into()))?;
-                let (root, duplicates) = yaml::parse(text)?;
+                let text = skiff_apimachinery::text::decode(body)
+                    .map_err(|error| DecodeError::Syntax(format!("yaml: {error}")))?;
+                let (root, duplicates) = yaml::parse(&text)?;
                 Ok(Self { root, duplicates })
             }
         }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::io::Read;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
@@ -108,16 +108,12 @@ pub(super) fn sections(path: &Path) -> Result<BTreeMap<Plugin, Section>, Admissi
 
 impl Section {
     fn read(path: &Path) -> Result<Section, AdmissionConfigError> {
-        let mut bytes = Vec::new();
-        std::fs::File::open(path)
-            .and_then(|file| file.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes))
-            .map_err(|error| AdmissionConfigError::Read { path: path.to_owned(), error })?;
         let mut section = Section { path: path.to_owned(), prefix: String::new(), value: Value::Null };
-        if bytes.len() > MAX_FILE_BYTES {
-            return Err(section.invalid(format!("is larger than {MAX_FILE_BYTES} bytes")));
-        }
-        let text = text(bytes)
-            .ok_or_else(|| section.invalid("is neither UTF-8 nor UTF-16 with a byte order mark"))?;
+        let text =
+            skiff_apimachinery::text::read(path, MAX_FILE_BYTES).map_err(|error| match error.kind() {
+                ErrorKind::FileTooLarge | ErrorKind::InvalidData => section.invalid(error),
+                _ => AdmissionConfigError::Read { path: path.to_owned(), error },
+            })?;
         let documents = Document::parse_all(&text).map_err(|error| section.invalid(error))?;
         let [document] = <[Document; 1]>::try_from(documents)
             .map_err(|all| section.invalid(format!("must hold one YAML document, not {}", all.len())))?;
@@ -152,17 +148,6 @@ impl Section {
         config.check().map_err(|invalid| self.invalid(invalid))?;
         Ok(config)
     }
-}
-
-/// PowerShell writes UTF-16, which upstream reads too.
-fn text(bytes: Vec<u8>) -> Option<String> {
-    let unit = match bytes.as_slice() {
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        _ => return String::from_utf8(bytes).ok().filter(|text| !text.contains('\0')),
-    };
-    let (pairs, []) = bytes.as_chunks::<2>() else { return None };
-    char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<_, _>>().ok()
 }
 
 /// A key without a value is treated as absent.

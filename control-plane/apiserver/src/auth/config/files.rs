@@ -1,38 +1,24 @@
 //! Reads the files that authentication flags name.
 
-use std::io::{self, Read};
+use std::io;
 use std::path::Path;
 
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use skiff_apimachinery::text;
 use skiff_schema::decode::Document;
 
 use super::AuthenticationConfigError as ConfigError;
 
-const MAX_BYTES: u64 = 4 << 20;
+const MAX_BYTES: usize = 4 << 20;
 
 /// A file's text: UTF-8 with or without a BOM, or UTF-16 with one. Lines end with LF.
 pub(in crate::auth) fn read_text(path: &Path) -> Result<String, ConfigError> {
-    let read = || -> io::Result<Vec<u8>> {
-        let mut bytes = Vec::new();
-        std::fs::File::open(path)?.take(MAX_BYTES + 1).read_to_end(&mut bytes)?;
-        Ok(bytes)
-    };
-    let bytes = read().map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
-    if bytes.len() as u64 > MAX_BYTES {
-        return Err(ConfigError::malformed(path, format!("the file is larger than {MAX_BYTES} bytes")));
-    }
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
-        String::from_utf16(&units).ok()
-    };
-    let text = match bytes.as_slice() {
-        [0xff, 0xfe, ..] => utf16(u16::from_le_bytes),
-        [0xfe, 0xff, ..] => utf16(u16::from_be_bytes),
-        bytes => std::str::from_utf8(bytes).ok().map(str::to_owned),
-    };
-    let text = text.ok_or_else(|| ConfigError::malformed(path, "the file is neither UTF-8 nor UTF-16"))?;
-    Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n"))
+    let text = text::read(path, MAX_BYTES).map_err(|source| match source.kind() {
+        io::ErrorKind::FileTooLarge | io::ErrorKind::InvalidData => ConfigError::malformed(path, source),
+        _ => ConfigError::Read { path: path.to_owned(), source },
+    })?;
+    Ok(text::with_line_feeds(&text))
 }
 
 /// Decodes the one YAML or JSON document of a file. As in Go, a field that is null counts as absent.

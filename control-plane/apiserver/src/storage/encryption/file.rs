@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
-use skiff_schema::decode::{Document, Syntax};
+use skiff_schema::decode::{DecodeError, Document, Syntax};
 
 use super::provider::{Cipher, Transformer};
 use super::{GroupResource, Providers};
@@ -21,8 +21,8 @@ const KIND: &str = "EncryptionConfiguration";
 #[non_exhaustive]
 pub enum EncryptionConfigError {
     /// It is not YAML or JSON.
-    #[error("it is neither YAML nor JSON")]
-    Syntax,
+    #[error("it is neither YAML nor JSON: {0}")]
+    Syntax(DecodeError),
     /// A field is unknown, or of another type.
     #[error("invalid {KIND}: {0}")]
     Shape(String),
@@ -82,8 +82,7 @@ struct Key {
 
 /// The providers by the resources or wildcards that they are for.
 pub(super) fn parse(text: &[u8]) -> Result<HashMap<GroupResource, Providers>> {
-    let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
-    let document = Document::parse(text, Syntax::Yaml).map_err(|_| EncryptionConfigError::Syntax)?;
+    let document = Document::parse(text, Syntax::Yaml).map_err(EncryptionConfigError::Syntax)?;
     let file: File = serde_json::from_value(document.into_value()).map_err(shape)?;
     if (file.api_version.as_str(), file.kind.as_str()) != (API_VERSION, KIND) {
         return invalid("kind", format!("must be {KIND} of {API_VERSION}"));
