@@ -3,15 +3,18 @@
 //!
 //! Upstream: `schedulePod` in `pkg/scheduler/schedule_one.go`.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use crate::cache::Cache;
-use crate::framework::{FilterResult, NodeInfo, PodInfo, normalize};
+use crate::framework::{FilterResult, NodeInfo, PodChanges, PodInfo, normalize};
 use crate::nominator::Nominator;
 use crate::plugins::interpodaffinity::{InterPodAffinity, NamespaceLister};
 use crate::plugins::podtopologyspread::PodTopologySpread;
 use crate::plugins::{
-    imagelocality, nodeaffinity, nodeports, noderesources, nodeunschedulable, tainttoleration,
+    imagelocality, interpodaffinity, nodeaffinity, nodeports, noderesources, nodeunschedulable,
+    podtopologyspread, tainttoleration,
 };
 
 /// In a large cluster only some of the feasible nodes are scored, but at least so many.
@@ -28,62 +31,73 @@ pub(crate) struct FitError {
 }
 
 impl FitError {
-    /// The message in the pod's condition and event; `preempting` if victims were found.
-    pub(crate) fn message(&self, preempting: bool) -> String {
+    /// The message in the pod's condition and event.
+    pub(crate) fn message(&self, preemption: Preemption) -> String {
         let (nodes, resolvable) = (self.nodes, self.resolvable.len());
         if nodes == 0 {
             return "no nodes available to schedule pods".to_owned();
         }
-        let reasons: Vec<String> =
-            self.reasons.iter().map(|(reason, count)| format!("{count} {reason}")).collect();
-        let message = format!("0/{nodes} nodes are available: {}.", reasons.join(", "));
-        if preempting {
-            return message;
-        }
-        let mut reasons = Vec::new();
-        if resolvable > 0 {
-            reasons.push(format!("{resolvable} No preemption victims found for incoming pod"));
-        }
-        if nodes > resolvable {
-            reasons.push(format!("{} Preemption is not helpful for scheduling", nodes - resolvable));
-        }
-        format!("{message} preemption: 0/{nodes} nodes are available: {}.", reasons.join(", "))
+        let summary = |reasons: &mut dyn Iterator<Item = (&str, usize)>| {
+            let reasons =
+                reasons.filter(|(_, count)| *count > 0).map(|(reason, count)| format!("{count} {reason}"));
+            let mut reasons: Vec<String> = reasons.collect();
+            reasons.sort();
+            format!("0/{nodes} nodes are available: {}.", reasons.join(", "))
+        };
+        let message = summary(&mut self.reasons.iter().map(|(reason, count)| (reason.as_str(), *count)));
+        let outcome = match preemption {
+            Preemption::Nominated => return message,
+            Preemption::Never => "not eligible due to preemptionPolicy=Never.".to_owned(),
+            Preemption::AwaitsVictims => {
+                "not eligible due to a terminating pod on the nominated node.".to_owned()
+            }
+            Preemption::NoCandidate => summary(
+                &mut [
+                    ("No preemption victims found for incoming pod", resolvable),
+                    ("Preemption is not helpful for scheduling", nodes - resolvable),
+                ]
+                .into_iter(),
+            ),
+        };
+        format!("{message} preemption: {outcome}")
     }
 }
 
-/// The filters that preemption can satisfy.
-pub(crate) fn filter_resolvable(pod: &PodInfo, node: &NodeInfo) -> FilterResult {
-    nodeports::filter(pod, node)?;
-    noderesources::filter(pod, node)
+/// What preemption did for an unschedulable pod.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Preemption {
+    Nominated,
+    Never,
+    AwaitsVictims,
+    NoCandidate,
 }
 
 /// The plugins' state for one pod. Upstream: `CycleState`.
-struct Cycle<'a> {
-    pod: &'a PodInfo,
+pub(crate) struct Cycle<'a> {
+    pub(crate) pod: &'a PodInfo,
+    pub(crate) cache: &'a Cache,
     nominator: &'a Nominator,
+    namespaces: NamespaceLister<'a>,
     spread: PodTopologySpread<'a>,
     affinity: InterPodAffinity<'a>,
 }
 
 /// Returns the name of a pod's node. The search starts at `next_start` and advances it, so that in a large cluster
 /// all nodes are considered in turn.
-pub(crate) fn schedule_pod(
-    pod: &PodInfo,
-    cache: &Cache,
-    nominator: &Nominator,
-    namespaces: NamespaceLister<'_>,
-    next_start: &mut usize,
-) -> Result<String, FitError> {
-    let (spread, affinity) =
-        (PodTopologySpread::new(pod, cache), InterPodAffinity::new(pod, cache, namespaces));
-    let cycle = Cycle { pod, nominator, spread, affinity };
-    let nodes: Vec<&NodeInfo> = cache.nodes().collect();
+pub(crate) fn schedule_pod(cycle: &Cycle<'_>, next_start: &mut usize) -> Result<String, FitError> {
+    let nodes: Vec<&NodeInfo> = cycle.cache.nodes().collect();
+    // A preemptor takes the room that it has made.
+    if let Some(nomination) = cycle.nominator.get(&cycle.pod.uid)
+        && nodes.iter().any(|node| node.name == nomination.node && cycle.filter(node, &[]).is_ok())
+    {
+        return Ok(nomination.node.clone());
+    }
     let enough = feasible_nodes_to_find(nodes.len());
     let (mut feasible, mut error) = (Vec::new(), FitError { nodes: nodes.len(), ..FitError::default() });
     let start = next_start.checked_rem(nodes.len()).unwrap_or(0);
     for node in nodes[start..].iter().chain(&nodes[..start]) {
         *next_start = next_start.wrapping_add(1);
-        match cycle.filter(node) {
+        match cycle.filter(node, &[]) {
             Ok(()) => feasible.push(*node),
             Err(rejection) => {
                 rejection
@@ -108,17 +122,34 @@ fn feasible_nodes_to_find(nodes: usize) -> usize {
     (nodes * percent / 100).max(MIN_FEASIBLE_NODES)
 }
 
-impl Cycle<'_> {
-    fn filter(&self, node: &NodeInfo) -> FilterResult {
+impl<'a> Cycle<'a> {
+    /// Upstream: `PreFilter`.
+    pub(crate) fn new(
+        pod: &'a PodInfo,
+        cache: &'a Cache,
+        nominator: &'a Nominator,
+        namespaces: NamespaceLister<'a>,
+    ) -> Self {
+        let (spread, affinity) =
+            (PodTopologySpread::new(pod, cache), InterPodAffinity::new(pod, cache, namespaces));
+        Cycle { pod, cache, nominator, namespaces, spread, affinity }
+    }
+
+    /// Runs the filters on a node from which the pods in `removed` have been taken.
+    pub(crate) fn filter(&self, node: &NodeInfo, removed: &[Arc<PodInfo>]) -> FilterResult {
         nodeunschedulable::filter(self.pod, node)?;
         tainttoleration::filter(self.pod, node)?;
         nodeaffinity::filter(self.pod, node)?;
-        filter_resolvable(self.pod, &self.nominator.with_nominated_pods(self.pod, node))?;
-        self.spread.filter(node)?;
-        self.affinity.filter(node)
+        let (added, mut node) = (self.nominator.nominated_pods(self.pod, &node.name), Cow::Borrowed(node));
+        added.iter().for_each(|pod| node.to_mut().add_pod(pod.clone()));
+        nodeports::filter(self.pod, &node)?;
+        noderesources::filter(self.pod, &node)?;
+        let changes = PodChanges { added: &added, removed };
+        self.spread.filter(&node, changes)?;
+        self.affinity.filter(&node, changes)
     }
 
-    fn select_host<'a>(&self, feasible: &[&'a NodeInfo]) -> Option<&'a NodeInfo> {
+    fn select_host(&self, feasible: &[&'a NodeInfo]) -> Option<&'a NodeInfo> {
         if feasible.len() < 2 {
             return feasible.first().copied();
         }
@@ -128,11 +159,11 @@ impl Cycle<'_> {
         let weighted = [
             (3, normalize(scores(&tainttoleration::score), true)),
             (2, normalize(scores(&nodeaffinity::score), false)),
-            (2, normalize(scores(&|_, node| self.spread.score(node)), true)),
-            (2, normalize(scores(&|_, node| self.affinity.score(node)), false)),
+            (2, podtopologyspread::scores(self.pod, self.cache, feasible)),
+            (2, interpodaffinity::scores(self.pod, self.cache, self.namespaces, feasible)),
             (1, scores(&noderesources::least_allocated_score)),
             (1, scores(&noderesources::balanced_allocation_score)),
-            (1, scores(&imagelocality::score)),
+            (1, imagelocality::scores(self.pod, self.cache, feasible)),
         ];
         let total =
             |index: usize| weighted.iter().map(|(weight, scores)| weight * scores[index]).sum::<i64>();

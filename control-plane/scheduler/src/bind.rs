@@ -59,7 +59,9 @@ impl PodWriter {
         candidate: &PreemptionCandidate,
     ) -> Result<(), Error> {
         for victim in &candidate.victims {
-            let Some(cached) = self.pods.get(&victim.key) else { continue };
+            let Some(cached) = self.pods.get(&victim.key).filter(|cached| !cached.is_deleting()) else {
+                continue;
+            };
             let disrupt = |status: &mut PodStatus| {
                 let message = format!("{SCHEDULER_NAME}: preempting to accommodate a higher priority pod");
                 conditions::set(
@@ -81,15 +83,6 @@ impl PodWriter {
             self.recorder.normal(&victim.reference(&cached), "Preempted", message);
         }
         Ok(())
-    }
-
-    /// Reports in a pod's status that its `schedulingGates` hold it. Upstream: the SchedulingGates plugin.
-    pub(crate) async fn report_gated(&self, cached: &Cached<Pod>) {
-        let message = "Scheduling is blocked due to non-empty scheduling gates";
-        let gate = |status: &mut PodStatus| {
-            conditions::set(&mut status.conditions, "PodScheduled", "False", "SchedulingGated", message);
-        };
-        self.update_status(cached, gate).await;
     }
 
     /// Reports a failed scheduling attempt in an event and in the pod's status.

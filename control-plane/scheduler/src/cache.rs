@@ -14,8 +14,8 @@ pub(crate) struct Cache {
     nodes: BTreeMap<String, NodeInfo>,
     /// The node of each pod, by the pod's UID.
     pod_nodes: HashMap<String, String>,
-    /// The UIDs of the pods with required anti-affinity.
-    pods_with_anti_affinity: HashSet<String>,
+    /// The UIDs of the pods with inter-pod affinity or anti-affinity.
+    pods_with_affinity: HashSet<String>,
 }
 
 impl Cache {
@@ -40,8 +40,8 @@ impl Cache {
             self.remove_pod(&pod.uid);
         }
         self.pod_nodes.insert(pod.uid.clone(), node.to_owned());
-        if !pod.terms.anti_affinity.is_empty() {
-            self.pods_with_anti_affinity.insert(pod.uid.clone());
+        if !pod.terms.is_empty() {
+            self.pods_with_affinity.insert(pod.uid.clone());
         }
         self.entry(node).add_pod(pod);
     }
@@ -49,7 +49,7 @@ impl Cache {
     /// Removes a pod; returns whether it was on a node.
     pub(crate) fn remove_pod(&mut self, uid: &str) -> bool {
         let Some(name) = self.pod_nodes.remove(uid) else { return false };
-        self.pods_with_anti_affinity.remove(uid);
+        self.pods_with_affinity.remove(uid);
         if let Some(node) = self.nodes.get_mut(&name) {
             node.remove_pod(uid);
         }
@@ -61,8 +61,15 @@ impl Cache {
         self.pod_nodes.contains_key(uid)
     }
 
-    pub(crate) fn has_pods_with_anti_affinity(&self) -> bool {
-        !self.pods_with_anti_affinity.is_empty()
+    /// A pod, and its node.
+    pub(crate) fn pod(&self, uid: &str) -> Option<(&PodInfo, &NodeInfo)> {
+        let node = self.nodes.get(self.pod_nodes.get(uid)?)?;
+        Some((node.pods.get(uid)?, node))
+    }
+
+    /// The pods with inter-pod affinity or anti-affinity, and their nodes.
+    pub(crate) fn pods_with_affinity(&self) -> impl Iterator<Item = (&PodInfo, &NodeInfo)> {
+        self.pods_with_affinity.iter().filter_map(|uid| self.pod(uid))
     }
 
     pub(crate) fn node(&self, name: &str) -> Option<&NodeInfo> {

@@ -2,11 +2,10 @@
 //!
 //! Upstream: the nominator in `pkg/scheduler/backend/queue`.
 
-use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use crate::framework::{NodeInfo, PodInfo};
+use crate::framework::PodInfo;
 
 #[derive(Debug)]
 pub(crate) struct Nomination {
@@ -34,15 +33,17 @@ impl Nominator {
         self.0.remove(uid).is_some()
     }
 
-    /// A node as a pod sees it: with the other nominated pods of at least its priority.
+    /// The other pods nominated to a node that a pod must leave room for: those of at least its priority.
     /// Upstream: `addNominatedPods`.
-    pub(crate) fn with_nominated_pods<'a>(&self, pod: &PodInfo, node: &'a NodeInfo) -> Cow<'a, NodeInfo> {
-        let mut node = Cow::Borrowed(node);
-        for other in self.0.values() {
-            if other.node == node.name && other.pod.priority >= pod.priority && other.pod.uid != pod.uid {
-                node.to_mut().add_pod(other.pod.clone());
-            }
-        }
-        node
+    pub(crate) fn nominated_pods(&self, pod: &PodInfo, node: &str) -> Vec<Arc<PodInfo>> {
+        let others = self.0.values().filter(|other| other.node == node).map(|other| &other.pod);
+        others.filter(|other| other.priority >= pod.priority && other.uid != pod.uid).cloned().collect()
+    }
+
+    /// Ends the nominations to a node of the pods below a priority; returns whether there were any.
+    pub(crate) fn remove_lower(&mut self, node: &str, priority: i32) -> bool {
+        let before = self.0.len();
+        self.0.retain(|_, other| other.node != node || other.pod.priority >= priority);
+        self.0.len() < before
     }
 }

@@ -14,13 +14,13 @@ use skiff_kube::recovery::{recover, recover_sync};
 use skiff_kube::{Error, Lister, Loopback, ObjectKey, WatchEvent};
 use tokio::time::Instant;
 
-use crate::algorithm::{FitError, schedule_pod};
+use crate::algorithm::{Cycle, FitError, Preemption, schedule_pod};
 use crate::bind::PodWriter;
 use crate::cache::Cache;
 use crate::framework::PodInfo;
 use crate::metrics;
 use crate::nominator::{Nomination, Nominator};
-use crate::preemption::{self, PreemptionCandidate};
+use crate::preemption::{self, Budget, PreemptionCandidate};
 use crate::queue::{QueuedPod, SchedulingQueue};
 
 /// With so many writes in flight, no further pod is scheduled.
@@ -111,10 +111,8 @@ impl Scheduler {
             },
             (Some(node), None) => {
                 self.cache.remove_node(node.name());
-                // A pod that was nominated to it must preempt on another node.
-                self.queue.requeue(|pod| {
-                    self.nominator.get(&pod.uid).is_some_and(|nomination| nomination.node == node.name())
-                });
+                // A pod that was nominated to it must preempt on another node, and topology domains have changed.
+                self.queue.requeue(|_| true);
             }
             (None, None) => {}
         }
@@ -142,14 +140,26 @@ impl Scheduler {
         } else if is_bound {
             self.queue.remove(&pod.uid);
             self.nominator.remove(&pod.uid);
+            let before = self.cache.pod(&pod.uid).map(|(old, _)| old);
+            // Other labels or requests may make room for any pod.
+            let is_changed = before.is_some_and(|old| {
+                (&old.labels, &old.requests, old.is_terminating)
+                    != (&pod.labels, &pod.requests, pod.is_terminating)
+            });
+            let is_new = before.is_none_or(|old| old.node_name.is_empty());
             self.cache.add_pod(pod.clone(), &pod.node_name);
-            // It may satisfy the affinity of others.
-            self.queue.requeue(|other| !other.terms.affinity.is_empty());
+            if is_changed || is_new {
+                self.queue.requeue(|other| {
+                    is_changed || !other.terms.affinity.is_empty() || !other.spread_constraints.is_empty()
+                });
+            }
         } else if pod.is_gated {
             self.queue.remove(&pod.uid);
-            let (writer, cached) = (self.writer.clone(), cached.clone());
-            self.spawn_report(async move { writer.report_gated(&cached).await });
         } else if !self.cache.has_pod(&pod.uid) && (!self.queue.contains(&pod.uid) || is_pod_updated(event)) {
+            // The nomination of an earlier leader.
+            if let Some(node) = pod.nominated_node.clone().filter(|_| event.old.is_none()) {
+                self.nominator.add(Nomination { pod: pod.clone(), node, victims: Vec::new() });
+            }
             self.queue.add(pod);
         }
         Ok(())
@@ -181,8 +191,8 @@ impl Scheduler {
     fn schedule_one(&mut self, queued: QueuedPod) {
         let began = Instant::now();
         let namespaces = |name: &str| self.namespaces.get(&ObjectKey::new("", name));
-        let result =
-            schedule_pod(&queued.pod, &self.cache, &self.nominator, &namespaces, &mut self.next_start_node);
+        let cycle = Cycle::new(&queued.pod, &self.cache, &self.nominator, &namespaces);
+        let result = schedule_pod(&cycle, &mut self.next_start_node);
         metrics::attempted(result.is_ok(), began.elapsed());
         match result {
             Ok(node) => self.assume_and_bind(queued, node),
@@ -191,6 +201,7 @@ impl Scheduler {
     }
 
     fn assume_and_bind(&mut self, queued: QueuedPod, node: String) {
+        self.nominator.remove(&queued.pod.uid);
         self.cache.add_pod(queued.pod.clone(), &node);
         let writer = self.writer.clone();
         let bind = async move {
@@ -205,24 +216,14 @@ impl Scheduler {
     fn handle_unschedulable(&mut self, queued: QueuedPod, error: &FitError) {
         let pod = queued.pod.clone();
         let Some(cached) = self.pods.get(&pod.key) else { return };
-        let mut candidate = None;
-        if !self.awaits_victims(&pod, &error.resolvable) {
-            if self.nominator.remove(&pod.uid) {
-                self.queue.requeue(|_| true);
-            }
-            let violates_pdb = |victim: &PodInfo| preemption::violates_pdb(&self.budgets, victim);
-            candidate = preemption::find_candidate(
-                &pod,
-                &self.cache,
-                &self.nominator,
-                &error.resolvable,
-                &violates_pdb,
-            );
-        }
-        let message = error.message(candidate.is_some());
-        if let Some(candidate) = candidate {
-            self.nominate_and_preempt(queued.clone(), candidate);
-        }
+        let preemption = if !pod.may_preempt {
+            Preemption::Never
+        } else if self.awaits_victims(&pod, &error.resolvable) {
+            Preemption::AwaitsVictims
+        } else {
+            self.preempt(&queued, &error.resolvable)
+        };
+        let message = error.message(preemption);
         let node = self.nominator.get(&pod.uid).map(|nomination| nomination.node.clone());
         self.queue.add_unschedulable(queued, node.is_some(), Instant::now());
         let writer = self.writer.clone();
@@ -232,11 +233,42 @@ impl Scheduler {
     /// Whether a nominated pod only waits for its victims to terminate. Upstream: `PodEligibleToPreemptOthers`.
     fn awaits_victims(&self, pod: &PodInfo, resolvable: &[String]) -> bool {
         self.nominator.get(&pod.uid).is_some_and(|Nomination { node, victims, .. }| {
-            resolvable.contains(node) && victims.iter().any(|victim| self.cache.has_pod(victim))
+            let mut pods = self.cache.node(node).into_iter().flat_map(|node| node.pods.values());
+            // The victims of an earlier leader's nomination are not known.
+            let is_victim = |other: &Arc<PodInfo>| match victims.as_slice() {
+                [] => other.is_terminating && other.priority < pod.priority,
+                victims => victims.contains(&other.uid),
+            };
+            resolvable.contains(node) && pods.any(is_victim)
         })
     }
 
+    /// Ends a pod's nomination, and looks for victims on `nodes`.
+    fn preempt(&mut self, queued: &QueuedPod, nodes: &[String]) -> Preemption {
+        if self.nominator.remove(&queued.pod.uid) {
+            self.queue.requeue(|_| true);
+        }
+        let mut pods =
+            nodes.iter().filter_map(|name| self.cache.node(name)).flat_map(|node| node.pods.values());
+        if !pods.any(|other| other.priority < queued.pod.priority) {
+            return Preemption::NoCandidate;
+        }
+        let budgets = self.budgets.list("");
+        let budgets: Vec<Budget> =
+            budgets.iter().filter_map(|budget| Budget::new(budget.decode().ok()?)).collect();
+        let namespaces = |name: &str| self.namespaces.get(&ObjectKey::new("", name));
+        let cycle = Cycle::new(&queued.pod, &self.cache, &self.nominator, &namespaces);
+        let Some(candidate) = preemption::find_candidate(&cycle, nodes, &budgets) else {
+            return Preemption::NoCandidate;
+        };
+        self.nominate_and_preempt(queued.clone(), candidate);
+        Preemption::Nominated
+    }
+
     fn nominate_and_preempt(&mut self, queued: QueuedPod, candidate: PreemptionCandidate) {
+        if self.nominator.remove_lower(&candidate.node, queued.pod.priority) {
+            self.queue.requeue(|_| true);
+        }
         let victims = candidate.victims.iter().map(|victim| victim.uid.clone()).collect();
         self.nominator.add(Nomination { pod: queued.pod.clone(), node: candidate.node.clone(), victims });
         let writer = self.writer.clone();

@@ -7,11 +7,11 @@ use serde_json::{Value, json};
 use skiff_kube::Cached;
 use skiff_kube::cache::{ControllerRef, RawObject};
 
-use crate::algorithm::{FitError, schedule_pod};
+use crate::algorithm::{Cycle, FitError, Preemption, schedule_pod};
 use crate::cache::Cache;
 use crate::framework::PodInfo;
 use crate::nominator::Nominator;
-use crate::preemption::find_candidate;
+use crate::preemption::{Budget, find_candidate};
 
 const HOSTNAME: &str = "kubernetes.io/hostname";
 const ZONE: &str = "topology.kubernetes.io/zone";
@@ -44,7 +44,7 @@ impl RawObject for FakeObject {
     }
 
     fn is_deleting(&self) -> bool {
-        false
+        self.metadata.get("deletionTimestamp").is_some()
     }
 
     fn selectable_fields(&self) -> &[Box<str>] {
@@ -75,7 +75,7 @@ pub(crate) fn pod(name: &str, cpu: &str, spec: Value) -> Arc<PodInfo> {
 
 fn pod_in(namespace: &str, name: &str, cpu: &str, spec: Value) -> Arc<PodInfo> {
     let mut object = json!({
-        "metadata": { "name": name, "namespace": namespace, "uid": name, "labels": { "app": "x" } },
+        "metadata": { "name": name, "namespace": namespace, "uid": name, "labels": { "app": "x", "name": name } },
         "spec": { "containers": [{ "resources": { "requests": { "cpu": cpu } } }] },
     });
     for (field, value) in spec.as_object().into_iter().flatten() {
@@ -87,7 +87,7 @@ fn pod_in(namespace: &str, name: &str, cpu: &str, spec: Value) -> Arc<PodInfo> {
 fn schedule_from(cache: &mut Cache, pod: &Arc<PodInfo>, next_start: &mut usize) -> Result<String, FitError> {
     let namespaces =
         |name: &str| Some(cached(json!({ "metadata": { "name": name, "labels": { "team": name } } })));
-    let node = schedule_pod(pod, cache, &Nominator::default(), &namespaces, next_start)?;
+    let node = schedule_pod(&Cycle::new(pod, cache, &Nominator::default(), &namespaces), next_start)?;
     cache.add_pod(pod.clone(), &node);
     Ok(node)
 }
@@ -125,7 +125,7 @@ fn a_pod_needs_enough_allocatable_resources() {
     let error = schedule(&mut cache, &pod("more", "2", json!({}))).unwrap_err();
     let message = "0/3 nodes are available: 3 Insufficient cpu. preemption: 0/3 nodes are available: 3 No \
                    preemption victims found for incoming pod.";
-    assert_eq!(error.message(false), message);
+    assert_eq!(error.message(Preemption::NoCandidate), message);
     cache.remove_pod("p1");
     assert!(schedule(&mut cache, &pod("more", "2", json!({}))).is_ok());
 }
@@ -136,7 +136,7 @@ fn tainted_and_cordoned_nodes_need_tolerations() {
     add_node(&mut cache, "cordoned", "a", json!({ "unschedulable": true }));
     let taints = json!({ "taints": [{ "key": "k", "value": "v", "effect": "NoSchedule" }] });
     add_node(&mut cache, "tainted", "a", taints);
-    let expected = ["node(s) had untolerated taint {k: v}", "node(s) were unschedulable"];
+    let expected = ["node(s) had untolerated taint(s)", "node(s) were unschedulable"];
     assert_eq!(reasons(&mut cache, &pod("p", "1", json!({}))), expected);
     let tolerations = json!({ "tolerations": [{ "key": "k", "operator": "Exists" }] });
     assert_eq!(schedule(&mut cache, &pod("q", "1", tolerations)).unwrap(), "tainted");
@@ -196,22 +196,113 @@ fn topology_spread_limits_the_skew() {
     assert_eq!(nodes.iter().filter(|node| node.starts_with('a')).count(), 3, "{nodes:?}");
 }
 
+/// The node and the victims that preemption selects, beside a PDB on some labels.
+fn victims(cache: &Cache, pod: &PodInfo, protected: Value, allowed: i32) -> Option<String> {
+    let budget = json!({
+        "metadata": { "namespace": "a" },
+        "spec": { "selector": { "matchLabels": protected } },
+        "status": { "disruptionsAllowed": allowed },
+    });
+    let budgets = Vec::from_iter(Budget::new(serde_json::from_value(budget).unwrap()));
+    let nominator = Nominator::default();
+    let cycle = Cycle::new(pod, cache, &nominator, &|_| None);
+    let found = find_candidate(&cycle, &schedule_pod(&cycle, &mut 0).unwrap_err().resolvable, &budgets)?;
+    let mut victims: Vec<&str> = found.victims.iter().map(|victim| victim.uid.as_str()).collect();
+    victims.sort_unstable();
+    Some(format!("{}: {}", found.node, victims.join(",")))
+}
+
+fn spread_with(fields: Value) -> Value {
+    let mut constraint = term(ZONE);
+    (constraint["maxSkew"], constraint["whenUnsatisfiable"]) = (1.into(), "DoNotSchedule".into());
+    constraint.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+    json!({ "priority": 1, "topologySpreadConstraints": [constraint] })
+}
+
+/// Zone `a` has two pods, and the only node of zone `b` is tainted.
+fn skewed() -> Cache {
+    let mut cache = Cache::default();
+    add_node(&mut cache, "a1", "a", json!({}));
+    add_node(&mut cache, "b1", "b", json!({ "taints": [{ "key": "k", "effect": "NoSchedule" }] }));
+    ["p", "q"].iter().for_each(|name| cache.add_pod(pod(name, "0", json!({})), "a1"));
+    cache
+}
+
+#[test]
+fn topology_spread_counts_only_what_it_selects_and_includes() {
+    let fits = |fields: Value| schedule(&mut skewed(), &pod("new", "0", spread_with(fields))).is_ok();
+    assert!(!fits(json!({})));
+    assert!(fits(json!({ "labelSelector": null })) && fits(json!({ "labelSelector": {} })));
+    assert!(fits(json!({ "nodeTaintsPolicy": "Honor" })));
+    assert!(!fits(json!({ "nodeTaintsPolicy": "Honor", "minDomains": 2 })));
+    let mut cache = skewed();
+    for name in ["p", "q"] {
+        let metadata = json!({ "name": name, "namespace": "a", "uid": name, "labels": { "app": "x" }, "deletionTimestamp": "2020-01-01T00:00:00Z" });
+        cache.add_pod(Arc::new(PodInfo::new(&cached(json!({ "metadata": metadata }))).unwrap()), "a1");
+    }
+    assert!(
+        schedule(&mut cache, &pod("new", "0", spread_with(json!({})))).is_ok(),
+        "terminating pods do not count"
+    );
+}
+
+#[test]
+fn preemption_resolves_anti_affinity_and_skew() {
+    let mut apart = requires(
+        "podAntiAffinity",
+        json!({ "topologyKey": HOSTNAME, "labelSelector": { "matchLabels": { "name": "q" } } }),
+    );
+    apart["priority"] = 1.into();
+    assert_eq!(victims(&skewed(), &pod("new", "0", apart), json!({}), 0).unwrap(), "a1: q");
+    let spread = pod("new", "0", spread_with(json!({ "maxSkew": 2 })));
+    assert_eq!(victims(&skewed(), &spread, json!({ "name": "q" }), 0).unwrap(), "a1: p");
+    assert_eq!(victims(&skewed(), &spread, json!({ "name": "q" }), 1).unwrap(), "a1: q", "its PDB allows it");
+}
+
+#[test]
+fn the_preferences_of_existing_pods_count_too() {
+    for (kind, is_together) in [("podAffinity", true), ("podAntiAffinity", false)] {
+        let mut cache = cluster();
+        let preferred = json!([{ "weight": 100, "podAffinityTerm": term(ZONE) }]);
+        let spec =
+            json!({ "affinity": { kind: { "preferredDuringSchedulingIgnoredDuringExecution": preferred } } });
+        cache.add_pod(pod("first", "0", spec), "b1");
+        // Free resources alone would decide the other way.
+        for node in if is_together { &["b1"][..] } else { &["a1", "a2"] } {
+            cache.add_pod(pod(node, "2", json!({})), node);
+        }
+        assert_eq!(schedule(&mut cache, &pod("new", "1", json!({}))).unwrap() == "b1", is_together);
+    }
+}
+
+#[test]
+fn pod_level_requests_and_a_pending_resize_count() {
+    assert_eq!(
+        pod("p", "1", json!({ "resources": { "requests": { "cpu": "3" } } })).requests.get("cpu"),
+        3000
+    );
+    let resources = |cpu: &str| json!({ "name": "c", "resources": { "requests": { "cpu": cpu } } });
+    let requests = |wanted: &str, reason: &str| {
+        let status = json!({ "containerStatuses": [resources("2")], "conditions": [{ "type": "PodResizePending", "reason": reason }] });
+        let pod = json!({ "metadata": { "name": "p" }, "spec": { "containers": [resources(wanted)] }, "status": status });
+        PodInfo::new(&cached(pod)).unwrap().requests.get("cpu")
+    };
+    assert_eq!(
+        [requests("1", "Deferred"), requests("3", "Deferred"), requests("3", "Infeasible")],
+        [2000, 3000, 2000]
+    );
+}
+
 #[test]
 fn preemption_takes_the_lowest_priorities_first() {
     let mut cache = Cache::default();
-    let nodes = ["n1", "n2"].map(str::to_owned);
-    nodes.iter().for_each(|name| add_node(&mut cache, name, "a", json!({})));
+    ["n1", "n2"].iter().for_each(|name| add_node(&mut cache, name, "a", json!({})));
     for (name, node, cpu, priority) in [("low", "n1", "1", 1), ("mid", "n1", "3", 5), ("high", "n2", "4", 9)]
     {
         cache.add_pod(pod(name, cpu, json!({ "priority": priority })), node);
     }
     let find = |cpu: &str, priority: i32, protected: &str| {
-        let pod = pod("new", cpu, json!({ "priority": priority }));
-        let found =
-            find_candidate(&pod, &cache, &Nominator::default(), &nodes, &|victim| victim.uid == protected)?;
-        let mut victims: Vec<&str> = found.victims.iter().map(|victim| victim.uid.as_str()).collect();
-        victims.sort_unstable();
-        Some(format!("{}: {}", found.node, victims.join(",")))
+        victims(&cache, &pod("new", cpu, json!({ "priority": priority })), json!({ "name": protected }), 0)
     };
     assert_eq!(find("1", 7, "").unwrap(), "n1: low");
     assert_eq!(find("3", 7, "").unwrap(), "n1: mid");

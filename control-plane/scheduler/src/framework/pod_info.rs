@@ -1,6 +1,6 @@
 //! What the scheduler keeps of a pod. Upstream: `framework.PodInfo`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use serde::Deserialize;
 use skiff_kube::core::{
@@ -25,19 +25,23 @@ pub(crate) struct PodInfo {
     pub(crate) labels: BTreeMap<String, String>,
     /// The UID of its controller, whose pods are spread by default.
     pub(crate) controller: Option<Box<str>>,
-    /// The Unix time of its creation.
-    pub(crate) created: i64,
+    /// The Unix time of its start; the latest possible until it has started.
+    pub(crate) started: i64,
     /// Empty until it is bound.
     pub(crate) node_name: String,
     /// Whether its `schedulerName` names this scheduler.
     pub(crate) uses_default_scheduler: bool,
     /// Whether it has `schedulingGates`.
     pub(crate) is_gated: bool,
+    /// Whether it has a deletionTimestamp.
+    pub(crate) is_terminating: bool,
+    /// Its `status.nominatedNodeName`.
+    pub(crate) nominated_node: Option<String>,
     pub(crate) priority: i32,
     /// Whether its `preemptionPolicy` lets it preempt others.
     pub(crate) may_preempt: bool,
     pub(crate) requests: Resources,
-    /// The same with defaults in place of zero, for scores.
+    /// The same with defaults for containers without requests, for scores.
     pub(crate) non_zero_requests: Resources,
     pub(crate) host_ports: Vec<HostPort>,
     /// As nodes list them.
@@ -56,6 +60,7 @@ pub(crate) struct PodInfo {
 struct Fields {
     metadata: Metadata,
     spec: Spec,
+    status: Status,
 }
 
 #[derive(Default, Deserialize)]
@@ -63,7 +68,6 @@ struct Fields {
 struct Metadata {
     uid: Option<String>,
     labels: Option<BTreeMap<String, String>>,
-    creation_timestamp: Option<Time>,
 }
 
 #[derive(Default, Deserialize)]
@@ -78,16 +82,82 @@ struct Spec {
     overhead: Option<ResourceList>,
     preemption_policy: Option<String>,
     priority: Option<i32>,
+    resources: Option<ResourceRequirements>,
     scheduler_name: Option<String>,
     scheduling_gates: Option<Vec<PodSchedulingGate>>,
     tolerations: Option<Vec<Toleration>>,
     topology_spread_constraints: Option<Vec<TopologySpreadConstraint>>,
 }
 
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Status {
+    container_statuses: Option<Vec<ContainerStatus>>,
+    init_container_statuses: Option<Vec<ContainerStatus>>,
+    conditions: Option<Vec<Condition>>,
+    nominated_node_name: Option<String>,
+    start_time: Option<Time>,
+}
+
+#[derive(Deserialize)]
+struct Condition {
+    r#type: Option<String>,
+    reason: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ContainerStatus {
+    name: Option<String>,
+    allocated_resources: Option<ResourceList>,
+    resources: Option<ResourceRequirements>,
+}
+
+fn requests_of(resources: Option<&ResourceRequirements>) -> Resources {
+    Resources::new(resources.and_then(|resources| resources.requests.as_ref()))
+}
+
+/// A pod's requests, and the same with defaults. Pod-level requests replace those of the containers. During a resize
+/// a container holds the higher of what it has and what it asks for, unless that is infeasible.
+/// Upstream: `PodRequests` in `k8s.io/component-helpers/resource`.
+fn pod_requests(spec: &Spec, status: &Status) -> [Resources; 2] {
+    let is_infeasible = status.conditions.iter().flatten().any(|condition| {
+        (condition.r#type.as_deref(), condition.reason.as_deref())
+            == (Some("PodResizePending"), Some("Infeasible"))
+    });
+    let statuses =
+        [&status.container_statuses, &status.init_container_statuses].into_iter().flatten().flatten();
+    let running: HashMap<_, _> =
+        statuses.filter(|status| status.resources.is_some()).map(|status| (&status.name, status)).collect();
+    let requests = |container: &Container| {
+        let mut requests = requests_of(container.resources.as_ref());
+        if let Some(status) = running.get(&container.name) {
+            if is_infeasible {
+                requests = Resources::default();
+            }
+            requests.set_max(&requests_of(status.resources.as_ref()));
+            requests.set_max(&Resources::new(status.allocated_resources.as_ref()));
+        }
+        requests
+    };
+    let [init_containers, containers] =
+        [&spec.init_containers, &spec.containers].map(|list| list.as_deref().unwrap_or_default());
+    let totals = [
+        Resources::pod_requests(init_containers, containers, requests),
+        Resources::pod_requests(init_containers, containers, |container| requests(container).non_zero()),
+    ];
+    totals.map(|mut total| {
+        total.replace(&requests_of(spec.resources.as_ref()));
+        total.add(&Resources::new(spec.overhead.as_ref()));
+        total
+    })
+}
+
 /// The fields of a container that affect scheduling.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Container {
+    name: Option<String>,
     image: Option<String>,
     ports: Option<Vec<ContainerPort>>,
     resources: Option<ResourceRequirements>,
@@ -95,10 +165,6 @@ pub(super) struct Container {
 }
 
 impl Container {
-    pub(super) fn requests(&self) -> Resources {
-        Resources::new(self.resources.as_ref().and_then(|resources| resources.requests.as_ref()))
-    }
-
     pub(super) fn is_sidecar(&self) -> bool {
         self.restart_policy.as_deref() == Some("Always")
     }
@@ -106,26 +172,30 @@ impl Container {
 
 impl PodInfo {
     pub(crate) fn new(pod: &Cached<Pod>) -> Result<PodInfo, Error> {
-        let Fields { metadata, spec } = pod.project()?;
+        let Fields { metadata, spec, status } = pod.project()?;
+        let [requests, non_zero_requests] = pod_requests(&spec, &status);
         let labels = metadata.labels.unwrap_or_default();
         let containers = spec.containers.unwrap_or_default();
         let init_containers = spec.init_containers.unwrap_or_default();
-        let requests = Resources::pod_requests(&init_containers, &containers, spec.overhead.as_ref());
-        let ports = containers.iter().flat_map(|container| container.ports.iter().flatten());
-        let images = containers.iter().filter_map(|container| container.image.as_deref());
+        let sidecars = init_containers.iter().filter(|container| container.is_sidecar());
+        let ports = sidecars.chain(&containers).flat_map(|container| container.ports.iter().flatten());
+        let images =
+            init_containers.iter().chain(&containers).filter_map(|container| container.image.as_deref());
         let constraints = spec.topology_spread_constraints.into_iter().flatten();
         let Affinity { node_affinity, pod_affinity, pod_anti_affinity } = spec.affinity.unwrap_or_default();
         Ok(PodInfo {
             key: pod.key(),
             uid: metadata.uid.unwrap_or_default(),
             controller: pod.controller().map(|controller| controller.uid.into()),
-            created: metadata.creation_timestamp.map_or(0, |time| time.0.as_second()),
+            started: status.start_time.map_or(i64::MAX, |time| time.0.as_second()),
+            is_terminating: pod.is_deleting(),
+            nominated_node: status.nominated_node_name.filter(|name| !name.is_empty()),
             node_name: spec.node_name.unwrap_or_default(),
             uses_default_scheduler: spec.scheduler_name.is_none_or(|name| name == SCHEDULER_NAME),
             is_gated: spec.scheduling_gates.is_some_and(|gates| !gates.is_empty()),
             priority: spec.priority.unwrap_or(0),
             may_preempt: spec.preemption_policy.as_deref() != Some("Never"),
-            non_zero_requests: requests.non_zero(),
+            non_zero_requests,
             requests,
             host_ports: ports
                 .filter_map(|port| HostPort::new(port, spec.host_network == Some(true)))
@@ -142,7 +212,7 @@ impl PodInfo {
                 .map(Box::new),
             terms: AffinityTerms::new(pod_affinity, pod_anti_affinity, pod.namespace(), &labels),
             spread_constraints: constraints
-                .filter_map(|constraint| podtopologyspread::Constraint::new(constraint, &labels))
+                .map(|constraint| podtopologyspread::Constraint::new(constraint, &labels))
                 .collect(),
             labels,
         })

@@ -10,7 +10,7 @@ use super::pod_info::Container;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Resources(BTreeMap<Box<str>, i64>);
 
-/// What a pod without a request counts as in scores. Upstream: `DefaultMilliCPURequest`, `DefaultMemoryRequest`.
+/// What a container without a request counts as in scores. Upstream: `DefaultMilliCPURequest`, `DefaultMemoryRequest`.
 const DEFAULT_REQUESTS: [(&str, i64); 2] = [("cpu", 100), ("memory", 200 << 20)];
 
 /// More than any node has, and small enough that sums do not overflow.
@@ -26,26 +26,30 @@ impl Resources {
         Resources(amounts.collect())
     }
 
-    /// A pod's requests: the sum over its containers and sidecars, or the peak during initialization if that is
+    /// The requests of a pod's containers: the sum over its containers and sidecars, or the peak during initialization if that is
     /// higher. An init container counts together with the sidecars before it.
     pub(super) fn pod_requests(
         init_containers: &[Container],
         containers: &[Container],
-        overhead: Option<&ResourceList>,
+        requests: impl Fn(&Container) -> Resources,
     ) -> Resources {
         let (mut total, mut init_peak) = (Resources::default(), Resources::default());
         for container in init_containers {
             let mut running = total.clone();
-            running.add(&container.requests());
+            running.add(&requests(container));
             init_peak.set_max(&running);
             if container.is_sidecar() {
                 total = running;
             }
         }
-        containers.iter().for_each(|container| total.add(&container.requests()));
+        containers.iter().for_each(|container| total.add(&requests(container)));
         total.set_max(&init_peak);
-        total.add(&Resources::new(overhead));
         total
+    }
+
+    /// Replaces amounts by those of `other`.
+    pub(super) fn replace(&mut self, other: &Resources) {
+        self.0.extend(other.0.clone());
     }
 
     pub(crate) fn get(&self, name: &str) -> i64 {
@@ -67,22 +71,19 @@ impl Resources {
         }
     }
 
-    fn set_max(&mut self, other: &Resources) {
+    pub(super) fn set_max(&mut self, other: &Resources) {
         for (name, amount) in &other.0 {
             let own = self.0.entry(name.clone()).or_default();
             *own = (*own).max(*amount);
         }
     }
 
-    /// With the default requests in place of zero.
-    pub(super) fn non_zero(&self) -> Resources {
-        let mut requests = self.clone();
+    /// With the default requests where there are none.
+    pub(super) fn non_zero(mut self) -> Resources {
         for (name, amount) in DEFAULT_REQUESTS {
-            if requests.get(name) == 0 {
-                requests.0.insert(name.into(), amount);
-            }
+            self.0.entry(name.into()).or_insert(amount);
         }
-        requests
+        self
     }
 
     /// The names of these requests that exceed what is left.

@@ -1,5 +1,6 @@
 //! ImageLocality: prefers nodes that already have a pod's images. Upstream: `plugins/imagelocality`.
 
+use crate::cache::Cache;
 use crate::framework::{MAX_NODE_SCORE, NodeInfo, PodInfo};
 
 /// Fewer bytes score nothing.
@@ -13,9 +14,20 @@ pub(crate) fn normalized_image_name(image: &str) -> String {
     if name.contains([':', '@']) { image.to_owned() } else { format!("{image}:latest") }
 }
 
-pub(crate) fn score(pod: &PodInfo, node: &NodeInfo) -> i64 {
-    let sizes = pod.images.iter().filter_map(|image| node.image_sizes.get(image).copied());
-    let total = sizes.fold(0, i64::saturating_add);
-    let max = MAX_CONTAINER_THRESHOLD * pod.images.len().max(1) as i64;
-    (total.clamp(MIN_THRESHOLD, max) - MIN_THRESHOLD) * MAX_NODE_SCORE / (max - MIN_THRESHOLD)
+/// The scores of the feasible nodes. An image counts by the share of all nodes that have it, so that the first
+/// nodes to pull it do not attract every pod.
+pub(crate) fn scores(pod: &PodInfo, cache: &Cache, feasible: &[&NodeInfo]) -> Vec<i64> {
+    let nodes = cache.nodes().count().max(1) as f64;
+    let spread = |image: &String| {
+        cache.nodes().filter(|node| node.image_sizes.contains_key(image)).count() as f64 / nodes
+    };
+    let images: Vec<_> = pod.images.iter().map(|image| (image, spread(image))).collect();
+    let max = MAX_CONTAINER_THRESHOLD * images.len().max(1) as i64;
+    let score = |node: &&NodeInfo| {
+        let sizes =
+            images.iter().filter_map(|(image, spread)| Some(*node.image_sizes.get(*image)? as f64 * spread));
+        ((sizes.sum::<f64>() as i64).clamp(MIN_THRESHOLD, max) - MIN_THRESHOLD) * MAX_NODE_SCORE
+            / (max - MIN_THRESHOLD)
+    };
+    feasible.iter().map(score).collect()
 }

@@ -3,7 +3,7 @@
 //!
 //! Upstream: `plugins/interpodaffinity`.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 
 use skiff_kube::Cached;
 use skiff_kube::core::{Namespace, PodAffinity, PodAffinityTerm, PodAntiAffinity};
@@ -11,7 +11,10 @@ use skiff_kube::labels::Selector;
 
 use super::{DomainCounts, merge_match_label_keys};
 use crate::cache::Cache;
-use crate::framework::{FilterResult, NodeInfo, PodInfo, Rejection};
+use crate::framework::{FilterResult, NodeInfo, PodChanges, PodInfo, Rejection, normalize};
+
+/// What the required affinity of an existing pod weighs in scores. Upstream: `hardPodAffinityWeight`.
+const HARD_AFFINITY_WEIGHT: i64 = 1;
 
 /// Looks up a namespace by its name.
 pub(crate) type NamespaceLister<'a> = &'a dyn Fn(&str) -> Option<Cached<Namespace>>;
@@ -20,14 +23,15 @@ pub(crate) type NamespaceLister<'a> = &'a dyn Fn(&str) -> Option<Cached<Namespac
 #[derive(Debug)]
 pub(crate) struct AffinityTerm {
     topology_key: String,
-    selector: Selector,
+    /// `None` selects no pod.
+    selector: Option<Selector>,
     /// It applies to these namespaces, and to those that `namespace_selector` selects.
     namespaces: Vec<String>,
     namespace_selector: Option<Selector>,
 }
 
 impl AffinityTerm {
-    /// `namespace` and `labels` are those of the term's pod. `None` if it has no valid selector.
+    /// `namespace` and `labels` are those of the term's pod. `None` if its namespaceSelector is invalid.
     fn new(term: PodAffinityTerm, namespace: &str, labels: &BTreeMap<String, String>) -> Option<Self> {
         let mut selector = term.label_selector;
         merge_match_label_keys(&mut selector, term.match_label_keys, labels);
@@ -37,7 +41,7 @@ impl AffinityTerm {
         }
         Some(AffinityTerm {
             topology_key: term.topology_key,
-            selector: Selector::new(&selector?).ok()?,
+            selector: selector.and_then(|selector| Selector::new(&selector).ok()),
             namespaces,
             namespace_selector: term.namespace_selector.as_ref().map(Selector::new).transpose().ok()?,
         })
@@ -50,16 +54,16 @@ impl AffinityTerm {
                 selector.matches(|key| namespace.as_ref()?.label(key))
             }
         };
-        self.selector.matches_set(Some(&pod.labels))
+        self.selector.as_ref().is_some_and(|selector| selector.matches_set(Some(&pod.labels)))
             && (self.namespaces.contains(&pod.key.namespace)
                 || self.namespace_selector.as_ref().is_some_and(selects_namespace))
     }
 
-    /// Counts the matching pods; domains without any are left out.
-    fn count(&self, cache: &Cache, namespaces: NamespaceLister<'_>) -> DomainCounts {
+    /// Counts the pods for which `matches` is true; domains without any are left out.
+    fn count(&self, cache: &Cache, matches: impl Fn(&PodInfo) -> bool) -> DomainCounts {
         let mut counts = DomainCounts::new();
         for node in cache.nodes() {
-            let pods = node.count_pods(|pod| self.matches(pod, namespaces));
+            let pods = node.count_pods(&matches);
             if let Some(domain) = node.label(&self.topology_key).filter(|_| pods > 0) {
                 *counts.entry(domain.to_owned()).or_default() += pods;
             }
@@ -79,6 +83,15 @@ pub(crate) struct AffinityTerms {
 }
 
 impl AffinityTerms {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.affinity.is_empty() && self.anti_affinity.is_empty() && self.preferred.is_empty()
+    }
+
+    /// Whether a pod matches all required affinity terms.
+    fn has_affinity_to(&self, pod: &PodInfo, namespaces: NamespaceLister<'_>) -> bool {
+        self.affinity.iter().all(|term| term.matches(pod, namespaces))
+    }
+
     pub(crate) fn new(
         affinity: Option<PodAffinity>,
         anti_affinity: Option<PodAntiAffinity>,
@@ -107,67 +120,115 @@ impl AffinityTerms {
     }
 }
 
-/// The counts for one incoming pod.
+/// Numbers by topology key and domain.
+type TopologyCounts<'a> = HashMap<&'a str, HashMap<&'a str, i64>>;
+
+fn add<'a>(counts: &mut TopologyCounts<'a>, term: &'a AffinityTerm, node: &'a NodeInfo, amount: i64) {
+    if let Some(domain) = node.label(&term.topology_key) {
+        *counts.entry(&term.topology_key).or_default().entry(domain).or_default() += amount;
+    }
+}
+
+/// The sum over a node's domains.
+fn sum(counts: &TopologyCounts<'_>, node: &NodeInfo) -> i64 {
+    counts.iter().filter_map(|(key, domains)| domains.get(node.label(key)?)).sum()
+}
+
+/// The counts for one incoming pod. Upstream: `preFilterState`.
 pub(crate) struct InterPodAffinity<'a> {
+    pod: &'a PodInfo,
+    namespaces: NamespaceLister<'a>,
+    /// For each affinity term, the pods that match all of them.
     affinity: Vec<(&'a AffinityTerm, DomainCounts)>,
-    /// No pod matches its affinity but itself: the first of a group may go to any domain.
-    is_first: bool,
     anti_affinity: Vec<(&'a AffinityTerm, DomainCounts)>,
-    /// The topology keys and values that the anti-affinity of existing pods excludes it from.
-    existing_anti_affinity: HashSet<(&'a str, &'a str)>,
-    preferred: Vec<(i64, &'a AffinityTerm, DomainCounts)>,
+    /// The anti-affinity terms of existing pods that match it.
+    existing_anti_affinity: TopologyCounts<'a>,
 }
 
 impl<'a> InterPodAffinity<'a> {
-    /// Upstream: `PreFilter` and `PreScore`.
-    pub(crate) fn new(pod: &'a PodInfo, cache: &'a Cache, namespaces: NamespaceLister<'_>) -> Self {
-        let matches = |term: &AffinityTerm| term.matches(pod, namespaces);
-        let count = |term: &AffinityTerm| term.count(cache, namespaces);
-        let mut existing_anti_affinity = HashSet::new();
-        if cache.has_pods_with_anti_affinity() {
-            for node in cache.nodes() {
-                let terms = node.pods.values().flat_map(|other| &other.terms.anti_affinity);
-                let keys = terms.filter(|term| matches(term)).map(|term| term.topology_key.as_str());
-                existing_anti_affinity.extend(keys.filter_map(|key| Some((key, node.label(key)?))));
-            }
+    pub(crate) fn new(pod: &'a PodInfo, cache: &'a Cache, namespaces: NamespaceLister<'a>) -> Self {
+        let mut existing_anti_affinity = TopologyCounts::new();
+        for (other, node) in cache.pods_with_affinity() {
+            let terms = other.terms.anti_affinity.iter().filter(|term| term.matches(pod, namespaces));
+            terms.for_each(|term| add(&mut existing_anti_affinity, term, node, 1));
         }
-        let affinity: Vec<_> = pod.terms.affinity.iter().map(|term| (term, count(term))).collect();
+        let AffinityTerms { affinity, anti_affinity, .. } = &pod.terms;
+        let matches_all = |other: &PodInfo| pod.terms.has_affinity_to(other, namespaces);
+        let count_own =
+            |term: &'a AffinityTerm| (term, term.count(cache, |other| term.matches(other, namespaces)));
         InterPodAffinity {
-            is_first: affinity.iter().all(|(term, counts)| counts.is_empty() && matches(term)),
-            affinity,
-            anti_affinity: pod.terms.anti_affinity.iter().map(|term| (term, count(term))).collect(),
+            pod,
+            namespaces,
+            affinity: affinity.iter().map(|term| (term, term.count(cache, matches_all))).collect(),
+            anti_affinity: anti_affinity.iter().map(count_own).collect(),
             existing_anti_affinity,
-            preferred: pod
-                .terms
-                .preferred
-                .iter()
-                .map(|(weight, term)| (*weight, term, count(term)))
-                .collect(),
         }
     }
 
-    pub(crate) fn filter(&self, node: &NodeInfo) -> FilterResult {
-        if self.existing_anti_affinity.iter().any(|(key, domain)| node.label(key) == Some(domain)) {
-            return Err(Rejection::unresolvable("node(s) didn't satisfy existing pods anti-affinity rules"));
-        }
-        let is_satisfied = |(term, counts): &(&AffinityTerm, DomainCounts)| {
-            node.label(&term.topology_key).is_some_and(|domain| self.is_first || counts.contains_key(domain))
-        };
-        if !self.affinity.iter().all(is_satisfied) {
+    pub(crate) fn filter(&self, node: &NodeInfo, changes: PodChanges<'_>) -> FilterResult {
+        let (pod, namespaces) = (self.pod, self.namespaces);
+        if !self.has_affinity(node, changes) {
             return Err(Rejection::unresolvable("node(s) didn't match pod affinity rules"));
         }
-        if self.anti_affinity.iter().any(|(term, counts)| pods_in_domain(term, counts, node) > 0) {
-            return Err(Rejection::unresolvable("node(s) didn't match pod anti-affinity rules"));
+        for (term, counts) in &self.anti_affinity {
+            let Some(domain) = node.label(&term.topology_key) else { continue };
+            if counts.get(domain).unwrap_or(&0) + changes.count(|other| term.matches(other, namespaces)) > 0 {
+                return Err(Rejection::resolvable(vec![
+                    "node(s) didn't match pod anti-affinity rules".to_owned(),
+                ]));
+            }
+        }
+        let excluding_terms = |other: &PodInfo| {
+            let terms =
+                other.terms.anti_affinity.iter().filter(|term| node.label(&term.topology_key).is_some());
+            terms.filter(|term| term.matches(pod, namespaces)).count() as i64
+        };
+        if sum(&self.existing_anti_affinity, node) + changes.sum(excluding_terms) > 0 {
+            let reason = "node(s) didn't satisfy existing pods anti-affinity rules";
+            return Err(Rejection::resolvable(vec![reason.to_owned()]));
         }
         Ok(())
     }
 
-    /// The weighted number of pods in the node's domains that match the preferred terms.
-    pub(crate) fn score(&self, node: &NodeInfo) -> i64 {
-        self.preferred.iter().map(|(weight, term, counts)| weight * pods_in_domain(term, counts, node)).sum()
+    /// Nominated pods satisfy no affinity, since they may go elsewhere.
+    fn has_affinity(&self, node: &NodeInfo, changes: PodChanges<'_>) -> bool {
+        if self.affinity.is_empty() {
+            return true;
+        }
+        let matches = |other: &PodInfo| self.pod.terms.has_affinity_to(other, self.namespaces);
+        let removed = changes.removed.iter().filter(|other| matches(other)).count() as i64;
+        // The first of a group of pods with affinity to each other may go to any domain.
+        let is_first = matches(self.pod)
+            && self.affinity.iter().all(|(_, counts)| counts.values().sum::<i64>() <= removed);
+        self.affinity.iter().all(|(term, counts)| {
+            let domain = node.label(&term.topology_key);
+            domain.is_some_and(|domain| is_first || counts.get(domain).is_some_and(|count| *count > removed))
+        })
     }
 }
 
-fn pods_in_domain(term: &AffinityTerm, counts: &DomainCounts, node: &NodeInfo) -> i64 {
-    node.label(&term.topology_key).and_then(|domain| counts.get(domain)).copied().unwrap_or(0)
+/// The normalized scores of the feasible nodes: by the pod's preferred terms, and by the preferred and the required
+/// affinity terms of existing pods that match it.
+pub(crate) fn scores(
+    pod: &PodInfo,
+    cache: &Cache,
+    namespaces: NamespaceLister<'_>,
+    feasible: &[&NodeInfo],
+) -> Vec<i64> {
+    let mut weights = TopologyCounts::new();
+    for (weight, term) in &pod.terms.preferred {
+        for node in cache.nodes() {
+            add(&mut weights, term, node, weight * node.count_pods(|other| term.matches(other, namespaces)));
+        }
+    }
+    for (other, node) in cache.pods_with_affinity() {
+        let required = other.terms.affinity.iter().map(|term| (HARD_AFFINITY_WEIGHT, term));
+        let terms = required.chain(other.terms.preferred.iter().map(|(weight, term)| (*weight, term)));
+        terms
+            .filter(|(_, term)| term.matches(pod, namespaces))
+            .for_each(|(weight, term)| add(&mut weights, term, node, weight));
+    }
+    let sums: Vec<i64> = feasible.iter().map(|node| sum(&weights, node)).collect();
+    let min = sums.iter().min().copied().unwrap_or(0);
+    normalize(sums.iter().map(|sum| sum - min).collect(), false)
 }

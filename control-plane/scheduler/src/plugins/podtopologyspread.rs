@@ -3,17 +3,18 @@
 //!
 //! Upstream: `plugins/podtopologyspread`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use skiff_kube::core::TopologySpreadConstraint;
 use skiff_kube::labels::Selector;
 
-use super::{DomainCounts, merge_match_label_keys};
+use super::{DomainCounts, merge_match_label_keys, tainttoleration};
 use crate::cache::Cache;
-use crate::framework::{FilterResult, NodeInfo, PodInfo, Rejection};
+use crate::framework::{FilterResult, MAX_NODE_SCORE, NodeInfo, PodChanges, PodInfo, Rejection};
 
-/// The topology keys of the default constraints.
-const DEFAULT_TOPOLOGY_KEYS: [&str; 2] = ["kubernetes.io/hostname", "topology.kubernetes.io/zone"];
+/// The topology keys of the default constraints, with their `maxSkew`.
+const DEFAULT_CONSTRAINTS: [(&str, i64); 2] =
+    [("kubernetes.io/hostname", 3), ("topology.kubernetes.io/zone", 5)];
 const REASON: &str = "node(s) didn't match pod topology spread constraints";
 
 /// A parsed `TopologySpreadConstraint`.
@@ -24,94 +25,61 @@ pub(crate) struct Constraint {
     /// DoNotSchedule, as opposed to ScheduleAnyway.
     required: bool,
     min_domains: i64,
-    selector: Selector,
+    /// `None` selects no pod.
+    selector: Option<Selector>,
+    /// `nodeAffinityPolicy: Honor`.
+    honors_node_affinity: bool,
+    /// `nodeTaintsPolicy: Honor`.
+    honors_taints: bool,
 }
 
 impl Constraint {
-    /// `labels` are those of the constraint's pod. `None` if the selector is invalid.
-    pub(crate) fn new(
-        constraint: TopologySpreadConstraint,
-        labels: &BTreeMap<String, String>,
-    ) -> Option<Self> {
+    /// `labels` are those of the constraint's pod.
+    pub(crate) fn new(constraint: TopologySpreadConstraint, labels: &BTreeMap<String, String>) -> Self {
         let mut selector = constraint.label_selector;
         merge_match_label_keys(&mut selector, constraint.match_label_keys, labels);
-        Some(Constraint {
+        Constraint {
             topology_key: constraint.topology_key,
             max_skew: constraint.max_skew.max(1).into(),
             required: constraint.when_unsatisfiable != "ScheduleAnyway",
             min_domains: constraint.min_domains.unwrap_or(1).into(),
-            selector: Selector::new(&selector.unwrap_or_default()).ok()?,
-        })
+            selector: selector.and_then(|selector| Selector::new(&selector).ok()),
+            honors_node_affinity: constraint.node_affinity_policy.as_deref() != Some("Ignore"),
+            honors_taints: constraint.node_taints_policy.as_deref() == Some("Honor"),
+        }
     }
 
-    fn matches(&self, namespace: &str, pod: &PodInfo) -> bool {
-        pod.key.namespace == namespace && self.selector.matches_set(Some(&pod.labels))
+    fn selects(&self, pod: &PodInfo) -> bool {
+        self.selector.as_ref().is_some_and(|selector| selector.matches_set(Some(&pod.labels)))
+    }
+
+    /// Whether another pod counts for the constraint of `pod`. With an empty selector none does.
+    fn counts(&self, pod: &PodInfo, other: &PodInfo) -> bool {
+        other.key.namespace == pod.key.namespace
+            && !other.is_terminating
+            && self.selects(other)
+            && self.selector.as_ref().is_some_and(|selector| !selector.is_empty())
+    }
+
+    /// The matching pods in each domain. A node counts if it has the keys of all constraints of this kind, and the
+    /// inclusion policies admit it.
+    fn count(&self, pod: &PodInfo, cache: &Cache) -> DomainCounts {
+        let mut counts = DomainCounts::new();
+        for node in cache.nodes() {
+            if has_topology_keys(pod, node, self.required)
+                && (!self.honors_node_affinity || pod.required_node_affinity.matches(node))
+                && (!self.honors_taints || tainttoleration::filter(pod, node).is_ok())
+            {
+                add(&mut counts, node, &self.topology_key, node.count_pods(|other| self.counts(pod, other)));
+            }
+        }
+        counts
     }
 }
 
-struct Required<'a> {
-    topology_key: &'a str,
-    counts: DomainCounts,
-    /// The most matching pods that a domain may have before the incoming pod.
-    max_count: i64,
-}
-
-/// The counts for one incoming pod.
-#[derive(Default)]
-pub(crate) struct PodTopologySpread<'a> {
-    required: Vec<Required<'a>>,
-    /// With their topology keys.
-    preferred: Vec<(&'a str, DomainCounts)>,
-}
-
-impl<'a> PodTopologySpread<'a> {
-    /// Upstream: `PreFilter` and `PreScore`.
-    pub(crate) fn new(pod: &'a PodInfo, cache: &Cache) -> Self {
-        let mut state = PodTopologySpread::default();
-        for constraint in &pod.spread_constraints {
-            let topology_key = constraint.topology_key.as_str();
-            let mut counts = DomainCounts::new();
-            // Domains that the pod's node affinity excludes do not count.
-            for node in cache.nodes().filter(|node| pod.required_node_affinity.matches(*node)) {
-                let pods = node.count_pods(|other| constraint.matches(&pod.key.namespace, other));
-                add(&mut counts, node, topology_key, pods);
-            }
-            if !constraint.required {
-                state.preferred.push((topology_key, counts));
-                continue;
-            }
-            let enough_domains = counts.len() as i64 >= constraint.min_domains;
-            let global_min = counts.values().min().copied().filter(|_| enough_domains).unwrap_or(0);
-            let self_match = i64::from(constraint.matches(&pod.key.namespace, pod));
-            let max_count = global_min + constraint.max_skew - self_match;
-            state.required.push(Required { topology_key, counts, max_count });
-        }
-        if pod.spread_constraints.is_empty() && pod.controller.is_some() {
-            state.preferred = DEFAULT_TOPOLOGY_KEYS.map(|key| (key, DomainCounts::new())).into();
-            for node in cache.nodes() {
-                let siblings = node.count_pods(|other| other.controller == pod.controller);
-                state.preferred.iter_mut().for_each(|(key, counts)| add(counts, node, key, siblings));
-            }
-        }
-        state
-    }
-
-    pub(crate) fn filter(&self, node: &NodeInfo) -> FilterResult {
-        for Required { topology_key, counts, max_count } in &self.required {
-            let Some(domain) = node.label(topology_key) else {
-                return Err(Rejection::unresolvable(format!("{REASON} (missing required label)")));
-            };
-            if counts.get(domain).copied().unwrap_or(0) > *max_count {
-                return Err(Rejection::unresolvable(REASON));
-            }
-        }
-        Ok(())
-    }
-
-    /// The number of matching pods in the node's domains; lower is better.
-    pub(crate) fn score(&self, node: &NodeInfo) -> i64 {
-        self.preferred.iter().filter_map(|(key, counts)| counts.get(node.label(key)?)).sum()
-    }
+fn has_topology_keys(pod: &PodInfo, node: &NodeInfo, required: bool) -> bool {
+    let mut constraints = pod.spread_constraints.iter().filter(|constraint| constraint.required == required);
+    constraints.all(|constraint| node.label(&constraint.topology_key).is_some())
 }
 
 /// Adds pods to a node's domain, if it has one.
@@ -119,4 +87,90 @@ fn add(counts: &mut DomainCounts, node: &NodeInfo, topology_key: &str, pods: i64
     if let Some(domain) = node.label(topology_key) {
         *counts.entry(domain.to_owned()).or_default() += pods;
     }
+}
+
+struct Required<'a> {
+    constraint: &'a Constraint,
+    counts: DomainCounts,
+    /// The two lowest counts, so that the minimum is known when one domain changes. Upstream: `criticalPaths`.
+    lowest: [i64; 2],
+}
+
+/// The counts for one incoming pod. Upstream: `preFilterState`.
+pub(crate) struct PodTopologySpread<'a> {
+    pod: &'a PodInfo,
+    required: Vec<Required<'a>>,
+}
+
+impl<'a> PodTopologySpread<'a> {
+    pub(crate) fn new(pod: &'a PodInfo, cache: &Cache) -> Self {
+        let required =
+            pod.spread_constraints.iter().filter(|constraint| constraint.required).map(|constraint| {
+                let counts = constraint.count(pod, cache);
+                let mut sorted: Vec<i64> = counts.values().copied().collect();
+                sorted.sort_unstable();
+                Required {
+                    constraint,
+                    counts,
+                    lowest: [0, 1].map(|at| sorted.get(at).copied().unwrap_or(i64::MAX)),
+                }
+            });
+        PodTopologySpread { pod, required: required.collect() }
+    }
+
+    pub(crate) fn filter(&self, node: &NodeInfo, changes: PodChanges<'_>) -> FilterResult {
+        for Required { constraint, counts, lowest: [first, second] } in &self.required {
+            let Some(domain) = node.label(&constraint.topology_key) else {
+                return Err(Rejection::unresolvable(format!("{REASON} (missing required label)")));
+            };
+            let before = counts.get(domain).copied().unwrap_or(0);
+            let count = before + changes.count(|other| constraint.counts(self.pod, other));
+            let global_min = match counts.len() as i64 >= constraint.min_domains {
+                true => count.min(*if before == *first { second } else { first }),
+                false => 0,
+            };
+            if count + i64::from(constraint.selects(self.pod)) - global_min > constraint.max_skew {
+                return Err(Rejection::resolvable(vec![REASON.to_owned()]));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The topology key, `maxSkew` and counts of each preferred constraint, or of the default ones.
+fn preferred<'a>(pod: &'a PodInfo, cache: &Cache) -> Vec<(&'a str, i64, DomainCounts)> {
+    if !pod.spread_constraints.is_empty() || pod.controller.is_none() {
+        let preferred = pod.spread_constraints.iter().filter(|constraint| !constraint.required);
+        return preferred
+            .map(|one| (one.topology_key.as_str(), one.max_skew, one.count(pod, cache)))
+            .collect();
+    }
+    let mut defaults =
+        Vec::from(DEFAULT_CONSTRAINTS.map(|(key, max_skew)| (key, max_skew, DomainCounts::new())));
+    for node in cache.nodes().filter(|node| pod.required_node_affinity.matches(*node)) {
+        let siblings = node.count_pods(|other| other.controller == pod.controller && !other.is_terminating);
+        defaults.iter_mut().for_each(|(key, _, counts)| add(counts, node, key, siblings));
+    }
+    defaults
+}
+
+/// The normalized scores of the feasible nodes: higher where a node's domains have fewer matching pods, and zero
+/// where it lacks a topology key.
+pub(crate) fn scores(pod: &PodInfo, cache: &Cache, feasible: &[&NodeInfo]) -> Vec<i64> {
+    let mut sums: Vec<Option<f64>> =
+        feasible.iter().map(|node| has_topology_keys(pod, node, false).then_some(0.0)).collect();
+    for (key, max_skew, counts) in preferred(pod, cache) {
+        let scored = feasible.iter().zip(&sums).filter(|(_, sum)| sum.is_some());
+        let domains: HashSet<_> = scored.map(|(node, _)| node.label(key)).collect();
+        let weight = ((domains.len() + 2) as f64).ln();
+        for (node, sum) in feasible.iter().zip(&mut sums) {
+            if let (Some(domain), Some(sum)) = (node.label(key), sum) {
+                *sum += counts.get(domain).copied().unwrap_or(0) as f64 * weight + (max_skew - 1) as f64;
+            }
+        }
+    }
+    let sums: Vec<Option<i64>> = sums.iter().map(|sum| sum.map(|sum| sum.round() as i64)).collect();
+    let (min, max) = (sums.iter().flatten().min().unwrap_or(&0), sums.iter().flatten().max().unwrap_or(&0));
+    let score = |sum: i64| (MAX_NODE_SCORE * (max + min - sum)).checked_div(*max).unwrap_or(MAX_NODE_SCORE);
+    sums.iter().map(|sum| sum.map_or(0, score)).collect()
 }

@@ -7,11 +7,11 @@ use skiff_kube::scheduling::taints::{
 use crate::framework::{FilterResult, NodeInfo, PodInfo, Rejection};
 
 pub(crate) fn filter(pod: &PodInfo, node: &NodeInfo) -> FilterResult {
-    let Some(taint) = first_untolerated(&node.taints, &pod.tolerations, &[NO_SCHEDULE, NO_EXECUTE]) else {
-        return Ok(());
-    };
-    let value = taint.value.as_deref().unwrap_or_default();
-    Err(Rejection::unresolvable(format!("node(s) had untolerated taint {{{}: {value}}}", taint.key)))
+    match first_untolerated(&node.taints, &pod.tolerations, &[NO_SCHEDULE, NO_EXECUTE]) {
+        // Whoever reads the pod may not be allowed to read the taint.
+        Some(_) => Err(Rejection::unresolvable("node(s) had untolerated taint(s)")),
+        None => Ok(()),
+    }
 }
 
 /// The number of untolerated PreferNoSchedule taints; lower is better.
