@@ -108,7 +108,7 @@ impl<'a> Reader<'a> {
     }
 
     fn scalar(&self, text: Cow<'_, str>, style: ScalarStyle, tag: Option<&Tag>) -> Node {
-        let plain = style == ScalarStyle::Plain && tag.is_none_or(|tag| tag.suffix() != "str");
+        let plain = matches!(style, ScalarStyle::Plain { .. }) && tag.is_none_or(|tag| tag.suffix() != "str");
         if plain { (self.resolve)(text.into_owned()) } else { Node::String(text.into_owned()) }
     }
 
@@ -191,8 +191,7 @@ impl<'a> Reader<'a> {
         let mut merged = Vec::new();
         loop {
             let (event, marker) = self.next()?;
-            let merge =
-                matches!(&event, Event::Scalar { value, style: ScalarStyle::Plain, .. } if value == "<<");
+            let merge = matches!(&event, Event::Scalar { value, style: ScalarStyle::Plain { .. }, .. } if value == "<<");
             if matches!(event, Event::MappingEnd { .. }) {
                 break;
             }
