@@ -23,7 +23,7 @@ WITH_ROCKSDB := scripts/with-rocksdb.sh
 # Hosts made of namespaces need root, and that of a user namespace is enough.
 AS_ROOT = $(if $(filter 0,$(shell id -u)),,env PATH="$$PATH:/usr/sbin:/sbin" unshare --map-root-user --net --mount)
 
-.PHONY: help run server etcd quick build pgo static test soak fuzz test-build consistency simulate bench-node verify fix
+.PHONY: help run server etcd quick build pgo static test soak fuzz test-build consistency differential simulate bench-node verify fix
 .PHONY: rocksdb runtime mysql deps deps-test env
 
 help: ## Lists the targets.
@@ -62,6 +62,9 @@ test-build: deps-test runtime mysql ## Compiles the tests.
 consistency: quick ## Checks the store under faults for a minute, and prints the path of the report.
 	$(WITH_ROCKSDB) cargo build $(CARGO_FLAGS) --profile quick -p jepsen-tests
 	@$(AS_ROOT) $(CARGO_TARGET_DIR)/quick/jepsen-tests quick $(ARGS)
+
+differential: quick ## Compares 10,000 answers with a real kube-apiserver's; ARGS="--seed 2" draws others.
+	@$(AS_ROOT) tests/differential/compare.sh $(CARGO_TARGET_DIR)/quick/skiff $(ARGS)
 
 simulate: rocksdb ## Runs new seeds of simulated members for MINUTES (10).
 	CARGO_PROFILE_RELEASE_LTO=off SKIFF_SIM_MINUTES=$(or $(MINUTES),10) cargo test $(CARGO_FLAGS) --release -p skiff-raft --test simulation -- \
