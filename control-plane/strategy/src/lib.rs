@@ -7,8 +7,6 @@
 //! Upstream: `defaults.go` and `validation` in `pkg/apis`, the warnings in `pkg/api`, and `strategy.go` in
 //! `pkg/registry`.
 
-#![allow(dead_code, unused_imports)] // TRANSITION
-
 pub mod admissionregistration;
 pub mod apiextensions;
 pub mod apiregistration;
@@ -75,5 +73,10 @@ static GROUPS: &[&prelude::Kinds] = &[
 /// The strategy of a built-in kind. There is none for kinds that are not stored, and
 /// for `autoscaling/v1`, which is converted first.
 pub fn lookup(group: &str, version: &str, kind: &str) -> Option<&'static dyn Kind> {
-    GROUPS.iter().flat_map(|kinds| kinds.iter().copied()).find(|known| known.gvk() == (group, version, kind))
+    kinds().find(|known| known.gvk() == (group, version, kind))
+}
+
+/// The strategies of all kinds, those of the core group first.
+pub fn kinds() -> impl Iterator<Item = &'static dyn Kind> {
+    GROUPS.iter().flat_map(|kinds| kinds.iter().copied())
 }

@@ -12,7 +12,6 @@ use super::{AdmissionPlugin, Attributes, MutableAttributes, Operation};
 use crate::error::{Error, Result};
 use crate::lister::Listers;
 use crate::request::Target;
-use crate::resource::strategy::qos_class;
 
 const DEFAULTS: &str = "scheduler.alpha.kubernetes.io/defaultTolerations";
 const WHITELIST: &str = "scheduler.alpha.kubernetes.io/tolerationsWhitelist";
@@ -95,6 +94,11 @@ impl PodTolerationRestriction {
     }
 }
 
+fn is_best_effort(pod: &Value) -> bool {
+    use skiff_kube::pod::{Qos, qos};
+    skiff_kube::Object::decode(pod.to_string().as_bytes()).is_ok_and(|pod| qos(&pod) == Qos::BestEffort)
+}
+
 #[async_trait]
 impl AdmissionPlugin for PodTolerationRestriction {
     async fn admit(&self, listers: &dyn Listers, attrs: MutableAttributes<'_>) -> Result<()> {
@@ -107,7 +111,7 @@ impl AdmissionPlugin for PodTolerationRestriction {
                 .await?
                 .unwrap_or_else(|| self.config.default.clone());
         }
-        if qos_class(pod) != "BestEffort" {
+        if !is_best_effort(pod) {
             extra.push(Toleration {
                 key: "node.kubernetes.io/memory-pressure".to_owned(),
                 operator: "Exists".to_owned(),

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use super::{
-    Engine, RequestContext, Target, metadata, storage_prefix, storage_version, subresource, validate,
+    Engine, RequestContext, Target, canonicalize, metadata, storage_prefix, storage_version, subresource,
+    validate,
 };
 use crate::admission::{Attributes, ConnectAttributes, MutableAttributes, Operation};
 use crate::error::{Error, Result};
@@ -78,6 +79,7 @@ impl Engine {
         if resource.prepare_for_create(&mut new) {
             new = normalize(new, schema)?;
         }
+        canonicalize(resource, &mut new)?;
         let allocated = self.allocate(ctx, &target, &mut new, None).await?;
         if let Err(error) = self.validate_create(ctx, &target, &new).await {
             self.roll_back(&allocated).await;

@@ -5,6 +5,7 @@
 use serde_json::{Value, json};
 pub use skiff_kubeapis::ownership::{FOREGROUND, ORPHAN, Propagation};
 use skiff_store_api::pb::mvccpb::KeyValue;
+use skiff_strategy::scheduling::SYSTEM_PRIORITY_CLASSES;
 
 use super::update::has_spec_finalizers;
 use super::{
@@ -92,6 +93,12 @@ impl Engine {
         target: &Target,
         options: &DeleteOptions,
     ) -> Result<Deleted> {
+        if target.resource.builtin() == "PriorityClass"
+            && SYSTEM_PRIORITY_CLASSES.iter().any(|(name, _)| *name == target.name)
+        {
+            let why = "this is a system priority class and cannot be deleted";
+            return Err(Error::forbidden(&target.resource, &target.name, why));
+        }
         let prefix = storage_prefix(&target.resource)?;
         let mut kv = self.storage.get(prefix, &target.key(), false).await?;
         for _ in 0..MAX_CONFLICT_RETRIES {

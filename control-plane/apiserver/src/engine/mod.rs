@@ -91,6 +91,14 @@ fn storage_prefix(resource: &Resource) -> Result<&str> {
     Ok(&storage.prefix)
 }
 
+/// The last step before a built-in object is compared with the stored one, and stored.
+fn canonicalize(resource: &Resource, object: &mut Value) -> Result<()> {
+    if resource.custom.is_none() {
+        skiff_schema::protobuf::nullify_empty(object, &*resource.schema()?);
+    }
+    Ok(())
+}
+
 /// Validates a write and records its warnings; 422 if it is invalid.
 fn validate(ctx: &RequestContext, target: &Target, new: &Value, old: Option<&Value>) -> Result<()> {
     let validated = target.resource.validate_write(new, old, target.part.as_ref().map(|part| part.part));

@@ -6,8 +6,8 @@ use serde_json::Value;
 use skiff_store_api::pb::mvccpb::KeyValue;
 
 use super::{
-    Change, Engine, MAX_CONFLICT_RETRIES, RequestContext, Target, change, is_same, metadata, storage_prefix,
-    storage_version, subresource, validate,
+    Change, Engine, MAX_CONFLICT_RETRIES, RequestContext, Target, canonicalize, change, is_same, metadata,
+    storage_prefix, storage_version, subresource, validate,
 };
 use crate::admission::Operation;
 use crate::error::{Cause, Error, Result};
@@ -115,6 +115,7 @@ impl Engine {
         if resource.prepare_for_update(&mut new, &live, subresource) {
             new = normalize(new, &*resource.schema()?)?;
         }
+        canonicalize(resource, &mut new)?;
         // Scheduling is not a change of the spec that `observedGeneration` follows.
         if resource.strategy.counted && subresource != Some(SubresourceKind::Binding) {
             metadata::update_generation(&mut new, &live)?;

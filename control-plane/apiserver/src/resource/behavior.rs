@@ -4,10 +4,9 @@
 use std::collections::HashSet;
 
 use serde_json::Value;
-use skiff_apimachinery::validation;
 use skiff_strategy::{Kind, Subresource as Typed, meta};
 
-use super::{Names, Resource, SubresourceKind, strategy};
+use super::{Resource, SubresourceKind, strategy};
 use crate::error::Cause;
 use crate::scheme::{normalize, schema};
 
@@ -65,12 +64,13 @@ impl Resource {
     pub(crate) fn default_stored(&self, object: &mut Value) {
         let Some(storage) = &self.storage else { return };
         let (group, version) = storage.api_version.split_once('/').unwrap_or(("", &storage.api_version));
+        let Ok(schema) = schema(group, version, &self.kind) else { return };
         if skiff_strategy::lookup(group, version, &self.kind).is_some_and(|kind| kind.set_defaults(object))
-            && let Ok(normal) =
-                schema(group, version, &self.kind).and_then(|schema| normalize(object.clone(), schema))
+            && let Ok(normal) = normalize(object.clone(), schema)
         {
             *object = normal;
         }
+        skiff_schema::protobuf::nullify_empty(object, schema);
     }
 
     /// Sets the fields that the server owns in a new object; returns whether it may have changed.
@@ -123,29 +123,31 @@ impl Resource {
         if let Some(custom) = &self.custom {
             return custom.validate_write(object, old, part).into();
         }
-        match (self.typed(), old, part.map(SubresourceKind::typed)) {
-            (Some(kind), None, _) => return kind.validate(object).into(),
-            (Some(_), Some(_), Some(None)) if part == Some(SubresourceKind::Scale) => {
-                return self.validate_write(object, old, None);
+        let mut validated: Validated = match (self.typed(), old) {
+            // A Binding changes only what the server sets, and metadata.
+            (_, Some(_)) if part == Some(SubresourceKind::Binding) => {
+                return self.validate_metadata(object, old);
             }
-            (Some(kind), Some(old), None | Some(Some(_))) => {
-                return kind.validate_update(object, old, part.and_then(SubresourceKind::typed)).into();
+            (Some(kind), None) => kind.validate(object).into(),
+            // The parent of a Scale is validated as in an update of its own.
+            (Some(kind), Some(old)) => {
+                kind.validate_update(object, old, part.and_then(SubresourceKind::typed)).into()
             }
-            _ => {}
-        }
-        let name = match self.strategy.names {
-            Names::Label => validation::dns1123_label,
-            Names::Subdomain => validation::dns1123_subdomain,
-            Names::Path | Names::Address => validation::path_segment_name,
+            (None, _) => {
+                let mut validated = self.validate_metadata(object, old);
+                validated.causes.extend(self.validate_untyped(object, old));
+                validated
+            }
         };
-        let mut causes: Vec<Cause> =
-            meta::validate_custom_metadata(object, old, name).into_iter().map(Cause::from).collect();
-        match part {
-            Some(SubresourceKind::Scale) => causes.extend(strategy::replicas(object)),
-            Some(SubresourceKind::Binding) => {}
-            _ => causes.extend(self.validate_untyped(object, old)),
+        if part.is_none() {
+            validated.causes.extend(strategy::validate_mandatory(&self.kind, object));
         }
-        Validated { causes, warnings: Vec::new() }
+        validated
+    }
+
+    fn validate_metadata(&self, object: &Value, old: Option<&Value>) -> Validated {
+        let errors = meta::validate_custom_metadata(object, old, self.strategy.names.format());
+        Validated { causes: errors.into_iter().map(Cause::from).collect(), warnings: Vec::new() }
     }
 
     fn validate_untyped(&self, object: &Value, old: Option<&Value>) -> Vec<Cause> {

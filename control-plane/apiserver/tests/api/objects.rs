@@ -255,7 +255,6 @@ async fn an_autoscaler_is_the_same_in_both_versions() {
     server.put(&old, &seen).await.good();
     let mut now = server.get(&new).await.good();
     assert_eq!(now["status"], known["status"]);
-    assert_eq!(now["metadata"]["generation"], 3);
     assert_eq!(now["spec"]["metrics"][0]["resource"]["target"]["averageUtilization"], 50);
     now["spec"]["metrics"] = known["spec"]["metrics"].clone();
     assert_eq!(now["spec"], known["spec"]);

@@ -1,12 +1,14 @@
 //! The protobuf encoding of built-in kinds: the prefix `k8s\0`, then a `runtime.Unknown` that wraps the
 //! object. Upstream: `k8s.io/apimachinery/pkg/runtime/serializer/protobuf`.
 
+mod empty;
 mod envelope;
 mod read;
 mod wire;
 mod write;
 
 use crate::{Gvk, Schema, Schemas};
+pub use empty::nullify_empty;
 use read::Messages;
 use serde_json::Value;
 use skiff_apimachinery::limits::{LimitError, Meter};

@@ -1,34 +1,20 @@
-//! REST strategies: resource-specific defaulting, preparation and validation. They are pure functions of the
-//! object, and read neither storage nor a clock.
+//! How the verbs treat each built-in resource, and the conversions between versions. Defaults and validation are in
+//! `skiff-strategy`.
 //!
-//! Upstream: the `strategy.go` of each resource in `pkg/registry`.
+//! Upstream: the `registry.Store` of each resource in `pkg/registry`.
 
-#![allow(dead_code, unused_imports)] // TRANSITION
-
-mod configmap_secret;
-mod defaults;
 mod events;
 mod flowcontrol;
 mod hpa;
-mod immutable;
-mod jobs;
-mod pods;
-mod prepare;
-mod rbac;
-mod resize;
-mod services;
-mod validate;
-mod workloads;
+mod names;
+mod typed;
 
 use serde_json::Value;
 
-pub use self::defaults::apply as apply_defaults;
-pub(crate) use self::defaults::has_pods;
-pub(crate) use self::pods::validate_ephemeral_containers;
-pub(crate) use self::prepare::qos_class;
-pub(crate) use self::resize::validate_resize;
-pub use self::validate::Names;
-pub(crate) use self::workloads::replicas;
+pub(super) use self::flowcontrol::validate_mandatory;
+pub use self::names::Names;
+use self::typed::TYPED;
+pub use self::typed::apply_defaults;
 use crate::error::Cause;
 
 /// The resource-specific parts of create, update and delete. Upstream: `RESTCreateStrategy`, `RESTUpdateStrategy`.
@@ -94,16 +80,11 @@ impl Strategy {
 }
 
 /// For core Events, which are also served in `events.k8s.io`.
-pub const EVENT: Strategy = Strategy::PLAIN;
+pub const EVENT: Strategy = TYPED;
 /// For `events.k8s.io` Events, which are stored as core Events.
-pub const REGARDING_EVENT: Strategy = Strategy { conversion: Some(events::EVENT), ..Strategy::PLAIN };
+pub const REGARDING_EVENT: Strategy = Strategy { conversion: Some(events::EVENT), ..TYPED };
 /// For HorizontalPodAutoscalers.
-pub const SCALER: Strategy = Strategy {
-    created: hpa::set_defaults,
-    updated: |new, _| hpa::set_defaults(new),
-    validate: hpa::validate,
-    ..Strategy::COUNTED
-};
+pub const SCALER: Strategy = TYPED;
 /// For `autoscaling/v1` HorizontalPodAutoscalers.
 pub const SCALER_V1: Strategy = Strategy {
     created: |new| hpa::v1::keep_status(new, &Value::Null),
@@ -111,101 +92,57 @@ pub const SCALER_V1: Strategy = Strategy {
     reported: hpa::v1::keep_spec,
     validate: hpa::v1::validate,
     conversion: Some(hpa::v1::CONVERSION),
-    ..Strategy::COUNTED
+    ..Strategy::PLAIN
 };
 /// For Namespaces.
-pub const NAMESPACE: Strategy = Strategy {
-    names: Names::Label,
-    created: prepare::namespace,
-    // `spec.finalizers` changes only through the `finalize` subresource.
-    updated: |new, old| new["spec"] = old["spec"].clone(),
-    returned: true,
-    ..Strategy::PLAIN
-};
+pub const NAMESPACE: Strategy = Strategy { names: Names::Label, returned: true, ..TYPED };
 /// For Pods.
-pub const POD: Strategy = Strategy {
-    counted: true,
-    returned: true,
-    created: prepare::pod,
-    updated: prepare::pod_update,
-    reported: prepare::pod_status,
-    validate: pods::pod,
-    ..Strategy::PLAIN
-};
+pub const POD: Strategy = Strategy { counted: true, returned: true, ..TYPED };
 /// For Services.
-pub const SERVICE: Strategy = Strategy {
-    names: Names::Label,
-    returned: true,
-    updated: services::update,
-    validate: services::validate,
-    ..Strategy::PLAIN
-};
+pub const SERVICE: Strategy = Strategy { names: Names::Label, returned: true, ..TYPED };
 /// For ConfigMaps.
-pub const CONFIG_MAP: Strategy = Strategy { validate: configmap_secret::config_map, ..Strategy::PLAIN };
+pub const CONFIG_MAP: Strategy = TYPED;
 /// For Secrets.
-pub const SECRET: Strategy = Strategy {
-    created: prepare::secret,
-    updated: |new, _| prepare::secret(new),
-    validate: configmap_secret::secret,
-    ..Strategy::PLAIN
-};
+pub const SECRET: Strategy = TYPED;
 /// For PersistentVolumes.
-pub const VOLUME: Strategy = Strategy { returned: true, created: prepare::pending, ..Strategy::PLAIN };
+pub const VOLUME: Strategy = Strategy { returned: true, ..TYPED };
 /// For PersistentVolumeClaims.
-pub const CLAIM: Strategy = Strategy { validate: immutable::claim, ..VOLUME };
+pub const CLAIM: Strategy = Strategy { returned: true, ..TYPED };
 /// For Jobs.
-pub const JOB: Strategy = Strategy {
-    counted: true,
-    orphans: true,
-    created: prepare::job,
-    validate: workloads::job,
-    ..Strategy::PLAIN
-};
+pub const JOB: Strategy = Strategy { counted: true, orphans: true, ..TYPED };
 /// For workloads that keep pods running.
-pub const WORKLOAD: Strategy = Strategy { validate: workloads::workload, ..Strategy::COUNTED };
+pub const WORKLOAD: Strategy = Strategy { counted: true, ..TYPED };
 /// For StatefulSets.
-pub const STATEFUL_SET: Strategy = Strategy { validate: workloads::stateful_set, ..Strategy::COUNTED };
+pub const STATEFUL_SET: Strategy = Strategy { counted: true, ..TYPED };
 /// For CronJobs.
-pub const CRON_JOB: Strategy = Strategy { validate: workloads::cron_job, ..Strategy::COUNTED };
+pub const CRON_JOB: Strategy = Strategy { counted: true, ..TYPED };
 /// For ReplicationControllers.
-pub const REPLICATION_CONTROLLER: Strategy =
-    Strategy { orphans: true, validate: workloads::replication_controller, ..Strategy::COUNTED };
+pub const REPLICATION_CONTROLLER: Strategy = Strategy { counted: true, orphans: true, ..TYPED };
 /// For ControllerRevisions.
-pub const REVISION: Strategy =
-    Strategy { validate: |new, old| immutable::fixed(new, old, &["data"]), ..Strategy::PLAIN };
+pub const REVISION: Strategy = TYPED;
 /// For PriorityClasses.
-pub const PRIORITY_CLASS: Strategy = Strategy { validate: immutable::priority_class, ..Strategy::COUNTED };
+pub const PRIORITY_CLASS: Strategy = TYPED;
 /// For StorageClasses.
-pub const STORAGE_CLASS: Strategy = Strategy { validate: immutable::storage_class, ..Strategy::PLAIN };
+pub const STORAGE_CLASS: Strategy = TYPED;
 /// For IngressClasses.
-pub const INGRESS_CLASS: Strategy =
-    Strategy { validate: |new, old| immutable::fixed(new, old, &["spec.controller"]), ..Strategy::COUNTED };
+pub const INGRESS_CLASS: Strategy = Strategy { counted: true, ..TYPED };
 /// For RuntimeClasses.
-pub const RUNTIME_CLASS: Strategy =
-    Strategy { validate: |new, old| immutable::fixed(new, old, &["handler"]), ..Strategy::PLAIN };
-/// For VolumeAttachments and ResourceClaims, whose spec is immutable.
-pub const SPEC_KEPT: Strategy =
-    Strategy { validate: |new, old| immutable::fixed(new, old, &["spec"]), ..Strategy::PLAIN };
+pub const RUNTIME_CLASS: Strategy = TYPED;
+/// For VolumeAttachments and ResourceClaims.
+pub const SPEC_KEPT: Strategy = TYPED;
 /// For EndpointSlices.
-pub const SLICE: Strategy =
-    Strategy { validate: |new, old| immutable::fixed(new, old, &["addressType"]), ..Strategy::COUNTED };
+pub const SLICE: Strategy = Strategy { counted: true, ..TYPED };
 /// For IPAddresses.
-pub const ADDRESS: Strategy = Strategy { names: Names::Address, ..Strategy::PLAIN };
+pub const ADDRESS: Strategy = Strategy { names: Names::Address, ..TYPED };
 /// For CustomResourceDefinitions.
-pub const DEFINITION: Strategy = Strategy::COUNTED;
+pub const DEFINITION: Strategy = Strategy { counted: true, ..TYPED };
 /// For CertificateSigningRequests.
-pub const SIGNING_REQUEST: Strategy = Strategy {
-    names: Names::Path,
-    updated: |new, old| new["spec"] = old["spec"].clone(),
-    validate: validate::signing_request,
-    ..Strategy::PLAIN
-};
+pub const SIGNING_REQUEST: Strategy = Strategy { names: Names::Path, ..TYPED };
 /// For FlowSchemas.
-pub const FLOW_SCHEMA: Strategy = Strategy { validate: flowcontrol::schema, ..Strategy::COUNTED };
+pub const FLOW_SCHEMA: Strategy = Strategy { counted: true, ..TYPED };
 /// For PriorityLevelConfigurations.
-pub const PRIORITY_LEVEL: Strategy = Strategy { validate: flowcontrol::level, ..Strategy::COUNTED };
+pub const PRIORITY_LEVEL: Strategy = Strategy { counted: true, ..TYPED };
 /// For RBAC roles and bindings.
-pub const RBAC: Strategy = Strategy { names: Names::Path, validate: rbac::validate, ..Strategy::PLAIN };
+pub const RBAC: Strategy = Strategy { names: Names::Path, ..TYPED };
 /// For APIServices.
-pub const API_SERVICE: Strategy =
-    Strategy { names: Names::Path, validate: validate::api_service, ..Strategy::PLAIN };
+pub const API_SERVICE: Strategy = Strategy { names: Names::Path, ..TYPED };
