@@ -14,7 +14,7 @@ mod warnings;
 pub(crate) use affinity::validate_affinity;
 pub(crate) use label_keys::merge_label_keys;
 pub(crate) use node_selector::validate_node_selector;
-pub(crate) use tolerations::{TAINT_EFFECTS, validate_tolerations};
+pub(crate) use tolerations::validate_tolerations;
 pub(crate) use topology_spread::validate_topology_spread;
 pub(crate) use warnings::{deprecated_node_label, node_selector_term_warnings, scheduling_warnings};
 

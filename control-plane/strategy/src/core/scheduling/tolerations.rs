@@ -5,7 +5,7 @@ use skiff_kube::core::Toleration;
 use crate::prelude::*;
 
 /// The effects of a node's taint.
-pub(crate) const TAINT_EFFECTS: &[&str] = &["NoSchedule", "PreferNoSchedule", "NoExecute"];
+const TAINT_EFFECTS: &[&str] = &["NoSchedule", "PreferNoSchedule", "NoExecute"];
 
 /// Upstream: `ValidateTolerations`.
 pub(crate) fn validate_tolerations(tolerations: &[Toleration], path: &Path, errors: &mut ErrorList) {
