@@ -18,7 +18,7 @@ VARIED = 0.15
 WHOLE = ("create", "stored", "apply", "update")
 
 
-class Loader(yaml.SafeLoader):
+class Loader(yaml.CSafeLoader):
     """Leaves times as strings."""
 
 

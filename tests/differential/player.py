@@ -29,9 +29,9 @@ class Player:
 
     def __init__(self, client: Client) -> None:
         self.client = client
-        accounts = f"/api/v1/namespaces/{NAMESPACE}/serviceaccounts"
-        for path, name in (("/api/v1/namespaces", NAMESPACE), (accounts, "default")):
-            self.must(client.send("POST", path, {"metadata": {"name": name}}))
+        self.must(client.send("POST", "/api/v1/namespaces", {"metadata": {"name": NAMESPACE}}))
+        # Skiff's API server creates it too.
+        client.send("POST", f"/api/v1/namespaces/{NAMESPACE}/serviceaccounts", {"metadata": {"name": "default"}})
 
     @staticmethod
     def must(response: Response) -> None:
