@@ -12,15 +12,13 @@ use crate::hosts::{Host, Lab, eventually};
 
 const COMPONENTS: [&str; 2] = ["kube-controller-manager", "kube-scheduler"];
 
-/// Errors that upstream's components log against their own API server too.
-const EXPECTED_ERRORS: [&str; 7] = [
+/// Errors of races and of the quota, which the components log against kube-apiserver too.
+const EXPECTED_ERRORS: [&str; 6] = [
     "the object has been modified",
     "exceeded quota",
     "status unknown for quota",
     "because it is being terminated",
     "not found",
-    // At the start, of features that need a cloud provider.
-    "no cloud provider provided",
     "unexpected items still remain in namespace",
 ];
 
@@ -89,7 +87,10 @@ fn upstreams_controller_manager_and_scheduler_run_the_cluster() {
     host.ready();
     // The garbage collector looks for new resources only every 30 seconds.
     add_node_and_crd(&host);
+    // With any other bundle, upstream's publisher of `kube-root-ca.crt` and the server's would undo each other's writes.
+    let root_ca = format!("--root-ca-file={}", host.server_dir().join("tls/server-ca.crt").display());
     let flags = [
+        root_ca.as_str(),
         "--use-service-account-credentials",
         "--node-monitor-grace-period=1h",
         "--flex-volume-plugin-dir=plugins",
@@ -103,11 +104,19 @@ fn upstreams_controller_manager_and_scheduler_run_the_cluster() {
     prints(host, "-n shop get quota pods -o jsonpath={.status.used.pods}", "0");
     let named = |name: &str| json!({ "name": name, "namespace": "shop" });
     let template = |app: &str, policy: &str| {
-        let containers = json!([{ "name": "main", "image": "example.com/app" }]);
+        let containers = json!([{ "name": "main", "image": "example.com/app", "args": ["a && b"] }]);
         let spec =
             json!({ "containers": containers, "restartPolicy": policy, "terminationGracePeriodSeconds": 0 });
         json!({ "metadata": { "labels": { "app": app } }, "spec": spec })
     };
+
+    // The DaemonSet controller recognizes its ControllerRevision only if it reads the bytes that it wrote.
+    let spec =
+        json!({ "selector": { "matchLabels": { "app": "agent" } }, "template": template("agent", "Always") });
+    create(host, "apps/v1", "DaemonSet", json!({ "name": "agent" }), json!({ "spec": spec }));
+    prints(host, "get pods -o jsonpath={.items[*].spec.nodeName}", "node");
+    let version = "get configmap kube-root-ca.crt -o jsonpath={.metadata.resourceVersion}";
+    let published = good(host, version, "");
 
     // A Job completes, and its pod no longer counts against the quota.
     create(
@@ -152,6 +161,8 @@ fn upstreams_controller_manager_and_scheduler_run_the_cluster() {
     prints(host, "-n shop get things -o name", "");
     good(host, "delete namespace shop --timeout=90s", "");
 
+    assert_eq!(good(host, "get controllerrevisions -o jsonpath={.items[*].revision}", ""), "1");
+    assert_eq!(good(host, version, ""), published);
     assert_eq!(good(host, "get componentstatuses --no-headers", "").matches(" Healthy ").count(), 3);
     assert_eq!(unexpected_errors(host), [""; 0]);
 }

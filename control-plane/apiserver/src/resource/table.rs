@@ -468,6 +468,7 @@ const GROUPS: &[(&str, &str, &[Row])] = &[
         "v1",
         &[row("EndpointSlice", "endpointslices").prints(columns::SLICE).does(strategy::SLICE)],
     ),
+    ("resource.k8s.io", "v1", DEVICES),
     (
         "flowcontrol.apiserver.k8s.io",
         "v1",
@@ -482,7 +483,6 @@ const GROUPS: &[(&str, &str, &[Row])] = &[
                 .does(strategy::PRIORITY_LEVEL),
         ],
     ),
-    ("resource.k8s.io", "v1", DEVICES),
 ];
 
 /// All built-in resources, ordered by group and version.

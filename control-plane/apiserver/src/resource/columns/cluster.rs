@@ -182,8 +182,8 @@ fn subjects(binding: &Value, kind: &str) -> String {
     let subjects = text::items(binding, "subjects").iter();
     let names = subjects.filter(|subject| object::text(subject, "kind") == kind).map(|subject| {
         match object::text(subject, "namespace") {
-            "" => object::text(subject, "name").to_owned(),
-            namespace => format!("{namespace}/{}", object::text(subject, "name")),
+            namespace if kind == "ServiceAccount" => format!("{namespace}/{}", object::text(subject, "name")),
+            _ => object::text(subject, "name").to_owned(),
         }
     });
     names.collect::<Vec<_>>().join(", ")
