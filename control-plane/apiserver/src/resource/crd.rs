@@ -193,14 +193,6 @@ pub(crate) fn resource(
     })
 }
 
-/// Sets the `Terminating` condition of a CRD.
-pub(crate) fn set_terminating(crd: &mut Value, status: &str, reason: &str, message: &str) -> Result<()> {
-    let mut typed = CustomResourceDefinitionStatus::deserialize(&crd["status"]).unwrap_or_default();
-    conditions::set(&mut typed.conditions, TERMINATING, status, reason, message);
-    crd["status"]["conditions"] = serde_json::to_value(typed.conditions).map_err(Error::internal)?;
-    Ok(())
-}
-
 impl Resource {
     /// Refuses to create a custom resource whose CRD is terminating.
     pub(crate) fn check_crd_is_live(&self, name: &str) -> Result<()> {
@@ -228,7 +220,9 @@ impl Resource {
         object::set(&mut crd, "deletionTimestamp", Some(object::timestamp(object::now()).into()))?;
         object::set(&mut crd, "finalizers", Some(finalizers.into()))?;
         let message = "CustomResourceDefinition marked for deletion; CustomResource deletion will begin soon";
-        set_terminating(&mut crd, "True", "InstanceDeletionPending", message)?;
+        let mut status = CustomResourceDefinitionStatus::deserialize(&crd["status"]).unwrap_or_default();
+        conditions::set(&mut status.conditions, TERMINATING, "True", "InstanceDeletionPending", message);
+        crd["status"] = json!(status);
         crate::scheme::normalize(crd, &*self.schema()?).map(Some)
     }
 }

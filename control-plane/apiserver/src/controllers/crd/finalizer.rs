@@ -23,15 +23,19 @@ pub(super) fn is_pending(crd: &Crd) -> bool {
         && crd.metadata.finalizers.iter().flatten().any(|name| name == CLEANUP)
 }
 
-pub(super) fn mark_in_progress(crd: &Crd, status: &mut CustomResourceDefinitionStatus) {
+/// Sets the `Terminating` condition. It follows from the finalizer, so the two cannot wake each other.
+pub(super) fn set_condition(crd: &Crd, status: &mut CustomResourceDefinitionStatus) {
     if is_pending(crd) {
         let message = "CustomResource deletion is in progress";
         conditions::set(&mut status.conditions, TERMINATING, "True", "InstanceDeletionInProgress", message);
+    } else if crd.metadata.deletion_timestamp.is_some() {
+        let message = "removed all instances";
+        conditions::set(&mut status.conditions, TERMINATING, "False", "InstanceDeletionCompleted", message);
     }
 }
 
 impl ApiServer {
-    /// `target` is the CRD's status. Returns false while objects remain.
+    /// Returns false while objects remain.
     pub(super) async fn finalize_crd(
         &self,
         target: &Target,
@@ -55,13 +59,12 @@ impl ApiServer {
         }
         let uid = crd.metadata.uid.clone().unwrap_or_default();
         let change = Change::edit(move |crd| {
-            if object::text(crd, "metadata.uid") != uid {
-                return Ok(());
-            }
-            if let Some(finalizers) = crd["metadata"]["finalizers"].as_array_mut() {
+            if object::text(crd, "metadata.uid") == uid
+                && let Some(finalizers) = crd["metadata"]["finalizers"].as_array_mut()
+            {
                 finalizers.retain(|finalizer| finalizer != CLEANUP);
             }
-            crd::set_terminating(crd, "False", "InstanceDeletionCompleted", "removed all instances")
+            Ok(())
         });
         self.update_crd(target, &change).await.map(|()| true)
     }

@@ -91,7 +91,7 @@ fn parse(mut all: Vec<Arc<Stored>>, known: Vec<Parsed>) -> Vec<Parsed> {
     for Parsed { crd, violations, desired, .. } in &mut parsed {
         *desired =
             status::desired(crd, violations.as_deref(), groups.entry(crd.spec.group.clone()).or_default());
-        finalizer::mark_in_progress(crd, desired);
+        finalizer::set_condition(crd, desired);
     }
     parsed
 }
@@ -174,7 +174,7 @@ impl ApiServer {
         parsed: &Parsed,
         served: &[Arc<Resource>],
     ) -> Result<bool> {
-        let target = || Target::new(of, "", parsed.stored.name()).with_subresource("status");
+        let target = || Target::new(of, "", parsed.stored.name());
         if parsed.crd.status.as_ref() != Some(&parsed.desired) {
             let (revision, status) = (parsed.stored.revision.to_string(), json!(parsed.desired));
             // A newer revision is reconciled when its event arrives.
@@ -184,7 +184,7 @@ impl ApiServer {
                 }
                 Ok(())
             };
-            self.update_crd(&target(), &Change::edit(edit)).await?;
+            self.update_crd(&target().with_subresource("status"), &Change::edit(edit)).await?;
         }
         if finalizer::is_pending(&parsed.crd) {
             return self.finalize_crd(&target(), &parsed.crd, served).await;
