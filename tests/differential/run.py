@@ -65,7 +65,7 @@ def report(cases: list[Case], want: dict[str, Object], got: dict[str, Object], *
             unexplained += 1
             print(f"{case.sample.object['kind']} {case.id}", *found, sep="\n    ")
     for case in cases:
-        if not case.changes and "message" in want[case.id]:
+        if case.operation == "create" and not case.changes and "message" in want[case.id]:
             print(f"the reference rejects the sample of {case.id}: {want[case.id]['message'][:500]}")
     for reason, count in reasons.most_common():
         print(f"{count} known: {reason}")

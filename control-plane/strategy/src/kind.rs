@@ -92,13 +92,19 @@ impl<T: Strategy> Kind for Typed<T> {
             (Ok(new), Ok(old)) => (new, old),
             (Err(error), _) | (_, Err(error)) => return undecodable(&error),
         };
-        let errors = ratcheted(&new, &old, |new, errors| {
+        let validate = |new: &T, errors: &mut ErrorList| {
             meta::validate_object_meta_update(new.metadata(), old.metadata(), T::STANDARD_FINALIZERS, errors);
             match subresource {
                 None => new.validate_update(&old, errors),
                 Some(subresource) => new.validate_subresource(&old, subresource, errors),
             }
-        });
+        };
+        let is_only_metadata = || {
+            let mut rest = new.clone();
+            rest.metadata_mut().clone_from(old.metadata());
+            rest == old
+        };
+        let errors = ratcheted(&new, &old, validate, is_only_metadata);
         let warnings = match subresource {
             _ if !errors.is_empty() => Vec::new(),
             None => new.warnings(Some(&old)),
@@ -108,11 +114,17 @@ impl<T: Strategy> Kind for Typed<T> {
     }
 }
 
-/// The errors that `validate` finds in `new` and not in `old`.
-pub(crate) fn ratcheted<T>(new: &T, old: &T, validate: impl Fn(&T, &mut ErrorList)) -> ErrorList {
+/// The errors that `validate` finds in `new` and not in `old`. A full list may hide new errors behind old ones, so
+/// then all stay, unless the change `is_harmless`.
+pub(crate) fn ratcheted<T>(
+    new: &T,
+    old: &T,
+    validate: impl Fn(&T, &mut ErrorList),
+    is_harmless: impl Fn() -> bool,
+) -> ErrorList {
     let mut errors = ErrorList::default();
     validate(new, &mut errors);
-    if !errors.is_empty() {
+    if !errors.is_empty() && (!errors.is_full() || is_harmless()) {
         let mut existing = ErrorList::default();
         validate(old, &mut existing);
         let existing: HashSet<_> = existing.iter().collect();
@@ -184,6 +196,7 @@ fn overlay(object: &mut Value, before: &Value, after: Value) {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use skiff_apimachinery::limits;
 
     use super::*;
     use crate::testing::{create, update};
@@ -200,6 +213,17 @@ mod tests {
         assert_eq!(pod["spec"]["restartPolicy"], "Always");
         assert_eq!(pod["status"]["startTime"], never);
         assert_eq!(pod["metadata"]["managedFields"], json!([{"manager": "m"}]));
+    }
+
+    #[test]
+    fn old_errors_hide_no_new_ones() {
+        let keys: Vec<String> = (0..limits::FIELD_ERRORS).map(|number| format!("a/{number}: x")).collect();
+        let stored = format!(
+            "{{apiVersion: v1, kind: ConfigMap, metadata: {{name: a}}, data: {{{}}}}}",
+            keys.join(", ")
+        );
+        assert_eq!(update(&stored, "{metadata: {labels: {a: b}}}").errors, [""; 0]);
+        assert_ne!(update(&stored, "{data: {z/z: x}}").errors, [""; 0]);
     }
 
     #[test]

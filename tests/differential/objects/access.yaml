@@ -44,6 +44,7 @@ spec:
   signerName: example.com/signer
   usages: [client auth, digital signature]
   expirationSeconds: 3600
+# An approval; the status subresource refuses it.
 status:
   conditions: [{type: Approved, status: "True", reason: Checked, lastUpdateTime: "2020-01-01T00:00:00Z"}]
 ---

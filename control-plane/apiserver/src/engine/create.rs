@@ -60,6 +60,7 @@ impl Engine {
         resource.set_defaults(&mut new);
         let schema = &resource.schema()?;
         let mut new = normalize(new, schema)?;
+        metadata::dedup_owner_references(ctx, &mut new);
         if !applied {
             subresource::track(ctx, resource, None, None, &mut new, schema)?;
         }
@@ -69,6 +70,7 @@ impl Engine {
         let system_fields = metadata::system_fields(&new);
         self.admit(ctx, &target, Operation::Create, Some(&mut new), None).await?;
         metadata::preserve_immutable(&mut new, &system_fields)?;
+        metadata::dedup_owner_references(ctx, &mut new);
         if resource.has_status()
             && !resource.strategy.keeps_status
             && let Some(fields) = new.as_object_mut()

@@ -2,11 +2,14 @@
 //!
 //! Upstream: `k8s.io/apiserver/pkg/registry/rest`.
 
+use std::collections::HashSet;
+
 use rand::RngExt;
 use serde_json::{Map, Value, json};
 
 use crate::error::{Error, Result};
 use crate::object;
+use crate::request::RequestContext;
 use crate::resource::Resource;
 
 /// Characters of generated names: no vowels, so that they spell no words.
@@ -74,6 +77,27 @@ pub(super) fn system_fields(object: &Value) -> Value {
 /// Restores the system fields from `old`.
 pub(super) fn preserve_immutable(new: &mut Value, old: &Value) -> Result<()> {
     SYSTEM_FIELDS.iter().try_for_each(|field| object::set(new, field, old["metadata"].get(field).cloned()))
+}
+
+/// Removes repeated ownerReferences, with a warning.
+pub(super) fn dedup_owner_references(ctx: &RequestContext, object: &mut Value) {
+    let references = object.get_mut("metadata").and_then(|metadata| metadata.get_mut("ownerReferences"));
+    let Some(references) = references.and_then(Value::as_array_mut).filter(|all| all.len() > 1) else {
+        return;
+    };
+    let (mut seen, mut repeated) = (HashSet::new(), Vec::new());
+    references.retain(|reference| {
+        let is_new = seen.insert(reference.clone());
+        repeated.extend((!is_new).then(|| object::text(reference, "uid").to_owned()));
+        is_new
+    });
+    if !repeated.is_empty() {
+        ctx.warn(format!(
+            ".metadata.ownerReferences contains duplicate entries; API server dedups owner references in 1.20+, and may \
+             reject such requests as early as 1.24; please fix your requests; duplicate UID(s) observed: {}",
+            repeated.join(", ")
+        ));
+    }
 }
 
 /// Increments the generation if the spec changed, unless the strategy already has.

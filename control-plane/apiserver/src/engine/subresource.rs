@@ -14,9 +14,8 @@ use crate::resource::{Resource, Subresource, SubresourceKind};
 use crate::selector::LabelSelector;
 
 /// The kinds whose status subresource ignores metadata. Upstream: `ResetObjectMetaForStatus`.
-const STATUS_IGNORES_METADATA: [&str; 8] = [
+const STATUS_IGNORES_METADATA: [&str; 7] = [
     "APIService",
-    "CustomResourceDefinition",
     "FlowSchema",
     "PriorityLevelConfiguration",
     "ResourceClaim",
@@ -190,6 +189,7 @@ fn scale(resource: &Resource, object: &Value) -> Value {
 /// The reset fields of an endpoint: it neither writes them nor records a manager for them.
 pub(super) fn reset(resource: &Resource, part: Option<SubresourceKind>) -> Result<FieldSet> {
     let fields = match (part, resource.builtin()) {
+        (None, "CertificateSigningRequest") => json!({ "f:spec": {}, "f:status": {} }),
         (None, _) if resource.has_status() => json!({ "f:status": {} }),
         (Some(SubresourceKind::Status), "CertificateSigningRequest") => {
             json!({ "f:spec": {}, "f:status": { "f:conditions": {} } })

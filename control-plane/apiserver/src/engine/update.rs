@@ -168,6 +168,7 @@ impl Engine {
         if part.is_some_and(|part| part.part == SubresourceKind::Binding) {
             return Ok(new);
         }
+        metadata::dedup_owner_references(ctx, &mut new);
         if !is_applied {
             subresource::track(ctx, resource, part, Some(live), &mut new, schema)?;
         }
@@ -175,6 +176,7 @@ impl Engine {
         // Admission may change only what the request may.
         let mut new = target.merge_with_managers(new, live)?;
         metadata::preserve_immutable(&mut new, live)?;
+        metadata::dedup_owner_references(ctx, &mut new);
         Ok(new)
     }
 

@@ -60,6 +60,7 @@ pub(crate) fn validate_object_meta_update(
     standard_finalizers: bool,
     errors: &mut ErrorList,
 ) {
+    validate_name(metadata, validation::path_segment_name, errors);
     validate_object_meta(metadata, standard_finalizers, errors);
     if old.deletion_timestamp.is_none() {
         return;
@@ -94,8 +95,12 @@ pub fn validate_custom_metadata(
             validate_object_meta(&new, false, &mut errors);
         }
         (Ok(new), Ok(Some(old))) => {
-            errors =
-                ratcheted(&new, &old, |new, errors| validate_object_meta_update(new, &old, false, errors));
+            errors = ratcheted(
+                &new,
+                &old,
+                |new, errors| validate_object_meta_update(new, &old, false, errors),
+                || new.labels == old.labels && new.annotations == old.annotations,
+            );
         }
         (Err(error), _) | (_, Err(error)) => errors.add(ErrorType::Invalid, "metadata", error),
     }
