@@ -104,7 +104,7 @@ impl<T: Strategy> Kind for Typed<T> {
             rest.metadata_mut().clone_from(old.metadata());
             rest == old
         };
-        let errors = ratcheted(&new, &old, validate, is_only_metadata);
+        let errors = ratcheted_if(&new, &old, validate, is_only_metadata);
         let warnings = match subresource {
             _ if !errors.is_empty() => Vec::new(),
             None => new.warnings(Some(&old)),
@@ -114,9 +114,14 @@ impl<T: Strategy> Kind for Typed<T> {
     }
 }
 
-/// The errors that `validate` finds in `new` and not in `old`. A full list may hide new errors behind old ones, so
-/// then all stay, unless the change `is_harmless`.
-pub(crate) fn ratcheted<T>(
+/// The errors that `validate` finds in `new` and not in `old`.
+pub(crate) fn ratcheted<T>(new: &T, old: &T, validate: impl Fn(&T, &mut ErrorList)) -> ErrorList {
+    ratcheted_if(new, old, validate, || true)
+}
+
+/// The same for rules about the change, which a full list of old errors must not hide: then all errors stay, unless
+/// the change `is_harmless`.
+fn ratcheted_if<T>(
     new: &T,
     old: &T,
     validate: impl Fn(&T, &mut ErrorList),

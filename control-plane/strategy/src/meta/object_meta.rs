@@ -95,12 +95,8 @@ pub fn validate_custom_metadata(
             validate_object_meta(&new, false, &mut errors);
         }
         (Ok(new), Ok(Some(old))) => {
-            errors = ratcheted(
-                &new,
-                &old,
-                |new, errors| validate_object_meta_update(new, &old, false, errors),
-                || new.labels == old.labels && new.annotations == old.annotations,
-            );
+            errors =
+                ratcheted(&new, &old, |new, errors| validate_object_meta_update(new, &old, false, errors));
         }
         (Err(error), _) | (_, Err(error)) => errors.add(ErrorType::Invalid, "metadata", error),
     }
