@@ -50,6 +50,10 @@ impl Strategy for PersistentVolumeClaim {
             spec
         });
         validate_claim_spec(&spec, &Path::new("spec"), errors);
+        if old_spec.data_source_ref.as_ref().is_some_and(|source| source.api_group.is_some()) {
+            // Upstream then skips the format of the group; a change of it is forbidden below.
+            errors.retain(|error| !error.field.ends_with(".apiGroup"));
+        }
         let status = old.status.clone().unwrap_or_default();
         let may_set_class = validate_class_update([&self.metadata, &old.metadata], &spec, &old_spec, errors);
         if !is_allowed_change(spec.clone(), old_spec.clone(), status.phase.text() == "Bound", may_set_class) {
