@@ -141,9 +141,10 @@ fn validate_pod_cidrs(cidrs: &[String], errors: &mut ErrorList) {
             validation::parse_cidr_sloppy(cidr).map(|cidr| cidr.addr().is_ipv4()).ok_or(index)
         })
         .collect();
-    if let Some(cidr) = families.as_ref().err().and_then(|index| cidrs.get(*index)) {
+    if let Some((index, cidr)) = families.as_ref().err().and_then(|index| Some((index, cidrs.get(*index)?))) {
         let detail = format!(
-            "invalid PodCIDRs. failed to check with dual stack with error:invalid CIDR address: {cidr}"
+            "invalid PodCIDRs. failed to check with dual stack with error:invalid CIDR[{index}]: <nil> (invalid CIDR \
+             address: {cidr})"
         );
         errors.add(ErrorType::Internal, "spec.podCIDRs", detail);
     }

@@ -30,18 +30,19 @@ impl Strategy for EndpointSlice {
         }
     }
 
-    /// `deprecatedTopology` is read-only.
     fn prepare_for_create(&mut self) {
-        self.endpoints.items_mut().iter_mut().for_each(|endpoint| endpoint.deprecated_topology = None);
+        drop_empty_lists(self);
+        drop_topology(self);
     }
 
     fn prepare_for_update(&mut self, old: &Self) {
+        drop_empty_lists(self);
         let has_other_endpoints = self.endpoints.items() != old.endpoints.items();
         if has_other_endpoints || self.metadata.labels != old.metadata.labels {
             self.metadata.generation = Some(old.metadata.generation.unwrap_or(0).saturating_add(1));
         }
         if has_other_endpoints {
-            self.prepare_for_create();
+            drop_topology(self);
         }
     }
 
@@ -88,6 +89,17 @@ impl Strategy for EndpointSlice {
         }
         warnings
     }
+}
+
+/// Upstream stores an empty list as `null`, so `[]` for `null` is no change of the generation.
+fn drop_empty_lists(slice: &mut EndpointSlice) {
+    slice.endpoints.take_if(|endpoints| endpoints.is_empty());
+    slice.ports.take_if(|ports| ports.is_empty());
+}
+
+/// `deprecatedTopology` is read-only.
+fn drop_topology(slice: &mut EndpointSlice) {
+    slice.endpoints.items_mut().iter_mut().for_each(|endpoint| endpoint.deprecated_topology = None);
 }
 
 /// The items of the list in `field` with their paths, unless there are too many.

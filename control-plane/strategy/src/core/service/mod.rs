@@ -99,6 +99,7 @@ impl Strategy for Service {
 
     fn prepare_for_create(&mut self) {
         let spec = self.spec.get_or_insert_default();
+        drop_unused_policy(spec);
         if spec.cluster_ips.is_none() {
             spec.cluster_ips = spec.cluster_ip.clone().map(|address| vec![address]);
         }
@@ -108,6 +109,7 @@ impl Strategy for Service {
         let (Some(spec), Some(old)) = (&mut self.spec, &old.spec) else { return };
         update::keep_allocated_values(spec, old);
         update::drop_type_dependent_fields(spec, old);
+        drop_unused_policy(spec);
         if !is_load_balancer(spec) {
             self.status.get_or_insert_default().load_balancer = Some(Default::default());
         }
@@ -162,17 +164,17 @@ fn set_spec_defaults(spec: &mut ServiceSpec) {
     if spec.is_externally_accessible() {
         spec.external_traffic_policy.default_to("Cluster");
     }
-    match spec.type_.text() {
-        CLUSTER_IP | NODE_PORT | LOAD_BALANCER => {
-            spec.internal_traffic_policy.get_or_insert_with(|| "Cluster".to_owned());
-        }
-        // Upstream hides the field on reads. An invalid value stays, to be rejected.
-        EXTERNAL_NAME => {
-            drop(spec.internal_traffic_policy.take_if(|policy| TRAFFIC_POLICIES.contains(&policy.as_str())))
-        }
-        _ => {}
+    if matches!(spec.type_.text(), CLUSTER_IP | NODE_PORT | LOAD_BALANCER) {
+        spec.internal_traffic_policy.get_or_insert_with(|| "Cluster".to_owned());
     }
     if is_load_balancer(spec) {
         spec.allocate_load_balancer_node_ports.get_or_insert(true);
+    }
+}
+
+/// An ExternalName has no `internalTrafficPolicy`. An invalid value stays, to be rejected.
+fn drop_unused_policy(spec: &mut ServiceSpec) {
+    if !spec.needs_cluster_ip() {
+        spec.internal_traffic_policy.take_if(|policy| TRAFFIC_POLICIES.contains(&policy.as_str()));
     }
 }
