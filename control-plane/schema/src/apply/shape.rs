@@ -3,8 +3,14 @@
 
 use super::element::{Element, Single};
 use crate::decode::typed::zero;
-use crate::types::{List, ListKind, Object, Presence, Type};
+use crate::types::{Either, List, ListKind, Object, ObjectRef, Presence, Type};
 use serde_json::Value;
+use std::sync::{Arc, LazyLock};
+
+/// Any JSON in a built-in kind, which is merged as a whole, unlike that in a custom resource.
+static RAW_EXTENSION: LazyLock<Type> = LazyLock::new(|| {
+    Type::Either(Arc::new(Either { object: ObjectRef::named(), other: Type::Any, tags: (0, 0) }))
+});
 
 /// How a value is merged.
 pub(super) enum Shape<'a> {
@@ -29,6 +35,7 @@ impl<'a> Fields<'a> {
     pub(super) fn child(self, name: &str) -> Option<&'a Type> {
         match self {
             Fields::Object(object) => match object.field(name) {
+                Some(field) if object.typed && matches!(field.ty, Type::Any) => Some(&RAW_EXTENSION),
                 Some(field) => Some(&field.ty),
                 None => object.open.then_some(&Type::Any),
             },

@@ -25,6 +25,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 const DATA: &str = include_str!("../../data/kinds.txt");
+const GRANULAR: &str = " granular";
 
 /// All types by their names without `io.k8s.`.
 pub(crate) type Names<'a> = HashMap<&'a str, ObjectRef>;
@@ -36,11 +37,19 @@ pub(crate) fn load() -> Vec<Arc<Schema>> {
     for block in &blocks[1..] {
         names.insert(block.split([' ', '\n']).next().unwrap_or_default(), ObjectRef::named());
     }
+    // A field may make an atomic type granular. Its line then ends in the name of that variant.
+    let variants =
+        DATA.lines().filter(|line| line.ends_with(GRANULAR)).filter_map(|line| line.split_once('*'));
+    let variants: Vec<&str> = variants.map(|(_, variant)| variant).collect();
+    names.extend(variants.iter().map(|variant| (*variant, ObjectRef::named())));
     for block in &blocks[1..] {
         let (head, fields) = block.split_once('\n').unwrap_or((block, ""));
         let (name, atomic) = head.split_once(' ').unwrap_or((head, ""));
         let (fields, message) = object::read(fields, &names);
         let object = Object::new(format!("io.k8s.{name}"), fields, message);
+        for variant in variants.iter().filter(|variant| variant.strip_suffix(GRANULAR) == Some(name)) {
+            names[variant].fill(Object { typed: true, ..object.clone() });
+        }
         names[name].fill(Object { atomic: atomic == "atomic", typed: true, ..object });
     }
     blocks[0].lines().filter_map(|line| schema(line, &names)).collect()

@@ -1,6 +1,6 @@
 //! Parses a struct's fields in `data/kinds.txt`. Upstream: the Go structs in `k8s.io/api`.
 
-use super::{Names, kind};
+use super::{GRANULAR, Names, kind};
 use crate::types::{Field, Part, Presence, Strategy, Type};
 
 /// Reads the lines of an object's fields: the fields, and what they are in protobuf.
@@ -62,10 +62,12 @@ fn field<'a>(name: &str, route: &str, mut words: impl Iterator<Item = &'a str>, 
         alias: word.split_once(':').map(|(_, alias)| alias.into()),
         named: None,
     };
-    let mut attributes = kind::Attributes::default();
-    for word in words {
-        let (word, value) = word.split_once('=').map_or((word, None), |(word, value)| (word, Some(value)));
-        match word {
+    let (mut attributes, mut word) = (kind::Attributes::default(), word.to_owned());
+    for attribute in words {
+        let (name, value) =
+            attribute.split_once('=').map_or((attribute, None), |(name, value)| (name, Some(value)));
+        match name {
+            "granular" => word.push_str(GRANULAR),
             "required" => field.required = true,
             "retain" => field.patch.retain_keys = true,
             "merge" => (field.patch.merge, field.patch.key) = (true, value.map(Into::into)),
@@ -77,6 +79,6 @@ fn field<'a>(name: &str, route: &str, mut words: impl Iterator<Item = &'a str>, 
             _ => {}
         }
     }
-    field.ty = kind::read(word, attributes, names);
+    field.ty = kind::read(&word, attributes, names);
     field
 }
