@@ -103,7 +103,11 @@ fn canonicalize(resource: &Resource, object: &mut Value) -> Result<()> {
 fn validate(ctx: &RequestContext, target: &Target, new: &Value, old: Option<&Value>) -> Result<()> {
     let validated = target.resource.validate_write(new, old, target.part.as_ref().map(|part| part.part));
     if !validated.causes.is_empty() {
-        return Err(Error::invalid(&target.resource, &target.name, &validated.causes));
+        return Err(match target.resource.builtin() {
+            // Events of both groups are validated as the core kind.
+            "Event" => Error::invalid_kind("", "Event", &target.name, &validated.causes),
+            _ => Error::invalid(&target.resource, &target.name, &validated.causes),
+        });
     }
     validated.warnings.into_iter().for_each(|warning| ctx.warn(warning));
     Ok(())

@@ -5,9 +5,13 @@ use super::typed::kind;
 use crate::scalar::{Precision, Quantity};
 use crate::types::Scalar;
 use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
+use base64::engine::general_purpose::{GeneralPurpose, PAD};
 use serde_json::{Number, Value};
 use skiff_apimachinery::document::Node;
+
+/// As in Go, the unused bits of the last character need not be zero.
+const BASE64: GeneralPurpose =
+    GeneralPurpose::new(&base64::alphabet::STANDARD, PAD.with_decode_allow_trailing_bits(true));
 
 /// Why a value does not fit.
 pub(super) enum Unfit {
@@ -49,8 +53,8 @@ fn integer(number: Number, least: i64, most: i64) -> Result<Value, Unfit> {
 fn bytes(text: &str) -> Result<Value, Unfit> {
     // Line breaks may be anywhere.
     let plain: String = text.chars().filter(|c| !matches!(c, '\r' | '\n')).collect();
-    match BASE64_STANDARD.decode(&plain) {
-        Ok(_) => Ok(plain.into()),
+    match BASE64.decode(&plain) {
+        Ok(bytes) => Ok(BASE64.encode(bytes).into()),
         Err(_) => Err(Unfit::Text(format!("illegal base64 data at input byte {}", illegal(text)))),
     }
 }
