@@ -73,7 +73,8 @@ fn verify_v1(review: &Json, answer: &Json, response: &Json, mutates: bool) -> Re
         return Err(Invalid::Uid { expected: expected.to_owned(), got: quoted(got) });
     }
     let (version, kind) = (object::text(answer, "apiVersion"), object::text(answer, "kind"));
-    if (version, kind) != (V1, "AdmissionReview") {
+    // Upstream also refuses an answer that names no kind; webhooks that worked with earlier releases may omit it.
+    if !matches!((version, kind), (V1, "AdmissionReview") | ("", "")) {
         return Err(Invalid::Kind(Gvk::of(&quoted(version), &quoted(kind))));
     }
     match (mutates, !object::text(response, "patch").is_empty(), !response["patchType"].is_null()) {
