@@ -22,7 +22,7 @@ const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const TEMPLATES: &str = "/api/v1/namespaces/default/podtemplates";
 
-async fn store(server: &Server, key: &str, value: impl Into<Bytes>) {
+pub(crate) async fn store(server: &Server, key: &str, value: impl Into<Bytes>) {
     let put =
         PutRequest { key: format!("/registry/{key}").into(), value: value.into(), ..Default::default() };
     server.store.put(put).await.unwrap();

@@ -15,7 +15,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
 use crate::client::Server;
-use crate::node::{ADMIN, Node, POD_IP, PODS, eventually, set_ip};
+use crate::limits::store;
+use crate::node::{ADMIN, Node, POD_IP, PODS, eventually};
 use crate::program;
 
 const SERVICES: &str = "/api/v1/namespaces/default/services";
@@ -62,7 +63,8 @@ async fn service(server: &Server, name: &str, address: SocketAddr) {
     let spec = json!({ "ports": [{ "name": "web", "port": 443 }] });
     server.post(SERVICES, json!({ "metadata": { "name": name }, "spec": spec })).await.good();
     let slice = json!({
-        "metadata": { "name": name, "labels": { "kubernetes.io/service-name": name } },
+        "kind": "EndpointSlice", "apiVersion": "discovery.k8s.io/v1",
+        "metadata": { "name": name, "namespace": "default", "labels": { "kubernetes.io/service-name": name } },
         "addressType": "IPv4",
         "ports": [{ "name": "web", "port": address.port() }],
         "endpoints": [{
@@ -70,7 +72,8 @@ async fn service(server: &Server, name: &str, address: SocketAddr) {
             "targetRef": { "kind": "Pod", "namespace": "default", "name": "p" },
         }],
     });
-    server.post("/apis/discovery.k8s.io/v1/namespaces/default/endpointslices", slice).await.good();
+    // Validation refuses a loopback address, which is all that a test can listen on.
+    store(server, &format!("endpointslices/default/{name}"), slice.to_string()).await;
 }
 
 #[tokio::test]
@@ -132,7 +135,10 @@ async fn a_pod_proxy_refuses_bad_names_and_local_addresses() {
     }
     // The stand-in has no route to any of them: nothing is dialed even where the check fails.
     for ip in ["127.0.0.1", "::1", "::ffff:127.0.0.1", "0.0.0.0", "169.254.0.7", "fe80::7"] {
-        set_ip(&server, "p", ip).await;
+        // Validation refuses an IPv4-mapped address, but an earlier release may have stored one.
+        let mut pod = server.get(&format!("{PODS}/p")).await.good();
+        pod["status"] = json!({ "phase": "Running", "podIP": ip, "podIPs": [{ "ip": ip }] });
+        store(&server, "pods/default/p", pod.to_string()).await;
         assert_eq!(server.get(&format!("{PODS}/p/proxy/")).await.bad().2, "address not allowed", "{ip}");
     }
 }
