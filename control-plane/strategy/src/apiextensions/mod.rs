@@ -64,8 +64,13 @@ impl Crd {
                 "must be false in order to use defaults in the schema",
             );
         }
-        versions::validate(spec.versions.items(), old.map_or(&[], |old| old.spec.versions.items()), errors);
+        versions::validate(spec.versions.items(), errors);
         names::validate_requested(&spec.names, errors);
+        versions::validate_contents(
+            spec.versions.items(),
+            old.map_or(&[], |old| old.spec.versions.items()),
+            errors,
+        );
         conversion::validate(self, old, errors);
         if let Some(old) = old {
             if old.is_established() {

@@ -109,6 +109,7 @@ fn schemas_are_validated() {
             "items.properties[k].default: Required",
         ),
         (&format!("{{type: integer, default: 0, {}}}", rule("self > 0")), "default: Invalid"),
+        (&format!("{{type: integer, default: 0, {}}}", rule("self >")), "default: Invalid"),
         (&format!("{{type: integer, {}}}", rule("self.b")), "x-kubernetes-validations[0].rule: Invalid"),
         (
             &format!("{{type: array, maxItems: 1, items: {{type: integer, {}}}}}", rule("self == oldSelf")),

@@ -19,7 +19,8 @@ const MAX_DEPRECATION_WARNING_BYTES: usize = 256;
 const COLUMN_TYPES: &str = "boolean,date,integer,number,string";
 const COLUMN_FORMATS: &str = "byte,date,date-time,double,float,int32,int64,password";
 
-pub(super) fn validate(versions: &[CrdVersion], old: &[CrdVersion], errors: &mut ErrorList) {
+/// Validates the names and flags of the versions.
+pub(super) fn validate(versions: &[CrdVersion], errors: &mut ErrorList) {
     let spec = Path::new("spec");
     for (path, version) in spec.each("versions", versions) {
         if version.root().is_none() {
@@ -28,7 +29,8 @@ pub(super) fn validate(versions: &[CrdVersion], old: &[CrdVersion], errors: &mut
         validate_label(&version.name, path.child("name"), errors);
         validate_deprecation_warning(version, &path.child("deprecationWarning"), errors);
     }
-    let shown = || versions.iter().map(|version| &version.name).collect::<Vec<_>>();
+    let shown =
+        || (!versions.is_empty()).then(|| versions.iter().map(|version| &version.name).collect::<Vec<_>>());
     if versions.iter().map(|version| &version.name).collect::<HashSet<_>>().len() < versions.len() {
         errors.invalid("spec.versions", shown(), "must contain unique version names");
     }
@@ -38,6 +40,10 @@ pub(super) fn validate(versions: &[CrdVersion], old: &[CrdVersion], errors: &mut
     if let Some(first) = versions.first().filter(|first| !first.name.is_empty()) {
         validate_label(&first.name, "spec.version", errors);
     }
+}
+
+/// Validates what versions may share.
+pub(super) fn validate_contents(versions: &[CrdVersion], old: &[CrdVersion], errors: &mut ErrorList) {
     let shares_schema = is_shared(versions, |version| &version.schema);
     validate_schemas(versions, old, shares_schema, errors);
     for (path, version) in located(versions, is_shared(versions, |version| &version.subresources)) {

@@ -72,6 +72,9 @@ impl Defaults<'_> {
         if errors.is_empty() {
             self.rules.validate(node, default, None, path, &mut errors);
         }
+        if errors.is_empty() {
+            validate_rules_compile(node, default, is_root, path, &mut errors);
+        }
         if errors.is_empty()
             && let Ok(Some(cel)) = skiff_cel::Rules::read(node.0)
         {
@@ -81,6 +84,22 @@ impl Defaults<'_> {
             errors.extend(found.into_iter().map(|error| embedded::below(path, error)));
         }
         self.errors.extend(errors);
+    }
+}
+
+/// A rule that does not compile is reported at the default that it would be evaluated on.
+fn validate_rules_compile(node: Node<'_>, value: &Value, is_root: bool, path: &Path, errors: &mut ErrorList) {
+    if node.has("x-kubernetes-validations")
+        && let Some(compiled) = skiff_cel::compile_rules(node.0, is_root || node.is_embedded_resource())
+    {
+        for error in compiled.rules.into_iter().filter_map(|rule| rule.error) {
+            errors.invalid(path, node.type_(), format!("rule compile error: {error}"));
+        }
+    }
+    for (name, value) in value.as_object().into_iter().flatten() {
+        if let Some(property) = node.property(name) {
+            validate_rules_compile(property, value, false, &path.child(name), errors);
+        }
     }
 }
 

@@ -5,6 +5,7 @@
 use std::cmp::Reverse;
 
 use serde::Deserialize;
+use serde_json::{Value, json};
 use skiff_apimachinery::field::ErrorType;
 use skiff_schema::validate::Node;
 
@@ -92,7 +93,7 @@ impl Compiler {
                 [("rule", compiled.error), ("messageExpression", compiled.message_expression_error)]
             {
                 if let Some(error) = error {
-                    self.errors.invalid(path.child(field), &rule, error);
+                    self.errors.invalid(path.child(field), internal(&rule), error);
                 }
             }
             if let Some(cost) = compiled.message_expression_cost {
@@ -138,6 +139,18 @@ impl Compiler {
         }
         self.errors
     }
+}
+
+/// A rule as upstream's errors show it.
+fn internal(rule: &ValidationRule) -> Value {
+    json!({
+        "Rule": rule.rule,
+        "Message": rule.message.text(),
+        "MessageExpression": rule.message_expression.text(),
+        "Reason": rule.reason,
+        "FieldPath": rule.field_path.text(),
+        "OptionalOldSelf": rule.optional_old_self,
+    })
 }
 
 fn over_budget(name: &str, cost: u64, limit: u64) -> String {
