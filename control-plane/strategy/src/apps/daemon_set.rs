@@ -6,7 +6,7 @@ use skiff_kube::api::apps::v1::{DaemonSet, DaemonSetUpdateStrategy};
 use skiff_kube::core::PodTemplateSpec;
 
 use super::int_or_percent::{is_zero, validate_share};
-use super::selector::validate_selector;
+use super::selector::{validate_selector, validate_selector_update};
 use super::status::{validate_collision_count, validate_observed_generation};
 use super::workload::{validate_counts, validate_template};
 use crate::core::pod;
@@ -78,7 +78,7 @@ impl Strategy for DaemonSet {
 
     fn validate_update(&self, old: &Self, errors: &mut ErrorList) {
         if let (Some(new), Some(old)) = (&self.spec, &old.spec) {
-            errors.immutable("spec.selector", &new.selector, &old.selector);
+            validate_selector_update(&new.selector, &old.selector, errors);
         }
         self.validate(errors);
     }

@@ -6,6 +6,7 @@ use skiff_kube::api::apps::v1::{Deployment, DeploymentStrategy};
 
 use super::int_or_percent::{is_zero, validate_amount, validate_share};
 use super::replica_set::validate_pods;
+use super::selector::validate_selector_update;
 use super::status::{Replicas, validate_collision_count, validate_observed_generation};
 use super::workload::{self, validate_counts};
 use crate::core::pod;
@@ -69,7 +70,7 @@ impl Strategy for Deployment {
     fn validate_update(&self, old: &Self, errors: &mut ErrorList) {
         self.validate(errors);
         if let (Some(new), Some(old)) = (&self.spec, &old.spec) {
-            errors.immutable("spec.selector", &new.selector, &old.selector);
+            validate_selector_update(&new.selector, &old.selector, errors);
         }
     }
 

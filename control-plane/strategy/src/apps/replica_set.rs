@@ -5,7 +5,7 @@ use skiff_kube::core::{PodTemplateSpec, ReplicationController};
 use skiff_kube::labels::Selector;
 use skiff_kube::meta::LabelSelector;
 
-use super::selector::{template_mismatch, validate_selector};
+use super::selector::{shown, template_mismatch, validate_selector, validate_selector_update};
 use super::status::{Replicas, validate_observed_generation};
 use super::workload::{self, template_labels, validate_counts, validate_template};
 use crate::core::pod;
@@ -16,7 +16,7 @@ pub(super) fn validate_pods(selector: &LabelSelector, template: &PodTemplateSpec
     if validate_selector(selector, template, "deployment", errors) {
         validate_template(template, "ReplicaSet", errors);
     } else {
-        errors.invalid("spec.selector", selector, "invalid label selector");
+        errors.invalid("spec.selector", shown(selector), "invalid label selector");
     }
 }
 
@@ -53,7 +53,7 @@ impl Strategy for ReplicaSet {
     fn validate_update(&self, old: &Self, errors: &mut ErrorList) {
         self.validate(errors);
         if let (Some(new), Some(old)) = (&self.spec, &old.spec) {
-            errors.immutable("spec.selector", &new.selector, &old.selector);
+            validate_selector_update(&new.selector, &old.selector, errors);
         }
     }
 

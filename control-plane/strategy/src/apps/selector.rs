@@ -50,6 +50,25 @@ pub(super) fn validate_selector(
     true
 }
 
+/// Validates that an update keeps the selector.
+pub(super) fn validate_selector_update(new: &LabelSelector, old: &LabelSelector, errors: &mut ErrorList) {
+    if new != old {
+        errors.invalid("spec.selector", shown(new), "field is immutable");
+    }
+}
+
+/// A selector as upstream's messages show it, with its labels first.
+pub(super) fn shown(selector: &LabelSelector) -> Value {
+    if is_absent(selector) {
+        return Value::Null;
+    }
+    let fields = [
+        ("matchLabels", json!(selector.match_labels)),
+        ("matchExpressions", json!(selector.match_expressions)),
+    ];
+    fields.into_iter().filter(|(_, value)| !value.is_null()).collect()
+}
+
 /// Whether [`Selecting`] has marked the selector as absent.
 fn is_absent(selector: &LabelSelector) -> bool {
     selector.match_labels.as_ref().is_some_and(|labels| labels.is_empty())

@@ -10,7 +10,7 @@ use skiff_kube::api::apps::v1::{StatefulSet, StatefulSetSpec, StatefulSetUpdateS
 use skiff_kube::core::{PersistentVolumeClaimVolumeSource, PodTemplateSpec, Volume};
 
 use super::int_or_percent::{is_zero, validate_share};
-use super::selector::validate_selector;
+use super::selector::{shown, validate_selector};
 use super::status::{Replicas, validate_collision_count, validate_observed_generation};
 use super::workload::{self, validate_counts, validate_long_running};
 use crate::core::{pod, volume};
@@ -137,7 +137,7 @@ fn validate_spec(spec: &StatefulSetSpec, errors: &mut ErrorList) {
     if validate_selector(&spec.selector, &spec.template, "statefulset", errors) {
         pod::validate_template(&effective_template(spec), &path.child("template"), errors);
     } else {
-        errors.invalid("spec.selector", &spec.selector, "");
+        errors.invalid("spec.selector", shown(&spec.selector), "");
     }
     validate_long_running(&spec.template, "StatefulSet", errors);
 }

@@ -154,6 +154,10 @@ fn to_v1(hpa: &mut Value) {
             notes.push((CURRENT, metrics.iter().map(|metric| renamed(metric, "current", true)).collect()));
         }
     }
+    // Unlike `autoscaling/v2`, this version does not omit a zero.
+    if let Some(status) = hpa.get_mut("status").and_then(Value::as_object_mut) {
+        status.entry("currentReplicas").or_insert(0.into());
+    }
     notes.extend(remove(hpa, "status", "conditions").map(|conditions| (CONDITIONS, conditions)));
     for (name, note) in notes {
         hpa["metadata"]["annotations"][name] = note.to_string().into();
