@@ -1,11 +1,12 @@
 //! Schema-guided conversion between JSON and CEL values. Upstream: `k8s.io/apiserver/pkg/cel/common`
 //! (`UnstructuredToVal`).
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use chrono::{DateTime, SecondsFormat};
+use chrono::{DateTime, SecondsFormat, TimeDelta};
+use regex::Regex;
 use serde_json::Value as Json;
 
 use super::{Key, Text, Value};
@@ -45,10 +46,37 @@ fn formatted<'a>(text: &str, format: &str) -> Option<Value<'a>> {
         "date-time" | "date" | "duration" if text.len() > LONGEST => None,
         "date-time" => DateTime::parse_from_rfc3339(text).ok().map(Value::Time),
         "date" => DateTime::parse_from_rfc3339(&format!("{text}T00:00:00Z")).ok().map(Value::Time),
-        "duration" => parse_span(text).map(Value::Span),
+        "duration" => parse_span(text).or_else(|| spelled_duration(text)).map(Value::Span),
         "byte" => STANDARD.decode(text).ok().map(|bytes| Value::Bytes(Arc::from(bytes))),
         _ => None,
     }
+}
+
+/// The other form of the format `duration`: `1d`, `2 weeks 3 hours`. Upstream: `strfmt.ParseDuration`.
+fn spelled_duration(text: &str) -> Option<TimeDelta> {
+    const SECOND: i64 = 1_000_000_000;
+    /// The abbreviations of a unit, the beginning of its name, and its nanoseconds.
+    const UNITS: [(&[&str], &str, i64); 8] = [
+        (&["ns"], "nano", 1),
+        (&["us", "µs"], "micro", 1_000),
+        (&["ms"], "milli", 1_000_000),
+        (&["s"], "sec", SECOND),
+        (&["m"], "min", 60 * SECOND),
+        (&["h", "hr"], "hour", 3_600 * SECOND),
+        (&["d"], "day", 86_400 * SECOND),
+        (&["w", "wk"], "week", 604_800 * SECOND),
+    ];
+    static TERM: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new(r"([0-9]+)\s*([A-Za-zµ]+)").ok());
+    let mut total = None;
+    for (_, [count, unit]) in TERM.as_ref()?.captures_iter(text).map(|term| term.extract()) {
+        let unit = unit.to_ascii_lowercase();
+        let known =
+            UNITS.iter().find(|(short, name, _)| short.contains(&unit.as_str()) || unit.starts_with(name));
+        if let Some((.., nanos)) = known {
+            total = Some(count.parse::<i64>().ok()?.checked_mul(*nanos)?.checked_add(total.unwrap_or(0))?);
+        }
+    }
+    total.map(TimeDelta::nanoseconds)
 }
 
 /// A field or an entry of an object, by the name that an expression has for it.
@@ -159,6 +187,13 @@ fn unescaped(name: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn durations_may_be_spelled_out() {
+        assert_eq!(spelled_duration("1d"), Some(TimeDelta::days(1)));
+        assert_eq!(spelled_duration("2 Weeks 3 hours"), Some(TimeDelta::hours(339)));
+        assert_eq!(spelled_duration("3 years"), None);
+    }
 
     #[test]
     fn escaped_names_are_understood() {

@@ -34,6 +34,9 @@ impl Strategy for ValidatingAdmissionPolicy {
         validate_match_constraints(spec.match_constraints.as_ref(), errors);
         validate_match_conditions(spec.match_conditions.items(), has_params, &path, errors);
         let mut compiler = AdmissionCompiler::new(has_params);
+        if !spec.variables.items().is_empty() {
+            compiler = compiler.with_variables();
+        }
         validate_variables(spec.variables.items(), &mut compiler, errors);
         if spec.validations.items().is_empty() && spec.audit_annotations.items().is_empty() {
             for field in ["validations", "auditAnnotations"] {
@@ -66,15 +69,29 @@ impl Strategy for ValidatingAdmissionPolicy {
             if warning.warning.is_empty() {
                 errors.required(path.child("warning"), "");
             }
-            if warning.field_ref.trim().is_empty() {
-                errors.required(path.child("fieldRef"), "");
-            }
+            validate_field_ref(warning.field_ref.trim(), path.child("fieldRef"), errors);
         }
         validate_conditions(status.conditions.items(), &Path::new("status.conditions"), errors);
     }
 
     fn warnings(&self, _old: Option<&Self>) -> Vec<String> {
         static_suffix_warnings(&self.metadata)
+    }
+}
+
+/// Of the JSONPath, only the beginning is checked.
+fn validate_field_ref(field_ref: &str, path: Path, errors: &mut ErrorList) {
+    match field_ref.chars().next() {
+        None => errors.required(path, ""),
+        Some(first) if first.is_alphanumeric() || "_.$@[\"'+-}".contains(first) => {}
+        Some(first) => {
+            let character = format!("U+{:04X} '{first}'", u32::from(first));
+            errors.invalid(
+                path,
+                field_ref,
+                format_args!("invalid JSONPath: unrecognized character in action: {character}"),
+            );
+        }
     }
 }
 
