@@ -56,7 +56,13 @@ impl<'s> Decoder<'s> {
             (Type::Object(object), Node::Null) if object.typed => self.filled(zero_object(object)),
             (Type::Map(map), Node::Object(fields)) => self.map(fields, &map.values),
             (Type::List(list), Node::List(items)) => self.list(items, &list.items),
-            (Type::Either(either), Node::Object(fields)) => self.object(fields, &either.object),
+            (Type::Either(either), Node::Object(fields)) => {
+                // Upstream decodes these by an `UnmarshalJSON` of their own, which reports no unknown fields.
+                let reported = self.problems.len();
+                let value = self.object(fields, &either.object);
+                self.problems.truncate(reported);
+                value
+            }
             (Type::Either(either), node) => self.value(node, &either.other),
             (Type::Map(_) | Type::List(_), Node::Null) => Value::Null,
             (Type::Scalar(scalar), node) if self.typed() => self.scalar(node, *scalar, ty),
