@@ -29,6 +29,11 @@ pub trait Kind: Sync {
     /// Sets the defaults of omitted fields.
     fn set_defaults(&self, object: &mut Value) -> bool;
 
+    /// The warnings about a new object that is yet to be prepared, valid or not.
+    fn prepare_warnings(&self, _object: &Value) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Sets the fields that the server owns in a new object.
     fn prepare_for_create(&self, object: &mut Value) -> bool;
 
@@ -60,6 +65,10 @@ impl<T: Strategy> Kind for Typed<T> {
 
     fn set_defaults(&self, object: &mut Value) -> bool {
         edit(object, &T::set_defaults)
+    }
+
+    fn prepare_warnings(&self, object: &Value) -> Vec<String> {
+        T::PREPARE_WARNINGS.and_then(|warnings| Some(warnings(&decode(object).ok()?))).unwrap_or_default()
     }
 
     fn prepare_for_create(&self, object: &mut Value) -> bool {

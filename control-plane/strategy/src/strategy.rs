@@ -43,6 +43,8 @@ pub(crate) trait Strategy:
     const NAME: NameFormat = validation::dns1123_subdomain;
     /// Whether a finalizer without a domain is an error, unless Kubernetes defines it.
     const STANDARD_FINALIZERS: bool = true;
+    /// The warnings about a new object as it is before `prepare_for_create`; an invalid one gets them too.
+    const PREPARE_WARNINGS: Option<fn(&Self) -> Vec<String>> = None;
 
     /// Sets defaults. It runs on every write and on reads of stored objects, so it must be idempotent.
     fn set_defaults(&mut self) {}

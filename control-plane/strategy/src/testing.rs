@@ -51,9 +51,11 @@ pub(crate) fn create_with(object: &str, change: &str) -> Written {
     let object = yaml(object);
     let (kind, schema) = lookup(&object);
     let mut object = defaulted(patch::strategic(&object, &yaml(change), schema).unwrap());
+    let warnings = kind.prepare_warnings(&object);
     kind.prepare_for_create(&mut object);
     let object = normalized(object);
-    let validated = kind.validate(&object);
+    let mut validated = kind.validate(&object);
+    validated.warnings.splice(..0, warnings);
     written(object, validated)
 }
 

@@ -78,6 +78,7 @@ impl Engine {
             fields.shift_remove("status");
             new = normalize(new, schema)?;
         }
+        resource.prepare_warnings(&new).into_iter().for_each(|warning| ctx.warn(warning));
         if resource.prepare_for_create(&mut new) {
             new = normalize(new, schema)?;
         }

@@ -73,6 +73,11 @@ impl Resource {
         skiff_schema::protobuf::nullify_empty(object, schema);
     }
 
+    /// The warnings about a new object that is yet to be prepared.
+    pub(crate) fn prepare_warnings(&self, object: &Value) -> Vec<String> {
+        self.typed().map(|kind| kind.prepare_warnings(object)).unwrap_or_default()
+    }
+
     /// Sets the fields that the server owns in a new object; returns whether it may have changed.
     pub(crate) fn prepare_for_create(&self, object: &mut Value) -> bool {
         if let Some(kind) = self.typed() {

@@ -43,6 +43,8 @@ use crate::prelude::*;
 pub(crate) static KINDS: Kinds = &[kind::<Pod>(), kind::<PodTemplate>()];
 
 impl Strategy for Pod {
+    const PREPARE_WARNINGS: Option<fn(&Self) -> Vec<String>> = Some(warnings::app_armor_warnings);
+
     fn set_defaults(&mut self) {
         defaults::set_pod_defaults(self);
     }

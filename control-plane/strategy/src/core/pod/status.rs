@@ -221,7 +221,8 @@ fn validate_addresses((path, addresses): &(Path, Vec<&str>), errors: &mut ErrorL
             format!("failed to check for dual stack with error:invalid IP[{index}]: {}", addresses[index]);
         errors.add(ErrorType::Internal, path, detail);
     }
-    errors.invalid(path, addresses, "may specify no more than one IP for each IP family");
+    let shown: Vec<_> = addresses.iter().map(|address| HashMap::from([("IP", address)])).collect();
+    errors.invalid(path, shown, "may specify no more than one IP for each IP family");
 }
 
 /// The warnings about addresses that are not canonical.

@@ -28,13 +28,18 @@ const REMOVED_ANNOTATIONS: [(&str, &str); 3] = [
 /// A port is compared with at most so many earlier ones of the same number, which keeps the work linear.
 const MAX_COMPARED_PORTS: usize = 8;
 
-/// The warnings about a new pod.
+/// The warnings about AppArmor annotations, before they are copied to the fields.
+pub(super) fn app_armor_warnings(pod: &Pod) -> Vec<String> {
+    let mut warnings = Warnings::new(&pod.metadata, &Path::default());
+    if !os::is_windows(spec_of(pod)) {
+        warnings.app_armor(spec_of(pod));
+    }
+    warnings.all
+}
+
+/// The other warnings about a new pod.
 pub(super) fn pod_warnings(pod: &Pod) -> Vec<String> {
     let (mut warnings, spec) = (Warnings::new(&pod.metadata, &Path::default()), spec_of(pod));
-    if !os::is_windows(spec) {
-        // The annotations have been copied to the fields by now, so a container's own field does not excuse one.
-        containers::declared(spec).for_each(|container| warnings.app_armor(container, spec));
-    }
     let problems = validation::dns1123_label(pod.metadata.name.text());
     if !problems.is_empty() {
         let risk = "this is used in the Pod's hostname, which can result in surprising behavior";
@@ -55,9 +60,7 @@ pub(crate) fn template_warnings(
     let (metadata, spec) = template_parts(template);
     let mut warnings = Warnings::new(metadata, path);
     warnings.spec(spec, &path.child("spec"));
-    let without_field =
-        containers::declared(spec).filter(|own| annotations::container_app_armor(own).is_none());
-    without_field.for_each(|container| warnings.app_armor(container, spec));
+    warnings.app_armor(spec);
     warnings.all
 }
 
@@ -82,12 +85,16 @@ impl<'a> Warnings<'a> {
         }
     }
 
-    /// An annotation that only repeats the pod's profile is harmless.
-    fn app_armor(&mut self, container: &Container, spec: &PodSpec) {
-        let key = [APP_ARMOR_PREFIX, &container.name].concat();
-        let field = annotations::get(self.metadata, &key).and_then(annotations::app_armor_field);
-        if field.is_none() || field.as_ref() != annotations::pod_app_armor(spec) {
-            self.if_annotated(&key, APP_ARMOR);
+    /// An annotation that only repeats the container's or the pod's profile is harmless.
+    fn app_armor(&mut self, spec: &PodSpec) {
+        for container in
+            containers::declared(spec).filter(|own| annotations::container_app_armor(own).is_none())
+        {
+            let key = [APP_ARMOR_PREFIX, &container.name].concat();
+            let field = annotations::get(self.metadata, &key).and_then(annotations::app_armor_field);
+            if field.is_none() || field.as_ref() != annotations::pod_app_armor(spec) {
+                self.if_annotated(&key, APP_ARMOR);
+            }
         }
     }
 
