@@ -58,7 +58,7 @@ async fn a_binding_waits_for_the_gates_and_clears_the_nomination() {
     assert_eq!(bind(json!({}), node()).await.bad(), (409, "Conflict", why));
     let open = server.patch(&format!("{PODS}/p"), MERGE, r#"{"spec":{"schedulingGates":null}}"#).await.good();
 
-    assert_eq!(bind(json!({}), json!({})).await.bad().2, "target.name: Required value");
+    assert_eq!(bind(json!({}), json!({})).await.body["message"], "target.name: Required value");
     assert_eq!(bind(json!({}), json!({ "kind": "Pod", "name": "n1" })).await.code, 500);
     assert_eq!(bind(json!({ "uid": "other" }), node()).await.code, 409);
     assert_eq!(bind(json!({ "resourceVersion": "1" }), node()).await.code, 409);
@@ -113,7 +113,10 @@ async fn pending_pods_and_by_policy_unready_ones_cost_no_disruption() {
     assert_eq!(evict(&server, "p", json!({ "preconditions": { "uid": "other" } })).await.code, 409);
     evict(&server, "p", json!({})).await.good();
     create_budget(&server, "c", "AlwaysAllow").await;
-    assert!(evict(&server, "q", json!({})).await.bad().2.starts_with("This pod has more than one"));
+    assert!(
+        text(&evict(&server, "q", json!({})).await.body, "/message")
+            .starts_with("This pod has more than one")
+    );
     evict(&server, "pending", json!({})).await.good();
 }
 
