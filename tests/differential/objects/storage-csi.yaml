@@ -33,6 +33,7 @@ spec:
   volumeLifecycleModes: [Persistent, Ephemeral]
   nodeAllocatableUpdatePeriodSeconds: 10
 ---
+# Kept small: 1.36 warns about tokenRequests without serviceAccountTokenInSecrets, which 1.34 lacks.
 apiVersion: storage.k8s.io/v1
 kind: CSIDriver
 metadata:

@@ -19,6 +19,8 @@ spec:
         deviceClassName: gpu
         allocationMode: ExactCount
         count: 2
+        # The namespace has no label that would allow `true`.
+        adminAccess: false
         capacity: {requests: {memory: 1Gi}}
         selectors: [{cel: {expression: 'device.attributes["gpu.example.com"].model == "a"'}}]
         tolerations: [{key: broken, operator: Equal, value: fan, effect: NoExecute, tolerationSeconds: 60}]
@@ -44,6 +46,7 @@ status:
         driver: nic.example.com
         pool: rack/a
         device: eth
+        adminAccess: false
         shareID: 6ba7b810-9dad-11d1-80b4-00c04fd430c8
         consumedCapacity: {bandwidth: 1G}
         bindingConditions: [Attached]
@@ -120,12 +123,32 @@ spec:
   - {name: b, allNodes: true}
   - {name: c, nodeSelector: {nodeSelectorTerms: [{matchExpressions: [{key: rack, operator: Exists}]}]}}
 ---
+# Kept small: 1.36 allows no devices beside sharedCounters, and omits the empty list where 1.34 writes null.
 apiVersion: resource.k8s.io/v1
 kind: ResourceSlice
 metadata:
   name: counters
 spec:
   driver: gpu.example.com
+  pool: {name: rack/a, resourceSliceCount: 2}
+  allNodes: true
+  sharedCounters: [{name: card, counters: {memory: {value: 16Gi}}}]
+---
+apiVersion: resource.k8s.io/v1
+kind: ResourceSlice
+metadata:
+  name: selected
+spec:
+  driver: gpu.example.com
   pool: {name: rack/a, generation: 1, resourceSliceCount: 2}
   nodeSelector: {nodeSelectorTerms: [{matchExpressions: [{key: rack, operator: In, values: [a]}]}]}
-  sharedCounters: [{name: card, counters: {memory: {value: 16Gi}}}]
+  devices: [{name: gpu}]
+---
+apiVersion: resource.k8s.io/v1
+kind: ResourceClaimTemplate
+metadata:
+  name: exact
+spec:
+  spec:
+    devices:
+      requests: [{name: gpu, exactly: {deviceClassName: gpu, adminAccess: false}}]
