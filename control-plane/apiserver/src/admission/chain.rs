@@ -19,6 +19,7 @@ use super::node_selector::PodNodeSelector;
 use super::node_taint::TaintNodesByCondition;
 use super::owner_references::OwnerReferencesPermissionEnforcement;
 use super::resize::{NodeDeclaredFeatureValidator, PodResizeValidator};
+use super::resource_claims::ResourceClaims;
 use super::storage::{PersistentVolumeClaimResize, StorageObjectInUseProtection};
 use super::toleration_restriction::PodTolerationRestriction;
 use super::tolerations::ExtendedResourceToleration;
@@ -127,6 +128,7 @@ pub(crate) fn chain(
     let strategies: Vec<Box<dyn AdmissionPlugin>> = vec![
         Box::new(SigningRequests::new(authorizer.clone()).with(config)),
         Box::new(Escalation::new(authorizer.clone())),
+        Box::new(ResourceClaims { namespaces: namespaces()?, authorizer: authorizer.clone() }),
     ];
     Ok(Chain { builtin, dynamic, strategies, authorizer: authorizer.clone() })
 }

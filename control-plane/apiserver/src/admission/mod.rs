@@ -31,12 +31,14 @@ mod pod_security;
 mod priority;
 mod reinvocation;
 mod resize;
+mod resource_claims;
 mod resource_quota;
 mod service_account;
 mod storage;
 mod toleration_restriction;
 mod tolerations;
 mod topology;
+pub(crate) mod verb;
 mod webhooks;
 
 use async_trait::async_trait;

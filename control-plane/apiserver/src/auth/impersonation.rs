@@ -63,16 +63,20 @@ fn service_account(username: &str) -> Option<(&str, &str)> {
     is_valid.then_some((namespace, name))
 }
 
+/// The node of a service account whose token is bound to one, or to a pod on one.
+pub(crate) fn service_account_node(user: &User) -> Option<&str> {
+    service_account(&user.name)?;
+    let [node] = user.extra.get(NODE_NAME_EXTRA)?.as_slice() else { return None };
+    Names::Subdomain.problem(node).is_none().then_some(node.as_str())
+}
+
 fn node(username: &str) -> Option<&str> {
     username.strip_prefix("system:node:").filter(|name| Names::Subdomain.problem(name).is_none())
 }
 
 /// The modes of constrained impersonation under which `requester` could be `wanted`.
 fn modes(requester: &User, wanted: &User) -> &'static [&'static str] {
-    let is_associated = |node: &str| {
-        service_account(&requester.name).is_some()
-            && requester.extra.get(NODE_NAME_EXTRA).is_some_and(|names| *names == [node])
-    };
+    let is_associated = |node: &str| service_account_node(requester) == Some(node);
     let is_valid_extra = |(key, values): (&String, &Vec<String>)| {
         let is_prefixed = key
             .split_once('/')

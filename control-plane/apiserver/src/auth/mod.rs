@@ -29,7 +29,7 @@ pub(crate) use authenticate::Review;
 pub use authenticate::{Authenticator, X509Identity};
 pub use authorize::{Authorizer, AuthorizerAttributes};
 pub use config::{AuthenticationConfig, AuthenticationConfigError};
-pub(crate) use impersonation::impersonated;
+pub(crate) use impersonation::{impersonated, service_account_node};
 pub use keys::ServiceKeys;
 pub(crate) use node_authorizer::references;
 pub(crate) use rbac_index::{Binding, RoleKind};

@@ -144,8 +144,12 @@ impl ApiServer {
             warnings: Vec::new(),
         };
         let began = Instant::now();
-        let (answer, annotations) =
-            crate::admission::annotated(recover(self.answer(parts, body, &mut state))).await;
+        let is_patch = parts.method == "PATCH";
+        let (answer, annotations) = crate::admission::annotated(crate::admission::verb::scope(
+            is_patch,
+            recover(self.answer(parts, body, &mut state)),
+        ))
+        .await;
         if let Some(audit_event) = &mut state.audit_event {
             audit_event.annotate(annotations);
         }

@@ -2,6 +2,7 @@
 
 mod plugins;
 mod recorded;
+mod resource_claims;
 mod subresources;
 
 use bytes::Bytes;
