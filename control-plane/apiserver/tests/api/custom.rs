@@ -346,10 +346,7 @@ async fn rules_of_a_definition_count() {
     let backwards = train(&server, "b", json!({ "line": "S1", "first": 5, "last": 4 })).await;
     let (code, _, message) = backwards.bad();
     assert_eq!(code, 422);
-    assert!(
-        message.ends_with("spec: Invalid value: \"object\": it must arrive after it has left"),
-        "{message}"
-    );
+    assert!(message.ends_with("spec: Invalid value: it must arrive after it has left"), "{message}");
     let moved = server.patch(&format!("{TRAINS}/a"), "merge-patch+json", r#"{"spec":{"line":"S2"}}"#).await;
     assert!(moved.bad().2.ends_with("spec.line: Forbidden: it stays on S1"), "{}", moved.body);
 
@@ -370,7 +367,14 @@ async fn a_status_is_checked_and_says_nothing_else() {
     made["metadata"]["labels"] = json!({ "a": "b" });
     made["status"] = json!({ "cars": "many" });
     let wrong = server.put(&format!("{path}/status"), &made).await;
-    assert!(wrong.bad().2.contains("status.cars in body must be of type integer"), "{}", wrong.body);
+    assert!(
+        wrong
+            .bad()
+            .2
+            .contains(r#"status.cars: Invalid value: "string": cars in body must be of type integer"#),
+        "{}",
+        wrong.body
+    );
     made["status"] = json!({ "cars": 3 });
     let told = server.put(&format!("{path}/status"), &made).await.good();
     assert_eq!((&told["status"]["cars"], told["metadata"].get("labels")), (&json!(3), None));
