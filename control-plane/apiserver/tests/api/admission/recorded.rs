@@ -20,8 +20,8 @@ fn summary(step: &Value, reply: &Reply) -> Value {
         serde_json::from_str(header.to_str().unwrap().strip_prefix("299 - ").unwrap()).unwrap()
     };
     let mut warnings: Vec<String> = reply.headers.get_all("warning").iter().map(warning).collect();
-    // New in 1.36.
-    warnings.retain(|warning| !warning.starts_with("spec.externalIPs is deprecated"));
+    // Warnings about fields come from strategies, not admission, and are not recorded.
+    warnings.retain(|warning| !warning.starts_with("spec.") && !warning.starts_with("metadata."));
     if !warnings.is_empty() {
         summary["warnings"] = warnings.into();
     }
