@@ -194,7 +194,7 @@ func (g *generator) extras(f reflect.StructField, field fieldNote) string {
 		text += " keys=" + strings.Join(field.Keys, ",")
 	}
 	text += mark(field.MapType == "atomic", " atomic")
-	text += mark(field.MapType == "granular", " granular")
+	text += mark(field.MapType == "granular" && f.Type.Kind() == reflect.Pointer, " granular")
 	strategies := f.Tag.Get("patchStrategy")
 	for _, strategy := range strings.Split(strategies, ",") {
 		switch strategy {
