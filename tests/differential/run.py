@@ -44,16 +44,17 @@ def select(samples: list[Sample], ids: list[str]) -> list[Case]:
     return cases
 
 
-def known_reason(known: list[Object], case: Case, found: list[str]) -> str | None:
-    """Why a difference is expected, if it is."""
+def known_reason(known: dict[str, list[Object]], case: Case, found: list[str]) -> tuple[str, str] | None:
+    """The section and the reason of a difference, if it is a known one."""
     text = "\n".join([f"{case.sample.object['kind']} {case.id}", *found])
-    return next((entry["reason"] for entry in known if re.search(entry["matches"], text, re.DOTALL)), None)
+    entries = ((section, entry) for section, listed in known.items() for entry in listed)
+    return next(((section, one["reason"]) for section, one in entries if re.search(one["matches"], text, re.DOTALL)), None)
 
 
 def report(cases: list[Case], want: dict[str, Object], got: dict[str, Object], *, messages: bool) -> list[Case]:
     """Prints the differences and the counts; returns the cases that agree."""
-    known = yaml.safe_load((HERE / "known-differences.yaml").read_text()) or []
-    reasons: collections.Counter[str] = collections.Counter()
+    known = yaml.safe_load((HERE / "known-differences.yaml").read_text())
+    reasons: collections.Counter[tuple[str, str]] = collections.Counter()
     agreeing, unexplained = [], 0
     for case in sorted(cases, key=lambda case: case.id):
         found = mismatches(want[case.id], got[case.id], messages=messages)
@@ -67,10 +68,13 @@ def report(cases: list[Case], want: dict[str, Object], got: dict[str, Object], *
     for case in cases:
         if case.operation == "create" and not case.changes and "message" in want[case.id]:
             print(f"the reference rejects the sample of {case.id}: {want[case.id]['message'][:500]}")
-    for reason, count in reasons.most_common():
-        print(f"{count} known: {reason}")
-    rejected = sum("object" not in want[case.id] for case in cases)
-    print(f"{len(agreeing)} of {len(cases)} cases agree, {unexplained} differ unexplained; {rejected} are rejected")
+    for (section, text), count in sorted(reasons.items()):
+        print(f"{section}: {count} x {text}")
+    newer = sum(count for (section, _), count in reasons.items() if section == "newer")
+    print(
+        f"{len(agreeing)} of {len(cases)} cases agree; {newer} differ as 1.36 does, {reasons.total() - newer} for other",
+        f"known reasons, {unexplained} unexplained. The reference rejects {sum('object' not in one for one in want.values())}.",
+    )
     if unexplained:
         sys.exit(1)
     return agreeing

@@ -29,13 +29,13 @@ pub trait Kind: Sync {
     /// Sets the defaults of omitted fields.
     fn set_defaults(&self, object: &mut Value) -> bool;
 
-    /// The warnings about a new object that is yet to be prepared, valid or not.
-    fn prepare_warnings(&self, _object: &Value) -> Vec<String> {
-        Vec::new()
+    /// A new object as the field manager is to see it, where that is with more defaults.
+    fn as_managed(&self, _object: &Value) -> Option<Value> {
+        None
     }
 
     /// Sets the fields that the server owns in a new object.
-    fn prepare_for_create(&self, object: &mut Value) -> bool;
+    fn prepare_for_create(&self, object: &mut Value, warn: &dyn Fn(String)) -> bool;
 
     /// Sets the fields that the server owns in an update.
     fn prepare_for_update(&self, object: &mut Value, old: &Value, subresource: Option<Subresource>) -> bool;
@@ -67,12 +67,16 @@ impl<T: Strategy> Kind for Typed<T> {
         edit(object, &T::set_defaults)
     }
 
-    fn prepare_warnings(&self, object: &Value) -> Vec<String> {
-        T::PREPARE_WARNINGS.and_then(|warnings| Some(warnings(&decode(object).ok()?))).unwrap_or_default()
+    fn as_managed(&self, object: &Value) -> Option<Value> {
+        let (set_defaults, mut object) = (T::MANAGED_DEFAULTS?, object.clone());
+        edit(&mut object, &set_defaults).then_some(object)
     }
 
-    fn prepare_for_create(&self, object: &mut Value) -> bool {
-        edit(object, &T::prepare_for_create)
+    fn prepare_for_create(&self, object: &mut Value, warn: &dyn Fn(String)) -> bool {
+        edit(object, &|new: &mut T| {
+            new.prepare_warnings().into_iter().for_each(warn);
+            new.prepare_for_create();
+        })
     }
 
     fn prepare_for_update(&self, object: &mut Value, old: &Value, subresource: Option<Subresource>) -> bool {

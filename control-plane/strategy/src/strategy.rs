@@ -43,11 +43,16 @@ pub(crate) trait Strategy:
     const NAME: NameFormat = validation::dns1123_subdomain;
     /// Whether a finalizer without a domain is an error, unless Kubernetes defines it.
     const STANDARD_FINALIZERS: bool = true;
-    /// The warnings about a new object as it is before `prepare_for_create`; an invalid one gets them too.
-    const PREPARE_WARNINGS: Option<fn(&Self) -> Vec<String>> = None;
+    /// Sets the defaults that `prepare_for_create` sets, and that the creator manages all the same.
+    const MANAGED_DEFAULTS: Option<fn(&mut Self)> = None;
 
     /// Sets defaults. It runs on every write and on reads of stored objects, so it must be idempotent.
     fn set_defaults(&mut self) {}
+
+    /// The warnings about a new object as it is before `prepare_for_create`; an invalid one gets them too.
+    fn prepare_warnings(&self) -> Vec<String> {
+        Vec::new()
+    }
 
     /// Sets the fields that the server owns, and drops those of disabled features.
     fn prepare_for_create(&mut self) {}

@@ -51,11 +51,11 @@ pub(crate) fn create_with(object: &str, change: &str) -> Written {
     let object = yaml(object);
     let (kind, schema) = lookup(&object);
     let mut object = defaulted(patch::strategic(&object, &yaml(change), schema).unwrap());
-    let warnings = kind.prepare_warnings(&object);
-    kind.prepare_for_create(&mut object);
+    let warnings = std::cell::RefCell::new(Vec::new());
+    kind.prepare_for_create(&mut object, &|warning| warnings.borrow_mut().push(warning));
     let object = normalized(object);
     let mut validated = kind.validate(&object);
-    validated.warnings.splice(..0, warnings);
+    validated.warnings.splice(..0, warnings.take());
     written(object, validated)
 }
 

@@ -62,7 +62,11 @@ impl Engine {
         let mut new = normalize(new, schema)?;
         metadata::dedup_owner_references(ctx, &mut new);
         if !applied {
-            subresource::track(ctx, resource, None, None, &mut new, schema)?;
+            let mut managed = resource.as_managed(&new);
+            subresource::track(ctx, resource, None, None, managed.as_mut().unwrap_or(&mut new), schema)?;
+            if let Some(managed) = managed {
+                object::set(&mut new, "managedFields", managed["metadata"].get("managedFields").cloned())?;
+            }
         }
         let name = object::text(&new, "metadata.name").to_owned();
         resource.check_crd_is_live(&name)?;
@@ -73,13 +77,13 @@ impl Engine {
         metadata::dedup_owner_references(ctx, &mut new);
         if resource.has_status()
             && !resource.strategy.keeps_status
+            && new["status"].as_object().is_none_or(|status| !status.is_empty())
             && let Some(fields) = new.as_object_mut()
         {
             fields.shift_remove("status");
             new = normalize(new, schema)?;
         }
-        resource.prepare_warnings(&new).into_iter().for_each(|warning| ctx.warn(warning));
-        if resource.prepare_for_create(&mut new) {
+        if resource.prepare_for_create(&mut new, &|warning| ctx.warn(warning)) {
             new = normalize(new, schema)?;
         }
         canonicalize(resource, &mut new)?;

@@ -73,15 +73,15 @@ impl Resource {
         skiff_schema::protobuf::nullify_empty(object, schema);
     }
 
-    /// The warnings about a new object that is yet to be prepared.
-    pub(crate) fn prepare_warnings(&self, object: &Value) -> Vec<String> {
-        self.typed().map(|kind| kind.prepare_warnings(object)).unwrap_or_default()
+    /// A new object as the field manager is to see it, where that is with more defaults.
+    pub(crate) fn as_managed(&self, object: &Value) -> Option<Value> {
+        self.typed()?.as_managed(object)
     }
 
     /// Sets the fields that the server owns in a new object; returns whether it may have changed.
-    pub(crate) fn prepare_for_create(&self, object: &mut Value) -> bool {
+    pub(crate) fn prepare_for_create(&self, object: &mut Value, warn: &dyn Fn(String)) -> bool {
         if let Some(kind) = self.typed() {
-            return kind.prepare_for_create(object);
+            return kind.prepare_for_create(object, warn);
         }
         (self.strategy.created)(object);
         true

@@ -103,8 +103,8 @@ impl Kind for Selecting {
         self.0.set_defaults(object) || changed
     }
 
-    fn prepare_for_create(&self, object: &mut Value) -> bool {
-        self.0.prepare_for_create(object)
+    fn prepare_for_create(&self, object: &mut Value, warn: &dyn Fn(String)) -> bool {
+        self.0.prepare_for_create(object, warn)
     }
 
     fn prepare_for_update(&self, object: &mut Value, old: &Value, subresource: Option<Subresource>) -> bool {

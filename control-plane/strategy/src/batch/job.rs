@@ -32,6 +32,9 @@ fn default_labels(metadata: &mut ObjectMeta, spec: &JobSpec) {
 }
 
 impl Strategy for Job {
+    const MANAGED_DEFAULTS: Option<fn(&mut Self)> =
+        Some(|job| job.spec.iter().for_each(|spec| default_labels(&mut job.metadata, spec)));
+
     fn set_defaults(&mut self) {
         let spec = self.spec.get_or_insert_default();
         if spec.parallelism.is_none() {

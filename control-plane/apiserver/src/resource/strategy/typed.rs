@@ -9,7 +9,7 @@ use crate::error::Cause;
 use crate::object;
 
 pub(super) const TYPED: Strategy = Strategy {
-    created: |new| _ = of(new).map(|kind| kind.prepare_for_create(new)),
+    created: |new| _ = of(new).map(|kind| kind.prepare_for_create(new, &drop)),
     updated: |new, old| _ = of(new).map(|kind| kind.prepare_for_update(new, old, None)),
     reported: |new, old| _ = of(new).map(|kind| kind.prepare_for_update(new, old, Some(Subresource::Status))),
     validate: |new, old| {

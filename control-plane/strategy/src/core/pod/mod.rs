@@ -43,7 +43,9 @@ use crate::prelude::*;
 pub(crate) static KINDS: Kinds = &[kind::<Pod>(), kind::<PodTemplate>()];
 
 impl Strategy for Pod {
-    const PREPARE_WARNINGS: Option<fn(&Self) -> Vec<String>> = Some(warnings::app_armor_warnings);
+    fn prepare_warnings(&self) -> Vec<String> {
+        warnings::app_armor_warnings(self)
+    }
 
     fn set_defaults(&mut self) {
         defaults::set_pod_defaults(self);
