@@ -106,7 +106,8 @@ mod tests {
                 "{{apiVersion: certificates.k8s.io/v1, kind: CertificateSigningRequest, metadata: {{name: a}}, {status}}}"
             )
         };
-        let approved = "status: {conditions: [{type: Approved, status: 'True'}]}";
+        let approved = "status: {conditions: [{type: Approved, status: 'True',
+            lastUpdateTime: &time '2020-01-01T00:00:00Z', lastTransitionTime: *time}]}";
         let denied = "{status: {conditions: [{type: Denied, status: 'True'}]}}";
         let forbidden = ["status.conditions: FieldValueForbidden"];
         assert_eq!(update_subresource(&csr("status: {}"), denied, Approval).errors, [""; 0]);
