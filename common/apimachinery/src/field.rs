@@ -21,19 +21,29 @@ impl Path {
     /// The path of one of its fields.
     #[must_use]
     pub fn child(&self, name: &str) -> Path {
-        Path(if self.0.is_empty() { name.to_owned() } else { [&self.0, ".", name].concat() })
+        self.then(&[if self.0.is_empty() { "" } else { "." }, name])
     }
 
     /// The path of one of its list items.
     #[must_use]
     pub fn index(&self, index: usize) -> Path {
-        Path(format!("{}[{index}]", self.0))
+        self.then(&["[", &index.to_string(), "]"])
     }
 
     /// The path of one of its map entries.
     #[must_use]
     pub fn key(&self, key: &str) -> Path {
-        Path(format!("{}[{}]", self.0, quoted(key)))
+        self.then(&["[", key, "]"])
+    }
+
+    /// Appends parts, but little more than errors quote: a path is copied for every field below it.
+    fn then(&self, parts: &[&str]) -> Path {
+        let mut path = self.0.clone();
+        for part in parts {
+            let room = (limits::QUOTE_BYTES + 4).saturating_sub(path.len());
+            path.push_str(&part[..part.floor_char_boundary(room)]);
+        }
+        Path(path)
     }
 
     /// The items of the optional list in its field `name`, each with its path.
@@ -335,6 +345,7 @@ mod tests {
         let (long, mut errors) = ("x".repeat(10 * limits::QUOTE_BYTES), ErrorList::default());
         (0..=limits::FIELD_ERRORS).for_each(|_| errors.duplicate("name", &long));
         assert_eq!(errors.len(), limits::FIELD_ERRORS);
+        assert!(Path::new("a").child(&long).key(&long).index(0).to_string().len() < 2 * limits::QUOTE_BYTES);
         assert_eq!(errors[0].value.as_ref().map(String::len), Some(limits::QUOTE_BYTES));
     }
 }

@@ -36,8 +36,10 @@ pub const PATCH_OPERATIONS: usize = 10_000;
 pub const PATCH_STEPS: usize = 5_000_000;
 /// Comparisons with its schema that the validation of a custom resource may take.
 pub const VALIDATION_STEPS: usize = 20_000_000;
-/// Bytes of one compiled regular expression.
+/// Bytes of one compiled regular expression of a CEL expression.
 pub const PATTERN_BYTES: usize = 1 << 20;
+/// The same of a schema, where a Unicode class such as `\pL` may be repeated some hundred times.
+pub const LARGE_PATTERN_BYTES: usize = 32 << 20;
 /// Bytes of all compiled regular expressions of a schema.
 pub const SCHEMA_PATTERN_BYTES: usize = 256 << 20;
 /// Bytes of a label selector or a field selector.

@@ -139,7 +139,7 @@ impl Scheduler {
             self.forget_pod(&pod.uid);
         } else if is_bound {
             self.queue.remove(&pod.uid);
-            self.nominator.remove(&pod.uid);
+            self.end_nomination(&pod.uid, &pod.node_name);
             let before = self.cache.pod(&pod.uid).map(|(old, _)| old);
             // Other labels or requests may make room for any pod.
             let is_changed = before.is_some_and(|old| {
@@ -163,6 +163,15 @@ impl Scheduler {
             self.queue.add(pod);
         }
         Ok(())
+    }
+
+    /// Ends the nomination of a pod that goes to `node`. If that is another node, there is room for others.
+    fn end_nomination(&mut self, uid: &str, node: &str) {
+        let is_elsewhere = self.nominator.get(uid).is_some_and(|nomination| nomination.node != node);
+        self.nominator.remove(uid);
+        if is_elsewhere {
+            self.queue.requeue(|_| true);
+        }
     }
 
     /// Releases all that a pod holds, which may make room for others.
@@ -201,7 +210,7 @@ impl Scheduler {
     }
 
     fn assume_and_bind(&mut self, queued: QueuedPod, node: String) {
-        self.nominator.remove(&queued.pod.uid);
+        self.end_nomination(&queued.pod.uid, &node);
         self.cache.add_pod(queued.pod.clone(), &node);
         let writer = self.writer.clone();
         let bind = async move {

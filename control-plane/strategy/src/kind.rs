@@ -1,10 +1,10 @@
 //! Runs a typed strategy on JSON objects.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::marker::PhantomData;
 
 use serde_json::Value;
-use skiff_apimachinery::field::{ErrorList, ErrorType};
+use skiff_apimachinery::field::{Error, ErrorList, ErrorType};
 
 use crate::meta;
 use crate::strategy::{Strategy, Subresource};
@@ -145,10 +145,24 @@ fn ratcheted_if<T>(
     if !errors.is_empty() && (!errors.is_full() || is_harmless()) {
         let mut existing = ErrorList::default();
         validate(old, &mut existing);
-        let existing: HashSet<_> = existing.iter().collect();
-        errors.retain(|error| !existing.contains(error));
+        let mut allowed: HashMap<Error, usize> = HashMap::new();
+        existing.iter().for_each(|error| *allowed.entry(without_indices(error)).or_default() += 1);
+        errors.retain(|error| match allowed.get_mut(&without_indices(error)) {
+            Some(left @ 1..) => {
+                *left -= 1;
+                false
+            }
+            _ => true,
+        });
     }
     errors
+}
+
+/// An error that stays the same when its item moves in a list, as when an earlier finalizer is removed.
+fn without_indices(error: &Error) -> Error {
+    let is_index = |step: &str| step.bytes().all(|byte| byte.is_ascii_digit());
+    let steps = error.field.split(['[', ']']).filter(|step| !is_index(step));
+    Error { field: steps.collect::<Vec<_>>().join("/"), ..error.clone() }
 }
 
 fn undecodable(error: &serde_json::Error) -> Validated {
@@ -242,6 +256,16 @@ mod tests {
         );
         assert_eq!(update(&stored, "{metadata: {labels: {a: b}}}").errors, [""; 0]);
         assert_ne!(update(&stored, "{data: {z/z: x}}").errors, [""; 0]);
+    }
+
+    #[test]
+    fn an_invalid_item_may_move_in_its_list() {
+        let stored = "{apiVersion: v1, kind: ConfigMap, metadata: {name: a, finalizers: [one, two]}}";
+        assert_eq!(
+            update(stored, "{metadata: {$deleteFromPrimitiveList/finalizers: [one]}}").errors,
+            [""; 0]
+        );
+        assert_eq!(update(stored, "{metadata: {finalizers: [three]}}").errors.len(), 1);
     }
 
     #[test]

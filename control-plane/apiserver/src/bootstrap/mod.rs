@@ -155,9 +155,10 @@ impl ApiServer {
 
     async fn add(&self, target: &Target, path: &'static str, one: Value) -> Result<()> {
         let change = Change::edit(move |object| {
-            let list = object.pointer_mut(path).and_then(Value::as_array_mut);
-            if let Some(list) = list.filter(|list| !list.contains(&one)) {
-                list.push(one.clone());
+            match object.pointer_mut(path) {
+                Some(Value::Array(list)) if !list.contains(&one) => list.push(one.clone()),
+                Some(empty @ Value::Null) => *empty = json!([one]),
+                _ => {}
             }
             Ok(())
         });

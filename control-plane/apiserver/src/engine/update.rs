@@ -116,8 +116,10 @@ impl Engine {
             new = normalize(new, &*resource.schema()?)?;
         }
         canonicalize(resource, &mut new)?;
-        // Scheduling is not a change of the spec that `observedGeneration` follows.
-        if resource.strategy.counted && subresource != Some(SubresourceKind::Binding) {
+        // Neither scheduling nor the pruning in a status update is a change that `observedGeneration` follows.
+        if resource.strategy.counted
+            && !matches!(subresource, Some(SubresourceKind::Binding | SubresourceKind::Status))
+        {
             metadata::update_generation(&mut new, &live)?;
         }
         let allocated = self.allocate(ctx, target, &mut new, Some(&live)).await?;

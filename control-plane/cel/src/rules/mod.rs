@@ -14,6 +14,7 @@ use skiff_apimachinery::field::{self, ErrorType};
 use skiff_apimachinery::limits::{self, quoted};
 use validate::Failure;
 
+use crate::Budget;
 use crate::Expression;
 
 /// All rules of a schema.
@@ -86,8 +87,14 @@ impl Rules {
     /// Validates an object; `old` is the one that it replaces.
     #[must_use]
     pub fn validate(&self, object: &Json, old: Option<&Json>) -> Validated {
+        self.validate_within(object, old, &Budget::of_cost(Budget::OBJECT))
+    }
+
+    /// The same within a budget that other validations share.
+    #[must_use]
+    pub fn validate_within(&self, object: &Json, old: Option<&Json>, budget: &Budget) -> Validated {
         let mut validated = Validated::default();
-        for failure in validate::failures(&self.root, &self.schema, object, old) {
+        for failure in validate::failures(&self.root, &self.schema, object, old, budget) {
             match failure.is_ratcheted {
                 true => validated.warnings.push(failure.error.to_string()),
                 false => validated.errors.push(failure.error),
@@ -99,7 +106,8 @@ impl Rules {
     /// The errors of [`Rules::validate`], each with the type of its value.
     #[must_use]
     pub fn check(&self, object: &Json, old: Option<&Json>) -> Vec<Violation> {
-        let failures = validate::failures(&self.root, &self.schema, object, old).into_iter();
+        let budget = Budget::of_cost(Budget::OBJECT);
+        let failures = validate::failures(&self.root, &self.schema, object, old, &budget).into_iter();
         let violations =
             failures.filter(|failure| !failure.is_ratcheted).map(|Failure { error, schema, .. }| {
                 let kind = schema["type"].as_str().unwrap_or("object").to_owned();

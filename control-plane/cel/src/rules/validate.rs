@@ -28,9 +28,9 @@ pub(super) fn failures<'a>(
     schema: &'a Json,
     object: &'a Json,
     old: Option<&'a Json>,
+    budget: &'a Budget,
 ) -> Vec<Failure<'a>> {
-    let mut validator =
-        Validator { budget: Budget::of_cost(Budget::OBJECT), failures: Vec::new(), ratcheted: 0 };
+    let mut validator = Validator { budget, failures: Vec::new(), ratcheted: 0 };
     let _ = validator.place(root, At { value: object, old, schema, is_unchanged: old == Some(object) }, "");
     validator.failures
 }
@@ -59,7 +59,7 @@ impl<'a> At<'a> {
 }
 
 struct Validator<'a> {
-    budget: Budget,
+    budget: &'a Budget,
     failures: Vec<Failure<'a>>,
     /// How many of them are warnings.
     ratcheted: usize,
@@ -105,7 +105,7 @@ impl<'a> Validator<'a> {
         };
         let scope = Scope::new().with("self", read(at.value)).with("oldSelf", old);
         let is_ratcheted = at.is_unchanged && !rule.is_transition;
-        match rule.holds.holds(&scope, &self.budget) {
+        match rule.holds.holds(&scope, self.budget) {
             Ok(true) => Continue(()),
             Ok(false) => self.violated(rule, &scope, at, &child(path, &rule.field), is_ratcheted),
             Err(fault) => {
@@ -127,7 +127,7 @@ impl<'a> Validator<'a> {
     ) -> ControlFlow<()> {
         let mut detail = None;
         if let Some(expression) = &rule.message_expression {
-            match expression.try_message(scope, &self.budget) {
+            match expression.try_message(scope, self.budget) {
                 Ok(message) => detail = message,
                 Err(Fault { limit: None, .. }) => {}
                 Err(Fault { limit: Some(limit), .. }) => {

@@ -76,12 +76,14 @@ fn compile(pattern: &str, bytes: &mut usize) -> Result<Regex, SchemaError> {
         path: "pattern".into(),
         reason: format!("{:?}: {}", quoted(pattern), quoted(reason)),
     };
+    re2::check_size(pattern).map_err(|error| wrong(error.to_string()))?;
     // A stored CRD may have a pattern that only the regex crate accepts.
     let translated = re2::translate(pattern).unwrap_or_else(|_| pattern.to_owned());
     let mut limit = limits::PATTERN_BYTES / 64;
     let compiled = loop {
         match regex::RegexBuilder::new(&translated).size_limit(limit).build() {
             Err(regex::Error::CompiledTooBig(_)) if limit < limits::PATTERN_BYTES => limit *= 8,
+            Err(regex::Error::CompiledTooBig(_)) if limit < limits::LARGE_PATTERN_BYTES => limit *= 2,
             compiled => break compiled.map_err(|error| wrong(error.to_string()))?,
         }
     };
@@ -96,6 +98,14 @@ fn compile(pattern: &str, bytes: &mut usize) -> Result<Regex, SchemaError> {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn unicode_classes_may_be_repeated_but_not_without_limit() {
+        let rules = |pattern: &str| Rules::new(&json!({ "type": "string", "pattern": pattern }));
+        let tag = rules(r"^[\p{L}\p{N}_.:/=+\-@]{1,128}$").unwrap();
+        assert_eq!([json!("größe"), json!("a b")].map(|value| tag.check(&value, None).len()), [0, 1]);
+        assert!(rules(&r"\pL".repeat(1_000_000)).is_err());
+    }
 
     #[test]
     fn what_was_wrong_before_may_stay() {

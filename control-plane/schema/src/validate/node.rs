@@ -107,10 +107,11 @@ impl<'a> Node<'a> {
     }
 
     /// The schemas of `not`, `allOf`, `oneOf` and `anyOf`, with their paths below `path`.
-    pub fn junctors(self, path: &Path) -> Vec<(Path, Node<'a>)> {
-        let lists = ["allOf", "oneOf", "anyOf"].into_iter().flat_map(|name| path.each(name, self.list(name)));
+    pub fn junctors(self, path: &Path) -> impl Iterator<Item = (Path, Node<'a>)> {
+        let lists =
+            ["allOf", "oneOf", "anyOf"].into_iter().flat_map(move |name| path.each(name, self.list(name)));
         let not = self.schema("not").map(|not| (path.child("not"), not));
-        not.into_iter().chain(lists.map(|(path, schema)| (path, Node(schema)))).collect()
+        not.into_iter().chain(lists.map(|(path, schema)| (path, Node(schema))))
     }
 
     /// The schema and all schemas in it, in the keywords that CRDs support.

@@ -9,6 +9,7 @@ use skiff_apimachinery::limits::quoted;
 
 /// The largest repeat count, also of nested repeats together.
 const MAX_REPEAT: u32 = 1000;
+const MAX_UNICODE_CLASSES: usize = 1000;
 const POSIX_CLASSES: [&str; 14] = [
     "alnum", "alpha", "ascii", "blank", "cntrl", "digit", "graph", "lower", "print", "punct", "space",
     "upper", "word", "xdigit",
@@ -27,8 +28,17 @@ fn error<T>(problem: &'static str, expression: &str) -> Result<T, Error> {
     Err(Error { problem, expression: quoted(expression) })
 }
 
+/// Refuses a pattern with too many Unicode classes. Each takes kilobytes before the compiler's size limit applies.
+pub(super) fn check_size(pattern: &str) -> Result<(), Error> {
+    match pattern.matches(r"\p").count() + pattern.matches(r"\P").count() > MAX_UNICODE_CLASSES {
+        true => error("expression too large", pattern),
+        false => Ok(()),
+    }
+}
+
 /// The equivalent of a Go pattern, without capture groups.
 pub fn translate(pattern: &str) -> Result<String, Error> {
+    check_size(pattern)?;
     let mut translator = Translator { rest: pattern, out: String::new(), operand: None, groups: Vec::new() };
     let mut repeat_start = None;
     loop {

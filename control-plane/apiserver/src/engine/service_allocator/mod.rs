@@ -178,6 +178,7 @@ impl Engine {
             tracing::warn!(target.namespace, target.name, %error, "failed to delete the Endpoints of a deleted Service");
         }
         self.roll_back(&held(old)).await;
+        self.roll_back(&new.map(held).unwrap_or_default().without(&held(old))).await;
     }
 
     /// Releases unused allocations. One that fails to be released stays allocated.

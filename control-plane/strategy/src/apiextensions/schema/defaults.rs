@@ -4,6 +4,7 @@
 
 use serde_json::{Value, json};
 use skiff_apimachinery::field::Error;
+use skiff_cel::Budget;
 use skiff_schema::validate::{Node, Rules};
 
 use crate::apiextensions::embedded;
@@ -17,12 +18,19 @@ pub(super) fn validate(root: Node<'_>, path: &Path, errors: &mut ErrorList) {
     if root.descendants().any(|node| node.has("default"))
         && let Ok(rules) = Rules::new(root.0)
     {
-        Defaults { rules: &rules, errors }.validate(root, true, &[], path);
+        Defaults { rules: &rules, budget: Budget::of_cost(Budget::OBJECT), errors }.validate(
+            root,
+            true,
+            &[],
+            path,
+        );
     }
 }
 
 struct Defaults<'a> {
     rules: &'a Rules,
+    /// For the CEL rules of all defaults together.
+    budget: Budget,
     errors: &'a mut ErrorList,
 }
 
@@ -79,7 +87,9 @@ impl Defaults<'_> {
             && let Ok(Some(cel)) = skiff_cel::Rules::read(node.0)
         {
             // The default must be valid in a new object, and in an update that keeps it.
-            let mut found = [None, Some(default)].into_iter().map(|old| cel.validate(default, old).errors);
+            let mut found = [None, Some(default)]
+                .into_iter()
+                .map(|old| cel.validate_within(default, old, &self.budget).errors);
             let found = found.find(|found| !found.is_empty()).unwrap_or_default();
             errors.extend(found.into_iter().map(|error| embedded::below(path, error)));
         }

@@ -43,7 +43,11 @@ pub(super) fn set_pod_defaults(pod: &mut Pod) {
             }
         }
     }
-    set_pod_level_resources(spec);
+    // An earlier release stored pods without these defaults, which could change their QoS class.
+    let has_requests = spec.resources.as_ref().is_some_and(|resources| resources.requests.is_some());
+    if has_requests || pod.status.as_ref().is_none_or(|status| status.qos_class.is_none()) {
+        set_pod_level_resources(spec);
+    }
     spec.enable_service_links.get_or_insert(true);
     if spec.termination_grace_period_seconds.is_some_and(i64::is_negative) {
         spec.termination_grace_period_seconds = Some(1);
