@@ -230,7 +230,6 @@ mod tests {
     use serde_json::json;
     use skiff_apimachinery::limits;
 
-    use super::*;
     use crate::testing::{create, update};
 
     #[test]
