@@ -17,8 +17,8 @@ newer:
   matches: 'want \[[^\n]*"(\S+\.(?:driver|attacher)|spec\.drivers\[\d+\]\.name) FieldValueInvalid", "\1 FieldValueRequired"'
 - reason: A changed field of a StorageClass is Invalid in 1.36, and Forbidden in 1.34.
   matches: '^StorageClass \S+:update:.*updates to \w+ are forbidden'
-- reason: 1.36 validates a VolumeAttachment's persistentVolumeName on update too.
-  matches: '^VolumeAttachment \S+:update:spec\.source\.persistentVolumeName'
+- reason: 1.36 validates a VolumeAttachment's attacher and persistentVolumeName on update too.
+  matches: '^VolumeAttachment \S+:update:spec\.(attacher|source\.persistentVolumeName):\S+\s+causes'
 - reason: On an update of a ResourceClaim, 1.36 checks only that the spec is unchanged.
   matches: '^ResourceClaim \S+:update:.*got \["spec FieldValueInvalid"\]'
 - reason: 1.36 reports a duplicate in a list of resource.k8s.io at the item, and 1.34 at its key.
@@ -42,7 +42,7 @@ other:
 - reason: The reference panics and drops the connection; Skiff answers 422.
   matches: 'code: want 0, got 422'
 - reason: The reference writes a PersistentVolumeClaim on an unchanged second apply; Skiff does not.
-  matches: '^PersistentVolumeClaim \S+:apply.*want \["the second apply wrote"\], got null'
+  matches: '^PersistentVolumeClaim \S+:apply.*want [^\n]*"the second apply wrote"\], got'
 - reason: Upstream leaves a container's claims out of one side when it compares a resize; Skiff compares them.
   matches: '^Pod \S+:resize:.*(claims\[\d+\] FieldValueNotFound|want 422, got 200.*only cpu and memory resources are mutable)'
 - reason: A resize that changes other fields, which both ignore, takes them from their manager upstream.
@@ -55,5 +55,25 @@ other:
   matches: '^LimitRange \S+:create:metadata\.name:\S+\s+code: want 201, got 422'
 - reason: Upstream prunes the metadata in a CRD's default as it validates it; Skiff stores the CRD as sent.
   matches: '^CustomResourceDefinition \S+\.default\.metadata.*object\.spec'
-- reason: Both refuse a CRD whose type or rule is invalid, and differ in what they say of its default.
-  matches: '^CustomResourceDefinition \S+\.(type|rule):\S+\s+causes[^\n]*\.default FieldValue'
+- reason: Both refuse a CRD whose type or rule is invalid, and differ in what they say of its defaults and rules.
+  matches: '^CustomResourceDefinition \S+\.(type|rule):\S+\s+causes[^\n]*(\.default FieldValue| InternalError)'
+- reason: A value of the wrong type in an embedded resource's kind is 400 upstream, and 422 in Skiff.
+  matches: 'want 400, got 422.*cannot be handled as a \w+: \S+\.(kind|apiVersion): Invalid value'
+- reason: Upstream drops all managedFields when an item of a map list lacks its key; Skiff passes over the item.
+  matches: '^ServiceAccount \S+:(secrets|imagePullSecrets)\[\S+\s+object\.metadata\.managedFields: want \[\]'
+- reason: The reference records no manager for the creator of a ServiceCIDR.
+  matches: '^ServiceCIDR \S+\s+object\.metadata\.managedFields'
+- reason: An update of an ExternalName Service keeps the manager of its dropped internalTrafficPolicy in Skiff.
+  matches: '^Service \S+:update\S*\s+[^\n]*f:internalTrafficPolicy: want "\(absent\)"'
+- reason: Of too many binding conditions, Skiff does not also report the duplicates.
+  matches: '^Resource\w+ \S+binding\w*Conditions:many\s+causes'
+- reason: Both refuse an invalid name of a counter; upstream's path has the name, and Skiff's does not.
+  matches: '^ResourceSlice \S+\.counters:bad-key\s+causes'
+- reason: Both refuse an empty key in a PersistentVolume's node affinity; Skiff also says that it is immutable.
+  matches: '^PersistentVolume \S+:update:spec\.nodeAffinity.*got \["nodeAffinity FieldValueInvalid"'
+- reason: The reference ignores pod-level resources that a resize adds; Skiff refuses the change of QoS class.
+  matches: '^Pod \S+:resize:spec\.resources:added.*want 200, got 422.*QOS Class'
+- reason: Skiff gives an autoscaler's empty list of policies the default; upstream refuses it.
+  matches: '^HorizontalPodAutoscaler \S+\.policies\S+\s+code: want 422, got 20'
+- reason: Both refuse a label value that is too long; Skiff does not merge it into selectors, and has one cause fewer.
+  matches: '^Pod \S+:create:metadata\.labels\S+:long\w*\s+causes[^\n]*labelSelector'
