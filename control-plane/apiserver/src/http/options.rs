@@ -136,6 +136,7 @@ fn delete_from_body(content: &str, body: &[u8]) -> Result<Value> {
     let schema = crate::scheme::schema("", "v1", "DeleteOptions")?;
     match content {
         negotiate::PROTOBUF => body::binary(body, &schema.gvk),
+        _ if body.trim_ascii() == b"null" => Ok(json!({})),
         _ => body::options(content, body, schema),
     }
 }
