@@ -100,13 +100,18 @@ impl Machine {
             mount --bind /dev \"$root/dev\"
             mount -t proc proc \"$root/proc\"
             mount --bind \"$1\" \"$root/srv/skiff\"
-            exec chroot \"$root\" /bin/env -i PATH=/bin:/sbin:/usr/local/bin HOME=/ /bin/sh -c \"$2\"";
+            mkdir -p \"$root/srv/rocksdb\"
+            [ ! -d \"$3\" ] || mount --bind \"$3\" \"$root/srv/rocksdb\"
+            exec chroot \"$root\" /bin/env -i PATH=/bin:/sbin:/usr/local/bin HOME=/ LD_LIBRARY_PATH=/srv/rocksdb \
+                /bin/sh -c \"$2\"";
         let mut unshare = Command::new("unshare");
         unshare.args(["--mount", "--pid", "--net", "--uts", "--fork", "--kill-child", "sh", "-c", enter]);
         run(unshare
             .arg(root_of(self))
             .arg(SKIFF)
             .arg(format!("ip link set lo up; {script}"))
+            // An installed RocksDB may be a shared library outside of the standard directories.
+            .arg(option_env!("ROCKSDB_LIB_DIR").unwrap_or_default())
             .stdin(Stdio::null()))
     }
 

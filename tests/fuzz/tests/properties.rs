@@ -93,9 +93,9 @@ fn pod(containers: usize) -> String {
 fn json_and_yaml_end_at_the_same_limits() {
     for target in [JSON, YAML] {
         let accepts = |text: String| target.check(text.as_bytes());
-        // `managedFields` repeats the fields five levels further down.
-        assert!(accepts(revision(&nested(DEPTH - 6, "1"))));
-        assert!(!accepts(revision(&nested(DEPTH - 5, "1"))));
+        // The object itself is one level.
+        assert!(accepts(revision(&nested(DEPTH - 1, "1"))));
+        assert!(!accepts(revision(&nested(DEPTH, "1"))));
         assert!(!accepts(nested(100_000, "1")));
         assert!(accepts(revision(&json!({ "a": vec![0; VALUES - 100] }).to_string())));
         assert!(!accepts(revision(&json!({ "a": vec![0; VALUES] }).to_string())));
