@@ -55,9 +55,20 @@ impl<K: Object> Informer<K> {
         selector: Selector,
         handler: impl FnMut(Change<'_, K>) + Send + 'static,
     ) -> Self {
+        Self::with_transform(api, selector, |_| {}, handler)
+    }
+
+    /// Starts one that stores objects as `transform` leaves them, to save memory. Upstream: `SetTransform`.
+    pub fn with_transform(
+        api: Api<K>,
+        selector: Selector,
+        transform: fn(&mut K),
+        handler: impl FnMut(Change<'_, K>) + Send + 'static,
+    ) -> Self {
         let store =
             Arc::new(Store { objects: RwLock::default(), synced: watch::Sender::new(Err(Error::NotSynced)) });
-        let reflector = Reflector { api, selector, store: store.clone(), handler: Box::new(handler) };
+        let reflector =
+            Reflector { api, selector, transform, store: store.clone(), handler: Box::new(handler) };
         Informer { store, _reflector: Task::spawn(reflector.run()) }
     }
 
@@ -84,6 +95,7 @@ type Handler<K> = Box<dyn FnMut(Change<'_, K>) + Send>;
 struct Reflector<K> {
     api: Api<K>,
     selector: Selector,
+    transform: fn(&mut K),
     store: Arc<Store<K>>,
     handler: Handler<K>,
 }
@@ -179,7 +191,8 @@ impl<K: Object> Reflector<K> {
         Ok(())
     }
 
-    fn apply(&mut self, object: K) {
+    fn apply(&mut self, mut object: K) {
+        (self.transform)(&mut object);
         let new = stored(object);
         let old = self.store.objects.write().insert(new.key(), new.clone());
         match old {

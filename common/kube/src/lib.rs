@@ -29,6 +29,7 @@ pub mod pod;
 pub mod quantity;
 pub mod recovery;
 pub mod scheduling;
+pub mod shared_informer;
 mod task;
 #[cfg(test)]
 mod testing;

@@ -1,0 +1,1 @@
+//! Runs nft and the host's other network tools.

@@ -1,0 +1,1 @@
+//! NetworkPolicy on nftables.
