@@ -55,8 +55,8 @@ if [ "${SKIFF_SOAK:-}" != 1 ]; then
         [ -n "${!variable:-}" ] || export "${setting?}"
     done
 fi
-# Its tests mostly wait for pods.
-[ "$name" != skiff.node ] || export RUST_TEST_THREADS="${RUST_TEST_THREADS:-8}"
+# Their tests mostly wait for pods.
+case $name in skiff.node | skiff.network) export RUST_TEST_THREADS="${RUST_TEST_THREADS:-8}" ;; esac
 printf '==> %s started\n' "$name" >&2
 bash "$note" >"$mine/output" 2>&1
 failed=$(($? != 0))

@@ -24,4 +24,4 @@ pub mod tunnels;
 
 pub use address::{AddressError, ServerAddress};
 pub use directory::{follow_servers, follow_servers_as};
-pub use settings::{ClusterSettings, learn_settings};
+pub use settings::{ClusterSettings, NetworkSettings, NodeSettings, learn_settings};

@@ -6,6 +6,7 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use skiff_token::wire;
 use tokio::sync::watch;
@@ -43,9 +44,45 @@ pub struct ClusterSettings {
     pub system_default_registry: String,
 }
 
+/// The same, of the flags for the service proxy, network policy, DNS and the service load balancer.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", default)]
+#[non_exhaustive]
+pub struct NetworkSettings {
+    /// The Service CIDRs.
+    pub service_cidr: String,
+    /// The range of node ports.
+    pub service_node_port_range: String,
+    /// `builtin` or `coredns`. Older servers do not serve it.
+    pub cluster_dns_provider: String,
+    /// `true` where the overlay uses the nodes' external addresses.
+    pub flannel_external_ip: String,
+    /// How API servers reach pods.
+    pub egress_selector_mode: String,
+    /// The packaged components that are disabled.
+    pub disable: String,
+    /// `true` without the service load balancer's controller.
+    pub disable_cloud_controller: String,
+    /// `true` without the service proxy.
+    pub disable_kube_proxy: String,
+    /// `true` where NetworkPolicies are not enforced.
+    pub disable_network_policy: String,
+}
+
+/// All settings that a node takes from the servers.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct NodeSettings {
+    /// Those of the kubelet, the runtime and the pod network.
+    #[serde(flatten)]
+    pub cluster: ClusterSettings,
+    /// Those of the rest of the network.
+    #[serde(flatten)]
+    pub network: NetworkSettings,
+}
+
 #[derive(Deserialize)]
-struct Served {
-    settings: ClusterSettings,
+struct Served<T> {
+    settings: T,
 }
 
 impl Identity {
@@ -54,8 +91,12 @@ impl Identity {
     /// # Errors
     /// No server responds, or the response lacks a setting.
     pub async fn cluster_settings(&self) -> Result<ClusterSettings, JoinError> {
+        self.settings().await
+    }
+
+    async fn settings<T: DeserializeOwned>(&self) -> Result<T, JoinError> {
         let (path, body) = self.ask_supervisor(wire::CONFIG).await?;
-        match serde_json::from_slice::<Served>(&body) {
+        match serde_json::from_slice::<Served<T>>(&body) {
             Ok(served) => Ok(served.settings),
             Err(error) => Err(JoinError::Answer { path, problem: error.to_string() }),
         }
@@ -63,9 +104,12 @@ impl Identity {
 }
 
 /// Publishes the cluster's settings, and returns once a server has provided them. Until then the
-/// saved ones are used, so that the node starts without a server.
-pub async fn learn_settings(identity: &Identity, settings: &watch::Sender<Option<ClusterSettings>>) {
-    let publish = |new: ClusterSettings| {
+/// saved ones are used, so that the node starts without a server. `T` is [`NodeSettings`] or a part of it.
+pub async fn learn_settings<T>(identity: &Identity, settings: &watch::Sender<Option<T>>)
+where
+    T: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static,
+{
+    let publish = |new: T| {
         settings.send_if_modified(|known| known.replace(new.clone()).is_none_or(|old| old != new));
     };
     let file = identity.dir().join(FILE);
@@ -88,11 +132,11 @@ pub async fn learn_settings(identity: &Identity, settings: &watch::Sender<Option
     publish(served);
 }
 
-async fn fetch(identity: &Identity) -> ClusterSettings {
+async fn fetch<T: DeserializeOwned>(identity: &Identity) -> T {
     let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MOST);
     let mut logged = false;
     loop {
-        match identity.cluster_settings().await {
+        match identity.settings().await {
             Ok(settings) => return settings,
             Err(error) if !std::mem::replace(&mut logged, true) => {
                 tracing::warn!(%error, "failed to get the cluster configuration; retrying");
@@ -103,7 +147,7 @@ async fn fetch(identity: &Identity) -> ClusterSettings {
     }
 }
 
-fn load(file: &Path) -> io::Result<Option<ClusterSettings>> {
+fn load<T: DeserializeOwned>(file: &Path) -> io::Result<Option<T>> {
     let Some(bytes) = files::read(file, MAX_BYTES)? else { return Ok(None) };
     serde_json::from_slice(&bytes).map_err(|error| io::Error::other(format!("{}: {error}", file.display())))
 }
@@ -120,17 +164,19 @@ mod tests {
     fn the_answer_of_an_older_server_is_read() {
         let answer = r#"{"version":"0.1.0","settings":{"cluster-cidr":"10.42.0.0/16","cluster-dns":"10.43.0.10",
             "cluster-domain":"cluster.local","disable":"","flannel-backend":"vxlan","flannel-ipv6-masq":"false"}}"#;
-        let settings = serde_json::from_str::<Served>(answer).unwrap().settings;
+        let NodeSettings { cluster: settings, network } =
+            serde_json::from_str::<Served<_>>(answer).unwrap().settings;
+        assert_eq!(network, NetworkSettings::default());
         assert_eq!((&*settings.cluster_dns, &*settings.system_default_registry), ("10.43.0.10", ""));
-        assert!(serde_json::from_str::<Served>(r#"{"settings":{}}"#).is_err());
+        assert!(serde_json::from_str::<Served<NodeSettings>>(r#"{"settings":{}}"#).is_err());
     }
 
     #[test]
     fn a_damaged_copy_is_an_error_that_names_the_file() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("settings.json");
-        assert_eq!(load(&file).unwrap(), None);
+        assert_eq!(load::<NodeSettings>(&file).unwrap(), None);
         std::fs::write(&file, "{").unwrap();
-        assert!(load(&file).unwrap_err().to_string().contains("settings.json"));
+        assert!(load::<NodeSettings>(&file).unwrap_err().to_string().contains("settings.json"));
     }
 }

@@ -77,8 +77,8 @@ fn what_is_refused_is_named_with_the_reason() {
     assert!(error.contains("--rootless is refused") && error.contains("root"), "{error}");
     // Setting a default value is accepted.
     assert!(parse(&["--rootless=false", "--secrets-encryption-provider=aescbc"], &[]).is_ok());
-    let settings = parse(&["--kube-proxy-arg=a=b"], &[]).unwrap();
-    assert!(settings.warnings[0].contains("--kube-proxy-arg has no effect"), "{:?}", settings.warnings);
+    let settings = parse(&["--vpn-auth-file=a"], &[]).unwrap();
+    assert!(settings.warnings[0].contains("--vpn-auth-file has no effect"), "{:?}", settings.warnings);
 }
 
 #[test]

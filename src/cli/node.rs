@@ -5,7 +5,8 @@ use super::flag::Group::Node;
 use super::flag::Kind::{Bool, List, Strings, Text};
 use super::table::{off, on};
 
-const NO_OVERLAY: &str = "cross-node pod networking is not implemented yet";
+const NO_VPN: &str =
+    "Skiff does not start a VPN; start it separately and name its interface in --flannel-iface";
 const NO_CREDENTIAL_PROVIDERS: &str =
     "image credential providers are not supported; use --private-registry or imagePullSecrets";
 
@@ -17,8 +18,11 @@ pub(super) const FLAGS: &[Flag] = &[
     on(Node, "node-label", Strings, "", "Label to register the Node with, as key=value. Repeatable."),
     on(Node, "node-taint", Strings, "", "Taint to register the Node with, as key=value:NoSchedule. Repeatable."),
     on(Node, "kubelet-arg", Strings, "", "Extra kubelet flag, as flag=value. Repeatable. An unsupported flag is refused if ignoring it would weaken security, and otherwise logged as a warning."),
-    on(Node, "resolv-conf", Text, "", "resolv.conf that pod DNS settings are based on. Defaults to the host's."),
-    on(Node, "flannel-iface", Text, "", "Network interface that determines the pod MTU. Defaults to the interface with the node IP."),
+    on(Node, "resolv-conf", Text, "", "resolv.conf that pod DNS settings are based on, and whose name servers the cluster DNS forwards to. Defaults to the host's."),
+    on(Node, "flannel-iface", Text, "", "Network interface of the overlay. It determines the pod MTU, and the node IP unless --node-ip is set. Defaults to the interface with the node IP."),
+    on(Node, "flannel-conf", Text, "", "Flannel's net-conf.json. Its Backend overrides --flannel-backend on this node; other keys are logged as warnings."),
+    on(Node, "flannel-cni-conf", Text, "", "CNI configuration list to use instead of the generated one."),
+    on(Node, "kube-proxy-arg", Strings, "", "kube-proxy flag for the service proxy, as flag=value. Repeatable. An unsupported flag is logged as a warning."),
     on(Node, "protect-kernel-defaults", Bool, "false", "Do not run pods while kernel tunables differ from the kubelet's defaults."),
     on(Node, "container-runtime-endpoint", Text, "", "CRI socket of an external container runtime; containerd is then not started. The runtime must read its CNI configuration from <data-dir>/agent/etc/cni/net.d, unless --flannel-backend is none."),
     on(Node, "image-service-endpoint", Text, "", "CRI socket of the image service, if different from the runtime's."),
@@ -34,11 +38,8 @@ pub(super) const FLAGS: &[Flag] = &[
     off("image-credential-provider-bin-dir", Text, "", NO_CREDENTIAL_PROVIDERS),
     off("image-credential-provider-config", Text, "", NO_CREDENTIAL_PROVIDERS),
     off("docker", Bool, "false", "cri-dockerd is not built in; run it separately and pass its socket to --container-runtime-endpoint"),
-    off("flannel-conf", Text, "", NO_OVERLAY),
-    off("flannel-cni-conf", Text, "", "Skiff generates the CNI configuration; to supply your own, use --flannel-backend=none"),
-    off("vpn-auth", Text, "", NO_OVERLAY),
-    off("vpn-auth-file", Text, "", NO_OVERLAY),
-    off("kube-proxy-arg", Strings, "", "kube-proxy is not implemented yet, so Service IPs are not routed"),
+    off("vpn-auth", Text, "", NO_VPN),
+    off("vpn-auth-file", Text, "", NO_VPN),
     off("disable-apiserver-lb", Bool, "false", "the client-side load balancer is always enabled"),
     off("enable-pprof", Bool, "false", "pprof is only served by skiff etcd and skiff kine"),
     off("prefer-bundled-bin", Bool, "false", "programs next to the skiff binary are always preferred to those on PATH"),

@@ -34,7 +34,7 @@ const ROTATION_INTERVAL: Duration = Duration::from_secs(5);
 /// Settings of the server's own node.
 struct ServerNode {
     options: Arc<Options>,
-    cluster: skiff_agent::ClusterSettings,
+    cluster: skiff_agent::NodeSettings,
     node: Node,
     supervisor: Arc<Supervisor>,
     /// Where the supervisor is reached from this host.
@@ -93,7 +93,7 @@ struct Credentials {
 
 impl ServerNode {
     async fn attempt(self: Arc<Self>) -> Result<Infallible, Fault> {
-        node::check(&self.options, &self.node, &self.cluster).await?;
+        node::check(&self.options, &self.node, &self.cluster.cluster).await?;
         let dir = self.options.dir.clone();
         let _lock = blocking(move || claim_agent_dir(&dir)).await.map_err(Fault::Temporary)?;
         let seed: ServerAddress = self.local.to_string().parse().map_err(Fault::temporary)?;

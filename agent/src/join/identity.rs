@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use rustls::ClientConfig;
 use rustls::client::ResolvesClientCert;
 use rustls::server::ResolvesServerCert;
@@ -159,6 +159,27 @@ impl Identity {
     pub fn tls(self: &Arc<Self>) -> TlsSource {
         let identity = self.clone();
         Arc::new(move || identity.trusted.read().tls.clone())
+    }
+
+    /// The same with the certificate of another kind, such as kube-proxy's.
+    #[must_use]
+    pub fn tls_as(self: &Arc<Self>, kind: Kind) -> Option<TlsSource> {
+        let (own, certificate) = (self.tls(), self.client_certificate(kind)?);
+        // Clients reconnect when they are handed another config, so one is derived only when the CAs change.
+        let derived = Mutex::new(None::<(Arc<ClientConfig>, Arc<ClientConfig>)>);
+        Some(Arc::new(move || {
+            let own = own();
+            let mut derived = derived.lock();
+            derived.take_if(|(from, _)| !Arc::ptr_eq(from, &own));
+            let (_, config) = derived.get_or_insert_with(|| {
+                let mut config = ClientConfig::clone(&own);
+                config.client_auth_cert_resolver = certificate.clone();
+                // A resumed session would stand for the node's own certificate.
+                config.resumption = rustls::client::Resumption::disabled();
+                (own, Arc::new(config))
+            });
+            config.clone()
+        }))
     }
 
     /// Presents the latest certificate of a kind to servers.

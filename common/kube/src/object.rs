@@ -4,7 +4,7 @@ use std::fmt;
 
 use k8s_openapi::api::{
     admissionregistration, apps, authentication, authorization, autoscaling, batch, certificates,
-    coordination, discovery, node, policy, rbac, storage,
+    coordination, discovery, networking, node, policy, rbac, storage,
 };
 use k8s_openapi::{Metadata, Resource};
 
@@ -165,6 +165,7 @@ objects_with_status![
     core::Pod => core::PodStatus,
     core::ReplicationController => core::ReplicationControllerStatus,
     core::ResourceQuota => core::ResourceQuotaStatus,
+    core::Service => core::ServiceStatus,
     policy::v1::PodDisruptionBudget => policy::v1::PodDisruptionBudgetStatus,
 ];
 
@@ -183,8 +184,9 @@ objects![
     core::PersistentVolume,
     core::PersistentVolumeClaim,
     core::Secret,
-    core::Service,
     discovery::v1::EndpointSlice,
+    networking::v1::NetworkPolicy,
+    networking::v1::ServiceCIDR,
     node::v1::RuntimeClass,
     rbac::v1::ClusterRole,
     storage::v1::VolumeAttributesClass,

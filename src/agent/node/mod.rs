@@ -2,12 +2,14 @@
 //!
 //! * `options`: the flags, as kubelet and containerd configuration.
 //! * `preflight`: the checks before anything is created.
-//! * `run`: starts containerd, the image import, the kubelet, its HTTPS port and the pod network, in that order.
+//! * `run`: starts the network, containerd, the image import, the kubelet and its HTTPS port, in that order.
+//! * `network`: the overlay, the service proxy, network policy, DNS and the service load balancer.
 //! * `policy`: what servers may reach through the tunnel.
 //! * `retry`: logs a failure once, and retries.
 //!
 //! K3s: `pkg/agent/run.go`.
 
+mod network;
 mod options;
 mod policy;
 mod preflight;

@@ -30,7 +30,7 @@ pub(crate) struct Options {
     /// The kubelet's listen address.
     pub(super) listen: SocketAddr,
     kubelet_args: Result<KubeletArgs, ArgError>,
-    settings: Settings,
+    pub(super) settings: Settings,
 }
 
 /// A node's settings.
@@ -170,12 +170,12 @@ impl Options {
     }
 
     /// The value of a flag that was given, and is not empty.
-    fn given(&self, flag: &str) -> Option<String> {
+    pub(super) fn given(&self, flag: &str) -> Option<String> {
         Some(self.settings.text(flag).to_owned()).filter(|text| self.settings.given(flag) && !text.is_empty())
     }
 
     /// The values of a repeated flag; each may be a list with commas, as in K3s.
-    fn items(&self, flag: &str) -> Vec<String> {
+    pub(super) fn items(&self, flag: &str) -> Vec<String> {
         self.settings.strings(flag).iter().flat_map(|text| value::list(text)).collect()
     }
 }
@@ -184,7 +184,7 @@ impl Options {
 const PROTECT: &str = "protect-kernel-defaults";
 
 /// A list among the cluster's settings.
-fn of_servers<T: FromStr>(flag: &str, list: &str, kind: &str) -> Result<Vec<T>, String> {
+pub(super) fn of_servers<T: FromStr>(flag: &str, list: &str, kind: &str) -> Result<Vec<T>, String> {
     let parse = |text: &String| {
         text.parse().map_err(|_| format!("the servers' --{flag}: {text:?} is not a valid {kind}"))
     };

@@ -1,4 +1,4 @@
-//! Runs the pods of a joined node: containerd, images, the kubelet, its HTTPS port and the pod
+//! Runs the pods of a joined node: containerd, images, the kubelet, its HTTPS port and the
 //! network. However it exits, containers keep running.
 
 use std::convert::Infallible;
@@ -6,9 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ipnet::IpNet;
 use parking_lot::Mutex;
-use skiff_agent::ClusterSettings;
+use skiff_agent::NodeSettings;
 use skiff_agent::balancer::Balancer;
 use skiff_agent::join::{self, Identity, Kind};
 use skiff_cgroups::Driver;
@@ -19,11 +18,11 @@ use skiff_kube::core::Node;
 use skiff_kube::{Client, HttpsClient};
 use skiff_kubelet::Kubelet;
 use skiff_kubelet_server::{Host, Transport};
-use skiff_network::PodNetwork;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
+use super::network::{Network, changed, pod_cidrs};
 use super::options::Config;
 use super::{Fault, Options, TunnelPolicy, keep_running, preflight};
 use crate::datastore::blocking;
@@ -31,8 +30,6 @@ use crate::process;
 
 /// How long the kubelet waits for the archives of `agent/images`; their import continues after that.
 const IMPORT_WAIT: Duration = Duration::from_secs(15);
-/// Delay before retrying a failed pod network setup.
-const NETWORK_RETRY: Duration = Duration::from_secs(10);
 /// What the kubelet's `/logs/` serves.
 const NODE_LOGS: &str = "/var/log";
 
@@ -53,9 +50,9 @@ impl ManagedRuntime {
 
 /// A node that has joined its cluster.
 pub(crate) struct Joined {
-    options: Arc<Options>,
-    node: join::Node,
-    identity: Arc<Identity>,
+    pub(super) options: Arc<Options>,
+    pub(super) node: join::Node,
+    pub(super) identity: Arc<Identity>,
     url: String,
     runtime: ManagedRuntime,
     policy: TunnelPolicy,
@@ -105,16 +102,13 @@ impl Joined {
     }
 
     /// Runs its pods, once the cluster's settings are known, until it is dropped.
-    pub(crate) async fn run(
-        self: Arc<Self>,
-        settings: watch::Receiver<Option<ClusterSettings>>,
-    ) -> Infallible {
+    pub(crate) async fn run(self: Arc<Self>, settings: watch::Receiver<Option<NodeSettings>>) -> Infallible {
         keep_running(|| Box::pin(self.clone().attempt(settings.clone()))).await
     }
 
     async fn attempt(
         self: Arc<Self>,
-        mut settings: watch::Receiver<Option<ClusterSettings>>,
+        mut settings: watch::Receiver<Option<NodeSettings>>,
     ) -> Result<Infallible, Fault> {
         let cluster = settings.wait_for(Option::is_some).await.ok().and_then(|known| known.clone());
         let Some(cluster) = cluster else {
@@ -128,29 +122,32 @@ impl Joined {
         ended
     }
 
-    async fn run_with(&self, cluster: &ClusterSettings) -> Result<Infallible, Fault> {
+    async fn run_with(&self, cluster: &NodeSettings) -> Result<Infallible, Fault> {
         self.runtime.stop().await;
-        let (mut config, listener) = preflight::prepare(&self.options, &self.node, cluster).await?;
+        let (mut config, listener) = preflight::prepare(&self.options, &self.node, &cluster.cluster).await?;
         process::raise_open_files();
         let static_pods = self.options.static_pod_dir();
         blocking(move || files::make_dir(&static_pods)).await.map_err(Fault::Temporary)?;
+        let user_agent = format!("kubelet/{}", skiff_kubelet::VERSION);
+        let client: Arc<dyn Client> =
+            Arc::new(HttpsClient::new(&self.url, self.identity.tls()).with_user_agent(user_agent));
+        // Running pods need DNS and Services again before the runtime is back.
+        let network = Network::start(self, &mut config, cluster, client.clone())?;
         let runtime = match config.runtime_socket.clone() {
             Some(socket) => external_runtime(&config, &socket).await?,
             None => self.start_containerd(&mut config).await?,
         };
 
-        let user_agent = format!("kubelet/{}", skiff_kubelet::VERSION);
-        let client: Arc<dyn Client> =
-            Arc::new(HttpsClient::new(&self.url, self.identity.tls()).with_user_agent(user_agent));
         let kubelet = Kubelet::new(config.kubelet.clone(), client.clone(), runtime.cri.clone());
         let host: Arc<dyn Host> = kubelet.clone();
         self.policy.set_host(&host);
+        let network = network.attach(&kubelet, runtime.cni_bin_dir);
         tracing::info!(node = self.node.name, port = config.kubelet.port, "starting the kubelet");
         tokio::select! {
             error = kubelet.clone().run() => Err(Fault::temporary(error)),
             fault = self.serve(listener, config.transport.clone(), client, runtime.cri, host) => Err(fault),
             never = self.publish_node(kubelet.node()) => Ok(never),
-            never = self.keep_network(&config, &runtime.cni_bin_dir, kubelet.node()) => Ok(never),
+            fault = network => Err(fault),
             never = report_image_failures(&kubelet, runtime.image_failures) => Ok(never),
         }
     }
@@ -202,47 +199,12 @@ impl Joined {
 
     async fn publish_node(&self, mut nodes: watch::Receiver<Option<Arc<Node>>>) -> Infallible {
         loop {
-            self.object.send_replace(nodes.borrow_and_update().clone());
+            let node = nodes.borrow_and_update().clone();
+            if let Some(cidrs) = node.as_deref().map(pod_cidrs).filter(|cidrs| !cidrs.is_empty()) {
+                self.policy.set_pod_networks(&cidrs);
+            }
+            self.object.send_replace(node);
             changed(&mut nodes).await;
-        }
-    }
-
-    /// Sets the pod network up once the Node has podCIDRs, and again for a Node that was registered
-    /// again and got others. A failure leaves the kubelet running, and the Node not ready.
-    async fn keep_network(
-        &self,
-        config: &Config,
-        cni_bin_dir: &Path,
-        mut nodes: watch::Receiver<Option<Arc<Node>>>,
-    ) -> Infallible {
-        let (mut applied, mut _network, mut logged) = (Vec::new(), None, None);
-        loop {
-            let cidrs = nodes.borrow_and_update().as_deref().map(pod_cidrs).unwrap_or_default();
-            if cidrs.is_empty() || cidrs == applied {
-                changed(&mut nodes).await;
-                continue;
-            }
-            self.policy.set_pod_networks(&cidrs);
-            if let Some(network) = &config.network {
-                let conf_dir = config.containerd.cni_conf_dir();
-                let mut wanted = skiff_network::Config::new(conf_dir, cni_bin_dir.to_owned(), cidrs.clone());
-                wanted.cluster_cidrs.clone_from(&network.cluster_cidrs);
-                wanted.node_ips.clone_from(&self.node.addresses);
-                wanted.interface.clone_from(&network.interface);
-                wanted.ipv6_masquerade = network.ipv6_masquerade;
-                match PodNetwork::set_up(&wanted).await.map_err(|error| error.to_string()) {
-                    Ok(network) => (_network, logged) = (Some(network), None),
-                    Err(error) => {
-                        if logged.as_ref() != Some(&error) {
-                            tracing::warn!("failed to configure the pod network: {error}. Retrying");
-                        }
-                        logged = Some(error);
-                        sleep(NETWORK_RETRY).await;
-                        continue;
-                    }
-                }
-            }
-            applied = cidrs;
         }
     }
 }
@@ -280,18 +242,5 @@ async fn report_image_failures(
         }
         reported = current;
         changed(&mut failures).await;
-    }
-}
-
-fn pod_cidrs(node: &Node) -> Vec<IpNet> {
-    let Some(spec) = &node.spec else { return Vec::new() };
-    let cidrs = spec.pod_cidrs.as_deref().unwrap_or(spec.pod_cidr.as_slice());
-    cidrs.iter().filter_map(|cidr| cidr.parse().ok()).collect()
-}
-
-/// Waits for the next value; forever if the sender is gone.
-async fn changed<T>(receiver: &mut watch::Receiver<T>) {
-    if receiver.changed().await.is_err() {
-        std::future::pending().await
     }
 }

@@ -1,6 +1,6 @@
 //! The flags that apply to the whole cluster. K3s: `CriticalControlArgs` of `pkg/daemons/config`.
 
-use skiff_agent::ClusterSettings;
+use skiff_agent::{ClusterSettings, NetworkSettings, NodeSettings};
 use skiff_control_plane::join::critical;
 use skiff_controllers::PodNetworks;
 
@@ -11,6 +11,7 @@ use crate::cli::Settings;
 pub(super) const CRITICAL: &[&str] = &[
     "service-node-port-range",
     "cluster-domain",
+    "cluster-dns-provider",
     "flannel-backend",
     "flannel-ipv6-masq",
     "flannel-external-ip",
@@ -56,14 +57,25 @@ pub(super) fn critical(settings: &Settings, agent_token: Option<&str>) -> Result
     Ok(critical)
 }
 
-pub(super) fn cluster_settings(settings: &Settings) -> ClusterSettings {
+pub(super) fn cluster_settings(settings: &Settings) -> NodeSettings {
     let text = |flag| settings.text(flag).to_owned();
-    ClusterSettings {
+    let mut network = NetworkSettings::default();
+    network.service_cidr = text("service-cidr");
+    network.service_node_port_range = text("service-node-port-range");
+    network.cluster_dns_provider = text("cluster-dns-provider");
+    network.flannel_external_ip = text("flannel-external-ip");
+    network.egress_selector_mode = text("egress-selector-mode");
+    network.disable = text("disable");
+    network.disable_cloud_controller = text("disable-cloud-controller");
+    network.disable_kube_proxy = text("disable-kube-proxy");
+    network.disable_network_policy = text("disable-network-policy");
+    let cluster = ClusterSettings {
         cluster_dns: text("cluster-dns"),
         cluster_domain: text("cluster-domain"),
         cluster_cidr: text("cluster-cidr"),
         flannel_backend: text("flannel-backend"),
         flannel_ipv6_masq: text("flannel-ipv6-masq"),
         system_default_registry: text("system-default-registry"),
-    }
+    };
+    NodeSettings { cluster, network }
 }

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use skiff_agent::ClusterSettings;
+use skiff_agent::NodeSettings;
 use skiff_control_plane::join::ServerUrl;
 use skiff_control_plane::join::critical;
 use skiff_control_plane::kubeconfig::KubeconfigOptions;
@@ -54,7 +54,7 @@ pub(super) struct Config {
     /// The settings of its node; none with `--disable-agent`.
     pub(super) agent: Option<Arc<node::Options>>,
     /// The cluster settings for its node.
-    pub(super) cluster: ClusterSettings,
+    pub(super) cluster: NodeSettings,
     /// The supervisor's port.
     pub(super) listen: Endpoint,
     /// Its number.

@@ -106,6 +106,7 @@ fn every_setting_that_must_be_the_same_is_compared() {
     for flag in CRITICAL.iter().chain(CRITICAL_LISTS) {
         let other = match *flag {
             "flannel-backend" => "host-gw",
+            "cluster-dns-provider" => "coredns",
             "egress-selector-mode" => "pod",
             "disable" => "traefik",
             "cluster-cidr" | "service-cidr" => "10.99.0.0/16",

@@ -1,11 +1,12 @@
 //! Servers and agents, each on a host of its own.
 
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use serde_json::Value;
 
-use crate::{Api, BUSYBOX, Host, Image, Kubectl, Lab, Namespace, Node, Transport};
+use crate::{Api, BUSYBOX, Families, Host, Image, Kubectl, Lab, Namespace, Node, Transport};
 use crate::{condition, eventually, require};
 
 const SERVER_DIR: &str = "/var/lib/skiff/server";
@@ -21,6 +22,10 @@ pub struct Options<'a> {
     pub agentless_servers: bool,
     /// More flags of every server.
     pub server_args: &'a [&'a str],
+    /// More flags of every server and agent.
+    pub node_args: &'a [&'a str],
+    /// With IPv6, pods are in `fd42::/56`, Services in `fd43::/112`, and DNS is at `fd43::a`.
+    pub families: Families,
     /// Flags of every kubelet, as `name=value`.
     pub kubelet_args: &'a [&'a str],
     /// Gives the agents disks of this size.
@@ -37,6 +42,8 @@ impl Default for Options<'_> {
             agents: 0,
             agentless_servers: false,
             server_args: &[],
+            node_args: &[],
+            families: Families::V4,
             kubelet_args: &[],
             agent_disk_mib: None,
             registries: None,
@@ -61,9 +68,12 @@ pub struct Cluster {
 impl Cluster {
     /// Starts a cluster of the binary `skiff`, and waits until its nodes take pods.
     pub fn start(skiff: &Path, options: Options<'_>) -> Cluster {
-        let lab = Lab::start();
+        let lab = Lab::with(options.families);
         let start = |host: Host, role: &[&str]| {
+            let family_args = family_args(options.families, &host, role[0] == "server");
             let mut arguments = role.to_vec();
+            arguments.extend(family_args.iter().map(String::as_str));
+            arguments.extend(options.node_args);
             if role[0] == "server" {
                 arguments.extend(options.server_args);
                 arguments.extend(options.agentless_servers.then_some("--disable-agent"));
@@ -79,7 +89,7 @@ impl Cluster {
         };
 
         let first = start(lab.host(1, None), &["server"]);
-        let url = format!("https://{}:6443", first.host.address());
+        let url = format!("https://{}", SocketAddr::new(first.host.ips()[0], 6443));
         let (api, token) = connect(&lab, &first, &url);
         let mut cluster =
             Cluster { api, servers: vec![first], agents: Vec::new(), lab, namespaces: AtomicU32::new(0) };
@@ -153,6 +163,25 @@ impl Drop for Cluster {
     }
 }
 
+/// The flags that a cluster with IPv6 needs.
+fn family_args(families: Families, host: &Host, is_server: bool) -> Vec<String> {
+    if families == Families::V4 {
+        return Vec::new();
+    }
+    let addresses: Vec<String> = host.ips().iter().map(ToString::to_string).collect();
+    let mut flags = vec![format!("--node-ip={}", addresses.join(","))];
+    if is_server {
+        let lists = [
+            ("cluster-cidr", "10.42.0.0/16", "fd42::/56"),
+            ("service-cidr", "10.43.0.0/16", "fd43::/112"),
+            ("cluster-dns", "10.43.0.10", "fd43::a"),
+        ];
+        flags.extend(lists.map(|(flag, v4, v6)| format!("--{flag}={}", families.select(v4, v6).join(","))));
+        flags.push("--flannel-ipv6-masq".to_owned());
+    }
+    flags
+}
+
 /// Waits for the first server, and writes the kubeconfig for kubectl; gives its API and the join token.
 fn connect(lab: &Lab, server: &Node, url: &str) -> (Api, String) {
     let pid = server.pid();
@@ -164,7 +193,8 @@ fn connect(lab: &Lab, server: &Node, url: &str) -> (Api, String) {
         let path = format!("{SERVER_DIR}/{file}");
         eventually("the server has written its files", || server.host.read(&path).map_err(with_log))
     };
-    let kubeconfig = read("cred/admin.kubeconfig").replace("https://127.0.0.1:6443", url);
+    let kubeconfig = read("cred/admin.kubeconfig");
+    let kubeconfig = kubeconfig.replace("https://127.0.0.1:6443", url).replace("https://[::1]:6443", url);
     std::fs::write(server.host.dir().join("kubeconfig"), kubeconfig).expect("a kubeconfig");
     let identity = read("tls/client-admin.crt") + &read("tls/client-admin.key");
     let api = Api::new(lab, url.to_owned(), &read("tls/server-ca.crt"), &identity);

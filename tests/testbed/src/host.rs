@@ -3,6 +3,7 @@
 use std::ffi::OsStr;
 use std::fs;
 use std::io::{BufRead, BufReader};
+use std::net::IpAddr;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -10,7 +11,7 @@ use std::process::{Child, Command, Stdio};
 use skiff_test_support::hosts::done;
 
 use crate::lab::SYSTEM_PATH;
-use crate::{eventually, require, runtime_bin};
+use crate::{Families, eventually, require, runtime_bin};
 
 /// A host with its own `/run`, `/var/lib`, `/var/log`, `/etc` and cgroup parent; the rest of the machine's
 /// root filesystem is read-only there, but for `/tmp`. All of it goes when this is dropped, or the test ends.
@@ -19,6 +20,7 @@ pub struct Host {
     keeper: Child,
     init: u32,
     number: u8,
+    families: Families,
     dir: PathBuf,
     cgroup: String,
 }
@@ -40,7 +42,7 @@ impl Process {
 }
 
 impl Host {
-    pub(crate) fn boot(number: u8, disk_mib: Option<u64>) -> Host {
+    pub(crate) fn boot(number: u8, disk_mib: Option<u64>, families: Families) -> Host {
         let base = std::env::var_os("SKIFF_TEST_DIR").map_or_else(std::env::temp_dir, PathBuf::from);
         let dir = tempfile::Builder::new().prefix(&format!("skiff-host-n{number}-")).tempdir_in(base);
         let dir = dir.expect("a folder for the host").keep().canonicalize().expect("its full path");
@@ -64,7 +66,7 @@ impl Host {
             let output = keeper.wait_with_output().expect("its end");
             panic!("cannot make a host, which needs root: {}", String::from_utf8_lossy(&output.stderr));
         };
-        Host { keeper, init, number, dir, cgroup }
+        Host { keeper, init, number, families, dir, cgroup }
     }
 
     pub(crate) fn init(&self) -> u32 {
@@ -80,9 +82,14 @@ impl Host {
         format!("n{}", self.number)
     }
 
-    /// Its address.
+    /// Its first address.
     pub fn address(&self) -> String {
-        format!("10.77.0.{}", self.number)
+        self.ips()[0].to_string()
+    }
+
+    /// Its addresses, IPv4 first.
+    pub fn ips(&self) -> Vec<IpAddr> {
+        self.families.addresses(self.number)
     }
 
     /// A folder that has the same path on the host and on the machine, and is not on the host's disk.

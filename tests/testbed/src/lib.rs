@@ -5,6 +5,7 @@
 //! * [`Image`] and [`Registry`]: OCI images made from busybox, as archives and to pull.
 //! * [`Cluster`] and [`Node`]: `skiff server` and `skiff agent` on such hosts.
 //! * [`Namespace`], [`Pod`] and [`Api`]: one scenario's objects; [`Kubectl`] and [`Session`]: the real kubectl.
+//! * [`Netns`] and [`Echo`]: the test's own TCP and UDP sockets in a pod, on a host or in the lab.
 //!
 //! What goes wrong panics, and a failing test prints pods, events and the ends of the logs.
 //!
@@ -16,11 +17,13 @@
 
 mod api;
 mod cluster;
+mod echo;
 mod host;
 mod image;
 mod kubectl;
 mod lab;
 mod namespace;
+mod netns;
 mod node;
 mod pod;
 mod registry;
@@ -31,11 +34,13 @@ use std::path::PathBuf;
 
 pub use api::{Api, Change, Watch};
 pub use cluster::{Cluster, Options};
+pub use echo::{Answer, Connection, Echo, Protocol};
 pub use host::{Host, Process};
 pub use image::{BUSYBOX, Image};
 pub use kubectl::{Kubectl, Transport};
-pub use lab::Lab;
+pub use lab::{Families, Lab};
 pub use namespace::Namespace;
+pub use netns::Netns;
 pub use node::Node;
 pub use pod::{Pod, condition, items, pod_spec, text, yaml};
 pub use registry::Registry;

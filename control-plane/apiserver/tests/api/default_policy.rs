@@ -105,6 +105,7 @@ async fn the_default_policy_is_upstreams() {
     let (actual, mut expected) = (facts(&cluster).await, BTreeSet::new());
     apply(&read(RECORDING), &mut expected);
     apply(&read("default-policy-1.36.txt"), &mut expected);
+    apply(&read("default-policy-skiff.txt"), &mut expected);
     let (missing, extra) = (format(expected.difference(&actual)), format(actual.difference(&expected)));
     assert!(actual == expected, "missing:\n{missing}\nnot upstream's:\n{extra}");
 }

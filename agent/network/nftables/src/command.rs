@@ -1,0 +1,76 @@
+//! Runs the system's network tools.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use tokio::io::AsyncWriteExt;
+use tokio::process::Command;
+
+/// How long a tool may take; iptables waits for a lock.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Why a tool failed.
+#[derive(Debug, thiserror::Error)]
+pub enum CommandError {
+    /// It did not start.
+    #[error("cannot run {}: {source}", program.display())]
+    Spawn {
+        /// The tool.
+        program: PathBuf,
+        /// The cause.
+        source: io::Error,
+    },
+    /// It was killed after the timeout.
+    #[error("{} did not finish within {TIMEOUT:?}", .0.display())]
+    Timeout(PathBuf),
+    /// It exited with an error.
+    #[error("{} failed: {output}", program.display())]
+    Failed {
+        /// The tool.
+        program: PathBuf,
+        /// The first line that it printed.
+        output: String,
+    },
+}
+
+/// Finds a program on PATH, or in the sbin folders, which a user's PATH lacks. Blocks.
+pub fn find(name: &str) -> Option<PathBuf> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let dirs =
+        std::env::split_paths(&path).chain(["/usr/local/sbin", "/usr/sbin", "/sbin"].map(PathBuf::from));
+    dirs.filter(|dir| dir.is_absolute()).map(|dir| dir.join(name)).find(|path| path.is_file())
+}
+
+/// Runs a program with an input; gives its stdout and stderr.
+pub async fn run(program: &Path, args: &[&str], input: &str) -> Result<String, CommandError> {
+    let mut command = Command::new(program);
+    command
+        .args(args)
+        .env_clear()
+        .envs(std::env::var_os("PATH").map(|path| ("PATH", path)))
+        .kill_on_drop(true);
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let finished = async {
+        let mut child = command.spawn()?;
+        let stdin = child.stdin.take();
+        let write = async {
+            if let Some(mut stdin) = stdin {
+                // One that stops reading says why in its output.
+                let _ = stdin.write_all(input.as_bytes()).await;
+            }
+        };
+        tokio::join!(write, child.wait_with_output()).1
+    };
+    let finished = tokio::time::timeout(TIMEOUT, finished)
+        .await
+        .map_err(|_| CommandError::Timeout(program.to_owned()))?
+        .map_err(|source| CommandError::Spawn { program: program.to_owned(), source })?;
+    let output = String::from_utf8_lossy(&[finished.stdout, finished.stderr].concat()).into_owned();
+    if finished.status.success() {
+        return Ok(output);
+    }
+    let output = output.lines().find(|line| !line.trim().is_empty()).unwrap_or_default().to_owned();
+    Err(CommandError::Failed { program: program.to_owned(), output })
+}

@@ -1,0 +1,17 @@
+//! The cluster network as its users meet it: real pods on the hosts of `skiff-testbed`, and real connections
+//! between them. Needs root and `scripts/runtime.sh`.
+//!
+//! Most tests share two clusters ([`shared`]); those that damage theirs start their own.
+
+mod coredns;
+mod dns;
+mod dual_stack;
+mod egress;
+mod overlay;
+mod policy;
+mod servicelb;
+mod services;
+mod shared;
+
+/// The binary under test.
+const SKIFF: &str = env!("CARGO_BIN_EXE_skiff");
