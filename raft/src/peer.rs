@@ -44,6 +44,9 @@ pub trait PeerHandler: Send + Sync + 'static {
     /// Answers anything but the Raft protocol. Never fails: a failure is a reply.
     async fn call(&self, request: Request) -> Reply;
 
+    /// Hears that a member asks for these peer URLs for itself, before the request is answered.
+    fn announced(&self, _member: u64, _urls: &[String]) {}
+
     /// Passes on an AppendEntries request.
     async fn append_entries(
         &self,
@@ -130,6 +133,9 @@ pub trait PeerClient: Send + Sync + 'static {
 
     /// The members as of now: connections to others may be closed.
     fn set_members(&self, _members: &[(u64, MemberNode)]) {}
+
+    /// A member says that it is at `urls` now, which the membership does not say yet: they are tried before `node`'s.
+    fn announce(&self, _member: u64, _node: &MemberNode, _urls: &[String]) {}
 
     /// True if the member's host actively refuses connections at all its peer URLs: no process listens there.
     async fn refuses_connections(&self, _node: &MemberNode, _timeout: Duration) -> bool {

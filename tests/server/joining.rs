@@ -71,11 +71,24 @@ fn servers_whose_addresses_change_are_found_again() {
     members_at(&hosts[0], &["10.77.0.1", "10.77.0.2", "10.77.0.13"]);
     assert!(hosts[2].etcdctl("endpoint health").is_ok(), "its certificates are for the new address");
 
-    // Two at a time, the one among them that the others once joined.
+    // Two at a time, the one among them that the others once joined. The one that stays has the newest log, so
+    // only it can be elected, and it knows neither address.
+    let listed = hosts[2].etcdctl("member list").expect("the members");
+    let stays =
+        listed.lines().find(|line| line.contains("10.77.0.13")).and_then(|line| line.split(',').next());
+    let hand_over = format!("move-leader {}", stays.expect("it is listed"));
+    eventually("the third leads", || {
+        hosts[0]
+            .etcdctl(&hand_over)
+            .or_else(|_| hosts[1].etcdctl(&hand_over))
+            .or_else(|_| hosts[2].etcdctl(&hand_over))
+            .map(drop)
+    });
     for (index, number) in [(0, 11), (1, 12)] {
         hosts[index].kill();
         readdress(&hosts[index], number);
     }
+    assert!(hosts[2].etcdctl("--command-timeout=2s put without majority").is_err());
     hosts[0].start(&[]);
     hosts[1].start(&["--server", FIRST]);
     for host in &mut hosts {

@@ -15,7 +15,7 @@ use skiff_store::pb::skiff::v1::{Command, CommandBatch};
 
 use super::core::Core;
 use super::skew::PROGRAM_VERSION;
-use super::{Node, corruption, election, leadership, leases, membership, quota, wire};
+use super::{Node, corruption, election, leadership, leases, membership, moving, quota, wire};
 use crate::metrics::METRICS;
 use crate::pb::skiff::raft::v1::{self as pb, reply::Answer, request::Ask};
 use crate::peer::{PeerHandler, Reply, Request, TransferLeaderRequest, TransferLeaderResponse};
@@ -42,6 +42,10 @@ impl PeerHandler for Node {
             None => Err(Error::Other("request type is not supported by this version".into())),
         };
         Reply { answer: Some(answer.unwrap_or_else(|e| Answer::Error(wire::encode_error(&e)))) }
+    }
+
+    fn announced(&self, member: u64, urls: &[String]) {
+        moving::announced(&self.core, member, urls);
     }
 
     async fn append_entries(

@@ -1,5 +1,8 @@
 //! A member whose address has changed while it was down. The leader does not reach it,
 //! so it hears of no leader either: it asks all members, one of which leads.
+//!
+//! Or none does: where a majority has moved, the member with the newest log may be one that reaches
+//! nobody. So whoever is asked uses the new address at once, before the membership holds it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,6 +49,16 @@ impl Node {
             }
             core.until_stop(tokio::time::sleep(PAUSE)).await;
         }
+    }
+}
+
+/// Reaches a member where it says it is, unless the membership has a member there.
+pub(super) fn announced(core: &Core, member: u64, urls: &[String]) {
+    let membership = core.membership();
+    let is_known = |url: &String| membership.nodes().any(|(_, node)| node.peer_urls.contains(url));
+    let new: Vec<String> = urls.iter().filter(|url| !is_known(url)).cloned().collect();
+    if let Some(node) = membership.get_node(&member) {
+        core.peers.announce(member, node, &new);
     }
 }
 

@@ -50,6 +50,8 @@ pub struct Transport {
     options: Arc<TransportOptions>,
     faults: Option<Arc<Faults>>,
     links: RwLock<HashMap<u64, Arc<Link>>>,
+    /// Where members have said that they are, until the membership has a member there.
+    announced: RwLock<HashMap<u64, Vec<String>>>,
 }
 
 impl Transport {
@@ -62,6 +64,7 @@ impl Transport {
             options: Arc::new(config.options),
             faults: config.faults,
             links: RwLock::default(),
+            announced: RwLock::default(),
         })
     }
 
@@ -70,6 +73,8 @@ impl Transport {
     pub fn set_members<'a>(&self, members: impl IntoIterator<Item = (u64, &'a MemberNode)>) {
         let members: HashMap<u64, &MemberNode> = members.into_iter().collect();
         self.links.write().retain(|id, _| members.contains_key(id));
+        let is_known = |url: &String| members.values().any(|node| node.peer_urls.contains(url));
+        self.announced.write().retain(|id, urls| members.contains_key(id) && !urls.iter().any(is_known));
         for (id, node) in members {
             if id != self.member_id {
                 self.link(id, node);
@@ -82,18 +87,25 @@ impl Transport {
         self.links.read().get(&member).is_some_and(|link| link.is_active())
     }
 
-    /// The connections to a member, whose URLs are now those of `node`.
+    /// The connections to a member, whose URLs are now those that it has announced and those of `node`.
     pub(crate) fn link(&self, member: u64, node: &MemberNode) -> Arc<Link> {
+        let announced = self.announced.read().get(&member).cloned();
+        let merged = announced.map(|mut urls| {
+            let others: Vec<String> =
+                node.peer_urls.iter().filter(|url| !urls.contains(url)).cloned().collect();
+            urls.extend(others);
+            urls
+        });
+        let wanted = merged.as_ref().unwrap_or(&node.peer_urls);
         let known = self.links.read().get(&member).cloned();
         let same = |link: &Arc<Link>| {
             let urls = link.urls();
-            urls.len() == node.peer_urls.len()
-                && urls.iter().zip(&node.peer_urls).all(|(a, b)| a.to_string() == *b)
+            urls.len() == wanted.len() && urls.iter().zip(wanted).all(|(a, b)| a.to_string() == *b)
         };
         if let Some(link) = known.filter(same) {
             return link;
         }
-        let urls = parse_urls(member, &node.peer_urls);
+        let urls = parse_urls(member, wanted);
         let mut links = self.links.write();
         let link = links.entry(member).or_insert_with(|| Arc::new(self.new_link(member, urls.clone())));
         link.set_urls(urls);
@@ -188,6 +200,19 @@ impl PeerClient for Transport {
 
     fn set_members(&self, members: &[(u64, MemberNode)]) {
         Transport::set_members(self, members.iter().map(|(id, node)| (*id, node)));
+    }
+
+    fn announce(&self, member: u64, node: &MemberNode, urls: &[String]) {
+        {
+            let mut announced = self.announced.write();
+            // An address is with whoever claimed it last.
+            announced.retain(|id, known| *id != member && !known.iter().any(|url| urls.contains(url)));
+            if !urls.is_empty() {
+                // Half of the limit is left for the membership's.
+                announced.insert(member, urls.iter().take(MAX_URLS / 2).cloned().collect());
+            }
+        }
+        self.link(member, node);
     }
 
     fn is_active(&self, member: u64) -> bool {

@@ -23,8 +23,9 @@ use super::pb;
 use super::pb::peer_server::{Peer, PeerServer};
 use super::snapshot::{ReceiveError, receive};
 use crate::codec::{decode_snapshot_meta, decode_vote, encode_vote};
+use crate::pb::skiff::raft::v1::member_change::Change;
 use crate::pb::skiff::raft::v1::request::Ask;
-use crate::pb::skiff::raft::v1::{Reply, Request as NodeRequest};
+use crate::pb::skiff::raft::v1::{MemberChange, Reply, Request as NodeRequest};
 use crate::peer::PeerHandler;
 use crate::wal::{Health, health_of};
 
@@ -103,12 +104,22 @@ impl Service {
         Ok(message)
     }
 
-    /// As [`Service::take`], but strangers may ask about the cluster.
+    /// As [`Service::take`], but strangers may ask about the cluster, and the handler hears of a peer that moves.
     fn take_call(&self, request: Request<NodeRequest>) -> Result<NodeRequest, Status> {
         let open = matches!(request.get_ref().ask, Some(Ask::ClusterInfo(_) | Ask::MemberStatus(_)));
         match Identity::read(request.metadata()) {
             Ok(identity) if identity.to == 0 && open => Ok(request.into_inner()),
-            _ => self.take(request),
+            Ok(identity) => {
+                let request = self.take(request)?;
+                if let Some(Ask::MemberChange(MemberChange { change: Some(Change::Update(update)) })) =
+                    &request.ask
+                    && update.id == identity.from
+                {
+                    self.handler.announced(update.id, &update.peer_ur_ls);
+                }
+                Ok(request)
+            }
+            Err(_) => self.take(request),
         }
     }
 }

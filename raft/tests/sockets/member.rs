@@ -21,6 +21,13 @@ use super::server::Server;
 /// Addresses 127.1.x.y are this process's tests' own.
 static NEXT: AtomicU16 = AtomicU16::new(1);
 
+fn new_address() -> SocketAddr {
+    let number = NEXT.fetch_add(1, Ordering::Relaxed).to_be_bytes();
+    let ip = std::net::Ipv4Addr::new(127, 1, number[0], number[1]);
+    // The process id keeps concurrent test processes apart.
+    (ip, 20_000 + (std::process::id() % 10_000) as u16).into()
+}
+
 /// A member of a cluster under test.
 pub(crate) struct Member {
     pub(crate) name: String,
@@ -63,12 +70,9 @@ pub(crate) async fn cluster(count: usize, faults: &Arc<Faults>, tune: fn(&mut No
 
 impl Member {
     fn new(name: String, faults: Arc<Faults>, tune: fn(&mut NodeConfig)) -> Self {
-        let number = NEXT.fetch_add(1, Ordering::Relaxed).to_be_bytes();
-        let ip = std::net::Ipv4Addr::new(127, 1, number[0], number[1]);
         Member {
             name,
-            // The process id keeps concurrent test processes apart.
-            address: (ip, 20_000 + (std::process::id() % 10_000) as u16).into(),
+            address: new_address(),
             data: tempfile::tempdir().unwrap(),
             faults,
             cluster: Vec::new(),
@@ -85,6 +89,11 @@ impl Member {
         member.cluster = others.iter().map(|other| (other.name.clone(), vec![other.url()])).collect();
         member.cluster.push((member.name.clone(), vec![member.url()]));
         member
+    }
+
+    /// Gives it another address for its next start.
+    pub(crate) fn readdress(&mut self) {
+        self.address = new_address();
     }
 
     pub(crate) fn url(&self) -> String {

@@ -38,3 +38,44 @@ async fn a_learner_joins_is_promoted_and_another_member_is_removed() {
     agree(&[&joining, &members[0], &members[1]]).await;
     assert_eq!(get(&joining, "key", false).await.unwrap().as_deref(), Some("2"));
 }
+
+/// Two of three members start at new addresses. Only the former leader can be elected: it has the newest log.
+async fn a_majority_moves(leader_moves: bool) {
+    let mut members = cluster(3, &Arc::default(), |_| ()).await;
+    put(&members[0], "key", "1").await;
+    let name = leader(&members.iter().collect::<Vec<_>>()).await.name.clone();
+    members.sort_by_key(|member| member.name != name);
+    members[1].kill().await;
+    members[2].kill().await;
+    let unreplicated = members[0].node().put(put_request("unreplicated", ""));
+    assert!(!matches!(tokio::time::timeout(Duration::from_millis(500), unreplicated).await, Ok(Ok(_))));
+    if leader_moves {
+        members[0].kill().await;
+    }
+    let stays = if leader_moves { 2 } else { 0 };
+    for index in (0..3).filter(|index| *index != stays) {
+        members[index].readdress();
+        members[index].start().await;
+    }
+    if leader_moves {
+        members[stays].start().await;
+    }
+    let moves = members.iter().map(|member| member.node().move_to(vec![member.url()]));
+    let moved =
+        tokio::time::timeout(DEADLINE, futures::future::join_all(moves)).await.expect("they are found");
+    for (index, before) in moved.into_iter().enumerate() {
+        assert_eq!(before.unwrap().is_none(), index == stays);
+    }
+    put(&members[1], "key", "2").await;
+    agree(&members.iter().collect::<Vec<_>>()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_majority_moves_away_from_the_leader() {
+    a_majority_moves(false).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_majority_moves_with_the_leader() {
+    a_majority_moves(true).await;
+}
