@@ -220,10 +220,17 @@ impl Controller for ResourceQuotaController {
         }
         // Amounts are compared, not their spellings.
         if used != recorded || quota::parse(spec.hard.as_ref()) != quota::parse(status.hard.as_ref()) {
-            let used = (!used.is_empty()).then(|| quota::format(&used));
-            context
-                .update_status(&self.quotas, &known, ResourceQuotaStatus { hard: spec.hard, used })
-                .await?;
+            let status = ResourceQuotaStatus {
+                hard: spec.hard,
+                used: (!used.is_empty()).then(|| quota::format(&used)),
+            };
+            context.update_status(&self.quotas, &known, status).await?;
+            // Or a charge that restores the former usage would get no grace.
+            self.last_used.lock().insert(key.clone(), (used, Instant::now()));
+        } else if context.get_live(&self.quotas, key).await?.status != known.status {
+            // The cache of quotas lags behind that of the deleted object. A write would have met a conflict; here
+            // nothing else brings the quota back, since a charge is no event for this controller.
+            return Ok(Some(ADMISSION_GRACE));
         }
         Ok(Some(resync))
     }

@@ -1,10 +1,14 @@
 //! What a namespace may have, and may do.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 use skiff_apiserver::engine::Propagation;
 use skiff_apiserver::error::Error;
+use skiff_kube::ObjectKey;
 
 use crate::cluster::{Cluster, template};
+use crate::idle::counting::Counting;
 
 async fn pod(cluster: &Cluster, name: &str, more: Value) -> Result<Value, Error> {
     let mut spec = template("x", "i")["spec"].clone();
@@ -47,6 +51,36 @@ async fn a_quota_is_kept_and_gives_back_what_is_gone() {
     cluster.until(place, counted("1")).await;
     cluster.delete(("apps", "deployments", "d"), Propagation::Background).await;
     cluster.until(place, counted("0")).await;
+}
+
+#[tokio::test]
+async fn a_deletion_that_is_seen_before_an_earlier_charge_is_given_back() {
+    let cluster = Cluster::idle().await;
+    let server = Counting::new(cluster.server.clone());
+    cluster.manage_through(&server, "a", |manager| manager);
+    let used = async |count: &str| {
+        cluster.until(("", "resourcequotas", "q"), |quota| quota["status"]["used"]["secrets"] == count).await
+    };
+    let quota = json!({ "metadata": { "name": "q" }, "spec": { "hard": { "secrets": "2" } } });
+    cluster.create("", "resourcequotas", quota).await;
+    used("0").await;
+    cluster.create("", "secrets", json!({ "metadata": { "name": "a" } })).await;
+    used("1").await;
+    let key = ObjectKey::new("default", "q");
+    server.freeze("resourcequotas", &key);
+    cluster.create("", "secrets", json!({ "metadata": { "name": "b" } })).await;
+    used("2").await;
+    server.take();
+    // The controller counts one Secret, and its stale quota agrees.
+    cluster.delete(("", "secrets", "a"), Propagation::Background).await;
+    let reconciled = async {
+        while !server.take().reads.contains_key(&format!("resourcequotas {key}")) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(120), reconciled).await.expect("the quota is reconciled");
+    server.thaw();
+    used("1").await;
 }
 
 #[tokio::test]

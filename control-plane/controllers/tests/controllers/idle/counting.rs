@@ -1,4 +1,4 @@
-//! A loopback client that counts what controllers ask of the API server.
+//! A loopback client that counts what controllers ask of the API server, and can let a cache lag.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,31 +15,48 @@ use skiff_kube::metadata::MetadataWatch;
 use skiff_kube::{ByteStream, Client, Error, Loopback, LoopbackServer, ObjectKey, Request, Written};
 
 /// Wraps a server, one of its clients or one of its caches.
-pub(super) struct Counting<T> {
+pub(crate) struct Counting<T> {
     inner: T,
     counts: Arc<Mutex<Counts>>,
+    frozen: Arc<Mutex<Frozen>>,
 }
 
+/// What caches answer for an object in place of its present state, by the names of [`Counts::reads`].
+type Frozen = BTreeMap<String, Option<Arc<dyn RawObject>>>;
+
 #[derive(Debug, Default)]
-pub(super) struct Counts {
+pub(crate) struct Counts {
     /// By method and path, refused ones included.
-    pub(super) requests: BTreeMap<String, usize>,
+    pub(crate) requests: BTreeMap<String, usize>,
     /// Reads of one object from a cache, with which every reconcile begins.
-    pub(super) reads: BTreeMap<String, usize>,
+    pub(crate) reads: BTreeMap<String, usize>,
 }
 
 impl<T> Counting<T> {
-    pub(super) fn new(inner: T) -> Arc<Self> {
-        Arc::new(Counting { inner, counts: Arc::default() })
+    pub(crate) fn new(inner: T) -> Arc<Self> {
+        Arc::new(Counting { inner, counts: Arc::default(), frozen: Arc::default() })
     }
 
     /// What was counted since the last call.
-    pub(super) fn take(&self) -> Counts {
+    pub(crate) fn take(&self) -> Counts {
         std::mem::take(&mut self.counts.lock())
     }
 
     fn wrap<U>(&self, inner: U) -> Arc<Counting<U>> {
-        Arc::new(Counting { inner, counts: self.counts.clone() })
+        Arc::new(Counting { inner, counts: self.counts.clone(), frozen: self.frozen.clone() })
+    }
+}
+
+impl Counting<Arc<ApiServer>> {
+    /// Controllers read an object of the core group as it is now, until [`Counting::thaw`].
+    pub(crate) fn freeze(&self, plural: &str, key: &ObjectKey) {
+        let client = self.inner.clone().loopback("system:admin", "tests");
+        let object = client.watch_cache(&client.resource("", plural).unwrap()).unwrap().get(key);
+        self.frozen.lock().insert(format!("{plural} {key}"), object);
+    }
+
+    pub(crate) fn thaw(&self) {
+        self.frozen.lock().clear();
     }
 }
 
@@ -95,8 +112,10 @@ impl Loopback for Counting<Arc<dyn Loopback>> {
 #[async_trait]
 impl WatchCache for Counting<(String, Arc<dyn WatchCache>)> {
     fn get(&self, key: &ObjectKey) -> Option<Arc<dyn RawObject>> {
-        *self.counts.lock().reads.entry(format!("{} {key}", self.inner.0)).or_default() += 1;
-        self.inner.1.get(key)
+        let name = format!("{} {key}", self.inner.0);
+        let frozen = self.frozen.lock().get(&name).cloned();
+        *self.counts.lock().reads.entry(name).or_default() += 1;
+        frozen.unwrap_or_else(|| self.inner.1.get(key))
     }
 
     fn list(&self, namespace: &str) -> Vec<Arc<dyn RawObject>> {

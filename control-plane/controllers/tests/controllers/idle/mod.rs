@@ -1,6 +1,6 @@
 //! With objects that are stuck, an otherwise idle cluster stays idle: no controller outruns its back-off.
 
-mod counting;
+pub(crate) mod counting;
 
 use std::sync::Arc;
 use std::time::Duration;
