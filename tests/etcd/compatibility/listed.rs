@@ -14,6 +14,13 @@ use super::side::Side;
 const FLAGS: &str = include_str!("flags.txt");
 /// Prefixes of metrics that are meant to be missing or other, and how they stand.
 const METRICS: &str = include_str!("metrics.txt");
+/// Families that etcd exports only once a timer has fired or a connection has broken, with their labels. They are
+/// expected whether or not that has happened in this run.
+const OCCASIONAL: &[(&str, &[&str])] = &[
+    ("etcd_network_disconnected_peers_total", &["Local", "Remote"]),
+    ("etcd_network_peer_received_failures_total", &["From"]),
+    ("etcd_network_peer_round_trip_time_seconds", &["To", "le"]),
+];
 
 /// How each of etcd's flags stands: whether the etcd at hand knows it, and what the help of `binary`, which is
 /// made from the table that it accepts flags by, says of it.
@@ -109,7 +116,13 @@ fn labels(line: &str) -> Option<Vec<String>> {
 /// # Errors
 /// Metrics that are missing, or have other labels, without a reason.
 pub(crate) async fn metrics(oracle: &Side, subject: &Side) -> Result<Result<Vec<Line>, Vec<String>>, Fault> {
-    let (expected, found) = (families(oracle).await?, families(subject).await?);
+    let (mut expected, found) = (families(oracle).await?, families(subject).await?);
+    for (name, labels) in OCCASIONAL {
+        expected
+            .entry((*name).to_owned())
+            .or_default()
+            .extend(labels.iter().map(|label| (*label).to_owned()));
+    }
     let absent: Vec<(&str, &str)> = METRICS
         .lines()
         .filter(|line| !line.starts_with('#'))

@@ -115,8 +115,14 @@ fn check_page(page: &str) {
         std::fs::write(path, page).expect("the page can be written");
     }
     let written = std::fs::read_to_string(path).unwrap_or_default();
+    let only_in = |one: &str, other: &str| -> Vec<String> {
+        one.lines().filter(|line| !other.lines().any(|known| known == *line)).map(str::to_owned).collect()
+    };
     assert!(
         written == page,
-        "docs/reference/etcd-compatibility.md is stale: UPDATE_DOCS=1 cargo test --test etcd compatibility rewrites it"
+        "docs/reference/etcd-compatibility.md is stale: UPDATE_DOCS=1 cargo test --test etcd compatibility rewrites it\n\
+         it lacks {:#?}\nand has in excess {:#?}",
+        only_in(page, &written),
+        only_in(&written, page)
     );
 }

@@ -44,6 +44,10 @@ const NEWER: &[&str] = &[
 /// A list whose order is nobody's promise.
 const UNORDERED: &[&str] = &["leases", "members"];
 
+/// The calls that propose a membership change.
+const MEMBER_CHANGES: &[&str] =
+    &["cluster/member/add", "cluster/member/update", "cluster/member/promote", "cluster/member/remove"];
+
 /// What a step was answered.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Told {
@@ -118,6 +122,9 @@ impl Side {
                 if path.starts_with('/') {
                     asked.path.clone_from(path);
                 }
+                if MEMBER_CHANGES.contains(&path.as_str()) {
+                    self.settle(step).await?;
+                }
                 self.ask(step, asked, *results).await?
             }
             Action::Login(user, password) => {
@@ -141,6 +148,18 @@ impl Side {
         };
         self.last = told.answers.first().cloned().unwrap_or_default();
         Ok(told)
+    }
+
+    /// Waits until the server's Raft takes another membership change. etcd 3.5 answers one before it has told Raft
+    /// that it is applied, and until then Raft drops the next without a word, which is never answered. A linearizable
+    /// read passes through Raft after that.
+    async fn settle(&self, step: &Step) -> Result<(), Fault> {
+        let told = self.ask(step, Asked::post("kv/range", r#"{"key":"AA=="}"#), None).await?;
+        // A user without permissions is refused after the read index.
+        match told.status {
+            200 | 403 => Ok(()),
+            _ => Err(format!("a read before the membership change failed: {told:?}").into()),
+        }
     }
 
     async fn ask(&self, step: &Step, mut asked: Asked, results: Option<usize>) -> Result<Told, Fault> {
