@@ -7,14 +7,15 @@ use std::path::Path;
 
 use ipnet::IpNet;
 use serde_json::{Value, json};
+use skiff_nftables::command;
 use tracing::{info, warn};
 
 use crate::firewall::Tools;
-use crate::{Config, Error, blocking, command, interface};
+use crate::{Config, Error, blocking, interface, read_json};
 
 /// The network's name; portmap's rules carry it, by which the killall script knows them.
 const NETWORK: &str = "skiff";
-const BRIDGE: &str = "cni0";
+pub(crate) const BRIDGE: &str = "cni0";
 const FILE: &str = "10-skiff.conflist";
 
 /// How portmap implements host ports.
@@ -66,10 +67,10 @@ pub(crate) fn validate(pod_cidrs: &[IpNet]) -> Result<(), Error> {
     }
 }
 
-fn conflist(config: &Config, mtu: u32, optional: Plugins) -> Value {
+fn bridge(config: &Config, mtu: u32) -> Value {
     let ranges: Vec<Value> =
         config.pod_cidrs.iter().map(|cidr| json!([{ "subnet": cidr.trunc().to_string() }])).collect();
-    let mut plugins = vec![json!({
+    json!({
         "type": "bridge",
         "bridge": BRIDGE,
         "isDefaultGateway": true,
@@ -79,7 +80,11 @@ fn conflist(config: &Config, mtu: u32, optional: Plugins) -> Value {
         "ipMasq": false,
         "mtu": mtu,
         "ipam": { "type": "host-local", "ranges": ranges, "dataDir": config.ipam_dir.to_string_lossy() },
-    })];
+    })
+}
+
+fn conflist(config: &Config, mtu: u32, optional: Plugins) -> Value {
+    let mut plugins = vec![bridge(config, mtu)];
     if let Some(backend) = optional.portmap {
         let mut portmap = json!({ "type": "portmap", "capabilities": { "portMappings": true } });
         if backend == PortmapBackend::Nftables {
@@ -93,11 +98,63 @@ fn conflist(config: &Config, mtu: u32, optional: Plugins) -> Value {
     json!({ "cniVersion": "1.0.0", "name": NETWORK, "plugins": plugins })
 }
 
+/// The user's list. Flannel's plugin, which only delegates to `bridge`, is replaced by that.
+fn custom(mut list: Value, bridge: &Value) -> Result<Value, &'static str> {
+    let is_name = |name: &str| {
+        name.starts_with(|c: char| c.is_ascii_alphanumeric())
+            && name.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c))
+    };
+    if !list["name"].as_str().is_some_and(is_name) {
+        return Err("\"name\" must be a CNI network name");
+    }
+    let plugins = list["plugins"].as_array_mut().filter(|plugins| !plugins.is_empty());
+    for plugin in plugins.ok_or("\"plugins\" must be a list of at least one plugin")? {
+        if plugin["type"].as_str().ok_or("each plugin needs a \"type\"")? != "flannel" {
+            continue;
+        }
+        let mut replacement = bridge.clone();
+        for (key, value) in plugin["delegate"].as_object().into_iter().flatten() {
+            replacement[key] = value.clone();
+        }
+        for (key, value) in plugin["ipam"].as_object().into_iter().flatten() {
+            replacement["ipam"]
+                .as_object_mut()
+                .ok_or("\"ipam\" must be an object")?
+                .insert(key.clone(), value.clone());
+        }
+        if let Some(capabilities) = plugin.get("capabilities") {
+            replacement["capabilities"] = capabilities.clone();
+        }
+        *plugin = replacement;
+    }
+    Ok(list)
+}
+
+/// Removes the list, upon which the runtime reports its network not ready. Blocks.
+pub(crate) fn remove(conf_dir: &Path) {
+    if let Err(error) = fs::remove_file(conf_dir.join(FILE))
+        && error.kind() != io::ErrorKind::NotFound
+    {
+        warn!(%error, "cannot remove {}", conf_dir.join(FILE).display());
+    }
+}
+
 /// Writes the list, if that is a change. Blocks.
 pub(crate) fn write(config: &Config, mtu: u32, plugins: Plugins) -> Result<(), Error> {
-    release_leaked_addresses(&config.ipam_dir.join(NETWORK), || interface::exists(BRIDGE));
+    let list = match &config.cni_conf {
+        None => conflist(config, mtu, plugins),
+        Some(path) => {
+            let invalid = |cause: String| Error::CniConf { path: path.clone(), cause };
+            let list = read_json(path).map_err(|error| invalid(error.to_string()))?;
+            custom(list, &bridge(config, mtu)).map_err(|cause| invalid(cause.to_owned()))?
+        }
+    };
+    if list["plugins"][0]["bridge"] == BRIDGE {
+        let records = config.ipam_dir.join(list["name"].as_str().unwrap_or(NETWORK));
+        release_leaked_addresses(&records, || interface::exists(BRIDGE));
+    }
     let path = config.cni_conf_dir.join(FILE);
-    let text = format!("{:#}\n", conflist(config, mtu, plugins));
+    let text = format!("{list:#}\n");
     if fs::read(&path).is_ok_and(|old| old == text.as_bytes()) {
         return Ok(());
     }
@@ -147,6 +204,34 @@ mod tests {
         assert_eq!((&plugins[1]["backend"], &plugins[2]["type"]), (&json!("nftables"), &json!("bandwidth")));
         let bare = conflist(&config, 1400, Plugins { portmap: None, bandwidth: false });
         assert_eq!(bare["plugins"].as_array().unwrap().len(), 1);
+    }
+
+    #[test]
+    fn a_custom_list_is_checked_and_its_flannel_plugin_becomes_the_bridge() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut config = Config::new(dir.path().join("net.d"), "/bin".into(), cidrs(&["10.42.1.0/24"]));
+        config.ipam_dir = dir.path().join("networks");
+        config.cni_conf = Some(dir.path().join("custom"));
+        let write_from = |text: &str| {
+            fs::write(dir.path().join("custom"), text).unwrap();
+            write(&config, 1450, Plugins { portmap: None, bandwidth: false }).map_err(|e| e.to_string())
+        };
+        let plugins = json!([{"type": "flannel", "delegate": {"hairpinMode": false}}, {"type": "tuning"}]);
+        write_from(&format!("\u{feff}{}\r\n", json!({"name": "cbr0", "plugins": plugins}))).unwrap();
+        for (text, cause) in [
+            ("{", "EOF"),
+            ("[]", "\"name\""),
+            (r#"{"name": "../x", "plugins": [{"type": "a"}]}"#, "\"name\""),
+            (r#"{"name": "x", "type": "bridge"}"#, "\"plugins\""),
+            (r#"{"name": "x", "plugins": [3]}"#, "\"type\""),
+            (&" ".repeat(70_000), "64 KiB"),
+        ] {
+            let error = write_from(text).unwrap_err();
+            assert!(error.starts_with("--flannel-cni-conf") && error.contains(cause), "{error}");
+        }
+        let written = &read_json(&config.cni_conf_dir.join(FILE)).unwrap()["plugins"];
+        assert_eq!((&written[0]["type"], &written[0]["mtu"]), (&json!("bridge"), &json!(1450)));
+        assert_eq!((&written[0]["hairpinMode"], &written[1]), (&json!(false), &plugins[1]));
     }
 
     #[test]

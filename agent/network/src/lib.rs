@@ -1,26 +1,39 @@
-//! The network of the pods of a node: CNI configuration and masquerade.
+//! The network of the pods of a node: the overlay, CNI configuration and masquerade.
 //!
 //! ```text
+//! flannel      devices and routes to other nodes, the Node's annotations, probes
+//! netlink      links, addresses, routes and neighbours; generic netlink
 //! cni          the conflist: bridge, host-local, portmap, bandwidth
 //! interface    the node's interface and its MTU
 //! sysctl       forwarding, and netfilter on the bridge
 //! firewall     masquerade, and forwarding past a DROP policy
+//! problem      what is reported in node events
 //! ```
 //!
 //! K3s: `pkg/agent/flannel` and `pkg/agent/syssetup`.
 
 mod cni;
-mod command;
 mod firewall;
+pub mod flannel;
 mod interface;
+mod netlink;
+mod problem;
 mod sysctl;
+#[cfg(test)]
+mod testing;
 
-use std::io;
+use std::io::{self, Read};
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 pub use ipnet::IpNet;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
+
+use self::problem::Problem;
+
+/// The largest `--flannel-conf` or `--flannel-cni-conf`.
+const MAX_CONF: u64 = 64 << 10;
 
 /// What the pod network of a node is made from.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,6 +55,12 @@ pub struct Config {
     pub ipv6_masquerade: bool,
     /// Where host-local records addresses. Below /run, so that a reboot releases them.
     pub ipam_dir: PathBuf,
+    /// The MTU of pods, in place of the interface's.
+    pub mtu: Option<u32>,
+    /// `--flannel-cni-conf`: a CNI configuration list in place of the built-in one.
+    pub cni_conf: Option<PathBuf>,
+    /// The cluster DNS addresses at which the node itself answers; pods may ask there past a host firewall.
+    pub local_dns: Vec<IpAddr>,
 }
 
 impl Config {
@@ -56,6 +75,9 @@ impl Config {
             interface: None,
             ipv6_masquerade: false,
             ipam_dir: "/run/skiff/cni/networks".into(),
+            mtu: None,
+            cni_conf: None,
+            local_dns: Vec::new(),
         }
     }
 }
@@ -73,6 +95,14 @@ pub enum Error {
     /// `--flannel-iface` names no interface.
     #[error("--flannel-iface: there is no network interface {0:?}")]
     UnknownInterface(String),
+    /// `--flannel-cni-conf` is unreadable or invalid.
+    #[error("--flannel-cni-conf: {}: {cause}", path.display())]
+    CniConf {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong with it.
+        cause: String,
+    },
     /// The CNI configuration could not be written.
     #[error("cannot write {}: {source}", path.display())]
     Write {
@@ -89,6 +119,7 @@ pub enum Error {
 #[must_use = "flushed firewall rules are restored only while it is held"]
 pub struct PodNetwork {
     _resync: JoinSet<()>,
+    problems: watch::Receiver<Vec<Problem>>,
 }
 
 impl PodNetwork {
@@ -103,15 +134,26 @@ impl PodNetwork {
                 .await?;
         sysctl::apply(&config.pod_cidrs, interface.name.clone()).await;
         let plugins = cni::Plugins::detect(&config.cni_bin_dir, &tools).await;
-        let firewall = firewall::Firewall::apply(config, tools).await;
-        let owned = config.clone();
-        blocking(move || cni::write(&owned, interface.mtu, plugins)).await?;
-        tracing::info!(pod_cidrs = ?config.pod_cidrs, mtu = interface.mtu, "the pod network is configured");
+        let mut firewall = firewall::Firewall::new(config, tools).await;
+        let (report, problems) = watch::channel(firewall.reconcile().await);
+        let (owned, mtu) = (config.clone(), config.mtu.unwrap_or(interface.mtu));
+        blocking(move || cni::write(&owned, mtu, plugins)).await?;
+        tracing::info!(pod_cidrs = ?config.pod_cidrs, mtu, "the pod network is configured");
 
         let mut resync = JoinSet::new();
-        resync.spawn(firewall.resync());
-        Ok(PodNetwork { _resync: resync })
+        resync.spawn(firewall.resync(report));
+        Ok(PodNetwork { _resync: resync, problems })
     }
+}
+
+/// Reads a user's JSON file, without its BOM. Blocks.
+fn read_json(path: &Path) -> io::Result<serde_json::Value> {
+    let mut bytes = Vec::new();
+    std::fs::File::open(path)?.take(MAX_CONF + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > MAX_CONF {
+        return Err(io::Error::other(format!("larger than {} KiB", MAX_CONF >> 10)));
+    }
+    Ok(serde_json::from_slice(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes))?)
 }
 
 /// Runs file operations off the async workers.

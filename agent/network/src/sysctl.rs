@@ -4,9 +4,10 @@ use std::fs;
 use std::path::Path;
 
 use ipnet::IpNet;
+use skiff_nftables::command;
 use tracing::warn;
 
-use crate::{blocking, command};
+use crate::blocking;
 
 const ROOT: &str = "/proc/sys/net";
 

@@ -1,44 +1,43 @@
-//! The pod network. K3s: `pkg/agent/flannel`.
+//! The pod network and the overlay. K3s: `pkg/agent/flannel`.
 
 use std::convert::Infallible;
-use std::path::Path;
-use std::time::Duration;
+use std::path::{Path, PathBuf};
 
-use skiff_network::PodNetwork;
-use tokio::time::sleep;
+use skiff_kube::Api;
+use skiff_network::{Config, flannel};
 
-use super::{Context, changed, pod_cidrs};
+use super::Context;
 
-/// Delay before retrying a failed pod network setup.
-const NETWORK_RETRY: Duration = Duration::from_secs(10);
+/// WireGuard's private key, in the agent's directory.
+const KEY_FILE: &str = "wgkey";
 
-/// Sets the pod network up once the Node has podCIDRs, and again for a Node that was registered
-/// again and got others. A failure leaves the kubelet running, and the Node not ready.
+/// Runs them once the Node has podCIDRs. A failure leaves the kubelet running, and is named in the Node's
+/// NetworkUnavailable condition.
 pub(super) async fn run(context: &Context, cni_bin_dir: &Path) -> Infallible {
-    let Some(network) = &context.pod_network else { return std::future::pending().await };
-    let mut nodes = context.node.clone();
-    let (mut applied, mut _network, mut logged) = (Vec::new(), None, None);
-    loop {
-        let cidrs = nodes.borrow_and_update().as_deref().map(pod_cidrs).unwrap_or_default();
-        if cidrs.is_empty() || cidrs == applied {
-            changed(&mut nodes).await;
-            continue;
+    let api = Api::all(&context.kubelet_client);
+    let Some(network) = &context.pod_network else {
+        flannel::remove(api, context.node.clone()).await;
+        return std::future::pending().await;
+    };
+    let mut pods = Config::new(context.cni_conf_dir.clone(), cni_bin_dir.to_owned(), Vec::new());
+    pods.cluster_cidrs.clone_from(&network.cluster_cidrs);
+    pods.node_ips.clone_from(&context.node_ips);
+    pods.interface.clone_from(&network.interface);
+    pods.ipv6_masquerade = network.ipv6_masquerade;
+    pods.local_dns.clone_from(&context.local_dns);
+    pods.cni_conf = context.options.given("flannel-cni-conf").map(PathBuf::from);
+
+    let (name, backend) = (context.node_name.clone(), context.cluster.flannel_backend.clone());
+    let mut settings = flannel::Settings::new(name, backend, pods, context.options.dir.join(KEY_FILE));
+    settings.conf_file = context.options.given("flannel-conf").map(PathBuf::from);
+    if context.cluster.flannel_external_ip {
+        if context.external_ips.is_empty() {
+            tracing::warn!(
+                "--flannel-external-ip has no effect on this node, which has no --node-external-ip"
+            );
         }
-        let mut wanted =
-            skiff_network::Config::new(context.cni_conf_dir.clone(), cni_bin_dir.to_owned(), cidrs.clone());
-        wanted.cluster_cidrs.clone_from(&network.cluster_cidrs);
-        wanted.node_ips.clone_from(&context.node_ips);
-        wanted.interface.clone_from(&network.interface);
-        wanted.ipv6_masquerade = network.ipv6_masquerade;
-        match PodNetwork::set_up(&wanted).await.map_err(|error| error.to_string()) {
-            Ok(network) => (_network, logged, applied) = (Some(network), None, cidrs),
-            Err(error) => {
-                if logged.as_ref() != Some(&error) {
-                    tracing::warn!("failed to configure the pod network: {error}. Retrying");
-                }
-                logged = Some(error);
-                sleep(NETWORK_RETRY).await;
-            }
-        }
+        settings.external_ips.clone_from(&context.external_ips);
     }
+    let recorder = context.recorder.for_component("flannel");
+    flannel::run(settings, api, context.nodes(), recorder, context.node_reference()).await
 }
