@@ -11,7 +11,6 @@ use skiff_kube::informer::Informer;
 use skiff_kube::object_cache::ObjectCache;
 use tokio::sync::{Notify, watch};
 
-use crate::Config;
 use crate::eviction::Pressure;
 use crate::images::Images;
 use crate::metrics::Metrics;
@@ -19,6 +18,7 @@ use crate::node::Machine;
 use crate::pods::Pods;
 use crate::runtime::RuntimeState;
 use crate::userns::UserNamespaces;
+use crate::{Config, NetworkHook};
 
 /// What the parts of a running kubelet share.
 pub(crate) struct Context {
@@ -42,6 +42,7 @@ pub(crate) struct Context {
     pub(crate) pressure: watch::Sender<Pressure>,
 
     pub(crate) pods: Arc<Pods>,
+    pub(crate) network_hook: Option<Arc<dyn NetworkHook>>,
     pub(crate) images: Images,
     pub(crate) user_namespaces: UserNamespaces,
     pub(crate) config_maps: ObjectCache<ConfigMap>,

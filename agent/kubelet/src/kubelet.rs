@@ -26,7 +26,7 @@ use crate::metrics::Metrics;
 use crate::node::Machine;
 use crate::pods::Pods;
 use crate::userns::UserNamespaces;
-use crate::{Config, KubeletError, eviction, logs, node, pods, runtime};
+use crate::{Config, KubeletError, NetworkHook, eviction, logs, node, pods, runtime};
 
 /// A file that upstream's kubelet always keeps in its root folder, and this one never.
 const UPSTREAM_STATE: &str = "cpu_manager_state";
@@ -41,6 +41,7 @@ pub struct Kubelet {
     cri: Cri,
     recorder: Recorder,
     node: watch::Sender<Option<Arc<Node>>>,
+    network_hook: RwLock<Option<Arc<dyn NetworkHook>>>,
     /// There once the runtime has answered.
     context: RwLock<Option<Arc<Context>>>,
 }
@@ -49,8 +50,13 @@ impl Kubelet {
     /// A kubelet that does not run yet. The client must be authenticated as the node.
     pub fn new(config: Config, client: Arc<dyn Client>, cri: Cri) -> Arc<Kubelet> {
         let recorder = Recorder::start(client.clone(), "kubelet", &config.node_name);
-        let (node, context) = (watch::Sender::new(None), RwLock::new(None));
-        Arc::new(Kubelet { config: Arc::new(config), client, cri, recorder, node, context })
+        let (node, network_hook, context) = (watch::Sender::new(None), RwLock::new(None), RwLock::new(None));
+        Arc::new(Kubelet { config: Arc::new(config), client, cri, recorder, node, network_hook, context })
+    }
+
+    /// Sets the hook that pods pass before their first container. It has no effect after [`Kubelet::run`].
+    pub fn set_network_hook(&self, hook: Arc<dyn NetworkHook>) {
+        *self.network_hook.write() = Some(hook);
     }
 
     /// The Node, as the API server has it.
@@ -133,6 +139,7 @@ impl Kubelet {
             node_changed: Arc::default(),
             pressure: watch::Sender::default(),
             pods: Arc::new(Pods::new()),
+            network_hook: self.network_hook.read().clone(),
             images: Images::new(&self.config),
             user_namespaces,
             config_maps: ObjectCache::new(client.clone()),

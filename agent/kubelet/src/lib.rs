@@ -8,6 +8,7 @@
 //! prober/     probes and lifecycle hooks
 //! images/     pulls, credentials, garbage collection
 //! node/       the Node, its status and its lease
+//! network     the hook between a pod's sandbox and its first container
 //! eviction/   what happens when the node runs low
 //! runtime     the runtime's health, and its events as wake-ups of workers
 //! ```
@@ -28,6 +29,7 @@ mod kubelet;
 mod logs;
 mod metrics;
 mod names;
+mod network;
 mod node;
 mod pods;
 mod prober;
@@ -41,6 +43,7 @@ mod worker;
 pub use config::{Config, ConfigError, FlagEffect, Signal, Threshold};
 pub use error::KubeletError;
 pub use kubelet::{Kubelet, check_root};
+pub use network::{NetworkHook, Start};
 
 /// What the node reports as `kubeletVersion`.
 pub const VERSION: &str = concat!("v1.36.0+skiff", env!("CARGO_PKG_VERSION"));

@@ -20,7 +20,7 @@ use crate::admission::{self, Candidate, Rejection, resize};
 use crate::context::Context;
 use crate::job::blocking;
 use crate::names::is_uid;
-use crate::worker;
+use crate::{network, worker};
 
 /// Static pods wait this long for the API server, which knows whether they were ready before a restart.
 const API_WAIT: Duration = Duration::from_secs(5);
@@ -39,6 +39,7 @@ struct Dispatcher<'a> {
 }
 
 pub(super) async fn run(context: &Arc<Context>, informer: &Informer<Pod>) {
+    network::restore(context).await;
     let mut from_files = context.pods.from_files.subscribe();
     let _ = from_files.wait_for(Option::is_some).await;
     let _ = informer.wait_for_sync(API_WAIT).await;

@@ -6,6 +6,7 @@
 
 mod cleanup;
 mod conditions;
+mod network;
 mod plan;
 mod resize;
 mod sandbox;
@@ -124,6 +125,7 @@ struct Worker {
     /// The runtime handler, once it is known.
     handler: Option<String>,
     sandbox_pace: Pace,
+    admission: network::Admission,
     resize: resize::Resize,
     /// By the name of the container.
     starts: HashMap<String, start::Starts>,
@@ -170,6 +172,7 @@ impl Worker {
             has_dir: false,
             handler: None,
             sandbox_pace: Pace::default(),
+            admission: network::Admission::default(),
             resize: resize::Resize::default(),
             starts: HashMap::new(),
             probers: HashMap::new(),
@@ -215,6 +218,10 @@ impl Worker {
             let delay = self.retry.delay().min(Duration::from_secs(2));
             self.wake_in(delay);
             return ControlFlow::Continue(());
+        }
+        // Of an orphan, the hook knows more than its worker does.
+        if pod.spec.is_some() {
+            self.report_addresses(pod);
         }
         let is_ended = state.removed
             || state.kill.is_some()

@@ -136,6 +136,9 @@ impl Worker {
             self.context.cri.stop_sandbox(&sandbox.id).await?;
             sandbox.stopped = true;
         }
+        if keep == 0 {
+            self.release_addresses();
+        }
         Ok(())
     }
 }

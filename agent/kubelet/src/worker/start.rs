@@ -64,6 +64,9 @@ impl Worker {
         self.pulls.retain(|name, image| {
             due.iter().any(|member| member.name() == name && (member.image() == image || is_mounted(image)))
         });
+        if due.is_empty() || !self.is_network_admitted(pod) {
+            return false;
+        }
         let known = self.view.instances.len();
         for member in due {
             // `kubectl debug` must get into a pod whose hook hangs.
