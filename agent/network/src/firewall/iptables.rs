@@ -21,8 +21,7 @@ impl Iptables {
     /// The host's default variant, and the legacy one if somebody has loaded its filter table. Blocks.
     pub(super) fn in_use(ipv4: bool, default: Option<Iptables>) -> Vec<Iptables> {
         let ip = if ipv4 { "ip" } else { "ip6" };
-        let tables = std::fs::read_to_string(format!("/proc/thread-self/net/{ip}_tables_names"));
-        let loaded = tables.is_ok_and(|tables| tables.lines().any(|table| table == "filter"));
+        let loaded = legacy_tables(ipv4).lines().any(|table| table == "filter");
         let legacy = loaded.then(|| Iptables::find(&format!("{ip}tables-legacy"))).flatten();
         let binary = |iptables: &Iptables| iptables.program.canonicalize().ok();
         let legacy = legacy.filter(|legacy| default.as_ref().and_then(binary) != binary(legacy));
@@ -38,6 +37,12 @@ impl fmt::Display for Iptables {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.program.display().fmt(f)
     }
+}
+
+/// The names of the tables that iptables-legacy has loaded, one a line. Blocks.
+pub(super) fn legacy_tables(ipv4: bool) -> String {
+    let ip = if ipv4 { "ip" } else { "ip6" };
+    std::fs::read_to_string(format!("/proc/thread-self/net/{ip}_tables_names")).unwrap_or_default()
 }
 
 /// Whether a line of `iptables -S` drops every packet.

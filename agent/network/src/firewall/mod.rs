@@ -225,12 +225,24 @@ impl Firewall {
 
     /// Restores rules that have disappeared, until dropped.
     pub(crate) async fn resync(mut self, report: watch::Sender<Vec<Problem>>) {
+        let mut settled = None;
         loop {
             tokio::time::sleep(RESYNC).await;
+            let generation = blocking(generation).await;
+            if generation.is_some() && generation == settled {
+                continue;
+            }
             let problems = self.reconcile().await;
+            settled = generation.filter(|_| problems.is_empty());
             report.send_if_modified(|old| std::mem::replace(old, problems.clone()) != problems);
         }
     }
+}
+
+/// What changes with the host's rules; `None` with iptables-legacy, which keeps no count. Blocks.
+fn generation() -> Option<u32> {
+    let has_legacy = [true, false].into_iter().any(|ipv4| !iptables::legacy_tables(ipv4).is_empty());
+    if has_legacy { None } else { crate::netlink::nftables::generation() }
 }
 
 /// Removes every rule of an earlier run.

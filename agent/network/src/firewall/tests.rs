@@ -75,3 +75,15 @@ fn pods_pass_every_default_drop_but_no_explicit_one_and_a_restart_changes_nothin
     router.block_on(remove());
     assert!(!rules().to_lowercase().contains("skiff"), "{}", rules());
 }
+
+#[test]
+fn the_generation_changes_with_the_rules_and_only_then() {
+    let host = Netns::new();
+    let first = host.enter(generation).unwrap();
+    host.sh("nft list ruleset");
+    assert_eq!(host.enter(generation), Some(first));
+    host.sh("iptables-nft -P FORWARD DROP");
+    assert_ne!(host.enter(generation).unwrap(), first);
+    host.sh("iptables-legacy -P FORWARD DROP");
+    assert_eq!(host.enter(generation), None);
+}

@@ -107,10 +107,12 @@ pub(super) fn apply(settings: &Settings, conf: &Conf, leases: &Leases) -> Result
             Err(failure @ Failure::NoVxlan) if !leases.has_others => {
                 pass.applied.problems.push(failure.problem())
             }
-            Err(Failure::NoWireguard) => {
-                // Nothing of a former backend may carry traffic in the clear.
-                routes::reconcile(netlink, &[])?;
-                return Err(Failure::NoWireguard);
+            Err(failure) if conf.backend == Backend::Wireguard => {
+                // No route of a former backend may carry traffic in the clear.
+                for route in netlink.routes(|route| route.protocol == PROTOCOL && route.gateway.is_some())? {
+                    netlink.delete_route(&route)?;
+                }
+                return Err(failure);
             }
             done => done?,
         }

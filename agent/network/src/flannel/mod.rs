@@ -233,7 +233,12 @@ impl Overlay {
         config.pod_cidrs = leases.own.iter().map(|own| own.cidr).collect();
         cni::validate(&config.pod_cidrs)?;
         let owned = (self.settings.clone(), conf.clone(), leases.clone());
-        let applied = blocking(move || dataplane::apply(&owned.0, &owned.1, &owned.2)).await?;
+        let applied = blocking(move || {
+            let pass = || dataplane::apply(&owned.0, &owned.1, &owned.2);
+            // A device that vanishes during a pass is no reason to taint the Node.
+            pass().or_else(|_| pass())
+        })
+        .await?;
 
         (config.mtu, config.interface) = (Some(applied.pod_mtu), applied.interface.or(config.interface));
         if self.pods.as_ref().is_none_or(|(old, _)| *old != config) {

@@ -6,6 +6,7 @@ pub(crate) mod generic;
 pub(crate) mod link;
 pub(crate) mod monitor;
 pub(crate) mod neighbour;
+pub(crate) mod nftables;
 pub(crate) mod route;
 
 use std::io;

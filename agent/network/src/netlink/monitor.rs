@@ -5,13 +5,12 @@ use std::io;
 use rtnetlink::MulticastGroup;
 use rtnetlink::packet_core::NetlinkPayload;
 use rtnetlink::packet_route::address::AddressScope;
-use rtnetlink::packet_route::route::RouteProtocol;
 use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage as Message};
 use rtnetlink::sys::{AsyncSocket, AsyncSocketExt, SocketAddr, TokioSocket, protocols};
 
 use super::link::Link;
 use super::neighbour::entry;
-use super::route::Route;
+use super::route::{PROTOCOL, Route};
 
 const GROUPS: [MulticastGroup; 6] = [
     MulticastGroup::Link,
@@ -56,9 +55,7 @@ fn matters(payload: NetlinkPayload<Message>) -> bool {
         Message::NewAddress(address) | Message::DelAddress(address) => {
             address.header.scope == AddressScope::Universe
         }
-        Message::DelRoute(route) => {
-            Route::read(&route).is_some_and(|route| route.protocol != RouteProtocol::Kernel)
-        }
+        Message::DelRoute(route) => Route::read(&route).is_some_and(|route| route.protocol == PROTOCOL),
         // A deleted ARP or NDP entry looks like an expired one, and waits for the resync.
         Message::DelNeighbour(neighbour) => {
             neighbour.header.family == AddressFamily::Bridge && entry(neighbour).is_some()
