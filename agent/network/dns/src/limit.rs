@@ -1,0 +1,70 @@
+//! Limits on what clients hold at once, and on how often they make us log.
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+/// A limit overall, and a lower one for each client, so that one cannot shut out the others.
+pub(crate) struct Limit {
+    overall: usize,
+    per_client: usize,
+    held: Mutex<Held>,
+}
+
+#[derive(Default)]
+struct Held {
+    overall: usize,
+    by_client: HashMap<IpAddr, usize>,
+}
+
+/// One unit of a [`Limit`], until it is dropped.
+pub(crate) struct Permit {
+    limit: Arc<Limit>,
+    client: IpAddr,
+}
+
+impl Limit {
+    pub(crate) fn new(overall: usize, per_client: usize) -> Arc<Limit> {
+        Arc::new(Limit { overall, per_client, held: Mutex::default() })
+    }
+
+    pub(crate) fn acquire(self: &Arc<Self>, client: IpAddr) -> Option<Permit> {
+        let mut held = self.held.lock();
+        if held.overall >= self.overall || held.by_client.get(&client) >= Some(&self.per_client) {
+            return None;
+        }
+        held.overall += 1;
+        *held.by_client.entry(client).or_default() += 1;
+        Some(Permit { limit: self.clone(), client })
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        let mut held = self.limit.held.lock();
+        held.overall -= 1;
+        if let Some(more) = held.by_client.remove(&self.client).filter(|count| *count > 1) {
+            held.by_client.insert(self.client, more - 1);
+        }
+    }
+}
+
+/// Allows one log line a minute.
+#[derive(Default)]
+pub(crate) struct Throttle(Mutex<Option<Instant>>);
+
+impl Throttle {
+    pub(crate) fn allows(&self) -> bool {
+        let mut last = self.0.lock();
+        let due = last.is_none_or(|last| last.elapsed() >= LOG_INTERVAL);
+        if due {
+            *last = Some(Instant::now());
+        }
+        due
+    }
+}

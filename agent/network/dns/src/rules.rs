@@ -1,0 +1,48 @@
+//! The nftables table `skiff-dns`, which lets us share port 53 with the rest of the host.
+//!
+//! A socket on port 53 would exclude one on `0.0.0.0:53`, so ours have another port. It is rewritten without state,
+//! last on the way in and first on the way out: NetworkPolicies and firewalls see only port 53. As with
+//! NodeLocal DNSCache, the packets are not tracked. So they pass no NAT chain, where a hostPort or a LoadBalancer on
+//! port 53 would take them, and a flood does not fill the conntrack table.
+
+use std::fmt::Write;
+use std::net::SocketAddr;
+
+use skiff_nftables::{Family, delete_table};
+
+use crate::PORT;
+
+pub(crate) const TABLE: &str = "skiff-dns";
+/// Before `raw`.
+const FIRST: i32 = -310;
+/// After `filter`, `security` and `srcnat`.
+const LAST: i32 = 310;
+
+/// The script that replaces the table, for the addresses of our sockets.
+pub(crate) fn script(sockets: &[SocketAddr]) -> String {
+    let [mut prerouting, mut input, mut output] = [const { String::new() }; 3];
+    for socket in sockets {
+        let (ip, address, port) = (Family::of(socket.ip()), socket.ip(), socket.port());
+        let _ = writeln!(prerouting, "{ip} daddr {address} notrack");
+        let _ = writeln!(output, "{ip} daddr {address} notrack\n{ip} saddr {address} notrack");
+        for protocol in ["udp", "tcp"] {
+            let _ = writeln!(
+                input,
+                "{ip} daddr {address} {protocol} dport {PORT} {protocol} dport set {port} accept"
+            );
+            let _ =
+                writeln!(output, "{ip} saddr {address} {protocol} sport {port} {protocol} sport set {PORT}");
+        }
+        // The host's other servers are not to be reached at this address.
+        let _ = writeln!(input, "{ip} daddr {address} meta l4proto {{ tcp, udp, sctp }} reject");
+    }
+    let chain = |hook: &str, priority: i32, rules: &str| {
+        format!("chain {hook} {{\ntype filter hook {hook} priority {priority}; policy accept;\n{rules}}}\n")
+    };
+    let chains = [
+        chain("prerouting", FIRST, &prerouting),
+        chain("input", LAST, &input),
+        chain("output", FIRST, &output),
+    ];
+    format!("{}table inet {TABLE} {{\n{}}}\n", delete_table("inet", TABLE), chains.concat())
+}

@@ -1,0 +1,160 @@
+//! Serves queries by UDP and TCP, within limits. CoreDNS: `core/dnsserver`.
+
+use std::convert::Infallible;
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use hickory_proto::op::ResponseCode;
+use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::time::{sleep, timeout};
+
+use crate::exchange::{read_frame, write_frame};
+use crate::limit::{Limit, Permit, Throttle};
+use crate::resolver::{Pending, Resolution, Resolver};
+use crate::wire::{Answer, MAX_QUERY, Request, Transport};
+
+/// Queries that wait for upstream servers.
+pub(crate) const MAX_FORWARDS: usize = 1000;
+pub(crate) const MAX_FORWARDS_PER_CLIENT: usize = 250;
+pub(crate) const MAX_CONNECTIONS: usize = 256;
+pub(crate) const MAX_CONNECTIONS_PER_CLIENT: usize = 64;
+/// The time for a whole query to arrive, and for a whole response to be taken.
+pub(crate) const TCP_TIMEOUT: Duration = Duration::from_secs(10);
+/// Queries of one connection that wait for upstream servers; then it is not read.
+const MAX_PIPELINED: usize = 16;
+/// The pause after an error of a listening socket, as when file descriptors run out.
+const ERROR_PAUSE: Duration = Duration::from_millis(50);
+
+pub(crate) struct Server {
+    resolver: Arc<Resolver>,
+    forwards: Arc<Limit>,
+    connections: Arc<Limit>,
+    warnings: Throttle,
+}
+
+enum Admitted {
+    Now(Answer),
+    Later(Box<Pending>, Permit),
+}
+
+impl Server {
+    pub(crate) fn new(resolver: Arc<Resolver>) -> Arc<Server> {
+        Arc::new(Server {
+            resolver,
+            forwards: Limit::new(MAX_FORWARDS, MAX_FORWARDS_PER_CLIENT),
+            connections: Limit::new(MAX_CONNECTIONS, MAX_CONNECTIONS_PER_CLIENT),
+            warnings: Throttle::default(),
+        })
+    }
+
+    fn admit(&self, request: &Request, client: IpAddr) -> Admitted {
+        if !self.resolver.serves(client) {
+            return Admitted::Now(Answer::error(ResponseCode::Refused));
+        }
+        match self.resolver.resolve(request) {
+            Resolution::Answered(answer) => Admitted::Now(answer),
+            Resolution::Pending(pending) => match self.acquire(&self.forwards, client, "forwarded queries") {
+                Some(permit) => Admitted::Later(pending, permit),
+                None => Admitted::Now(Answer::error(ResponseCode::Refused)),
+            },
+        }
+    }
+
+    fn acquire(&self, limit: &Arc<Limit>, client: IpAddr, what: &str) -> Option<Permit> {
+        let permit = limit.acquire(client);
+        if permit.is_none() && self.warnings.allows() {
+            tracing::warn!(%client, "refusing a DNS client: too many {what} at once");
+        }
+        permit
+    }
+
+    /// The response to a query that upstream servers answer.
+    async fn forward(&self, request: Request, pending: Box<Pending>, _permit: Permit) -> Option<Vec<u8>> {
+        let mut response = Vec::new();
+        request.encode(&self.resolver.forward(pending).await, &mut response).ok().map(|()| response)
+    }
+
+    /// A response that cannot be sent at once is dropped, so that one slow client holds up no other.
+    pub(crate) async fn serve_udp(self: Arc<Self>, socket: UdpSocket) -> Infallible {
+        let socket = Arc::new(socket);
+        // The reactor knows only after its first turn that the socket can be written.
+        let _ = socket.writable().await;
+        let (mut packet, mut response) = (vec![0; MAX_QUERY], Vec::new());
+        loop {
+            let Ok((length, client)) = socket.recv_from(&mut packet).await else {
+                sleep(ERROR_PAUSE).await;
+                continue;
+            };
+            let Some(request) = Request::decode(&packet[..length], Transport::Udp) else { continue };
+            match self.admit(&request, client.ip()) {
+                Admitted::Now(answer) => {
+                    if request.encode(&answer, &mut response).is_ok() {
+                        let _ = socket.try_send_to(&response, client);
+                    }
+                }
+                Admitted::Later(pending, permit) => {
+                    let (server, socket) = (self.clone(), socket.clone());
+                    tokio::spawn(async move {
+                        if let Some(response) = server.forward(request, pending, permit).await {
+                            let _ = socket.try_send_to(&response, client);
+                        }
+                    });
+                }
+            }
+        }
+    }
+
+    pub(crate) async fn serve_tcp(self: Arc<Self>, listener: TcpListener) -> Infallible {
+        loop {
+            let Ok((stream, client)) = listener.accept().await else {
+                sleep(ERROR_PAUSE).await;
+                continue;
+            };
+            if self.resolver.serves(client.ip())
+                && let Some(permit) = self.acquire(&self.connections, client.ip(), "TCP connections")
+            {
+                let server = self.clone();
+                tokio::spawn(async move {
+                    let _permit = permit;
+                    server.converse(stream, client.ip()).await
+                });
+            }
+        }
+    }
+
+    /// Answers pipelined queries in the order in which their answers are known (RFC 7766).
+    async fn converse(&self, mut stream: TcpStream, client: IpAddr) -> io::Result<()> {
+        stream.set_nodelay(true)?;
+        let (reader, mut writer) = stream.split();
+        // A stream, so that a query that has half arrived is not lost when a response is ready first.
+        let queries = futures::stream::unfold(reader, |mut reader| async move {
+            let packet = timeout(TCP_TIMEOUT, read_frame(&mut reader, MAX_QUERY)).await.ok()?.ok()?;
+            Some((Request::decode(&packet, Transport::Tcp)?, reader))
+        });
+        let mut queries = std::pin::pin!(queries.fuse());
+        let mut forwards = FuturesUnordered::new();
+        loop {
+            let response = tokio::select! {
+                Some(request) = queries.next(), if forwards.len() < MAX_PIPELINED => match self.admit(&request, client) {
+                    Admitted::Now(answer) => {
+                        let mut response = Vec::new();
+                        request.encode(&answer, &mut response).ok().map(|()| response)
+                    }
+                    Admitted::Later(pending, permit) => {
+                        forwards.push(self.forward(request, pending, permit));
+                        None
+                    }
+                },
+                Some(response) = forwards.next() => response,
+                else => return Ok(()),
+            };
+            if let Some(response) = response {
+                timeout(TCP_TIMEOUT, write_frame(&mut writer, &response)).await??;
+            }
+        }
+    }
+}
