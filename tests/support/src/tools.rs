@@ -1,4 +1,4 @@
-//! Real programs for the tests: etcd, kubectl, Helm and upstream's control plane, fetched by the scripts in `tests`.
+//! Real programs for the tests: etcd, kubectl, Helm, CoreDNS and upstream's control plane, fetched by the scripts in `tests`.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -68,6 +68,17 @@ pub fn kubernetes(program: &str) -> PathBuf {
     let status = Command::new("sh").arg(&script).status();
     assert!(status.is_ok_and(|status| status.success()), "{} could not install {program}", script.display());
     build_dir().join("kubernetes").join("bin").join(program)
+}
+
+/// Finds CoreDNS, installing it first when it is missing.
+///
+/// # Panics
+/// When it cannot be installed; the message says why.
+pub fn coredns() -> PathBuf {
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join("coredns.sh");
+    let status = Command::new("sh").arg(&script).status();
+    assert!(status.is_ok_and(|status| status.success()), "{} could not install CoreDNS", script.display());
+    build_dir().join("coredns").join("bin").join("coredns")
 }
 
 /// The result of a finished command.
