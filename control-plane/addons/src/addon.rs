@@ -79,6 +79,10 @@ impl Addons {
         Ok(Addons(lister))
     }
 
+    pub(crate) fn exists(&self, name: &str) -> bool {
+        self.0.get(&ObjectKey::new(NAMESPACE, name)).is_some()
+    }
+
     pub(crate) async fn get_or_create(
         &self,
         context: &ReconcileContext,

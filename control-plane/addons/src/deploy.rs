@@ -17,7 +17,7 @@ use crate::addon::{Addon, Addons};
 use crate::directory::File;
 use crate::manifest::{self, ManifestError, Unstructured};
 use crate::objectset::{self, Gvk, HASH_LABEL};
-use crate::{CRD_TIMEOUT, FIELD_MANAGER};
+use crate::{CRD_TIMEOUT, FIELD_MANAGER, cluster_ip};
 
 /// Why a file was not deployed.
 #[derive(Debug, thiserror::Error)]
@@ -45,6 +45,8 @@ pub(crate) struct Deploy<'a> {
     pub(crate) file: &'a File,
     /// Apply it even if its Addon has the same checksum.
     pub(crate) force: bool,
+    /// It has the name of a packaged manifest.
+    pub(crate) packaged: bool,
 }
 
 impl Deploy<'_> {
@@ -117,6 +119,9 @@ impl Deploy<'_> {
             (true, "") => "default",
             (true, namespace) => namespace,
         };
+        if self.packaged {
+            cluster_ip::reserve(client, object, self.file.addon()).await?;
+        }
         let (key, mut configuration) = (ObjectKey::new(namespace, object.name()), object.0.clone());
         objectset::set_owner(&mut configuration, self.file.addon());
         client.send(resource.apply(&key, FIELD_MANAGER, &configuration)).await?;

@@ -89,7 +89,7 @@ impl Directory {
     }
 
     /// A component is a file, or a directory with several.
-    fn is_disabled(&self, path: &Path) -> bool {
+    pub(crate) fn is_disabled(&self, path: &Path) -> bool {
         let below = path.strip_prefix(&self.path).unwrap_or(path);
         below.iter().any(|part| self.disabled.iter().any(|name| name == stem(Path::new(part))))
     }
@@ -129,7 +129,7 @@ fn name(path: &Path) -> &str {
     path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
 }
 
-fn stem(path: &Path) -> &str {
+pub(crate) fn stem(path: &Path) -> &str {
     name(path).split('.').next().unwrap_or_default()
 }
 

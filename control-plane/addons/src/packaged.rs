@@ -1,0 +1,98 @@
+//! Manifests that ship in the binary. A start writes them into the manifests directory, where `--disable` and
+//! `.skip` files apply to them as to any other.
+//!
+//! Upstream: `Stage` in K3s's `pkg/deploy`, which overwrites any file of such a name.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use crate::directory::{Directory, stem};
+use crate::manifest::{self, ManifestError};
+
+/// The first line of a file that may be overwritten. It must never change.
+const HEADER: &str = "# Packaged with Skiff: every start rewrites this file, unless this line is removed.";
+
+/// A packaged manifest.
+#[derive(Clone, Debug)]
+pub struct Packaged {
+    file: &'static str,
+    text: String,
+}
+
+impl Packaged {
+    /// A file below the manifests directory, from a template in which `%{NAME}%` stands for a variable.
+    pub fn new(file: &'static str, template: &str, variables: &[(&str, &str)]) -> Packaged {
+        let fill = |text: String, (name, value): &(&str, &str)| text.replace(&format!("%{{{name}}}%"), value);
+        Packaged { file, text: variables.iter().fold(format!("{HEADER}\n{template}"), fill) }
+    }
+
+    /// The content of its file.
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+
+    pub(crate) fn addon(&self) -> &str {
+        stem(Path::new(self.file))
+    }
+
+    pub(crate) fn path(&self, directory: &Directory) -> PathBuf {
+        directory.path.join(self.file)
+    }
+
+    pub(crate) fn is_disabled(&self, directory: &Directory) -> bool {
+        directory.is_disabled(&self.path(directory))
+    }
+
+    /// Writes its file. A failure is logged: the server is of use without.
+    pub(crate) async fn stage(&self, directory: &Directory) {
+        let path = self.path(directory);
+        if let Err(error) = self.write(&path).await {
+            tracing::error!(file = %path.display(), %error, "failed to write a packaged manifest");
+        }
+    }
+
+    async fn write(&self, path: &Path) -> Result<(), ManifestError> {
+        match manifest::read(path).await {
+            Ok(old) if old == self.text => return Ok(()),
+            // An empty file is what a power failure may leave.
+            Ok(old) if old.starts_with(HEADER) || old.is_empty() => {}
+            Ok(_) => {
+                tracing::warn!(file = %path.display(), "keeping a file in place of the packaged manifest of its name");
+                return Ok(());
+            }
+            Err(ManifestError::Io(error)) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(error),
+        }
+        if let Some(parent) = path.parent() {
+            tokio::fs::create_dir_all(parent).await?;
+        }
+        // A scan ignores this extension.
+        let temporary = path.with_extension("tmp");
+        tokio::fs::write(&temporary, &self.text).await?;
+        Ok(tokio::fs::rename(temporary, path).await?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_file_with_the_header_is_rewritten() {
+        let folder = tempfile::tempdir().unwrap();
+        let directory = Directory { path: folder.path().to_owned(), disabled: vec!["metrics".to_owned()] };
+        let version = |value| Packaged::new("metrics/role.yaml", "a: %{A}%\n", &[("A", value)]);
+        let path = version("").path(&directory);
+        assert!(version("").is_disabled(&directory) && version("").addon() == "role");
+        for value in ["1", "2"] {
+            version(value).stage(&directory).await;
+            assert_eq!(std::fs::read_to_string(&path).unwrap(), format!("{HEADER}\na: {value}\n"));
+        }
+        std::fs::write(&path, format!("\u{feff}{HEADER}\r\na: 0\r\n")).unwrap();
+        version("3").stage(&directory).await;
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), version("3").text());
+        std::fs::write(&path, "a: mine\n").unwrap();
+        version("4").stage(&directory).await;
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), "a: mine\n");
+    }
+}
