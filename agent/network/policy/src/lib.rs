@@ -1,1 +1,64 @@
-//! NetworkPolicy on nftables.
+//! NetworkPolicy on nftables, in force before a pod's first container starts.
+//!
+//! ```text
+//! caches, sandboxes   the cluster's policies, pods and namespaces; the addresses that the kubelet reports
+//! spec                a NetworkPolicy, parsed
+//! topology            which pod has which address
+//! plan, builder       the chains and sets that the node needs
+//! ruleset, table      the table as data, and the transaction from one to the next
+//! reconciler          keeps the kernel current, and decides which pods may start when it cannot
+//! ```
+//!
+//! K3s: `pkg/agent/netpol`, which is kube-router's network policy controller.
+
+mod builder;
+mod caches;
+mod checkpoint;
+mod controller;
+mod events;
+mod netlink;
+mod plan;
+mod pod;
+mod ranges;
+mod reconciler;
+mod ruleset;
+mod sandboxes;
+mod size;
+mod spec;
+mod table;
+#[cfg(test)]
+mod tests;
+mod topology;
+
+use std::io;
+
+use skiff_nftables::CommandError;
+
+pub use controller::{Config, Controller, Start, remove};
+
+/// Why the node's rules are not current.
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    #[error("cannot read the cluster's NetworkPolicies, pods and namespaces: {0}")]
+    Api(#[from] skiff_kube::Error),
+    #[error("the kubelet has not listed the node's sandboxes yet")]
+    NotRestored,
+    #[error("nft is not installed: install nftables, or start the servers with --disable-network-policy")]
+    NoNft,
+    #[error(transparent)]
+    Nft(#[from] CommandError),
+    #[error("cannot delete the conntrack entries of a pod's address: {0}")]
+    Conntrack(io::Error),
+    #[error("the network policy controller has stopped")]
+    Stopped,
+}
+
+/// Runs what blocks off the async workers.
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    match tokio::task::spawn_blocking(work).await.map_err(tokio::task::JoinError::try_into_panic) {
+        Ok(value) => value,
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        // The runtime is shutting down.
+        Err(Err(_)) => std::future::pending().await,
+    }
+}

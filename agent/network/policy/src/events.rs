@@ -1,0 +1,75 @@
+//! Warnings about policies and the node. Each is recorded when it arises, and not at every reconciliation.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use skiff_kube::Object;
+use skiff_kube::api::networking::v1::NetworkPolicy;
+use skiff_kube::core::ObjectReference;
+use skiff_kube::events::Recorder;
+use skiff_nftables::Family;
+
+use crate::{Error, blocking};
+
+pub(crate) struct Events<'a> {
+    recorder: &'a Recorder,
+    node: &'a ObjectReference,
+    failure: Option<String>,
+    /// With the UID of their policy.
+    problems: BTreeSet<(String, String)>,
+    sysctls_off: Vec<&'static str>,
+}
+
+impl<'a> Events<'a> {
+    pub(crate) fn new(recorder: &'a Recorder, node: &'a ObjectReference) -> Events<'a> {
+        Events { recorder, node, failure: None, problems: BTreeSet::new(), sysctls_off: Vec::new() }
+    }
+
+    fn warn_node(&self, reason: &str, message: String) {
+        tracing::warn!("{message}");
+        self.recorder.warning(self.node, reason, message);
+    }
+
+    pub(crate) fn node_failure(&mut self, error: Option<&Error>) {
+        let failure = error.map(ToString::to_string);
+        if let Some(cause) = failure.as_ref().filter(|_| failure != self.failure) {
+            self.warn_node("NetworkPolicyFailed", format!("Cannot program NetworkPolicies: {cause}"));
+        }
+        self.failure = failure;
+    }
+
+    pub(crate) fn policy_problems<'p>(&mut self, all: impl Iterator<Item = (&'p NetworkPolicy, &'p String)>) {
+        let reported = std::mem::take(&mut self.problems);
+        for (policy, problem) in all {
+            let entry = (policy.uid().to_owned(), problem.clone());
+            if !reported.contains(&entry) {
+                tracing::warn!(policy = %policy.key(), problem, "cannot program a NetworkPolicy");
+                self.recorder.warning(&policy.reference(), "NetworkPolicyInvalid", problem);
+            }
+            self.problems.insert(entry);
+        }
+    }
+
+    /// Warns if bridged packets of the families of some pod addresses bypass netfilter.
+    pub(crate) async fn check_bridge_netfilter(&mut self, addresses: impl Iterator<Item = IpAddr>) {
+        let families: BTreeSet<Family> = addresses.map(Family::of).collect();
+        let off: Vec<_> = blocking(move || {
+            let names = families.into_iter().map(|family| match family {
+                Family::V4 => "bridge-nf-call-iptables",
+                Family::V6 => "bridge-nf-call-ip6tables",
+            });
+            let value =
+                |name| std::fs::read_to_string(format!("/proc/sys/net/bridge/{name}")).unwrap_or_default();
+            names.filter(|name| value(*name).trim() != "1").collect()
+        })
+        .await;
+        for name in off.iter().filter(|name| !self.sysctls_off.contains(name)) {
+            let message = format!(
+                "NetworkPolicies are not enforced between pods on one bridge: load the kernel module \
+                 br_netfilter and set the sysctl net.bridge.{name} to 1"
+            );
+            self.warn_node("BridgeNetfilterDisabled", message);
+        }
+        self.sysctls_off = off;
+    }
+}

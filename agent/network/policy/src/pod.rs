@@ -1,0 +1,135 @@
+//! A pod, stripped to what policies read: a node holds one for every pod of the cluster.
+
+use std::net::IpAddr;
+
+use skiff_kube::core::Pod;
+use skiff_kube::meta::ObjectMeta;
+use skiff_kube::pod::{is_sidecar, is_terminal, spec};
+use skiff_kube::{Metadata, Object, Resource};
+
+use crate::spec::Protocol;
+
+/// The UID of the static pod that a pod mirrors.
+const MIRROR: &str = "kubernetes.io/config.mirror";
+pub(crate) const DNS_PORT: u16 = 53;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct NamedPort {
+    pub(crate) name: String,
+    pub(crate) protocol: Protocol,
+    pub(crate) number: u16,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct PodInfo {
+    /// Name, namespace, UID, resourceVersion and labels.
+    pub(crate) metadata: ObjectMeta,
+    /// The UID that its kubelet knows it by.
+    pub(crate) identity: String,
+    pub(crate) node: String,
+    /// None for a pod that has ended or has `hostNetwork`.
+    pub(crate) addresses: Vec<IpAddr>,
+    pub(crate) ports: Vec<NamedPort>,
+}
+
+/// An object's resourceVersion, by which two states of it are ordered.
+pub(crate) fn version(metadata: &ObjectMeta) -> Option<u128> {
+    metadata.resource_version.as_deref()?.parse().ok()
+}
+
+/// The metadata that selectors and informers read.
+pub(crate) fn stripped(metadata: &ObjectMeta) -> ObjectMeta {
+    ObjectMeta {
+        name: metadata.name.clone(),
+        namespace: metadata.namespace.clone(),
+        uid: metadata.uid.clone(),
+        resource_version: metadata.resource_version.clone(),
+        labels: metadata.labels.clone(),
+        ..ObjectMeta::default()
+    }
+}
+
+impl PodInfo {
+    pub(crate) fn new(pod: &Pod) -> PodInfo {
+        let spec = spec(pod);
+        let sidecars = spec.init_containers.iter().flatten().filter(|container| is_sidecar(container));
+        let ports =
+            spec.containers.iter().chain(sidecars).flat_map(|container| container.ports.iter().flatten());
+        let ports = ports.filter_map(|port| {
+            Some(NamedPort {
+                name: port.name.clone()?,
+                protocol: Protocol::parse(port.protocol.as_deref()).ok()?,
+                number: port.container_port.try_into().ok()?,
+            })
+        });
+        let status = pod.status.iter().filter(|_| spec.host_network != Some(true) && !is_terminal(pod));
+        let texts = status.flat_map(|status| {
+            status.pod_ip.iter().chain(status.pod_ips.iter().flatten().map(|own| &own.ip))
+        });
+        let mut addresses: Vec<IpAddr> = texts.filter_map(|text| text.parse().ok()).collect();
+        addresses.dedup();
+        PodInfo {
+            metadata: stripped(&pod.metadata),
+            identity: pod.annotation(MIRROR).unwrap_or(pod.uid()).to_owned(),
+            node: spec.node_name.clone().unwrap_or_default(),
+            addresses,
+            ports: ports.collect(),
+        }
+    }
+
+    /// The built-in DNS as the CoreDNS pod that users' policies name.
+    pub(crate) fn dns(addresses: &[IpAddr]) -> PodInfo {
+        let port = |name: &str, protocol| NamedPort { name: name.to_owned(), protocol, number: DNS_PORT };
+        PodInfo {
+            metadata: ObjectMeta {
+                namespace: Some("kube-system".to_owned()),
+                labels: Some([("k8s-app".to_owned(), "kube-dns".to_owned())].into()),
+                ..ObjectMeta::default()
+            },
+            addresses: addresses.to_vec(),
+            ports: vec![port("dns", Protocol::Udp), port("dns-tcp", Protocol::Tcp)],
+            ..PodInfo::default()
+        }
+    }
+
+    /// Whether every policy treats the two alike.
+    pub(crate) fn is_like(&self, other: &PodInfo) -> bool {
+        self.identity == other.identity
+            && self.metadata.labels == other.metadata.labels
+            && self.node == other.node
+            && self.addresses == other.addresses
+            && self.ports == other.ports
+    }
+}
+
+impl Resource for PodInfo {
+    const API_VERSION: &'static str = Pod::API_VERSION;
+    const GROUP: &'static str = Pod::GROUP;
+    const KIND: &'static str = Pod::KIND;
+    const VERSION: &'static str = Pod::VERSION;
+    const URL_PATH_SEGMENT: &'static str = Pod::URL_PATH_SEGMENT;
+    type Scope = <Pod as Resource>::Scope;
+}
+
+impl Metadata for PodInfo {
+    type Ty = ObjectMeta;
+
+    fn metadata(&self) -> &ObjectMeta {
+        &self.metadata
+    }
+
+    fn metadata_mut(&mut self) -> &mut ObjectMeta {
+        &mut self.metadata
+    }
+}
+
+/// Stripped as it is decoded, and not by the informer's transform, so that a list never holds whole pods.
+impl Object for PodInfo {
+    fn decode(json: &[u8]) -> Result<PodInfo, serde_json::Error> {
+        Pod::decode(json).map(|pod| PodInfo::new(&pod))
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        Pod { metadata: self.metadata.clone(), ..Pod::default() }.encode()
+    }
+}

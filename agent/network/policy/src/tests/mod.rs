@@ -1,0 +1,6 @@
+//! The controller against the real kernel. Needs root and nft.
+
+mod lifecycle;
+mod node;
+mod rules;
+mod server;
