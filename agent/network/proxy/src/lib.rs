@@ -1,1 +1,43 @@
-//! The service proxy on nftables.
+//! The service proxy: Services and EndpointSlices as nftables rules, in a table `skiff-proxy` for each family.
+//!
+//! `cache` holds the objects, `service` and `endpoints` turn them into routes, and `table` turns changed routes
+//! into a transaction, which `ruleset` applies. `layout` describes the table. Of an object's text, only parsed
+//! addresses, numbers and digests reach nft.
+//!
+//! Upstream: kube-proxy, `pkg/proxy/nftables`.
+
+mod cache;
+mod config;
+mod conntrack;
+mod endpoints;
+mod health;
+mod http;
+mod inventory;
+mod items;
+mod layout;
+mod metrics;
+mod netlink;
+mod problem;
+mod proxier;
+mod route;
+mod ruleset;
+mod run;
+mod script;
+mod service;
+mod sysctl;
+mod table;
+#[cfg(test)]
+mod tests;
+
+pub use config::{Config, Conntrack, NodePortAddresses, Options};
+pub use run::{Sources, cleanup, run};
+
+/// Runs work that blocks.
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    match tokio::task::spawn_blocking(work).await.map_err(tokio::task::JoinError::try_into_panic) {
+        Ok(value) => value,
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        // The runtime is shutting down.
+        Err(Err(_)) => std::future::pending().await,
+    }
+}
