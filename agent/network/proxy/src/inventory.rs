@@ -5,17 +5,24 @@ use std::io;
 use std::net::IpAddr;
 use std::ops::ControlFlow;
 
+use netlink_packet_netfilter::NetfilterMessageInner;
 use netlink_packet_netfilter::nftables::{
-    ChainAttribute, ChainMessage, DataAttribute, GenAttribute, GenMessage, ListAttribute, NfTablesMessage,
-    RuleAttribute, RuleMessage, SetAttribute, SetElementAttribute, SetElementList, SetElementMessage,
-    SetMessage, TableAttribute, TableMessage,
+    ChainAttribute, ChainMessage, GenAttribute, GenMessage, NfTablesMessage, RuleAttribute, RuleMessage,
+    SetAttribute, SetElementList, SetElementMessage, SetMessage, TableAttribute, TableMessage,
 };
-use netlink_packet_netfilter::{NetfilterMessage, NetfilterMessageInner};
+use rtnetlink::packet_core::NlasIterator;
 use skiff_nftables::Family;
 
 use crate::layout::{Scope, Set, TABLE};
 use crate::netlink::{self, Mode, Socket};
 use crate::route::{Frontend, Protocol};
+
+/// Bytes of the netlink and netfilter headers.
+const HEADERS: usize = 20;
+const NFTA_SET_ELEM_LIST_ELEMENTS: u16 = 3;
+const NFTA_LIST_ELEM: u16 = 1;
+const NFTA_SET_ELEM_KEY: u16 = 1;
+const NFTA_DATA_VALUE: u16 = 1;
 
 /// The named objects of a table.
 #[derive(Debug, Default)]
@@ -105,9 +112,11 @@ impl Reader {
             }));
         })?;
         for scope in Scope::ALL {
-            self.each(Mode::Dump, elements(Set::Services(scope)), |answer| {
-                let frontends = keys(&answer).filter_map(frontend);
-                found.udp_frontends.extend(frontends.filter(|frontend| frontend.protocol == Protocol::Udp));
+            self.keys(Set::Services(scope), |key| {
+                found
+                    .udp_frontends
+                    .extend(frontend(key).filter(|frontend| frontend.protocol == Protocol::Udp));
+                ControlFlow::Continue(())
             })?;
         }
         // The names go back into a script. A table with names that are not ours is replaced whole.
@@ -136,16 +145,24 @@ impl Reader {
 
     fn is_filled(&mut self, set: Set) -> io::Result<bool> {
         let mut filled = false;
-        let request = netlink::netfilter(self.family, elements(set));
-        let read = self.socket.request(Mode::Dump, request, |bytes| {
-            let answer = netlink::decode(bytes).and_then(nftables);
-            filled = answer.is_some_and(|answer| keys(&answer).next().is_some());
-            if filled { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-        });
+        self.keys(set, |_| {
+            filled = true;
+            ControlFlow::Break(())
+        })?;
         if filled {
             self.socket = Socket::netfilter()?;
         }
-        absent_is_empty(read).map(|()| filled)
+        Ok(filled)
+    }
+
+    /// Visits a set's keys. The library's decoder would take quadratic time for a list of elements.
+    fn keys(&mut self, set: Set, mut visit: impl FnMut(&[u8]) -> ControlFlow<()>) -> io::Result<()> {
+        let attributes = vec![SetElementList::Table(TABLE.to_owned()), SetElementList::Set(set.to_string())];
+        let request = NfTablesMessage::GetSetElement(SetElementMessage { attributes });
+        let path = [NFTA_SET_ELEM_LIST_ELEMENTS, NFTA_LIST_ELEM, NFTA_SET_ELEM_KEY, NFTA_DATA_VALUE];
+        absent_is_empty(self.socket.request(Mode::Dump, netlink::netfilter(self.family, request), |answer| {
+            descend(answer.get(HEADERS..).unwrap_or_default(), &path, &mut visit)
+        }))
     }
 
     fn each(
@@ -155,9 +172,11 @@ impl Reader {
         mut visit: impl FnMut(NfTablesMessage),
     ) -> io::Result<()> {
         let request = netlink::netfilter(self.family, request);
-        absent_is_empty(
-            self.socket.each(mode, request, |answer| nftables(answer).into_iter().for_each(&mut visit)),
-        )
+        absent_is_empty(self.socket.each(mode, request, |answer| {
+            if let NetfilterMessageInner::NfTables(answer) = answer.inner {
+                visit(answer);
+            }
+        }))
     }
 }
 
@@ -165,36 +184,11 @@ fn absent_is_empty(result: io::Result<()>) -> io::Result<()> {
     result.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
-fn nftables(message: NetfilterMessage) -> Option<NfTablesMessage> {
-    match message.inner {
-        NetfilterMessageInner::NfTables(message) => Some(message),
-        _ => None,
-    }
-}
-
-fn elements(set: Set) -> NfTablesMessage {
-    let attributes = vec![SetElementList::Table(TABLE.to_owned()), SetElementList::Set(set.to_string())];
-    NfTablesMessage::GetSetElement(SetElementMessage { attributes })
-}
-
-/// The keys in an answer to [`elements`].
-fn keys(answer: &NfTablesMessage) -> impl Iterator<Item = &[u8]> {
-    let attributes = match answer {
-        NfTablesMessage::NewSetElement(message) => &message.attributes[..],
-        _ => &[],
-    };
-    let elements = attributes.iter().flat_map(|attribute| match attribute {
-        SetElementList::Elements(elements) => &elements[..],
-        _ => &[],
-    });
-    let attributes = elements.flat_map(|element| match element {
-        ListAttribute::Element(attributes) => &attributes[..],
-        _ => &[],
-    });
-    attributes.filter_map(|attribute| match attribute {
-        SetElementAttribute::Key(DataAttribute::Value(key)) => Some(&key[..]),
-        _ => None,
-    })
+/// Visits the values at a path of nested attributes.
+fn descend(bytes: &[u8], path: &[u16], visit: &mut dyn FnMut(&[u8]) -> ControlFlow<()>) -> ControlFlow<()> {
+    let Some((kind, rest)) = path.split_first() else { return visit(bytes) };
+    let mut attributes = NlasIterator::new(bytes).flatten().filter(|attribute| attribute.kind() == *kind);
+    attributes.try_for_each(|attribute| descend(attribute.value(), rest, visit))
 }
 
 /// Decodes the key of a `services` map, whose fields are padded to four bytes.

@@ -97,7 +97,7 @@ impl Socket {
     }
 }
 
-pub(crate) fn decode<M: NetlinkDeserializable>(bytes: &[u8]) -> Option<M> {
+fn decode<M: NetlinkDeserializable>(bytes: &[u8]) -> Option<M> {
     match NetlinkMessage::deserialize(bytes).ok()?.payload {
         NetlinkPayload::InnerMessage(message) => Some(message),
         _ => None,

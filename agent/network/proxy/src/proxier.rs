@@ -172,6 +172,8 @@ async fn sync(ruleset: Option<&mut Ruleset>, health: &Health) -> Result<(), Comm
         health.queued(ruleset.table.family);
     }
     ruleset.sync().await?;
-    health.updated(ruleset.table.family);
+    if !ruleset.table.is_pending() {
+        health.updated(ruleset.table.family);
+    }
     Ok(())
 }

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use skiff_kube::ObjectKey;
+use skiff_kube::{Backoff, ObjectKey};
 use skiff_nftables::{CommandError, Family, command};
 use tracing::{debug, info, warn};
 
@@ -24,6 +24,8 @@ use crate::{blocking, sysctl};
 
 /// The table in which rules are tried. It is never committed.
 const TRIAL_TABLE: &str = "skiff-proxy-trial";
+/// The pauses after failed syncs.
+const RETRY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
 
 /// One family's table, as desired and as in the kernel.
 pub(crate) struct Ruleset {
@@ -42,6 +44,8 @@ pub(crate) struct Ruleset {
     unused_chains: BTreeSet<String>,
     /// Set while a conntrack clean-up is due: the UDP frontends that have changed or gone.
     stale_flows: Option<BTreeSet<Frontend>>,
+    /// Set while syncs fail: when to try again.
+    retry: Option<(Instant, Backoff)>,
 }
 
 impl Ruleset {
@@ -57,11 +61,34 @@ impl Ruleset {
             verified: None,
             unused_chains: BTreeSet::new(),
             stale_flows: None,
+            retry: None,
         }
     }
 
-    /// Commits what is pending, in one transaction. Services that nft refuses are withdrawn from it.
+    /// Commits what is pending, unless it is too soon after a failure. Only the first of a run of failures is an error.
     pub(crate) async fn sync(&mut self) -> Result<(), CommandError> {
+        if self.retry.as_ref().is_some_and(|(at, _)| Instant::now() < *at) {
+            return Ok(());
+        }
+        match (self.commit().await, self.retry.take()) {
+            (Ok(()), None) => {}
+            (Ok(()), Some(_)) => {
+                info!(family = %self.table.family, "the rules of Services are in force again")
+            }
+            (Err(error), earlier) => {
+                let first = earlier.is_none();
+                let mut backoff = earlier.map_or(RETRY, |(_, backoff)| backoff);
+                self.retry = Some((Instant::now() + backoff.delay(), backoff));
+                if first {
+                    return Err(error);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// One transaction. Services that nft refuses are withdrawn from it.
+    async fn commit(&mut self) -> Result<(), CommandError> {
         let started = Instant::now();
         let mut full = false;
         if self.table.is_pending() {

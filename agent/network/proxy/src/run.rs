@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use skiff_kube::ObjectKey;
 use skiff_kube::api::discovery::v1::EndpointSlice;
 use skiff_kube::core::{Node, ObjectReference, Service};
 use skiff_kube::events::Recorder;
 use skiff_kube::shared_informer::{Changes, Subscription};
-use skiff_kube::{Backoff, ObjectKey};
 use skiff_nftables::{Family, command};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -21,9 +21,11 @@ use crate::config::Config;
 use crate::proxier::Proxier;
 use crate::{blocking, ruleset, sysctl};
 
-/// How often the tables are verified. That is one netlink request while nothing commits to nftables.
+/// How often the tables are verified, and failures retried. While nothing commits to nftables, that is one netlink
+/// request for each family.
 const VERIFY_PERIOD: Duration = Duration::from_secs(2);
-const RETRY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(30));
+/// How often a missing nft is looked for.
+const NFT_RETRY: Duration = Duration::from_secs(5);
 /// How long the first sync waits to learn which load balancers this node serves.
 const LOAD_BALANCERS_TIMEOUT: Duration = Duration::from_secs(10);
 /// The reason of a Node's event about rules that cannot be applied at all.
@@ -61,7 +63,7 @@ pub async fn run(config: Config, mut sources: Sources) -> Infallible {
     }
     sources.load_balancers.mark_changed();
     sources.sync(&mut proxier).await;
-    info!("the service proxy is running");
+    info!("started the service proxy");
     sysctl::conntrack(config.options.conntrack.clone()).await;
     for family in Family::ALL.into_iter().filter(|family| !config.families().contains(family)) {
         ruleset::remove(&nft, family).await;
@@ -110,7 +112,7 @@ fn update_slices(proxier: &mut Proxier, changes: Changes<EndpointSlice>) {
 impl Sources {
     /// Waits until nft is installed.
     async fn find_nft(&mut self) -> PathBuf {
-        let (mut backoff, mut reported) = (RETRY, false);
+        let mut reported = false;
         loop {
             if let Some(nft) = blocking(|| command::find("nft")).await {
                 return nft;
@@ -118,29 +120,20 @@ impl Sources {
             if !std::mem::replace(&mut reported, true) {
                 self.fail("Services do not work on this node: nft was not found; install nftables");
             }
-            sleep(backoff.delay()).await;
+            sleep(NFT_RETRY).await;
         }
     }
 
-    /// Syncs with all that has arrived, until that succeeds.
+    /// Syncs with all that has arrived.
     async fn sync(&mut self, proxier: &mut Proxier) {
-        let (mut backoff, mut reported) = (RETRY, false);
-        loop {
-            self.drain(proxier);
-            let synced = proxier.sync().await;
-            for (service, problem) in proxier.warnings.drain(..) {
-                let [namespace, name] = [&service.namespace, &service.name].map(|part| part.as_deref());
-                warn!(namespace, service = name, "{problem}");
-                self.recorder.warning(&service, problem.reason(), problem.to_string());
-            }
-            let Err(error) = synced else { break };
-            if !std::mem::replace(&mut reported, true) {
-                self.fail(&format!("cannot apply the rules of Services, and will keep trying: {error}"));
-            }
-            sleep(backoff.delay()).await;
+        self.drain(proxier);
+        if let Err(error) = proxier.sync().await {
+            self.fail(&format!("cannot apply the rules of Services, and will keep trying: {error}"));
         }
-        if reported {
-            info!("the rules of Services are in force again");
+        for (service, problem) in proxier.warnings.drain(..) {
+            let [namespace, name] = [&service.namespace, &service.name].map(|part| part.as_deref());
+            warn!(namespace, service = name, "{problem}");
+            self.recorder.warning(&service, problem.reason(), problem.to_string());
         }
     }
 

@@ -1,6 +1,8 @@
 //! What the kernel holds after changes, restarts, flushes and refusals.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
@@ -226,14 +228,38 @@ fn the_oldest_service_gets_a_contested_address_and_none_gets_a_cluster_ip() {
     assert!(proxy.warnings().is_empty());
 }
 
+/// An nft that does not know a word, as an old one may not know a statement.
+fn picky_nft(dir: &Path, word: &str) -> PathBuf {
+    let (picky, nft) = (dir.join("nft"), command::find("nft").unwrap());
+    let script = format!("sed s/{word}/==/ | {} \"$@\"", nft.display());
+    // A file that this process had open for writing could be busy in a child that another test has forked.
+    sh(&format!("printf '#!/bin/sh\\n%s\\n' '{script}' > {0}; chmod +x {0}", picky.display()));
+    picky
+}
+
+#[test]
+fn a_family_that_fails_is_reported_once_holds_up_no_other_and_recovers() {
+    let (_network, dir) = (isolate(), tempfile::tempdir().unwrap());
+    let mut proxy = Proxy::with_nft(config(), &picky_nft(dir.path(), "ipv6_addr"));
+    assert!(proxy.runtime.block_on(proxy.proxier.sync()).is_err());
+    proxy.apply([service("web", 1, json!({}))]);
+    let listing = sh("nft list ruleset");
+    assert!(listing.contains("10.43.0.1 . tcp . 80") && !listing.contains("fd43::1"), "{listing}");
+    picky_nft(dir.path(), "nothing");
+    let deadline = Instant::now() + Duration::from_secs(120);
+    while !sh("nft list ruleset").contains("fd43::1 . tcp . 80") {
+        assert!(Instant::now() < deadline, "it was not tried again");
+        std::thread::sleep(Duration::from_millis(100));
+        proxy.verify();
+    }
+    assert!(proxy.warnings().is_empty());
+}
+
 #[test]
 fn a_service_that_nft_refuses_holds_up_no_other() {
     let _network = isolate();
-    // An nft that does not know one address, as an old one may not know a statement.
     let dir = tempfile::tempdir().unwrap();
-    let (picky, nft) = (dir.path().join("nft"), command::find("nft").unwrap());
-    let script = format!("sed s/192.0.2.66/==/ | {} \"$@\"", nft.display());
-    sh(&format!("printf '#!/bin/sh\\n%s\\n' '{script}' > {0}; chmod +x {0}", picky.display()));
+    let picky = picky_nft(dir.path(), "192.0.2.66");
     let mut proxy = Proxy::with_nft(config(), &picky);
     let refused = |name, number| {
         service(name, number, json!({"externalIPs": ["192.0.2.66"], "ports": ports(number.into(), 0)}))
