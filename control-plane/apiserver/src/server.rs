@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use skiff_store_api::Store;
 use tokio::sync::watch;
@@ -16,8 +17,8 @@ use crate::aggregation::ApiServices;
 use crate::audit::Audit;
 use crate::auth::{AuthenticationConfig, Authenticator, Authorizer, ServiceKeys, Tokens};
 use crate::cache::Caches;
-use crate::egress::NodeDialer;
-use crate::engine::{Engine, Ranges, ServiceAllocator};
+use crate::egress::{EgressSelectorMode, NodeDialer};
+use crate::engine::{Engine, Network, Ranges, ServiceAllocator};
 use crate::flowcontrol::FlowControl;
 use crate::openapi_cache::OpenApiCache;
 use crate::request::Target;
@@ -75,6 +76,10 @@ pub struct Config {
     pub encryption: EncryptionConfig,
     /// The longest time that a request may take, unless it is long-running; `None` for a minute.
     pub request_timeout: Option<Duration>,
+    /// The Service CIDR of a dual-stack cluster's other family, beside that of [`Options::ranges`].
+    pub secondary_service_cidr: Option<Network>,
+    /// What the [`NodeDialer`] is used for.
+    pub egress_selector_mode: EgressSelectorMode,
 }
 
 /// Serves the Kubernetes API.
@@ -99,7 +104,10 @@ pub struct ApiServer {
     pub(crate) version: Value,
     pub(crate) address: String,
     pub(crate) reached: Option<SocketAddr>,
-    pub(crate) ranges: Option<Ranges>,
+    /// The ID of the datastore lease that makes this server an endpoint of the `kubernetes` Service.
+    pub(crate) master_lease: Mutex<Option<i64>>,
+    /// The primary one first.
+    pub(crate) service_cidrs: Vec<Network>,
     pub(crate) stop: watch::Receiver<bool>,
     pub(crate) ca_bundle: watch::Sender<String>,
     pub(crate) prepared: AtomicBool,
@@ -109,7 +117,7 @@ impl ApiServer {
     /// Builds a server. It can serve at once; [`ApiServer::prepare`] must run alongside.
     ///
     /// # Errors
-    /// A key is invalid.
+    /// A key is invalid, or both Service CIDRs are of one family.
     pub fn new(options: Options) -> Result<Arc<ApiServer>, String> {
         ApiServer::with_config(options, Config::default())
     }
@@ -124,14 +132,26 @@ impl ApiServer {
         storage.use_keys(options.encryption);
         storage.use_encryption_config(config.encryption);
         let text = |error: crate::error::Error| error.to_string();
-        let webhook_client = Arc::new(WebhookClient::new(&registry).map_err(text)?);
+        let webhook_client =
+            Arc::new(WebhookClient::new(&registry, config.egress_selector_mode).map_err(text)?);
         webhook_client.set_front_proxy(options.proxy.clone());
         let caches = Caches::new(storage.clone(), webhook_client.clone(), options.stop.clone());
         let authorizer = Arc::new(Authorizer::new(&registry, &caches).map_err(text)?);
         let served = watch::Sender::new(registry.clone());
         let admission =
             admission::chain(&config.admission, &served, &authorizer, &webhook_client).map_err(text)?;
-        let services = options.ranges.clone().and_then(|ranges| ServiceAllocator::new(ranges, &registry));
+        let primary = options.ranges.iter().map(|ranges| ranges.network);
+        let service_cidrs: Vec<Network> =
+            primary.flat_map(|primary| [Some(primary), config.secondary_service_cidr]).flatten().collect();
+        if let [primary, secondary] = service_cidrs[..]
+            && primary.family() == secondary.family()
+        {
+            return Err(format!(
+                "the Service CIDRs {primary} and {secondary} must be of different IP families"
+            ));
+        }
+        let services =
+            options.ranges.and_then(|ranges| ServiceAllocator::new(ranges, service_cidrs.clone(), &registry));
         let tokens = Arc::new(Tokens::with_config(&options.keys, &options.issuer, &config.authentication)?);
         Ok(Arc::new(ApiServer {
             engine: Engine::new(storage, caches, admission, services),
@@ -154,7 +174,8 @@ impl ApiServer {
             version: version(&options.version),
             address: options.address,
             reached: options.reached,
-            ranges: options.ranges,
+            master_lease: Mutex::default(),
+            service_cidrs,
             stop: options.stop,
             ca_bundle: watch::Sender::new(options.authorities),
             prepared: AtomicBool::new(false),

@@ -108,8 +108,10 @@ impl Audit {
         if real != authz.user {
             event["impersonatedUser"] = authz.user.info();
         }
-        let remote =
-            parts.extensions.get::<ConnectInfo<SocketAddr>>().map(|remote| remote.0.ip().to_string());
+        let remote = parts
+            .extensions
+            .get::<ConnectInfo<SocketAddr>>()
+            .map(|remote| remote.0.ip().to_canonical().to_string());
         event["sourceIPs"] = json!(Vec::from_iter(remote));
         event["userAgent"] = text("user-agent").into();
         if !authz.resource.is_empty() {

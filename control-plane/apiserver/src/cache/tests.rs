@@ -22,7 +22,7 @@ struct Subject {
 fn subject() -> Subject {
     let store = testing::store();
     let storage = Storage::new(store.clone());
-    let webhook_client = Arc::new(WebhookClient::new(&Registry::builtin()).unwrap());
+    let webhook_client = Arc::new(WebhookClient::new(&Registry::builtin(), Default::default()).unwrap());
     Subject { store, caches: Caches::new(storage.clone(), webhook_client, watch::channel(false).1), storage }
 }
 

@@ -40,7 +40,8 @@ impl ApiServer {
         .boxed()
     }
 
-    /// Runs the built-in controllers, the reloading of authentication and the compactor until dropped.
+    /// Runs the built-in controllers, the endpoint reconciler, the reloading of authentication and the compactor
+    /// until dropped.
     pub fn run(&self) -> BoxFuture<'_, ()> {
         async {
             futures::join!(
@@ -49,6 +50,7 @@ impl ApiServer {
                 supervise("customresourcedefinitions", || self.run_crd_controller()),
                 supervise("apiservices", || self.run_apiservice_controller()),
                 supervise("flowcontrol", || self.run_flowcontrol_controller()),
+                supervise("kubernetes-service", || self.run_endpoint_reconciler()),
                 supervise("authentication", || self.authenticator.run()),
                 supervise("compaction", || self.engine.storage.compact())
             );

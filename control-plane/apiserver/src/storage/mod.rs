@@ -9,6 +9,7 @@
 mod compactor;
 mod encryption;
 mod encryption_at_rest;
+mod master_leases;
 mod pagination;
 mod stored;
 mod watch;

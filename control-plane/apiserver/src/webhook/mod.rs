@@ -22,6 +22,7 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::Value as Json;
 use skiff_apimachinery::json;
 use skiff_apimachinery::limits::{self, Meter};
+use skiff_strategy::core::service::IpFamily;
 use skiff_token::AnyCertificate;
 
 pub use front_proxy::FrontProxy;
@@ -29,7 +30,7 @@ use transport::Transport;
 
 use crate::cache::{Caches, ConversionClient};
 use crate::client_config::{Location, WebhookClientConfig};
-use crate::egress::NodeDialer;
+use crate::egress::{EgressSelector, EgressSelectorMode, NodeDialer};
 use crate::error::{Error, Result};
 use crate::object;
 use crate::request::deadline;
@@ -51,13 +52,14 @@ pub(crate) struct WebhookClient {
     clients: Mutex<HashMap<(WebhookClientConfig, Vec<ReadyEndpoint>), Transport>>,
     proxy: Mutex<Option<FrontProxy>>,
     dialer: Mutex<Option<Arc<dyn NodeDialer>>>,
+    mode: EgressSelectorMode,
 }
 
 /// An address at which a Service is served.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct ReadyEndpoint {
     pub(crate) address: SocketAddr,
-    /// The node that its EndpointSlice names.
+    /// The node that its EndpointSlice names; for a [`Transport`], the node whose tunnel leads to it.
     pub(crate) node: Option<String>,
     /// The pod that it names, where that is in the Service's namespace.
     pub(crate) pod: Option<String>,
@@ -72,7 +74,7 @@ pub(crate) struct Unreachable {
 }
 
 impl WebhookClient {
-    pub(crate) fn new(registry: &Registry) -> Result<WebhookClient> {
+    pub(crate) fn new(registry: &Registry, mode: EgressSelectorMode) -> Result<WebhookClient> {
         let get =
             |group, plural| registry.get(group, "v1", plural).cloned().ok_or_else(Error::unknown_resource);
         let (services, slices) = (get("", "services")?, get("discovery.k8s.io", "endpointslices")?);
@@ -82,6 +84,7 @@ impl WebhookClient {
             clients: Mutex::default(),
             proxy: Mutex::default(),
             dialer: Mutex::default(),
+            mode,
         })
     }
 
@@ -90,8 +93,8 @@ impl WebhookClient {
         self.clients.lock().clear();
     }
 
-    pub(crate) fn dialer(&self) -> Option<Arc<dyn NodeDialer>> {
-        self.dialer.lock().clone()
+    pub(crate) fn egress(&self) -> Option<EgressSelector> {
+        self.dialer.lock().clone().map(|nodes| EgressSelector { mode: self.mode, nodes })
     }
 
     /// Replaces the front-proxy certificate presented to aggregated API servers.
@@ -171,7 +174,7 @@ impl WebhookClient {
             return Ok(client.clone());
         }
         let proxy = if endpoint.uses_front_proxy { self.proxy.lock().clone() } else { None };
-        let client = client(endpoint, &key.1, proxy.as_ref(), self.dialer());
+        let client = client(endpoint, &key.1, proxy.as_ref(), self.egress().map(|egress| egress.nodes));
         let client = client.map_err(|message| Unreachable { reason: "FailedDiscoveryCheck", message })?;
         let mut clients = self.clients.lock();
         if clients.len() >= MAX_CLIENTS {
@@ -216,7 +219,11 @@ impl WebhookClient {
         };
         let wanted = object::text(wanted, "name");
         let mut found = self.endpoints(caches, namespace, name, wanted).await.map_err(fault)?;
+        retain_primary_family(&mut found, service["spec"]["ipFamilies"][0].as_str());
         found.truncate(MAX_ENDPOINTS);
+        if let Some(egress) = self.egress() {
+            found.iter_mut().for_each(|ready| ready.node = egress.tunnel_to(ready.node.as_deref()));
+        }
         if found.is_empty() {
             let message = format!(
                 "endpoints for service/{name} in {namespace:?} have no addresses with port name {wanted:?}"
@@ -259,6 +266,14 @@ impl ConversionClient for WebhookClient {
             return Err(format!("expected response.uid={expected}, got {}", response["uid"]));
         }
         Ok(response)
+    }
+}
+
+/// Keeps the endpoints of a Service's primary family, where it has any: its pods need not listen on the other.
+pub(crate) fn retain_primary_family(endpoints: &mut Vec<ReadyEndpoint>, primary: Option<&str>) {
+    let is_primary = |ready: &ReadyEndpoint| Some(IpFamily::of(ready.address.ip()).name()) == primary;
+    if endpoints.iter().any(is_primary) {
+        endpoints.retain(is_primary);
     }
 }
 

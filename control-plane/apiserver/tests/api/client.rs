@@ -85,6 +85,21 @@ impl Server {
         let clock = Arc::new(SystemClock::default());
         let engine = Arc::new(MemEngine::new());
         let store: Arc<dyn Store> = LocalStore::open(engine, LocalConfig::default(), clock).unwrap();
+        Server::on(store, "192.0.2.1:6443", audit, seats, config).await
+    }
+
+    /// Another server of the same cluster, which advertises `address`.
+    pub(crate) async fn peer(&self, address: &str, config: Config) -> Server {
+        Server::on(self.store.clone(), address, None, SEATS, config).await
+    }
+
+    async fn on(
+        store: Arc<dyn Store>,
+        reached: &str,
+        audit: Option<Audit>,
+        seats: usize,
+        config: Config,
+    ) -> Server {
         let key = rcgen::KeyPair::generate().unwrap();
         let proxy = rcgen::generate_simple_self_signed(vec!["proxy".to_owned()]).unwrap();
         let (stop, stopping) = watch::channel(false);
@@ -103,7 +118,7 @@ impl Server {
                 clients: "the authorities of clients".to_owned(),
             }),
             address: "127.0.0.1:6443".to_owned(),
-            reached: Some("192.0.2.1:6443".parse().unwrap()),
+            reached: Some(reached.parse().unwrap()),
             ranges: Some(Ranges { network: "10.43.0.0/28".parse().unwrap(), ports: 30_000..=30_003 }),
             seats,
             version: "0".to_owned(),

@@ -13,7 +13,7 @@ use skiff_kube::core::ServiceSpec;
 use skiff_kube::meta::ObjectMeta;
 use skiff_strategy::core::service::{IpFamily, ServiceNeeds};
 
-use super::Transaction;
+use super::{Network, Transaction};
 use crate::engine::{DeleteOptions, RequestContext, Target};
 use crate::error::{Error, Result};
 
@@ -25,23 +25,47 @@ const FIELD: &str = "spec.clusterIPs";
 const SERVICES: &str = "services";
 
 impl Transaction<'_> {
-    /// Allocates the requested address, or any.
-    pub(super) async fn allocate_cluster_ip(&mut self, spec: &mut ServiceSpec) -> Result<()> {
-        if spec.is_headless() {
+    /// Allocates an address for each family that the Service had none of: the requested one, or any. Validation
+    /// rejects a change of the others.
+    pub(super) async fn allocate_cluster_ips(
+        &mut self,
+        spec: &mut ServiceSpec,
+        old: Option<&ServiceSpec>,
+    ) -> Result<()> {
+        if spec.is_headless() || old.is_some_and(ServiceSpec::is_headless) {
             return Ok(());
         }
-        if let Some(requested) = &spec.cluster_ip {
-            // Validation reports what is no address.
-            let Some(address) = parse_ip_sloppy(requested) else { return Ok(()) };
-            return self.allocate_requested(address, &spec.cluster_ips).await;
+        let held =
+            old.map_or(0, |old| old.cluster_ips.as_ref().map_or(old.cluster_ip.iter().len(), Vec::len));
+        let families = spec.ip_families.clone().unwrap_or_default();
+        let mut addresses = spec.cluster_ips.clone().unwrap_or_default();
+        // Errors show an address that is still to be chosen as empty.
+        let mut requested = addresses.clone();
+        requested.resize(families.len().max(addresses.len()), String::new());
+        for (index, family) in families.iter().enumerate().skip(held) {
+            // An earlier release may have stored a family that the cluster lacks.
+            let network = self.allocator.networks.iter().find(|network| network.family().name() == family);
+            let Some(&network) = network else { break };
+            match addresses.get(index).map(|address| parse_ip_sloppy(address)) {
+                Some(Some(address)) => self.allocate_requested(network, address, &requested).await?,
+                None if index == addresses.len() => {
+                    addresses.push(self.allocate_any(network, &requested).await?.to_string());
+                    (spec.cluster_ip, spec.cluster_ips) =
+                        (addresses.first().cloned(), Some(addresses.clone()));
+                }
+                // Validation reports what is no address, or is missing.
+                _ => break,
+            }
         }
-        let address = self.allocate_any().await?.to_string();
-        (spec.cluster_ips, spec.cluster_ip) = (Some(vec![address.clone()]), Some(address));
         Ok(())
     }
 
-    async fn allocate_requested(&mut self, address: IpAddr, requested: &Option<Vec<String>>) -> Result<()> {
-        let network = self.allocator.ranges.network;
+    async fn allocate_requested(
+        &mut self,
+        network: Network,
+        address: IpAddr,
+        requested: &[String],
+    ) -> Result<()> {
         let why = match (network.has(address), self.dry_run) {
             (true, true) => return Ok(()),
             (false, true) => {
@@ -60,8 +84,7 @@ impl Transaction<'_> {
         Err(self.refusal(FIELD, requested, format!("failed to allocate IP {address}: {why}")))
     }
 
-    async fn allocate_any(&mut self) -> Result<IpAddr> {
-        let network = self.allocator.ranges.network;
+    async fn allocate_any(&mut self, network: Network, requested: &[String]) -> Result<IpAddr> {
         if self.dry_run {
             return Ok(network.base());
         }
@@ -71,7 +94,7 @@ impl Transaction<'_> {
                 Ok(false) => {}
                 // The IPAddress cannot name a Service whose name is invalid.
                 Err(error) if error.code() == 422 => {
-                    return Err(self.refusal(FIELD, [""], format!("failed to allocate IP: {error}")));
+                    return Err(self.refusal(FIELD, requested, format!("failed to allocate IP: {error}")));
                 }
                 Err(error) => return Err(error),
             }

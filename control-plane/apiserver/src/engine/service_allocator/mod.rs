@@ -4,7 +4,7 @@
 //! A write allocates before it is validated. If it fails, its allocations are rolled back; if it succeeds, those
 //! that the Service no longer has are released. A dry run stores nothing, and gets placeholders.
 //!
-//! A cluster has one Service CIDR, so only a headless Service without a selector can be dual-stack.
+//! A cluster has one Service CIDR for each of its IP families, and a Service one ClusterIP for each of its own.
 //!
 //! Upstream: `pkg/registry/core/service/storage`.
 
@@ -35,7 +35,7 @@ use crate::scheme::normalize;
 /// The ranges from which Services are allocated.
 #[derive(Debug, Clone)]
 pub struct Ranges {
-    /// The Service CIDR.
+    /// The primary Service CIDR.
     pub network: Network,
     /// The NodePort range.
     pub ports: RangeInclusive<u16>,
@@ -44,6 +44,8 @@ pub struct Ranges {
 /// Allocates ClusterIPs and NodePorts.
 pub(crate) struct ServiceAllocator {
     ranges: Ranges,
+    /// The Service CIDRs, the primary one first.
+    networks: Vec<Network>,
     /// The `ipaddresses` resource.
     addresses: Arc<Resource>,
     /// The `endpoints` resource.
@@ -51,10 +53,19 @@ pub(crate) struct ServiceAllocator {
 }
 
 impl ServiceAllocator {
-    /// An allocator of `ranges`; `None` if the registry lacks the resources that it writes.
-    pub(crate) fn new(ranges: Ranges, registry: &Registry) -> Option<ServiceAllocator> {
+    /// `None` if the registry lacks the resources that it writes.
+    pub(crate) fn new(
+        ranges: Ranges,
+        networks: Vec<Network>,
+        registry: &Registry,
+    ) -> Option<ServiceAllocator> {
         let addresses = registry.get("networking.k8s.io", "v1", "ipaddresses")?.clone();
-        Some(ServiceAllocator { ranges, addresses, endpoints: registry.get("", "v1", "endpoints")?.clone() })
+        Some(ServiceAllocator {
+            ranges,
+            networks,
+            addresses,
+            endpoints: registry.get("", "v1", "endpoints")?.clone(),
+        })
     }
 }
 
@@ -93,13 +104,10 @@ struct Transaction<'a> {
 
 impl Transaction<'_> {
     async fn allocate(&mut self, spec: &mut ServiceSpec, old: Option<&ServiceSpec>) -> Result<()> {
-        let family = IpFamily::of(self.allocator.ranges.network.first());
-        init_ip_families(spec, old, &[family]).map_err(|errors| self.invalid(errors))?;
-        // Validation rejects any other change of the address.
-        if spec.needs_cluster_ip()
-            && old.is_none_or(|old| !old.needs_cluster_ip() || old.cluster_ip.is_none())
-        {
-            self.allocate_cluster_ip(spec).await?;
+        let families: Vec<IpFamily> = self.allocator.networks.iter().map(Network::family).collect();
+        init_ip_families(spec, old, &families).map_err(|errors| self.invalid(errors))?;
+        if spec.needs_cluster_ip() {
+            self.allocate_cluster_ips(spec, old.filter(|old| old.needs_cluster_ip())).await?;
         }
         self.allocate_ports(spec, old).await
     }

@@ -5,6 +5,9 @@ use std::net::IpAddr;
 use std::str::FromStr;
 
 use ipnet::{IpAdd, IpNet};
+use skiff_strategy::core::service::IpFamily;
+
+const DNS_OFFSET: u128 = 10;
 
 /// A service CIDR, such as `10.43.0.0/16`, without host bits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,24 +37,40 @@ impl Network {
         self.0.network()
     }
 
+    /// The tenth address, which is by convention the cluster DNS's; `None` if the CIDR is too small.
+    #[must_use]
+    pub fn dns(&self) -> Option<IpAddr> {
+        (DNS_OFFSET < self.end()).then(|| self.address(DNS_OFFSET))
+    }
+
+    pub(crate) fn family(&self) -> IpFamily {
+        IpFamily::of(self.base())
+    }
+
+    /// The offset after the last allocatable address. IPv6 has no broadcast address.
+    fn end(&self) -> u128 {
+        self.size() - u128::from(self.base().is_ipv4())
+    }
+
     /// Up to `count` distinct addresses in random order. The lower band is for static allocation, and is used only
-    /// where the rest has too few.
+    /// where the rest has too few; the DNS address is the very last. Upstream: `calculateRangeOffset`.
     pub(super) fn candidates(&self, count: usize) -> Vec<IpAddr> {
-        let band = (self.size() / 16).clamp(2, 256).min(self.size() - 2);
+        let dynamic = if self.size() <= 16 { 2 } else { 1 + (self.size() / 16).clamp(16, 256) };
         let sample = |start: u128, end: u128, count: usize| {
-            let length = usize::try_from(end - start).unwrap_or(usize::MAX).min(u32::MAX as usize);
+            let length = usize::try_from(end - start).unwrap_or(usize::MAX);
             let offsets = rand::seq::index::sample(&mut rand::rng(), length, count.min(length));
             offsets.into_iter().map(move |offset| self.address(start + offset as u128))
         };
-        let mut addresses: Vec<IpAddr> = sample(band, self.size() - 1, count).collect();
-        addresses.extend(sample(2, band, count - addresses.len()));
+        let mut addresses: Vec<IpAddr> = sample(dynamic, self.end(), count).collect();
+        addresses.extend(sample(2, dynamic, count - addresses.len()));
+        addresses.sort_by_key(|address| Some(*address) == self.dns());
         addresses
     }
 
     /// Whether an address is allocatable in this CIDR.
     #[must_use]
     pub(super) fn has(&self, address: IpAddr) -> bool {
-        self.0.contains(&address) && address != self.0.network() && address != self.0.broadcast()
+        (self.first()..=self.address(self.end() - 1)).contains(&address)
     }
 }
 
@@ -85,6 +104,18 @@ impl fmt::Display for Network {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_dns_address_is_drawn_last() {
+        for (text, count) in
+            [("10.0.0.0/28", 13), ("10.0.0.0/27", 29), ("10.0.0.0/25", 125), ("fd00::/120", 254)]
+        {
+            let network: Network = text.parse().unwrap();
+            let candidates = network.candidates(256);
+            assert_eq!((candidates.len(), candidates.last().copied()), (count, network.dns()), "{text}");
+        }
+        assert_eq!("10.0.0.0/29".parse::<Network>().unwrap().dns(), None);
+    }
 
     #[test]
     fn networks_know_their_addresses() {

@@ -11,7 +11,7 @@ use super::transport::Backend;
 use crate::error::{Error, Result};
 use crate::request::Target;
 use crate::server::ApiServer;
-use crate::webhook::ReadyEndpoint;
+use crate::webhook::{ReadyEndpoint, retain_primary_family};
 
 /// The kubelet's port, unless its Node sets another.
 const KUBELET_PORT: u16 = 10250;
@@ -100,8 +100,10 @@ struct DaemonEndpoint {
 }
 
 #[derive(Default, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 struct ServiceSpec {
+    #[serde(deserialize_with = "nullable")]
+    ip_families: Vec<String>,
     #[serde(deserialize_with = "nullable")]
     ports: Vec<ServicePort>,
 }
@@ -153,6 +155,10 @@ impl Pod {
 }
 
 impl Node {
+    fn kubelet(&self, name: &str, is_verified: bool) -> Backend {
+        Backend::Kubelet { node: name.to_owned(), ip: self.ip(), port: self.kubelet_port(), is_verified }
+    }
+
     fn kubelet_port(&self) -> u16 {
         let port = u16::try_from(self.status.daemon_endpoints.kubelet_endpoint.port).ok();
         port.filter(|port| *port != 0).unwrap_or(KUBELET_PORT)
@@ -219,8 +225,7 @@ impl ApiServer {
     }
 
     pub(super) async fn kubelet(&self, node: &str, is_verified: bool) -> Result<Backend> {
-        let port = self.view::<Node>("nodes", "", node).await?.kubelet_port();
-        Ok(Backend::Kubelet { node: node.to_owned(), port, is_verified })
+        Ok(self.view::<Node>("nodes", "", node).await?.kubelet(node, is_verified))
     }
 
     /// Without a port it is the pod's first, else that of the scheme.
@@ -238,11 +243,7 @@ impl ApiServer {
         let wanted = ProxyName::parse(target)?;
         let node: Node = self.view("nodes", "", wanted.name).await?;
         match wanted.port_number()?.filter(|port| *port != node.kubelet_port()) {
-            None => Ok(Backend::Kubelet {
-                node: wanted.name.to_owned(),
-                port: node.kubelet_port(),
-                is_verified: true,
-            }),
+            None => Ok(node.kubelet(wanted.name, true)),
             Some(port) => wanted.backend(wanted.name, node.ip(), port),
         }
     }
@@ -263,6 +264,7 @@ impl ApiServer {
         };
         let mut endpoints =
             self.webhook_client.endpoints(&self.engine.caches, namespace, wanted.name, port_name).await?;
+        retain_primary_family(&mut endpoints, service.spec.ip_families.first().map(String::as_str));
         endpoints.shuffle(&mut rand::rng());
         // Users write endpoints freely: only the address of a pod in their own namespace counts.
         let of_pods =

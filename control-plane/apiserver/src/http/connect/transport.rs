@@ -1,7 +1,7 @@
-//! One HTTP/1.1 request to a kubelet or a pod, over a dedicated connection through the node.
+//! One HTTP/1.1 request to a kubelet or a pod, over a dedicated connection.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use skiff_streaming::websocket;
 
-use crate::egress::{Connection, NodeDialer, handshake};
+use crate::egress::{Connection, EgressSelector, handshake};
 use crate::error::{Error, Result};
 use crate::server::ApiServer;
 use crate::webhook::{client_tls, error_chain};
@@ -39,7 +39,7 @@ const PRIVATE: [&str; 3] = ["authorization", "impersonate-", "x-remote-"];
 /// The kubelet or pod that serves a request.
 pub(super) enum Backend {
     /// A kubelet, with mutual TLS.
-    Kubelet { node: String, port: u16, is_verified: bool },
+    Kubelet { node: String, ip: Option<IpAddr>, port: u16, is_verified: bool },
     /// A pod, or another port of a node. As upstream, its certificate is not verified.
     Address { node: String, address: SocketAddr, is_https: bool },
 }
@@ -53,11 +53,11 @@ impl Backend {
         }
     }
 
-    async fn connect(&self, dialer: &dyn NodeDialer) -> io::Result<Connection> {
+    async fn connect(&self, egress: &EgressSelector) -> io::Result<Connection> {
         let (connection, config, name) = match self {
-            Backend::Kubelet { node, port, is_verified } => {
-                let connection = dialer.dial_kubelet(node, *port).await?;
-                let own = dialer.kubelet_credentials().await?;
+            Backend::Kubelet { node, ip, port, is_verified } => {
+                let connection = egress.dial_kubelet(node, *ip, *port).await?;
+                let own = egress.nodes.kubelet_credentials().await?;
                 if own.ca.is_empty() {
                     return Err(io::Error::other("the CA bundle for kubelets is empty"));
                 }
@@ -67,9 +67,9 @@ impl Backend {
                 let name = ServerName::try_from(node.clone()).or_else(|_| ServerName::try_from("localhost"));
                 (connection, config, name.map_err(io::Error::other)?)
             }
-            Backend::Address { node, address, is_https: false } => return dialer.dial(node, *address).await,
+            Backend::Address { node, address, is_https: false } => return egress.dial(node, *address).await,
             Backend::Address { node, address, is_https: true } => {
-                (dialer.dial(node, *address).await?, client_tls(None, None), address.ip().into())
+                (egress.dial(node, *address).await?, client_tls(None, None), address.ip().into())
             }
         };
         handshake(Arc::new(config.map_err(io::Error::other)?), name, connection).await
@@ -98,9 +98,9 @@ impl ApiServer {
         mut headers: HeaderMap,
         body: Body,
     ) -> Result<Response> {
-        let dialer = self
+        let egress = self
             .webhook_client
-            .dialer()
+            .egress()
             .ok_or_else(|| backend.unreachable("this server has no route to nodes"))?;
         let host = HeaderValue::try_from(backend.authority()).map_err(Error::internal)?;
         headers.entry(header::HOST).or_insert(host);
@@ -108,7 +108,7 @@ impl ApiServer {
         let mut request =
             request.map_err(|error| Error::bad_request(format!("cannot forward the request: {error}")))?;
         *request.headers_mut() = headers;
-        let connection = tokio::time::timeout(CONNECT_TIMEOUT, backend.connect(&*dialer)).await;
+        let connection = tokio::time::timeout(CONNECT_TIMEOUT, backend.connect(&egress)).await;
         let connection = connection.map_err(|_| backend.unreachable("the connection timed out"))?;
         let connection = connection.map_err(|error| backend.unreachable(&error.to_string()))?;
         let failed = |error: hyper::Error| backend.unreachable(&error_chain(&error));
