@@ -152,6 +152,14 @@ impl ClusterCidrs {
         cidrs
     }
 
+    /// A cluster CIDR of a family that a node's CIDRs lack.
+    pub(super) fn missing_from(&self, cidrs: &[String]) -> Option<IpNet> {
+        let has = |cluster| {
+            cidrs.iter().filter_map(|cidr| parse(cidr).ok()).any(|cidr| is_ipv4(cidr) == is_ipv4(cluster))
+        };
+        self.0.iter().map(|set| set.cluster).find(|cluster| !has(*cluster))
+    }
+
     /// Records a node's CIDRs in place of its earlier ones. Those that are invalid or outside the cluster CIDRs
     /// conflict with nothing, and are ignored.
     pub(super) fn occupy(&mut self, node: &str, cidrs: &[String]) {

@@ -63,7 +63,8 @@ impl RangeAllocator {
         if !assigned.is_empty() {
             cidrs.occupy(node.name(), assigned);
             waiting.remove(node.name());
-            return Vec::new();
+            let is_incomplete = event.old.is_none() && cidrs.missing_from(assigned).is_some();
+            return if is_incomplete { event.keys() } else { Vec::new() };
         }
         // An add may come from a relist, before which deletions may have been missed.
         if event.old.is_some() && waiting.contains(node.name()) { Vec::new() } else { event.keys() }
@@ -97,7 +98,17 @@ impl Controller for RangeAllocator {
     async fn reconcile(&self, context: &ReconcileContext, key: &ObjectKey) -> ReconcileResult {
         let Some(cached) = self.nodes.get(key).filter(|node| !node.is_deleting()) else { return Ok(None) };
         let node = cached.decode()?;
-        if !pod_cidrs(node.spec.as_ref()).is_empty() {
+        let assigned = pod_cidrs(node.spec.as_ref());
+        if !assigned.is_empty() {
+            // The node is older than the cluster's second family.
+            let missing = self.state.lock().cidrs.missing_from(assigned);
+            if let Some(cidr) = missing {
+                let message = format!(
+                    "Node {} has no podCIDR of {cidr}, and podCIDRs cannot change: drain and delete the Node to get one",
+                    key.name
+                );
+                context.warning(&node, "PodCIDRMissing", message);
+            }
             return Ok(None);
         }
         let record =

@@ -21,6 +21,14 @@ async fn every_node_has_a_range_and_gives_it_back() {
     let first = cluster.until(("", "nodes", "n1"), has("10.42.1.0/24")).await;
     assert_eq!(first["spec"]["podCIDRs"], json!(["10.42.1.0/24", "fd00:42::/64"]));
 
+    // The node from before the second family keeps its range, and is told.
+    let told = |events: &[Value]| {
+        events
+            .iter()
+            .any(|event| event["reason"] == "PodCIDRMissing" && event["involvedObject"]["name"] == "old")
+    };
+    cluster.until_all("", "events", told).await;
+
     // There is none left.
     cluster.add_node("n2").await;
     let told = |events: &[Value]| {
