@@ -3,13 +3,14 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use skiff_agent::ServerAddress;
+use ipnet::IpNet;
+use skiff_agent::{NodeSettings, ServerAddress};
 use skiff_control_plane::join::ServerUrl;
 use skiff_control_plane::node_address;
 use skiff_token::Token;
 
 use super::node;
-use crate::cli::Settings;
+use crate::cli::{Settings, value};
 use crate::server::config::{addresses, port, secret};
 use skiff_telemetry::logging::LogOptions;
 
@@ -26,6 +27,8 @@ pub(super) struct Config {
     pub(super) with_node_id: bool,
     /// The node IPs; empty to detect one.
     pub(super) node_ips: Vec<IpAddr>,
+    /// The interface whose addresses are the node IPs, unless those are given.
+    pub(super) flannel_iface: Option<String>,
     /// The balancer's port.
     pub(super) balancer_port: u16,
     /// The node's directories, and how it runs pods.
@@ -59,6 +62,7 @@ impl Config {
             node: node_address::node_name(settings.text("node-name"))?,
             with_node_id: settings.bool("with-node-id"),
             node_ips: addresses(settings, "node-ip")?,
+            flannel_iface: Some(settings.text("flannel-iface").to_owned()).filter(|name| !name.is_empty()),
             balancer_port: port(settings, "lb-server-port")?,
             options: Arc::new(node::Options::from_settings(settings, &data_dir, &mut warnings)),
             log: LogOptions::for_server(
@@ -69,6 +73,11 @@ impl Config {
             warnings,
         })
     }
+}
+
+/// The servers' `--cluster-cidr`, the primary family first. An invalid one is reported when the node starts.
+pub(super) fn cluster_cidrs(settings: &NodeSettings) -> Vec<IpNet> {
+    value::list(&settings.cluster.cluster_cidr).iter().filter_map(|cidr| cidr.parse().ok()).collect()
 }
 
 #[cfg(test)]

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use skiff_agent::balancer::{Balancer, BalancerOptions};
 use skiff_agent::join::{Identity, JoinOptions, Node, node_id};
-use skiff_agent::{follow_servers, learn_settings};
+use skiff_agent::{NodeSettings, follow_servers, learn_settings};
 use skiff_control_plane::node_address;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::config::Config;
+use super::config::{Config, cluster_cidrs};
 use super::connection::{self, FOLLOW_INTERVAL};
-use super::node::{Joined, ManagedRuntime};
+use super::node::{Joined, ManagedRuntime, TunnelPolicy};
 use super::{EMBEDDED_MARK, PASSWORD_FILE};
 use crate::process;
 
@@ -56,16 +56,26 @@ pub(super) async fn run(config: Config) -> Result<(), String> {
     background.spawn(identity.clone().keep_renewed());
     background.spawn(identity.clone().reclaim_name());
     background.spawn(follow_servers(identity.clone(), balancer.handle(), FOLLOW_INTERVAL));
+    let (learned, settings) = watch::channel(None);
+    background.spawn({
+        let identity = identity.clone();
+        async move { learn_settings(&identity, &learned).await }
+    });
+    process::notify("READY=1");
+    let node = tokio::select! {
+        node = with_cluster_families(&config, node, settings.clone()) => node,
+        name = signals.next() => {
+            tracing::info!(signal = name, "stopped before the cluster's settings were known");
+            return Ok(());
+        }
+    };
     let runtime = ManagedRuntime::default();
     let joined =
         Joined::new(config.options.clone(), node.clone(), identity.clone(), &balancer, runtime.clone());
     let tunnels = connection::tunnels(&identity, &balancer, node.addresses.clone(), joined.policy());
-    process::notify("READY=1");
     tracing::info!(node = node.name, balancer = %balancer.local_addr(), "the node has joined");
-    background.spawn(async move {
-        let (learned, settings) = watch::channel(None);
-        tokio::join!(learn_settings(&identity, &learned), joined.run(settings));
-    });
+    background.spawn(configure_tunnels(joined.policy(), settings.clone()));
+    background.spawn(async move { match joined.run(settings).await {} });
     let name = signals.next().await;
     tracing::info!(signal = name, "received signal; shutting down");
     process::notify("STOPPING=1");
@@ -90,11 +100,47 @@ fn node(config: &Config) -> Result<Node, String> {
         }
         false => config.node.clone(),
     };
-    let addresses = match config.node_ips.is_empty() {
-        true => vec![node_address::own_address(Some(&config.url))?],
-        false => config.node_ips.clone(),
+    let addresses = match (&config.node_ips[..], &config.flannel_iface) {
+        ([], None) => vec![node_address::own_address(Some(&config.url))?],
+        ([], Some(interface)) => {
+            let mut addresses =
+                node_address::of_interface(interface).map_err(|why| format!("--flannel-iface: {why}"))?;
+            // Of the family that it joins by, where it has both.
+            addresses.sort_by_key(|address| address.is_ipv6() != config.url.host().contains(':'));
+            addresses.truncate(1);
+            addresses
+        }
+        (given, _) => given.to_vec(),
     };
     Ok(Node { name, addresses, password_file: node_dir.join(PASSWORD_FILE) })
+}
+
+/// Gives a node whose address was detected one for each of the cluster's IP families. Its certificates stay those of
+/// the address that it joined with: new ones take a token, which may have expired.
+async fn with_cluster_families(
+    config: &Config,
+    mut node: Node,
+    mut settings: watch::Receiver<Option<NodeSettings>>,
+) -> Node {
+    if let ([], &[detected]) = (&config.node_ips[..], &node.addresses[..])
+        && node_address::of_other_family(detected).is_some()
+        && let Ok(Some(settings)) = settings.wait_for(Option::is_some).await.as_deref()
+    {
+        node.addresses = node_address::for_cluster(detected, &cluster_cidrs(settings));
+    }
+    node
+}
+
+/// Follows the settings: the saved ones may come before the servers'.
+async fn configure_tunnels(policy: TunnelPolicy, mut settings: watch::Receiver<Option<NodeSettings>>) {
+    loop {
+        if let Some(settings) = &*settings.borrow_and_update() {
+            policy.configure(settings);
+        }
+        if settings.changed().await.is_err() {
+            return;
+        }
+    }
 }
 
 async fn join(config: &Config, node: Node, balancer: &Balancer) -> Result<Arc<Identity>, String> {

@@ -1,7 +1,7 @@
 //! Wires the API server to the supervisor's port, PKI and encryption keys. K3s: `apiServer` of
 //! `pkg/daemons/control/server.go`.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -10,7 +10,7 @@ use axum::extract::Request;
 use axum::middleware::{Next, from_fn};
 use skiff_apiserver::auth::{ServiceKeys, X509Identity};
 use skiff_apiserver::storage::Keys;
-use skiff_apiserver::{ApiServer, FrontProxy, Options, Ranges};
+use skiff_apiserver::{ApiServer, FrontProxy, Options};
 use skiff_control_plane::files;
 use skiff_control_plane::maintenance::ApiServerKeys;
 use skiff_control_plane::pki::{Ca, CertificateInfo, Pki};
@@ -49,12 +49,15 @@ pub(super) fn start(
         issuer: format!("https://kubernetes.default.svc.{}", config.cluster_domain),
         address: address.to_owned(),
         reached: Some(server),
-        ranges: Some(ranges(config)?),
+        ranges: Some(config.network.ranges.clone()),
         seats: skiff_apiserver::SEATS,
         version: env!("CARGO_PKG_VERSION").to_owned(),
         stop: stop.receiver(),
     };
-    ApiServer::with_config(options, config.apiserver.load()?).map(Some)
+    let mut settings = config.apiserver.load()?;
+    settings.secondary_service_cidr = config.network.service_cidrs.get(1).copied();
+    settings.egress_selector_mode = config.network.egress_selector_mode;
+    ApiServer::with_config(options, settings).map(Some)
 }
 
 fn keys(pki: &Pki) -> Result<ServiceKeys, String> {
@@ -145,26 +148,4 @@ impl Signer for CsrSigner {
         };
         self.0.certify(ca, request, usages, lifetime, SystemTime::now())
     }
-}
-
-/// The Service CIDR and NodePort range.
-fn ranges(config: &Config) -> Result<Ranges, String> {
-    let network = config.service_cidr.split(',').next().unwrap_or_default();
-    let network = network.parse().map_err(|problem| format!("--service-cidr: {problem}"))?;
-    let ports = config.node_ports.split_once('-').and_then(|(first, last)| {
-        let range = first.trim().parse().ok()?..=last.trim().parse().ok()?;
-        (!range.is_empty() && *range.start() > 0).then_some(range)
-    });
-    let ports = ports.ok_or_else(|| {
-        format!(
-            "--service-node-port-range: invalid port range {:?}; expected a range such as 30000-32767",
-            config.node_ports
-        )
-    })?;
-    Ok(Ranges { network, ports })
-}
-
-/// The ClusterIP of the `kubernetes` Service; `None` if the flags are invalid, which [`start`] reports.
-pub(super) fn service_address(config: &Config) -> Option<IpAddr> {
-    ranges(config).ok().map(|ranges| ranges.network.first())
 }

@@ -1,5 +1,5 @@
 //! The API server's egress to kubelets and pods: the nodes' tunnels, so that no node port need be
-//! open. K3s: `--egress-selector-mode=pod`.
+//! open. The API server decides by `--egress-selector-mode` when to use them. K3s: `pkg/daemons/control/tunnel.go`.
 
 use std::io;
 use std::net::SocketAddr;
@@ -43,6 +43,11 @@ impl NodeDialer for TunnelDialer {
 
     fn is_connected(&self, node: &str) -> bool {
         self.tunnels.is_connected(node)
+    }
+
+    fn any_connected(&self) -> Option<String> {
+        let mut names = self.tunnels.status().into_iter().map(|status| status.node.name);
+        names.find(|name| self.tunnels.is_connected(name))
     }
 
     async fn kubelet_credentials(&self) -> io::Result<KubeletCredentials> {

@@ -9,7 +9,7 @@ use skiff_control_plane::fallback_address::{self, RequiredAddress};
 use skiff_control_plane::join::{ServerUrl, attempt, learners};
 use skiff_control_plane::pki::Pki;
 use skiff_control_plane::supervisor::Role;
-use skiff_control_plane::{kubeconfig, replacement, reset, startup};
+use skiff_control_plane::{kubeconfig, node_address, replacement, reset, startup};
 use tokio::task::JoinSet;
 
 use super::components;
@@ -68,7 +68,7 @@ pub(super) async fn run(mut config: Config) -> Result<(), String> {
                     address = fallback_address::wait_for(required, config.server.as_ref()) => address,
                     _ = signals.next() => return Ok(()),
                 };
-                config.node_ips = vec![address];
+                config.node_ips = node_address::for_cluster(address, &config.network.cluster_cidrs);
             }
             // Without a server to join, it would create a cluster of its own.
             Err(Ended::Failed(problem))

@@ -54,15 +54,11 @@ pub(super) fn run(
     mut stop: Stop,
 ) -> Option<impl Future<Output = ()> + use<>> {
     let options = config.agent.clone()?;
-    let addresses = match config.node_ips.is_empty() {
-        true => vec![identity.address],
-        false => config.node_ips.clone(),
-    };
     let bound = config.listen.ip().filter(|address| !address.is_unspecified());
     let node = Arc::new(ServerNode {
         node: Node {
             name: identity.node.clone(),
-            addresses,
+            addresses: identity.addresses.clone(),
             password_file: options.node_dir.join(PASSWORD_FILE),
         },
         options,
@@ -110,6 +106,7 @@ impl ServerNode {
             &balancer,
             self.runtime.clone(),
         );
+        joined.policy().configure(&self.cluster);
         let _tunnels =
             connection::tunnels(&identity, &balancer, self.node.addresses.clone(), joined.policy());
         // This server's advertised address may not be reachable from here.

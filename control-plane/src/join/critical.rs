@@ -1,8 +1,9 @@
 //! The configuration that must match on all servers. K3s: `CriticalControlArgs`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use ipnet::{IpAdd, IpNet};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -10,6 +11,8 @@ use sha2::{Digest, Sha256};
 const AGENT_TOKEN: &str = "agent-token";
 /// Served to agents with the others, but allowed to differ between servers.
 const NOT_COMPARED: &str = "system-default-registry";
+/// The default of `--cluster-dns` in earlier releases, whatever the Service CIDR.
+const FORMER_CLUSTER_DNS: &str = "10.43.0.10";
 
 /// The values, by flag name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,6 +77,7 @@ impl Settings {
     pub fn differences(&self, cluster: &Settings) -> Vec<Difference> {
         let both = self.0.iter().filter_map(|(flag, ours)| Some((flag, ours, cluster.0.get(flag)?)));
         both.filter(|(flag, ours, theirs)| ours != theirs && *flag != NOT_COMPARED)
+            .filter(|(flag, ours, _)| *flag != "cluster-dns" || !cluster.accepts_cluster_dns(ours))
             .map(|(flag, ours, theirs)| Difference {
                 flag: flag.clone(),
                 ours: ours.clone(),
@@ -81,11 +85,42 @@ impl Settings {
             })
             .collect()
     }
+
+    /// Whether a server with this `--cluster-dns` may join: it has the cluster's addresses in any order, or the
+    /// cluster has the former default although its Service CIDRs call for another.
+    fn accepts_cluster_dns(&self, given: &str) -> bool {
+        let list = |flag| self.get(flag).unwrap_or_default().split(',');
+        if list("cluster-dns").collect::<BTreeSet<_>>() == given.split(',').collect() {
+            return true;
+        }
+        let default = |cidr: &str| match cidr.parse().ok()? {
+            IpNet::V4(cidr) => Some(cidr.network().saturating_add(10).to_string()),
+            IpNet::V6(cidr) => Some(cidr.network().saturating_add(10).to_string()),
+        };
+        let defaults: BTreeSet<String> = list("service-cidr").filter_map(default).collect();
+        self.get("cluster-dns") == Some(FORMER_CLUSTER_DNS)
+            && defaults == given.split(',').map(str::to_owned).collect()
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_derived_cluster_dns_matches_the_former_default() {
+        let with = |dns: &str| {
+            let mut settings = Settings::default();
+            settings.set("service-cidr", "10.96.0.0/12,fd00:43::/112");
+            settings.set("cluster-dns", dns);
+            settings
+        };
+        let derived = "10.96.0.10,fd00:43::a";
+        assert!(with(derived).differences(&with("10.43.0.10")).is_empty());
+        assert!(with(derived).differences(&with("fd00:43::a,10.96.0.10")).is_empty());
+        assert_eq!(with("10.96.0.11").differences(&with("10.43.0.10")).len(), 1);
+        assert_eq!(with(derived).differences(&with("10.96.0.11")).len(), 1);
+    }
 
     #[test]
     fn differences_are_named_and_secrets_are_not_shown() {

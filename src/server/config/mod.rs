@@ -2,6 +2,7 @@
 
 mod cluster;
 mod datastore;
+mod network;
 mod values;
 
 use std::net::IpAddr;
@@ -25,6 +26,8 @@ use skiff_token::{Credentials, Token};
 
 use self::cluster::{cluster_settings, critical, pod_networks};
 use self::datastore::{check_conflicts, datastore};
+use self::network::Network;
+pub(super) use self::network::family;
 pub(crate) use self::values::{addresses, certificate_lifetime, port, secret};
 use super::apiserver_args::ApiServerArgs;
 use super::reset::{self, Reset};
@@ -49,6 +52,8 @@ pub(super) struct Config {
     pub(super) with_node_id: bool,
     /// The node IPs; empty to detect one.
     pub(super) node_ips: Vec<IpAddr>,
+    /// The interface whose addresses are the node IPs, unless those are given.
+    pub(super) flannel_iface: Option<String>,
     /// The node's external IPs.
     pub(super) external_ips: Vec<IpAddr>,
     /// The settings of its node; none with `--disable-agent`.
@@ -89,10 +94,8 @@ pub(super) struct Config {
     pub(super) disabled: Vec<String>,
     /// The pod CIDRs.
     pub(super) pod_networks: PodNetworks,
-    /// The Service CIDRs.
-    pub(super) service_cidr: String,
-    /// The NodePort range.
-    pub(super) node_ports: String,
+    /// The CIDRs and the NodePort range, parsed, and the egress selector mode.
+    pub(super) network: Network,
     /// The cluster's domain.
     pub(super) cluster_domain: String,
     /// The path and mode of an additional admin kubeconfig.
@@ -167,6 +170,7 @@ impl Config {
             "" => None,
             text => Some(ServerUrl::parse(text).map_err(|problem| format!("--server: {problem}"))?),
         };
+        let settings = &network::with_derived_defaults(settings, &layout, server.as_ref())?;
         let token = token(settings)?;
         if server.is_some() && token.is_none() && !layout.token().exists() {
             return Err(
@@ -194,11 +198,8 @@ impl Config {
             warnings
                 .push("--etcd-arg has no effect: this server does not run the embedded datastore".to_owned());
         }
-        if let mode @ ("cluster" | "disabled") = settings.text("egress-selector-mode") {
-            warnings.push(format!(
-                "--egress-selector-mode={mode} has no effect: kubelets and pods are reached through the agent tunnels"
-            ));
-        }
+        let pod_networks = pod_networks(settings)?;
+        let network = Network::from_settings(settings, &mut warnings)?;
         let agent = (!settings.bool("disable-agent"))
             .then(|| Arc::new(node::Options::from_settings(settings, &data_dir, &mut warnings)));
         Ok(Config {
@@ -207,6 +208,7 @@ impl Config {
             node: node_address::node_name(settings.text("node-name"))?,
             with_node_id: settings.bool("with-node-id"),
             node_ips: addresses(settings, "node-ip")?,
+            flannel_iface: Some(settings.text("flannel-iface").to_owned()).filter(|name| !name.is_empty()),
             external_ips: addresses(settings, "node-external-ip")?,
             listen: listen(settings, port)?,
             listen_port: port,
@@ -216,7 +218,7 @@ impl Config {
                 _ => self::port(settings, "advertise-port")?,
             },
             names: settings.list("tls-san"),
-            settings: critical(settings, agent_token.as_deref())?,
+            settings: network::in_order(critical(settings, agent_token.as_deref())?, settings),
             encrypts_secrets: settings.bool("secrets-encryption"),
             certificate_lifetime: certificate_lifetime(settings)?,
             datastore,
@@ -228,9 +230,8 @@ impl Config {
             },
             components: components(settings),
             disabled: settings.list("disable"),
-            pod_networks: pod_networks(settings)?,
-            service_cidr: settings.text("service-cidr").to_owned(),
-            node_ports: settings.text("service-node-port-range").to_owned(),
+            pod_networks,
+            network,
             cluster_domain: settings.text("cluster-domain").to_owned(),
             kubeconfig: kubeconfig(settings)?,
             etcd_args: settings.strings("etcd-arg"),

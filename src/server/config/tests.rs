@@ -62,6 +62,18 @@ fn what_cannot_be_is_refused_and_secrets_are_not_shown() {
         (vec!["--disable=cordens"], "coredns"),
         (vec!["--cluster-cidr=10.42.0.0/25"], "--cluster-cidr: \"10.42.0.0/25\" has no room for a node"),
         (vec!["--node-name=a_b"], "--node-name"),
+        (vec!["--service-cidr=10.43.0.0/16,10.44.0.0/16"], "--service-cidr: cannot add \"10.44.0.0/16\""),
+        (vec!["--service-node-port-range=9-1"], "--service-node-port-range"),
+        (
+            vec!["--cluster-cidr=10.42.0.0/16", "--service-cidr=fd00:43::/112"],
+            "--cluster-cidr 10.42.0.0/16 and --service-cidr fd00:43::/112 are of different IP families",
+        ),
+        (vec!["--service-cidr=10.43.0.0/16,fd00:43::/112"], "--cluster-cidr has no IPv6 CIDR"),
+        (vec!["--cluster-cidr=fd00:42::/56", "--node-ip=192.0.2.1"], "--node-ip 192.0.2.1 is IPv4"),
+        (
+            vec!["--service-cidr=10.96.0.0/12", "--advertise-address=fd00::1"],
+            "--advertise-address fd00::1 is IPv6",
+        ),
         (
             vec!["--disable-etcd", "--datastore-endpoint=http://a:2379", "--server=https://a"],
             "--disable-etcd",
@@ -90,6 +102,59 @@ fn what_cannot_be_is_refused_and_secrets_are_not_shown() {
     }
 }
 
+/// The cluster CIDRs, the Service CIDRs, the DNS addresses and the listen address.
+fn derived(arguments: &[&str]) -> String {
+    let Config { cluster, listen, .. } = config(arguments).expect("good");
+    format!(
+        "{} {} {} {listen}",
+        cluster.cluster.cluster_cidr, cluster.network.service_cidr, cluster.cluster.cluster_dns
+    )
+}
+
+#[test]
+fn the_defaults_follow_the_ip_families() {
+    let dir = tempfile::tempdir().unwrap();
+    let data_dir = format!("--data-dir={}", dir.path().display());
+    for (flags, expected) in [
+        ("--node-ip=192.0.2.1", "10.42.0.0/16 10.43.0.0/16 10.43.0.10 https://0.0.0.0:6443"),
+        ("--node-ip=192.0.2.1,fd00::1", "10.42.0.0/16 10.43.0.0/16 10.43.0.10 https://[::]:6443"),
+        ("--node-ip=fd00::1", "fd00:42::/56 fd00:43::/112 fd00:43::a https://[::]:6443"),
+        ("--cluster-cidr=fd01::/48", "fd01::/48 fd00:43::/112 fd00:43::a https://[::]:6443"),
+        ("--service-cidr=10.96.0.0/12", "10.42.0.0/16 10.96.0.0/12 10.96.0.10 https://0.0.0.0:6443"),
+        (
+            "--cluster-cidr=fd01::/48,10.1.0.0/16 --service-cidr=fd02::/112,10.2.0.0/16 --bind-address=fd00::1",
+            "fd01::/48,10.1.0.0/16 fd02::/112,10.2.0.0/16 fd02::a,10.2.0.10 https://[fd00::1]:6443",
+        ),
+    ] {
+        let arguments: Vec<&str> = flags.split(' ').chain([data_dir.as_str()]).collect();
+        assert_eq!(derived(&arguments), expected, "{flags}");
+    }
+}
+
+#[test]
+fn a_cluster_keeps_the_default_family_that_it_has_run_with() {
+    let dir = tempfile::tempdir().unwrap();
+    let tls = Layout::new(dir.path()).tls();
+    let serving = rcgen::generate_simple_self_signed(["10.43.0.1".to_owned()]).unwrap();
+    std::fs::create_dir_all(&tls).unwrap();
+    std::fs::write(tls.join("serving-kube-apiserver.crt"), serving.cert.pem()).unwrap();
+    let arguments = ["--node-ip=fd00::1", &format!("--data-dir={}", dir.path().display())];
+    assert_eq!(derived(&arguments), "10.42.0.0/16 10.43.0.0/16 10.43.0.10 https://[::]:6443");
+    assert!(config(&arguments).unwrap().warnings.concat().contains("--node-ip fd00::1 is IPv6"));
+}
+
+#[test]
+fn servers_must_agree_on_the_primary_family() {
+    let of = |pods: &str, services: &str| {
+        config(&[&format!("--cluster-cidr={pods}"), &format!("--service-cidr={services}")])
+            .expect("good")
+            .settings
+    };
+    let ipv4_first = of("10.42.0.0/16,fd00:42::/56", "10.43.0.0/16,fd00:43::/112");
+    let differences = of("fd00:42::/56,10.42.0.0/16", "fd00:43::/112,10.43.0.0/16").differences(&ipv4_first);
+    assert_eq!(differences.iter().map(|one| &one.flag).collect::<Vec<_>>(), ["cluster-cidr", "service-cidr"]);
+}
+
 #[test]
 fn roles_are_what_is_left() {
     let role = |arguments: &[&str]| config(arguments).expect("good").role;
@@ -101,7 +166,10 @@ fn roles_are_what_is_left() {
 
 #[test]
 fn every_setting_that_must_be_the_same_is_compared() {
-    let of = |arguments: &[&str]| config(arguments).expect("good").settings;
+    // Or it would follow --service-cidr.
+    let of = |arguments: &[&str]| {
+        config(&[&["--cluster-dns=10.43.0.10"], arguments].concat()).expect("good").settings
+    };
     let plain = of(&[]);
     for flag in CRITICAL.iter().chain(CRITICAL_LISTS) {
         let other = match *flag {
