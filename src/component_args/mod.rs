@@ -7,10 +7,12 @@
 //! K3s: `util.GetArgs`.
 
 mod kubelet;
+mod proxy;
 mod tables;
 mod tls;
 
 pub(crate) use kubelet::KubeletArgs;
+pub(crate) use proxy::proxy_options;
 pub(crate) use tables::{APISERVER, CONTROLLER_MANAGER, SCHEDULER};
 pub(crate) use tls::TlsArgs;
 
