@@ -61,8 +61,6 @@ pub struct NetworkSettings {
     pub egress_selector_mode: String,
     /// The packaged components that are disabled.
     pub disable: String,
-    /// `true` without the service load balancer's controller.
-    pub disable_cloud_controller: String,
     /// `true` without the service proxy.
     pub disable_kube_proxy: String,
     /// `true` where NetworkPolicies are not enforced.

@@ -33,7 +33,7 @@ const OWN: &[Flag] = &[
     on(Logging, "alsologtostderr", Bool, "false", "With --log, also log to stderr."),
     off("vmodule", Text, "", "per-file log verbosity is not supported"),
 
-    on(Server, "bind-address", Text, "0.0.0.0", "Address the server and its kubelet listen on."),
+    on(Server, "bind-address", Text, "0.0.0.0", "Address the server and its kubelet listen on. Defaults to :: where the cluster or the node has IPv6."),
     on(Server, "https-listen-port", Int, "6443", "HTTPS port of the Kubernetes API and the supervisor."),
     on(Server, "advertise-address", Text, "", "IP address advertised to other nodes. Defaults to the node IP."),
     on(Server, "advertise-port", Int, "0", "Port advertised to other nodes; 0 uses --https-listen-port."),
@@ -43,16 +43,16 @@ const OWN: &[Flag] = &[
     on(Server, "write-kubeconfig-mode", Text, "600", "Octal file mode of that kubeconfig."),
     off("tls-san-security", Bool, "true", "SANs are never added from client requests, only from --tls-san"),
 
-    on(Network, "cluster-cidr", List, "10.42.0.0/16", "Pod CIDRs, one per IP family; each node is allocated a subnet. Must match on all servers."),
-    on(Network, "service-cidr", List, "10.43.0.0/16", "Service CIDRs. Must match on all servers."),
+    on(Network, "cluster-cidr", List, "10.42.0.0/16", "Pod CIDRs, one per IP family; each node is allocated a subnet. Defaults to fd00:42::/56 on a node whose address is IPv6. Must match on all servers."),
+    on(Network, "service-cidr", List, "10.43.0.0/16", "Service CIDRs, one per IP family; the first is the primary family. Defaults to fd00:43::/112 on a node whose address is IPv6. Must match on all servers."),
     on(Network, "service-node-port-range", Text, "30000-32767", "Port range for NodePort Services. Must match on all servers."),
-    on(Network, "cluster-dns", List, "10.43.0.10", "Cluster DNS IP addresses. Must match on all servers."),
+    on(Network, "cluster-dns", List, "10.43.0.10", "Cluster DNS IP addresses. Defaults to address 10 of each Service CIDR. Must match on all servers."),
     on(Network, "cluster-domain", Text, "cluster.local", "Cluster domain. Must match on all servers."),
     on(Network, "cluster-dns-provider", Choice(&["builtin", "coredns"]), "builtin", "What answers at --cluster-dns: the DNS server in every node, or a CoreDNS Deployment. Must match on all servers."),
     on(Network, "flannel-backend", Choice(&["vxlan", "host-gw", "wireguard-native", "none"]), "vxlan", "How pod traffic passes between nodes. With none, pod networking is left to a CNI plugin in /etc/cni/net.d and /opt/cni/bin. Must match on all servers."),
     on(Network, "flannel-ipv6-masq", Bool, "false", "Masquerade IPv6 pod traffic. Must match on all servers."),
     on(Network, "flannel-external-ip", Bool, "false", "Use the nodes' external IP addresses for traffic between nodes. Must match on all servers."),
-    on(Network, "egress-selector-mode", Choice(&["agent", "pod", "cluster", "disabled"]), "agent", "How the API server connects to nodes. Every value behaves like K3s's pod mode: kubelets and pods are reached through the agent tunnels. Must match on all servers."),
+    on(Network, "egress-selector-mode", Choice(&["agent", "pod", "cluster", "disabled"]), "agent", "How the API server reaches kubelets and pods: agent (through the node's tunnel, else directly), pod (the proxies through the tunnel only), cluster (through any node's tunnel), disabled (directly). Must match on all servers."),
     off("servicelb-namespace", Text, "kube-system", "the service load balancer runs no pods"),
 
     on(Cluster, "data-dir", Text, "/var/lib/skiff", "Data directory.").or(&["d"]),
@@ -91,7 +91,7 @@ const OWN: &[Flag] = &[
     snapshots::S3_CONFIG_SECRET,
 
     on(Components, "disable", List, "", "Packaged components to disable (coredns, servicelb, traefik, local-storage, metrics-server, runtimes). Only coredns (the cluster DNS of either provider) and servicelb are shipped yet. Must match on all servers."),
-    on(Components, "disable-cloud-controller", Bool, "false", "Disable the cloud controller manager, which here is the service load balancer. Must match on all servers."),
+    on(Components, "disable-cloud-controller", Bool, "false", "Changes nothing: there is no cloud controller manager, and the service load balancer keeps running, as in K3s. Must match on all servers."),
     on(Components, "disable-kube-proxy", Bool, "false", "Disable the service proxy, and remove its rules. Must match on all servers."),
     on(Components, "disable-network-policy", Bool, "false", "Do not enforce NetworkPolicies, and remove their rules. Must match on all servers."),
     on(Components, "disable-helm-controller", Bool, "false", "Disable the Helm controller (not implemented yet). Must match on all servers."),

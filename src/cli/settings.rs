@@ -246,6 +246,13 @@ impl Settings {
         self.values.contains_key(name)
     }
 
+    /// Replaces the default of a flag by one that is derived from other flags.
+    pub(crate) fn derive_default(&mut self, name: &str, text: String) {
+        if let Some(flag) = self.table.find(name) {
+            self.values.entry(flag.name).or_insert(text);
+        }
+    }
+
     /// The layer that gave a setting; none for a default, or another program's variable.
     pub(crate) fn origin(&self, name: &str) -> Option<Origin> {
         self.origins.get(name).copied()

@@ -14,7 +14,7 @@ use skiff_kubelet_server::Transport;
 
 use crate::cli::agent::AGENT;
 use crate::cli::{Settings, value};
-use crate::component_args::{ArgError, KubeletArgs};
+use crate::component_args::{ArgError, KubeletArgs, proxy_options};
 use crate::server::config::addresses;
 
 /// Where a node's password and ID are with the default data directory: outside of it, so that they outlive
@@ -77,6 +77,7 @@ impl Options {
     /// A flag is invalid; the message names it.
     pub(super) fn config(&self, node: &Node, cluster: &ClusterSettings) -> Result<Config, String> {
         let kubelet = self.kubelet(node, cluster)?;
+        proxy_options(&self.settings, &mut Vec::new()).map_err(|error| error.to_string())?;
         let socket = |flag: &str| {
             let socket = self.given(flag).map(|endpoint| skiff_cri::socket_path(&endpoint));
             socket.transpose().map_err(|error| format!("--{flag}: {error}"))
@@ -171,7 +172,7 @@ impl Options {
 
     /// The value of a flag that was given, and is not empty.
     pub(super) fn given(&self, flag: &str) -> Option<String> {
-        Some(self.settings.text(flag).to_owned()).filter(|text| self.settings.given(flag) && !text.is_empty())
+        self.settings.given(flag).then(|| self.settings.text(flag).to_owned()).filter(|text| !text.is_empty())
     }
 
     /// The values of a repeated flag; each may be a list with commas, as in K3s.
@@ -282,6 +283,7 @@ mod tests {
             "--kubelet-arg=max-pods=many",
             "--kubelet-arg=image-gc-low-threshold=99",
             "--kubelet-arg=protect-kernel-defaults=maybe",
+            "--kube-proxy-arg=nodeport-addresses=some",
             "--container-runtime-endpoint=tcp://a:1",
         ] {
             let error = config(&options(&AGENT, line).0, &cluster()).err().expect(line);

@@ -41,7 +41,7 @@ impl Cluster {
             flannel_external_ip: is_set(&network.flannel_external_ip),
             service_proxy: !is_set(&network.disable_kube_proxy),
             network_policy: !is_set(&network.disable_network_policy),
-            servicelb: enabled("servicelb") && !is_set(&network.disable_cloud_controller),
+            servicelb: enabled("servicelb"),
         })
     }
 }
