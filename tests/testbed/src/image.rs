@@ -100,9 +100,18 @@ impl Image {
     }
 
     /// Adds a layer with one file.
-    pub fn file(mut self, path: &str, content: impl AsRef<[u8]>) -> Image {
+    pub fn file(self, path: &str, content: impl AsRef<[u8]>) -> Image {
+        self.layer(path, 0o644, content.as_ref())
+    }
+
+    /// Adds a layer with one executable file.
+    pub fn program(self, path: &str, content: impl AsRef<[u8]>) -> Image {
+        self.layer(path, 0o755, content.as_ref())
+    }
+
+    fn layer(mut self, path: &str, mode: u32, content: &[u8]) -> Image {
         let mut tar = Tar::new();
-        tar.file(path.trim_start_matches('/'), content.as_ref());
+        tar.add(EntryType::Regular, path.trim_start_matches('/'), mode, content);
         self.layers.push(Blob::new(tar.finish()));
         self
     }

@@ -22,6 +22,7 @@ mod host;
 mod image;
 mod kubectl;
 mod lab;
+pub mod measure;
 mod namespace;
 mod netns;
 mod node;

@@ -3,9 +3,8 @@
 use std::time::{Duration, Instant};
 
 use skiff_cri::{Cri, pb};
+use skiff_testbed::measure::Latency;
 use skiff_testbed::{BUSYBOX, Node, eventually, require};
-
-use crate::report::Latency;
 
 /// Starts sandboxes with one container each, one at a time. The first is not counted.
 pub(crate) fn start_latency(node: &Node, count: u16) -> Latency {

@@ -2,32 +2,15 @@
 
 use std::time::{Duration, Instant};
 
-use skiff_testbed::{Cluster, Host, Namespace, eventually, expect_eq};
+use skiff_testbed::measure::{Latency, cpu_seconds, memory};
+use skiff_testbed::{Cluster, Namespace, eventually, expect_eq};
 
-use crate::report::{Density, Idle, Latency, Memory};
+use crate::report::{Density, Idle};
 
 /// One container of the default image, with a service account token as most pods have.
 const POD: &str = "{}";
 /// Between the last pod's start and the idle time: for its events and status to be written.
 const SETTLE: Duration = Duration::from_secs(5);
-
-fn memory(host: &Host, pid: u32) -> Memory {
-    let status = host.read(&format!("/proc/{pid}/status")).expect("the process runs");
-    let mib = |field: &str| {
-        let line = status.lines().find_map(|line| line.strip_prefix(field)).expect("a field of the status");
-        line.trim_end_matches("kB").trim().parse::<f64>().expect("a size") / 1024.0
-    };
-    Memory { rss_mib: mib("VmRSS:"), anonymous_mib: mib("RssAnon:") }
-}
-
-/// User and system time of a process, with the children that it has waited for.
-fn cpu_seconds(host: &Host, pid: u32) -> f64 {
-    let stat = host.read(&format!("/proc/{pid}/stat")).expect("the process runs");
-    let (_, fields) = stat.rsplit_once(") ").expect("fields after the name");
-    let ticks: f64 =
-        fields.split(' ').skip(11).take(4).map(|field| field.parse::<f64>().expect("ticks")).sum();
-    ticks / rustix::param::clock_ticks_per_second() as f64
-}
 
 /// Creates pods; gives the time from the first request until a watch has shown all Running.
 fn start(namespace: &Namespace<'_>, names: &[String]) -> Duration {

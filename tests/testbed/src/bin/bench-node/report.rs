@@ -1,9 +1,9 @@
 //! The figures, as JSON and as a table.
 
 use std::fmt;
-use std::time::Duration;
 
 use serde::Serialize;
+use skiff_testbed::measure::{Latency, Memory};
 
 #[derive(Debug, Serialize)]
 pub(crate) struct Report {
@@ -33,35 +33,11 @@ pub(crate) struct Idle {
     pub(crate) containerd_cpu_percent: f64,
 }
 
-#[derive(Debug, Clone, Copy, Serialize)]
-pub(crate) struct Memory {
-    pub(crate) rss_mib: f64,
-    pub(crate) anonymous_mib: f64,
-}
-
-#[derive(Debug, Serialize)]
-pub(crate) struct Latency {
-    median_ms: f64,
-    p90_ms: f64,
-    samples_ms: Vec<f64>,
-}
-
 #[derive(Debug, Serialize)]
 pub(crate) struct Density {
     pub(crate) pods: usize,
     pub(crate) seconds: f64,
     pub(crate) memory: Memory,
-}
-
-impl Latency {
-    /// Percentiles by nearest rank, of at least one sample.
-    pub(crate) fn of(samples: &[Duration]) -> Latency {
-        let samples_ms: Vec<f64> = samples.iter().map(|sample| sample.as_secs_f64() * 1000.0).collect();
-        let mut sorted = samples_ms.clone();
-        sorted.sort_by(f64::total_cmp);
-        let rank = |percent: usize| sorted[(sorted.len() * percent).div_ceil(100) - 1];
-        Latency { median_ms: rank(50), p90_ms: rank(90), samples_ms }
-    }
 }
 
 impl fmt::Display for Report {
