@@ -1,1 +1,237 @@
-//! Tests.
+//! The built-in DNS, as pods meet it. The records themselves are tested in `skiff-dns`.
+
+use std::error::Error;
+use std::io::{Read, Write};
+use std::net::{IpAddr, SocketAddr, TcpStream, UdpSocket};
+use std::time::Duration;
+
+use hickory_proto::op::{Message, Query, ResponseCode};
+use hickory_proto::rr::RecordType::{self, A, AAAA, PTR, SRV};
+use hickory_proto::rr::{Name, Record};
+use serde_json::json;
+use skiff_testbed::{Lab, Netns, Protocol, eventually, expect_eq, require, text};
+
+use crate::shared::{self, cluster_ips};
+
+const DNS: [&str; 2] = ["10.43.0.10", "fd43::a"];
+/// How long one query may take, where the test asks again.
+const ATTEMPT: Duration = Duration::from_secs(2);
+/// How long one may take that must be answered.
+const PATIENCE: Duration = Duration::from_secs(60);
+const API: &str = "kubernetes.default.svc.cluster.local";
+
+/// A name, a type, and the data of its answers or its error.
+type Case<'a> = (&'a str, RecordType, &'a str);
+
+fn exchange(
+    protocol: Protocol,
+    server: SocketAddr,
+    query: &[u8],
+    timeout: Duration,
+) -> std::io::Result<Vec<u8>> {
+    let mut packet = vec![0; 512];
+    if matches!(protocol, Protocol::Udp) {
+        let socket = UdpSocket::bind(if server.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" })?;
+        socket.set_read_timeout(Some(timeout))?;
+        socket.connect(server)?;
+        socket.send(query)?;
+        return socket.recv(&mut packet).map(|length| packet[..length].to_vec());
+    }
+    let mut stream = TcpStream::connect_timeout(&server, timeout)?;
+    stream.set_read_timeout(Some(timeout))?;
+    stream.write_all(&[&(query.len() as u16).to_be_bytes(), query].concat())?;
+    stream.read_exact(&mut packet[..2])?;
+    packet.resize(u16::from_be_bytes([packet[0], packet[1]]).into(), 0);
+    stream.read_exact(&mut packet).map(|()| packet)
+}
+
+/// Whether the answer is as expected at both addresses, by UDP and TCP.
+fn check(from: &Netns, (name, kind, expected): Case, timeout: Duration) -> Result<(), String> {
+    let ask = |protocol, server: &str| -> Result<String, Box<dyn Error>> {
+        let (mut query, server) = (Message::query(), SocketAddr::new(server.parse()?, 53));
+        let query = query.add_query(Query::query(Name::from_ascii(name)?, kind)).to_vec()?;
+        let response = Message::from_vec(&from.inside(|| exchange(protocol, server, &query, timeout))?)?;
+        let data: Vec<_> = response.answers.iter().map(|record| record.data.to_string()).collect();
+        Ok(match response.metadata.response_code {
+            ResponseCode::NoError => data.join(", "),
+            code => format!("{code:?}"),
+        })
+    };
+    for (protocol, server) in [Protocol::Udp, Protocol::Tcp].into_iter().flat_map(|by| DNS.map(|at| (by, at)))
+    {
+        let found = ask(protocol, server).unwrap_or_else(|error| error.to_string());
+        expect_eq(found, expected)
+            .map_err(|error| format!("{name} {kind} at {server} by {protocol:?}: {error}"))?;
+    }
+    Ok(())
+}
+
+#[track_caller]
+fn wait_for(from: &Netns, cases: &[Case]) {
+    eventually("the names resolve", || cases.iter().try_for_each(|case| check(from, *case, ATTEMPT)));
+}
+
+/// A name server at the lab's address, until the test program ends. It has one address for `www.*`, and no other name.
+fn mock_resolver(lab: &Lab, port: u16, address: IpAddr) -> SocketAddr {
+    let socket = lab.inside(|| UdpSocket::bind((Lab::ADDRESS, port))).unwrap();
+    let bound = socket.local_addr().unwrap();
+    std::thread::spawn(move || {
+        let mut packet = [0; 1500];
+        while let Ok((length, client)) = socket.recv_from(&mut packet) {
+            let Ok(query) = Message::from_vec(&packet[..length]) else { continue };
+            let (Query { name, query_type, .. }, mut response) =
+                (query.queries[0].clone(), query.into_response());
+            if !name.to_ascii().starts_with("www.") {
+                response.metadata.response_code = ResponseCode::NXDomain;
+            } else if query_type == A {
+                response.add_answer(Record::from_rdata(name, 60, address.into()));
+            }
+            let _ = socket.send_to(&response.to_vec().unwrap(), client);
+        }
+    });
+    bound
+}
+
+#[test]
+fn pods_reach_services_by_name() {
+    let cluster = shared::vxlan();
+    let ns = cluster.namespace("dns");
+    let web = "echo hello > /tmp/index.html; httpd -p 8080 -h /tmp";
+    let server = cluster.agents[1].name();
+    ns.create_pod(
+        "web",
+        &format!(
+            "{{nodeName: {server}, hostname: web-0, subdomain: peers, containers: [{{serve: '{web}'}}]}}"
+        ),
+    );
+    ns.create_pod("client", "{}");
+    ns.create_pod("host", "{hostNetwork: true, dnsPolicy: ClusterFirstWithHostNet}");
+    let create = |name: &str, fields: &str| {
+        let spec = format!(
+            "spec: {{{fields}, selector: {{pod: web}}, ports: [{{name: http, port: 80, targetPort: 8080}}]}}"
+        );
+        cluster_ips(&ns.create_object("Service", name, &spec))
+    };
+    let [v4, v6] = create("web", "ipFamilyPolicy: RequireDualStack")[..] else { panic!("two cluster IPs") };
+    create("web6", "ipFamilies: [IPv6]");
+    let headless = "spec: {clusterIP: None, ipFamilyPolicy: RequireDualStack, selector: {pod: web}, ports: [{name: http, port: 8080}]}";
+    ns.create_object("Service", "peers", headless);
+    let full = |name: &str| format!("{name}.{}.svc.cluster.local.", ns.name);
+    ns.create_object(
+        "Service",
+        "alias",
+        &format!("spec: {{type: ExternalName, externalName: {}}}", full("web")),
+    );
+    let pod_ips = ns.wait_ready("web").ips();
+
+    let client = ns.wait_ready("client").netns();
+    ns.wait_ready("host");
+    for (pod, netns) in [("client", &client), ("host", &ns.node.host.netns())] {
+        wait_for(
+            netns,
+            &[
+                (&full("web"), A, &v4.to_string()),
+                (&full("web"), AAAA, &v6.to_string()),
+                (&full("alias"), A, &format!("{}, {v4}", full("web"))),
+                (&full("peers"), A, &pod_ips[0].to_string()),
+                (&full("web-0.peers"), AAAA, &pod_ips[1].to_string()),
+                (&full("_http._tcp.peers"), SRV, &format!("0 100 8080 {}", full("web-0.peers"))),
+                (&Name::from(v6).to_ascii(), PTR, &full("web")),
+                (&server, A, &cluster.agents[1].host.address()),
+                (&full("none"), A, "NXDomain"),
+            ],
+        );
+        // It fails for the search domains that lack the name.
+        let found = ns.exec(pod, "nslookup web || true");
+        assert!(
+            found.contains(&format!("Address: {v4}")) && found.contains(&format!("Address: {v6}")),
+            "{found}"
+        );
+        for url in ["web", "web6", "alias", "web-0.peers:8080"] {
+            eventually(&format!("pod {pod} gets {url}"), || {
+                expect_eq(
+                    ns.exec(pod, &format!("timeout 5 wget -qO- http://{url}/ 2>&1 || true")).trim(),
+                    "hello",
+                )
+            });
+        }
+    }
+    ns.api.delete(&ns.path("services/web"));
+    ns.delete_pod("web");
+    wait_for(&client, &[(&full("web"), A, "NXDomain"), (&full("web-0.peers"), A, "NXDomain")]);
+}
+
+#[test]
+fn other_names_are_forwarded_and_the_config_map_changes_that() {
+    let cluster = shared::vxlan();
+    mock_resolver(&cluster.lab, 53, [192, 0, 2, 1].into());
+    let corp = mock_resolver(&cluster.lab, 0, [192, 0, 2, 2].into());
+    let ns = cluster.namespace("dns-custom");
+    let pod = ns.run_pod("client", "{}").netns();
+    let plain = [("www.corp.test", A, "192.0.2.1"), ("nas.test", A, "NXDomain"), ("api.test", A, "NXDomain")];
+    wait_for(&pod, &plain);
+
+    let data = json!({
+        "hosts": "\u{feff}192.0.2.256 broken.test\r\n192.0.2.5 nas.test\r\n",
+        "rewrites": format!("api.test {API}"),
+        "stub-domains": format!("corp.test {corp}"),
+    });
+    let config_maps = "/api/v1/namespaces/kube-system/configmaps";
+    let object =
+        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "skiff-dns"}, "data": data});
+    cluster.api.create(config_maps, &object);
+    wait_for(
+        &pod,
+        &[("www.corp.test", A, "192.0.2.2"), ("nas.test", A, "192.0.2.5"), ("api.test", A, "10.43.0.1")],
+    );
+    let event = eventually("the mistake is reported", || {
+        let events = cluster
+            .api
+            .list("/api/v1/namespaces/kube-system/events?fieldSelector=involvedObject.name%3Dskiff-dns")?;
+        events.into_iter().next().ok_or("no event".to_owned())
+    });
+    let expected =
+        ["Warning", "InvalidDNSConfig", r#"key hosts, line 1: "192.0.2.256" is not an IP address"#];
+    assert_eq!(["type", "reason", "message"].map(|field| text(&event[field])), expected);
+
+    cluster.api.delete(&format!("{config_maps}/skiff-dns"));
+    wait_for(&pod, &plain);
+}
+
+#[test]
+fn dns_answers_beside_others_on_port_53_and_while_other_nodes_and_every_server_are_down() {
+    let cluster = shared::start(shared::three_hosts(&[]));
+    let ([node, other], server) = ([&cluster.agents[0], &cluster.agents[1]], cluster.server());
+    let ns = cluster.namespace("dns-outage");
+    ns.create_pod("client", "{}");
+    let ports = "[{containerPort: 8080, hostPort: 53, protocol: UDP}, {containerPort: 8080, hostPort: 53}]";
+    let _hole = shared::EchoPod::of(ns.run_pod("hole", &format!("containers: [{{ports: {ports}}}]")));
+    let _own = server.host.netns().serve("own", 53);
+    let (pod, lab) = (ns.wait_ready("client").netns(), cluster.lab.netns());
+    let api = (API, A, "10.43.0.1");
+    for protocol in [Protocol::Udp, Protocol::Tcp] {
+        assert_eq!(lab.reach(protocol, (node.host.ips()[0], 53)).server, "hole");
+        assert_eq!(lab.reach(protocol, (server.host.ips()[0], 53)).server, "own");
+    }
+    for netns in [&pod, &node.host.netns(), &server.host.netns()] {
+        wait_for(netns, &[api]);
+    }
+    node.host.script("nft delete table inet skiff-dns; ip route flush table local proto 53");
+    wait_for(&pod, &[api]);
+
+    eventually("the records are saved", || {
+        let saved = node.host.read("/var/lib/skiff/agent/etc/skiff-dns.json")?;
+        require(saved.contains("kubernetes.default"), saved)
+    });
+    let missing = ("none.default.svc.cluster.local", A, "NXDomain");
+    for down in [other, server] {
+        cluster.lab.plug(&down.host, false);
+        down.end("KILL");
+        for case in [api, missing] {
+            check(&pod, case, PATIENCE).unwrap();
+        }
+    }
+    node.end("KILL");
+    node.start();
+    wait_for(&pod, &[api]);
+}
