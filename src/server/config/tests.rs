@@ -176,6 +176,7 @@ fn every_setting_that_must_be_the_same_is_compared() {
             "flannel-backend" => "host-gw",
             "cluster-dns-provider" => "coredns",
             "egress-selector-mode" => "pod",
+            "service-node-port-range" => "31000-32000",
             "disable" => "traefik",
             "cluster-cidr" | "service-cidr" => "10.99.0.0/16",
             "flannel-ipv6-masq" | "flannel-external-ip" | "embedded-registry" => "true",
