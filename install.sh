@@ -305,8 +305,11 @@ missing_packages() { # missing_packages <manager>
     if ! has_program host-local /opt/cni/bin /usr/lib/cni /usr/libexec/cni; then
         case $1 in apk | zypper | pacman) echo cni-plugins ;; *) echo containernetworking-plugins ;; esac
     fi
-    # It masquerades where there is no nft, and host ports work with every version of portmap.
+    # With it, host ports work with every version of portmap.
     has_program iptables || echo iptables
+    has_program nft || echo nftables
+    # For the killall script: busybox's ip shows neither aliases nor the protocols of routes.
+    case $1 in apk) ip -V 2>/dev/null | grep -q iproute2 || echo iproute2 ;; esac
 }
 
 copy_runtime() {
@@ -615,10 +618,44 @@ remove_iptables_rules() { # remove_iptables_rules <iptables or ip6tables>
     done
 }
 
-# Our tables, and the rules that portmap has made for our sandboxes.
+# Our tables, and our rules in those of the host's firewall.
+remove_nft_tables() {
+    command -v nft >/dev/null 2>&1 || return 0
+    nft list tables | while read -r _ family table; do
+        case "$table" in
+            skiff | skiff-*) nft delete table "$family" "$table" ;;
+            *)
+                nft -a list table "$family" "$table" 2>/dev/null | awk '
+                    $1 == "chain" { chain = $2 }
+                    / accept comment "skiff" # handle / { print chain, $NF }' |
+                    while read -r chain handle; do nft delete rule "$family" "$table" "$chain" handle "$handle"; done
+                ;;
+        esac
+    done
+}
+
+# The overlay's devices (alias skiff) and routes (protocol 115), and the cluster DNS addresses (protocol 53).
+remove_devices_and_routes() {
+    # busybox's ip ignores the protocol, and would flush every route.
+    ip=$(echo "$PATH" | tr : '\n' | while IFS= read -r folder; do
+        if "$folder/ip" -V 2>/dev/null | grep -q iproute2; then echo "$folder/ip" && break; fi
+    done)
+    if [ -z "$ip" ]; then
+        echo "skiff: iproute2 is not installed, so the devices and routes of the cluster stay until a reboot" >&2
+        return 0
+    fi
+    for device in $("$ip" -o link show | sed -n 's/^[0-9]*: \(flannel[^:@]*\).* alias skiff$/\1/p'); do
+        "$ip" link delete "$device"
+    done
+    for family in -4 -6; do
+        "$ip" $family route flush table main proto 115 2>/dev/null
+        "$ip" $family route flush table local proto 53 2>/dev/null
+    done
+}
+
+# The rules that portmap has made for our sandboxes.
 remove_nft_rules() { # remove_nft_rules <ip or ip6>
     command -v nft >/dev/null 2>&1 || return 0
-    nft delete table "$1" skiff 2>/dev/null
     changes=$(nft -a list table "$1" cni_hostport 2>/dev/null | awk -v family="$1" -v ids="$containers" '
         BEGIN { count = split(ids, id, " ") }
         $1 == "chain" { chain = $2 }
@@ -657,8 +694,13 @@ kubelet_roots | while IFS= read -r root; do
     done
 done || exit 1
 # Other runtimes name their bridge cni0 too.
-[ ! -d $STATE/cni/networks/skiff ] || ip link delete cni0 2>/dev/null
+[ ! -d $STATE/cni/networks ] || ip link delete cni0 2>/dev/null
+remove_devices_and_routes
 for tool in iptables ip6tables; do remove_iptables_rules $tool; done
+# Only where it is in use: asking would load its tables.
+! grep -qs . /proc/net/ip_tables_names || remove_iptables_rules iptables-legacy
+! grep -qs . /proc/net/ip6_tables_names || remove_iptables_rules ip6tables-legacy
+remove_nft_tables
 for family in ip ip6; do remove_nft_rules $family; done
 rm -rf $STATE
 SCRIPT

@@ -1,5 +1,7 @@
 //! How `install.sh` gets the container runtime, and how its scripts remove what pods leave.
 
+use std::path::Path;
+
 use crate::machine::{Init, Machine};
 
 /// Gives the machine a program with this body.
@@ -17,7 +19,10 @@ fn only_missing_packages_are_installed_and_a_failure_does_not_stop_the_install()
     add_program(&machine, "/bin/crun", "");
     machine.install("SKIFF_TOKEN=s3cret", "server").ok();
     let asked = machine.asked();
-    assert!(asked.contains("--no-remove containerd containernetworking-plugins iptables \n"), "{asked}");
+    assert!(
+        asked.contains("--no-remove containerd containernetworking-plugins iptables nftables \n"),
+        "{asked}"
+    );
     assert!(asked.contains("systemctl disable --now containerd\n") && !asked.contains("s3cret"), "{asked}");
 
     for (variables, flags) in [
@@ -48,6 +53,7 @@ fn a_given_runtime_is_copied_and_links_shadow_nothing() {
     // As the loader does when a library is missing.
     add_program(&machine, "/srv/runtime/crun", "exit 127");
     add_program(&machine, "/sbin/iptables", "");
+    add_program(&machine, "/sbin/nft", "");
     add_program(&machine, "/usr/local/bin/kubectl", "echo the real one");
     machine.sh("mkdir /usr/local/lib").ok();
     let before = machine.files();
@@ -108,6 +114,41 @@ fn pods_go_with_their_mounts_and_network_and_those_of_others_stay() {
         pidof tail
         test $(grep -c bb22 /proc/mounts) = 2";
     machine_with_a_shim().sh(&format!("{PODS}{checks}")).ok();
+}
+
+/// What the cluster network leaves, beside a real Flannel's device and the host's own routes and firewall.
+const NETWORK: &str = r#"set -e
+    PATH=/usr/local/bin:$PATH; ip() { /usr/local/bin/ip "$@"; }
+    ip link set lo up
+    ip link add eth0 type veth peer name eth1; ip link set eth0 up; ip link set eth1 up
+    ip address add 10.9.0.1/24 dev eth0; ip address add fd09::1/64 dev eth0 nodad
+    ip route add 10.50.0.0/24 via 10.9.0.2
+    ip link add flannel.9 type vxlan id 9 dstport 8472
+    nft 'table inet host { chain c { type filter hook forward priority 0; policy drop; tcp dport 80 accept; }; }'
+    state() { ip -br link | cut -d' ' -f1; ip route show table all | grep -E '10\.|fd[04]' | sed 's/ linkdown//'; nft list ruleset; }
+    before=$(state)
+    ip link add flannel.1 type vxlan id 1 dev eth0 dstport 8472; ip link set flannel.1 alias skiff
+    ip link add flannel-v6.1 type vxlan id 1 local fd09::1 dstport 8472; ip link set flannel-v6.1 alias skiff
+    ip route add 10.42.2.0/24 via 10.9.0.2 proto 115; ip route add fd42:0:0:2::/64 via fd09::2 proto 115
+    ip route add local 10.43.0.10 dev lo proto 53; ip route add local fd43::a dev lo proto 53
+    for table in 'ip skiff' 'ip6 skiff' 'ip skiff-proxy' 'inet skiff-policy' 'inet skiff-dns'; do nft add table $table; done
+    nft 'add rule inet host c ip saddr 10.42.0.0/16 accept comment "skiff"'
+"#;
+
+#[test]
+fn the_devices_routes_and_tables_of_the_cluster_network_go_and_those_of_others_stay() {
+    let machine = Machine::new(Init::Systemd);
+    machine.install("", "server").ok();
+    for program in ["ip", "nft"] {
+        let found = ["/usr/sbin", "/usr/bin", "/sbin"].map(|folder| Path::new(folder).join(program));
+        let found = found.iter().find(|path| path.is_file()).expect(program);
+        std::fs::copy(found, machine.path(&format!("/usr/local/bin/{program}"))).unwrap();
+    }
+    let checks = r#"PATH=/bin:/sbin /usr/local/bin/skiff-killall.sh 2>&1 | grep 'iproute2 is not installed'
+        ip route | grep 10.50.0.0
+        skiff-killall.sh
+        [ "$(state)" = "$before" ] || { printf '%s\nand not\n%s\n' "$(state)" "$before" >&2; exit 1; }"#;
+    machine.sh(&format!("{NETWORK}{checks}")).ok();
 }
 
 #[test]
