@@ -19,8 +19,11 @@ type Requirement = (&'static str, &'static str);
 const CONTAINERS: &str = "required for container isolation";
 const LIMITS: &str = "required for pod CPU and memory limits and accounting";
 const SERVICES: &str = "required for Service routing";
+const NFTABLES: &str = "required for Services, network policy and cluster DNS";
+const IPV6: &str = "IPv6 and dual-stack clusters";
+const PORTMAP: &str = "host ports through iptables";
 
-/// Options that every node needs. Kernels from 6.17 on may support only nftables.
+/// Options that every node needs.
 const NECESSARY: &[Requirement] = &[
     ("NAMESPACES", CONTAINERS),
     ("NET_NS", CONTAINERS),
@@ -44,19 +47,16 @@ const NECESSARY: &[Requirement] = &[
     ("BRIDGE_NETFILTER", "required for pods to reach Services backed by the same node"),
     ("NF_CONNTRACK", SERVICES),
     ("NF_NAT", SERVICES),
-    ("IP_NF_FILTER NF_TABLES", SERVICES),
-    ("IP_NF_NAT NFT_NAT", SERVICES),
-    (
-        "IP_NF_TARGET_MASQUERADE NETFILTER_XT_TARGET_MASQUERADE NFT_MASQ",
-        "required for masquerading outbound pod traffic",
-    ),
-    ("IP_NF_TARGET_REJECT NFT_REJECT", SERVICES),
-    ("NETFILTER_XT_MATCH_ADDRTYPE", SERVICES),
-    ("NETFILTER_XT_MATCH_COMMENT", SERVICES),
-    ("NETFILTER_XT_MATCH_CONNTRACK", SERVICES),
-    ("NETFILTER_XT_MATCH_MULTIPORT", SERVICES),
-    ("NETFILTER_XT_MATCH_STATISTIC", SERVICES),
-    ("NETFILTER_XT_MARK", SERVICES),
+    ("NF_CT_NETLINK", "required for clearing the conntrack entries of UDP Services"),
+    ("NF_TABLES", NFTABLES),
+    ("NF_TABLES_IPV4", NFTABLES),
+    ("NF_TABLES_INET", NFTABLES),
+    ("NFT_CT", NFTABLES),
+    ("NFT_NAT", SERVICES),
+    ("NFT_NUMGEN", SERVICES),
+    ("NFT_REJECT", SERVICES),
+    ("NFT_FIB_IPV4", SERVICES),
+    ("NFT_MASQ", "required for masquerading outbound pod traffic"),
 ];
 
 /// Options that only some features need.
@@ -71,11 +71,16 @@ const OPTIONAL: &[Requirement] = &[
     ("CGROUP_HUGETLB", "huge page limits"),
     ("CGROUP_PERF", "per-pod profiling"),
     ("USER_NS", "user namespaces in pods, and rootless mode"),
-    ("IP_SET", "network policies"),
-    ("IP_NF_TARGET_REDIRECT NETFILTER_XT_TARGET_REDIRECT NFT_REDIR", "host ports"),
-    ("NETFILTER_XT_MATCH_RECENT", "Service session affinity"),
-    ("IP_VS", "kube-proxy in IPVS mode"),
-    ("IP_VS_RR", "kube-proxy in IPVS mode"),
+    ("IPV6", IPV6),
+    ("NF_TABLES_IPV6", IPV6),
+    ("NFT_FIB_IPV6", IPV6),
+    ("ETHTOOL_NETLINK", "turning off the checksum offload of the VXLAN device"),
+    ("NET_SCH_TBF", "the bandwidth annotations of pods"),
+    ("IP_NF_NAT NFT_COMPAT", PORTMAP),
+    ("NETFILTER_XT_MATCH_ADDRTYPE", PORTMAP),
+    ("NETFILTER_XT_MATCH_COMMENT", PORTMAP),
+    ("NETFILTER_XT_MATCH_MULTIPORT", PORTMAP),
+    ("NETFILTER_XT_MARK", PORTMAP),
 ];
 
 /// The path and contents of the running kernel's config.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use super::finding::Finding;
-use super::finding::Need::{Necessary, Optional};
+use super::finding::Need::{self, Necessary, Optional};
 use super::host::Host;
 use crate::ClusterCidr;
 
@@ -12,6 +12,8 @@ use crate::ClusterCidr;
 const CONTROLLERS: [&str; 4] = ["cpu", "cpuset", "memory", "pids"];
 /// Interfaces that a cluster itself creates.
 const OWN_INTERFACES: [&str; 3] = ["cni", "flannel", "kube"];
+/// What upstream's kube-proxy asks for in nftables mode.
+const MIN_KERNEL: (u32, u32) = (5, 13);
 /// Each pod uses a few keys; a few hundred pods exhaust the kernel's old default.
 const MIN_KEYS: u64 = 10_001;
 /// A node watches a few files for each pod.
@@ -26,7 +28,20 @@ const TIME_DAEMONS: [&str; 8] =
 pub(super) fn findings(host: &Host, cidrs: &[ClusterCidr]) -> Vec<Finding> {
     vec![
         cgroups(host),
-        filter(host),
+        program(
+            host,
+            Necessary,
+            "nft",
+            "Services, network policy and DNS need it; install the package nftables",
+        ),
+        program(
+            host,
+            Optional,
+            "iptables",
+            "hostPort needs it with CNI plugins before 1.6; install the package iptables",
+        ),
+        program(host, Optional, "ip", "skiff-killall.sh needs it; install the package iproute2"),
+        kernel_version(host),
         mount(host),
         swap(host),
         routes(host, cidrs),
@@ -71,10 +86,20 @@ fn cgroups(host: &Host) -> Finding {
     Finding::new(Necessary, "cgroups", missing.is_empty(), found, advice)
 }
 
-fn filter(host: &Host) -> Finding {
-    let program = ["iptables", "nft"].into_iter().find_map(|name| host.program(name));
+fn program(host: &Host, need: Need, name: &str, advice: &str) -> Finding {
+    let program = host.program(name);
     let found = program.as_ref().map_or("missing".to_owned(), |path| path.display().to_string());
-    Finding::new(Necessary, "iptables or nft", program.is_some(), found, "install the package iptables")
+    Finding::new(need, name, program.is_some(), found, advice)
+}
+
+fn kernel_version(host: &Host) -> Finding {
+    let release = host.kernel();
+    let mut numbers = release.split(|c: char| !c.is_ascii_digit()).map(|number| number.parse::<u32>().ok());
+    let version = numbers.next().flatten().zip(numbers.next().flatten());
+    let found = version.map_or("unknown".to_owned(), |(major, minor)| format!("{major}.{minor}"));
+    let advice =
+        "the service proxy and network policy need nftables as of Linux 5.13, unless it is backported";
+    Finding::new(Optional, "kernel version", version.is_none_or(|found| found >= MIN_KERNEL), found, advice)
 }
 
 fn mount(host: &Host) -> Finding {
@@ -96,17 +121,21 @@ fn swap(host: &Host) -> Finding {
 /// Finds routes that overlap the pod or Service CIDRs.
 fn routes(host: &Host, cidrs: &[ClusterCidr]) -> Finding {
     let table = host.text("/proc/net/route");
+    // The routes of host-gw are among the host's own, and only netlink tells them apart.
+    let runs_node = host.path("/run/skiff/containerd").exists();
     let mut taken = Vec::new();
     for route in table.lines().skip(1) {
         let fields: Vec<&str> = route.split_whitespace().collect();
-        let [interface, to, .., mask, _, _, _] = fields[..] else { continue };
+        let [interface, to, gateway, .., mask, _, _, _] = fields[..] else { continue };
         let number = |text| u32::from_str_radix(text, 16).map(u32::from_be);
         let (Ok(to), Ok(mask)) = (number(to), number(mask)) else { continue };
         if mask == 0 || OWN_INTERFACES.iter().any(|own| interface.starts_with(own)) {
             continue;
         }
         for ClusterCidr { setting, cidr } in cidrs {
-            if (to ^ u32::from(cidr.addr())) & mask & u32::from(cidr.netmask()) == 0 {
+            let is_peer =
+                runs_node && number(gateway) != Ok(0) && mask.count_ones() > u32::from(cidr.prefix_len());
+            if !is_peer && (to ^ u32::from(cidr.addr())) & mask & u32::from(cidr.netmask()) == 0 {
                 let to = Ipv4Addr::from(to);
                 taken.push(format!("{to}/{} via {interface} (--{setting})", mask.count_ones()));
             }
@@ -199,6 +228,8 @@ mod tests {
             ("proc/self/mounts", "cgroup2 /sys/fs/cgroup cgroup2 rw 0 0\n"),
             ("sys/fs/cgroup/cgroup.controllers", "cpuset cpu io memory pids\n"),
             ("usr/sbin/iptables", ""),
+            ("usr/sbin/nft", ""),
+            ("usr/bin/ip", ""),
             ("usr/bin/mount", ""),
             ("usr/bin/umount", ""),
             ("proc/swaps", "Filename Type\n"),
@@ -232,6 +263,7 @@ mod tests {
             ("proc/sys/kernel/keys/root_maxkeys", "200\n", "kernel.keys.root_maxkeys", "200"),
             ("proc/sys/fs/inotify/max_user_instances", "128\n", "fs.inotify.max_user_instances", "128"),
             ("proc/sys/fs/nr_open", "1024\n", "fs.nr_open", "1024"),
+            ("proc/sys/kernel/osrelease", "5.4.0-150-generic\n", "kernel version", "5.4"),
             ("proc/7/comm", "sh\n", "clock", "no time daemon"),
             ("sys/module/apparmor/parameters/enabled", "Y\n", "apparmor", "apparmor_parser not found"),
         ] {
@@ -245,6 +277,16 @@ mod tests {
             assert_eq!(found.len(), 1, "{name}: {found:?}");
             assert!(found[0].name == finding && found[0].found.contains(part), "{:?}", found[0]);
         }
+    }
+
+    #[test]
+    fn the_host_gw_routes_of_a_running_node_are_no_conflict() {
+        let dir = good();
+        put(dir.path(), "proc/net/route", "Iface\neth0 00012A0A 020200C0 3 0 0 0 00FFFFFF 0 0 0\n");
+        let is_good = || findings(&Host::at(dir.path())).iter().all(|finding| finding.state == State::Good);
+        assert!(!is_good());
+        put(dir.path(), "run/skiff/containerd/containerd.sock", "");
+        assert!(is_good());
     }
 
     #[test]
@@ -271,9 +313,11 @@ mod tests {
         };
         put(dir.path(), "proc/swaps", "Filename Type\n/dev/sda2 partition\n");
         assert!(report(dir.path()).text().ends_with("STATUS: pass\n"));
-        std::fs::remove_file(dir.path().join("usr/sbin/iptables")).unwrap();
+        for program in ["usr/sbin/iptables", "usr/sbin/nft"] {
+            std::fs::remove_file(dir.path().join(program)).unwrap();
+        }
         let report = report(dir.path());
-        assert!(report.text().contains("- iptables or nft: missing (fail): install"), "{}", report.text());
+        assert!(report.text().contains("- nft: missing (fail): Services"), "{}", report.text());
         assert!(report.text().ends_with("STATUS: 1 (fail)\n") && report.json()["status"] == "fail");
     }
 }
