@@ -8,6 +8,7 @@ mod error;
 mod host_path;
 mod layout;
 mod mounts;
+mod nested;
 mod payload;
 mod pod_volumes;
 mod projected;

@@ -15,7 +15,7 @@ use crate::empty_dir::{self, Medium};
 use crate::projected::{self, Inputs, Tokens};
 use crate::spec::{self, Projected, Source};
 use crate::{RETRY, SetUp, Sources, SubPathCause, SubPathError, Volume, VolumeError, VolumeFailure};
-use crate::{atomic_writer, blocking, host_path, layout, sub_path};
+use crate::{atomic_writer, blocking, host_path, layout, nested, sub_path};
 
 /// The volumes of one pod. Dropping it changes nothing on disk, and a new one adopts what is there.
 pub struct PodVolumes {
@@ -174,7 +174,7 @@ impl State {
         let dir = layout::volume_dir(&pod_dir.path, volume.plugin, name);
         let usable = Volume::Path { path: dir.clone(), read_only: true, managed: true };
         projected::renew_tokens(volume, &mut self.tokens, inputs).await;
-        let updated = self.update(pod_dir, dir.clone(), volume, inputs).await;
+        let updated = self.update(pod_dir, name, dir.clone(), volume, inputs).await;
         // What an earlier run of the agent wrote serves while the sources cannot be had.
         if self.volume.is_none()
             && (updated.is_ok() || pod_dir.run(move || atomic_writer::is_complete(&dir)).await)
@@ -189,6 +189,7 @@ impl State {
     async fn update(
         &mut self,
         pod_dir: &PodDir,
+        name: &str,
         dir: PathBuf,
         volume: &Projected<'_>,
         inputs: Inputs<'_>,
@@ -202,9 +203,11 @@ impl State {
             } else {
                 Medium::Disk
             };
+            let mount_points = nested::mount_points(inputs.pod, name);
             let write = move || {
                 empty_dir::set_up(&dir, medium, payload.fs_group)?;
-                atomic_writer::write(&dir, &payload)
+                atomic_writer::write(&dir, &payload)?;
+                nested::create(&dir, &mount_points)
             };
             pod_dir.run(write).await?;
             self.digest = digest;
