@@ -117,6 +117,9 @@ fn rules_stay_in_force_through_failures_until_they_are_disabled() {
 
     cluster.server().end("TERM");
     cluster.server().start_with(&["--disable-network-policy"]);
+    // An agent learns the servers' flags when it starts.
+    node.end("TERM");
+    node.start();
     reach(&stranger.netns, (address, PORT));
     assert!(!node.host.script("nft list tables").contains("skiff-policy"));
 }
