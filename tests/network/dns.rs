@@ -234,4 +234,6 @@ fn dns_answers_beside_others_on_port_53_and_while_other_nodes_and_every_server_a
     node.end("KILL");
     node.start();
     wait_for(&pod, &[api]);
+    // Or dropping the namespace waits for the server.
+    cluster.lab.plug(&server.host, true);
 }
