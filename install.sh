@@ -621,6 +621,10 @@ remove_iptables_rules() { # remove_iptables_rules <iptables or ip6tables>
 # Our tables, and our rules in those of the host's firewall.
 remove_nft_tables() {
     command -v nft >/dev/null 2>&1 || return 0
+    # Without this chain, the sysctl that the service proxy set with it would open the loopback ports.
+    if nft list chain ip skiff-proxy localhost-guard >/dev/null 2>&1; then
+        echo 0 >/proc/sys/net/ipv4/conf/all/route_localnet
+    fi
     nft list tables | while read -r _ family table; do
         case "$table" in
             skiff | skiff-*) nft delete table "$family" "$table" ;;

@@ -113,10 +113,10 @@ fn a_bad_flag_of_the_node_stops_neither_a_server_nor_an_agent() {
     let scratch = Scratch::new("degraded");
     let lab = Lab::new(scratch.path());
     let mut host = node_host(&lab);
-    host.start(&["--kubelet-arg=max-pods=many", "--kubelet-arg=no-such-flag=1", "--flannel-conf=/f"]);
+    host.start(&["--kubelet-arg=max-pods=many", "--kubelet-arg=no-such-flag=1", "--vpn-auth-file=/f"]);
     logged(&host, &[NO_PODS, "--kubelet-arg", "many"]);
     logged(&host, &["no-such-flag", "has no effect"]);
-    logged(&host, &["--flannel-conf has no effect"]);
+    logged(&host, &["--vpn-auth-file has no effect"]);
     serves_without_node(&host);
 
     let other = lab.host(2);

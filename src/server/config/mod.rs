@@ -199,7 +199,7 @@ impl Config {
                 .push("--etcd-arg has no effect: this server does not run the embedded datastore".to_owned());
         }
         let pod_networks = pod_networks(settings)?;
-        let network = Network::from_settings(settings, &mut warnings)?;
+        let network = Network::from_settings(settings, &layout, &mut warnings)?;
         let agent = (!settings.bool("disable-agent"))
             .then(|| Arc::new(node::Options::from_settings(settings, &data_dir, &mut warnings)));
         Ok(Config {

@@ -21,6 +21,8 @@ const IPV6_DEFAULTS: [(&str, &str); 2] =
     [("cluster-cidr", "fd00:42::/56"), ("service-cidr", "fd00:43::/112")];
 /// The ClusterIP of the `kubernetes` Service with the default CIDR of IPv4, and of IPv6.
 const DEFAULT_API_ADDRESSES: [(&str, bool); 2] = [("10.43.0.1", false), ("fd00:43::1", true)];
+/// A server that has run has it.
+const SERVING_CERTIFICATE: &str = "serving-kube-apiserver.crt";
 
 /// The cluster's address ranges. In each list the primary family is first.
 pub(in crate::server) struct Network {
@@ -87,7 +89,7 @@ fn given_family(settings: &Settings) -> Option<bool> {
 /// Whether this server last ran with the default CIDRs of IPv6, by its serving certificate. A cluster must not
 /// change its family because a route came up late, or because an earlier release had only the IPv4 defaults.
 fn family_so_far(layout: &Layout) -> Option<bool> {
-    let pem = std::fs::read(layout.tls().join("serving-kube-apiserver.crt")).ok()?;
+    let pem = std::fs::read(layout.tls().join(SERVING_CERTIFICATE)).ok()?;
     let names = CertificateInfo::all(&pem).ok()?.into_iter().next()?.names;
     let mut defaults = DEFAULT_API_ADDRESSES.into_iter();
     defaults.find(|(address, _)| names.iter().any(|name| name == address)).map(|(_, is_ipv6)| is_ipv6)
@@ -118,8 +120,12 @@ pub(super) fn in_order(mut critical: critical::Settings, settings: &Settings) ->
 
 impl Network {
     /// # Errors
-    /// A flag is invalid, or two are of different families; the message names them.
-    pub(super) fn from_settings(settings: &Settings, warnings: &mut Vec<String>) -> Result<Network, String> {
+    /// A flag is invalid, or two of a new server are of different families; the message names them.
+    pub(super) fn from_settings(
+        settings: &Settings,
+        layout: &Layout,
+        warnings: &mut Vec<String>,
+    ) -> Result<Network, String> {
         let parse =
             |text: &String| text.parse().map_err(|_| format!("--cluster-cidr: invalid CIDR {text:?}"));
         let cluster_cidrs = settings.list("cluster-cidr").iter().map(parse).collect::<Result<_, _>>()?;
@@ -136,8 +142,13 @@ impl Network {
                 _ => EgressSelectorMode::Agent,
             },
         };
-        network.check_cidrs()?;
-        network.check_addresses(settings, warnings)?;
+        for checked in [network.check_cidrs(warnings), network.check_addresses(settings, warnings)] {
+            match checked {
+                // Earlier releases started with such flags.
+                Err(problem) if layout.tls().join(SERVING_CERTIFICATE).exists() => warnings.push(problem),
+                checked => checked?,
+            }
+        }
         Ok(network)
     }
 
@@ -145,7 +156,7 @@ impl Network {
         self.ranges.network.first().is_ipv6()
     }
 
-    fn check_cidrs(&self) -> Result<(), String> {
+    fn check_cidrs(&self, warnings: &mut Vec<String>) -> Result<(), String> {
         for (index, services) in self.service_cidrs.iter().enumerate() {
             let is_ipv6 = services.first().is_ipv6();
             match self.cluster_cidrs.get(index) {
@@ -156,12 +167,10 @@ impl Network {
                          families in the same order in both"
                     ));
                 }
-                None => {
-                    return Err(format!(
-                        "--service-cidr {services} is {0}, but --cluster-cidr has no {0} CIDR: add one",
-                        family(is_ipv6)
-                    ));
-                }
+                None => warnings.push(format!(
+                    "--service-cidr {services} is {0}, but --cluster-cidr has no {0} CIDR, so pods cannot use it",
+                    family(is_ipv6)
+                )),
             }
         }
         Ok(())
@@ -177,7 +186,7 @@ impl Network {
                 self.ranges.network,
                 family(is_ipv6)
             );
-            // A cluster that has run like this with the default CIDRs must still start.
+            // With the default CIDRs, the family may be that of the server's earlier runs.
             if IPV6_DEFAULTS.iter().any(|(flag, _)| settings.origin(flag).is_some()) {
                 return Err(problem);
             }

@@ -68,7 +68,6 @@ fn what_cannot_be_is_refused_and_secrets_are_not_shown() {
             vec!["--cluster-cidr=10.42.0.0/16", "--service-cidr=fd00:43::/112"],
             "--cluster-cidr 10.42.0.0/16 and --service-cidr fd00:43::/112 are of different IP families",
         ),
-        (vec!["--service-cidr=10.43.0.0/16,fd00:43::/112"], "--cluster-cidr has no IPv6 CIDR"),
         (vec!["--cluster-cidr=fd00:42::/56", "--node-ip=192.0.2.1"], "--node-ip 192.0.2.1 is IPv4"),
         (
             vec!["--service-cidr=10.96.0.0/12", "--advertise-address=fd00::1"],
@@ -141,6 +140,14 @@ fn a_cluster_keeps_the_default_family_that_it_has_run_with() {
     let arguments = ["--node-ip=fd00::1", &format!("--data-dir={}", dir.path().display())];
     assert_eq!(derived(&arguments), "10.42.0.0/16 10.43.0.0/16 10.43.0.10 https://[::]:6443");
     assert!(config(&arguments).unwrap().warnings.concat().contains("--node-ip fd00::1 is IPv6"));
+    for (flags, warning) in [
+        (["--cluster-cidr=10.42.0.0/16", "--service-cidr=fd00:43::/112"], "are of different IP families"),
+        (["--cluster-cidr=fd00:42::/56", "--node-ip=192.0.2.1"], "--node-ip 192.0.2.1 is IPv4"),
+        (["--cluster-cidr=10.42.0.0/16", "--service-cidr=10.43.0.0/16,fd00:43::/112"], "has no IPv6 CIDR"),
+    ] {
+        let warnings = config(&[flags[0], flags[1], arguments[1]]).unwrap().warnings;
+        assert!(warnings.concat().contains(warning), "{warnings:?}");
+    }
 }
 
 #[test]

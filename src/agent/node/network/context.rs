@@ -66,6 +66,13 @@ impl Context {
         kubelet_client: Arc<dyn Client>,
     ) -> Result<Context, Fault> {
         let cluster = Cluster::parse(settings).map_err(Fault::Permanent)?;
+        for cidr in &cluster.cluster_cidrs {
+            if !joined.node.addresses.iter().any(|address| address.is_ipv4() == cidr.addr().is_ipv4()) {
+                tracing::warn!(
+                    "this node has no address of the IP family of --cluster-cidr {cidr}; set --node-ip"
+                );
+            }
+        }
         let client = |kind: Kind, component: &str| -> Result<Arc<dyn Client>, Fault> {
             let missing = || Fault::temporary(format!("the node has no certificate {}", kind.name()));
             let client = HttpsClient::new(joined.url(), joined.identity.tls_as(kind).ok_or_else(missing)?);
