@@ -14,9 +14,9 @@
 mod builder;
 mod caches;
 mod checkpoint;
+mod conntrack;
 mod controller;
 mod events;
-mod netlink;
 mod plan;
 mod pod;
 mod ranges;

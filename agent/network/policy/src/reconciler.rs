@@ -20,7 +20,7 @@ use crate::plan::{Part, Plan};
 use crate::pod::PodInfo;
 use crate::table::Table;
 use crate::topology::Topology;
-use crate::{Error, blocking, netlink};
+use crate::{Error, blocking, conntrack};
 
 /// Changes coalesce for this long, or for as long as the last reconciliation took.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -173,7 +173,7 @@ impl<'a> Reconciler<'a> {
             let mut stale = self.vacated.clone();
             stale.extend(fresh.flat_map(|request| &request.pod.addresses));
             if !stale.is_empty() {
-                blocking(move || netlink::delete_conntrack(&stale)).await.map_err(Error::Conntrack)?;
+                blocking(move || conntrack::delete(&stale)).await.map_err(Error::Conntrack)?;
                 self.vacated.clear();
             }
         }
@@ -216,7 +216,7 @@ impl<'a> Reconciler<'a> {
                 Some(rules) if rules.is_empty() => true,
                 Some(rules) if !pod.addresses.iter().any(|address| rules.mentions(*address)) => {
                     let addresses = pod.addresses.iter().copied().collect();
-                    blocking(move || netlink::delete_conntrack(&addresses)).await.is_ok()
+                    blocking(move || conntrack::delete(&addresses)).await.is_ok()
                 }
                 _ => false,
             },

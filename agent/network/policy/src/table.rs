@@ -1,9 +1,9 @@
 //! The table `inet skiff-policy` in the kernel. Every change is one transaction.
 
-use skiff_nftables::{CommandError, Nft, delete_table};
+use skiff_nftables::{CommandError, Nft, delete_table, netlink};
 
 use crate::ruleset::Ruleset;
-use crate::{Error, blocking, netlink};
+use crate::{Error, blocking};
 
 const NAME: &str = "skiff-policy";
 /// A table that exists only within a transaction.

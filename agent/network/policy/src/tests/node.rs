@@ -1,5 +1,6 @@
 //! A node in a network namespace of its own: a bridge, pods on it, and the controller.
 
+use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::process::Command;
 use std::sync::Arc;
@@ -76,7 +77,16 @@ pub(super) async fn is_dropped(from: &UdpSocket, to: &UdpSocket, address: Socket
 
 /// A socket in a pod, or on the node.
 pub(super) fn socket(place: Option<&Host>, port: u16) -> UdpSocket {
-    let bind = || UdpSocket::bind(("::", port)).unwrap();
+    let deadline = Instant::now() + TIMEOUT;
+    let bind = || loop {
+        match UdpSocket::bind(("::", port)) {
+            // A child process of another test holds a copy of the port's last socket until its exec.
+            Err(error) if error.kind() == ErrorKind::AddrInUse && Instant::now() < deadline => {
+                std::thread::yield_now()
+            }
+            result => break result.unwrap(),
+        }
+    };
     let socket = place.map_or_else(bind, |host| host.inside(bind).unwrap());
     socket.set_nonblocking(true).unwrap();
     socket.set_broadcast(true).unwrap();
