@@ -1,6 +1,7 @@
-//! Runs `nft` and the host's other network tools. Upstream: `sigs.k8s.io/knftables`.
+//! Runs `nft` and the host's other network tools, and asks the kernel over netlink. Upstream: `sigs.k8s.io/knftables`.
 
 pub mod command;
+pub mod netlink;
 
 use std::fmt;
 use std::net::IpAddr;

@@ -15,8 +15,9 @@ use netlink_packet_netfilter::conntrack::{
 };
 use rtnetlink::packet_core::Nla;
 use skiff_nftables::Family;
+use skiff_nftables::netlink::{NLM_F_DUMP, Socket};
 
-use crate::netlink::{self, Mode, Socket};
+use crate::netlink;
 use crate::route::{Backends, Frontend, Protocol};
 
 /// The attributes that tell an entry from others with its tuple: `CTA_ID` and `CTA_ZONE`.
@@ -49,12 +50,12 @@ impl Cleanup {
     /// Gives the number of deleted entries. Blocks.
     pub(crate) fn run(&self) -> io::Result<usize> {
         let local = netlink::local_addresses()?;
-        let mut socket = Socket::netfilter()?;
+        let socket = Socket::netfilter()?;
         let mut deleted = 0;
         loop {
             let mut stale = Vec::new();
             let dump = netlink::netfilter(self.family, ConntrackMessage::Get(Vec::new()));
-            socket.each(Mode::Dump, dump, |answer| {
+            socket.each(NLM_F_DUMP, dump, |answer| {
                 if let NetfilterMessageInner::Conntrack(ConntrackMessage::New(attributes)) = answer.inner
                     && stale.len() < MAX_BATCH
                     && Flow::read(&attributes).is_some_and(|flow| self.is_stale(&flow, &local))
@@ -65,11 +66,7 @@ impl Cleanup {
             })?;
             let (before, more) = (deleted, stale.len() == MAX_BATCH);
             for entry in stale {
-                match socket.each(
-                    Mode::One,
-                    netlink::netfilter(self.family, ConntrackMessage::Delete(entry)),
-                    drop,
-                ) {
+                match socket.each(0, netlink::netfilter(self.family, ConntrackMessage::Delete(entry)), drop) {
                     Ok(()) => deleted += 1,
                     Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                     Err(error) => return Err(error),

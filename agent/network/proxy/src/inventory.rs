@@ -7,14 +7,15 @@ use std::ops::ControlFlow;
 
 use netlink_packet_netfilter::NetfilterMessageInner;
 use netlink_packet_netfilter::nftables::{
-    ChainAttribute, ChainMessage, GenAttribute, GenMessage, NfTablesMessage, RuleAttribute, RuleMessage,
-    SetAttribute, SetElementList, SetElementMessage, SetMessage, TableAttribute, TableMessage,
+    ChainAttribute, ChainMessage, NfTablesMessage, RuleAttribute, RuleMessage, SetAttribute, SetElementList,
+    SetElementMessage, SetMessage, TableAttribute, TableMessage,
 };
 use rtnetlink::packet_core::NlasIterator;
 use skiff_nftables::Family;
+use skiff_nftables::netlink::{NLM_F_DUMP, Socket};
 
 use crate::layout::{Scope, Set, TABLE};
-use crate::netlink::{self, Mode, Socket};
+use crate::netlink;
 use crate::route::{Frontend, Protocol};
 
 /// Bytes of the netlink and netfilter headers.
@@ -52,25 +53,11 @@ impl Reader {
         Ok(Reader { family, socket: Socket::netfilter()? })
     }
 
-    /// A number that changes with every commit to any table.
-    pub(crate) fn generation(&mut self) -> io::Result<Option<u32>> {
-        let mut generation = None;
-        self.each(Mode::One, NfTablesMessage::GetGen(GenMessage { attributes: Vec::new() }), |answer| {
-            let NfTablesMessage::NewGen(message) = answer else { return };
-            for attribute in message.attributes {
-                if let GenAttribute::Id(id) = attribute {
-                    generation = Some(id);
-                }
-            }
-        })?;
-        Ok(generation)
-    }
-
     /// `None` where there is no table, or a dormant one.
     pub(crate) fn handle(&mut self) -> io::Result<Option<u64>> {
         let (mut handle, mut flagged) = (None, false);
         let request = TableMessage { attributes: vec![TableAttribute::Name(TABLE.to_owned())] };
-        self.each(Mode::One, NfTablesMessage::GetTable(request), |answer| {
+        self.each(0, NfTablesMessage::GetTable(request), |answer| {
             let NfTablesMessage::NewTable(message) = answer else { return };
             for attribute in message.attributes {
                 match attribute {
@@ -91,7 +78,7 @@ impl Reader {
         let mut found = Inventory::default();
         let ours = ChainAttribute::Table(TABLE.to_owned());
         self.each(
-            Mode::Dump,
+            NLM_F_DUMP,
             NfTablesMessage::GetChain(ChainMessage { attributes: Vec::new() }),
             |answer| {
                 let NfTablesMessage::NewChain(ChainMessage { attributes }) = answer else { return };
@@ -103,7 +90,7 @@ impl Reader {
             },
         )?;
         let request = SetMessage { attributes: vec![SetAttribute::Table(TABLE.to_owned())] };
-        self.each(Mode::Dump, NfTablesMessage::GetSet(request), |answer| {
+        self.each(NLM_F_DUMP, NfTablesMessage::GetSet(request), |answer| {
             let NfTablesMessage::NewSet(SetMessage { attributes }) = answer else { return };
             found.sets.extend(attributes.into_iter().filter_map(|attribute| match attribute {
                 // Anonymous sets go with their rules.
@@ -130,7 +117,7 @@ impl Reader {
         let mut rules = 0;
         let request = RuleMessage { attributes: vec![RuleAttribute::Table(TABLE.to_owned())] };
         let request = netlink::netfilter(self.family, NfTablesMessage::GetRule(request));
-        self.socket.request(Mode::Dump, request, |_| {
+        self.socket.request(NLM_F_DUMP, request, |_| {
             rules += 1;
             ControlFlow::Continue(())
         })?;
@@ -160,19 +147,19 @@ impl Reader {
         let attributes = vec![SetElementList::Table(TABLE.to_owned()), SetElementList::Set(set.to_string())];
         let request = NfTablesMessage::GetSetElement(SetElementMessage { attributes });
         let path = [NFTA_SET_ELEM_LIST_ELEMENTS, NFTA_LIST_ELEM, NFTA_SET_ELEM_KEY, NFTA_DATA_VALUE];
-        absent_is_empty(self.socket.request(Mode::Dump, netlink::netfilter(self.family, request), |answer| {
+        absent_is_empty(self.socket.request(NLM_F_DUMP, netlink::netfilter(self.family, request), |answer| {
             descend(answer.get(HEADERS..).unwrap_or_default(), &path, &mut visit)
         }))
     }
 
     fn each(
         &mut self,
-        mode: Mode,
+        flags: u16,
         request: NfTablesMessage,
         mut visit: impl FnMut(NfTablesMessage),
     ) -> io::Result<()> {
         let request = netlink::netfilter(self.family, request);
-        absent_is_empty(self.socket.each(mode, request, |answer| {
+        absent_is_empty(self.socket.each(flags, request, |answer| {
             if let NetfilterMessageInner::NfTables(answer) = answer.inner {
                 visit(answer);
             }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use skiff_kube::{Backoff, ObjectKey};
-use skiff_nftables::{CommandError, Family, command};
+use skiff_nftables::{CommandError, Family, command, netlink};
 use tracing::{debug, info, warn};
 
 use crate::config::Config;
@@ -204,7 +204,7 @@ impl Ruleset {
             return;
         }
         let (family, verified) = (self.table.family, self.verified);
-        let found = read(family, move |reader| match reader.generation()? {
+        let found = read(family, move |reader| match netlink::generation() {
             generation @ Some(_) if generation == verified => Ok(None),
             generation => Ok(Some((generation, reader.fingerprint()?))),
         });

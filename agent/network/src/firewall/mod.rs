@@ -242,7 +242,7 @@ impl Firewall {
 /// What changes with the host's rules; `None` with iptables-legacy, which keeps no count. Blocks.
 fn generation() -> Option<u32> {
     let has_legacy = [true, false].into_iter().any(|ipv4| !iptables::legacy_tables(ipv4).is_empty());
-    if has_legacy { None } else { crate::netlink::nftables::generation() }
+    if has_legacy { None } else { skiff_nftables::netlink::generation() }
 }
 
 /// Removes every rule of an earlier run.

@@ -1,24 +1,22 @@
 //! Blocking netlink requests, in the messages of the crate `rtnetlink`. Flannel: `vishvananda/netlink`.
-//!
-//! The crate's own connection is not used: it logs whole messages, and WireGuard's carry the private key.
 
 pub(crate) mod generic;
 pub(crate) mod link;
 pub(crate) mod monitor;
 pub(crate) mod neighbour;
-pub(crate) mod nftables;
 pub(crate) mod route;
 
 use std::io;
 use std::net::IpAddr;
 
 use rtnetlink::packet_core::{
-    NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_REPLACE, NLM_F_REQUEST, NetlinkDeserializable, NetlinkHeader,
-    NetlinkMessage, NetlinkPayload, NetlinkSerializable,
+    NLM_F_CREATE, NLM_F_DUMP, NLM_F_REPLACE, NetlinkDeserializable, NetlinkMessage, NetlinkPayload,
+    NetlinkSerializable,
 };
 use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage};
-use rtnetlink::sys::{Socket, SocketAddr, protocols};
+use rtnetlink::sys::protocols;
 use rustix::io::Errno;
+use skiff_nftables::netlink::Socket;
 
 /// The size of `struct nlmsghdr`.
 const HEADER: usize = 16;
@@ -35,41 +33,14 @@ impl Netlink {
     }
 
     fn of(protocol: isize) -> io::Result<Netlink> {
-        let mut socket = Socket::new(protocol)?;
-        socket.bind_auto()?;
-        socket.connect(&SocketAddr::new(0, 0))?;
-        Ok(Netlink(socket))
+        Socket::open(protocol).map(Netlink)
     }
 
-    /// Sends a request and hands over each answer. A dump has an end; all else is acknowledged.
-    fn request<T>(&self, message: T, flags: u16, mut each: impl FnMut(T)) -> io::Result<()>
+    fn request<T>(&self, message: T, flags: u16, each: impl FnMut(T)) -> io::Result<()>
     where
         T: NetlinkSerializable + NetlinkDeserializable,
     {
-        let mut request =
-            NetlinkMessage::new(NetlinkHeader::default(), NetlinkPayload::InnerMessage(message));
-        request.header.flags = NLM_F_REQUEST | if flags == NLM_F_DUMP { flags } else { flags | NLM_F_ACK };
-        request.finalize();
-        let mut bytes = vec![0; request.buffer_len()];
-        request.serialize(&mut bytes);
-        self.0.send(&bytes, 0)?;
-        loop {
-            let datagram = match self.0.recv_from_full() {
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-                received => received?.0,
-            };
-            for payload in decode::<T>(&datagram) {
-                match payload {
-                    NetlinkPayload::InnerMessage(answer) => each(answer),
-                    NetlinkPayload::Error(error) if error.code.is_some() => return Err(error.to_io()),
-                    NetlinkPayload::Done(done) if done.code < 0 => {
-                        return Err(io::Error::from_raw_os_error(-done.code));
-                    }
-                    NetlinkPayload::Error(_) | NetlinkPayload::Done(_) => return Ok(()),
-                    _ => {}
-                }
-            }
-        }
+        self.0.each(flags, message, each)
     }
 
     fn change(&self, message: RouteNetlinkMessage, flags: u16) -> io::Result<()> {
