@@ -13,9 +13,9 @@ pub(super) struct Cluster {
     pub(super) cluster_cidrs: Vec<IpNet>,
     pub(super) service_cidrs: Vec<IpNet>,
     pub(super) domain: String,
-    pub(super) dns: Vec<IpAddr>,
+    dns: Vec<IpAddr>,
     /// Whether nodes serve `dns` themselves.
-    pub(super) builtin_dns: bool,
+    builtin_dns: bool,
     pub(super) flannel_backend: String,
     pub(super) flannel_external_ip: bool,
     pub(super) service_proxy: bool,
@@ -43,5 +43,20 @@ impl Cluster {
             network_policy: !is_set(&network.disable_network_policy),
             servicelb: enabled("servicelb"),
         })
+    }
+
+    /// The addresses at which the node answers DNS itself. One outside the Service CIDRs may be a real host's,
+    /// which a local route would hide from the node and its pods.
+    pub(super) fn local_dns(&self) -> Vec<IpAddr> {
+        let is_cluster_ip = |address: &IpAddr| {
+            let inside = self.service_cidrs.iter().any(|cidr| cidr.contains(address));
+            if !inside {
+                tracing::warn!(
+                    "--cluster-dns: {address} is outside --service-cidr, so this node does not answer at it"
+                );
+            }
+            inside
+        };
+        if self.builtin_dns { self.dns.iter().copied().filter(is_cluster_ip).collect() } else { Vec::new() }
     }
 }

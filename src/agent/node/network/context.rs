@@ -88,7 +88,7 @@ impl Context {
             pod_network: config.network.take(),
             cni_conf_dir: config.containerd.cni_conf_dir(),
             resolv_conf: config.kubelet.resolv_conf.clone(),
-            local_dns: if cluster.builtin_dns { cluster.dns.clone() } else { Vec::new() },
+            local_dns: cluster.local_dns(),
             reserved_ports: RESERVED_PORTS.into_iter().chain([config.kubelet.port]).chain(api_port).collect(),
             cluster,
             kubelet_client,

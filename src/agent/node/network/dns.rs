@@ -1,7 +1,6 @@
 //! Runs the node's DNS server, unless CoreDNS or nothing serves the cluster.
 
 use std::convert::Infallible;
-use std::net::IpAddr;
 
 use skiff_dns::{CONFIG_MAP, CONFIG_MAP_NAMESPACE, Config, Sources};
 use skiff_kube::core::ConfigMap;
@@ -15,22 +14,13 @@ const SNAPSHOT_FILE: &str = "etc/skiff-dns.json";
 
 pub(super) async fn run(context: &Context) -> Infallible {
     let snapshot = context.options.dir.join(SNAPSHOT_FILE);
-    // Any other address may be a real host's, which a local route would hide from the node and its pods.
-    let is_cluster_ip =
-        |address: &IpAddr| context.cluster.service_cidrs.iter().any(|cidr| cidr.contains(address));
-    let (addresses, foreign): (Vec<_>, Vec<_>) = context.local_dns.iter().copied().partition(is_cluster_ip);
-    for address in foreign {
-        tracing::warn!(
-            "--cluster-dns: {address} is outside --service-cidr, so this node does not answer at it"
-        );
-    }
-    if addresses.is_empty() {
+    if context.local_dns.is_empty() {
         skiff_dns::remove().await;
         // Usually it does not exist.
         let _ = tokio::fs::remove_file(snapshot).await;
         return std::future::pending().await;
     }
-    let mut config = Config::new(addresses, &context.cluster.domain);
+    let mut config = Config::new(context.local_dns.clone(), &context.cluster.domain);
     config.cluster_cidrs.clone_from(&context.cluster.cluster_cidrs);
     config.service_cidrs.clone_from(&context.cluster.service_cidrs);
     config.node_ips.clone_from(&context.node_ips);
