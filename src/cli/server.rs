@@ -92,8 +92,8 @@ const OWN: &[Flag] = &[
 
     on(Components, "disable", List, "", "Packaged components to disable (coredns, servicelb, traefik, local-storage, metrics-server, runtimes). Only coredns (the cluster DNS of either provider) and servicelb are shipped yet. Must match on all servers."),
     on(Components, "disable-cloud-controller", Bool, "false", "Changes nothing: there is no cloud controller manager, and the service load balancer keeps running, as in K3s. Must match on all servers."),
-    on(Components, "disable-kube-proxy", Bool, "false", "Disable the service proxy, and remove its rules. Must match on all servers."),
-    on(Components, "disable-network-policy", Bool, "false", "Do not enforce NetworkPolicies, and remove their rules. Must match on all servers."),
+    on(Components, "disable-kube-proxy", Bool, "false", "Disable the service proxy; nodes remove its rules at their next start. Must match on all servers."),
+    on(Components, "disable-network-policy", Bool, "false", "Do not enforce NetworkPolicies; nodes remove their rules at their next start. Must match on all servers."),
     on(Components, "disable-helm-controller", Bool, "false", "Disable the Helm controller (not implemented yet). Must match on all servers."),
     on(Components, "embedded-registry", Bool, "false", "Share images between nodes (not implemented yet). Must match on all servers."),
     on(Components, "disable-etcd", Bool, "false", "Do not run the embedded datastore; use that of the cluster joined with --server."),

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Parser;
-use skiff_testbed::measure::{Latency, Memory, cpu_seconds, memory};
+use skiff_testbed::measure::{Latency, Memory, memory};
 use skiff_testbed::{Cluster, Options};
 
 use services::Services;
@@ -44,7 +44,6 @@ struct Flags {
 /// The figures of a service proxy and a DNS server.
 struct Figures {
     load: Duration,
-    load_cpu_seconds: f64,
     change: Latency,
     dns: dns::Rate,
     /// Of its processes, after all that.
@@ -75,7 +74,6 @@ fn main() {
     let load = services.time_load(|| node.start());
     let skiff = Figures {
         load,
-        load_cpu_seconds: cpu_seconds(host, node.pid()),
         change: services.time_changes(flags.changes),
         dns: dns::rate(&netns, SocketAddr::from(([10, 43, 0, 10], 53)), &names, dns_time),
         memory: vec![memory(host, node.pid())],
@@ -85,18 +83,17 @@ fn main() {
     eprintln!("kube-proxy: load, endpoint changes; CoreDNS");
     let mut kube_proxy = 0;
     let load = services.time_load(|| kube_proxy = upstream::start_kube_proxy(&cluster, &flags.kube_proxy));
-    let (load_cpu_seconds, change) = (cpu_seconds(host, kube_proxy), services.time_changes(flags.changes));
+    let change = services.time_changes(flags.changes);
     let (coredns, address) = upstream::start_coredns(&cluster, &flags.coredns);
     let dns = dns::rate(&netns, address, &names, dns_time);
     let memory = vec![memory(host, kube_proxy), memory(host, coredns)];
-    let upstream = Figures { load, load_cpu_seconds, change, dns, memory };
+    let upstream = Figures { load, change, dns, memory };
 
     println!("| {} Services | skiff agent | kube-proxy, CoreDNS |\n|---|--:|--:|", flags.services);
     let row = |name: &str, digits: usize, figure: fn(&Figures) -> f64| {
         println!("| {name} | {:.digits$} | {:.digits$} |", figure(&skiff), figure(&upstream));
     };
     row("start until all Services answer, s", 2, |of| of.load.as_secs_f64());
-    row("CPU time until then, s", 2, |of| of.load_cpu_seconds);
     row("endpoint change in force: median, ms", 0, |of| of.change.median_ms);
     row("endpoint change in force: p90, ms", 0, |of| of.change.p90_ms);
     row("DNS answers a second", 0, |of| of.dns.answers_per_second);
