@@ -1,15 +1,15 @@
 //! IPv6 and dual stack in the control plane: addresses of Services and nodes, listeners, certificates, and the
-//! endpoints of the `kubernetes` Service.
+//! endpoints of the `kubernetes` Service. And a whole cluster with IPv6 alone.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use serde_json::{Value, json};
 use skiff_testbed::{
-    Cluster, Families, Host, Lab, Node, Options, eventually, expect_eq, items, require, text,
+    Cluster, Families, Host, Lab, Node, Options, Protocol, eventually, expect_eq, items, require, text,
 };
 
-use crate::shared::{self, cluster_ips};
+use crate::shared::{self, EchoPod, PORT, cluster_ips};
 
 const CURL: &str = "cd /var/lib/skiff/server/tls; curl -gsSf -m 20 --cacert server-ca.crt --cert client-admin.crt \
                     --key client-admin.key";
@@ -120,6 +120,31 @@ fn hosts_with_only_ipv6_need_no_flags() {
     assert("/api/v1/nodes/n2", "/spec/podCIDRs", json!(["fd00:42::/64"]));
     assert("/api/v1/nodes/n2/proxy/configz", "/kubeletconfig/clusterDNS", json!(["fd00:43::a"]));
     assert_node_ips(&server, "[fd77::1]", &agent, &["fd77::2"]);
+}
+
+#[test]
+fn pods_of_an_ipv6_only_cluster_reach_each_other_and_services() {
+    let cluster = shared::start(Options { agents: 1, families: Families::V6, ..Options::default() });
+    let ns = cluster.namespace("ipv6");
+    let ports = ["TCP", "UDP"]
+        .map(|protocol| format!("{{name: {}, protocol: {protocol}, port: {PORT}}}", protocol.to_lowercase()));
+    let spec = format!("spec: {{type: LoadBalancer, selector: {{pod: web}}, ports: [{}]}}", ports.join(", "));
+    let [cluster_ip] = cluster_ips(&ns.create_object("Service", "web", &spec))[..] else {
+        panic!("one address")
+    };
+    let [web, client] = EchoPod::start(&ns, [("web", cluster.server()), ("client", cluster.worker())]);
+    for protocol in Protocol::ALL {
+        for to in [web.pod.ips()[0], cluster_ip] {
+            assert_eq!([client.netns.reach(protocol, (to, PORT)).client], client.pod.ips()[..]);
+        }
+        let load_balancer = (cluster.worker().host.ips()[0], PORT);
+        assert_eq!(cluster.lab.netns().reach(protocol, load_balancer).server, "web");
+    }
+    eventually("the Service has a name", || {
+        let answer =
+            ns.exec("client", &format!("nslookup -type=aaaa web.{}.svc.cluster.local || true", ns.name));
+        require(answer.contains(&format!("Address: {cluster_ip}\n")), &answer)
+    });
 }
 
 #[test]

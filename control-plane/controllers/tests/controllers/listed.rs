@@ -22,6 +22,7 @@ fn what_is_called_done_has_a_test() {
                 "controllers" => "control-plane/controllers/tests/controllers",
                 "server" => "tests/server",
                 "node" => "tests/node",
+                "network" => "tests/network",
                 other => panic!("{other} is no program of tests"),
             };
             let code = read(&format!("{folder}/{file}.rs"));
