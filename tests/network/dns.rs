@@ -17,7 +17,7 @@ const DNS: [&str; 2] = ["10.43.0.10", "fd43::a"];
 /// How long one query may take, where the test asks again.
 const ATTEMPT: Duration = Duration::from_secs(2);
 /// How long one may take that must be answered.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const API: &str = "kubernetes.default.svc.cluster.local";
 
 /// A name, a type, and the data of its answers or its error.
@@ -228,7 +228,7 @@ fn dns_answers_beside_others_on_port_53_and_while_other_nodes_and_every_server_a
         cluster.lab.plug(&down.host, false);
         down.end("KILL");
         for case in [api, missing] {
-            check(&pod, case, PATIENCE).unwrap();
+            check(&pod, case, TIMEOUT).unwrap();
         }
     }
     node.end("KILL");

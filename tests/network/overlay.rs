@@ -10,7 +10,7 @@ use skiff_testbed::{Cluster, Node, Options, Protocol, condition, eventually, req
 use crate::shared::{self, EchoPod, PORT};
 
 /// How long an answer that must come may take.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn annotation<'a>(node: &'a Value, key: &str) -> &'a str {
     node["metadata"]["annotations"][format!("flannel.alpha.coreos.com/{key}")].as_str().unwrap_or_default()
@@ -75,7 +75,7 @@ fn pods_and_nodes_reach_the_pods_of_other_nodes_with_their_own_address_and_full_
                 assert_eq!(seen, if backend == "vxlan" { on_overlay } else { &node_ip });
                 // Many segments or fragments, each as large as the MTU allows.
                 for client in [&a.netns, &server.host.netns()] {
-                    client.connect(protocol, (to, PORT), PATIENCE).unwrap().ask_with(20_000).unwrap();
+                    client.connect(protocol, (to, PORT), TIMEOUT).unwrap().ask_with(20_000).unwrap();
                 }
             }
         }
@@ -120,11 +120,11 @@ impl Damaged<'_> {
     fn restarts_break_no_connection_and_change_nothing(&self) {
         let host = &self.agent.host;
         let open = |to| {
-            Protocol::ALL.map(|protocol| self.here.netns.connect(protocol, (to, PORT), PATIENCE).unwrap())
+            Protocol::ALL.map(|protocol| self.here.netns.connect(protocol, (to, PORT), TIMEOUT).unwrap())
         };
         let mut connections: Vec<_> = self.there.pod.ips().into_iter().flat_map(open).collect();
         let mut ask = || connections.iter_mut().for_each(|connection| drop(connection.ask().unwrap()));
-        // Indexes and handles show what was made anew.
+        // Indexes and handles show what was recreated.
         let state = || {
             host.script(
                 "ip -o link | grep flannel; ip route show proto 115; ip -6 route show proto 115

@@ -60,7 +60,7 @@ pub struct Config {
     pub addresses: Vec<IpAddr>,
     /// `--cluster-domain`.
     pub domain: String,
-    /// `--cluster-cidr`: who may ask, beside the node itself.
+    /// `--cluster-cidr`: the clients that are served, beside the node itself.
     pub cluster_cidrs: Vec<IpNet>,
     /// `--service-cidr`.
     pub service_cidrs: Vec<IpNet>,

@@ -131,7 +131,7 @@ impl Ruleset {
     async fn replace(&mut self) -> Result<(), CommandError> {
         let family = self.table.family;
         let present = read(family, Reader::inventory).await.unwrap_or_else(|error| {
-            warn!(%error, "cannot read the service proxy's table; session affinity starts anew");
+            warn!(%error, "cannot read the service proxy's table; session affinity is reset");
             None
         });
         let localhost = self.config.localhost_nodeports(family);

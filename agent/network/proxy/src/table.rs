@@ -13,7 +13,7 @@ use crate::layout::Set;
 use crate::problem::Problem;
 use crate::route::{Frontend, Protocol, Route};
 
-/// A Service's wish for a frontend.
+/// A Service's claim to a frontend.
 struct Claim {
     service: Arc<ObjectKey>,
     /// The Service's creationTimestamp.

@@ -1,4 +1,4 @@
-//! The loop that decides anew whenever Services, Nodes, pods or the host's sockets change.
+//! The loop that reconciles whenever Services, Nodes, pods or the host's sockets change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;

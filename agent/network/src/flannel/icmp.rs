@@ -24,7 +24,7 @@ fn checksum(packet: &[u8]) -> u16 {
 ///
 /// # Errors
 /// No raw socket can be opened.
-pub(super) async fn echo(to: IpAddr, size: u32, patience: Duration) -> io::Result<bool> {
+pub(super) async fn echo(to: IpAddr, size: u32, timeout: Duration) -> io::Result<bool> {
     let (domain, protocol, request_type, reply_type, ip_header) = match to {
         IpAddr::V4(_) => (Domain::IPV4, Protocol::ICMPV4, 8, 0, 20),
         IpAddr::V6(_) => (Domain::IPV6, Protocol::ICMPV6, 128, 129, 40),
@@ -58,5 +58,5 @@ pub(super) async fn echo(to: IpAddr, size: u32, patience: Duration) -> io::Resul
             }
         }
     };
-    Ok(matches!(tokio::time::timeout(patience, exchange).await, Ok(Ok(()))))
+    Ok(matches!(tokio::time::timeout(timeout, exchange).await, Ok(Ok(()))))
 }

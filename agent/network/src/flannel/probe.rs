@@ -22,7 +22,7 @@ const PAUSE: Duration = Duration::from_millis(250);
 /// Between two probes of a peer whose state is known.
 const INTERVAL: Duration = Duration::from_secs(20);
 /// How long an answer may take.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// Probes in a row that must agree.
 const STRIKES: u32 = 3;
 /// Longer than a Node stays Ready after its agent has stopped.
@@ -77,7 +77,7 @@ impl Target {
     }
 
     async fn echoes(&self, size: u32) -> io::Result<bool> {
-        icmp::echo(self.address(), size, PATIENCE).await
+        icmp::echo(self.address(), size, TIMEOUT).await
     }
 
     pub(super) async fn probe(&self) -> io::Result<Outcome> {
@@ -89,7 +89,7 @@ impl Target {
             (false, false) => {}
         }
         let connect = |ip: IpAddr| async move {
-            let connected = timeout(PATIENCE, TcpStream::connect((ip, KUBELET_PORT))).await;
+            let connected = timeout(TIMEOUT, TcpStream::connect((ip, KUBELET_PORT))).await;
             connected.ok().map(|connected| connected.map(drop).map_err(|error| error.kind()))
         };
         Ok(match tokio::join!(connect(self.address()), connect(self.public_ip)) {

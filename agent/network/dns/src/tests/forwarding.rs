@@ -129,7 +129,7 @@ async fn a_closed_port_fails_without_a_timeout() {
     let closed = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let address = closed.local_addr().unwrap();
     closed.connect(address).await.unwrap();
-    let outcome = tokio::time::timeout(PATIENCE, crate::exchange::exchange(address, &key("a.test"))).await;
+    let outcome = tokio::time::timeout(TIMEOUT, crate::exchange::exchange(address, &key("a.test"))).await;
     assert!(outcome.unwrap().unwrap_err().to_string().contains("refused"));
 }
 
@@ -227,7 +227,7 @@ async fn resolv_conf_is_read_again_when_it_or_the_target_of_its_link_changes() {
         }
     };
     tokio::select! {
-        changed = tokio::time::timeout(PATIENCE, changes) => changed.unwrap(),
+        changed = tokio::time::timeout(TIMEOUT, changes) => changed.unwrap(),
         never = resolv_conf::follow(&resolver) => match never {},
     }
 }

@@ -37,12 +37,12 @@ fn ask(from: &Host, address: &str, transport: Transport) -> String {
         let (query, mut packet) = (asked.to_vec().unwrap(), vec![0; 512]);
         if transport == Transport::Udp {
             let socket = UdpSocket::bind(if to.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" })?;
-            socket.set_read_timeout(Some(PATIENCE))?;
+            socket.set_read_timeout(Some(TIMEOUT))?;
             socket.connect(to)?;
             socket.send(&query)?;
             return socket.recv(&mut packet).map(|length| packet[..length].to_vec());
         }
-        let mut stream = TcpStream::connect_timeout(&to, PATIENCE)?;
+        let mut stream = TcpStream::connect_timeout(&to, TIMEOUT)?;
         stream.write_all(&[&[0, query.len() as u8], &query[..]].concat())?;
         stream.read_exact(&mut packet[..2])?;
         packet.truncate(packet[1].into());
@@ -79,12 +79,12 @@ fn port_53_is_shared_with_the_hosts_own_server_whichever_starts_first() {
     // A child process of another test holds copies of the sockets until it executes its program.
     let started = Instant::now();
     while node.inside(|| UdpSocket::bind("[::]:53").and(TcpListener::bind("[::]:53")).is_err()).unwrap() {
-        assert!(started.elapsed() < PATIENCE, "port 53 is taken");
+        assert!(started.elapsed() < TIMEOUT, "port 53 is taken");
     }
     let (udp, _tcp) = bind(53);
     assert_served([&node, &pod]);
     pod.inside(|| UdpSocket::bind("0.0.0.0:0")?.send_to(b"own", "10.77.0.1:53")).unwrap().unwrap();
-    udp.set_read_timeout(Some(PATIENCE)).unwrap();
+    udp.set_read_timeout(Some(TIMEOUT)).unwrap();
     assert_eq!(udp.recv(&mut [0; 512]).unwrap(), 3);
 
     let other = pod.inside(|| TcpStream::connect("10.43.0.10:290")).unwrap();

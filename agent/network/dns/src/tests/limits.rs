@@ -40,7 +40,7 @@ async fn ask_tcp(stream: &mut TcpStream, name: &str) -> Option<String> {
 /// Keeps a paused clock from advancing by itself while sockets are awaited, until it is dropped.
 fn stop_clock() -> std::sync::mpsc::Sender<()> {
     let (sender, receiver) = std::sync::mpsc::channel();
-    tokio::task::spawn_blocking(move || receiver.recv_timeout(PATIENCE));
+    tokio::task::spawn_blocking(move || receiver.recv_timeout(TIMEOUT));
     sender
 }
 
@@ -186,7 +186,7 @@ async fn a_pipelined_query_does_not_wait_for_a_forwarded_one_and_both_outlast_a_
     stream.write_all(&frames).await.unwrap();
     stream.shutdown().await.unwrap();
     for expected in ["10.43.0.7", "192.0.2.1"] {
-        let response = timeout(PATIENCE, read_frame(&mut stream, 512)).await.unwrap().unwrap();
+        let response = timeout(TIMEOUT, read_frame(&mut stream, 512)).await.unwrap().unwrap();
         assert_eq!(summary(&Message::from_vec(&response).unwrap()), expected);
     }
 }

@@ -26,7 +26,7 @@ use crate::wire::{Request, Transport};
 use crate::{Config, sync};
 
 /// How long a test waits for what must happen.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn config() -> Config {
     let mut config = Config::new(vec![ip("10.43.0.10"), ip("fd43::a")], "Cluster.Local.");

@@ -239,7 +239,7 @@ async fn a_saved_copy_answers_after_a_restart_and_a_damaged_one_is_ignored() {
     dns.expect(&[("db-0.db.shop.svc.cluster.local", A, "10.42.0.1"), ("nas.test", A, "192.0.2.5")]).await;
     assert_eq!(dns.reverse("10.43.0.7").await, "web.shop.svc.cluster.local.");
     assert!(matches!(dns.0.state.read().lists, Lists::Saved(_)));
-    for (wait, missing) in [(PATIENCE * 100, "SERVFAIL"), (Duration::ZERO, "NXDOMAIN")] {
+    for (wait, missing) in [(TIMEOUT * 100, "SERVFAIL"), (Duration::ZERO, "NXDOMAIN")] {
         dns.0.state.write().lists = Lists::Saved(std::time::Instant::now() + wait);
         assert_eq!(dns.ask("new.shop.svc.cluster.local", A).await, missing);
     }
