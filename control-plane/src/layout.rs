@@ -123,6 +123,12 @@ impl Layout {
         self.server.join("manifests")
     }
 
+    /// The files that are served below `/static/`.
+    #[must_use]
+    pub fn static_dir(&self) -> PathBuf {
+        self.server.join("static")
+    }
+
     /// The admin kubeconfig.
     #[must_use]
     pub fn kubeconfig(&self) -> PathBuf {
