@@ -11,9 +11,9 @@ use skiff_kube::core::ObjectReference;
 use skiff_kube::meta::ObjectMeta;
 use skiff_kube::{Error, Lister, Loopback, ObjectKey, Patch};
 
+use crate::FIELD_MANAGER;
 use crate::directory::File;
 use crate::objectset::{self, Gvk};
-use crate::{CRD_TIMEOUT, FIELD_MANAGER};
 
 pub(crate) const API_VERSION: &str = "k3s.cattle.io/v1";
 pub(crate) const KIND: &str = "Addon";
@@ -69,12 +69,8 @@ pub(crate) struct Addons(Lister<Value>);
 impl Addons {
     /// Applies their CRD, and waits until they are listed.
     pub(crate) async fn install(client: &Arc<dyn Loopback>) -> Result<Addons, Error> {
-        let unserved = |name: &str| Error::not_found(format!("{name} is not served"));
-        let crds = client.resource("apiextensions.k8s.io", "customresourcedefinitions");
-        let crds = crds.ok_or_else(|| unserved("customresourcedefinitions"))?;
-        client.send(crds.apply(&ObjectKey::new("", CRD_NAME), FIELD_MANAGER, &crd())).await?;
-        let resource = client.wait_for_kind(API_VERSION, KIND, CRD_TIMEOUT).await;
-        let lister = Lister::dynamic(client, resource.ok_or_else(|| unserved(CRD_NAME))?)?;
+        let resource = skiff_kube::crd::install(client, FIELD_MANAGER, &crd(), (API_VERSION, KIND)).await?;
+        let lister = Lister::dynamic(client, resource)?;
         lister.wait_for_sync().await?;
         Ok(Addons(lister))
     }
