@@ -21,8 +21,6 @@ pub(super) const fn no(name: &'static str, kind: Kind, default: &'static str, wh
     Flag { group: Group::Refused, effect: Effect::Refused(why), ..off(name, kind, default, why) }
 }
 
-const NO_PACKAGES: &str = "Helm charts and local storage are not shipped yet";
-
 #[rustfmt::skip] // one line a flag reads better than eight
 const OWN: &[Flag] = &[
     on(Logging, "config", Text, CONFIG_FILE, "YAML config file. Drop-in files in <file>.d are read after it, in name order.")
@@ -90,11 +88,13 @@ const OWN: &[Flag] = &[
     snapshots::S3_FOLDER, snapshots::S3_PROXY, snapshots::S3_INSECURE, snapshots::S3_TIMEOUT, snapshots::S3_RETENTION,
     snapshots::S3_CONFIG_SECRET,
 
-    on(Components, "disable", List, "", "Packaged components to disable (coredns, servicelb, traefik, local-storage, metrics-server, runtimes). Only coredns (the cluster DNS of either provider) and servicelb are shipped yet. Must match on all servers."),
+    on(Components, "disable", List, "", "Packaged components to disable (coredns, servicelb, traefik, local-storage, metrics-server, runtimes). Their objects are deleted. coredns is the cluster DNS of either provider; runtimes is not shipped. Must match on all servers."),
     on(Components, "disable-cloud-controller", Bool, "false", "Changes nothing: there is no cloud controller manager, and the service load balancer keeps running, as in K3s. Must match on all servers."),
     on(Components, "disable-kube-proxy", Bool, "false", "Disable the service proxy; nodes remove its rules at their next start. Must match on all servers."),
     on(Components, "disable-network-policy", Bool, "false", "Do not enforce NetworkPolicies; nodes remove their rules at their next start. Must match on all servers."),
-    on(Components, "disable-helm-controller", Bool, "false", "Disable the Helm controller (not implemented yet). Must match on all servers."),
+    on(Components, "disable-helm-controller", Bool, "false", "Disable the Helm controller; installed releases stay. Must match on all servers."),
+    on(Components, "helm-job-image", Text, "", "Image with helm for the Jobs of HelmCharts that name none. Default: the pinned one."),
+    on(Components, "default-local-storage-path", Text, "", "Directory of local-path volumes on every node. Default: <data-dir>/storage."),
     on(Components, "embedded-registry", Bool, "false", "Share images between nodes (not implemented yet). Must match on all servers."),
     on(Components, "disable-etcd", Bool, "false", "Do not run the embedded datastore; use that of the cluster joined with --server."),
     on(Components, "disable-apiserver", Bool, "false", "Do not run the API server; nodes are directed to other servers."),
@@ -109,8 +109,6 @@ const OWN: &[Flag] = &[
     no("rootless", Bool, "false", "running pods requires root; the control plane runs unprivileged without this flag"),
     off("kube-cloud-controller-manager-arg", Strings, "", "there is no cloud controller manager"),
     off("write-kubeconfig-group", Text, "", "the file's group is that of the user who starts the server"),
-    off("helm-job-image", Text, "", NO_PACKAGES),
-    off("default-local-storage-path", Text, "", NO_PACKAGES),
     off("kine-tls", Bool, "false", "the datastore is called in process, not over a socket"),
 
     on(Node, "node-name", Text, "", "Node name, in lower case. Defaults to the hostname."),

@@ -3,8 +3,6 @@
 
 use std::sync::Arc;
 
-use skiff_addons::servicelb::ServiceLb;
-use skiff_addons::{AddOns, dns};
 use skiff_apiserver::ApiServer;
 use skiff_control_plane::bootstrap::{BootstrapConfig, BootstrapData};
 use skiff_control_plane::etcd::etcdctl;
@@ -17,7 +15,7 @@ use skiff_control_plane::replacement::{self, Probe};
 use skiff_control_plane::snapshots::SnapshotManager;
 use skiff_control_plane::supervisor::{Supervisor, write_files};
 use skiff_control_plane::token::{self, SharedSecrets, password_of};
-use skiff_control_plane::{fallback_address, files, kubeconfig, startup};
+use skiff_control_plane::{fallback_address, kubeconfig, startup};
 use skiff_controllers::Manager;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -26,8 +24,7 @@ use super::config::Config;
 use super::datastore::Data;
 use super::identity::ServerIdentity;
 use super::lifecycle::Ended;
-use super::{api, node};
-use crate::cli::value;
+use super::{addons, api, node};
 use crate::process;
 use skiff_net::serve::{Access, ConnectionOptions, Listener, Port, Stop, serve};
 use skiff_net::tls::{KeyFiles, ServerTls, TlsOptions};
@@ -96,7 +93,8 @@ pub(super) async fn start(
     }
     if let Some(api) = api {
         start_api(config, identity, pki, api.clone(), stop, ports).await?;
-        start_addons(config, identity, api, stop, ports).await?;
+        let context = addons::Context { config, identity, api, supervisor: &supervisor, stop };
+        addons::start(&context, ports).await?;
     }
     let join = match config.datastore {
         Some(_) => "the same --datastore-endpoint".to_owned(),
@@ -224,47 +222,4 @@ async fn start_api(
         }
     });
     kubeconfig::write(&config.kubeconfig_options(), pki)
-}
-
-/// Starts the deploy controller with the packaged manifests, and the controllers of the packaged components.
-async fn start_addons(
-    config: &Config,
-    identity: &ServerIdentity,
-    api: Arc<ApiServer>,
-    stop: &Stop,
-    ports: &mut JoinSet<()>,
-) -> Result<(), String> {
-    let (cluster, network) = (&config.cluster.cluster, &config.cluster.network);
-    let enabled = |component: &str| !config.disabled.iter().any(|name| name == component);
-    let addresses = if enabled("coredns") { valid_items(&cluster.cluster_dns) } else { Vec::new() };
-    let kube_dns = dns::ClusterIps::new(&addresses, &valid_items(&network.service_cidr));
-    let runs_coredns = enabled("coredns") && network.cluster_dns_provider == "coredns";
-    let packaged = vec![match runs_coredns {
-        true => kube_dns.coredns(&cluster.cluster_domain, &cluster.system_default_registry),
-        false => kube_dns.builtin(),
-    }];
-    files::make_dir(&config.layout.manifests())?;
-    let manifests = AddOns::new(api.clone(), config.layout.manifests(), config.disabled.clone());
-    ports.spawn(manifests.with_packaged(packaged).await.run(stop.receiver()));
-    if runs_coredns {
-        ports.spawn(dns::run_node_hosts(api.clone(), stop.receiver()).map_err(|error| error.to_string())?);
-    }
-
-    let has_proxy = !value::bool(&network.disable_kube_proxy).unwrap_or_default();
-    if enabled("servicelb") && !has_proxy {
-        tracing::warn!(
-            "--disable-kube-proxy also turns off the service load balancer; add --disable=servicelb to confirm"
-        );
-    }
-    let servicelb = ServiceLb::new(api, &identity.node).map_err(|error| error.to_string())?;
-    ports.spawn(match enabled("servicelb") && has_proxy {
-        true => servicelb.run(stop.receiver()),
-        false => servicelb.run_disabled(stop.receiver()),
-    });
-    Ok(())
-}
-
-/// The items of a list flag that parse; the nodes report the others.
-fn valid_items<T: std::str::FromStr>(list: &str) -> Vec<T> {
-    value::list(list).iter().filter_map(|item| item.parse().ok()).collect()
 }

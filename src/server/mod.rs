@@ -1,6 +1,7 @@
 //! `skiff server`: certificates, tokens, the store, the supervisor, the Kubernetes API with its
 //! controllers and scheduler, and the node of one server of a cluster.
 
+mod addons;
 mod api;
 mod apiserver_args;
 mod audit;

@@ -1,5 +1,6 @@
 //! The validated configuration of `skiff server`.
 
+mod addons;
 mod cluster;
 mod datastore;
 mod network;
@@ -24,6 +25,7 @@ use skiff_sql::db::PoolOptions;
 use skiff_sql::endpoint::Endpoint as Datastore;
 use skiff_token::{Credentials, Token};
 
+use self::addons::Addons;
 use self::cluster::{cluster_settings, critical, pod_networks};
 use self::datastore::{check_conflicts, datastore};
 use self::network::Network;
@@ -92,6 +94,8 @@ pub(super) struct Config {
     pub(super) components: Vec<Component>,
     /// The disabled packaged components.
     pub(super) disabled: Vec<String>,
+    /// The flags of the packaged components.
+    pub(super) addons: Addons,
     /// The pod CIDRs.
     pub(super) pod_networks: PodNetworks,
     /// The CIDRs and the NodePort range, parsed, and the egress selector mode.
@@ -204,6 +208,7 @@ impl Config {
             .then(|| Arc::new(node::Options::from_settings(settings, &data_dir, &mut warnings)));
         Ok(Config {
             agent,
+            addons: Addons::from_settings(settings, &data_dir)?,
             cluster: cluster_settings(settings),
             node: node_address::node_name(settings.text("node-name"))?,
             with_node_id: settings.bool("with-node-id"),

@@ -20,6 +20,10 @@ pub struct Options<'a> {
     pub agents: u8,
     /// Whether the servers run with `--disable-agent`.
     pub agentless_servers: bool,
+    /// Whether the packaged Traefik is left in. It needs its image and Helm's among `images`.
+    pub traefik: bool,
+    /// More images that every node has from its start.
+    pub images: &'a [Image],
     /// More flags of every server.
     pub server_args: &'a [&'a str],
     /// More flags of every server and agent.
@@ -41,6 +45,8 @@ impl Default for Options<'_> {
             servers: 1,
             agents: 0,
             agentless_servers: false,
+            traefik: false,
+            images: &[],
             server_args: &[],
             node_args: &[],
             families: Families::V4,
@@ -77,10 +83,12 @@ impl Cluster {
             if role[0] == "server" {
                 arguments.extend(options.server_args);
                 arguments.extend(options.agentless_servers.then_some("--disable-agent"));
+                arguments.extend((!options.traefik).then_some("--disable=traefik"));
             }
             let node = Node::new(host, skiff, arguments.into_iter().map(str::to_owned).collect());
             node.set_kubelet_args(options.kubelet_args);
             node.add_image(&Image::busybox(BUSYBOX));
+            options.images.iter().for_each(|image| node.add_image(image));
             if let Some(registries) = options.registries {
                 node.host.write("/etc/skiff/registries.yaml", registries);
             }
@@ -105,6 +113,7 @@ impl Cluster {
         for node in servers.iter().chain(&cluster.agents) {
             cluster.wait_schedulable(node);
             node.wait_for_image(BUSYBOX);
+            options.images.iter().for_each(|image| node.wait_for_image(image.name()));
         }
         cluster
     }

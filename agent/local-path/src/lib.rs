@@ -1,0 +1,1 @@
+//! The node's part of local-path: creates and deletes the directories of volumes.

@@ -1,0 +1,1 @@
+//! The server's part of local-path: provisions and deletes PersistentVolumes.

@@ -1,0 +1,1 @@
+//! The charts and manifests of the packaged Traefik.

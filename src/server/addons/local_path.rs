@@ -1,0 +1,9 @@
+//! local_path
+
+use tokio::task::JoinSet;
+
+use super::{Context, Started};
+
+pub(super) fn start(_context: &Context<'_>, _tasks: &mut JoinSet<()>) -> Started {
+    Ok(Vec::new())
+}

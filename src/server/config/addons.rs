@@ -1,0 +1,32 @@
+//! The flags of the packaged components.
+
+use std::path::{Path, PathBuf};
+
+use crate::cli::Settings;
+
+/// Their values.
+pub(in crate::server) struct Addons {
+    /// False with `--disable-helm-controller`.
+    pub(in crate::server) helm_controller: bool,
+    /// `--helm-job-image`, if given.
+    pub(in crate::server) helm_job_image: Option<String>,
+    /// `--default-local-storage-path`, absolute.
+    pub(in crate::server) local_storage_path: PathBuf,
+}
+
+impl Addons {
+    pub(super) fn from_settings(settings: &Settings, data_dir: &Path) -> Result<Addons, String> {
+        let local_storage_path = match settings.text("default-local-storage-path") {
+            "" => data_dir.join("storage"),
+            path => {
+                std::path::absolute(path).map_err(|error| format!("--default-local-storage-path: {error}"))?
+            }
+        };
+        Ok(Addons {
+            helm_controller: !settings.bool("disable-helm-controller"),
+            helm_job_image: Some(settings.text("helm-job-image").to_owned())
+                .filter(|image| !image.is_empty()),
+            local_storage_path,
+        })
+    }
+}
