@@ -6,9 +6,11 @@
 //! * `transport`: one HTTP/1.1 request through a node.
 //! * `streams`: logs, exec, attach, port-forward. `proxy`: the three proxies.
 //! * `session`: how long a response or an upgraded connection lives.
+//! * `kubelet_client`: requests of the server's own components, on the same transport.
 //!
 //! They are long-running: they take no seat of priority and fairness, and have no deadline.
 
+mod kubelet_client;
 mod location;
 mod options;
 mod proxy;
