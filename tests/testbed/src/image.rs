@@ -85,18 +85,33 @@ static BASE_LAYER: LazyLock<Blob> = LazyLock::new(|| {
     Blob::new(tar.finish())
 });
 
+/// The paths of the shared libraries that a program loads; none for a static one.
+fn libraries(program: &Path) -> BTreeSet<String> {
+    let output = done(Command::new("ldd").arg(program)).unwrap_or_default();
+    output.split_whitespace().filter(|word| word.starts_with('/')).map(str::to_owned).collect()
+}
+
 /// An image with a shell. Its command waits, and ends at once on SIGTERM; `/www/index.html` says `hello`.
 #[derive(Debug, Clone)]
 pub struct Image {
     name: String,
     user: String,
+    entrypoint: Vec<String>,
+    /// The folders of `PATH`.
+    path: Vec<String>,
     layers: Vec<Blob>,
 }
 
 impl Image {
     /// Busybox under a full name: registry, repository and tag.
     pub fn busybox(name: &str) -> Image {
-        Image { name: name.to_owned(), user: String::new(), layers: vec![BASE_LAYER.clone()] }
+        Image {
+            name: name.to_owned(),
+            user: String::new(),
+            entrypoint: Vec::new(),
+            path: vec!["/bin".to_owned()],
+            layers: vec![BASE_LAYER.clone()],
+        }
     }
 
     /// Adds a layer with one file.
@@ -107,6 +122,26 @@ impl Image {
     /// Adds a layer with one executable file.
     pub fn program(self, path: &str, content: impl AsRef<[u8]>) -> Image {
         self.layer(path, 0o755, content.as_ref())
+    }
+
+    /// Adds a layer with a program of the machine and the libraries that `ldd` names, and puts it on `PATH`.
+    pub fn installed(mut self, path: &str, program: &Path) -> Image {
+        let read = |file: &Path| std::fs::read(file).unwrap_or_else(|error| panic!("{file:?}: {error}"));
+        let mut tar = Tar::new();
+        tar.add(EntryType::Regular, path.trim_start_matches('/'), 0o755, &read(program));
+        // Of a program that needs the loader alone, ldd names nothing; of the shell, it names the loader.
+        for library in libraries(program).union(&libraries("/bin/sh".as_ref())) {
+            tar.add(EntryType::Regular, library.trim_start_matches('/'), 0o755, &read(library.as_ref()));
+        }
+        self.layers.push(Blob::new(tar.finish()));
+        self.path.insert(0, path.rsplit_once('/').expect("an absolute path").0.to_owned());
+        self
+    }
+
+    /// Sets its entrypoint, in place of the command that waits.
+    pub fn entrypoint(mut self, line: &[&str]) -> Image {
+        self.entrypoint = line.iter().map(|word| (*word).to_owned()).collect();
+        self
     }
 
     fn layer(mut self, path: &str, mode: u32, content: &[u8]) -> Image {
@@ -135,18 +170,21 @@ impl Image {
             other => other,
         };
         let digests: Vec<_> = self.layers.iter().map(|layer| &layer.digest).collect();
-        let config = json!({
+        let mut config = json!({
             "architecture": architecture,
             "os": "linux",
             "config": {
                 "User": self.user,
-                "Env": ["PATH=/bin"],
-                "Cmd": ["sh", "-c", "trap 'exit 0' TERM; sleep 1000000 & wait"],
+                "Env": [format!("PATH={}", self.path.join(":"))],
                 // Images of different names have different ids.
                 "Labels": {"name": self.name},
             },
             "rootfs": {"type": "layers", "diff_ids": digests},
         });
+        match self.entrypoint.is_empty() {
+            true => config["config"]["Cmd"] = json!(["sh", "-c", "trap 'exit 0' TERM; sleep 1000000 & wait"]),
+            false => config["config"]["Entrypoint"] = json!(self.entrypoint),
+        }
         let config = Blob::new(config.to_string().into());
         let layer = |layer: &Blob| layer.descriptor("application/vnd.oci.image.layer.v1.tar");
         let manifest = json!({
