@@ -11,10 +11,13 @@ use crate::cache::Cache;
 use crate::framework::{FilterResult, NodeInfo, PodChanges, PodInfo, normalize};
 use crate::nominator::Nominator;
 use crate::plugins::interpodaffinity::{InterPodAffinity, NamespaceLister};
+use crate::plugins::nodevolumelimits::NodeVolumeLimits;
 use crate::plugins::podtopologyspread::PodTopologySpread;
+use crate::plugins::volumebinding::{ClaimError, PodVolumeClaims, PodVolumes, VolumeBinding};
+use crate::plugins::volumerestrictions::VolumeRestrictions;
 use crate::plugins::{
     imagelocality, interpodaffinity, nodeaffinity, nodeports, noderesources, nodeunschedulable,
-    podtopologyspread, tainttoleration,
+    podtopologyspread, tainttoleration, volumezone,
 };
 
 /// In a large cluster only some of the feasible nodes are scored, but at least so many.
@@ -28,6 +31,8 @@ pub(crate) struct FitError {
     pub(crate) reasons: BTreeMap<String, usize>,
     /// The nodes on which preemption may help.
     pub(crate) resolvable: Vec<String>,
+    /// Why PreFilter has rejected the pod, so that no node was tried.
+    pub(crate) claim_error: Option<Box<ClaimError>>,
 }
 
 impl FitError {
@@ -44,7 +49,10 @@ impl FitError {
             reasons.sort();
             format!("0/{nodes} nodes are available: {}.", reasons.join(", "))
         };
-        let message = summary(&mut self.reasons.iter().map(|(reason, count)| (reason.as_str(), *count)));
+        let message = match &self.claim_error {
+            Some(error) => format!("0/{nodes} nodes are available: {error}."),
+            None => summary(&mut self.reasons.iter().map(|(reason, count)| (reason.as_str(), *count))),
+        };
         let outcome = match preemption {
             Preemption::Nominated => return message,
             Preemption::Never => "not eligible due to preemptionPolicy=Never.".to_owned(),
@@ -80,12 +88,48 @@ pub(crate) struct Cycle<'a> {
     namespaces: NamespaceLister<'a>,
     spread: PodTopologySpread<'a>,
     affinity: InterPodAffinity<'a>,
+    /// `None` for a pod without PVCs.
+    volumes: Result<Option<VolumePlugins<'a>>, ClaimError>,
+}
+
+/// The volume plugins' state for one pod.
+struct VolumePlugins<'a> {
+    claims: PodVolumeClaims<'a>,
+    restrictions: VolumeRestrictions<'a>,
+    limits: NodeVolumeLimits<'a>,
+    binding: VolumeBinding<'a>,
+}
+
+impl<'a> VolumePlugins<'a> {
+    fn new(pod: &PodInfo, cache: &'a Cache) -> Result<Self, ClaimError> {
+        let claims = PodVolumeClaims::new(pod, &cache.storage)?;
+        Ok(VolumePlugins {
+            restrictions: VolumeRestrictions::new(&claims.all, cache),
+            limits: NodeVolumeLimits::new(&claims.all, &cache.storage),
+            binding: VolumeBinding::new(&claims, &cache.storage),
+            claims,
+        })
+    }
+
+    fn filter(&self, node: &NodeInfo, changes: PodChanges<'_>) -> FilterResult {
+        self.restrictions.filter(changes)?;
+        self.limits.filter(node)?;
+        self.binding.find_pod_volumes(node)?;
+        volumezone::filter(&self.claims.bound, node)
+    }
 }
 
 /// Returns the name of a pod's node. The search starts at `next_start` and advances it, so that in a large cluster
 /// all nodes are considered in turn.
 pub(crate) fn schedule_pod(cycle: &Cycle<'_>, next_start: &mut usize) -> Result<String, FitError> {
     let nodes: Vec<&NodeInfo> = cycle.cache.nodes().collect();
+    if let Err(error) = &cycle.volumes {
+        return Err(FitError {
+            nodes: nodes.len(),
+            claim_error: Some(Box::new(error.clone())),
+            ..FitError::default()
+        });
+    }
     // A preemptor takes the room that it has made.
     if let Some(nomination) = cycle.nominator.get(&cycle.pod.uid)
         && nodes.iter().any(|node| node.name == nomination.node && cycle.filter(node, &[]).is_ok())
@@ -132,7 +176,8 @@ impl<'a> Cycle<'a> {
     ) -> Self {
         let (spread, affinity) =
             (PodTopologySpread::new(pod, cache), InterPodAffinity::new(pod, cache, namespaces));
-        Cycle { pod, cache, nominator, namespaces, spread, affinity }
+        let volumes = (!pod.claims.is_empty()).then(|| VolumePlugins::new(pod, cache)).transpose();
+        Cycle { pod, cache, nominator, namespaces, spread, affinity, volumes }
     }
 
     /// Runs the filters on a node from which the pods in `removed` have been taken.
@@ -145,8 +190,17 @@ impl<'a> Cycle<'a> {
         nodeports::filter(self.pod, &node)?;
         noderesources::filter(self.pod, &node)?;
         let changes = PodChanges { added: &added, removed };
+        if let Ok(Some(volumes)) = &self.volumes {
+            volumes.filter(&node, changes)?;
+        }
         self.spread.filter(&node, changes)?;
         self.affinity.filter(&node, changes)
+    }
+
+    /// What PreBind has to do on a node that has passed the filters.
+    pub(crate) fn pod_volumes(&self, node: &str) -> PodVolumes {
+        let Ok(Some(volumes)) = &self.volumes else { return PodVolumes::default() };
+        self.cache.node(node).and_then(|node| volumes.binding.find_pod_volumes(node).ok()).unwrap_or_default()
     }
 
     fn select_host(&self, feasible: &[&'a NodeInfo]) -> Option<&'a NodeInfo> {

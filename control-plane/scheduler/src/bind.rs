@@ -72,7 +72,7 @@ impl PodWriter {
                     &message,
                 );
             };
-            self.update_status(&cached, disrupt).await;
+            self.update_status(&self.context(), &cached, disrupt).await;
             if let Err(error) =
                 self.context().delete(&self.pods, &victim.key, &delete_options(&victim.uid)).await
             {
@@ -86,28 +86,37 @@ impl PodWriter {
     }
 
     /// Reports a failed scheduling attempt in an event and in the pod's status.
-    pub(crate) async fn report_unschedulable(
+    pub(crate) async fn report_failure(
         &self,
         pod: &PodInfo,
         cached: &Cached<Pod>,
+        reason: &str,
         message: &str,
         nominated_node: Option<String>,
     ) {
         self.recorder.warning(&pod.reference(cached), "FailedScheduling", message);
         let fail = |status: &mut PodStatus| {
-            conditions::set(&mut status.conditions, "PodScheduled", "False", "Unschedulable", message);
+            conditions::set(&mut status.conditions, "PodScheduled", "False", reason, message);
             status.nominated_node_name = nominated_node;
         };
-        self.update_status(cached, fail).await;
+        let context = self.context();
+        self.update_status(&context, cached, fail).await;
+        // The next report would conflict if it started from the earlier status.
+        _ = context.wait_for_cache().await;
     }
 
     /// A failure is only logged: scheduling does not depend on these statuses.
-    async fn update_status(&self, cached: &Cached<Pod>, change: impl FnOnce(&mut PodStatus)) {
+    async fn update_status(
+        &self,
+        context: &ReconcileContext,
+        cached: &Cached<Pod>,
+        change: impl FnOnce(&mut PodStatus),
+    ) {
         let update = async {
             let pod = cached.decode()?;
             let mut status = pod.status.clone().unwrap_or_default();
             change(&mut status);
-            self.context().update_status(&self.pods, &pod, status).await
+            context.update_status(&self.pods, &pod, status).await
         };
         // Boxed, since it holds several whole pods.
         if let Err(error) = Box::pin(update).await {

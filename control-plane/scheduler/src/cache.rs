@@ -7,6 +7,7 @@ use skiff_kube::core::Node;
 use skiff_kube::{Cached, Error};
 
 use crate::framework::{NodeInfo, PodInfo};
+use crate::storage::StorageCache;
 
 /// The scheduler's view of the cluster.
 #[derive(Debug, Default)]
@@ -16,6 +17,7 @@ pub(crate) struct Cache {
     pod_nodes: HashMap<String, String>,
     /// The UIDs of the pods with inter-pod affinity or anti-affinity.
     pods_with_affinity: HashSet<String>,
+    pub(crate) storage: StorageCache,
 }
 
 impl Cache {

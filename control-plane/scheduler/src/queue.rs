@@ -110,6 +110,14 @@ impl SchedulingQueue {
         }
     }
 
+    /// Activates an unschedulable pod at once.
+    pub(crate) fn skip_backoff(&mut self, uid: &str) {
+        if let Some(entry) = self.unschedulable.remove(uid) {
+            self.timers.remove(&entry.timer());
+            self.activate(entry.queued);
+        }
+    }
+
     pub(crate) fn contains(&self, uid: &str) -> bool {
         self.positions.contains_key(uid) || self.unschedulable.contains_key(uid)
     }

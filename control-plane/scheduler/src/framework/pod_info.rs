@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, HashMap};
 
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use skiff_kube::core::{
-    Affinity, ContainerPort, NodeAffinity, ObjectReference, Pod, PodSchedulingGate, ResourceRequirements,
-    Toleration, TopologySpreadConstraint,
+    Affinity, ContainerPort, NodeAffinity, ObjectReference, PersistentVolumeClaimVolumeSource, Pod,
+    PodSchedulingGate, ResourceRequirements, Toleration, TopologySpreadConstraint,
 };
 use skiff_kube::meta::Time;
 use skiff_kube::scheduling::nodeaffinity::RequiredNodeAffinity;
@@ -15,6 +16,7 @@ use super::Resources;
 use crate::SCHEDULER_NAME;
 use crate::plugins::interpodaffinity::AffinityTerms;
 use crate::plugins::nodeports::HostPort;
+use crate::plugins::volumebinding::PodClaim;
 use crate::plugins::{imagelocality, podtopologyspread};
 
 /// A pod, preprocessed for the plugins. There is one for every pod in the cluster, so it must stay small.
@@ -52,6 +54,7 @@ pub(crate) struct PodInfo {
     pub(crate) preferred_node_affinity: Option<Box<NodeAffinity>>,
     pub(crate) terms: AffinityTerms,
     pub(crate) spread_constraints: Vec<podtopologyspread::Constraint>,
+    pub(crate) claims: Box<[PodClaim]>,
 }
 
 /// The fields of a pod that are decoded at each of its events.
@@ -87,6 +90,26 @@ struct Spec {
     scheduling_gates: Option<Vec<PodSchedulingGate>>,
     tolerations: Option<Vec<Toleration>>,
     topology_spread_constraints: Option<Vec<TopologySpreadConstraint>>,
+    volumes: Option<Vec<Volume>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Volume {
+    name: Option<String>,
+    persistent_volume_claim: Option<PersistentVolumeClaimVolumeSource>,
+    ephemeral: Option<IgnoredAny>,
+}
+
+impl Volume {
+    fn claim(self, pod: &Cached<Pod>) -> Option<PodClaim> {
+        let (name, is_ephemeral) = match (self.persistent_volume_claim, self.ephemeral) {
+            (Some(source), _) => (source.claim_name, false),
+            (None, Some(_)) => (format!("{}-{}", pod.name(), self.name?), true),
+            (None, None) => return None,
+        };
+        Some(PodClaim { key: ObjectKey { namespace: pod.namespace().to_owned(), name }, is_ephemeral })
+    }
 }
 
 #[derive(Default, Deserialize)]
@@ -214,6 +237,7 @@ impl PodInfo {
             spread_constraints: constraints
                 .map(|constraint| podtopologyspread::Constraint::new(constraint, &labels))
                 .collect(),
+            claims: spec.volumes.into_iter().flatten().filter_map(|volume| volume.claim(pod)).collect(),
             labels,
         })
     }

@@ -8,8 +8,12 @@ pub(crate) mod nodeaffinity;
 pub(crate) mod nodeports;
 pub(crate) mod noderesources;
 pub(crate) mod nodeunschedulable;
+pub(crate) mod nodevolumelimits;
 pub(crate) mod podtopologyspread;
 pub(crate) mod tainttoleration;
+pub(crate) mod volumebinding;
+pub(crate) mod volumerestrictions;
+pub(crate) mod volumezone;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 

@@ -1,5 +1,7 @@
 //! Filters, scores and preemption together, on a cache without an API server.
 
+mod volumes;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

@@ -2,6 +2,9 @@
 //!
 //! Upstream: `scheduler.go`, `eventhandlers.go` and `schedule_one.go` in `pkg/scheduler`.
 
+mod postfilter;
+mod volumes;
+
 use std::convert::Infallible;
 use std::sync::Arc;
 
@@ -14,13 +17,14 @@ use skiff_kube::recovery::{recover, recover_sync};
 use skiff_kube::{Error, Lister, Loopback, ObjectKey, WatchEvent};
 use tokio::time::Instant;
 
+use self::volumes::WaitingPods;
 use crate::algorithm::{Cycle, FitError, Preemption, schedule_pod};
 use crate::bind::PodWriter;
 use crate::cache::Cache;
 use crate::framework::PodInfo;
 use crate::metrics;
 use crate::nominator::{Nomination, Nominator};
-use crate::preemption::{self, Budget, PreemptionCandidate};
+use crate::plugins::volumebinding::{ClaimError, PodVolumes, VolumeWriter};
 use crate::queue::{QueuedPod, SchedulingQueue};
 
 /// With so many writes in flight, no further pod is scheduled.
@@ -32,16 +36,32 @@ struct Failure {
     retry: bool,
 }
 
+/// How a write has ended.
+enum Outcome {
+    Done,
+    Failed(Failure),
+    /// PreFilter's rejection of a pod is reported.
+    RejectionReported(Arc<PodInfo>, ClaimError),
+    /// The writes of a pod's PreBind have returned.
+    VolumesWritten {
+        uid: String,
+        attempt: u64,
+        result: Result<Vec<i64>, Error>,
+    },
+}
+
 struct Scheduler {
     pods: Lister<Pod>,
     budgets: Lister<PodDisruptionBudget>,
     namespaces: Lister<Namespace>,
     writer: PodWriter,
+    volume_writer: VolumeWriter,
+    waiting: WaitingPods,
     cache: Cache,
     queue: SchedulingQueue,
     nominator: Nominator,
     next_start_node: usize,
-    writes: FuturesUnordered<BoxFuture<'static, Option<Failure>>>,
+    writes: FuturesUnordered<BoxFuture<'static, Outcome>>,
 }
 
 /// Schedules pods until a watch fails.
@@ -55,6 +75,8 @@ pub(crate) async fn list_and_watch(
         budgets: Lister::new(client)?,
         namespaces: Lister::new(client)?,
         writer: PodWriter { client: client.clone(), recorder: recorder.clone(), pods: pods.clone() },
+        volume_writer: VolumeWriter::new(client, recorder)?,
+        waiting: WaitingPods::default(),
         cache: Cache::default(),
         queue: SchedulingQueue::default(),
         nominator: Nominator::default(),
@@ -63,6 +85,7 @@ pub(crate) async fn list_and_watch(
     };
     scheduler.budgets.wait_for_sync().await?;
     scheduler.namespaces.wait_for_sync().await?;
+    let mut storage_events = scheduler.cache.storage.list_and_watch(client).await?;
     let (listed, revision) = nodes.snapshot().await?;
     let mut node_events = nodes.events_after(revision);
     listed.into_iter().for_each(|node| scheduler.on_node_event(&WatchEvent::added(node, revision)));
@@ -71,6 +94,9 @@ pub(crate) async fn list_and_watch(
     listed.into_iter().for_each(|pod| scheduler.on_pod_event(&WatchEvent::added(pod, revision)));
     loop {
         let now = Instant::now();
+        if scheduler.waiting.deadline.is_some_and(|deadline| deadline <= now) {
+            scheduler.check_prebinds();
+        }
         scheduler.queue.flush(now);
         if scheduler.writes.len() < MAX_WRITES
             && let Some(queued) = scheduler.queue.pop()
@@ -84,15 +110,12 @@ pub(crate) async fn list_and_watch(
         }
         scheduler.queue.update_metrics();
         let has_work = scheduler.writes.len() < MAX_WRITES && scheduler.queue.has_active();
-        let deadline = scheduler.queue.next_deadline();
+        let deadline = scheduler.queue.next_deadline().into_iter().chain(scheduler.waiting.deadline).min();
         tokio::select! {
             Some(events) = pod_events.next() => events?.iter().for_each(|event| scheduler.on_pod_event(event)),
             Some(events) = node_events.next() => events?.iter().for_each(|event| scheduler.on_node_event(event)),
-            Some(failure) = scheduler.writes.next(), if !scheduler.writes.is_empty() => {
-                if let Some(failure) = failure {
-                    scheduler.on_failure(failure);
-                }
-            }
+            Some(events) = storage_events.next() => scheduler.on_storage_events(events?),
+            Some(outcome) = scheduler.writes.next(), if !scheduler.writes.is_empty() => scheduler.on_outcome(outcome),
             () = tokio::task::yield_now(), if has_work => {}
             () = tokio::time::sleep_until(deadline.unwrap_or(now)), if deadline.is_some() && !has_work => {}
         }
@@ -113,6 +136,7 @@ impl Scheduler {
                 self.cache.remove_node(node.name());
                 // A pod that was nominated to it must preempt on another node, and topology domains have changed.
                 self.queue.requeue(|_| true);
+                self.check_prebinds();
             }
             (None, None) => {}
         }
@@ -139,6 +163,7 @@ impl Scheduler {
             self.forget_pod(&pod.uid);
         } else if is_bound {
             self.queue.remove(&pod.uid);
+            self.stop_waiting(&pod.uid);
             self.end_nomination(&pod.uid, &pod.node_name);
             let before = self.cache.pod(&pod.uid).map(|(old, _)| old);
             // Other labels or requests may make room for any pod.
@@ -177,9 +202,21 @@ impl Scheduler {
     /// Releases all that a pod holds, which may make room for others.
     fn forget_pod(&mut self, uid: &str) {
         self.queue.remove(uid);
+        self.stop_waiting(uid);
         let was_nominated = self.nominator.remove(uid);
         if self.cache.remove_pod(uid) || was_nominated {
             self.queue.requeue(|_| true);
+        }
+    }
+
+    fn on_outcome(&mut self, outcome: Outcome) {
+        match outcome {
+            Outcome::Done => {}
+            Outcome::Failed(failure) => self.on_failure(failure),
+            Outcome::RejectionReported(pod, error) => self.on_rejection_reported(pod, error),
+            Outcome::VolumesWritten { uid, attempt, result } => {
+                self.on_volumes_written(&uid, attempt, result)
+            }
         }
     }
 
@@ -199,24 +236,35 @@ impl Scheduler {
 
     fn schedule_one(&mut self, queued: QueuedPod) {
         let began = Instant::now();
+        self.waiting.rejected.remove(&queued.pod.uid);
         let namespaces = |name: &str| self.namespaces.get(&ObjectKey::new("", name));
         let cycle = Cycle::new(&queued.pod, &self.cache, &self.nominator, &namespaces);
         let result = schedule_pod(&cycle, &mut self.next_start_node);
         metrics::attempted(result.is_ok(), began.elapsed());
         match result {
-            Ok(node) => self.assume_and_bind(queued, node),
+            Ok(node) => {
+                let volumes = cycle.pod_volumes(&node);
+                self.assume_and_bind(queued, node, volumes);
+            }
             Err(error) => self.handle_unschedulable(queued, &error),
         }
     }
 
-    fn assume_and_bind(&mut self, queued: QueuedPod, node: String) {
+    fn assume_and_bind(&mut self, queued: QueuedPod, node: String, volumes: PodVolumes) {
         self.end_nomination(&queued.pod.uid, &node);
         self.cache.add_pod(queued.pod.clone(), &node);
+        match volumes.is_empty() {
+            true => self.bind(queued, node),
+            false => self.start_prebind(queued, node, volumes),
+        }
+    }
+
+    fn bind(&mut self, queued: QueuedPod, node: String) {
         let writer = self.writer.clone();
         let bind = async move {
-            let error = recover(writer.bind(&queued.pod, &node)).await.err()?;
+            let Err(error) = recover(writer.bind(&queued.pod, &node)).await else { return Outcome::Done };
             tracing::debug!(pod = %queued.pod.key, %error, "failed to bind pod");
-            Some(Failure { queued, retry: !(error.is_not_found() || error.is_conflict()) })
+            Outcome::Failed(Failure { queued, retry: !(error.is_not_found() || error.is_conflict()) })
         };
         self.writes.push(bind.boxed());
     }
@@ -236,61 +284,16 @@ impl Scheduler {
         let node = self.nominator.get(&pod.uid).map(|nomination| nomination.node.clone());
         self.queue.add_unschedulable(queued, node.is_some(), Instant::now());
         let writer = self.writer.clone();
-        self.spawn_report(async move { writer.report_unschedulable(&pod, &cached, &message, node).await });
-    }
-
-    /// Whether a nominated pod only waits for its victims to terminate. Upstream: `PodEligibleToPreemptOthers`.
-    fn awaits_victims(&self, pod: &PodInfo, resolvable: &[String]) -> bool {
-        self.nominator.get(&pod.uid).is_some_and(|Nomination { node, victims, .. }| {
-            let mut pods = self.cache.node(node).into_iter().flat_map(|node| node.pods.values());
-            // The victims of an earlier leader's nomination are not known.
-            let is_victim = |other: &Arc<PodInfo>| match victims.as_slice() {
-                [] => other.is_terminating && other.priority < pod.priority,
-                victims => victims.contains(&other.uid),
-            };
-            resolvable.contains(node) && pods.any(is_victim)
-        })
-    }
-
-    /// Ends a pod's nomination, and looks for victims on `nodes`.
-    fn preempt(&mut self, queued: &QueuedPod, nodes: &[String]) -> Preemption {
-        if self.nominator.remove(&queued.pod.uid) {
-            self.queue.requeue(|_| true);
-        }
-        let mut pods =
-            nodes.iter().filter_map(|name| self.cache.node(name)).flat_map(|node| node.pods.values());
-        if !pods.any(|other| other.priority < queued.pod.priority) {
-            return Preemption::NoCandidate;
-        }
-        let budgets = self.budgets.list("");
-        let budgets: Vec<Budget> =
-            budgets.iter().filter_map(|budget| Budget::new(budget.decode().ok()?)).collect();
-        let namespaces = |name: &str| self.namespaces.get(&ObjectKey::new("", name));
-        let cycle = Cycle::new(&queued.pod, &self.cache, &self.nominator, &namespaces);
-        let Some(candidate) = preemption::find_candidate(&cycle, nodes, &budgets) else {
-            return Preemption::NoCandidate;
-        };
-        self.nominate_and_preempt(queued.clone(), candidate);
-        Preemption::Nominated
-    }
-
-    fn nominate_and_preempt(&mut self, queued: QueuedPod, candidate: PreemptionCandidate) {
-        if self.nominator.remove_lower(&candidate.node, queued.pod.priority) {
-            self.queue.requeue(|_| true);
-        }
-        let victims = candidate.victims.iter().map(|victim| victim.uid.clone()).collect();
-        self.nominator.add(Nomination { pod: queued.pod.clone(), node: candidate.node.clone(), victims });
-        let writer = self.writer.clone();
-        let preempt = async move {
-            let failed = recover(writer.preempt(&queued.pod, &candidate)).await.is_err();
-            failed.then_some(Failure { queued, retry: true })
-        };
-        self.writes.push(preempt.boxed());
+        let rejection =
+            error.claim_error.clone().map(|error| Outcome::RejectionReported(pod.clone(), *error));
+        let report =
+            async move { writer.report_failure(&pod, &cached, "Unschedulable", &message, node).await };
+        self.spawn_report(report, rejection.unwrap_or(Outcome::Done));
     }
 
     /// Starts a write whose failure, even by a panic, changes nothing.
-    fn spawn_report(&mut self, report: impl Future<Output = ()> + Send + 'static) {
-        self.writes.push(recover::<_, Error>(report.map(Ok)).map(|_| None).boxed());
+    fn spawn_report(&mut self, report: impl Future<Output = ()> + Send + 'static, outcome: Outcome) {
+        self.writes.push(recover::<_, Error>(report.map(Ok)).map(|_| outcome).boxed());
     }
 }
 
