@@ -1,4 +1,5 @@
-//! The aggregation layer's routing table: the APIServices whose group and version an aggregated API server serves.
+//! The aggregation layer's routing table: the APIServices whose group and version an aggregated API server serves,
+//! or an API that is installed in this process.
 //!
 //! `controllers::apiservice` maintains it, and `http::apiservice_proxy` forwards the requests. Aggregated APIs
 //! appear in OpenAPI v3, not in `/openapi/v2`.
@@ -11,6 +12,14 @@ use serde_json::{Value, json};
 
 use crate::client_config::WebhookClientConfig;
 use crate::object;
+use crate::rest::InProcessApi;
+
+/// Where an APIService's requests go.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum Backend {
+    Service(WebhookClientConfig),
+    InProcess(Arc<InProcessApi>),
+}
 
 /// A group and version served by an aggregated API server.
 #[derive(Debug, Clone, PartialEq)]
@@ -19,8 +28,8 @@ pub(crate) struct ApiService {
     pub(crate) version: String,
     /// `groupPriorityMinimum` and `versionPriority`; higher sorts first.
     priority: (i64, i64),
-    pub(crate) endpoint: WebhookClientConfig,
-    /// The resources in its discovery document; empty until the first check.
+    pub(crate) backend: Backend,
+    /// The resources in its Service's discovery document; empty until the first check.
     pub(crate) resources: Vec<Value>,
     /// The URL of its OpenAPI v3 document, relative to this server.
     pub(crate) document: Option<String>,
@@ -29,25 +38,34 @@ pub(crate) struct ApiService {
 }
 
 impl ApiService {
-    /// Parses an APIService; `None` if it is local.
-    pub(crate) fn read(service: &Value) -> Option<ApiService> {
+    /// Parses an APIService; `None` if it is local and none of `in_process`.
+    pub(crate) fn read(service: &Value, in_process: &[Arc<InProcessApi>]) -> Option<ApiService> {
         let spec = &service["spec"];
         let text = |field| object::text(spec, field).to_owned();
         let priority = |field| spec[field].as_i64().unwrap_or_default();
-        spec["service"].is_object().then(|| ApiService {
-            group: text("group"),
-            version: text("version"),
+        let (group, version) = (text("group"), text("version"));
+        let backend = match spec["service"].is_object() {
+            true => Backend::Service(WebhookClientConfig::read(spec).with_proxy()),
+            false => {
+                let api = in_process.iter().find(|api| api.group == group && api.version == version)?;
+                Backend::InProcess(api.clone())
+            }
+        };
+        let is_in_process = matches!(backend, Backend::InProcess(_));
+        Some(ApiService {
+            document: is_in_process.then(|| format!("/openapi/v3/apis/{group}/{version}")),
+            group,
+            version,
             priority: (priority("groupPriorityMinimum"), priority("versionPriority")),
-            endpoint: WebhookClientConfig::read(spec).with_proxy(),
+            backend,
             resources: Vec::new(),
-            document: None,
-            is_available: false,
+            is_available: is_in_process,
         })
     }
 
-    /// Whether both have the same client config and priorities.
+    /// Whether both have the same backend and priorities.
     pub(crate) fn has_same_backend(&self, other: &ApiService) -> bool {
-        (&self.endpoint, self.priority) == (&other.endpoint, other.priority)
+        (&self.backend, self.priority) == (&other.backend, other.priority)
     }
 
     /// Its URL path.
@@ -140,7 +158,7 @@ mod tests {
             "group": group, "version": version, "service": { "namespace": "a", "name": "b" },
             "groupPriorityMinimum": priority.0, "versionPriority": priority.1,
         } });
-        ApiService::read(&service).expect("it is served elsewhere")
+        ApiService::read(&service, &[]).expect("it is served elsewhere")
     }
 
     #[test]
@@ -163,7 +181,7 @@ mod tests {
         for path in ["/apis/a.io", "/apis/a.io/v3/things", "/apis", "/api/v1/pods", "/openapi/v3"] {
             assert!(all.at(path).is_none(), "{path}");
         }
-        assert!(ApiService::read(&json!({ "spec": { "group": "apps", "version": "v1" } })).is_none());
+        assert!(ApiService::read(&json!({ "spec": { "group": "apps", "version": "v1" } }), &[]).is_none());
     }
 
     #[test]

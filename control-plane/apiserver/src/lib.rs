@@ -4,10 +4,9 @@
 //!
 //! 1. Types and data: [`error`], [`object`] (metadata accessors), [`egress`] (dialing nodes), `offload` (large
 //!    requests), `scheme`, `labels` (label selectors), `rbac` (PolicyRule), `client_config` (of webhooks),
-//!    `bootstrap_policy` (default roles and FlowSchemas), `openapi_cache`, [`signing`] (CSRs), `aggregation`
-//!    (APIServices).
+//!    `bootstrap_policy` (default roles and FlowSchemas), `openapi_cache`, [`signing`] (CSRs).
 //! 2. Resources: [`resource`] (the resource table, strategies, CRDs, printer columns), [`request`] (user, request
-//!    context, target), [`quota`].
+//!    context, target), [`quota`], [`rest`] (APIs served in process), `aggregation` (APIServices).
 //! 3. Storage: [`storage`] (keys, pagination, encryption at rest), [`selector`], [`cache`] (the watch cache),
 //!    [`lister`] (object access for the next layer), `webhook` (the webhook client).
 //! 4. Policy: [`auth`] (authentication, RBAC, Node authorizer), [`audit`], `flowcontrol` (API Priority and
@@ -48,6 +47,7 @@ pub mod quota;
 mod rbac;
 pub mod request;
 pub mod resource;
+pub mod rest;
 mod scheme;
 pub mod selector;
 pub mod server;

@@ -23,6 +23,7 @@ use crate::flowcontrol::FlowControl;
 use crate::openapi_cache::OpenApiCache;
 use crate::request::Target;
 use crate::resource::Registry;
+use crate::rest::{self, InProcessApi};
 use crate::storage::{EncryptionConfig, Keys, Storage};
 use crate::webhook::{FrontProxy, WebhookClient};
 
@@ -90,6 +91,8 @@ pub struct ApiServer {
     pub(crate) served: watch::Sender<Arc<Registry>>,
     /// The aggregated APIs.
     pub(crate) api_services: watch::Sender<Arc<ApiServices>>,
+    /// The APIs that this process serves while a local APIService names them.
+    pub(crate) in_process: watch::Sender<Vec<Arc<InProcessApi>>>,
     /// Calls webhooks and aggregated API servers.
     pub(crate) webhook_client: Arc<WebhookClient>,
     pub(crate) proxy: watch::Sender<Option<FrontProxy>>,
@@ -162,6 +165,7 @@ impl ApiServer {
             ),
             served,
             api_services: watch::Sender::default(),
+            in_process: watch::Sender::default(),
             webhook_client,
             proxy: watch::Sender::new(options.proxy),
             registry,
@@ -198,6 +202,14 @@ impl ApiServer {
     /// and webhooks are dialed directly.
     pub fn set_node_dialer(&self, dialer: Arc<dyn NodeDialer>) {
         self.webhook_client.set_dialer(dialer);
+    }
+
+    /// Serves a group and version from this process whenever their APIService exists and has no Service.
+    ///
+    /// The caller keeps the storages alive: they are held weakly, since they may hold clients of this server.
+    pub fn install_api(&self, group: &str, version: &str, storages: &[Arc<dyn rest::Storage>]) {
+        self.in_process
+            .send_modify(|all| all.insert(0, Arc::new(InProcessApi::new(group, version, storages))));
     }
 
     /// Replaces the keys that encrypt and decrypt Secrets.

@@ -15,7 +15,8 @@ use serde_json::{Value, json};
 use skiff_metrics::register;
 use tokio::time::Instant;
 
-use crate::aggregation::{ApiService, ApiServices};
+use crate::aggregation::{ApiService, ApiServices, Backend};
+use crate::client_config::WebhookClientConfig;
 use crate::engine::{Change, DeleteOptions};
 use crate::error::Result;
 use crate::object;
@@ -63,6 +64,7 @@ impl ApiServer {
         let (_, revision) = cache.objects("").await?;
         let mut changes = cache.watch(revision);
         let (mut served, mut proxy) = (self.served.subscribe(), self.proxy.subscribe());
+        let mut in_process = self.in_process.subscribe();
         let mut known = Availability::new();
         loop {
             let all = cache.all();
@@ -81,6 +83,7 @@ impl ApiServer {
                 batch = changes.next() => drop(batch?),
                 changed = served.changed() => if changed.is_err() { return Ok(()) },
                 changed = proxy.changed() => if changed.is_err() { return Ok(()) },
+                changed = in_process.changed() => if changed.is_err() { return Ok(()) },
                 () = tokio::time::sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
             }
         }
@@ -139,13 +142,18 @@ impl ApiServer {
     async fn check_availability(&self, of: &Arc<Resource>, all: &[Arc<Stored>], known: &mut Availability) {
         let now = Instant::now();
         let services = all.iter().filter(|stored| !stored.is_deleting());
-        let services = services.filter_map(|stored| Some((stored, ApiService::read(&stored.value().ok()?)?)));
-        let services: HashMap<&str, (&Arc<Stored>, ApiService)> = services
+        let installed = self.in_process.borrow().clone();
+        let services = services
+            .filter_map(|stored| Some((stored, ApiService::read(&stored.value().ok()?, &installed)?)));
+        let mut services: HashMap<&str, (&Arc<Stored>, ApiService)> = services
             .filter(|(_, api_service)| {
                 self.registry.of(&api_service.group, &api_service.version).next().is_none()
             })
             .map(|(stored, api_service)| (stored.name(), (stored, api_service)))
             .collect();
+        // These need no check, and so no timer.
+        let in_process = services.extract_if(|_, (_, one)| matches!(one.backend, Backend::InProcess(_)));
+        let in_process: Vec<ApiService> = in_process.map(|(_, (_, api_service))| api_service).collect();
         known.retain(|name, _| {
             let stays = services.contains_key(name.as_str());
             if !stays {
@@ -154,6 +162,7 @@ impl ApiServer {
             stays
         });
         let asked = services.into_values().filter_map(|(stored, mut api_service)| {
+            let Backend::Service(endpoint) = api_service.backend.clone() else { return None };
             if let Some((due, before)) = known.get(stored.name()) {
                 // A status update by another server triggers no check: two servers would loop forever.
                 if *due > now && before.has_same_backend(&api_service) {
@@ -163,7 +172,7 @@ impl ApiServer {
                 (api_service.resources, api_service.document) =
                     (before.resources.clone(), before.document.clone());
             }
-            Some(self.check_api_service(of, stored, api_service))
+            Some(self.check_api_service(of, stored, api_service, endpoint))
         });
         let asked: Vec<_> =
             stream::iter(asked.collect::<Vec<_>>()).buffer_unordered(CONCURRENCY).collect().await;
@@ -172,8 +181,9 @@ impl ApiServer {
             UNAVAILABLE.with_label_values(&[&name]).set((!api_service.is_available).into());
             known.insert(name, (Instant::now() + pause, api_service));
         }
-        let api_services =
-            ApiServices::new(known.values().map(|(_, api_service)| api_service.clone()).collect());
+        let api_services = ApiServices::new(
+            known.values().map(|(_, api_service)| api_service.clone()).chain(in_process).collect(),
+        );
         self.api_services.send_if_modified(|served| {
             let differs = **served != api_services;
             if differs {
@@ -189,18 +199,17 @@ impl ApiServer {
         of: &Arc<Resource>,
         stored: &Stored,
         mut api_service: ApiService,
+        endpoint: WebhookClientConfig,
     ) -> (String, ApiService) {
         let path = api_service.path();
-        let discovery = self
-            .webhook_client
-            .get(&self.engine.caches, &api_service.endpoint, &path, DISCOVERY_TIMEOUT)
-            .await;
+        let discovery =
+            self.webhook_client.get(&self.engine.caches, &endpoint, &path, DISCOVERY_TIMEOUT).await;
         api_service.is_available = discovery.is_ok();
         if let Ok(discovery) = &discovery {
             api_service.resources = discovery["resources"].as_array().cloned().unwrap_or_default();
             let documents = self
                 .webhook_client
-                .get(&self.engine.caches, &api_service.endpoint, "/openapi/v3", DISCOVERY_TIMEOUT)
+                .get(&self.engine.caches, &endpoint, "/openapi/v3", DISCOVERY_TIMEOUT)
                 .await;
             let document = documents
                 .ok()

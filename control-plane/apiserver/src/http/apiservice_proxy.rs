@@ -19,6 +19,7 @@ use tokio::sync::watch;
 
 use crate::aggregation::ApiService;
 use crate::auth::User;
+use crate::client_config::WebhookClientConfig;
 use crate::error::{Error, Result};
 use crate::server::ApiServer;
 
@@ -46,6 +47,7 @@ impl ApiServer {
     pub(crate) async fn forward(
         &self,
         api_service: &ApiService,
+        endpoint: &WebhookClientConfig,
         user: &User,
         mut parts: Parts,
         body: Body,
@@ -62,7 +64,7 @@ impl ApiServer {
         if !api_service.is_available {
             return Err(unavailable("the APIService is unavailable"));
         }
-        let client = self.webhook_client.transport(&self.engine.caches, &api_service.endpoint).await;
+        let client = self.webhook_client.transport(&self.engine.caches, endpoint).await;
         let client = client.map_err(|why| unavailable(&why.message))?;
         let upgrade = parts.headers.get(header::UPGRADE).cloned();
         let upgrade = parts.extensions.remove::<OnUpgrade>().zip(upgrade);
@@ -72,7 +74,7 @@ impl ApiServer {
             parts.headers.insert(header::UPGRADE, protocol.clone());
         }
         let target = parts.uri.path_and_query().map_or("/", PathAndQuery::as_str);
-        let url = format!("{}{target}", api_service.endpoint.url().trim_end_matches('/'));
+        let url = format!("{}{target}", endpoint.url().trim_end_matches('/'));
         let request = client.send(parts.method, &url, parts.headers, super::body::read(body).await?);
         let answer = tokio::time::timeout(RESPONSE_TIMEOUT, request).await;
         let answer = answer

@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
-use crate::aggregation::ApiServices;
+use crate::aggregation::{ApiServices, Backend};
 use crate::resource::{Registry, Resource};
 
 /// The local and the aggregated APIs.
@@ -185,8 +185,11 @@ pub(super) fn aggregated(served: Served<'_>, version: &str, core: bool) -> Value
                 .iter()
                 .map(|version| {
                     let api_service = served.api_services.of(group, version);
-                    let resources = api_service
-                        .map_or_else(|| entries(served.registry, group, version), |one| one.entries());
+                    let resources = match api_service.map(|one| (one, &one.backend)) {
+                        None => entries(served.registry, group, version),
+                        Some((_, Backend::InProcess(api))) => entries(&api.registry, group, version),
+                        Some((one, Backend::Service(_))) => one.entries(),
+                    };
                     let is_known = api_service.is_none_or(|api_service| api_service.is_available);
                     let freshness = if is_known { "Current" } else { "Stale" };
                     json!({ "version": version, "resources": resources, "freshness": freshness })

@@ -236,7 +236,8 @@ impl Encoder {
     }
 }
 
-fn metadata(object: &Value, version: &str) -> Value {
+/// An object's PartialObjectMetadata.
+pub(super) fn metadata(object: &Value, version: &str) -> Value {
     json!({ "kind": "PartialObjectMetadata", "apiVersion": version, "metadata": object["metadata"] })
 }
 

@@ -5,7 +5,7 @@
 //! * `non_persisted`, `binding`, `eviction`, `token_request`, `reviews`: POSTs whose body is not stored.
 //! * `component_status`: the one resource that is computed on request.
 //! * `connect`: logs, exec, attach, port-forward and the proxies.
-//! * `apiservice_proxy`: aggregated APIs.
+//! * `apiservice_proxy`, `in_process`: aggregated APIs.
 //! * `non_resource`, `discovery`, `openapi`, `health`, `metrics`: non-resource URLs.
 //!
 //! Upstream: `k8s.io/apiserver/pkg/endpoints`.
@@ -22,6 +22,7 @@ mod encode;
 mod eviction;
 mod handlers;
 mod health;
+mod in_process;
 mod loopback;
 mod metrics;
 mod negotiate;
@@ -63,7 +64,7 @@ use self::negotiate::ResponseFormat;
 use self::path::{Parameters, Verb};
 use self::request_info::RequestInfo;
 use self::response::{add_warnings, error_response, plain, with_etag, with_hash};
-use crate::aggregation::ApiService;
+use crate::aggregation::{ApiService, Backend};
 use crate::audit::AuditEvent;
 use crate::auth::{AuthorizerAttributes, User, X509Identity, impersonated};
 use crate::error::{Error, Result};
@@ -200,6 +201,12 @@ impl ApiServer {
         body: Body,
         state: &mut RequestState,
     ) -> Result<Response> {
+        let endpoint = match &api_service.backend {
+            Backend::Service(endpoint) => endpoint,
+            Backend::InProcess(api) => {
+                return self.serve_in_process(api, info, users, parts, state).boxed().await;
+            }
+        };
         let parameters = Parameters::of(&parts.uri)?;
         apiservice_path::check(&parts.method, info)?;
         let authz = info.authorizer_attributes(users.0);
@@ -212,7 +219,7 @@ impl ApiServer {
         );
         let _seat = self.admit(&parts, users.1, &authz, &api_service.version, &parameters, state).await?;
         let body = audit_request_body(body, &mut state.audit_event).await?;
-        self.forward(api_service, users.0, parts, body, is_long_running).await
+        self.forward(api_service, endpoint, users.0, parts, body, is_long_running).await
     }
 
     /// Authenticates a request and serves it within its timeout.

@@ -30,7 +30,7 @@ impl Registry {
         Registry::new(builtin.chain(custom).collect())
     }
 
-    fn new(resources: Vec<Arc<Resource>>) -> Registry {
+    pub(crate) fn new(resources: Vec<Arc<Resource>>) -> Registry {
         let key = |resource: &Arc<Resource>| {
             (resource.group.clone(), resource.version.clone(), resource.plural.clone())
         };
