@@ -17,7 +17,7 @@ use crate::addon::{Addon, Addons};
 use crate::directory::File;
 use crate::manifest::{self, ManifestError, Unstructured};
 use crate::objectset::{self, Gvk, HASH_LABEL};
-use crate::{CRD_TIMEOUT, FIELD_MANAGER, cluster_ip};
+use crate::{CRD_TIMEOUT, FIELD_MANAGER, Packaged, cluster_ip};
 
 /// Why a file was not deployed.
 #[derive(Debug, thiserror::Error)]
@@ -45,8 +45,8 @@ pub(crate) struct Deploy<'a> {
     pub(crate) file: &'a File,
     /// Apply it even if its Addon has the same checksum.
     pub(crate) force: bool,
-    /// It has the name of a packaged manifest.
-    pub(crate) packaged: bool,
+    /// The packaged manifest of its name.
+    pub(crate) packaged: Option<&'a Packaged>,
 }
 
 impl Deploy<'_> {
@@ -71,11 +71,27 @@ impl Deploy<'_> {
         self.context.recorder().warning(&addon.reference(), reason, message);
     }
 
+    /// Whether the file is a packaged manifest that a user's own installation has replaced.
+    async fn is_replaced(&self, text: &str) -> Result<bool, Error> {
+        match self.packaged {
+            Some(packaged) => packaged.yields(&**self.context.client(), text).await,
+            None => Ok(false),
+        }
+    }
+
     async fn deploy(&self, addon: &Addon) -> Result<(), DeployError> {
         let text = manifest::read(&self.file.path).await;
         let text = text.inspect_err(|error| self.warning(addon, "ReadManifestFailed", "Read", error))?;
         let checksum: String = Sha256::digest(&text).iter().map(|byte| format!("{byte:02x}")).collect();
         if !self.force && addon.checksum() == Some(&checksum) {
+            return Ok(());
+        }
+        if self.is_replaced(&text).await? {
+            tracing::info!(
+                addon = self.file.addon(),
+                "skipping a packaged manifest: its APIService has a Service"
+            );
+            self.normal(addon, "SkippedManifest", "Its APIService has a Service; skipped");
             return Ok(());
         }
         let objects = manifest::parse(text).await;
@@ -119,7 +135,7 @@ impl Deploy<'_> {
             (true, "") => "default",
             (true, namespace) => namespace,
         };
-        if self.packaged {
+        if self.packaged.is_some() {
             cluster_ip::reserve(client, object, self.file.addon()).await?;
         }
         let (key, mut configuration) = (ObjectKey::new(namespace, object.name()), object.0.clone());
@@ -157,10 +173,11 @@ impl Deploy<'_> {
     /// Deletes a disabled component: its objects, its file and its Addon.
     async fn delete(&self, addon: &Addon) -> Result<(), DeployError> {
         let path = &self.file.path;
-        let objects =
-            manifest::parse(manifest::read(path).await.unwrap_or_default()).await.unwrap_or_default();
+        let text = manifest::read(path).await.unwrap_or_default();
         self.normal(addon, "DeletingManifest", "Deleting");
-        self.prune(addon, &objects, &HashSet::new()).await?;
+        if !self.is_replaced(&text).await? {
+            self.prune(addon, &manifest::parse(text).await.unwrap_or_default(), &HashSet::new()).await?;
+        }
         match tokio::fs::remove_file(path).await {
             Err(source) if source.kind() != io::ErrorKind::NotFound => {
                 Err(DeployError::DeleteFile { path: path.clone(), source })

@@ -6,6 +6,9 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use skiff_kube::kube_aggregator::pkg::apis::apiregistration::v1::APIService;
+use skiff_kube::{Error, Loopback, ObjectKey, Resource};
+
 use crate::directory::{Directory, stem};
 use crate::manifest::{self, ManifestError};
 
@@ -17,13 +20,35 @@ const HEADER: &str = "# Packaged with Skiff: every start rewrites this file, unl
 pub struct Packaged {
     file: &'static str,
     text: String,
+    yields_to: Option<&'static str>,
 }
 
 impl Packaged {
     /// A file below the manifests directory, from a template in which `%{NAME}%` stands for a variable.
     pub fn new(file: &'static str, template: &str, variables: &[(&str, &str)]) -> Packaged {
         let fill = |text: String, (name, value): &(&str, &str)| text.replace(&format!("%{{{name}}}%"), value);
-        Packaged { file, text: variables.iter().fold(format!("{HEADER}\n{template}"), fill) }
+        Packaged { file, text: variables.iter().fold(format!("{HEADER}\n{template}"), fill), yields_to: None }
+    }
+
+    /// Neither applies nor deletes its objects while the APIService of this name has a Service: they then belong
+    /// to the aggregated API server that a user has installed in the component's place.
+    #[must_use]
+    pub fn yielding_to_api_service(self, name: &'static str) -> Packaged {
+        Packaged { yields_to: Some(name), ..self }
+    }
+
+    /// Whether it must yield now. A user's file in its place never does.
+    pub(crate) async fn yields(&self, client: &dyn Loopback, file_text: &str) -> Result<bool, Error> {
+        let Some(name) = self.yields_to.filter(|_| file_text.starts_with(HEADER)) else { return Ok(false) };
+        let resource = client.resource_for_kind(APIService::API_VERSION, APIService::KIND);
+        let resource = resource.ok_or_else(|| Error::not_found("apiservices is not served"))?;
+        match client.send(resource.get(&ObjectKey::new("", name), "")).await {
+            Err(error) if error.is_not_found() => Ok(false),
+            found => {
+                let api_service: APIService = skiff_kube::decode(&found?)?;
+                Ok(api_service.spec.is_some_and(|spec| spec.service.is_some()))
+            }
+        }
     }
 
     /// The content of its file.
