@@ -4,6 +4,7 @@
 //!
 //! Upstream: `k8s.io/cri-client`.
 
+mod devices;
 mod error;
 pub mod labels;
 

@@ -6,6 +6,7 @@
 
 mod filesystem;
 mod node;
+mod persistent;
 mod pods;
 mod procfs;
 mod provider;
@@ -18,6 +19,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 pub use node::{Filesystem, Level, Machine, NodeResources};
+pub use persistent::{Meter, PersistentVolumes, PodVolumeStats, PvcReference, SummaryWithVolumes, Tracked};
 pub use provider::Provider;
 pub use summary::*;
 

@@ -15,7 +15,9 @@ use crate::filesystem::FsInfo;
 use crate::pods::value;
 use crate::rates::Rates;
 use crate::storage::Storage;
-use crate::{Error, Machine, NodeResources, RuntimeStats, Summary, node, pods, procfs, runtime};
+use crate::{
+    Error, Machine, NodeResources, PersistentVolumes, RuntimeStats, Summary, node, pods, procfs, runtime,
+};
 
 /// How many summaries may be asking the runtime at once; others wait.
 const MAX_SUMMARIES: usize = 2;
@@ -31,6 +33,7 @@ pub struct Provider {
     summaries: Semaphore,
     /// Locked while directories are walked, which askers of CPU and memory alone never wait for.
     storage: Arc<Mutex<Storage>>,
+    persistent_volumes: PersistentVolumes,
 }
 
 impl Provider {
@@ -51,7 +54,13 @@ impl Provider {
             image_dir: OnceLock::new(),
             rates: Arc::default(),
             summaries: Semaphore::new(MAX_SUMMARIES),
+            persistent_volumes: PersistentVolumes::default(),
         }
+    }
+
+    /// The volumes that [`Provider::summary`] leaves out, so that eviction never waits for one that hangs.
+    pub fn persistent_volumes(&self) -> &PersistentVolumes {
+        &self.persistent_volumes
     }
 
     /// The machine's cores and memory.

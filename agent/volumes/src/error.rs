@@ -88,6 +88,43 @@ pub enum VolumeError {
         /// Such as `directory`.
         expected: &'static str,
     },
+    /// The path of a local volume is of the wrong type.
+    #[error("local volume path {} is not a {expected}", path.display())]
+    LocalPathType {
+        /// The path.
+        path: PathBuf,
+        /// Such as `block device`.
+        expected: &'static str,
+    },
+    /// A block device holds something else than the volume asks for. It was left as it is.
+    #[error("device {} {reason}", path.display())]
+    Device {
+        /// The device.
+        path: PathBuf,
+        /// What it holds.
+        reason: String,
+    },
+    /// A program of the host is missing, or did not end in time.
+    #[error("cannot run {program}: {source}")]
+    Run {
+        /// Its name.
+        program: String,
+        /// Why.
+        source: io::Error,
+    },
+    /// A program of the host failed.
+    #[error("{program} failed: {status}: {output}")]
+    Program {
+        /// Its name.
+        program: String,
+        /// How it ended.
+        status: std::process::ExitStatus,
+        /// The start of what it printed.
+        output: String,
+    },
+    /// `mount` reported success without mounting anything.
+    #[error("mount succeeded, but nothing is mounted at {}", .0.display())]
+    NotMounted(PathBuf),
     /// The filesystem refused.
     #[error(transparent)]
     Io(#[from] PathError),

@@ -8,6 +8,10 @@ use crate::error::{Context, PathError};
 
 const VOLUMES: &str = "volumes";
 pub(crate) const SUB_PATHS: &str = "volume-subpaths";
+pub(crate) const LOCAL: &str = "local-volume";
+pub(crate) const NFS: &str = "nfs";
+/// The plugins whose volumes are not the pod's own storage.
+const PERSISTENT: [&str; 3] = [LOCAL, NFS, "csi"];
 
 /// Whether a name of a volume or container is an RFC 1123 label, and so is safe as a folder's name.
 pub(crate) fn is_dns_label(name: &str) -> bool {
@@ -17,8 +21,17 @@ pub(crate) fn is_dns_label(name: &str) -> bool {
         && !name.ends_with('-')
 }
 
+pub(crate) fn plugin_dir(pod_dir: &Path, plugin: &str) -> PathBuf {
+    pod_dir.join(VOLUMES).join(format!("kubernetes.io~{plugin}"))
+}
+
 pub(crate) fn volume_dir(pod_dir: &Path, plugin: &str, name: &str) -> PathBuf {
-    pod_dir.join(VOLUMES).join(format!("kubernetes.io~{plugin}")).join(name)
+    plugin_dir(pod_dir, plugin).join(name)
+}
+
+/// An empty file that exists once a mount has its options and ownership.
+pub(crate) fn ready_file(pod_dir: &Path, plugin: &str, name: &str) -> PathBuf {
+    pod_dir.join("plugins").join(format!("kubernetes.io~{plugin}")).join(name).join("ready")
 }
 
 pub(crate) fn sub_path_target(pod_dir: &Path, volume: &str, container: &str, index: usize) -> PathBuf {
@@ -38,10 +51,13 @@ pub(crate) fn resolve(pod_dir: &Path) -> io::Result<PathBuf> {
     Ok(parent.canonicalize()?.join(name))
 }
 
-/// The names and folders of the volumes in a pod's folder, sorted by name. Blocks.
+/// The names and folders of the volumes in a pod's folder, sorted by name, without persistent ones. Blocks.
 pub fn volume_dirs(pod_dir: &Path) -> io::Result<Vec<(String, PathBuf)>> {
     let mut volumes = Vec::new();
     for (_, plugin) in folders(&pod_dir.join(VOLUMES))? {
+        if PERSISTENT.iter().any(|persistent| plugin == plugin_dir(pod_dir, persistent)) {
+            continue;
+        }
         volumes.extend(folders(&plugin)?.into_iter().filter(|(name, _)| is_dns_label(name)));
     }
     volumes.sort();

@@ -1,4 +1,4 @@
-//! The volumes of pods: configMap, secret, downwardAPI, projected, emptyDir, hostPath and subPath.
+//! The volumes of pods: configMap, secret, downwardAPI, projected, emptyDir, hostPath, local, nfs and subPath.
 //!
 //! Upstream: pkg/volume and pkg/kubelet/volumemanager.
 
@@ -10,6 +10,7 @@ mod layout;
 mod mounts;
 mod nested;
 mod payload;
+mod persistent;
 mod pod_volumes;
 mod projected;
 mod spec;
@@ -30,7 +31,9 @@ use tokio::time::Instant;
 use error::Context;
 pub use error::{PathError, SubPathCause, SubPathError, TearDownError, VolumeError, VolumeFailure};
 pub use layout::volume_dirs;
+pub use persistent::{FsGroup, MountOptions, MountWarning, Mounted, Mounter};
 pub use pod_volumes::PodVolumes;
+pub use spec::mounted as mounted_volumes;
 pub use tree::{DiskUsage, disk_usage};
 
 /// The delays before a failed volume or TokenRequest is tried again.
@@ -80,16 +83,46 @@ pub struct SetUp {
     pub refresh_at: Option<Instant>,
 }
 
+/// Unmounts a pod's subPaths, which keep their volumes busy.
+pub async fn unmount_sub_paths(pod_dir: &Path) -> Result<(), TearDownError> {
+    in_pod_dir(pod_dir, |pod_dir| {
+        let sub_paths = pod_dir.join(layout::SUB_PATHS);
+        if !sub_paths.exists() {
+            return Ok(());
+        }
+        mounts::unmount_all(pod_dir, &sub_paths).map_err(TearDownError::Unmount)
+    })
+    .await
+}
+
+/// Unmounts a pod's local and nfs volumes, which may take long: the last unmount of a filesystem writes it back.
+pub async fn unmount_persistent(pod_dir: &Path) -> Result<(), TearDownError> {
+    in_pod_dir(pod_dir, |pod_dir| {
+        let dirs = [layout::LOCAL, layout::NFS].map(|plugin| layout::plugin_dir(pod_dir, plugin));
+        let mut dirs = dirs.iter().filter(|dir| dir.exists());
+        dirs.try_for_each(|dir| mounts::unmount_all(pod_dir, dir)).map_err(TearDownError::Unmount)
+    })
+    .await
+}
+
 /// Unmounts all below a pod's folder, then removes it. Needs no state, and never deletes through a mount.
 pub async fn tear_down(pod_dir: &Path) -> Result<(), TearDownError> {
+    in_pod_dir(pod_dir, |pod_dir| {
+        mounts::unmount_all(pod_dir, pod_dir).map_err(TearDownError::Unmount)?;
+        tree::remove(pod_dir).context("remove", pod_dir).map_err(TearDownError::Remove)
+    })
+    .await
+}
+
+/// Hands `work` the pod's folder as the mount table spells it.
+async fn in_pod_dir(
+    pod_dir: &Path,
+    work: fn(&Path) -> Result<(), TearDownError>,
+) -> Result<(), TearDownError> {
     let pod_dir = pod_dir.to_owned();
-    blocking(move || {
-        let pod_dir = match layout::resolve(&pod_dir) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
-            resolved => resolved.context("resolve", &pod_dir).map_err(TearDownError::Remove)?,
-        };
-        mounts::unmount_all(&pod_dir).map_err(TearDownError::Unmount)?;
-        tree::remove(&pod_dir).context("remove", &pod_dir).map_err(TearDownError::Remove)
+    blocking(move || match layout::resolve(&pod_dir) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        resolved => work(&resolved.context("resolve", &pod_dir).map_err(TearDownError::Remove)?),
     })
     .await
 }

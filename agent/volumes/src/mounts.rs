@@ -40,8 +40,8 @@ pub(crate) fn is_mount_point(path: &Path) -> io::Result<bool> {
 
 /// Stops unmounts at or below `path` from propagating to where it was bound from.
 ///
-/// The bind mount of a hostPath's subPath is a peer of the node's own mount. Unmounting a disk that
-/// propagated into it would unmount that disk on the node.
+/// The bind mount of a local volume, or of a hostPath's subPath, is a peer of the node's own mount. Unmounting
+/// a disk that propagated into it would unmount that disk on the node.
 pub(crate) fn isolate(path: &Path) -> Result<(), PathError> {
     mount_change(path, MountPropagationFlags::PRIVATE | MountPropagationFlags::REC).context("isolate", path)
 }
@@ -51,26 +51,27 @@ pub(crate) fn detach(path: &Path) -> Result<(), PathError> {
     unmount(path, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW).context("unmount", path)
 }
 
-/// Unmounts all at or below a pod's folder, which has no link in its path.
-pub(crate) fn unmount_all(pod_dir: &Path) -> Result<(), PathError> {
-    let sub_paths = pod_dir.join(layout::SUB_PATHS);
+/// Unmounts all at or below `dir` in a pod's folder, which has no link in its path.
+pub(crate) fn unmount_all(pod_dir: &Path, dir: &Path) -> Result<(), PathError> {
+    let binds = [pod_dir.join(layout::SUB_PATHS), layout::plugin_dir(pod_dir, layout::LOCAL)];
+    let is_bind = |point: &Path| binds.iter().any(|parent| point.starts_with(parent));
     let mut failure = None;
     for _ in 0..MAX_ROUNDS {
-        let table = mountinfo::read().context("list the mounts below", pod_dir)?;
+        let table = mountinfo::read().context("list the mounts below", dir)?;
         let mut points: Vec<_> = table.into_iter().map(|mount| mount.mount_point).collect();
-        points.retain(|point| point.starts_with(pod_dir));
+        points.retain(|point| point.starts_with(dir));
         if points.is_empty() {
             return Ok(());
         }
         points.sort();
-        // A subPath goes in one piece, with what is mounted below it.
-        points.dedup_by(|below, top| top.starts_with(&sub_paths) && below.starts_with(top));
+        // A bind mount goes in one piece, with what is mounted below it.
+        points.dedup_by(|below, top| is_bind(top) && below.starts_with(top));
         for point in points.iter().rev() {
-            let isolated = if point.starts_with(&sub_paths) { isolate(point) } else { Ok(()) };
+            let isolated = if is_bind(point) { isolate(point) } else { Ok(()) };
             failure = isolated.and_then(|()| detach(point)).err().or(failure);
         }
     }
-    failure.map_or_else(|| Err(rustix::io::Errno::BUSY).context("unmount all below", pod_dir), Err)
+    failure.map_or_else(|| Err(rustix::io::Errno::BUSY).context("unmount all below", dir), Err)
 }
 
 #[cfg(test)]

@@ -20,7 +20,11 @@ use crate::{atomic_writer, blocking, host_path, layout, nested, sub_path};
 /// The volumes of one pod. Dropping it changes nothing on disk, and a new one adopts what is there.
 pub struct PodVolumes {
     pod_dir: PodDir,
+    /// With a lock of its own: a subPath in a volume that hangs must not hold up the pod's tokens.
+    sub_paths: PodDir,
     states: BTreeMap<String, State>,
+    /// The volumes that the caller sets up.
+    external: BTreeMap<String, Option<Volume>>,
 }
 
 struct PodDir {
@@ -43,14 +47,24 @@ impl PodDir {
 impl PodVolumes {
     /// For the pod whose folder is `pod_dir`, `ROOT/pods/UID`. It is created when a volume needs it.
     pub fn new(pod_dir: PathBuf) -> Self {
-        Self { pod_dir: PodDir { path: pod_dir, lock: Arc::default() }, states: BTreeMap::new() }
+        let dir = || PodDir { path: pod_dir.clone(), lock: Arc::default() };
+        Self { pod_dir: dir(), sub_paths: dir(), states: BTreeMap::new(), external: BTreeMap::new() }
+    }
+
+    /// Leaves a volume to the caller, as a claim must be, and says where it is; `None` while it is not set up.
+    pub fn set_external(&mut self, name: &str, volume: Option<Volume>) {
+        // One with a bad name stays here, to be refused.
+        if layout::is_dns_label(name) {
+            self.external.insert(name.to_owned(), volume);
+        }
     }
 
     /// Sets up or updates the volumes that a container mounts. Does no I/O where nothing changed.
     ///
     /// Call it at every change of the pod or of a source, and at [`SetUp::refresh_at`].
     pub async fn set_up(&mut self, pod: &Pod, allocatable: &ResourceList, sources: &dyn Sources) -> SetUp {
-        let mounted = spec::mounted(pod);
+        let mut mounted = spec::mounted(pod);
+        mounted.retain(|name| !self.external.contains_key(*name));
         self.states.retain(|name, _| mounted.contains(name.as_str()));
         for name in mounted {
             self.states.entry(name.to_owned()).or_insert_with(State::new);
@@ -82,7 +96,7 @@ impl PodVolumes {
 
     /// A volume, once it is set up. It stays usable when a later update fails.
     pub fn volume(&self, name: &str) -> Option<&Volume> {
-        self.states.get(name)?.volume.as_ref()
+        self.external.get(name).or_else(|| Some(&self.states.get(name)?.volume))?.as_ref()
     }
 
     /// Binds `sub_path` of a volume to a place that the pod cannot change, and gives that place.
@@ -111,7 +125,7 @@ impl PodVolumes {
         };
         let target = layout::sub_path_target(&self.pod_dir.path, volume, container, mount_index);
         let (path, sub_path) = (path.clone(), PathBuf::from(sub_path));
-        self.pod_dir
+        self.sub_paths
             .run(move || sub_path::bind(&path, &sub_path, &target).map(|()| target))
             .await
             .map_err(failure)

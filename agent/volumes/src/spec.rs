@@ -29,7 +29,7 @@ pub(crate) struct Projected<'a> {
 }
 
 /// The names of the volumes that some container uses.
-pub(crate) fn mounted(pod: &Pod) -> BTreeSet<&str> {
+pub fn mounted(pod: &Pod) -> BTreeSet<&str> {
     let ephemeral = pod::spec(pod).ephemeral_containers.iter().flatten();
     pod::containers(pod)
         .map(|container| (&container.volume_mounts, &container.volume_devices))

@@ -58,7 +58,7 @@ fn still_mounted() -> io::Error {
     io::Error::new(io::ErrorKind::ResourceBusy, "something is mounted at or below it")
 }
 
-trait Visitor {
+pub(crate) trait Visitor {
     /// Whether visited entries disappear, so that a folder is read on from its start.
     const REMOVES: bool;
     /// Visits an entry, and says whether it is a folder to descend into.
@@ -173,7 +173,7 @@ impl Level {
     }
 }
 
-fn walk<V: Visitor>(root: &OwnedFd, visitor: &mut V) -> io::Result<()> {
+pub(crate) fn walk<V: Visitor>(root: &OwnedFd, visitor: &mut V) -> io::Result<()> {
     let (mount, stat) = (mount_id(root)?, fstat(root)?);
     visitor.enter(&stat);
     let mut levels = vec![Level::new(CString::default(), &stat)];
