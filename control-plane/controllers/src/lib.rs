@@ -29,6 +29,7 @@ mod statefulset;
 mod storage_protection;
 mod util;
 mod validatingadmissionpolicystatus;
+mod volume;
 
 pub use skiff_addons::AddOns;
 

@@ -26,7 +26,7 @@ const RESTART_DELAY: Duration = Duration::from_secs(5);
 /// Starts the controllers of one module.
 type Start = fn(&mut ControllerContext) -> Result<(), Error>;
 
-const CONTROLLERS: [Start; 19] = [
+const CONTROLLERS: [Start; 20] = [
     crate::bootstrap::start,
     crate::certificates::start,
     crate::clusterroleaggregation::start,
@@ -46,6 +46,7 @@ const CONTROLLERS: [Start; 19] = [
     crate::statefulset::start,
     crate::storage_protection::start,
     crate::validatingadmissionpolicystatus::start,
+    crate::volume::start,
 ];
 
 /// A component of the control plane with a leader election of its own.

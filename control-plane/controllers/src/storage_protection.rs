@@ -9,10 +9,12 @@ use async_trait::async_trait;
 use serde::Deserialize;
 use skiff_kube::api::storage::v1::VolumeAttributesClass;
 use skiff_kube::controller::{Controller, ReconcileContext, ReconcileResult, Watch};
-use skiff_kube::core::{PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimVolumeSource, Pod};
+use skiff_kube::core::{PersistentVolume, PersistentVolumeClaim, Pod};
 use skiff_kube::{Cached, Error, Lister, Object, ObjectKey, Request, WatchEvent, escape};
 
 use crate::manager::ControllerContext;
+use crate::volume::pod_claims::PodClaims;
+use crate::volume::volume_phase;
 
 /// How often an object that is deleted but in use is checked without a change of its users.
 const RESYNC: Duration = Duration::from_secs(30);
@@ -22,8 +24,7 @@ pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
     let volumes: Lister<PersistentVolume> = context.lister()?;
     let pvc = PvcProtection { pods: context.lister()? };
     context.spawn(ProtectionController { objects: claims.clone(), protection: pvc });
-    let pv = PvProtection { claims: claims.clone() };
-    context.spawn(ProtectionController { objects: volumes.clone(), protection: pv });
+    context.spawn(ProtectionController { objects: volumes.clone(), protection: PvProtection });
     let vac = VacProtection { claims, volumes };
     context.spawn(ProtectionController { objects: context.lister()?, protection: vac });
     Ok(())
@@ -103,57 +104,6 @@ struct PvcProtection {
     pods: Lister<Pod>,
 }
 
-/// The fields of a pod that say which claims it uses.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct PodClaims {
-    metadata: PodMetadata,
-    spec: PodVolumes,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct PodMetadata {
-    name: String,
-    uid: String,
-    deletion_grace_period_seconds: Option<i64>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct PodVolumes {
-    node_name: Option<String>,
-    volumes: Option<Vec<Volume>>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct Volume {
-    name: String,
-    persistent_volume_claim: Option<PersistentVolumeClaimVolumeSource>,
-    ephemeral: Option<serde::de::IgnoredAny>,
-}
-
-impl PodClaims {
-    /// A pod that is not scheduled yet does not keep a claim.
-    fn uses(&self, claim: &PersistentVolumeClaim) -> bool {
-        let PodClaims { metadata, spec } = self;
-        // The claim of an ephemeral volume may hold up its pod's deletion in turn.
-        let is_shut_down = metadata.deletion_grace_period_seconds == Some(0);
-        let is_owner =
-            claim.metadata.owner_references.iter().flatten().any(|owner| owner.uid == metadata.uid);
-        let mounts = |volume: &Volume| {
-            volume.persistent_volume_claim.as_ref().is_some_and(|source| source.claim_name == claim.name())
-                || volume.ephemeral.is_some()
-                    && is_owner
-                    && !is_shut_down
-                    && claim.name() == format!("{}-{}", metadata.name, volume.name)
-        };
-        spec.node_name.as_ref().is_some_and(|node| !node.is_empty())
-            && spec.volumes.iter().flatten().any(mounts)
-    }
-}
-
 #[async_trait]
 impl Protection for PvcProtection {
     type Kind = PersistentVolumeClaim;
@@ -179,20 +129,18 @@ impl Protection for PvcProtection {
         struct PodList {
             items: Option<Vec<PodClaims>>,
         }
-        let uses = |pod: &Cached<Pod>| pod.project::<PodClaims>().is_ok_and(|pod| pod.uses(claim));
+        let uses = |pod: &Cached<Pod>| PodClaims::of(pod).is_some_and(|pod| pod.protects(claim));
         if self.pods.list(claim.namespace()).iter().any(uses) {
             return Ok(true);
         }
         // The cache may not have the pod yet that has just been bound.
         let list = Request::get(format!("/api/v1/namespaces/{}/pods", escape(claim.namespace())));
         let live: PodList = skiff_kube::decode(&context.client().send(list).await?)?;
-        Ok(live.items.iter().flatten().any(|pod| pod.uses(claim)))
+        Ok(live.items.iter().flatten().any(|pod| pod.protects(claim)))
     }
 }
 
-struct PvProtection {
-    claims: Lister<PersistentVolumeClaim>,
-}
+struct PvProtection;
 
 #[async_trait]
 impl Protection for PvProtection {
@@ -200,18 +148,13 @@ impl Protection for PvProtection {
     const CONTROLLER: &'static str = "pv-protection-controller";
     const FINALIZER: &'static str = "kubernetes.io/pv-protection";
 
-    fn watch_users<'a>(&'a self, volumes: &'a Lister<PersistentVolume>) -> Vec<Watch<'a>> {
-        vec![watch_changes(&self.claims, volumes)]
+    fn watch_users<'a>(&'a self, _: &'a Lister<PersistentVolume>) -> Vec<Watch<'a>> {
+        Vec::new()
     }
 
-    /// Upstream goes by the phase alone, which its volume binder changes when the claim is gone.
+    /// The PersistentVolume controller changes the phase when the claim is gone.
     async fn is_in_use(&self, _: &ReconcileContext, volume: &PersistentVolume) -> Result<bool, Error> {
-        let claim = || {
-            let claim = volume.spec.as_ref()?.claim_ref.as_ref()?;
-            self.claims.get(&ObjectKey::new(claim.namespace.as_ref()?, claim.name.as_ref()?))
-        };
-        Ok(volume.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Bound")
-            && claim().is_some())
+        Ok(volume_phase(volume) == "Bound")
     }
 }
 
