@@ -26,3 +26,4 @@ mod stateful;
 mod storage_protection;
 mod tokens;
 mod upgrade;
+mod volume_scheduling;
