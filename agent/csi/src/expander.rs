@@ -1,0 +1,164 @@
+//! Expands a published volume on the node, and reports that in its claim. Upstream: `node_expander.go` and
+//! `pkg/volume/csi/expander.go`.
+
+use skiff_kube::core::PersistentVolumeClaimStatus as Status;
+use skiff_kube::core::{PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimCondition};
+use skiff_kube::{Api, Object, Patch, storage};
+use tonic::Code;
+
+use crate::events::Events;
+use crate::mount::{Shared, Volume};
+use crate::spec::{Spec, secrets};
+use crate::{Context, Error, pb, request};
+
+const STORAGE: &str = "storage";
+const IN_PROGRESS: &str = "NodeResizeInProgress";
+const FILE_SYSTEM_RESIZE_PENDING: &str = "FileSystemResizePending";
+const NODE_RESIZE_ERROR: &str = "NodeResizeError";
+const RESIZE_CONDITIONS: [&str; 4] =
+    ["Resizing", "ControllerResizeError", FILE_SYSTEM_RESIZE_PENDING, NODE_RESIZE_ERROR];
+/// On a claim: the driver's controller has done all there is to do.
+const NOT_REQUIRED: &str = "volume.kubernetes.io/node-expansion-not-required";
+
+pub(crate) struct Expansion<'a> {
+    pub(crate) context: &'a Context,
+    pub(crate) shared: &'a Shared,
+    pub(crate) spec: &'a Spec,
+    pub(crate) volume: &'a Volume,
+}
+
+/// Whether the resizer has handed the claim over to the node. Older ones set the condition alone.
+fn is_pending(status: &Status) -> bool {
+    match status.allocated_resource_statuses.as_ref().and_then(|statuses| statuses.get(STORAGE)) {
+        Some(state) => state == "NodeResizePending" || state == IN_PROGRESS,
+        None => {
+            status.conditions.iter().flatten().any(|condition| condition.type_ == FILE_SYSTEM_RESIZE_PENDING)
+        }
+    }
+}
+
+fn set_state(status: &mut Status, state: &str) {
+    if let Some(current) =
+        status.allocated_resource_statuses.as_mut().and_then(|statuses| statuses.get_mut(STORAGE))
+    {
+        state.clone_into(current);
+    }
+}
+
+fn mark_failed(status: &mut Status, error: &Error) {
+    if matches!(error.code(), Some(Code::InvalidArgument | Code::OutOfRange | Code::NotFound)) {
+        set_state(status, "NodeResizeInfeasible");
+    }
+    let conditions = status.conditions.get_or_insert_default();
+    let earlier = conditions.extract_if(.., |condition| condition.type_ == NODE_RESIZE_ERROR).last();
+    conditions.push(PersistentVolumeClaimCondition {
+        type_: NODE_RESIZE_ERROR.to_owned(),
+        status: "True".to_owned(),
+        last_transition_time: earlier
+            .and_then(|earlier| earlier.last_transition_time)
+            .or(Some(skiff_kube::now())),
+        message: Some(format!("failed to expand pvc with {error}")),
+        ..PersistentVolumeClaimCondition::default()
+    });
+}
+
+fn mark_finished(status: &mut Status, volume: &PersistentVolume) {
+    let size = volume.spec.as_ref().and_then(|spec| spec.capacity.as_ref()?.get_key_value(STORAGE));
+    status.capacity.get_or_insert_default().extend(size.map(|(key, size)| (key.clone(), size.clone())));
+    status.allocated_resource_statuses.take_if(|statuses| {
+        statuses.remove(STORAGE);
+        statuses.is_empty()
+    });
+    status.conditions.take_if(|conditions| {
+        conditions.retain(|condition| !RESIZE_CONDITIONS.contains(&condition.type_.as_str()));
+        conditions.is_empty()
+    });
+}
+
+impl Expansion<'_> {
+    /// Says whether nothing is left to retry. `known_bytes` is the size that the volume has on this node.
+    pub(crate) async fn reconcile(&self, known_bytes: &mut Option<i64>) -> bool {
+        let Some(name) = &self.spec.claim else { return true };
+        if !self.volume.capabilities.has(pb::Capability::ExpandVolume) {
+            return true;
+        }
+        // The claim is read under the lock, so that of several pods only the first expands the volume.
+        let Some(_lock) = self.shared.unless_stopped(self.context.lock(&self.volume.record)).await else {
+            return true;
+        };
+        // A node may get a claim, but not watch it.
+        let Ok(claim) = request("get the claim", self.claims().get(name)).await else { return false };
+        let status = claim.status.clone().unwrap_or_default();
+        let (bytes, pending) = (storage::storage_bytes(status.capacity.as_ref()), is_pending(&status));
+        // The first node to expand a shared volume finishes the claim; the others have yet to expand theirs.
+        let is_behind = *known_bytes.get_or_insert(bytes) < bytes
+            && self.spec.access_modes.iter().any(|mode| mode == "ReadWriteMany")
+            && claim.annotation(NOT_REQUIRED).is_none();
+        if !pending && !is_behind {
+            return true;
+        }
+        let events = Events::of_expansion(&self.context.config.recorder, self.spec);
+        match self.expand(claim, pending, &events).await {
+            Ok(bytes) => *known_bytes = Some(bytes),
+            Err(Error::Api { source, .. }) if source.is_conflict() => return false,
+            Err(error) => {
+                events.failed(error);
+                return false;
+            }
+        }
+        true
+    }
+
+    async fn expand(
+        &self,
+        mut claim: PersistentVolumeClaim,
+        pending: bool,
+        events: &Events,
+    ) -> Result<i64, Error> {
+        let Expansion { context, spec, volume, .. } = *self;
+        let volumes = Api::<PersistentVolume>::all(&context.config.client);
+        let resized = request(format!("get PersistentVolume {}", spec.name), volumes.get(&spec.name)).await?;
+        let required_bytes = storage::capacity_bytes(&resized);
+        let call = pb::NodeExpandVolumeRequest {
+            volume_id: spec.handle.clone(),
+            volume_path: volume.record.target().display().to_string(),
+            capacity_range: Some(pb::CapacityRange { required_bytes }),
+            staging_target_path: volume.staging_path.clone(),
+            volume_capability: Some(spec.capability(&volume.capabilities)),
+            secrets: secrets(context, spec.expand_secret.as_ref()).await?,
+        };
+        if pending {
+            claim = self.patch(claim, |status| set_state(status, IN_PROGRESS)).await?;
+        }
+        if let Err(error) = events.call("NodeExpandVolume", volume.driver.expand(call)).await {
+            if pending && error.is_final() {
+                self.patch(claim, |status| mark_failed(status, &error)).await?;
+            }
+            return Err(error);
+        }
+        let node = &context.config.node_name;
+        for object in [&spec.pod.reference, &claim.reference()] {
+            let message = format!("MountVolume.NodeExpandVolume succeeded for volume {:?} {node}", spec.name);
+            context.config.recorder.normal(object, "FileSystemResizeSuccessful", message);
+        }
+        if pending {
+            self.patch(claim, |status| mark_finished(status, &resized)).await?;
+        }
+        Ok(required_bytes)
+    }
+
+    fn claims(&self) -> Api<PersistentVolumeClaim> {
+        Api::namespaced(&self.context.config.client, &self.spec.pod.namespace)
+    }
+
+    async fn patch(
+        &self,
+        old: PersistentVolumeClaim,
+        change: impl FnOnce(&mut Status),
+    ) -> Result<PersistentVolumeClaim, Error> {
+        let mut new = old.clone();
+        change(new.status.get_or_insert_default());
+        let Some(patch) = Patch::between(&old, &new) else { return Ok(old) };
+        request("update the status of the claim", self.claims().patch_status(old.name(), &patch)).await
+    }
+}
