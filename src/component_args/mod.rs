@@ -6,14 +6,16 @@
 //!
 //! K3s: `util.GetArgs`.
 
+mod controller_manager;
 mod kubelet;
 mod proxy;
 mod tables;
 mod tls;
 
+pub(crate) use controller_manager::ControllerManagerArgs;
 pub(crate) use kubelet::KubeletArgs;
 pub(crate) use proxy::proxy_options;
-pub(crate) use tables::{APISERVER, CONTROLLER_MANAGER, SCHEDULER};
+pub(crate) use tables::{APISERVER, SCHEDULER};
 pub(crate) use tls::TlsArgs;
 
 use crate::cli::{Settings, nearest, value};

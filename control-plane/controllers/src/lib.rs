@@ -39,6 +39,6 @@ pub use manager::{Component, Manager};
 
 pub use nodeipam::{ClusterCidrs, PodNetworks};
 
-pub use podautoscaler::MetricsClient;
 #[doc(hidden)]
 pub use podautoscaler::MetricsClient as Figures;
+pub use podautoscaler::{HpaConfig, MetricsClient};

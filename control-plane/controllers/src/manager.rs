@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 
 use crate::certificates::Signer;
 use crate::nodeipam::PodNetworks;
-use crate::podautoscaler::MetricsClient;
+use crate::podautoscaler::{HpaConfig, MetricsClient};
 
 /// Upstream's default for `--terminated-pod-gc-threshold`.
 const TERMINATED_POD_GC_THRESHOLD: usize = 12_500;
@@ -74,6 +74,7 @@ pub(crate) struct Options {
     pub(crate) signer: Option<Arc<dyn Signer>>,
     /// `None` for the cluster's own metrics APIs.
     pub(crate) metrics_client: Option<Arc<dyn MetricsClient>>,
+    pub(crate) hpa: HpaConfig,
     pub(crate) cluster_cidrs: Option<PodNetworks>,
     pub(crate) terminated_pod_gc_threshold: usize,
 }
@@ -124,6 +125,7 @@ impl Manager {
         let options = Options {
             signer: None,
             metrics_client: None,
+            hpa: HpaConfig::default(),
             cluster_cidrs: None,
             terminated_pod_gc_threshold: TERMINATED_POD_GC_THRESHOLD,
         };
@@ -141,6 +143,13 @@ impl Manager {
     #[must_use]
     pub fn with_figures(mut self, metrics_client: Arc<dyn MetricsClient>) -> Manager {
         self.options.metrics_client = Some(metrics_client);
+        self
+    }
+
+    /// Configures the HPA controller.
+    #[must_use]
+    pub fn with_hpa_config(mut self, config: HpaConfig) -> Manager {
+        self.options.hpa = config;
         self
     }
 

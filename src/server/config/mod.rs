@@ -36,7 +36,7 @@ use super::reset::{self, Reset};
 use super::snapshots;
 use crate::agent::node;
 use crate::cli::Settings;
-use crate::component_args::{ArgError, CONTROLLER_MANAGER, SCHEDULER};
+use crate::component_args::{ArgError, ControllerManagerArgs, SCHEDULER};
 use crate::config::Endpoint;
 use crate::kine;
 use skiff_telemetry::logging::LogOptions;
@@ -122,8 +122,8 @@ pub(super) struct Config {
     pub(super) log: LogOptions,
     /// `--kube-apiserver-arg`.
     pub(super) apiserver: ApiServerArgs,
-    /// The controller manager's flag of that name; 0 keeps all pods.
-    pub(super) terminated_pod_gc_threshold: Option<usize>,
+    /// `--kube-controller-manager-arg`.
+    pub(super) controller_manager: ControllerManagerArgs,
     /// Warnings to log once there is a logger.
     pub(super) warnings: Vec<String>,
 }
@@ -135,17 +135,13 @@ fn components(settings: &Settings) -> Vec<Component> {
     all.into_iter().filter(|(flag, _)| !settings.bool(flag)).map(|(_, component)| component).collect()
 }
 
-/// Checks the arguments of the scheduler and the controller manager; returns `terminated-pod-gc-threshold`.
-fn controller_args(settings: &Settings, warnings: &mut Vec<String>) -> Result<Option<usize>, ArgError> {
+/// Checks the arguments of the scheduler, and reads those of the controller manager.
+fn controller_args(
+    settings: &Settings,
+    warnings: &mut Vec<String>,
+) -> Result<ControllerManagerArgs, ArgError> {
     SCHEDULER.args(settings).iter().try_for_each(|arg| SCHEDULER.ignore(arg, warnings))?;
-    let mut threshold = None;
-    for arg in CONTROLLER_MANAGER.args(settings) {
-        match arg.name.as_str() {
-            "terminated-pod-gc-threshold" => threshold = Some(arg.number::<i32>()?.try_into().unwrap_or(0)),
-            _ => CONTROLLER_MANAGER.ignore(&arg, warnings)?,
-        }
-    }
-    Ok(threshold)
+    ControllerManagerArgs::read(settings, warnings)
 }
 
 impl Config {
@@ -195,7 +191,7 @@ impl Config {
         }
         let port = port(settings, "https-listen-port")?;
         let apiserver = ApiServerArgs::read(settings, &mut warnings).map_err(|error| error.to_string())?;
-        let terminated_pod_gc_threshold =
+        let controller_manager =
             controller_args(settings, &mut warnings).map_err(|error| error.to_string())?;
         if (datastore.is_some() || settings.bool("disable-etcd")) && !settings.strings("etcd-arg").is_empty()
         {
@@ -252,7 +248,7 @@ impl Config {
                 settings.bool("alsologtostderr"),
             ),
             apiserver,
-            terminated_pod_gc_threshold,
+            controller_manager,
             warnings,
             layout,
             token,

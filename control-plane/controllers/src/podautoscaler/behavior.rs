@@ -8,8 +8,6 @@ use std::time::Duration;
 use skiff_kube::api::autoscaling::v2::{HPAScalingPolicy, HPAScalingRules, HorizontalPodAutoscalerBehavior};
 use tokio::time::Instant;
 
-/// Upstream's default for `--horizontal-pod-autoscaler-downscale-stabilization`.
-const DOWNSCALE_STABILIZATION: Duration = Duration::from_secs(300);
 /// The longest window or period that the API allows.
 const MAX_WINDOW: Duration = Duration::from_secs(3600);
 /// Entries of each history; an HPA that is reconciled very often loses its oldest early.
@@ -160,16 +158,18 @@ const SCALE_UP_LIMIT: Explanation =
 const SCALE_DOWN_LIMIT: Explanation =
     ("ScaleDownLimit", "the desired replica count is decreasing faster than the maximum scale rate");
 
-/// Stabilizes and limits a recommendation, and adds it to the history.
+/// Stabilizes and limits a recommendation, and adds it to the history. `downscale_window` is for an HPA without a
+/// behavior.
 pub(super) fn normalize(
     history: &mut History,
     behavior: Option<&Behavior>,
+    downscale_window: Duration,
     (min, max): (i32, i32),
     current: i32,
     recommended: i32,
     now: Instant,
 ) -> Decision {
-    let stabilized = stabilize(history, behavior, current, recommended, now);
+    let stabilized = stabilize(history, behavior, downscale_window, current, recommended, now);
     let stabilization = match behavior {
         _ if stabilized == recommended => READY,
         Some(_) if recommended >= current => SCALE_UP_STABILIZED,
@@ -196,13 +196,14 @@ pub(super) fn normalize(
 fn stabilize(
     history: &mut History,
     behavior: Option<&Behavior>,
+    downscale_window: Duration,
     current: i32,
     recommended: i32,
     now: Instant,
 ) -> i32 {
     let highest = |window| since(&history.recommendations, window, now).fold(recommended, i32::max);
     let stabilized = match behavior {
-        None => highest(DOWNSCALE_STABILIZATION),
+        None => highest(downscale_window),
         Some(behavior) => {
             let up = behavior.scale_up.stabilization_window;
             let lowest = since(&history.recommendations, up, now).fold(recommended, i32::min);
@@ -214,11 +215,11 @@ fn stabilize(
 }
 
 impl Behavior {
-    pub(super) fn new(behavior: &HorizontalPodAutoscalerBehavior) -> Behavior {
+    pub(super) fn new(behavior: &HorizontalPodAutoscalerBehavior, downscale_window: Duration) -> Behavior {
         let (pods, percent) = (Policy::DEFAULT_PODS, Policy::DEFAULT_PERCENT);
         Behavior {
             scale_up: Rules::new(behavior.scale_up.as_ref(), Duration::ZERO, &[pods, percent]),
-            scale_down: Rules::new(behavior.scale_down.as_ref(), DOWNSCALE_STABILIZATION, &[percent]),
+            scale_down: Rules::new(behavior.scale_down.as_ref(), downscale_window, &[percent]),
         }
     }
 

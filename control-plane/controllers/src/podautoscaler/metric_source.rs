@@ -11,6 +11,7 @@ use skiff_kube::core::Pod;
 use skiff_kube::meta::LabelSelector;
 use skiff_kube::{Loopback, Quantity, now_seconds, quantity};
 
+use super::HpaConfig;
 use super::error::MetricError;
 use super::metrics_api::{self, milli_value};
 use super::metrics_client::{self, MetricsClient};
@@ -27,6 +28,7 @@ pub(super) struct MetricContext<'a> {
     /// The pods that the target selects.
     pub(super) pods: &'a [Pod],
     pub(super) tolerance: Tolerance,
+    pub(super) config: &'a HpaConfig,
 }
 
 /// The replica count that a metric proposes.
@@ -121,7 +123,7 @@ impl MetricContext<'_> {
                 source,
             })?;
             let metrics = metrics_api::resource_usage(&list, resource, container);
-            let groups = PodGroups::new(self.pods, &metrics, resource, now_seconds())?;
+            let groups = PodGroups::new(self.pods, &metrics, resource, now_seconds(), self.config)?;
             let target = match average {
                 Some(average) => PodTarget::AverageValue(average),
                 None => PodTarget::Utilization {
@@ -154,7 +156,7 @@ impl MetricContext<'_> {
             metrics_client::pods_metric(self.metrics_client, self.namespace, self.target.selector(), metric);
         let failed = |source| MetricError::Fetch { metric: format!("metric {}", metric.name), source };
         let metrics = metrics_api::pod_values(&list.await.map_err(failed)?);
-        let groups = PodGroups::new(self.pods, &metrics, "", now_seconds())?;
+        let groups = PodGroups::new(self.pods, &metrics, "", now_seconds(), self.config)?;
         let target =
             PodTarget::AverageValue(target.average_value.as_ref().and_then(milli_value).unwrap_or(0));
         let calculation = replica_calculator::from_pod_metrics(

@@ -13,6 +13,7 @@
 //! Upstream: `pkg/controller/podautoscaler`.
 
 mod behavior;
+mod config;
 mod error;
 mod metric_source;
 mod metrics_api;
@@ -25,7 +26,6 @@ mod scale;
 use std::cmp::Ordering;
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
@@ -40,6 +40,7 @@ use skiff_kube::{Cached, Error, Lister, Object, ObjectKey, WatchEvent, condition
 use tokio::time::Instant;
 
 use self::behavior::{Behavior, History};
+pub use self::config::HpaConfig;
 use self::metrics_client::ClusterMetricsClient;
 pub use self::metrics_client::MetricsClient;
 use self::replica_calculator::Tolerance;
@@ -47,8 +48,6 @@ use self::scale::ScaleTarget;
 use crate::manager::ControllerContext;
 use crate::util::nonzero;
 
-/// Upstream's default for `--horizontal-pod-autoscaler-sync-period`.
-const SYNC_PERIOD: Duration = Duration::from_secs(15);
 const ABLE_TO_SCALE: &str = "AbleToScale";
 const SCALING_ACTIVE: &str = "ScalingActive";
 const SCALING_LIMITED: &str = "ScalingLimited";
@@ -56,6 +55,7 @@ const SCALING_LIMITED: &str = "ScalingLimited";
 pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
     let metrics_client = context.options.metrics_client.clone();
     context.spawn(HorizontalController {
+        config: context.options.hpa,
         hpas: context.lister()?,
         pods: context.lister()?,
         metrics_client: metrics_client
@@ -66,6 +66,7 @@ pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
 }
 
 struct HorizontalController {
+    config: HpaConfig,
     hpas: Lister<HorizontalPodAutoscaler>,
     pods: Lister<Pod>,
     metrics_client: Arc<dyn MetricsClient>,
@@ -151,11 +152,21 @@ impl HpaSync<'_> {
             return Some((min, "Current number of replicas below Spec.MinReplicas".to_owned()));
         }
         let behavior = self.hpa.spec.behavior.as_ref();
-        let proposal = self.recommend(target, Tolerance::of(behavior)).await?;
-        let (behavior, recommended) = (behavior.map(Behavior::new), proposal.replicas.max(0));
+        let HpaConfig { tolerance, downscale_stabilization: window, .. } = self.controller.config;
+        let proposal = self.recommend(target, Tolerance::of(behavior, tolerance)).await?;
+        let behavior = behavior.map(|behavior| Behavior::new(behavior, window));
+        let recommended = proposal.replicas.max(0);
         let decision = self.with_state(|state| {
             let now = Instant::now();
-            behavior::normalize(&mut state.history, behavior.as_ref(), (min, max), current, recommended, now)
+            behavior::normalize(
+                &mut state.history,
+                behavior.as_ref(),
+                window,
+                (min, max),
+                current,
+                recommended,
+                now,
+            )
         });
         self.set_condition(ABLE_TO_SCALE, true, decision.stabilization.0, decision.stabilization.1);
         self.set_condition(SCALING_LIMITED, decision.is_limited, decision.limit.0, decision.limit.1);
@@ -217,6 +228,6 @@ impl Controller for HorizontalController {
         sync.run().await;
         let updated = context.update_status(&self.hpas, &hpa, sync.status).await;
         updated.inspect_err(|error| context.warning(&hpa, "FailedUpdateStatus", error.to_string()))?;
-        Ok(Some(SYNC_PERIOD))
+        Ok(Some(self.config.sync_period))
     }
 }

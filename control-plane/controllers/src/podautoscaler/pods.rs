@@ -3,18 +3,15 @@
 //! Upstream: `groupPods` and `calculateRequests` of `pkg/controller/podautoscaler`.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use skiff_kube::core::{Container, Pod, ResourceRequirements};
 use skiff_kube::pod::{is_sidecar, spec};
 use skiff_kube::{Object, conditions};
 
+use super::HpaConfig;
 use super::error::MetricError;
 use super::metrics_api::{PodMetric, PodMetricsInfo, milli_value};
-
-/// Upstream's default for `--horizontal-pod-autoscaler-cpu-initialization-period`, in seconds.
-const CPU_INITIALIZATION_PERIOD: i64 = 300;
-/// Upstream's default for `--horizontal-pod-autoscaler-initial-readiness-delay`, in seconds.
-const INITIAL_READINESS_DELAY: i64 = 30;
 
 /// Pods, grouped by whether their metrics can be used.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -40,6 +37,7 @@ impl PodGroups {
         metrics: &PodMetricsInfo,
         resource: &str,
         now: i64,
+        config: &HpaConfig,
     ) -> Result<Self, MetricError> {
         if pods.is_empty() {
             return Err(MetricError::NoPods);
@@ -51,7 +49,7 @@ impl PodGroups {
             if pod.is_deleting() || phase(pod) == "Failed" {
                 groups.values.remove(name);
             } else if phase(pod) == "Pending"
-                || resource == "cpu" && metric.is_some_and(|metric| is_initializing(pod, metric, now))
+                || resource == "cpu" && metric.is_some_and(|metric| is_initializing(pod, metric, now, config))
             {
                 groups.values.remove(name);
                 groups.unready.push(name.to_owned());
@@ -66,18 +64,18 @@ impl PodGroups {
 }
 
 /// Whether a CPU sample may be of the pod's startup.
-fn is_initializing(pod: &Pod, metric: &PodMetric, now: i64) -> bool {
+fn is_initializing(pod: &Pod, metric: &PodMetric, now: i64, config: &HpaConfig) -> bool {
     let Some(status) = &pod.status else { return true };
     let ready = conditions::find(&status.conditions, "Ready");
     let (Some(ready), Some(started)) = (ready, &status.start_time) else { return true };
-    let started = started.0.as_second();
+    let after_start = |period: Duration| started.0.as_second().saturating_add_unsigned(period.as_secs());
     let transition = ready.last_transition_time.as_ref().map_or(0, |time| time.0.as_second());
     let is_unready = ready.status == "False";
-    match started + CPU_INITIALIZATION_PERIOD > now {
+    match after_start(config.cpu_initialization_period) > now {
         // The sample's window may begin before the pod was ready.
         true => is_unready || metric.timestamp < transition.saturating_add(metric.window),
         // It has never been ready.
-        false => is_unready && started + INITIAL_READINESS_DELAY > transition,
+        false => is_unready && after_start(config.initial_readiness_delay) > transition,
     }
 }
 
@@ -187,7 +185,9 @@ mod tests {
         pending["status"]["phase"] = "Pending".into();
         let pods = [terminating, failed, pending, pod("silent", 0, "True", 0), pod("good", 0, "False", 0)]
             .map(decode);
-        let groups = PodGroups::new(&pods, &metrics(&["g", "f", "w", "good"], 0), "", 0).unwrap();
+        let groups =
+            PodGroups::new(&pods, &metrics(&["g", "f", "w", "good"], 0), "", 0, &HpaConfig::default())
+                .unwrap();
         let expected = PodGroups {
             ready: 1,
             unready: vec!["w".to_owned()],
@@ -195,10 +195,12 @@ mod tests {
             values: [("good".to_owned(), 7)].into(),
         };
         assert_eq!(groups, expected);
-        let nothing = PodGroups::new(&pods, &metrics(&["g", "w"], 0), "", 0).unwrap_err().to_string();
+        let nothing = PodGroups::new(&pods, &metrics(&["g", "w"], 0), "", 0, &HpaConfig::default())
+            .unwrap_err()
+            .to_string();
         assert!(nothing.starts_with("did not receive metrics"), "{nothing}");
         assert!(
-            PodGroups::new(&[], &metrics(&["g"], 0), "", 0)
+            PodGroups::new(&[], &metrics(&["g"], 0), "", 0, &HpaConfig::default())
                 .unwrap_err()
                 .to_string()
                 .starts_with("no pods returned")
@@ -219,8 +221,10 @@ mod tests {
         for case in cases {
             let (started, ready, since, measured, now, counts) = case;
             let pods = [pod("a", started, ready, since), pod("b", 0, "True", 0)].map(decode);
-            let groups =
-                |resource| PodGroups::new(&pods, &metrics(&["a", "b"], measured), resource, now).unwrap();
+            let groups = |resource| {
+                PodGroups::new(&pods, &metrics(&["a", "b"], measured), resource, now, &HpaConfig::default())
+                    .unwrap()
+            };
             assert_eq!(groups("cpu").ready, if counts { 2 } else { 1 }, "{case:?}");
             assert_eq!(groups("memory").ready, 2, "{case:?}");
         }

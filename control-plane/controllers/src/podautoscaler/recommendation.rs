@@ -43,6 +43,7 @@ impl HpaSync<'_> {
             target,
             pods: &pods,
             tolerance,
+            config: &self.controller.config,
         };
         let metrics = self.hpa.spec.metrics.clone().filter(|metrics| !metrics.is_empty());
         let metrics = metrics.unwrap_or_else(|| vec![default_metric()]);

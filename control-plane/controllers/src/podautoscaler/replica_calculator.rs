@@ -10,9 +10,6 @@ use super::error::MetricError;
 use super::metrics_api::milli_value;
 use super::pods::PodGroups;
 
-/// Upstream's default for `--horizontal-pod-autoscaler-tolerance`.
-const DEFAULT_TOLERANCE: f64 = 0.1;
-
 /// How far the ratio of usage to target may be from 1 without any scaling.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Tolerance {
@@ -21,10 +18,10 @@ pub(super) struct Tolerance {
 }
 
 impl Tolerance {
-    pub(super) fn of(behavior: Option<&HorizontalPodAutoscalerBehavior>) -> Tolerance {
+    pub(super) fn of(behavior: Option<&HorizontalPodAutoscalerBehavior>, default: f64) -> Tolerance {
         let of = |rules: Option<&HPAScalingRules>| {
             let milli = rules.and_then(|rules| milli_value(rules.tolerance.as_ref()?));
-            milli.map_or(DEFAULT_TOLERANCE, |milli| milli as f64 / 1000.0)
+            milli.map_or(default, |milli| milli as f64 / 1000.0)
         };
         Tolerance {
             down: of(behavior.and_then(|behavior| behavior.scale_down.as_ref())),

@@ -5,6 +5,8 @@ use serde_json::{Value, json};
 
 use super::*;
 
+const WINDOW: Duration = Duration::from_secs(300);
+
 fn behavior(up: Value, down: Value) -> Behavior {
     let rules = |own: Value, policy: Value| {
         let mut rules = json!({ "selectPolicy": "Max", "policies": [policy] });
@@ -13,7 +15,10 @@ fn behavior(up: Value, down: Value) -> Behavior {
     };
     let all = json!({ "type": "Percent", "value": 100, "periodSeconds": 15 });
     let up = rules(up, json!({ "type": "Pods", "value": 1000, "periodSeconds": 15 }));
-    Behavior::new(&serde_json::from_value(json!({ "scaleUp": up, "scaleDown": rules(down, all) })).unwrap())
+    Behavior::new(
+        &serde_json::from_value(json!({ "scaleUp": up, "scaleDown": rules(down, all) })).unwrap(),
+        WINDOW,
+    )
 }
 
 fn policy(unit: &str, value: i32, seconds: u32) -> Value {
@@ -26,7 +31,7 @@ fn without_a_behavior_scale_down_waits_five_minutes_and_scale_up_at_most_doubles
     let mut at = |seconds, current, recommended| {
         let now = begun + Duration::from_secs(seconds);
         history.record_initial(current, now);
-        let decision = normalize(&mut history, None, (2, 20), current, recommended, now);
+        let decision = normalize(&mut history, None, WINDOW, (2, 20), current, recommended, now);
         (decision.replicas, decision.stabilization.0, decision.limit.0)
     };
     let (ready, later) = ("ReadyForNewScale", "ScaleDownStabilized");
@@ -51,7 +56,7 @@ fn stabilization_windows_apply_in_both_directions() {
         (behavior(waits(60), waits(120)), History::default(), Instant::now());
     let mut at = |seconds, current, recommended| {
         let now = begun + Duration::from_secs(seconds);
-        let decision = normalize(&mut history, Some(&behavior), (1, 100), current, recommended, now);
+        let decision = normalize(&mut history, Some(&behavior), WINDOW, (1, 100), current, recommended, now);
         (decision.replicas, decision.stabilization.0)
     };
     assert_eq!(at(0, 5, 5), (5, "ReadyForNewScale"));
@@ -75,7 +80,7 @@ fn policies_limit_the_rate() {
             json!({ "stabilizationWindowSeconds": 0, "selectPolicy": down["s"], "policies": down["p"] });
         let up = json!({ "selectPolicy": up["s"], "policies": up["p"] });
         let (behavior, now) = (behavior(up, down), begun + Duration::from_secs(100));
-        let decision = normalize(&mut history, Some(&behavior), (1, 1000), current, recommended, now);
+        let decision = normalize(&mut history, Some(&behavior), WINDOW, (1, 1000), current, recommended, now);
         (decision.replicas, decision.limit.0)
     };
     let two = |select: &str, unit: i32, percent: i32, seconds| json!({ "s": select, "p": [policy("Pods", unit, seconds), policy("Percent", percent, seconds)] });
@@ -103,10 +108,10 @@ fn policies_limit_the_rate() {
 fn the_history_is_bounded() {
     let (mut history, now) = (History::default(), Instant::now());
     for recommended in 0..5000 {
-        normalize(&mut history, None, (1, 9), 5, recommended, now);
+        normalize(&mut history, None, WINDOW, (1, 9), 5, recommended, now);
     }
     assert_eq!(history.recommendations.len(), MAX_HISTORY);
-    normalize(&mut history, None, (1, 9), 5, 5, now + MAX_WINDOW * 2);
+    normalize(&mut history, None, WINDOW, (1, 9), 5, 5, now + MAX_WINDOW * 2);
     assert_eq!(history.recommendations.len(), 1);
 }
 
@@ -137,7 +142,7 @@ proptest! {
         for (recommended, pause) in recommendations {
             now += Duration::from_secs(pause);
             history.record_initial(current, now);
-            let decision = normalize(&mut history, behavior.as_ref(), (min, max), current, recommended, now);
+            let decision = normalize(&mut history, behavior.as_ref(), WINDOW, (min, max), current, recommended, now);
             prop_assert!((min..=max).contains(&decision.replicas), "{decision:?}");
             prop_assert!(decision.replicas >= current || recommended < current, "no scale-down was recommended");
             // Without a behavior the highest recent recommendation applies, on a scale-up too.

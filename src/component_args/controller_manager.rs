@@ -1,0 +1,103 @@
+//! `--kube-controller-manager-arg`: the flags of kube-controller-manager that Skiff's controllers honour.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use skiff_controllers::HpaConfig;
+
+use super::tables::CONTROLLER_MANAGER;
+use super::{Arg, ArgError};
+use crate::cli::{Settings, value};
+
+/// The longest of the HPA's periods, as for those in an HPA's `spec.behavior`.
+const MAX_SECONDS: u64 = 3600;
+
+/// The controllers' settings.
+#[derive(Debug, Default)]
+pub(crate) struct ControllerManagerArgs {
+    /// 0 keeps all pods.
+    pub(crate) terminated_pod_gc_threshold: Option<usize>,
+    pub(crate) hpa: HpaConfig,
+}
+
+impl ControllerManagerArgs {
+    pub(crate) fn read(settings: &Settings, warnings: &mut Vec<String>) -> Result<Self, ArgError> {
+        let mut args = ControllerManagerArgs::default();
+        CONTROLLER_MANAGER.args(settings).iter().try_for_each(|arg| args.set(arg, warnings))?;
+        Ok(args)
+    }
+
+    fn set(&mut self, arg: &Arg, warnings: &mut Vec<String>) -> Result<(), ArgError> {
+        let (hpa, period) = (&mut self.hpa, || duration(arg, 0..=MAX_SECONDS));
+        match arg.name.as_str() {
+            "terminated-pod-gc-threshold" => {
+                self.terminated_pod_gc_threshold = Some(arg.number::<i32>()?.try_into().unwrap_or(0));
+            }
+            "horizontal-pod-autoscaler-sync-period" => hpa.sync_period = duration(arg, 1..=MAX_SECONDS)?,
+            "horizontal-pod-autoscaler-downscale-stabilization" => hpa.downscale_stabilization = period()?,
+            "horizontal-pod-autoscaler-cpu-initialization-period" => {
+                hpa.cpu_initialization_period = period()?
+            }
+            "horizontal-pod-autoscaler-initial-readiness-delay" => hpa.initial_readiness_delay = period()?,
+            "horizontal-pod-autoscaler-tolerance" => {
+                let tolerance = Some(arg.number::<f64>()?).filter(|ratio| ratio.is_finite() && *ratio >= 0.0);
+                hpa.tolerance = tolerance.ok_or_else(|| arg.invalid("must be a number of at least 0"))?;
+            }
+            _ => CONTROLLER_MANAGER.ignore(arg, warnings)?,
+        }
+        Ok(())
+    }
+}
+
+fn duration(arg: &Arg, seconds: RangeInclusive<u64>) -> Result<Duration, ArgError> {
+    let duration = value::duration(&arg.value).map_err(|problem| arg.invalid(problem))?;
+    let (min, max) = (Duration::from_secs(*seconds.start()), Duration::from_secs(*seconds.end()));
+    match (min..=max).contains(&duration) {
+        true => Ok(duration),
+        false => Err(arg.invalid(format!("must be between {}s and {}s", seconds.start(), seconds.end()))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hpa(flags: &[&str]) -> Result<HpaConfig, String> {
+        let (mut args, mut warnings) = (ControllerManagerArgs::default(), Vec::new());
+        for flag in flags {
+            let arg = Arg::parse("kube-controller-manager-arg", &format!("horizontal-pod-autoscaler-{flag}"));
+            args.set(&arg, &mut warnings).map_err(|error| error.to_string())?;
+        }
+        assert_eq!(warnings, [""; 0]);
+        Ok(args.hpa)
+    }
+
+    #[test]
+    fn the_flags_of_the_hpa_are_read_within_limits() {
+        let flags = [
+            "sync-period=2s",
+            "downscale-stabilization=1m",
+            "cpu-initialization-period=0s",
+            "initial-readiness-delay=1h",
+            "tolerance=0.25",
+        ];
+        let read = hpa(&flags).unwrap();
+        let periods = [
+            read.sync_period,
+            read.downscale_stabilization,
+            read.cpu_initialization_period,
+            read.initial_readiness_delay,
+        ];
+        assert_eq!((periods.map(|period| period.as_secs()), read.tolerance), ([2, 60, 0, 3600], 0.25));
+        for (flag, problem) in [
+            ("sync-period=0s", "sync-period: must be between 1s and 3600s"),
+            ("downscale-stabilization=2h", "downscale-stabilization: must be between"),
+            ("tolerance=-1", "tolerance: must be a number of at least 0"),
+            ("tolerance=NaN", "tolerance: must be a number of at least 0"),
+            ("initial-readiness-delay=soon", "initial-readiness-delay: "),
+        ] {
+            let error = hpa(&[flag]).unwrap_err();
+            assert!(error.contains(problem), "{error}");
+        }
+    }
+}
