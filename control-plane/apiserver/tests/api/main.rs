@@ -11,6 +11,7 @@ mod default_policy;
 mod dual_stack;
 mod fairness;
 mod identities;
+mod in_process;
 mod kubelet;
 mod kubernetes_service;
 mod limits;

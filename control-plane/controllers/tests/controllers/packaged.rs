@@ -1,4 +1,4 @@
-//! The packaged manifest of the cluster DNS follows the servers' flags.
+//! Packaged manifests, such as that of the cluster DNS, follow the servers' flags.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -115,4 +115,35 @@ async fn a_disabled_or_skipped_manifest_leaves_the_users_own_service_alone() {
     drop(start(cluster, folder, &["coredns"], manifest()).await);
     let left = until(cluster, SERVICE, |_| true).await;
     assert_eq!(left["metadata"]["resourceVersion"], own["metadata"]["resourceVersion"]);
+}
+
+#[tokio::test]
+async fn a_manifest_yields_while_its_api_service_has_a_service() {
+    const NAME: &str = "v1.extra.example.com";
+    const LOCAL: &str =
+        "{apiVersion: apiregistration.k8s.io/v1, kind: APIService, metadata: {name: v1.extra.example.com},
+        spec: {group: extra.example.com, version: v1, groupPriorityMinimum: 100, versionPriority: 100}}";
+    let (cluster, folder) = (&Cluster::start().await, tempfile::tempdir().unwrap());
+    let manifest = || Packaged::new("extra/api.yaml", LOCAL, &[]).yielding_to_api_service(NAME);
+    let restart = async |disabled: &[&str]| drop(start(cluster, folder.path(), disabled, manifest()).await);
+    let place = ("apiregistration.k8s.io", "apiservices", NAME);
+    let target = cluster.target(place);
+    let get = async || cluster.client.get(&target).await;
+    restart(&[]).await;
+    assert_eq!(get().await.unwrap()["spec"]["versionPriority"], 100);
+    restart(&["extra"]).await;
+    assert_eq!(get().await.unwrap_err().code(), 404);
+
+    restart(&[]).await;
+    cluster
+        .edit(place, |api_service| {
+            api_service["spec"]["service"] = json!({"namespace": "default", "name": "absent"});
+            api_service["spec"]["versionPriority"] = 7.into();
+        })
+        .await;
+    for disabled in [&[][..], &["extra"], &[]] {
+        restart(disabled).await;
+        let spec = &get().await.unwrap()["spec"];
+        assert_eq!((&spec["service"]["name"], &spec["versionPriority"]), (&json!("absent"), &json!(7)));
+    }
 }
