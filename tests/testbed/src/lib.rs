@@ -6,6 +6,7 @@
 //! * [`Cluster`] and [`Node`]: `skiff server` and `skiff agent` on such hosts.
 //! * [`Namespace`], [`Pod`] and [`Api`]: one scenario's objects; [`Kubectl`] and [`Session`]: the real kubectl.
 //! * [`Netns`] and [`Echo`]: the test's own TCP and UDP sockets in a pod, on a host or in the lab.
+//! * [`csi::Driver`]: a CSI driver that makes real mounts on a host, and hangs or fails where a test says.
 //!
 //! What goes wrong panics, and a failing test prints pods, events and the ends of the logs.
 //!
@@ -17,6 +18,7 @@
 
 mod api;
 mod cluster;
+pub mod csi;
 mod echo;
 mod host;
 mod image;
