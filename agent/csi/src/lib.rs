@@ -65,7 +65,7 @@ pub enum Source {
     Persistent {
         /// The volume.
         volume: Arc<PersistentVolume>,
-        /// The `readOnly` of the pod's `persistentVolumeClaim`.
+        /// The `readOnly` of the pod's `persistentVolumeClaim`. A pod that names a claim twice has one [`Mount`].
         read_only: bool,
     },
     /// The pod's own `csi` volume.

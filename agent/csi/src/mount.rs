@@ -240,7 +240,7 @@ impl Reconciler {
             staging_target_path: staging_path.clone(),
             target_path: record.target().display().to_string(),
             volume_capability: Some(spec.capability(capabilities)),
-            readonly: spec.publish_read_only,
+            readonly: spec.read_only,
             secrets: secrets(context, spec.publish_secret.as_ref()).await?,
             volume_context: spec.volume_context(settings),
         };

@@ -44,7 +44,7 @@ pub(crate) async fn set_up(
         on_disk(&record, Record::create_staging).await?;
         if let Err(error) = events.call("NodeStageVolume", driver.stage(stage)).await {
             if is_first_call && error.is_final() {
-                forget(context, &record).await?;
+                give_up(context, &record).await;
             }
             return Err(error);
         }
@@ -52,12 +52,16 @@ pub(crate) async fn set_up(
     }
     let published = events.call("NodePublishVolume", driver.publish(publish, tokens)).await;
     if is_first_call && !stages && published.as_ref().is_err_and(Error::is_final) {
-        // Where the driver has mounted it after all, the record stays.
-        if on_disk(&record, |record| layout::remove(&record.target())).await.is_ok() {
-            forget(context, &record).await?;
-        }
+        give_up(context, &record).await;
     }
     published
+}
+
+/// For a volume whose only call was refused. Where the driver has mounted something after all, the record stays.
+async fn give_up(context: &Context, record: &Record) {
+    if on_disk(record, |record| layout::remove(&record.target())).await.is_ok() {
+        let _ = forget(context, record).await;
+    }
 }
 
 /// Removes the record of a volume that needs no further call, so that its pod can go without the driver.

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use skiff_kube::api::storage::v1::{CSIDriver, CSIDriverSpec};
 use skiff_kube::core::{ObjectReference, Pod, Secret, SecretReference};
-use skiff_kube::{Api, Object, ObjectKey, pod, storage};
+use skiff_kube::{Api, Object, ObjectKey, pod};
 
 use crate::client::Capabilities;
 use crate::layout::{self, EPHEMERAL, PERSISTENT, Record, VolData};
@@ -29,10 +29,7 @@ pub(crate) struct Spec {
     pub(crate) driver: String,
     pub(crate) handle: String,
     pub(crate) block: bool,
-    /// For containers.
     pub(crate) read_only: bool,
-    /// For the driver. A pod that names one claim twice has one target.
-    pub(crate) publish_read_only: bool,
     fs_type: String,
     mount_options: Vec<String>,
     pub(crate) access_modes: Vec<String>,
@@ -73,7 +70,6 @@ impl Spec {
                     driver: csi.driver,
                     handle: format!("csi-{}", layout::sha256(&[pod.uid(), name])),
                     read_only: csi.read_only == Some(true),
-                    publish_read_only: csi.read_only == Some(true),
                     fs_type: csi.fs_type.unwrap_or_default(),
                     attributes: csi.volume_attributes.unwrap_or_default(),
                     publish_secret: csi
@@ -86,10 +82,6 @@ impl Spec {
         let spec = volume.spec.clone().unwrap_or_default();
         let csi = spec.csi.unwrap_or_default();
         let claim = spec.claim_ref.and_then(|claim| claim.name).unwrap_or_default();
-        let is_written = pod_spec.volumes.iter().flatten().any(|other| {
-            storage::claim_name(pod, other).as_ref() == Some(&claim)
-                && other.persistent_volume_claim.as_ref().is_none_or(|source| source.read_only != Some(true))
-        });
         let key = |to: SecretReference| Some(ObjectKey::new(&to.namespace?, &to.name?));
         Spec {
             name: volume.name().to_owned(),
@@ -98,7 +90,6 @@ impl Spec {
             handle: csi.volume_handle,
             block: spec.volume_mode.as_deref() == Some("Block"),
             read_only,
-            publish_read_only: read_only && !is_written,
             fs_type: csi.fs_type.unwrap_or_default(),
             mount_options: spec.mount_options.unwrap_or_default(),
             access_modes: spec.access_modes.unwrap_or_default(),
