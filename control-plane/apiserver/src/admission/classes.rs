@@ -18,8 +18,9 @@ use crate::quota::STORAGE_CLASS_ANNOTATION;
 use crate::request::Target;
 use crate::resource::{Registry, Resource};
 
-/// The annotation of the default StorageClass.
-const STORAGE: &str = "storageclass.kubernetes.io/is-default-class";
+/// The annotations of the default StorageClass.
+const STORAGE: &[&str] =
+    &["storageclass.kubernetes.io/is-default-class", "storageclass.beta.kubernetes.io/is-default-class"];
 /// The annotation of the default IngressClass.
 const INGRESS: &str = "ingressclass.kubernetes.io/is-default-class";
 /// The legacy annotation that preceded `ingressClassName`.
@@ -60,11 +61,12 @@ impl Classes {
         &self,
         listers: &dyn Listers,
         classes: &Arc<Resource>,
-        mark: &str,
+        marks: &[&str],
     ) -> Result<Option<String>> {
         let (all, _) = listers.caches().of(classes)?.objects("").await?;
         let marked = all.iter().filter_map(|class| class.value().ok());
-        let marked = marked.filter(|class| class["metadata"]["annotations"][mark] == "true");
+        let marked =
+            marked.filter(|class| marks.iter().any(|mark| class["metadata"]["annotations"][mark] == "true"));
         let named = marked.map(|class| {
             let text = |field| object::text(&class, field).to_owned();
             (text("metadata.creationTimestamp"), Reverse(text("metadata.name")))
@@ -149,7 +151,7 @@ impl AdmissionPlugin for Classes {
                     && object["spec"]["ingressClassName"].is_null()
                     && object["metadata"]["annotations"][OLD_INGRESS].is_null() =>
             {
-                ("ingressClassName", self.for_all(listers, &self.ingresses, INGRESS).await?)
+                ("ingressClassName", self.for_all(listers, &self.ingresses, &[INGRESS]).await?)
             }
             _ => return Ok(()),
         };

@@ -4,6 +4,7 @@ mod plugins;
 mod recorded;
 mod resource_claims;
 mod subresources;
+mod volumes;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
