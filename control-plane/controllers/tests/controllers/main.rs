@@ -27,3 +27,4 @@ mod storage_protection;
 mod tokens;
 mod upgrade;
 mod volume_scheduling;
+mod volumes;

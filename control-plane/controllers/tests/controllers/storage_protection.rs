@@ -15,7 +15,9 @@ async fn what_is_in_use_is_deleted_after_its_user() {
         json!({ "metadata": { "name": "fast" }, "driverName": "example.com", "parameters": { "a": "b" } });
     cluster.create("storage.k8s.io", "volumeattributesclasses", class).await;
     let size = json!({ "storage": "1Gi" });
-    let claim = json!({ "accessModes": ["ReadWriteOnce"], "resources": { "requests": size } });
+    let claim = json!({
+        "accessModes": ["ReadWriteOnce"], "resources": { "requests": size }, "volumeAttributesClassName": "fast",
+    });
     for name in ["used", "unused"] {
         cluster.create("", CLAIMS, named(name, claim.clone())).await;
     }
@@ -25,11 +27,7 @@ async fn what_is_in_use_is_deleted_after_its_user() {
     });
     cluster.create("", "persistentvolumes", named("v", volume)).await;
     let volume = ("", "persistentvolumes", "v");
-    let bind = |volume: &mut Value| {
-        volume["status"]["phase"] = "Bound".into();
-        Ok(())
-    };
-    cluster.client.edit(&cluster.target(volume).below("status"), bind).await.unwrap();
+    cluster.until(("", CLAIMS, "used"), |claim| claim["status"]["phase"] == "Bound").await;
     let mut spec = template("x", "i")["spec"].clone();
     spec["nodeName"] = "n1".into();
     spec["volumes"] = json!([{ "name": "v", "persistentVolumeClaim": { "claimName": "used" } }]);

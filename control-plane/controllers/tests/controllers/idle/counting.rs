@@ -1,4 +1,5 @@
-//! A loopback client that counts what controllers ask of the API server, and can let a cache lag.
+//! A loopback client that counts what controllers ask of the API server, can let a cache lag, and can
+//! make them crash.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,6 +20,14 @@ pub(crate) struct Counting<T> {
     inner: T,
     counts: Arc<Mutex<Counts>>,
     frozen: Arc<Mutex<Frozen>>,
+    crash: Option<Arc<Crash>>,
+}
+
+/// The first of some writes that succeeds is never answered, and no other is sent.
+struct Crash {
+    applies_to: fn(&Request) -> bool,
+    writing: tokio::sync::Mutex<()>,
+    happened: tokio::sync::Notify,
 }
 
 /// What caches answer for an object in place of its present state, by the names of [`Counts::reads`].
@@ -34,7 +43,18 @@ pub(crate) struct Counts {
 
 impl<T> Counting<T> {
     pub(crate) fn new(inner: T) -> Arc<Self> {
-        Arc::new(Counting { inner, counts: Arc::default(), frozen: Arc::default() })
+        Arc::new(Counting { inner, counts: Arc::default(), frozen: Arc::default(), crash: None })
+    }
+
+    /// One whose clients hang after the first successful write that `applies_to` selects.
+    pub(crate) fn crashing(inner: T, applies_to: fn(&Request) -> bool) -> Arc<Self> {
+        let crash =
+            Some(Arc::new(Crash { applies_to, writing: Default::default(), happened: Default::default() }));
+        Arc::new(Counting { inner, counts: Arc::default(), frozen: Arc::default(), crash })
+    }
+
+    pub(crate) async fn crashed(&self) {
+        self.crash.as_ref().unwrap().happened.notified().await;
     }
 
     /// What was counted since the last call.
@@ -43,7 +63,12 @@ impl<T> Counting<T> {
     }
 
     fn wrap<U>(&self, inner: U) -> Arc<Counting<U>> {
-        Arc::new(Counting { inner, counts: self.counts.clone(), frozen: self.frozen.clone() })
+        Arc::new(Counting {
+            inner,
+            counts: self.counts.clone(),
+            frozen: self.frozen.clone(),
+            crash: self.crash.clone(),
+        })
     }
 }
 
@@ -81,7 +106,13 @@ impl Client for Counting<Arc<dyn Loopback>> {
 impl Loopback for Counting<Arc<dyn Loopback>> {
     async fn write(&self, request: Request) -> Result<Written, Error> {
         *self.counts.lock().requests.entry(format!("{} {}", request.method, request.path)).or_default() += 1;
-        self.inner.write(request).await
+        let Some(crash) = self.crash.as_ref().filter(|crash| (crash.applies_to)(&request)) else {
+            return self.inner.write(request).await;
+        };
+        let _writing = crash.writing.lock().await;
+        self.inner.write(request).await?;
+        crash.happened.notify_one();
+        std::future::pending().await
     }
 
     fn watch_cache(&self, resource: &ApiResource) -> Result<Arc<dyn WatchCache>, Error> {

@@ -1,6 +1,7 @@
 //! With objects that are stuck, an otherwise idle cluster stays idle: no controller outruns its back-off.
 
 pub(crate) mod counting;
+mod volumes;
 
 use std::sync::Arc;
 use std::time::Duration;
