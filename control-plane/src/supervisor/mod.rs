@@ -3,7 +3,7 @@
 //!
 //! | caller | routes |
 //! |---|---|
-//! | anonymous | `/ping`, `/cacerts`, `/readyz`, `/livez`, `lineage` |
+//! | anonymous | `/ping`, `/cacerts`, `/readyz`, `/livez`, `lineage`, `/static/` |
 //! | agent token, bootstrap token or node certificate | certificate signing, `node-name`, `config`, `apiservers`, `readyz` |
 //! | node certificate | `connect`: the node's tunnel to this server |
 //! | server token or admin certificate | `nodes`, `server-bootstrap`, `members`, `token`, `tokens`, `cert/cacerts`, `encrypt`, `/metrics`, `/db/info`, `/db/snapshot` |
@@ -24,6 +24,7 @@ pub(crate) mod node_password;
 mod nodes;
 mod roles;
 mod snapshots;
+mod static_files;
 mod throttle;
 mod tokens;
 
@@ -195,6 +196,7 @@ impl Supervisor {
             .nest(wire::K3S_PREFIX, versioned)
             .route(wire::PING, get(async || "pong"))
             .route(wire::CA_CERTS, get(cacerts))
+            .route("/static/{*path}", get(static_files::serve))
             .merge(health)
             .route("/db/info", get(members::list))
             .route(wire::SNAPSHOT, post(snapshots::answer));

@@ -459,3 +459,36 @@ async fn a_server_that_was_added_without_an_answer_goes_on_as_that_member() {
     // Another server does not become it.
     assert_eq!(join("second", "https://10.0.0.2:2380").await.0, StatusCode::CONFLICT);
 }
+
+#[tokio::test]
+async fn static_files_are_served_to_anybody_and_nothing_beside_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let supervisor = supervisor(dir.path()).await;
+    let (router, charts) = (supervisor.router(), supervisor.layout.static_dir().join("charts"));
+    let get = async |path: &str| ask(&router, request("GET", path, None, &[], Vec::new())).await;
+    let (large, outside) = ("chart ".repeat(50_000), supervisor.layout.server().join("outside"));
+    std::fs::create_dir_all(&charts).unwrap();
+    std::fs::write(charts.join("a b.tgz"), &large).unwrap();
+    std::fs::write(&outside, "private").unwrap();
+    std::os::unix::fs::symlink("a b.tgz", charts.join("in")).unwrap();
+    std::os::unix::fs::symlink(&outside, charts.join("out")).unwrap();
+    std::os::unix::fs::symlink("../..", charts.join("up")).unwrap();
+
+    for path in ["/static/charts/a%20b.tgz", "/static/charts/in"] {
+        assert!(get(path).await == (StatusCode::OK, large.clone()), "{path}");
+    }
+    let absolute = outside.display().to_string();
+    for path in [
+        "",
+        "charts",
+        "charts/",
+        "charts/out",
+        "charts/up/outside",
+        "../outside",
+        "..%2Foutside",
+        "%00",
+        &absolute,
+    ] {
+        assert_eq!(get(&format!("/static/{path}")).await.0, StatusCode::NOT_FOUND, "{path}");
+    }
+}
