@@ -58,6 +58,11 @@ pub(super) async fn start(context: &Context<'_>, tasks: &mut JoinSet<()>) -> Res
     let Context { config, api, stop, .. } = context;
     files::make_dir(&config.layout.manifests())?;
     let manifests = AddOns::new(api.clone(), config.layout.manifests(), config.disabled.clone());
-    tasks.spawn(manifests.with_packaged(packaged).await.run(stop.receiver()));
+    let deploy = manifests.with_packaged(packaged).await.run(stop.receiver());
+    let helm_crds = helm::crds_served(context);
+    tasks.spawn(async {
+        helm_crds.await;
+        deploy.await;
+    });
     Ok(())
 }

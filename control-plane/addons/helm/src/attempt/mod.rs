@@ -1,0 +1,300 @@
+//! Runs one Job after another for a chart until one succeeds, never two at once.
+//!
+//! Upstream: `OnChange`, `OnRemove` and `reconcileJob` of `pkg/controllers/chart`.
+
+mod start;
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use skiff_kube::api::batch::v1::Job;
+use skiff_kube::controller::{ReconcileContext, delete_options};
+use skiff_kube::core::{Event, Pod};
+use skiff_kube::{Api, Client, Error, Object, ObjectKey, Selector, now_seconds};
+
+use crate::config::{self, Config, ConfigError};
+use crate::controller::{CachedInputs, ChartController};
+use crate::names::{self, Names};
+use crate::progress::{self, Phase};
+use crate::release::{Release, Storage};
+use crate::source::{self, Source};
+use crate::status::Failure;
+use crate::types::{HelmChart, Status};
+
+/// The seconds before a failed attempt is retried double from 1 up to this.
+const MAX_BACKOFF: i64 = 300;
+/// The seconds that a running helm has to finish before a newer configuration interrupts it.
+const FINISH_GRACE: i64 = 30;
+/// How soon a refused request is repeated, and a Job without a pod is looked at again.
+const RECHECK: Duration = Duration::from_secs(10);
+
+pub(crate) enum Outcome {
+    /// For an event, or at most this long.
+    Wait(Option<Duration>),
+    /// A deleted chart has nothing left to do.
+    Finalize,
+}
+
+const WAIT: Outcome = Outcome::Wait(None);
+
+fn wait_until(time: i64) -> Outcome {
+    Outcome::Wait(Some(Duration::from_secs((time - now_seconds()).max(1).unsigned_abs())))
+}
+
+pub(crate) struct Attempts<'a> {
+    controller: &'a ChartController,
+    context: &'a ReconcileContext,
+    chart: &'a HelmChart,
+    config: Config,
+    /// An error here matters only when helm has to run.
+    source: Result<Source, ConfigError>,
+    names: Names,
+    api: SocketAddr,
+    storage: Storage,
+    status: &'a mut Status,
+}
+
+impl Attempts<'_> {
+    /// Takes the next step for a chart, and writes its status.
+    pub(crate) async fn reconcile(
+        controller: &ChartController,
+        context: &ReconcileContext,
+        chart: &HelmChart,
+    ) -> Result<Outcome, Error> {
+        let mut status = chart.status.clone().unwrap_or_default();
+        status.observed_generation = chart.metadata.generation.unwrap_or_default();
+        let outcome = match Attempts::run(controller, context, chart, &mut status).await {
+            Ok(Outcome::Finalize) => return Ok(Outcome::Finalize),
+            // The chart is about to be deleted with its namespace.
+            Err(error) if error.is_namespace_terminating() => return Ok(Outcome::Wait(Some(RECHECK))),
+            Err(error) if matches!(error.code(), Some(400 | 403 | 413 | 422)) => {
+                status.failed(Failure::Create, &source::redact_urls(&error.to_string()));
+                Outcome::Wait(Some(RECHECK))
+            }
+            outcome => outcome?,
+        };
+        context.update_status(&controller.charts, chart, status.clone()).await?;
+        let before = chart.status.clone().unwrap_or_default();
+        let is_new = status.failure() != before.failure() || status.failures > before.failures;
+        let kinds = [Failure::UnsupportedVersion, Failure::Create, Failure::Start, Failure::Job];
+        if let Some((condition, kind)) =
+            status.failure().zip(kinds.into_iter().find(|kind| status.has_failed(*kind)))
+            && is_new
+        {
+            context.warning(chart, kind.event_reason(), &condition.message);
+        }
+        Ok(outcome)
+    }
+
+    async fn run(
+        controller: &ChartController,
+        context: &ReconcileContext,
+        chart: &HelmChart,
+        status: &mut Status,
+    ) -> Result<Outcome, Error> {
+        let (key, image) = (chart.key(), &controller.options.job_image);
+        let (owner, inputs) = (controller.other_owner(chart)?, CachedInputs(controller, key.clone()));
+        if chart.is_deleting() && (owner.is_some() || config::check_release(chart).is_err()) {
+            return Ok(Outcome::Finalize);
+        }
+        let overrides = controller.configs.get_decoded(&key)?.unwrap_or_default().spec;
+        let config = match (owner, chart.is_deleting()) {
+            (_, true) => Ok(Config::for_uninstall(chart, image)),
+            (Some(owner), _) => {
+                let release = format!("{}/{}", chart.target_namespace(), chart.name());
+                Err((Failure::Create, format!("the release {release} belongs to the HelmChart {owner}")))
+            }
+            (None, _) => Config::new(chart, &overrides, &inputs, image).map_err(|error| match error {
+                ConfigError::HelmVersion(_) => (Failure::UnsupportedVersion, error.to_string()),
+                _ => (Failure::Create, error.to_string()),
+            }),
+        };
+        status.begin(config.as_ref().map_or("", |config| &config.hash));
+        let Ok(config) = config.map_err(|(failure, message)| status.failed(failure, &message)) else {
+            return Ok(WAIT);
+        };
+        let api = start::api_address(controller, chart)?;
+        let is_homeless = chart.is_deleting() && start::is_terminating(controller, chart.namespace());
+        let mut attempts = Attempts {
+            controller,
+            context,
+            chart,
+            config,
+            source: if chart.is_deleting() {
+                Ok(Source::default())
+            } else {
+                Source::new(chart, &inputs, &api.to_string())
+            },
+            names: if is_homeless { Names::in_system_namespace(&key) } else { Names::of(&key) },
+            api,
+            storage: Storage::new(context.client().clone(), chart),
+            status,
+        };
+        attempts.step().await
+    }
+
+    fn job_key(&self) -> ObjectKey {
+        self.names.job(self.chart.is_deleting())
+    }
+
+    fn verb(&self) -> &'static str {
+        if self.chart.is_deleting() { "Uninstalling" } else { "Applying" }
+    }
+
+    fn client(&self) -> std::sync::Arc<dyn Client> {
+        self.context.client().clone()
+    }
+
+    async fn step(&mut self) -> Result<Outcome, Error> {
+        let mut current = None;
+        for job in self.controller.jobs_of(&self.chart.key()) {
+            let job = job.decode()?;
+            if job.key() != self.job_key() || progress::config_hash(&job) != Some(&self.config.hash) {
+                return self.retire(&job).await;
+            }
+            current = Some(job);
+        }
+        let Some(job) = current else { return self.start().await };
+        self.status.job_created(&job.key(), self.verb());
+        match progress::phase(&job) {
+            Phase::Complete if !self.chart.is_deleting() => {
+                self.status.succeeded();
+                Ok(WAIT)
+            }
+            // Helm also succeeds where it could not read the release.
+            Phase::Complete => {
+                let completed = job.status.as_ref().and_then(|status| status.completion_time.as_ref());
+                self.retry(&job, completed.map_or(0, |time| time.0.as_second())).await
+            }
+            Phase::Failed(time) => self.retry(&job, time).await,
+            // It was being retired when the configuration changed back.
+            _ if job.spec.as_ref().and_then(|spec| spec.suspend) == Some(true) => self.retire(&job).await,
+            Phase::Active | Phase::Suspended => self.observe(&job).await,
+        }
+    }
+
+    fn pods_of(&self, job: &Job) -> Result<Vec<Pod>, Error> {
+        self.controller.pods.controlled_by(job.uid()).iter().map(|pod| pod.decode()).collect()
+    }
+
+    async fn delete(&self, job: &Job) -> Result<Outcome, Error> {
+        if !job.is_deleting() {
+            self.context.delete(&self.controller.jobs, &job.key(), &delete_options(job.uid())).await?;
+        }
+        Ok(WAIT)
+    }
+
+    /// Removes the Job of another configuration. It is suspended first, so that the Job controller cannot still
+    /// be creating its pod when the next Job starts.
+    async fn retire(&mut self, job: &Job) -> Result<Outcome, Error> {
+        self.status.progressing(&format!("Waiting for Job {} to end", job.key()));
+        if progress::phase(job) != Phase::Active {
+            return self.delete(job).await;
+        }
+        let since = self.pods_of(job)?.iter().find_map(progress::running_since);
+        if let Some(deadline) = since.map(|since| since + FINISH_GRACE).filter(|time| *time > now_seconds()) {
+            return Ok(wait_until(deadline));
+        }
+        let suspend = |job: &mut Job| {
+            job.spec.get_or_insert_default().suspend = Some(true);
+            Ok(())
+        };
+        self.context.modify(&self.controller.jobs, job, suspend).await.map(|_| WAIT)
+    }
+
+    /// Reports on a Job that has not finished.
+    async fn observe(&mut self, job: &Job) -> Result<Outcome, Error> {
+        let pods = self.pods_of(job)?;
+        let is_started = pods.iter().any(|pod| progress::running_since(pod).is_some());
+        if self.chart.is_deleting() && !is_started && self.storage.read().await?.is_none() {
+            return Ok(self.uninstalled());
+        }
+        let mut error = pods.iter().find_map(progress::start_error);
+        if pods.is_empty() {
+            let events = Api::<Event>::namespaced(&self.client(), job.namespace());
+            let events = events.list(&Selector::field("involvedObject.uid", job.uid())).await?.items;
+            error = events
+                .into_iter()
+                .rfind(|event| event.reason.as_deref() == Some("FailedCreate"))
+                .and_then(|event| event.message);
+        }
+        match error {
+            Some(error) => self.status.failed(Failure::Start, &error),
+            None => {
+                self.status.progressing(&pods.iter().find_map(progress::unschedulable).unwrap_or_default())
+            }
+        }
+        Ok(Outcome::Wait(pods.is_empty().then_some(RECHECK)))
+    }
+
+    /// Reports a failed Job, and deletes it when the next attempt is due.
+    async fn retry(&mut self, job: &Job, failed_at: i64) -> Result<Outcome, Error> {
+        let (attempt, release) = (progress::attempt(job), self.storage.read().await?);
+        if self.chart.is_deleting() && release.is_none() {
+            return Ok(self.uninstalled());
+        }
+        let is_reported = self.status.failures == attempt && self.status.has_failed(Failure::Job);
+        if !is_reported {
+            // The cache of pods may be behind that of Jobs.
+            let labels = format!("batch.kubernetes.io/controller-uid={}", job.uid());
+            let pods = Api::<Pod>::namespaced(&self.client(), job.namespace());
+            let pods = pods.list(&Selector { labels, fields: String::new() }).await?.items;
+            let error =
+                pods.iter().find_map(progress::failure).unwrap_or_else(|| "helm did not finish".to_owned());
+            self.status.failures = attempt;
+            self.fail(&error);
+        }
+        if release.is_some_and(|release| self.aborts(&release)) {
+            return Ok(WAIT);
+        }
+        if attempt > self.config.backoff_limit {
+            if self.chart.is_deleting() {
+                let message = format!("Uninstalling failed {attempt} times; the release is left as it is");
+                self.context.warning(self.chart, "JobFailed", message);
+                return Ok(Outcome::Finalize);
+            }
+            self.status.next("BackoffLimitExceeded", "Change the configuration, or delete the Job, to retry");
+            return Ok(WAIT);
+        }
+        self.status.next("Retrying", &format!("Attempt {attempt} has failed"));
+        let due = failed_at + (1i64 << attempt.saturating_sub(1).min(16)).min(MAX_BACKOFF);
+        let may_succeed_now = job.annotation(names::DEPENDENCIES) != Some(&self.dependencies());
+        // The status must be stored before the Job, its only other record, is deleted.
+        match is_reported && (may_succeed_now || due <= now_seconds()) {
+            true => self.delete(job).await,
+            false if may_succeed_now => Ok(wait_until(0)),
+            false => Ok(wait_until(due)),
+        }
+    }
+
+    fn fail(&mut self, error: &str) {
+        let passwords = self.source.as_ref().map_or(&[][..], |source| &source.passwords);
+        self.status.failed(Failure::Job, &source::redact(error, &self.config, passwords));
+    }
+
+    /// Whether the failure policy forbids another attempt, which the status then says.
+    fn aborts(&mut self, release: &Release) -> bool {
+        let is_aborted = release.is_aborted(&self.config);
+        if is_aborted {
+            if !self.status.has_failed(Failure::Job) {
+                self.fail(&release.last.info.description);
+            }
+            self.status
+                .next("Aborted", "failurePolicy is abort: roll back or uninstall the release, or change it");
+        }
+        is_aborted
+    }
+
+    /// A digest of what can end a failure without a change of configuration: new CRDs and new credentials.
+    fn dependencies(&self) -> String {
+        let crds = self.controller.crds.all();
+        let credentials = self.source.iter().flat_map(|source| source.files.values()).map(Vec::as_slice);
+        let parts = crds.iter().map(|crd| crd.name().as_bytes()).chain(credentials);
+        names::digest(parts.chain([self.chart.uid().as_bytes()]))[..8].to_owned()
+    }
+
+    fn uninstalled(&self) -> Outcome {
+        self.context.normal(self.chart, "RemoveJob", "Uninstalled HelmChart; removing its resources");
+        Outcome::Finalize
+    }
+}
