@@ -20,6 +20,7 @@ mod api;
 mod cluster;
 pub mod csi;
 mod echo;
+pub mod helm;
 mod host;
 mod image;
 mod kubectl;
