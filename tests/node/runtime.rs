@@ -20,30 +20,6 @@ fn an_external_runtime_is_used_and_outlives_skiff() {
     assert_eq!(node.containerd().pid, containerd);
 }
 
-/// What a reboot leaves of a node: its disk.
-fn lose_all_but_the_disk(node: &Node) {
-    let containerd = node.containerd();
-    node.end("KILL");
-    node.host.end(containerd.pid, "KILL");
-    let is_of_a_pod =
-        |program: &str| program.starts_with("containerd-shim") || ["pause", "sh", "sleep"].contains(&program);
-    for process in
-        node.host.processes().iter().filter(|process| process.pid != 1 && is_of_a_pod(process.program()))
-    {
-        node.host.end(process.pid, "KILL");
-    }
-    let is_volatile = |mount: &&String| {
-        mount.starts_with("/run/skiff/")
-            || mount.starts_with("/run/netns")
-            || mount.starts_with("/run/containerd/")
-            || mount.starts_with("/var/lib/kubelet/")
-    };
-    for mount in node.host.mounts().iter().rev().filter(is_volatile) {
-        node.host.script(&format!("umount --lazy {mount}"));
-    }
-    node.host.script("rm -rf /run/skiff /run/netns /run/containerd; ip link delete cni0; nft flush ruleset");
-}
-
 #[test]
 fn pods_return_after_a_reboot_as_their_policy_says() {
     let cluster = start(Options { agents: 1, agentless_servers: true, ..Options::default() });
@@ -57,7 +33,7 @@ fn pods_return_after_a_reboot_as_their_policy_says() {
     ns.run_pod("never", "restartPolicy: Never");
     let deleted = ns.run_pod("deleted", "{}");
 
-    lose_all_but_the_disk(node);
+    node.lose_all_but_the_disk();
     ns.api.delete(&ns.path("pods/deleted?gracePeriodSeconds=0"));
     node.start();
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 use parking_lot::Mutex;
 
@@ -23,6 +24,7 @@ pub struct Node {
     arguments: Vec<String>,
     kubelet_args: Mutex<BTreeMap<String, String>>,
     pid: Mutex<Option<u32>>,
+    started: Mutex<Instant>,
 }
 
 impl Node {
@@ -31,7 +33,9 @@ impl Node {
 
     pub(crate) fn new(host: Host, skiff: &Path, arguments: Vec<String>) -> Node {
         let skiff = skiff.canonicalize().unwrap_or_else(|error| panic!("{}: {error}", skiff.display()));
-        let node = Node { host, skiff, arguments, kubelet_args: Mutex::default(), pid: Mutex::default() };
+        let started = Mutex::new(Instant::now());
+        let node =
+            Node { host, skiff, arguments, kubelet_args: Mutex::default(), pid: Mutex::default(), started };
         node.set_kubelet_args(&KUBELET_ARGS);
         node.set_kubelet_args(&[&format!("cgroup-root={}", node.host.cgroup_root())]);
         node
@@ -69,8 +73,14 @@ impl Node {
         line.extend(self.arguments.iter().cloned());
         line.extend(flags.iter().map(|flag| (*flag).to_owned()));
         line.extend(self.kubelet_args().iter().map(|flag| format!("--kubelet-arg={flag}")));
+        *self.started.lock() = Instant::now();
         let before = self.pid.lock().replace(self.host.daemon("skiff", &line));
         assert_eq!(before, None, "{} was started twice", self.name());
+    }
+
+    /// When Skiff was last started.
+    pub fn started(&self) -> Instant {
+        *self.started.lock()
     }
 
     /// Skiff's process id on the host. It must be running.
@@ -86,6 +96,32 @@ impl Node {
     pub fn end(&self, signal: &str) {
         self.host.end(self.pid(), signal);
         *self.pid.lock() = None;
+    }
+
+    /// Kills Skiff, containerd and the containers, and leaves what a reboot leaves of a node: its disk.
+    #[track_caller]
+    pub fn lose_all_but_the_disk(&self) {
+        self.end("KILL");
+        // The host's init, and the command that it waits for.
+        let processes = self.host.processes();
+        let cats = processes.iter().filter(|process| process.arguments == ["cat"]);
+        let kept = [1, cats.map(|process| process.pid).min().expect("the command of init")];
+        eventually("the host's processes have ended", || {
+            let pids = self.host.processes().into_iter().map(|process| process.pid);
+            let pids: Vec<_> = pids.filter(|pid| !kept.contains(pid)).map(|pid| pid.to_string()).collect();
+            if !pids.is_empty() {
+                // Some have ended by themselves meanwhile.
+                let _ = self.host.try_script(&format!("kill -KILL {}", pids.join(" ")));
+            }
+            crate::require(pids.is_empty(), pids.join(" "))
+        });
+        let volatile = ["/run/skiff/", "/run/netns", "/run/containerd/", "/var/lib/kubelet/"];
+        let is_volatile = |mount: &&String| volatile.iter().any(|prefix| mount.starts_with(prefix));
+        for mount in self.host.mounts().iter().rev().filter(is_volatile) {
+            self.host.script(&format!("umount --lazy {mount}"));
+        }
+        self.host
+            .script("rm -rf /run/skiff /run/netns /run/containerd; ip link delete cni0; nft flush ruleset");
     }
 
     /// What Skiff has logged, in all its runs.
