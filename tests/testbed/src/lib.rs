@@ -32,6 +32,7 @@ mod node;
 mod pod;
 mod registry;
 mod session;
+pub mod tour;
 mod wait;
 
 use std::path::PathBuf;

@@ -1,0 +1,63 @@
+//! The application of `docs/tour`, and the packaged Traefik in front of it.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::LazyLock;
+
+use skiff_test_support::hosts::done;
+use skiff_test_support::tools::build_dir;
+
+use crate::{Cluster, Image, Node, helm};
+
+/// The host name of the application's Ingress.
+pub const HOST: &str = "notes.example.com";
+/// A server's manifests directory.
+pub const MANIFESTS: &str = "/var/lib/skiff/server/manifests";
+
+/// Built once, since hashing the programs takes seconds.
+static IMAGES: LazyLock<[Image; 3]> = LazyLock::new(|| {
+    let name = format!("docker.io/{}", skiff_addons::images::TRAEFIK);
+    let traefik =
+        Image::busybox(&name).installed("/usr/local/bin/traefik", &traefik()).entrypoint(&["traefik"]);
+    [helm::image(), traefik, Image::busybox("docker.io/library/busybox:1.37")]
+});
+
+fn repository() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("the repository")
+}
+
+/// Finds Traefik, installing it first when it is missing.
+pub fn traefik() -> PathBuf {
+    done(Command::new("sh").arg(repository().join("tests/traefik.sh"))).expect("Traefik is installed");
+    build_dir().join("traefik/bin/traefik")
+}
+
+/// Stand-ins for the images of Helm, Traefik and the application, under their names.
+pub fn images() -> &'static [Image] {
+    &*IMAGES
+}
+
+/// Copies a file of the tour into a server's manifests directory.
+pub fn add_manifest(server: &Node, file: &str) {
+    let content = std::fs::read(repository().join("docs/tour").join(file)).expect("a file of the tour");
+    server.host.write(&format!("{MANIFESTS}/{file}"), content);
+}
+
+/// Puts the chart and its HelmChart on a server.
+pub fn install(server: &Node) {
+    let mut tar = Command::new("tar");
+    let packed =
+        tar.args(["-cz", "notes"]).current_dir(repository().join("docs/tour")).output().expect("tar");
+    assert!(packed.status.success(), "{}", String::from_utf8_lossy(&packed.stderr));
+    server.host.write("/var/lib/skiff/server/static/charts/notes.tgz", packed.stdout);
+    add_manifest(server, "notes.yaml");
+}
+
+/// What curl prints for a script of the application, such as `notes`, asked from outside the cluster at the first
+/// server. `scheme` is `http` or `https`.
+pub fn ask(cluster: &Cluster, scheme: &str, script: &str, flags: &[&str]) -> Result<String, String> {
+    let mut curl = cluster.lab.command("curl");
+    curl.args(["-sSf", "--connect-timeout", "2", "--max-time", "60", "--connect-to"]);
+    curl.arg(format!("::{}:", cluster.server().host.address())).args(flags);
+    done(curl.arg(format!("{scheme}://{HOST}/cgi-bin/{script}"))).map_err(|error| error.to_string())
+}
