@@ -44,6 +44,7 @@ pub(crate) struct Context {
     pub(crate) pods: Arc<Pods>,
     pub(crate) network_hook: Option<Arc<dyn NetworkHook>>,
     pub(crate) images: Images,
+    pub(crate) csi: skiff_csi::Csi,
     pub(crate) user_namespaces: UserNamespaces,
     pub(crate) config_maps: ObjectCache<ConfigMap>,
     pub(crate) secrets: ObjectCache<Secret>,

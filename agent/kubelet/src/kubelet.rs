@@ -16,7 +16,7 @@ use skiff_kube::informer::Informer;
 use skiff_kube::object_cache::ObjectCache;
 use skiff_kube::{Api, Client, ObjectKey, Selector};
 use skiff_kubelet_server::Host;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
 use crate::context::{Context, node_reference};
@@ -89,6 +89,7 @@ impl Kubelet {
         tasks.spawn(node::report(context.clone()));
         tasks.spawn(node::renew_lease(context.clone()));
         tasks.spawn(pods::run(context.clone()));
+        tasks.spawn(context.csi.clone().run());
         tasks.spawn(eviction::run(context.clone()));
         tasks.spawn(logs::rotate(context));
         let ended = tasks.join_next().await.and_then(Result::err);
@@ -124,7 +125,17 @@ impl Kubelet {
         let machine = machine.await?;
 
         let client = &self.client;
+        let node_changed = Arc::new(Notify::new());
+        let csi = skiff_csi::Csi::new(skiff_csi::Config {
+            root_dir: self.config.root_dir.clone(),
+            node_name: self.config.node_name.clone(),
+            client: client.clone(),
+            recorder: self.recorder.clone(),
+            node: self.node.subscribe(),
+            node_changed: node_changed.clone(),
+        });
         let context = Context {
+            csi: csi.await,
             config: self.config.clone(),
             client: client.clone(),
             recorder: self.recorder.clone(),
@@ -136,7 +147,7 @@ impl Kubelet {
             stats: Arc::new(stats),
             machine,
             node: self.node.clone(),
-            node_changed: Arc::default(),
+            node_changed,
             pressure: watch::Sender::default(),
             pods: Arc::new(Pods::new()),
             network_hook: self.network_hook.read().clone(),

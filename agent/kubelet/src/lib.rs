@@ -6,6 +6,7 @@
 //! worker/     one task for each pod, which reconciles it with the runtime
 //! spec/       a pod's spec as CRI wants it: environment, mounts, security, resources, DNS
 //! prober/     probes and lifecycle hooks
+//! volumes/    claims, nfs and CSI volumes: set up and torn down beside the worker
 //! images/     pulls, credentials, garbage collection
 //! node/       the Node, its status and its lease
 //! network     the hook between a pod's sandbox and its first container
@@ -38,6 +39,7 @@ mod spec;
 #[cfg(test)]
 mod testing;
 mod userns;
+mod volumes;
 mod worker;
 
 pub use config::{Config, ConfigError, FlagEffect, Signal, Threshold};

@@ -116,8 +116,8 @@ async fn register(context: &Context, api: &Api<Node>) -> Result<(), Error> {
     status::fill(context, node.status.get_or_insert_default(), None, true);
     match api.create(&node).await {
         Err(error) if error.is_already_exists() => {
-            let labels = Patch::Merge(json!({"metadata": {"labels": node.metadata.labels}}));
-            api.patch(&config.node_name, &labels).await.map(drop)
+            let metadata = json!({"labels": node.metadata.labels, "annotations": node.metadata.annotations});
+            api.patch(&config.node_name, &Patch::Merge(json!({"metadata": metadata}))).await.map(drop)
         }
         created => created.map(drop),
     }

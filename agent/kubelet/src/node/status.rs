@@ -54,6 +54,7 @@ pub(super) fn fill(
     status.features = runtime.features.map(|features| NodeFeatures {
         supplemental_groups_policy: Some(features.supplemental_groups_policy),
     });
+    status.volumes_in_use = Some(context.csi.volumes_in_use()).filter(|volumes| !volumes.is_empty());
     if let Some(images) = images {
         status.images = (!images.is_empty()).then(|| largest(images));
     }

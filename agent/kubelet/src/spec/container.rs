@@ -11,8 +11,9 @@ use super::expand::Expander;
 use super::sources::PodSources;
 use super::{Member, SpecError, env, mounts, resources, sandbox, security};
 use crate::context::Context;
+use crate::volumes::VolumeManager;
 
-pub(crate) use mounts::{status_of_mounts, termination_log};
+pub(crate) use mounts::{devices, status_of_mounts, termination_log};
 
 /// The annotation with the `hash` that a container was created with.
 pub(crate) const HASH: &str = "io.kubernetes.container.hash";
@@ -28,6 +29,7 @@ pub(crate) struct Setting<'a> {
     pub(crate) handler: &'a str,
     pub(crate) sources: &'a PodSources,
     pub(crate) volumes: &'a PodVolumes,
+    pub(crate) volume_manager: &'a VolumeManager,
     pub(crate) image: &'a pb::Image,
     /// The id of each image that it mounts, by the name of the volume.
     pub(crate) volume_images: &'a HashMap<String, String>,
@@ -54,8 +56,13 @@ pub(crate) async fn config(setting: &Setting<'_>) -> Result<pb::ContainerConfig,
     let Setting { context, pod, member, image, attempt, target, .. } = *setting;
     let spec = &member.spec;
     let user = sandbox::user_mapping(setting.sandbox);
-    let security =
+    let mut security =
         security::of_container((&context.config, &context.machine), pod, member, image, user, target)?;
+    for group in setting.volume_manager.groups() {
+        if !security.supplemental_groups.contains(&group) {
+            security.supplemental_groups.push(group);
+        }
+    }
     let mut expander = Expander::new();
     let environment = env::environment(setting, &mut expander).await?;
     let mounts = mounts::mounts(setting, &environment, &mut expander).await?;

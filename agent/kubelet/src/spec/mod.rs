@@ -150,6 +150,8 @@ pub(crate) enum SpecError {
     SubPathBacksteps(String),
     #[error(transparent)]
     SubPath(Box<skiff_volumes::SubPathError>),
+    #[error("failed to prepare subPath for volumeMount {0:?}: the volume does not answer")]
+    SubPathTimeout(String),
     #[error("volume {0:?} requested recursive read-only mode, but it is not supported by the runtime")]
     RecursiveReadOnly(String),
     #[error("{0} (pod: {1:?}, container: {2})")]

@@ -4,11 +4,13 @@ use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
+use std::time::Duration;
 
 use skiff_cri::pb::{self, MountPropagation};
 use skiff_kube::Object;
 use skiff_kube::core::{VolumeMount, VolumeMountStatus};
 use skiff_volumes::Volume;
+use tokio::time::timeout;
 
 use super::container::Setting;
 use super::env::Environment;
@@ -19,6 +21,8 @@ use crate::job::blocking;
 
 const ETC_HOSTS: &str = "/etc/hosts";
 const TERMINATION_LOG: &str = "/dev/termination-log";
+/// A volume that hangs keeps the worker from other work, such as a deletion, for no longer than this.
+const SUB_PATH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The file on the node in which one run of a container leaves its termination message.
 pub(crate) fn termination_log(config: &Config, uid: &str, container: &str, attempt: u32) -> PathBuf {
@@ -60,6 +64,21 @@ pub(super) async fn mounts(
         }
     }
     Ok(mounts)
+}
+
+/// The container's `volumeDevices`. Upstream: `makeBlockVolumes`.
+pub(crate) fn devices(setting: &Setting<'_>) -> Result<Vec<pb::Device>, SpecError> {
+    let Setting { pod, member, volume_manager, .. } = *setting;
+    let devices = member.spec.volume_devices.iter().flatten().map(|device| {
+        let missing = || SpecError::Volume(device.name.clone(), member.name().to_owned());
+        let (path, read_only) = volume_manager.device(pod, &device.name).ok_or_else(missing)?;
+        Ok(pb::Device {
+            container_path: format!("/{}", device.device_path.trim_start_matches('/')),
+            host_path: path.to_string_lossy().into_owned(),
+            permissions: if read_only { "r" } else { "mrw" }.to_owned(),
+        })
+    });
+    devices.collect()
 }
 
 /// In place, since other containers of the pod may have the file mounted.
@@ -129,7 +148,9 @@ async fn of_volume(
             let path = match sub_path.is_empty() {
                 true => path.clone(),
                 false => {
-                    volumes.sub_path(&mount.name, member.name(), index, &sub_path).await.map_err(failed)?
+                    let bind = volumes.sub_path(&mount.name, member.name(), index, &sub_path);
+                    let timed_out = |_| SpecError::SubPathTimeout(mount.name.clone());
+                    timeout(SUB_PATH_TIMEOUT, bind).await.map_err(timed_out)?.map_err(failed)?
                 }
             };
             made.host_path = path.to_string_lossy().into_owned();

@@ -11,6 +11,7 @@ use crate::job::blocking;
 use crate::logs;
 use crate::pods::{KillCause, PodState, Stage};
 use crate::spec::container::{log_file, termination_log};
+use crate::volumes::Progress;
 
 /// The runs of a container that are kept: the newest, and the one for `lastState` and `logs --previous`.
 const KEPT_RUNS: usize = 2;
@@ -72,28 +73,31 @@ impl Worker {
     /// Releases the cgroup and volumes of a pod that has stopped. Its containers and logs stay until it is
     /// removed, unless it was evicted. It breaks when nothing is left of a removed pod.
     pub(super) async fn release(&mut self, state: &PodState) -> ControlFlow<()> {
-        if state.stage == Stage::Released && !state.removed && !state.reclaim {
+        if self.is_torn_down && !state.removed && !state.reclaim {
+            return ControlFlow::Continue(());
+        }
+        let progress = self.volume_manager.tear_down();
+        if let Progress::Pending(left) = progress {
+            self.wake_in(left);
             return ControlFlow::Continue(());
         }
         let evicted = state
             .kill
             .as_ref()
             .is_some_and(|kill| matches!(kill.cause, KillCause::NodePressure | KillCause::StorageLimit));
-        if let Err(error) = self
-            .try_release(state.removed || state.reclaim || evicted || self.view.sandboxes.is_empty())
-            .await
-        {
+        let everything = state.removed || state.reclaim || evicted || self.view.sandboxes.is_empty();
+        if let Err(error) = self.try_release(everything, progress).await {
             self.failed("clean up after the pod", &error);
             return ControlFlow::Continue(());
         }
         let mut shared = self.handle.state();
         (shared.stage, shared.reclaim) = (Stage::Released, shared.reclaim && !state.reclaim);
         self.context.pods.outdated.add(self.handle.key.clone());
-        if state.removed { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        if state.removed && self.is_torn_down { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 
     /// The folder or the sandbox goes last: orphans are found by them.
-    async fn try_release(&mut self, everything: bool) -> Result<(), CleanupError> {
+    async fn try_release(&mut self, everything: bool, volumes: Progress) -> Result<(), CleanupError> {
         let (context, uid) = (self.context.clone(), self.handle.uid.clone());
         let released = self.handle.state().stage == Stage::Released;
         blocking(move || {
@@ -106,9 +110,10 @@ impl Worker {
             Ok::<_, CleanupError>(())
         })
         .await?;
-        if !released {
+        if !self.is_torn_down && volumes == Progress::Done {
             skiff_volumes::tear_down(&self.context.config.pod_dir(&self.handle.uid)).await?;
             self.context.user_namespaces.release(&self.handle.uid);
+            self.is_torn_down = true;
         }
         for sandbox in self.view.sandboxes.iter().filter(|_| everything) {
             self.context.cri.remove_sandbox(&sandbox.id).await?;

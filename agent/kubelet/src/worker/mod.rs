@@ -38,6 +38,7 @@ use crate::prober::Prober;
 use crate::prober::action::HookError;
 use crate::spec::sources::PodSources;
 use crate::spec::{Member, members};
+use crate::volumes::VolumeManager;
 use view::View;
 
 /// After a call to the runtime or the system has failed.
@@ -113,6 +114,7 @@ struct Worker {
     view: View,
     sources: PodSources,
     volumes: PodVolumes,
+    volume_manager: VolumeManager,
     pulls: Pulls,
     start_time: Time,
     /// When the worker began, until the pod is first Running.
@@ -122,6 +124,8 @@ struct Worker {
     retry: Backoff,
 
     has_dir: bool,
+    /// Whether its volumes and folder are gone. An overdue tear-down releases the pod before that.
+    is_torn_down: bool,
     /// The runtime handler, once it is known.
     handler: Option<String>,
     sandbox_pace: Pace,
@@ -164,12 +168,14 @@ impl Worker {
             view: View::remembering(&status),
             sources: PodSources::new(context.clone(), handle.clone()),
             volumes: PodVolumes::new(context.config.pod_dir(&handle.uid)),
+            volume_manager: VolumeManager::new(context.clone(), handle.clone()),
             pulls: Pulls::new(context.clone(), handle.notify.clone()),
             start_time: status.start_time.clone().unwrap_or_else(skiff_kube::now),
             first_seen: status.start_time.is_none().then(Instant::now),
             timer: None,
             retry: RETRY,
             has_dir: false,
+            is_torn_down: false,
             handler: None,
             sandbox_pace: Pace::default(),
             admission: network::Admission::default(),

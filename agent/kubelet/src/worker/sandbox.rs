@@ -12,6 +12,7 @@ use super::{Pace, Worker};
 use crate::job::blocking;
 use crate::pods::{is_static, remember_static};
 use crate::spec::{Member, SpecError, is_host_network, sandbox};
+use crate::volumes::History;
 
 impl Worker {
     /// Also keeps the volumes of a running pod current. Says whether containers can start.
@@ -45,6 +46,13 @@ impl Worker {
 
     /// Says whether all volumes can be mounted.
     pub(super) async fn sync_volumes(&mut self, pod: &Pod) -> bool {
+        let history = match (self.view.is_running(), self.view.sandboxes.is_empty()) {
+            (true, _) => History::Running,
+            (false, false) => History::Started,
+            (false, true) => History::New,
+        };
+        let history = self.ending.is_none().then_some(history);
+        let has_persistent = self.volume_manager.sync(pod, history, &mut self.volumes);
         let set_up = self.volumes.set_up(pod, &self.context.machine.allocatable, &self.sources).await;
         if let Some(at) = set_up.refresh_at {
             self.wake_in(at.saturating_duration_since(Instant::now()));
@@ -53,7 +61,7 @@ impl Worker {
             self.context.recorder.warning(&pod.reference(), "FailedMount", failure.to_string());
         }
         // One that is out of date is better than none.
-        set_up.failures.iter().all(|failure| self.volumes.volume(&failure.volume).is_some())
+        has_persistent && set_up.failures.iter().all(|failure| self.volumes.volume(&failure.volume).is_some())
     }
 
     fn try_later(&mut self) -> bool {

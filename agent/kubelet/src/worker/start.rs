@@ -119,13 +119,13 @@ impl Worker {
 
     async fn start(&mut self, pod: &Pod, member: &Member<'_>) -> Result<(), Blocked> {
         let backoff = self.check_backoff(pod, member)?;
-        let request = self.request(pod, member).await?;
+        let (request, devices) = self.request(pod, member).await?;
         let (context, reference, name) = (self.context.clone(), member.reference(pod), member.name());
         let config = request.config.as_ref();
         let (metadata, log_file) =
             (config.and_then(|c| c.metadata.clone()), config.map(|c| c.log_path.clone()).unwrap_or_default());
         context.metrics.started_containers.with_label_values(&[container_type(member)]).inc();
-        let id = match context.cri.create_container(request).await {
+        let id = match context.cri.create_container_with_devices(request, devices).await {
             Ok(id) => id,
             Err(error) => return Err(self.runtime_refused(pod, member, "CreateContainerError", &error)),
         };
@@ -206,7 +206,7 @@ impl Worker {
         &mut self,
         pod: &Pod,
         member: &Member<'_>,
-    ) -> Result<pb::CreateContainerRequest, Blocked> {
+    ) -> Result<(pb::CreateContainerRequest, Vec<pb::Device>), Blocked> {
         let newest = self.view.sandboxes.first().ok_or_else(Blocked::default)?;
         let (pod_sandbox_id, attempt) = (newest.id.clone(), newest.attempt);
         let (sandbox, handler) = match self.sandbox_config(pod, attempt).await {
@@ -260,6 +260,7 @@ impl Worker {
             handler: &handler,
             sources: &self.sources,
             volumes: &self.volumes,
+            volume_manager: &self.volume_manager,
             image: &image,
             volume_images: &volume_images,
             attempt,
@@ -269,11 +270,12 @@ impl Worker {
             let config = container::config(&setting).await?;
             let dir = Path::new(&sandbox.log_directory).join(name);
             blocking(move || fs::create_dir_all(&dir).map_err(|error| SpecError::File(dir, error))).await?;
-            Ok(config)
+            Ok((config, container::devices(&setting)?))
         };
-        let config = config.await.map_err(|error| self.misconfigured(pod, member, &error))?;
+        let (config, devices) = config.await.map_err(|error| self.misconfigured(pod, member, &error))?;
         tracing::debug!(pod = %pod.key(), container = name, attempt, "creating a container");
-        Ok(pb::CreateContainerRequest { pod_sandbox_id, config: Some(config), sandbox_config: Some(sandbox) })
+        let (config, sandbox_config) = (Some(config), Some(sandbox));
+        Ok((pb::CreateContainerRequest { pod_sandbox_id, config, sandbox_config }, devices))
     }
 }
 
