@@ -34,7 +34,7 @@ pub use layout::volume_dirs;
 pub use persistent::{FsGroup, MountOptions, MountWarning, Mounted, Mounter};
 pub use pod_volumes::PodVolumes;
 pub use spec::mounted as mounted_volumes;
-pub use tree::{DiskUsage, disk_usage};
+pub use tree::{DiskUsage, disk_usage, remove as remove_tree};
 
 /// The delays before a failed volume or TokenRequest is tried again.
 const RETRY: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));

@@ -44,8 +44,8 @@ pub fn disk_usage(path: &Path) -> io::Result<DiskUsage> {
     Ok(measure.usage)
 }
 
-/// Removes a file or a tree, if it is there. Fails at a mount.
-pub(crate) fn remove(path: &Path) -> io::Result<()> {
+/// Removes a file or a tree, if it is there. Fails at a mount. Blocks.
+pub fn remove(path: &Path) -> io::Result<()> {
     match rustix::fs::unlink(path) {
         Ok(()) | Err(Errno::NOENT) => Ok(()),
         Err(Errno::ISDIR) if is_mount_point(path)? => Err(still_mounted()),
