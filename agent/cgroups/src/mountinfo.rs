@@ -11,6 +11,12 @@ pub(crate) const PATH: &str = "/proc/self/mountinfo";
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Mount {
+    /// Its mount ID.
+    pub id: u64,
+    /// Its filesystem, as `major:minor`.
+    pub device: String,
+    /// What is mounted, as a path within that filesystem: not `/` for most bind mounts.
+    pub root: PathBuf,
     /// Where it is mounted, without symbolic links.
     pub mount_point: PathBuf,
     /// Such as `tmpfs` or `cgroup2`.
@@ -24,12 +30,20 @@ pub fn read() -> io::Result<Vec<Mount>> {
     Ok(parse(&std::fs::read(PATH)?))
 }
 
+/// The mounts that another process sees.
+pub fn read_of(pid: u32) -> io::Result<Vec<Mount>> {
+    Ok(parse(&std::fs::read(format!("/proc/{pid}/mountinfo"))?))
+}
+
 pub(crate) fn parse(table: &[u8]) -> Vec<Mount> {
     let mount = |line: &[u8]| {
         let mut fields = line.split(|byte| *byte == b' ');
-        let mount_point = unescape(fields.nth(4)?);
+        let id = str::from_utf8(fields.next()?).ok()?.parse().ok()?;
+        let device = String::from_utf8_lossy(fields.nth(1)?).into();
+        let (root, mount_point) = (unescape(fields.next()?), unescape(fields.next()?));
         let mut fields = fields.skip_while(|field| *field != b"-").map(String::from_utf8_lossy);
-        Some(Mount { mount_point, fs_type: fields.nth(1)?.into(), super_options: fields.nth(1)?.into() })
+        let (fs_type, super_options) = (fields.nth(1)?.into(), fields.nth(1)?.into());
+        Some(Mount { id, device, root, mount_point, fs_type, super_options })
     };
     table.split(|byte| *byte == b'\n').filter_map(mount).collect()
 }

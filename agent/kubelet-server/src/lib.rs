@@ -5,6 +5,7 @@
 mod auth;
 mod healthz;
 mod listener;
+mod local_path;
 mod logs;
 mod metrics;
 mod node_logs;
@@ -24,7 +25,7 @@ use skiff_cri::Cri;
 use skiff_kube::Client;
 use skiff_kube::core::Pod;
 
-pub use listener::{Transport, serve, serve_with};
+pub use listener::{Transport, serve, serve_with, serve_with_local_path};
 pub use logs::tail;
 
 /// What the routes need of the kubelet. No method may block.

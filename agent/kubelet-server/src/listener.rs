@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use rustix::net::sockopt;
 use rustls::pki_types::CertificateDer;
 use rustls::{CipherSuite, SupportedProtocolVersion};
+use skiff_local_path::Volumes;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
@@ -87,12 +88,29 @@ pub fn serve_with(
     host: Arc<dyn Host>,
 ) -> BoxFuture<'static, ()> {
     // Boxed, or all routes would be compiled in the crate that awaits it.
-    Box::pin(accept(listener, options, transport, host))
+    Box::pin(accept(listener, options, transport, host, None))
 }
 
-async fn accept(listener: TcpListener, options: Options, transport: Transport, host: Arc<dyn Host>) {
+/// As [`serve_with`], and with the route at which the local-path provisioner manages `volumes`.
+pub fn serve_with_local_path(
+    listener: TcpListener,
+    options: Options,
+    transport: Transport,
+    host: Arc<dyn Host>,
+    volumes: Arc<Volumes>,
+) -> BoxFuture<'static, ()> {
+    Box::pin(accept(listener, options, transport, host, Some(volumes)))
+}
+
+async fn accept(
+    listener: TcpListener,
+    options: Options,
+    transport: Transport,
+    host: Arc<dyn Host>,
+    local_path: Option<Arc<Volumes>>,
+) {
     let acceptor = TlsAcceptor::from(tls::config(options.certificate.clone(), &transport));
-    let server = Arc::new(Server::new(options, host));
+    let server = Arc::new(Server::new(options, host, local_path));
     let mut connections = JoinSet::new();
     let mut unauthorized = VecDeque::<(AbortHandle, Arc<AtomicBool>)>::new();
     loop {

@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 use http::header::CONNECTION;
 use http::{HeaderValue, Method, StatusCode};
 use skiff_cri::Cri;
+use skiff_local_path::{Volumes, api};
 use skiff_stats::Provider;
 
 use crate::auth::Auth;
@@ -16,7 +17,7 @@ use crate::listener::Connection;
 use crate::request::{self, Query, Request};
 use crate::response::{HttpError, JSON, Response, Result, whole};
 use crate::streams::{self, Target};
-use crate::{Host, Options, healthz, logs, metrics, node_logs, pods};
+use crate::{Host, Options, healthz, local_path, logs, metrics, node_logs, pods};
 
 /// What all connections share.
 pub(crate) struct Server {
@@ -25,13 +26,14 @@ pub(crate) struct Server {
     pub(crate) cri: Cri,
     pub(crate) watcher: logs::Watcher,
     node_logs_dir: PathBuf,
+    local_path: Option<Arc<Volumes>>,
 }
 
 impl Server {
-    pub(crate) fn new(options: Options, host: Arc<dyn Host>) -> Server {
+    pub(crate) fn new(options: Options, host: Arc<dyn Host>, local_path: Option<Arc<Volumes>>) -> Server {
         let Options { node_name, client, cri, client_ca, node_logs_dir, .. } = options;
         let auth = Auth::new(node_name, client, client_ca);
-        Server { auth, host, cri, watcher: logs::Watcher::default(), node_logs_dir }
+        Server { auth, host, cri, watcher: logs::Watcher::default(), node_logs_dir, local_path }
     }
 
     pub(crate) async fn handle(&self, request: Request, connection: &Connection) -> Response {
@@ -54,7 +56,7 @@ impl Server {
         let method = request.method();
         let is_allowed = match root {
             "exec" | "attach" | "portForward" => method == Method::GET || method == Method::POST,
-            "run" => method == Method::POST,
+            "run" | api::ROUTE => method == Method::POST,
             _ => method == Method::GET,
         };
         if !is_allowed {
@@ -85,6 +87,9 @@ impl Server {
             }
             ("portForward", path) => {
                 streams::port_forward(self, Target::pod(path)?, &query, request, connection).await
+            }
+            (api::ROUTE, []) => {
+                local_path::post(self.local_path.as_ref().ok_or_else(HttpError::no_route)?, request).await
             }
             _ => Err(HttpError::no_route()),
         }

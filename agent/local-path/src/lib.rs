@@ -1,1 +1,92 @@
 //! The node's part of local-path: creates and deletes the directories of volumes.
+//!
+//! The node records each directory before it creates it, outside all volumes, and deletes only what it has a record
+//! of. Symbolic links are resolved once, in the base that the administrator configured, and never after that.
+//!
+//! Upstream: the helper pod of rancher/local-path-provisioner.
+
+pub mod api;
+mod create;
+mod delete;
+mod directory;
+mod error;
+mod mounts;
+mod records;
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+
+use crate::api::{Operation, Request, Response};
+use crate::error::Error;
+use crate::records::Records;
+
+/// How many operations run at a time; more wait.
+const MAX_OPERATIONS: usize = 32;
+/// The length of a UID.
+const UID_LENGTH: usize = 36;
+
+/// The local-path volumes of a node.
+pub struct Volumes {
+    records: Records,
+    /// Held while records are compared or parents change, but not while the content of a volume is deleted.
+    layout: Mutex<()>,
+    /// The volumes with an operation under way.
+    busy: Mutex<HashSet<String>>,
+    slots: Arc<Semaphore>,
+}
+
+/// Marks a volume as busy until it is dropped.
+struct Busy<'a>(&'a Volumes, &'a str);
+
+impl Drop for Busy<'_> {
+    fn drop(&mut self) {
+        self.0.busy.lock().remove(self.1);
+    }
+}
+
+impl Volumes {
+    /// With its records in a directory, which is created with the first volume.
+    pub fn new(records: PathBuf) -> Arc<Volumes> {
+        Arc::new(Volumes {
+            records: Records(records),
+            layout: Mutex::default(),
+            busy: Mutex::default(),
+            slots: Arc::new(Semaphore::new(MAX_OPERATIONS)),
+        })
+    }
+
+    /// Carries out a request. Once it has begun, it runs to its end even if the future is dropped.
+    pub async fn handle(self: &Arc<Self>, request: Request) -> Response {
+        let (slot, volumes) = (self.slots.clone().acquire_owned().await, self.clone());
+        let run = move || {
+            let _slot = slot;
+            volumes.run(&request).unwrap_or_else(|error| Response::Failed(error.to_string()))
+        };
+        tokio::task::spawn_blocking(run).await.unwrap_or_else(|error| Response::Failed(error.to_string()))
+    }
+
+    fn run(&self, Request { volume, operation }: &Request) -> Result<Response, Error> {
+        let is_uid = |uid: &str| {
+            uid.len() == UID_LENGTH && uid.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-')
+        };
+        if !volume.strip_prefix("pvc-").is_some_and(is_uid) {
+            return Err(Error::VolumeName(volume.clone()));
+        }
+        if !self.busy.lock().insert(volume.clone()) {
+            return Err(Error::Busy);
+        }
+        let _busy = Busy(self, volume);
+        match operation {
+            Operation::Create { base, directory, bytes } => self.create(volume, base, directory, *bytes),
+            Operation::Abort => self.abort(volume).map(|()| Response::Done),
+            Operation::Expand { path, bytes } => directory::check_size(path, *bytes).map(|()| Response::Done),
+            Operation::Delete { path, adopt } => self.delete(volume, path, *adopt),
+        }
+    }
+}

@@ -18,6 +18,7 @@ use skiff_kube::core::Node;
 use skiff_kube::{Client, HttpsClient};
 use skiff_kubelet::Kubelet;
 use skiff_kubelet_server::{Host, Transport};
+use skiff_local_path::Volumes;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -56,6 +57,7 @@ pub(crate) struct Joined {
     url: String,
     runtime: ManagedRuntime,
     policy: TunnelPolicy,
+    local_path: Arc<Volumes>,
     object: watch::Sender<Option<Arc<Node>>>,
 }
 
@@ -79,6 +81,7 @@ impl Joined {
             policy: TunnelPolicy::new(node.addresses.clone(), options.listen),
             url: format!("https://{}", balancer.local_addr()),
             object: watch::Sender::new(None),
+            local_path: Volumes::new(options.dir.join("local-path")),
             options,
             node,
             identity,
@@ -193,7 +196,8 @@ impl Joined {
             client_ca: Arc::new(move || identity.client_ca().certificates().to_vec()),
             node_logs_dir: NODE_LOGS.into(),
         };
-        skiff_kubelet_server::serve_with(listener, options, transport, host).await;
+        let volumes = self.local_path.clone();
+        skiff_kubelet_server::serve_with_local_path(listener, options, transport, host, volumes).await;
         Fault::temporary("the kubelet server stopped")
     }
 

@@ -193,6 +193,7 @@ fn subresources(root: &str) -> &'static [&'static str] {
         "stats" => &["stats"],
         "metrics" => &["metrics"],
         "logs" => &["log"],
+        skiff_local_path::api::ROUTE => &["local-path"],
         _ => &["proxy"],
     }
 }

@@ -2,6 +2,7 @@
 //! kubelet and the runtime.
 
 mod auth;
+mod local_path;
 mod logs;
 mod node;
 mod routes;

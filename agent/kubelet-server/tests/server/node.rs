@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use skiff_cri::Cri;
 use skiff_kube::core::Pod;
 use skiff_kube::{ByteStream, Client, Error, Object, Task};
-use skiff_kubelet_server::{Host, Options, serve};
+use skiff_kubelet_server::{Host, Options, Transport, serve_with_local_path};
 use skiff_stats::Provider;
 use tokio::net::{TcpListener, TcpStream};
 
@@ -200,10 +200,17 @@ impl Node {
             client_ca: Arc::new(move || current_ca.lock().clone()),
             node_logs_dir: dir.path().join("log"),
         };
+        let volumes = skiff_local_path::Volumes::new(dir.path().join("local-path"));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         Node {
             address: listener.local_addr().unwrap(),
-            server_task: Some(Task::spawn(serve(listener, options, kubelet.clone()))),
+            server_task: Some(Task::spawn(serve_with_local_path(
+                listener,
+                options,
+                Transport::default(),
+                kubelet.clone(),
+                volumes,
+            ))),
             runtime_task: Some(runtime::start(&socket, runtime.clone())),
             ca,
             client_ca,

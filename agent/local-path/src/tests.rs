@@ -1,0 +1,233 @@
+use std::fs;
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::Path;
+
+use super::*;
+use crate::records::State;
+
+const A: &str = "pvc-aaaaaaaa-0000-0000-0000-000000000000";
+const B: &str = "pvc-bbbbbbbb-0000-0000-0000-000000000000";
+
+struct Node {
+    top: tempfile::TempDir,
+    volumes: Arc<Volumes>,
+}
+
+impl Node {
+    fn new() -> Node {
+        let top = tempfile::tempdir().unwrap();
+        Node { volumes: Volumes::new(top.path().join("records")), top }
+    }
+
+    fn path(&self, below: &str) -> PathBuf {
+        self.top.path().join(below)
+    }
+
+    fn write(&self, file: &str) {
+        fs::create_dir_all(self.path(file).parent().unwrap()).unwrap();
+        fs::write(self.path(file), "data").unwrap();
+    }
+
+    fn run(&self, volume: &str, operation: Operation) -> Response {
+        let response = self.volumes.run(&Request { volume: volume.to_owned(), operation });
+        response.unwrap_or_else(|error| Response::Failed(error.to_string()))
+    }
+
+    fn create(&self, volume: &str, directory: &str) -> Response {
+        self.run(volume, Operation::Create { base: self.path("base"), directory: directory.into(), bytes: 1 })
+    }
+
+    fn delete(&self, volume: &str, directory: &str) -> Response {
+        self.run(volume, Operation::Delete { path: self.path("base").join(directory), adopt: false })
+    }
+
+    fn created(&self, directory: &str, existed: bool) -> Response {
+        Response::Created { path: self.path("base").join(directory), existed }
+    }
+
+    fn set_state(&self, volume: &str, state: State) {
+        let mut record = self.volumes.records.get(volume).unwrap().unwrap();
+        record.state = state;
+        self.volumes.records.put(volume, &record).unwrap();
+    }
+
+    fn is_clean(&self) -> bool {
+        let is_empty = |below| fs::read_dir(self.path(below)).map_or(true, |mut all| all.next().is_none());
+        is_empty("base") && is_empty("records")
+    }
+}
+
+fn mode(path: &Path) -> u32 {
+    fs::metadata(path).unwrap().permissions().mode() & 0o777
+}
+
+#[track_caller]
+fn assert_says(response: Response, kind: &str, part: &str) {
+    let text = format!("{response:?}");
+    assert!(text.starts_with(kind) && text.contains(part), "{text}");
+}
+
+#[test]
+fn volumes_are_created_and_deleted_with_their_parents() {
+    let node = Node::new();
+    assert_eq!(node.create(A, "ns/a"), node.created("ns/a", false));
+    assert_eq!(node.create(A, "other"), node.created("ns/a", false), "the first path stands");
+    assert_eq!(node.create(B, "./ns//b/"), node.created("ns/b", false));
+    assert_eq!(["base", "base/ns/a", "records"].map(|path| mode(&node.path(path))), [0o700, 0o777, 0o700]);
+    node.write("base/ns/a/deep/file");
+    node.write("outside/file");
+    symlink(node.path("outside"), node.path("base/ns/a/link")).unwrap();
+    assert_says(node.delete(A, "ns/b"), "Failed", "but its directory is");
+    for (volume, directory) in [(A, "ns/a"), (A, "ns/a"), (B, "ns/b")] {
+        assert_eq!(node.delete(volume, directory), Response::Done);
+    }
+    assert!(node.is_clean() && node.path("outside/file").exists());
+}
+
+#[test]
+fn a_directory_that_was_there_before_is_neither_changed_nor_deleted() {
+    let node = Node::new();
+    node.write("base/old/file");
+    for path in ["base", "base/old"] {
+        fs::set_permissions(node.path(path), fs::Permissions::from_mode(0o751)).unwrap();
+    }
+    assert_eq!(node.create(A, "old"), node.created("old", true));
+    assert_says(node.delete(A, "old"), "Kept", "existed before");
+    assert_says(node.delete(A, "old"), "Kept", "is not recorded");
+    assert_eq!(["base", "base/old"].map(|path| mode(&node.path(path))), [0o751; 2]);
+    assert!(node.path("base/old/file").exists());
+}
+
+#[test]
+fn paths_that_leave_the_base_and_sizes_beyond_the_filesystem_are_refused() {
+    let node = Node::new();
+    for directory in ["../x", "a/../../x", node.path("x").to_str().unwrap(), "", "."] {
+        assert_says(node.create(A, directory), "Refused", "does not stay below its base");
+    }
+    assert_says(node.create(A, &"x".repeat(256)), "Refused", "at most");
+    assert_says(node.create("../x", "a"), "Failed", "invalid volume name");
+    let create = |base, directory: &str, bytes| {
+        node.run(A, Operation::Create { base: node.path(base), directory: directory.into(), bytes })
+    };
+    assert_says(create("base", "a", u64::MAX), "Refused", "has only");
+    assert_says(create("", "records", 1), "Refused", "records of its volumes");
+    assert!(node.is_clean() && !node.path("x").exists());
+}
+
+#[test]
+fn only_the_base_may_be_a_symbolic_link() {
+    let node = Node::new();
+    node.write("outside/a/file");
+    fs::create_dir(node.path("disk")).unwrap();
+    symlink(node.path("disk"), node.path("base")).unwrap();
+    symlink(node.path("outside"), node.path("disk/link")).unwrap();
+    for directory in ["link", "link/new"] {
+        assert_says(node.create(A, directory), "Refused", "symbolic link");
+    }
+    assert_eq!(node.create(A, "ns/a"), node.created("ns/a", false));
+    fs::remove_dir_all(node.path("disk/ns")).unwrap();
+    symlink(node.path("outside"), node.path("disk/ns")).unwrap();
+    assert_says(node.delete(A, "ns/a"), "Failed", "symbolic link");
+    assert!(node.path("outside/a/file").exists() && !node.path("outside/new").exists());
+}
+
+#[test]
+fn no_volume_deletes_the_data_of_another() {
+    let node = Node::new();
+    node.create(A, "ns/a");
+    node.write("base/ns/a/file");
+    for directory in ["ns", "ns/a/b"] {
+        assert_says(node.create(B, directory), "Refused", A);
+    }
+    assert_eq!(node.create(B, "ns/a"), node.created("ns/a", true));
+    assert_says(node.delete(A, "ns/a"), "Kept", B);
+    assert!(node.path("base/ns/a/file").exists());
+
+    fs::remove_dir_all(node.path("base/ns/a")).unwrap();
+    assert_eq!(node.create(A, "ns/a"), node.created("ns/a", false), "the record of B is stale");
+    assert_eq!(node.delete(A, "ns/a"), Response::Done);
+    assert!(node.is_clean());
+}
+
+#[test]
+fn a_creation_that_was_killed_at_any_step_is_finished_or_undone() {
+    // What is still missing after each step.
+    for missing in [Some("base"), Some("base/ns"), Some("base/ns/a"), None] {
+        for abort in [false, true] {
+            let node = Node::new();
+            node.create(A, "ns/a");
+            node.set_state(A, State::Creating);
+            fs::set_permissions(node.path("base/ns/a"), fs::Permissions::from_mode(0o755)).unwrap();
+            missing.inspect(|path| fs::remove_dir_all(node.path(path)).unwrap());
+            node.write(&format!("records/{A}.tmp"));
+            if abort {
+                assert_eq!(node.run(A, Operation::Abort), Response::Done);
+            } else {
+                assert_eq!(node.create(A, "ns/a"), node.created("ns/a", false));
+                assert_eq!(mode(&node.path("base/ns/a")), 0o777);
+                assert_eq!(node.delete(A, "ns/a"), Response::Done);
+            }
+            assert!(node.is_clean(), "{missing:?} {abort}");
+        }
+    }
+}
+
+#[test]
+fn data_that_appears_during_an_interrupted_creation_is_kept() {
+    let node = Node::new();
+    node.create(A, "a");
+    node.set_state(A, State::Creating);
+    node.write("base/a/file");
+    assert_eq!(node.create(A, "a"), node.created("a", true));
+    node.create(B, "b");
+    node.write("base/b/file");
+    assert_eq!(node.run(B, Operation::Abort), Response::Done);
+    assert!(node.path("base/a/file").exists() && node.path("base/b/file").exists());
+}
+
+#[test]
+fn a_deletion_that_was_killed_at_any_step_is_finished() {
+    for missing in [None, Some("base/ns/a/x"), Some("base/ns/a"), Some("base/ns")] {
+        let node = Node::new();
+        node.create(A, "ns/a");
+        node.write("base/ns/a/x/file");
+        node.set_state(A, State::Deleting);
+        missing.inspect(|path| fs::remove_dir_all(node.path(path)).unwrap());
+        assert_says(node.create(B, "ns/a"), "Refused", A);
+        assert_eq!(node.delete(A, "ns/a"), Response::Done);
+        assert!(node.is_clean(), "{missing:?}");
+    }
+}
+
+#[test]
+fn a_directory_of_the_real_provisioner_is_adopted_by_its_name() {
+    let node = Node::new();
+    let own = format!("base/{A}_ns_claim");
+    let delete =
+        |volume, path: &str, adopt| node.run(volume, Operation::Delete { path: node.path(path), adopt });
+    node.write(&format!("{own}/file"));
+    for response in [delete(A, &own, false), delete(B, &own, true), delete(A, "base", true)] {
+        assert_says(response, "Kept", "is not recorded");
+    }
+    assert_eq!(delete(A, &own, true), Response::Done);
+    assert!(node.is_clean());
+}
+
+#[test]
+fn records_of_version_1_are_read_and_others_block_only_their_volume() {
+    let node = Node::new();
+    node.create(B, "b");
+    node.write("base/a/file");
+    let (file, path) = (node.path(&format!("records/{A}.json")), node.path("base/a"));
+    for (text, cause) in [("{", "EOF"), (r#"{"version":2}"#, "version 2")] {
+        fs::write(&file, text).unwrap();
+        assert_says(node.delete(A, "a"), "Failed", cause);
+        assert_eq!(node.delete(B, "b"), Response::Done);
+    }
+    let real_path = path.canonicalize().unwrap();
+    let record =
+        format!(r#"{{"version":1,"state":"created","path":{path:?},"realPath":{real_path:?},"parents":[]}}"#);
+    fs::write(&file, record).unwrap();
+    assert_eq!(node.delete(A, "a"), Response::Done);
+    assert!(node.is_clean());
+}
