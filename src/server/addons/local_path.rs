@@ -1,9 +1,16 @@
-//! local_path
+//! The server's part of local-path.
 
+use skiff_local_path_provisioner::{COMPONENT, LocalPath, manifest};
 use tokio::task::JoinSet;
 
 use super::{Context, Started};
 
-pub(super) fn start(_context: &Context<'_>, _tasks: &mut JoinSet<()>) -> Started {
-    Ok(Vec::new())
+pub(super) fn start(context: &Context<'_>, tasks: &mut JoinSet<()>) -> Started {
+    let local_path = LocalPath::new(context.api.clone(), context.api.clone(), &context.identity.node);
+    let local_path = local_path.map_err(|error| error.to_string())?;
+    tasks.spawn(match context.is_enabled(COMPONENT) {
+        true => local_path.run(context.stop.receiver()),
+        false => local_path.run_disabled(context.stop.receiver()),
+    });
+    Ok(vec![manifest(&context.config.addons.local_storage_path.to_string_lossy())])
 }

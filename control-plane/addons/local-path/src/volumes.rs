@@ -1,0 +1,168 @@
+//! Deletes and expands volumes. Upstream: `syncVolume` of `sig-storage-lib-external-provisioner`, and
+//! `external-resizer`.
+
+use std::path::Path;
+
+use skiff_kube::controller::{ReconcileContext, delete_options};
+use skiff_kube::core::{PersistentVolume, PersistentVolumeClaim};
+use skiff_kube::{Error, Object, ObjectKey, storage};
+use skiff_local_path::api::{Operation, Response};
+
+use crate::controller::{Outcome, Provisioner};
+use crate::error::Failure;
+use crate::nodes::unexpected;
+use crate::objects::{self, VOLUME_FINALIZER};
+
+pub(crate) fn volume_has_work(volume: &PersistentVolume) -> bool {
+    objects::is_provisioned(volume)
+        && (objects::is_reclaimable(volume)
+            || objects::wants_finalizer(volume) != objects::has_finalizer(volume, VOLUME_FINALIZER))
+}
+
+impl Provisioner {
+    pub(crate) async fn sync_volume(
+        &self,
+        context: &ReconcileContext,
+        key: &ObjectKey,
+    ) -> Result<Outcome, Error> {
+        if !self.volumes.get_decoded(key)?.as_ref().is_some_and(volume_has_work) {
+            return Ok(Outcome::Done);
+        }
+        // Data is never deleted on the word of a cache.
+        let Some(volume) = self.get_live(&self.volumes, key).await?.filter(volume_has_work) else {
+            return Ok(Outcome::Done);
+        };
+        if !objects::is_reclaimable(&volume) {
+            self.set_finalizer(context, &volume, objects::wants_finalizer).await?;
+            return Ok(Outcome::Done);
+        }
+        if self.claim_exists(&volume).await? {
+            return Ok(Outcome::Failed);
+        }
+        match self.delete_directory(context, &volume).await {
+            Ok(None) => {}
+            Ok(Some(reason)) => context.warning(&volume, "DirectoryKept", reason),
+            Err(failure) => {
+                context.warning(&volume, "VolumeFailedDelete", failure.to_string());
+                if !(volume.is_deleting() && matches!(failure, Failure::Foreign(_) | Failure::NoSource)) {
+                    return Ok(Outcome::Failed);
+                }
+            }
+        }
+        context.delete(&self.volumes, key, &delete_options(volume.uid())).await?;
+        if let Some(deleted) =
+            self.get_live(&self.volumes, key).await?.filter(|live| live.uid() == volume.uid())
+        {
+            self.set_finalizer(context, &deleted, |_| false).await?;
+        }
+        Ok(Outcome::Done)
+    }
+
+    pub(crate) async fn set_finalizer(
+        &self,
+        context: &ReconcileContext,
+        volume: &PersistentVolume,
+        wanted: fn(&PersistentVolume) -> bool,
+    ) -> Result<(), Error> {
+        let change = |current: &mut PersistentVolume| {
+            let wanted = wanted(current);
+            objects::set_finalizer(current, VOLUME_FINALIZER, wanted);
+            Ok(())
+        };
+        context.modify(&self.volumes, volume, change).await.map(drop)
+    }
+
+    async fn claim_exists(&self, volume: &PersistentVolume) -> Result<bool, Error> {
+        let reference = volume.spec.as_ref().and_then(|spec| spec.claim_ref.as_ref());
+        let names = reference.and_then(|claim| claim.namespace.as_deref().zip(claim.name.as_deref()));
+        let Some((namespace, name)) = names else { return Ok(false) };
+        let claim = self.get_live(&self.claims, &ObjectKey::new(namespace, name)).await?;
+        Ok(claim.is_some_and(|claim| storage::is_bound_to_claim(volume, &claim)))
+    }
+
+    /// Returns the reason if the directory stays although the volume can go.
+    async fn delete_directory(
+        &self,
+        context: &ReconcileContext,
+        volume: &PersistentVolume,
+    ) -> Result<Option<String>, Failure> {
+        let path = objects::volume_path(volume).ok_or(Failure::NoSource)?;
+        let Some(node) = self.node_of(volume).await? else {
+            return Ok(Some(format!("{} was not deleted: its node no longer exists", path.display())));
+        };
+        let (adopt, config) = (!objects::is_recorded(volume), self.config(storage::volume_class(volume)));
+        let has_teardown =
+            config.iter().flat_map(|config| &config.ignored).any(|name| name.starts_with("teardown"));
+        if adopt {
+            let config = config?;
+            let is_base = |parent: &Path| config.bases(node.name()).iter().any(|base| base == parent);
+            if !is_named_after(path, volume) || !path.parent().is_some_and(is_base) {
+                return Err(Failure::Foreign(path.to_owned()));
+            }
+        }
+        match self.send(&node, volume.name(), Operation::Delete { path: path.to_owned(), adopt }).await? {
+            Response::Done => {
+                if has_teardown {
+                    context.warning(
+                        volume,
+                        "SettingsIgnored",
+                        "The directory was deleted without the script teardown",
+                    );
+                }
+                Ok(None)
+            }
+            Response::Kept(reason) => Ok(Some(format!("not deleted on node {}: {reason}", node.name()))),
+            response => Err(unexpected(&node, &response)),
+        }
+    }
+
+    /// The volume of a claim that requests more than it has.
+    pub(crate) fn volume_to_expand(&self, claim: &PersistentVolumeClaim) -> Option<PersistentVolume> {
+        let name = objects::bound_volume(claim).filter(|_| objects::has_grown(claim))?;
+        let volume = self.volumes.get(&ObjectKey::new("", name))?.decode().ok()?;
+        (objects::is_provisioned(&volume) && storage::is_bound_to_claim(&volume, claim)).then_some(volume)
+    }
+
+    /// A directory has no size of its own, so a volume can grow as far as its filesystem is large.
+    pub(crate) async fn expand(
+        &self,
+        context: &ReconcileContext,
+        claim: &PersistentVolumeClaim,
+    ) -> Result<Outcome, Error> {
+        let Some(volume) = self.volume_to_expand(claim) else { return Ok(Outcome::Done) };
+        if let Err(failure) = self.check_size(&volume, objects::requested_bytes(claim)).await {
+            context.warning(claim, "VolumeResizeFailed", failure.to_string());
+            return Ok(Outcome::Failed);
+        }
+        let requests = claim.spec.as_ref().and_then(|spec| spec.resources.as_ref()?.requests.as_ref());
+        let size = requests.and_then(|requests| requests.get_key_value("storage"));
+        let grow = |current: &mut PersistentVolume| {
+            if storage::capacity_bytes(current) < storage::requested_bytes(claim) {
+                let capacity = current.spec.get_or_insert_default().capacity.get_or_insert_default();
+                capacity.extend(size.map(|(name, size)| (name.clone(), size.clone())));
+            }
+            Ok(())
+        };
+        let volume = context.modify(&self.volumes, &volume, grow).await?;
+        let mut status = claim.status.clone().unwrap_or_default();
+        status.capacity = volume.spec.and_then(|spec| spec.capacity);
+        context.update_status(&self.claims, claim, status).await?;
+        context.normal(claim, "VolumeResizeSuccessful", "Resize volume succeeded");
+        Ok(Outcome::Done)
+    }
+
+    async fn check_size(&self, volume: &PersistentVolume, bytes: u64) -> Result<(), Failure> {
+        let path = objects::volume_path(volume).ok_or(Failure::NoSource)?.to_owned();
+        let gone =
+            || Failure::NodeGone(volume.annotation(objects::VOLUME_NODE).unwrap_or_default().to_owned());
+        let node = self.node_of(volume).await?.ok_or_else(gone)?;
+        self.send(&node, volume.name(), Operation::Expand { path, bytes }).await.map(drop)
+    }
+}
+
+/// Whether a directory has the name that rancher/local-path-provisioner gives it. The claim's may have changed.
+fn is_named_after(path: &Path, volume: &PersistentVolume) -> bool {
+    let parts: Vec<&str> =
+        path.file_name().and_then(|name| name.to_str()).unwrap_or_default().split('_').collect();
+    matches!(parts[..], [name, _, _] if name == volume.name() && name.starts_with("pvc-"))
+}
