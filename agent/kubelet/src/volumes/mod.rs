@@ -14,6 +14,7 @@ use std::sync::Arc;
 use skiff_kube::core::{self, CSIVolumeSource, NFSVolumeSource, Pod};
 use skiff_kube::{pod, storage};
 use skiff_volumes::{Mounter, PodVolumes, Volume};
+use tokio::sync::watch;
 
 pub(crate) use tear_down::Progress;
 
@@ -74,13 +75,22 @@ pub(crate) struct VolumeManager {
     handle: Arc<PodHandle>,
     mounter: Mounter,
     states: BTreeMap<Key, State>,
+    /// Closed while no set-up runs. A job that is dropped ends a moment later.
+    operations: watch::Sender<()>,
     tear_down: Option<TearDown>,
 }
 
 impl VolumeManager {
     pub(crate) fn new(context: Arc<Context>, handle: Arc<PodHandle>) -> VolumeManager {
         let mounter = Mounter::new(context.config.pod_dir(&handle.uid));
-        VolumeManager { context, handle, mounter, states: BTreeMap::new(), tear_down: None }
+        VolumeManager {
+            context,
+            handle,
+            mounter,
+            states: BTreeMap::new(),
+            operations: watch::Sender::new(()),
+            tear_down: None,
+        }
     }
 
     /// Hands `volumes` those that are ready, and says whether all are. Without a `history`, as for a pod that
@@ -98,6 +108,7 @@ impl VolumeManager {
                     name: volume.name.clone(),
                     source,
                     history,
+                    _running: self.operations.subscribe(),
                 };
                 self.states
                     .insert(key.clone(), State::Pending(Job::spawn(&self.handle.notify, operation.run())));
@@ -132,9 +143,14 @@ impl VolumeManager {
     /// Starts to unmount, once no container runs, and says how far that is. It wakes the worker when it is done.
     pub(crate) fn tear_down(&mut self) -> Progress {
         self.states.clear();
-        self.tear_down
-            .get_or_insert_with(|| TearDown::start(&self.context, &self.handle, &self.mounter))
-            .progress()
+        let start = || {
+            let (operations, mounter) = (self.operations.clone(), self.mounter.clone());
+            TearDown::start(&self.context, &self.handle, async move {
+                operations.closed().await;
+                mounter.idle().await;
+            })
+        };
+        self.tear_down.get_or_insert_with(start).progress()
     }
 }
 

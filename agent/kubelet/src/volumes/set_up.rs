@@ -7,7 +7,7 @@ use std::time::Duration;
 use skiff_kube::Object;
 use skiff_kube::core::{PersistentVolume, Pod};
 use skiff_volumes::{FsGroup, MountOptions, Mounted, Mounter, VolumeError};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::claim::{self, Claim, ClaimError};
@@ -50,6 +50,7 @@ pub(super) struct Operation {
     pub(super) name: String,
     pub(super) source: Source,
     pub(super) history: History,
+    pub(super) _running: watch::Receiver<()>,
 }
 
 impl Operation {

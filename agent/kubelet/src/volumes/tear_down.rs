@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skiff_kube::{Backoff, Object};
-use skiff_volumes::Mounter;
 use tokio::time::{Instant, sleep};
 
 use crate::context::Context;
@@ -42,8 +41,13 @@ pub(super) struct TearDown {
 }
 
 impl TearDown {
-    pub(super) fn start(context: &Arc<Context>, handle: &Arc<PodHandle>, mounter: &Mounter) -> TearDown {
-        let (context, pod, mounter) = (context.clone(), handle.clone(), mounter.clone());
+    /// `idle` ends when no set-up can mount anything any more.
+    pub(super) fn start(
+        context: &Arc<Context>,
+        handle: &Arc<PodHandle>,
+        idle: impl Future<Output = ()> + Send + 'static,
+    ) -> TearDown {
+        let (context, pod) = (context.clone(), handle.clone());
         let job = Job::spawn(&handle.notify, async move {
             let overdue = async {
                 sleep(TIMEOUT).await;
@@ -53,7 +57,7 @@ impl TearDown {
                 std::future::pending().await
             };
             tokio::select! {
-                () = run(&context, &pod, &mounter) => {}
+                () = run(&context, &pod, idle) => {}
                 () = overdue => {}
             }
         });
@@ -70,8 +74,8 @@ impl TearDown {
     }
 }
 
-async fn run(context: &Context, handle: &PodHandle, mounter: &Mounter) {
-    mounter.idle().await;
+async fn run(context: &Context, handle: &PodHandle, idle: impl Future<Output = ()>) {
+    idle.await;
     let (mut backoff, mut recorded) = (RETRY, String::new());
     while let Err(error) = attempt(context, &handle.uid).await {
         let message = format!("UnmountVolume.TearDown failed: {error}");

@@ -73,7 +73,7 @@ impl Worker {
     /// Releases the cgroup and volumes of a pod that has stopped. Its containers and logs stay until it is
     /// removed, unless it was evicted. It breaks when nothing is left of a removed pod.
     pub(super) async fn release(&mut self, state: &PodState) -> ControlFlow<()> {
-        if self.is_torn_down && !state.removed && !state.reclaim {
+        if state.stage == Stage::Released && self.is_torn_down && !state.removed && !state.reclaim {
             return ControlFlow::Continue(());
         }
         let progress = self.volume_manager.tear_down();
