@@ -589,8 +589,8 @@ kubelet_roots() {
 }
 
 unmount_below() {
-    # A subPath of a hostPath shares mounts with the host, whose own would be unmounted with their copies.
-    mounts_below "$1" | grep '/volume-subpaths/[^/]*/[^/]*/[^/]*$' | while IFS= read -r point; do
+    # A subPath or a local volume shares mounts with the host, whose own would be unmounted with their copies.
+    mounts_below "$1" | grep -E '/(volume-subpaths/[^/]*/[^/]*|volumes/kubernetes.io~local-volume)/[^/]*$' | while IFS= read -r point; do
         mount --make-rprivate "$(printf '%b' "$point")"
     done
     mounts_below "$1" | while IFS= read -r point; do
