@@ -12,6 +12,7 @@ mod garbage;
 mod idle;
 mod jobs;
 mod listed;
+mod local_path;
 mod loopback;
 mod node;
 mod packaged;
