@@ -70,7 +70,7 @@ impl Server {
             ("healthz", [check]) => healthz::one(&*self.host, check),
             ("configz", []) => Ok(whole(JSON, self.host.configz().to_string())),
             ("stats", ["summary"]) => self.summary(query.flag("only_cpu_and_memory")).await,
-            ("metrics", []) => Ok(whole(metrics::CONTENT_TYPE, self.host.metrics())),
+            ("metrics", []) => Ok(metrics::kubelet(&*self.host).await),
             ("metrics", ["probes"]) => Ok(whole(metrics::CONTENT_TYPE, self.host.probe_metrics())),
             ("metrics", ["resource"]) => Ok(metrics::resource(&*self.stats()?, &self.host.pods()).await),
             ("metrics", ["cadvisor"]) => Ok(metrics::cadvisor(&*self.stats()?, &self.host.pods()).await),
@@ -102,8 +102,11 @@ impl Server {
     }
 
     async fn summary(&self, only_cpu_and_memory: bool) -> Result {
-        let summary = self.stats()?.summary(&self.host.pods(), only_cpu_and_memory).await;
+        let stats = self.stats()?;
+        let summary = stats.summary(&self.host.pods(), only_cpu_and_memory).await;
         let summary = summary.map_err(|error| HttpError::internal(format!("Internal Error: {error}")))?;
+        let volumes = if only_cpu_and_memory { Vec::new() } else { stats.persistent_volumes().stats().await };
+        let summary = summary.with_volumes(volumes);
         Ok(whole(JSON, serde_json::to_vec_pretty(&summary).map_err(HttpError::internal)?))
     }
 }

@@ -5,6 +5,7 @@
 
 mod cadvisor;
 mod resource;
+mod volumes;
 
 use std::fmt::Write;
 
@@ -13,6 +14,7 @@ use skiff_stats::{CpuStats, MemoryStats};
 
 pub(crate) use cadvisor::cadvisor;
 pub(crate) use resource::resource;
+pub(crate) use volumes::kubelet;
 
 pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
