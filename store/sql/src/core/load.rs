@@ -133,6 +133,9 @@ impl<'a> Loader<'a> {
         filler.state(&head.bytes(1).map_err(failed)?)?;
         let index = head.int(2).map_err(failed)? as u64;
         let writer = head.opt_text(3).map_err(failed)?.map(str::to_owned);
+        if let Some(writer) = &writer {
+            self.session.wait_until_durable(writer).await.map_err(failed)?;
+        }
         self.small_rows(&mut filler).await?;
         self.kine_rows(&mut |version| filler.version(version)).await?;
         self.extra_rows(&mut |version| filler.version(version)).await?;

@@ -15,7 +15,7 @@ pub(crate) fn entry(index: u64, commands: CommandBatch) -> Entry {
     Entry { term: TERM, index, position: Bytes::new(), commands: commands.commands }
 }
 
-/// Entries from `from` on, in order, up to `limit`, each with its writer.
+/// Entries from `from` on, in order, up to `limit`, each with its writer. All are durable.
 pub(crate) async fn read(
     session: &mut dyn Session,
     from: u64,
@@ -23,6 +23,9 @@ pub(crate) async fn read(
 ) -> Result<Vec<(Entry, String)>, DbError> {
     let sql = format!("SELECT idx, entry, writer FROM skiff_log WHERE idx >= ? ORDER BY idx LIMIT {limit}");
     let rows = session.query(&sql, &[Value::Int(from as i64)]).await?;
+    if let Some(last) = rows.last() {
+        session.wait_until_durable(last.text(2)?).await?;
+    }
     rows.iter()
         .map(|row| {
             let index = row.int(0)? as u64;
@@ -52,7 +55,7 @@ pub(crate) async fn commit(
     writer: &str,
 ) -> Result<(), DbError> {
     reach(Point::SqlWritten);
-    let committed = session.commit().await;
+    let committed = session.commit_as(writer).await;
     if committed.is_ok() {
         reach(Point::SqlCommitted);
     }

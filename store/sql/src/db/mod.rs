@@ -63,6 +63,17 @@ pub trait Session: Send {
     /// earlier statement of it failed.
     async fn commit(&mut self) -> Result<(), DbError>;
 
+    /// Commits under a name that no other transaction has, for [`Session::wait_until_durable`].
+    async fn commit_as(&mut self, _name: &str) -> Result<(), DbError> {
+        self.commit().await
+    }
+
+    /// Waits until a commit that this session has seen, and every earlier one, survives a crash of the database.
+    /// InnoDB without a binary log shows a commit to other sessions before it has written it to its redo log.
+    async fn wait_until_durable(&mut self, _name: &str) -> Result<(), DbError> {
+        Ok(())
+    }
+
     /// Whether a commit that succeeded is to be looked for in the database: a
     /// node of a cluster may undo it for what another node has committed.
     fn commit_needs_proof(&self) -> bool;

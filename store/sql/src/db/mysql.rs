@@ -59,6 +59,11 @@ const CERTIFIED: Bounds = Bounds {
     settle: Some("SET SESSION wait_timeout = @skiff_wait_timeout, SESSION autocommit = 1"),
 };
 
+/// The name of a user-level lock has at most 64 characters.
+const MAX_COMMIT_NAME: usize = 56;
+/// Waits for a user-level lock as long as for a row's, and does not keep it.
+const WAIT_FOR_LOCK: &str = "SELECT GET_LOCK(?, 20), RELEASE_LOCK(?)";
+
 /// Notes for how long the session may be idle.
 const IDLE: &str = "SET @skiff_wait_timeout = @@SESSION.wait_timeout";
 
@@ -72,6 +77,8 @@ struct MysqlDriver {
     /// Whether it is one of several nodes that take writes, whose order comes from
     /// certification.
     certifies: AtomicBool,
+    /// Whether it has no binary log, whose two-phase commit would make a commit durable before it is visible.
+    shows_early: AtomicBool,
     binlog_warning: Once,
     shown: String,
 }
@@ -89,6 +96,7 @@ pub(super) async fn connect(
         setup: setup(endpoint),
         mariadb: false,
         certifies: AtomicBool::new(false),
+        shows_early: AtomicBool::new(false),
         binlog_warning: Once::new(),
         shown: format!("the database {}", crate::endpoint::Endpoint::Mysql(endpoint.clone())),
     };
@@ -164,6 +172,14 @@ impl MysqlDriver {
         if self.certifies.load(Ordering::Relaxed) { &CERTIFIED } else { &ALONE }
     }
 
+    /// The user-level lock that a named commit holds until it is durable. A node of a multi-primary cluster needs
+    /// none: the other nodes have its commit before it shows it.
+    fn commit_lock(&self, name: &str) -> Option<String> {
+        let needed = self.shows_early.load(Ordering::Relaxed) && !self.certifies.load(Ordering::Relaxed);
+        let name = name.chars().filter(char::is_ascii_alphanumeric).take(MAX_COMMIT_NAME);
+        needed.then(|| "skiff-".chars().chain(name).collect())
+    }
+
     async fn open_with(
         &self,
         options: &MySqlConnectOptions,
@@ -175,6 +191,7 @@ impl MysqlDriver {
             let variables = self.query(&mut connection, VARIABLES, &[]).await?;
             self.join_cluster(&mut connection, &variables).await?;
             self.log_rows(&mut connection, &variables).await?;
+            self.shows_early.fetch_or(variable(&variables, "log_bin") != Some("ON"), Ordering::Relaxed);
             Ok(connection)
         };
         let limit = self.connect_timeout;
@@ -303,6 +320,16 @@ impl Driver for MysqlDriver {
 
     fn commit_sql(&self) -> &'static str {
         self.bounds().commit
+    }
+
+    /// One text, so that the database releases the lock even if this server freezes.
+    fn commit_as_sql(&self, name: &str) -> Option<String> {
+        let lock = self.commit_lock(name)?;
+        Some(format!("DO GET_LOCK('{lock}', 0); {}; DO RELEASE_LOCK('{lock}')", ALONE.commit))
+    }
+
+    fn wait_until_durable_sql(&self, name: &str) -> Option<(&'static str, Vec<Value>)> {
+        Some((WAIT_FOR_LOCK, vec![Value::Text(self.commit_lock(name)?); 2]))
     }
 
     fn rollback_sql(&self) -> &'static str {

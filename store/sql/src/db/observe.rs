@@ -47,8 +47,8 @@ pub(super) async fn observe<T>(
 
 /// A name for a kind of statement: what it does, and to which table.
 fn name(sql: &str) -> String {
-    // Other statements may go before it in the same text.
-    let verb = if sql.ends_with("COMMIT") { "COMMIT" } else { sql };
+    // Other statements may go around it in the same text.
+    let verb = if sql.ends_with("COMMIT") || sql.contains("; COMMIT;") { "COMMIT" } else { sql };
     let verb = verb.split_whitespace().next().unwrap_or_default();
     let verb = ["SELECT", "INSERT", "UPDATE", "DELETE", "WITH", "BEGIN", "START", "COMMIT", "ROLLBACK"]
         .into_iter()
@@ -71,6 +71,7 @@ mod tests {
         assert_eq!(name("insert INTO skiff_log (idx) VALUES (?)"), "insert_skiff_log");
         assert_eq!(name("COMMIT"), "commit");
         assert_eq!(name("SET a = 1; COMMIT"), "commit");
+        assert_eq!(name("DO 1; COMMIT; DO 2"), "commit");
         assert_eq!(name("VACUUM kine"), "other_kine");
         assert_eq!(name(""), "other");
     }

@@ -65,6 +65,14 @@ pub(super) trait Driver: Send + Sync + 'static {
     fn commit_sql(&self) -> &'static str {
         "COMMIT"
     }
+    /// Where a commit is visible before it is durable: commits while holding a lock of this name.
+    fn commit_as_sql(&self, _name: &str) -> Option<String> {
+        None
+    }
+    /// There, waits for that lock; the first column is 1 once it was free.
+    fn wait_until_durable_sql(&self, _name: &str) -> Option<(&'static str, Vec<Value>)> {
+        None
+    }
     /// Rolls back.
     fn rollback_sql(&self) -> &'static str {
         "ROLLBACK"

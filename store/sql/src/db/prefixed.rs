@@ -115,6 +115,14 @@ impl Session for Prefixed<Box<dyn Session>> {
         self.inner.commit().await
     }
 
+    async fn commit_as(&mut self, name: &str) -> Result<(), DbError> {
+        self.inner.commit_as(name).await
+    }
+
+    async fn wait_until_durable(&mut self, name: &str) -> Result<(), DbError> {
+        self.inner.wait_until_durable(name).await
+    }
+
     fn commit_needs_proof(&self) -> bool {
         self.inner.commit_needs_proof()
     }

@@ -239,6 +239,24 @@ impl<D: Driver> Session for PooledSession<D> {
         }
     }
 
+    async fn commit_as(&mut self, name: &str) -> Result<(), DbError> {
+        match self.pool.driver.commit_as_sql(name) {
+            Some(sql) if self.state == State::Open => self.end_with(&sql).await,
+            _ => self.commit().await,
+        }
+    }
+
+    async fn wait_until_durable(&mut self, name: &str) -> Result<(), DbError> {
+        let Some((sql, args)) = self.pool.driver.wait_until_durable_sql(name) else { return Ok(()) };
+        match self.query(sql, &args).await?.first().map(|row| row.opt_int(0)).transpose()? {
+            Some(Some(1)) => Ok(()),
+            _ => Err(DbError::new(
+                DbErrorKind::Retry,
+                "another server's commit is not yet on the database's disk",
+            )),
+        }
+    }
+
     async fn rollback(&mut self) -> Result<(), DbError> {
         match self.state {
             State::Idle => Ok(()),

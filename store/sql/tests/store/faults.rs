@@ -130,9 +130,11 @@ async fn postgres_is_killed_and_comes_back() {
     .await;
 }
 
+/// With a slow redo log: InnoDB shows a commit to other sessions before it is there, and no server may apply it then.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn mariadb_is_killed_and_comes_back() {
     let mut server = tokio::task::block_in_place(|| MariadbServer::start(Disk::Durable));
+    tokio::task::block_in_place(|| server.slow_down_redo_log());
     let base = Base::at(&server.endpoint("kubernetes"));
     survive(&base, async {
         for _ in 0..3 {
