@@ -15,6 +15,7 @@ pub struct MariadbServer {
     pub port: u16,
     disk: Disk,
     extra: Vec<String>,
+    preload: Option<PathBuf>,
     process: Option<Process>,
 }
 
@@ -39,7 +40,7 @@ impl MariadbServer {
                     GRANT ALL ON *.* TO skiff@'%' WITH GRANT OPTION;\n";
         std::fs::write(folder.path().join("init.sql"), init).expect("write the first statements");
         let extra = arguments.iter().map(|argument| (*argument).to_owned()).collect();
-        let mut server = Self { folder, port: free_port(), disk, extra, process: None };
+        let mut server = Self { folder, port: free_port(), disk, extra, preload: None, process: None };
         server.launch();
         server
     }
@@ -62,9 +63,17 @@ impl MariadbServer {
             // Written to the system at every commit, flushed once a second.
             command.arg("--innodb-flush-log-at-trx-commit=2");
         }
-        command.args(&self.extra);
+        command.args(&self.extra).envs(self.preload.iter().map(|library| ("LD_PRELOAD", library)));
         let port = self.port;
         self.process = Some(Process::start(command, folder, Signal::TERM, move || listens(port)));
+    }
+
+    /// From its next start on, every write to its redo log begins late.
+    pub fn slow_down_redo_log(&mut self) {
+        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/databases/slow_redo_log.c");
+        let library = self.folder.path().join("slow_redo_log.so");
+        run(Command::new("cc").args(["-shared", "-fPIC", "-o"]).arg(&library).arg(source).arg("-ldl"));
+        self.preload = Some(library);
     }
 
     /// Stops it.

@@ -1,13 +1,14 @@
 //! Starting, waiting for, and stopping a server's process.
 
 use std::fs::File;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
+
+pub use crate::ports::free_port;
 
 /// How long a server may take to start or to stop.
 pub(super) const LIMIT: Duration = Duration::from_secs(120);
@@ -19,12 +20,6 @@ pub enum Stop {
     Kill,
     /// As its administrator would.
     Orderly,
-}
-
-/// A port that was free a moment ago.
-pub fn free_port() -> u16 {
-    let listener = TcpListener::bind(("127.0.0.1", 0)).expect("bind a port");
-    listener.local_addr().expect("its address").port()
 }
 
 /// The file with the process id of a folder's server, while it runs.
