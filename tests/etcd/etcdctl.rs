@@ -190,9 +190,13 @@ async fn lock_and_elect() {
             .spawn()
             .expect("etcdctl starts");
         let deadline = Instant::now() + Duration::from_secs(20);
-        while !shell.ok("get --prefix office --print-value-only").await.contains("alice") {
+        // Its key exists earlier, but interrupted before its campaign has returned, etcdctl does not resign.
+        while !std::fs::read_to_string(scratch.path().join("elected")).expect("its output").contains("alice")
+        {
             assert!(Instant::now() < deadline, "nobody is elected");
+            tokio::time::sleep(Duration::from_millis(10)).await;
         }
+        assert_eq!(shell.ok("get --prefix office --print-value-only").await.trim(), "alice");
         skiff_test_support::member::signal(leader.id(), "INT");
         leader.wait().expect("it resigns");
         assert_eq!(shell.ok("get --prefix office").await, "");
