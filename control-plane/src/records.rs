@@ -102,6 +102,12 @@ impl Records {
         self.store.watch(WatchSpec { key, range_end, start_revision, no_put: true, ..WatchSpec::default() })
     }
 
+    /// Watches all changes below a prefix, from a revision on.
+    pub(crate) fn watch(&self, prefix: &str, start_revision: i64) -> Watcher {
+        let (key, range_end) = (bytes_of(prefix), end_of(prefix));
+        self.store.watch(WatchSpec { key, range_end, start_revision, ..WatchSpec::default() })
+    }
+
     /// Applies the changes in one transaction; returns whether its comparisons succeeded.
     ///
     /// # Errors

@@ -2,7 +2,7 @@
 //! etcd-snapshot` share the storage flags; the latter also accepts K3s's shorter names.
 
 use super::flag::{Flag, Group, Kind, Table};
-use super::server::{CONFIG_FILE, no};
+use super::server::CONFIG_FILE;
 use super::table::{off, on};
 
 use Group::{Cluster, Logging, Server, Snapshots};
@@ -36,7 +36,7 @@ mod schedule {
 // Storage, compression and encryption.
 #[rustfmt::skip]
 mod storage {
-    use super::{Bool, COMPRESSIONS, Choice, Duration, Flag, List, Text, flag, no};
+    use super::{Bool, COMPRESSIONS, Choice, Duration, Flag, List, Text, flag};
 
     pub(in crate::cli) const DIR: Flag = flag("etcd-snapshot-dir", Text, "", "Snapshot directory. Defaults to <data-dir>/server/db/snapshots.");
     pub(in crate::cli) const COMPRESS: Flag = flag("etcd-snapshot-compress", Bool, "false", "Compress snapshots with zip, as K3s does; same as --etcd-snapshot-compression=zip.");
@@ -56,7 +56,7 @@ mod storage {
     pub(in crate::cli) const S3_PROXY: Flag = flag("etcd-s3-proxy", Text, "", "Proxy URL for S3, or none. Defaults to the proxy environment variables.");
     pub(in crate::cli) const S3_INSECURE: Flag = flag("etcd-s3-insecure", Bool, "false", "Connect to S3 without TLS.");
     pub(in crate::cli) const S3_TIMEOUT: Flag = flag("etcd-s3-timeout", Duration, "5m", "S3 request timeout.");
-    pub(in crate::cli) const S3_CONFIG_SECRET: Flag = no("etcd-s3-config-secret", Text, "", "reading S3 settings from a Secret is not supported; put them in the config file, or in a drop-in file in <config>.d with mode 0600");
+    pub(in crate::cli) const S3_CONFIG_SECRET: Flag = flag("etcd-s3-config-secret", Text, "", "Name of a Secret in kube-system with the S3 configuration, read at each use. Needs --etcd-s3, and is ignored if another S3 flag than --etcd-s3-retention is set. Not for a restore.");
 }
 
 pub(super) use schedule::*;

@@ -10,7 +10,7 @@ use super::Invocation;
 use super::progress::Bar;
 use crate::cli::Origin;
 use crate::remote;
-use crate::server::snapshots::{absolute, compression, is_s3_turned_off, s3};
+use crate::server::snapshots::{absolute, compression, ignored_config_secret, is_s3_turned_off, s3};
 
 /// Why a request failed.
 pub(super) enum CallError {
@@ -75,6 +75,9 @@ impl Invocation {
     ) -> Result<Request, String> {
         let dir = self.settings.text("etcd-snapshot-dir");
         let mut bucket = s3(&self.settings)?;
+        if let Some(warning) = ignored_config_secret(&self.settings) {
+            eprintln!("skiff etcd-snapshot: {warning}");
+        }
         if bucket.is_none() && !is_s3_turned_off(&self.settings) {
             // The server would use its own bucket, and its own value of these.
             let is_off =

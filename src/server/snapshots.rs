@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use skiff_apimachinery::validation::dns1123_subdomain;
 use skiff_backup::envelope::Compression;
 use skiff_backup::place::check_name;
 use skiff_control_plane::layout::Layout;
@@ -11,12 +12,17 @@ use skiff_control_plane::snapshots::{
     S3, S3Url, Schedule, Settings as Snapshots, SnapshotStorage, TimeZone, inherited_retention,
 };
 
+use crate::cli::snapshots::ETCD_SNAPSHOT;
 use crate::cli::{Origin, Settings, value};
 
 /// The minimum reconcile interval.
 const MIN_RECONCILE: Duration = Duration::from_secs(1);
 /// The minimum archive interval.
 const MIN_ARCHIVE: Duration = Duration::from_secs(1);
+
+const CONFIG_SECRET: &str = "etcd-s3-config-secret";
+/// Why only a running server can use a config Secret.
+const NO_API_SERVER: &str = "there is no API server to read the Secret from";
 
 /// This server's snapshot settings, and the time zone of their schedule.
 ///
@@ -35,8 +41,19 @@ pub(super) fn snapshots(settings: &Settings, layout: &Layout) -> Result<(Snapsho
         given if given >= least => Ok(given),
         _ => Err(format!("--{flag} must be at least {} s", least.as_secs())),
     };
+    let restored = settings.text("cluster-reset-restore-path");
+    let places = storage(settings, layout, restored)?;
+    if has_config_secret(&places) && !restored.is_empty() {
+        return Err(format!(
+            "--{CONFIG_SECRET} cannot be used for a restore: {NO_API_SERVER}. Set --etcd-s3-bucket and the other S3 \
+             flags, or --etcd-s3=false to restore a local snapshot"
+        ));
+    }
+    if has_config_secret(&places) && settings.bool("disable-apiserver") {
+        return Err(format!("--{CONFIG_SECRET} cannot be used with --disable-apiserver: {NO_API_SERVER}"));
+    }
     let snapshots = Snapshots {
-        places: places_of(settings, layout, settings.text("cluster-reset-restore-path"))?,
+        places,
         schedule: (!settings.bool("etcd-disable-snapshots") && keeps_data).then_some(schedule),
         name: name.to_owned(),
         retention: count(settings, "etcd-snapshot-retention")?,
@@ -58,7 +75,7 @@ pub(crate) fn places(settings: &Settings, layout: &Layout) -> Result<SnapshotSto
     places_of(settings, layout, "")
 }
 
-/// One snapshot's location: an `s3://` URL overrides the configured bucket and directory.
+/// One snapshot's location, for a command that reads it without a server: an `s3://` URL overrides the configured bucket and directory.
 ///
 /// # Errors
 /// As [`places`].
@@ -67,6 +84,23 @@ pub(crate) fn places_of(
     layout: &Layout,
     snapshot: &str,
 ) -> Result<SnapshotStorage, String> {
+    let places = storage(settings, layout, snapshot)?;
+    if has_config_secret(&places) {
+        let cause =
+            format!("only a running server reads --{CONFIG_SECRET}; set --s3-bucket and the other S3 flags");
+        if matches!(S3Url::parse(snapshot), Ok(Some(_))) {
+            return Err(cause);
+        }
+        eprintln!("skiff etcd-snapshot: S3 is not searched: {cause}");
+    }
+    Ok(places)
+}
+
+fn has_config_secret(places: &SnapshotStorage) -> bool {
+    places.s3.as_ref().and_then(S3::config_secret).is_some()
+}
+
+fn storage(settings: &Settings, layout: &Layout, snapshot: &str) -> Result<SnapshotStorage, String> {
     let url = S3Url::parse(snapshot).map_err(|problem| problem.to_string())?;
     let places = SnapshotStorage {
         dir: match settings.text("etcd-snapshot-dir") {
@@ -125,6 +159,22 @@ pub(crate) fn s3(settings: &Settings) -> Result<Option<S3>, String> {
     s3_at(settings, None)
 }
 
+/// A warning if `--etcd-s3-config-secret` is set and has no effect. As in K3s, flags are never merged with it.
+pub(crate) fn ignored_config_secret(settings: &Settings) -> Option<String> {
+    if settings.text(CONFIG_SECRET).is_empty() || is_s3_turned_off(settings) {
+        return None;
+    }
+    if !settings.bool("etcd-s3") {
+        return Some(format!("--{CONFIG_SECRET} has no effect without --etcd-s3"));
+    }
+    let mut flags = ETCD_SNAPSHOT.flags.iter().filter(|flag| flag.name.starts_with("etcd-s3-"));
+    let flag = flags.find(|flag| {
+        ![CONFIG_SECRET, "etcd-s3-retention"].contains(&flag.name) && settings.text(flag.name) != flag.default
+    })?;
+    let variable = flag.variable.map(|variable| format!(" or {variable}")).unwrap_or_default();
+    Some(format!("--{CONFIG_SECRET} is ignored because --{}{variable} is set", flag.name))
+}
+
 fn s3_at(settings: &Settings, url: Option<S3Url<'_>>) -> Result<Option<S3>, String> {
     // A URL with an endpoint or credentials implies --etcd-s3.
     let is_reachable = ["etcd-s3-endpoint", "etcd-s3-access-key"].iter().any(|flag| settings.given(flag));
@@ -132,13 +182,25 @@ fn s3_at(settings: &Settings, url: Option<S3Url<'_>>) -> Result<Option<S3>, Stri
     if !settings.bool("etcd-s3") && !is_implied {
         return Ok(None);
     }
+    let retention = match settings.given("etcd-s3-retention") {
+        true => count(settings, "etcd-s3-retention")?,
+        false => inherited_retention(count(settings, "etcd-snapshot-retention")?),
+    };
+    let (secret, ignored) = (settings.text(CONFIG_SECRET), ignored_config_secret(settings));
+    if !secret.is_empty() && ignored.is_none() {
+        return match dns1123_subdomain(secret).is_empty() {
+            true => Ok(Some(S3 { retention, ..S3::from_config_secret(secret) })),
+            false => Err(format!("--{CONFIG_SECRET}: {secret:?} is not a valid Secret name")),
+        };
+    }
     let text = |flag: &str| settings.text(flag).to_owned();
     let (bucket, folder) = match url {
         Some(url) => (url.bucket.to_owned(), url.folder.to_owned()),
         None => (text("etcd-s3-bucket"), text("etcd-s3-folder")),
     };
     if bucket.is_empty() {
-        return Err("--etcd-s3 needs --etcd-s3-bucket".to_owned());
+        let ignored = ignored.map(|warning| format!("; {warning}")).unwrap_or_default();
+        return Err(format!("--etcd-s3 needs --etcd-s3-bucket{ignored}"));
     }
     Ok(Some(S3 {
         endpoint: text("etcd-s3-endpoint"),
@@ -154,10 +216,7 @@ fn s3_at(settings: &Settings, url: Option<S3Url<'_>>) -> Result<Option<S3>, Stri
         folder,
         proxy: text("etcd-s3-proxy"),
         timeout: settings.duration("etcd-s3-timeout"),
-        retention: match settings.given("etcd-s3-retention") {
-            true => count(settings, "etcd-s3-retention")?,
-            false => inherited_retention(count(settings, "etcd-snapshot-retention")?),
-        },
+        retention,
     }))
 }
 
@@ -231,6 +290,27 @@ mod tests {
         assert_eq!(place(own, "", "s3://b/name").unwrap(), "b/");
         assert_eq!(place("debug: false", "--etcd-s3-endpoint=minio", "s3://b/f/name").unwrap(), "b/f");
         assert_eq!(place(own, "--etcd-s3=false", "s3://b/name"), None);
+    }
+
+    #[test]
+    fn a_config_secret_is_used_only_without_other_s3_flags_and_with_an_api_server() {
+        let file = "etcd-s3: true\netcd-s3-config-secret: s\netcd-s3-insecure: false\netcd-s3-retention: 9";
+        let bucket = |line: &str| s3(&layered(file, line)).map(Option::unwrap);
+        assert_eq!(bucket(""), Ok(S3 { retention: 9, ..S3::from_config_secret("s") }));
+        assert_eq!(ignored_config_secret(&layered(file, "")), None);
+        assert_eq!(bucket("--etcd-s3-bucket=b").unwrap().bucket, "b");
+        assert!(
+            bucket("--etcd-s3-folder=f").unwrap_err().contains("ignored because --etcd-s3-folder is set")
+        );
+        let alone = ignored_config_secret(&layered("etcd-s3-config-secret: s", ""));
+        assert!(alone.unwrap().contains("without --etcd-s3"));
+
+        let layout = Layout::new(Path::new("/nonexistent"));
+        let refusal = |line: &str| snapshots(&layered(file, line), &layout).err().unwrap_or_default();
+        assert!(refusal("--cluster-reset-restore-path=newest").contains("cannot be used for a restore"));
+        assert!(refusal("--disable-apiserver").contains("--disable-apiserver"));
+        assert_eq!(refusal("--cluster-reset-restore-path=newest --etcd-s3=false"), "");
+        assert!(places_of(&layered(file, ""), &layout, "s3://b/name").unwrap_err().contains(CONFIG_SECRET));
     }
 
     #[test]

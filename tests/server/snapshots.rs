@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use skiff_test_support::Scratch;
 use skiff_test_support::s3::S3Server;
 
+use super::api;
 use super::hosts::{Host, Lab, eventually};
 
 /// Runs `skiff etcd-snapshot` on a host: its output, and the errors beside it.
@@ -49,12 +50,40 @@ fn saved(said: &str) -> String {
     line.rsplit('/').next().expect("its name").to_owned()
 }
 
+/// Waits until the ETCDSnapshotFile objects meet a condition.
+fn until_objects(host: &Host, what: &str, holds: impl Fn(&[Value]) -> bool) -> Vec<Value> {
+    let mut objects = Vec::new();
+    eventually(what, || {
+        let (_, text) = api::run(host, "get --raw /apis/k3s.cattle.io/v1/etcdsnapshotfiles", "");
+        let list: Value = serde_json::from_str(&text).map_err(|_| text.clone())?;
+        objects = list["items"].as_array().ok_or_else(|| text.clone())?.clone();
+        if holds(&objects) { Ok(()) } else { Err(text) }
+    });
+    objects
+}
+
+/// Waits until there is exactly one object for each of these locations, and no other.
+fn until_locations(host: &Host, locations: &[&str]) -> Vec<Value> {
+    until_objects(host, &format!("the objects are those of {locations:?}"), |objects| {
+        let has = |location: &&str| objects.iter().any(|object| object["spec"]["location"] == *location);
+        objects.len() == locations.len() && locations.iter().all(has)
+    })
+}
+
+fn until_event(host: &Host, reason: &str, message: &str) {
+    let line = format!("get events -A --field-selector=reason={reason} -o jsonpath={{..message}}");
+    eventually(message, || match api::run(host, &line, "") {
+        (true, messages) if messages.contains(message) => Ok(()),
+        (_, text) => Err(text),
+    });
+}
+
 #[test]
 fn three_servers_follow_the_schedule_and_tell_of_each_other() {
     let scratch = Scratch::new("server");
     let lab = Lab::new(scratch.path());
     let line = "etcd-snapshot-schedule-cron: '@every 1s'\netcd-snapshot-retention: 2";
-    let hosts = super::cluster_with(&lab, 3, line, &[]);
+    let mut hosts = super::cluster_with(&lab, 3, line, &[]);
     for host in &hosts {
         eventually("every server tells of the snapshots of all", || {
             let names = good(host)?;
@@ -103,6 +132,20 @@ fn three_servers_follow_the_schedule_and_tell_of_each_other() {
     for metric in named {
         assert!(metrics.contains(metric), "{metric} is not exported");
     }
+
+    // The objects of a server go with its Node.
+    let has = |all: &[Value], node: &str| all.iter().any(|object| object["spec"]["nodeName"] == node);
+    let node = json!({ "apiVersion": "v1", "kind": "Node", "metadata": { "name": "s2" } });
+    api::good(&hosts[0], "apply --validate=false -f -", &node.to_string());
+    until_objects(&hosts[0], "s2 has objects", |all| has(all, "s2"));
+    hosts[1].stop();
+    eventually("the other two have a leader", || {
+        match api::run(&hosts[0], "delete node s2 --ignore-not-found --wait=false", "") {
+            (true, _) => Ok(()),
+            (false, text) => Err(text),
+        }
+    });
+    until_objects(&hosts[0], "only s2 has none", |all| has(all, "s1") && !has(all, "s2") && has(all, "s3"));
 }
 
 #[test]
@@ -207,6 +250,97 @@ fn a_bucket_gets_what_it_missed() {
     let report = snapshot(&host, &["verify", &saved(&said)]).expect("both copies are good");
     assert!(report.contains("2 copies"), "{report}");
     assert!(!host.log().contains("hunter2"), "a secret is in the log");
+    host.stop();
+}
+
+#[test]
+fn objects_describe_the_snapshots_in_a_bucket_from_a_config_secret() {
+    S3Server::install();
+    let scratch = Scratch::new("server");
+    let lab = Lab::new(scratch.path());
+    let mut host = lab.host(1);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let s3 = host.inside(|| runtime.block_on(S3Server::start(None)));
+    host.inside(|| s3.make_bucket("copies"));
+    for line in ["etcd-s3: true", "etcd-s3-config-secret: backups", "etcd-disable-snapshots: true"] {
+        host.configure(line);
+    }
+    host.start(&[]);
+    host.ready();
+    let endpoint = format!("127.0.0.1:{}", s3.port);
+    let set_secret = |host: &Host, name: &str, key: &str, value: &str| {
+        let data = json!({
+            "etcd-s3-endpoint": endpoint, "etcd-s3-insecure": "true\n", "etcd-s3-bucket": "copies",
+            "etcd-s3-access-key": "me", "etcd-s3-secret-key": "hunter2", key: value,
+        });
+        let metadata = json!({ "name": name, "namespace": "kube-system" });
+        let secret =
+            json!({ "apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": data });
+        api::good(host, "replace --force --validate=false -f -", &secret.to_string());
+    };
+    let dir = folder(&host);
+    let local = |name: &str| format!("file://{}/{name}", dir.display());
+
+    let refused = snapshot(&host, &["save"]).expect_err("there is no Secret");
+    assert!(refused.contains(r#"kube-system/backups: secrets "backups" not found"#), "{refused}");
+    set_secret(&host, "backups", "etcd-s3-foldr", "hunter2");
+    let refused = snapshot(&host, &["save"]).expect_err("a key is misspelt");
+    assert!(refused.contains(r#"unknown key "etcd-s3-foldr""#), "{refused}");
+    let failed = until_objects(&host, "the failure is an object", |all| {
+        let message = |object: &Value| object["status"]["error"]["message"].to_string();
+        all.iter().any(|object| object["status"]["readyToUse"] == false && message(object).contains("foldr"))
+    });
+    until_event(&host, "ETCDSnapshotFailed", "unknown key");
+    assert_eq!(files(&dir).len(), 2, "the directory needs no Secret");
+
+    set_secret(&host, "backups", "etcd-s3-folder", "one");
+    let said = snapshot(&host, &["save"]).expect("in both places");
+    let name = saved(&said);
+    snapshot(&host, &["prune", "--snapshot-retention=1"]).expect("the first two go");
+    let uploaded = format!("s3://copies/one/{name}");
+    let objects = until_locations(&host, &[&local(&name), &uploaded]);
+    let size = std::fs::metadata(dir.join(&name)).expect("the file").len().to_string();
+    for (object, (prefix, storage)) in objects.iter().zip([("local", "s1"), ("s3", "s3")]) {
+        let metadata = &object["metadata"];
+        assert!(metadata["name"].as_str().is_some_and(|own| own.starts_with(&format!("{prefix}-{name}-"))));
+        assert_eq!(metadata["labels"], json!({ "etcd.k3s.cattle.io/snapshot-storage-node": storage }));
+        assert_eq!(
+            (&object["status"]["size"], &object["status"]["readyToUse"]),
+            (&json!(size), &json!(true))
+        );
+    }
+    let bucket = json!({ "endpoint": endpoint, "bucket": "copies", "region": "us-east-1", "prefix": "one", "insecure": true });
+    assert_eq!(
+        objects[1]["spec"],
+        json!({ "snapshotName": name, "nodeName": "s1", "location": uploaded, "s3": bucket })
+    );
+    let table = api::good(&host, "get etcdsnapshotfile", "");
+    let columns: Vec<&str> = table.split_whitespace().take(6).collect();
+    assert_eq!(columns, ["NAME", "SNAPSHOTNAME", "NODE", "LOCATION", "SIZE", "CREATIONTIME"]);
+    until_event(&host, "ETCDSnapshotCreated", &format!("Snapshot {name} saved on s1"));
+
+    // A Secret that only the command names.
+    set_secret(&host, "other", "etcd-s3-folder", "two");
+    let said = snapshot(&host, &["save", "--s3-config-secret=other"]).expect("in both places");
+    let second = saved(&said);
+    until_locations(
+        &host,
+        &[&local(&name), &uploaded, &local(&second), &format!("s3://copies/two/{second}")],
+    );
+    snapshot(&host, &["delete", &second, "--s3-config-secret=other"]).expect("both copies go");
+    until_locations(&host, &[&local(&name), &uploaded]);
+    until_event(&host, "ETCDSnapshotDeleted", &format!("Snapshot {second} deleted"));
+    api::good(&host, "delete etcdsnapshotfiles --all --wait=false", "");
+    until_locations(&host, &[&local(&name), &uploaded]);
+
+    host.stop();
+    assert!(!format!("{}{failed:?}{objects:?}", host.log()).contains("hunter2"), "a secret has leaked");
+    let refused = snapshot(&host, &["restore", &name]).expect_err("no API server has the Secret");
+    assert!(refused.contains("--etcd-s3-config-secret cannot be used for a restore"), "{refused}");
+    std::fs::remove_file(dir.join(&name)).expect("the file goes");
+    host.start(&[]);
+    host.ready();
+    until_locations(&host, &[&uploaded]);
     host.stop();
 }
 

@@ -198,7 +198,7 @@ impl<'a> Archive<'a> {
     }
 
     fn upload(&self, name: &str) {
-        if self.manager.own.bucket.is_some() {
+        if self.manager.settings.places.s3.is_some() {
             self.manager.s3_queue.push(S3Task::Upload(name.to_owned()));
         }
     }
@@ -223,7 +223,7 @@ impl<'a> Archive<'a> {
         chain.length -= short.len() - 1;
         chain.base = long;
         let names: Vec<String> = short.into_iter().map(|link| link.name).collect();
-        if self.manager.own.bucket.is_some() {
+        if self.manager.settings.places.s3.is_some() {
             self.manager.s3_queue.replace(names.clone());
         }
         remove(self.manager.own.folder.as_ref(), &[], &names).await?;
@@ -265,9 +265,9 @@ impl<'a> Archive<'a> {
         if taken.unread {
             return Ok(());
         }
-        let in_bucket = manager.settings.places.s3.as_ref().map_or(0, |s3| s3.retention);
-        let kept = [manager.settings.retention, in_bucket];
-        for (place, keep) in manager.own.places().zip(kept) {
+        let backends = manager.backends().await;
+        let kept = [manager.settings.retention, manager.s3_retention(&backends)];
+        for (place, keep) in backends.places().zip(kept) {
             if let Err(error) = prune_archives(place.as_ref(), keep, &manager.node).await {
                 tracing::warn!(%error, "failed to delete old archives; retrying with the next one");
             }

@@ -56,10 +56,11 @@ impl SnapshotManager {
     }
 
     pub(super) async fn on_schedule(&self) -> Result<()> {
+        let backends = self.backends().await;
         let options = SaveOptions {
             name: &self.settings.name,
             kind: Kind::Scheduled,
-            places: &self.own,
+            places: &backends,
             compression: self.settings.places.compression,
         };
         let taken = self.save(&options, &Silent).await?;
@@ -76,8 +77,8 @@ impl SnapshotManager {
             }
         }
         if !taken.unread {
-            let in_bucket = self.settings.places.s3.as_ref().map_or(0, |s3| s3.retention);
-            let pruned = self.prune(&self.own, &self.settings.name, self.settings.retention, in_bucket).await;
+            let in_bucket = self.s3_retention(&backends);
+            let pruned = self.prune(&backends, &self.settings.name, self.settings.retention, in_bucket).await;
             if let Err(error) = pruned {
                 tracing::warn!(%error, "failed to prune old snapshots; retrying after the next snapshot");
             }
@@ -144,7 +145,9 @@ impl SnapshotManager {
     /// Queues the uploads that were pending before a restart. Snapshots older than the bucket's newest are
     /// skipped, since they may have been deleted there.
     async fn requeue_uploads(&self) -> Result<()> {
-        let Some(bucket) = &self.own.bucket else { return Ok(()) };
+        let backends = self.backends().await;
+        backends.check_bucket()?;
+        let Some(bucket) = &backends.bucket else { return Ok(()) };
         let is_ours = |info: &&Info| info.node == self.node && info.kind != Kind::OnDemand;
         let newest = bucket.list().await?.iter().filter(is_ours).map(|info| info.created).max();
         let here = self.own.folder.list().await?;
@@ -154,7 +157,9 @@ impl SnapshotManager {
     }
 
     async fn run_s3_task(&self, task: &S3Task) -> Result<()> {
-        let Some(bucket) = &self.own.bucket else { return Ok(()) };
+        let backends = self.backends().await;
+        backends.check_bucket()?;
+        let Some(bucket) = &backends.bucket else { return Ok(()) };
         match task {
             S3Task::Remove(names) => {
                 for name in names.iter().rev() {
@@ -171,7 +176,7 @@ impl SnapshotManager {
                     // Deleted meanwhile.
                     return Ok(());
                 }
-                let mut copied = self.own.all().copy(name, &Silent).await?;
+                let mut copied = backends.all().copy(name, &Silent).await?;
                 match copied.failed.pop().map(|failure| failure.error) {
                     Some(error @ Error::Damaged { .. }) => {
                         tracing::error!(%error, snapshot = name, "a local snapshot is corrupt; not uploading it");
@@ -185,7 +190,7 @@ impl SnapshotManager {
                 if let Some(copy) =
                     copied.kept.iter().find(|copy| copy.location == of_bucket && is_full(copy))
                 {
-                    let file = SnapshotFile::of(copy, &self.node);
+                    let file = SnapshotFile::of(copy, &self.node).with_s3(backends.s3.as_ref());
                     if let Err(error) = index::add(&self.records, &[file]).await {
                         tracing::debug!(%error, "failed to add a snapshot to the snapshot list; it is added at the next reconcile");
                     }

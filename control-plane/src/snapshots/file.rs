@@ -7,12 +7,16 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use skiff_backup::{Info, Kind};
 
+use super::S3;
+
 /// K3s's label: the node whose directory has the file, or [`BUCKET`].
-const STORAGE: &str = "etcd.k3s.cattle.io/snapshot-storage-node";
+pub(super) const STORAGE: &str = "etcd.k3s.cattle.io/snapshot-storage-node";
 /// K3s's annotation: the hash of the token that decrypts the snapshot's bootstrap data.
 const TOKEN: &str = "etcd.k3s.cattle.io/snapshot-token-hash";
+/// The annotation that holds an [`S3Spec`] as JSON.
+const S3_SPEC: &str = "skiff/snapshot-s3";
 /// The storage node label of snapshots in S3.
-const BUCKET: &str = "s3";
+pub(super) const BUCKET: &str = "s3";
 
 /// One copy of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,6 +83,40 @@ pub struct SnapshotError {
     pub message: String,
 }
 
+/// The `spec.s3` of an `ETCDSnapshotFile`: a bucket's configuration without its credentials and proxy.
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(super) struct S3Spec {
+    endpoint: Option<String>,
+    #[serde(rename = "endpointCA")]
+    endpoint_ca: Option<String>,
+    #[serde(rename = "skipSSLVerify")]
+    skip_ssl_verify: Option<bool>,
+    bucket: Option<String>,
+    bucket_lookup: Option<String>,
+    region: Option<String>,
+    prefix: Option<String>,
+    insecure: Option<bool>,
+}
+
+impl S3Spec {
+    fn new(s3: &S3) -> S3Spec {
+        let text = |text: &String| (!text.is_empty()).then(|| text.clone());
+        S3Spec {
+            endpoint: text(&s3.endpoint),
+            // Only a path: a bundle may come from a Secret.
+            endpoint_ca: text(&s3.endpoint_ca)
+                .filter(|ca| ca.starts_with('/') && !ca.contains(char::is_whitespace)),
+            skip_ssl_verify: s3.skip_ssl_verify.then_some(true),
+            bucket: text(&s3.bucket),
+            bucket_lookup: text(&s3.bucket_lookup),
+            region: text(&s3.region),
+            prefix: text(&s3.folder),
+            insecure: s3.insecure.then_some(true),
+        }
+    }
+}
+
 impl SnapshotFile {
     /// The record of a file that `node` has listed.
     pub(super) fn of(info: &Info, node: &str) -> SnapshotFile {
@@ -131,20 +169,38 @@ impl SnapshotFile {
     }
 
     /// The token hash, if known.
+    #[cfg(test)]
     pub(super) fn token(&self) -> Option<&str> {
         self.metadata.annotations.get(TOKEN).map(String::as_str)
     }
 
-    /// The record without the token hash, for output.
+    /// Records the configuration of its bucket, if it is in one.
+    pub(super) fn with_s3(mut self, s3: Option<&S3>) -> SnapshotFile {
+        if let Some(s3) = s3.filter(|_| self.is_in_bucket()) {
+            let spec = serde_json::to_string(&S3Spec::new(s3)).unwrap_or_default();
+            self.metadata.annotations.insert(S3_SPEC.to_owned(), spec);
+        }
+        self
+    }
+
+    /// The configuration of its bucket; empty in a record of an earlier release.
+    pub(super) fn s3(&self) -> Option<S3Spec> {
+        let spec = self.metadata.annotations.get(S3_SPEC).and_then(|spec| serde_json::from_str(spec).ok());
+        self.is_in_bucket().then(|| spec.unwrap_or_default())
+    }
+
+    /// The record without its internal annotations, for output.
     pub(super) fn shown(mut self) -> SnapshotFile {
         self.metadata.annotations.remove(TOKEN);
+        self.metadata.annotations.remove(S3_SPEC);
         self
     }
 
     /// Whether it is in S3.
     #[must_use]
     pub fn is_in_bucket(&self) -> bool {
-        self.storage() == BUCKET
+        // Not by the label alone: a node may be named s3.
+        self.storage() == BUCKET && self.spec.location.starts_with("s3://")
     }
 
     /// The node that stores it, or `s3`.
@@ -154,9 +210,14 @@ impl SnapshotFile {
     }
 }
 
+/// The suffix that makes a name unique.
+pub(super) fn digest(node: &str, location: &str) -> String {
+    let hash = Sha256::new().chain_update(node).chain_update(location).finalize();
+    hash.iter().take(3).map(|byte| format!("{byte:02x}")).collect()
+}
+
 fn metadata(storage: &str, name: &str, location: &str) -> Metadata {
-    let hash = Sha256::new().chain_update(storage).chain_update(location).finalize();
-    let short: String = hash.iter().take(3).map(|byte| format!("{byte:02x}")).collect();
+    let short = digest(storage, location);
     let kind = if storage == BUCKET { BUCKET } else { "local" };
     Metadata {
         name: format!("{kind}-{}-{short}", name.to_ascii_lowercase()),

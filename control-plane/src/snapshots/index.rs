@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use skiff_store::Error;
+use skiff_store::watch::Watcher;
 
 use super::file::SnapshotFile;
 use crate::records::{Change, Record, Records};
@@ -64,8 +65,9 @@ impl SnapshotIndex {
         }
         for mut file in found {
             let known = self.files().find(|known| known.metadata.name == file.metadata.name);
-            if let Some(token) = known.and_then(SnapshotFile::token) {
-                file = file.with_token(token);
+            // The first to be recorded stay: servers may reach one bucket by different endpoints.
+            if let Some(known) = known {
+                file.metadata.annotations.extend(known.metadata.annotations.clone());
             }
             if known != Some(&file) {
                 changes.push(put(&file)?);
@@ -98,6 +100,11 @@ pub(super) async fn add(records: &Records, files: &[SnapshotFile]) -> Result<(),
 /// The datastore request failed.
 pub(super) async fn forget(records: &Records, file: &SnapshotFile) -> Result<(), Error> {
     records.delete(&key_of(file)).await.map(drop)
+}
+
+/// Watches the entries from a revision on.
+pub(super) fn watch(records: &Records, start_revision: i64) -> Watcher {
+    records.watch(PREFIX, start_revision)
 }
 
 fn put(file: &SnapshotFile) -> Result<Change, Error> {

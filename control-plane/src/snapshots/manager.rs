@@ -12,6 +12,7 @@ use skiff_backup::{Error, Info, Kind, Moment, Notes, Progress, Result, Save};
 use skiff_store::Store;
 use tokio::sync::{MutexGuard, watch};
 
+use super::config_secret::ConfigSecrets;
 use super::file::SnapshotFile;
 use super::index::{self, MAX_ENTRIES, SnapshotIndex};
 use super::retention::{is_full, prune_oldest, remove};
@@ -35,7 +36,9 @@ pub struct SnapshotManager {
     secrets: Arc<SharedSecrets>,
     pub(super) node: String,
     pub(super) settings: Settings,
+    /// Without the bucket of a config Secret; see [`SnapshotManager::backends`].
     pub(super) own: Backends,
+    pub(super) config_secrets: ConfigSecrets,
     turn: tokio::sync::Mutex<()>,
     waiting: AtomicUsize,
     /// The timestamp in the latest snapshot's name.
@@ -97,6 +100,7 @@ impl SnapshotManager {
             node: node.to_owned(),
             settings,
             own,
+            config_secrets: ConfigSecrets::default(),
             turn: tokio::sync::Mutex::new(()),
             waiting: AtomicUsize::new(0),
             last_second: Mutex::new(0),
@@ -104,6 +108,16 @@ impl SnapshotManager {
             s3_queue: S3Queue::default(),
             gap: AtomicBool::new(false),
         }))
+    }
+
+    /// This server's backends, with the current contents of its config Secret.
+    pub(super) async fn backends(&self) -> Backends {
+        self.own.clone().with_config_secret(self.settings.places.s3.as_ref(), &self.config_secrets).await
+    }
+
+    /// How many snapshots to retain in this server's bucket; 0 for all.
+    pub(super) fn s3_retention(&self, backends: &Backends) -> usize {
+        backends.secret_retention.or(self.settings.places.s3.as_ref().map(|s3| s3.retention)).unwrap_or(0)
     }
 
     /// Takes a snapshot, verifies it and adds it to the index.
@@ -170,6 +184,7 @@ impl SnapshotManager {
         progress: &dyn Progress,
     ) -> Result<SaveResult> {
         let mut taken = SaveResult::default();
+        taken.problems.extend(options.places.bucket_error.clone());
         let mut repository = options.places.all();
         if let Err(problem) = self.check_disk_space(options).await {
             let Some(bucket) = &options.places.bucket else { return Err(problem) };
@@ -262,7 +277,11 @@ impl SnapshotManager {
                 let mut files: Vec<SnapshotFile> = taken
                     .copies
                     .iter()
-                    .map(|copy| SnapshotFile::of(copy, &self.node).with_token(&hash))
+                    .map(|copy| {
+                        SnapshotFile::of(copy, &self.node)
+                            .with_token(&hash)
+                            .with_s3(options.places.s3.as_ref())
+                    })
                     .collect();
                 match taken.problems.is_empty() {
                     true => self.clear_failure().await,
@@ -305,7 +324,7 @@ impl SnapshotManager {
     ) -> Result<Vec<String>> {
         let begins = format!("{name}-{}-", self.node);
         let mut gone = Vec::new();
-        let mut problem = None;
+        let mut problem = places.check_bucket().err();
         for place in places.places() {
             let keep = if Arc::ptr_eq(place, &places.folder) { keep } else { keep_in_bucket };
             if keep == 0 {
@@ -341,6 +360,8 @@ impl SnapshotManager {
     /// # Errors
     /// A backend failed; some may have been deleted.
     pub(super) async fn delete(&self, places: &Backends, names: &[String]) -> Result<Vec<String>> {
+        // Or the snapshot would seem deleted while the bucket still has it.
+        places.check_bucket()?;
         let mut gone = Vec::new();
         for place in places.places() {
             let listed = place.list().await?;
@@ -355,6 +376,21 @@ impl SnapshotManager {
             tracing::info!(snapshots = gone.join(","), "deleted snapshots on request");
         }
         Ok(gone)
+    }
+
+    /// Drops the entries of snapshots that were deleted from a request's bucket, which no reconcile may list.
+    pub(super) async fn forget_deleted(&self, places: &Backends, names: &[String]) -> Result<()> {
+        let Some(bucket) = &places.bucket else { return Ok(()) };
+        let mut locations = Vec::new();
+        for name in names {
+            // A prune may have deleted only the local copy.
+            if bucket.find(name).await?.is_none() {
+                locations.push(bucket.location(name));
+            }
+        }
+        let index = SnapshotIndex::read(&self.records).await?;
+        index.settle(Vec::new(), |file| locations.contains(&file.spec.location)).await?;
+        Ok(())
     }
 
     /// Reconciles the index with this server's backends. Returns the errors of backends that could not be
@@ -376,7 +412,8 @@ impl SnapshotManager {
         &self,
         timeout: Option<Duration>,
     ) -> std::result::Result<Vec<String>, skiff_store::Error> {
-        let mut problems = Vec::new();
+        let backends = self.backends().await;
+        let mut problems = Vec::from_iter(backends.bucket_error.clone());
         let mut newest = 0;
         // Read the index first, so that concurrent additions are kept.
         let index = SnapshotIndex::read(&self.records).await?;
@@ -385,7 +422,7 @@ impl SnapshotManager {
         let is_removed = |file: &SnapshotFile| {
             !file.is_in_bucket() && servers.contains(&self.node) && !servers.contains(file.storage())
         };
-        for place in self.own.places() {
+        for place in backends.places() {
             let listing = place.list();
             let listed = match timeout {
                 Some(timeout) => tokio::time::timeout(timeout, listing).await.unwrap_or_else(|_| {
@@ -409,7 +446,8 @@ impl SnapshotManager {
                 metrics::newest(own.created, own.size);
             }
             let whole = listed.iter().rev().filter(|info| is_full(info)).take(MAX_ENTRIES);
-            let found = whole.map(|info| SnapshotFile::of(info, &self.node)).collect();
+            let found =
+                whole.map(|info| SnapshotFile::of(info, &self.node).with_s3(backends.s3.as_ref())).collect();
             let here = place.location("");
             index.settle(found, |file| self.is_of(file, &here) || is_removed(file)).await?;
         }

@@ -4,6 +4,8 @@
 //! * [`SnapshotManager`]: the entry point; `background` has its tasks, and `request` serves the CLI.
 //! * [`SnapshotStorage`]: the local directory and S3.
 //! * `index`: the cluster-wide list in the datastore; `file`: one entry.
+//! * `controller`: mirrors the index to `ETCDSnapshotFile` objects; `object`: their type and CRD.
+//! * `config_secret`: the S3 configuration from a Secret.
 //! * `archive`: increments between full snapshots; `s3_queue`: pending uploads and deletions.
 //!
 //! - Never prune a snapshot before a newer one is verified.
@@ -14,12 +16,15 @@
 
 mod archive;
 mod background;
+mod config_secret;
+mod controller;
 mod cron;
 mod disk_space;
 mod file;
 mod index;
 mod manager;
 mod metrics;
+mod object;
 mod request;
 mod retention;
 mod s3;

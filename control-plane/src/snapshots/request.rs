@@ -57,7 +57,7 @@ pub struct Request {
     /// For prune: the number to retain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<i64>,
-    /// A bucket, or [`S3::disabled`].
+    /// A bucket, [`S3::from_config_secret`] or [`S3::disabled`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub s3: Option<S3>,
 }
@@ -135,7 +135,7 @@ impl SnapshotManager {
     }
 
     async fn answer_save(&self, request: &Request, progress: &dyn Progress) -> Result<Response> {
-        let (places, compression) = self.requested_backends(request)?;
+        let (places, compression) = self.requested_backends(request).await?;
         let name = request.name.first().map_or(ON_DEMAND, String::as_str);
         let options = SaveOptions { name, kind: Kind::OnDemand, places: &places, compression };
         let taken = self.save(&options, progress).await?;
@@ -149,8 +149,9 @@ impl SnapshotManager {
         if request.name.is_empty() {
             return Err(Error::Refused("specify the snapshots to delete".to_owned()));
         }
-        let (places, _) = self.requested_backends(request)?;
+        let (places, _) = self.requested_backends(request).await?;
         let deleted = self.delete(&places, &request.name).await?;
+        self.forget_in_requested_bucket(request, &places, &deleted).await;
         let (listed, _) = self.list().await?;
         let missing = request.name.iter().filter(|name| !deleted.contains(name));
         let problems = missing.map(|name| missed(name, &listed)).collect();
@@ -158,7 +159,7 @@ impl SnapshotManager {
     }
 
     async fn answer_prune(&self, request: &Request) -> Result<Response> {
-        let (places, _) = self.requested_backends(request)?;
+        let (places, _) = self.requested_backends(request).await?;
         let name = request.name.first().map_or(ON_DEMAND, String::as_str);
         let given = |retention: i64| {
             usize::try_from(retention)
@@ -167,16 +168,28 @@ impl SnapshotManager {
         let asked = request.retention.map(given).transpose()?;
         let keep = asked.unwrap_or(self.settings.retention);
         let own = self.settings.places.s3.as_ref().map_or(keep, |s3| s3.retention);
-        let in_bucket = bucket_retention(request.s3.as_ref().map_or(0, |s3| s3.retention), asked, own);
+        let in_bucket = match (request.s3.as_ref().map_or(0, |s3| s3.retention), places.secret_retention) {
+            (0, Some(retention)) => retention,
+            (for_bucket, _) => bucket_retention(for_bucket, asked, own),
+        };
         let deleted = self.prune(&places, name, keep, in_bucket).await?;
+        self.forget_in_requested_bucket(request, &places, &deleted).await;
         if let Err(error) = self.reconcile(None).await {
             tracing::debug!(%error, "failed to reconcile the snapshot list");
         }
         Ok(Response { deleted, ..Response::default() })
     }
 
+    async fn forget_in_requested_bucket(&self, request: &Request, places: &Backends, deleted: &[String]) {
+        if request.s3.is_some()
+            && let Err(error) = self.forget_deleted(places, deleted).await
+        {
+            tracing::warn!(%error, "failed to remove deleted snapshots from the snapshot list");
+        }
+    }
+
     /// The server's backends, with the request's overrides.
-    fn requested_backends(&self, request: &Request) -> Result<(Backends, Compression)> {
+    async fn requested_backends(&self, request: &Request) -> Result<(Backends, Compression)> {
         let own = &self.settings.places;
         let compression = match (request.compression, request.compress) {
             (Some(compression), _) => compression,
@@ -185,7 +198,7 @@ impl SnapshotManager {
             (None, None) => own.compression,
         };
         if request.dir.is_none() && request.s3.is_none() {
-            return Ok((self.own.clone(), compression));
+            return Ok((self.backends().await, compression));
         }
         let mut places = own.clone();
         if let Some(dir) = &request.dir {
@@ -197,11 +210,12 @@ impl SnapshotManager {
         if let Some(s3) = &request.s3 {
             places.s3 = (!s3.is_disabled()).then(|| s3.clone().over(own.s3.as_ref()));
         }
-        match places.dir == own.dir && places.s3 == own.s3 {
+        let backends = match places.dir == own.dir && places.s3 == own.s3 {
             // Reuse the open bucket and its cached metadata.
-            true => Ok((self.own.clone(), compression)),
-            false => Ok((places.open()?, compression)),
-        }
+            true => self.own.clone(),
+            false => places.open()?,
+        };
+        Ok((backends.with_config_secret(places.s3.as_ref(), &self.config_secrets).await, compression))
     }
 }
 

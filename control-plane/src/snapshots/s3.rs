@@ -12,6 +12,9 @@ const TIMEOUT: Duration = Duration::from_secs(5 * 60);
 /// No bucket can have this name, so a server that does not know it refuses the request.
 const DISABLED: &str = "(disabled)";
 
+/// Followed by the name of a Secret. It is no valid bucket name either.
+const CONFIG_SECRET: &str = "(secret) ";
+
 /// An S3 bucket's configuration; unset strings are empty.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -77,6 +80,18 @@ impl S3 {
         self.bucket == DISABLED
     }
 
+    /// Use the configuration in this Secret of kube-system, which a running server reads.
+    #[must_use]
+    pub fn from_config_secret(name: &str) -> S3 {
+        S3 { bucket: format!("{CONFIG_SECRET}{name}"), ..S3::default() }
+    }
+
+    /// The name that was given to [`S3::from_config_secret`].
+    #[must_use]
+    pub fn config_secret(&self) -> Option<&str> {
+        self.bucket.strip_prefix(CONFIG_SECRET)
+    }
+
     /// Creates the bucket's client, without sending a request.
     ///
     /// # Errors
@@ -102,7 +117,8 @@ impl S3 {
     /// Fills unset fields from the server's configuration.
     #[must_use]
     pub(super) fn over(mut self, own: Option<&S3>) -> S3 {
-        let Some(own) = own else { return self };
+        let is_inline = |s3: &S3| s3.config_secret().is_none();
+        let Some(own) = own.filter(|own| is_inline(own) && is_inline(&self)) else { return self };
         // Never send the server's credentials to a different endpoint.
         let same = self.endpoint.is_empty() || self.endpoint == own.endpoint;
         let fill = |text: &mut String, own: &String| {

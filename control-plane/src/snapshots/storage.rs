@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use skiff_backup::envelope::{Compression, Key};
 use skiff_backup::place::{Backend, Folder};
-use skiff_backup::{Info, Repository, Result};
+use skiff_backup::{Error, Info, Repository, Result};
 
 use super::S3;
+use super::config_secret::ConfigSecrets;
 use super::s3_url::S3Url;
 
 /// A local directory, and optionally an S3 bucket.
@@ -19,7 +20,7 @@ pub struct SnapshotStorage {
     pub compression: Compression,
     /// Encryption key files: the first encrypts new snapshots, and any of them can decrypt.
     pub key_files: Vec<PathBuf>,
-    /// The bucket.
+    /// The bucket. One from a [config Secret](S3::from_config_secret) is in no repository.
     pub s3: Option<S3>,
 }
 
@@ -41,12 +42,17 @@ impl SnapshotStorage {
         Ok(open.bucket.as_ref().map(|bucket| open.only(bucket)))
     }
 
+    /// A config Secret is not read: see [`Backends::with_config_secret`].
     pub(super) fn open(&self) -> Result<Backends> {
-        let bucket = self.s3.as_ref().map(S3::open).transpose()?;
+        let s3 = self.s3.clone().filter(|s3| s3.config_secret().is_none());
+        let bucket = s3.as_ref().map(S3::open).transpose()?;
         Ok(Backends {
             dir: self.dir.clone(),
             folder: Arc::new(Folder::new(&self.dir)),
             bucket: bucket.map(|bucket| Arc::new(bucket) as Arc<dyn Backend>),
+            s3,
+            secret_retention: None,
+            bucket_error: None,
             keys: self.key_files.iter().map(|file| Key::from_file(file)).collect::<Result<_>>()?,
         })
     }
@@ -58,10 +64,34 @@ pub(super) struct Backends {
     pub(super) dir: PathBuf,
     pub(super) folder: Arc<dyn Backend>,
     pub(super) bucket: Option<Arc<dyn Backend>>,
+    /// The bucket's configuration.
+    pub(super) s3: Option<S3>,
+    /// The S3 retention, if a config Secret sets it.
+    pub(super) secret_retention: Option<usize>,
+    /// Why the config Secret yields no bucket.
+    pub(super) bucket_error: Option<String>,
     keys: Vec<Key>,
 }
 
 impl Backends {
+    /// Adds the bucket of the config Secret, if `s3` names one. The directory stays usable if that fails.
+    pub(super) async fn with_config_secret(mut self, s3: Option<&S3>, secrets: &ConfigSecrets) -> Backends {
+        let Some(name) = s3.and_then(S3::config_secret) else { return self };
+        match secrets.open(name).await {
+            Ok((config, bucket)) => {
+                (self.bucket, self.s3, self.secret_retention) =
+                    (Some(bucket), Some(config.s3), config.retention);
+            }
+            Err(error) => self.bucket_error = Some(error),
+        }
+        self
+    }
+
+    /// Fails if there should be a bucket, and its config Secret is unusable.
+    pub(super) fn check_bucket(&self) -> Result<()> {
+        self.bucket_error.clone().map_or(Ok(()), |error| Err(Error::Refused(error)))
+    }
+
     /// A repository of all backends.
     pub(super) fn all(&self) -> Repository {
         self.of(self.places().cloned().collect())

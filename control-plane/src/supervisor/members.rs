@@ -134,6 +134,23 @@ pub(crate) async fn announced(records: &Records) -> Result<BTreeSet<String>, Err
     Ok(records.list(PREFIX).await?.into_iter().map(|(node, _)| node).collect())
 }
 
+impl Supervisor {
+    /// The servers whose etcd member was removed. Their records stay.
+    ///
+    /// # Errors
+    /// The datastore request failed.
+    pub(crate) async fn removed_servers(&self) -> Result<BTreeSet<String>, Error> {
+        let Some(cluster) = &self.cluster else { return Ok(BTreeSet::new()) };
+        // The records first: a member is added before its ID is recorded.
+        let records = self.records.list(PREFIX).await?;
+        let members = cluster.members(true).await?;
+        let is_removed =
+            |server: Member| server.id != 0 && members.iter().all(|member| member.id != server.id);
+        let removed = records.into_iter().filter(|(_, record)| Member::read(record).is_ok_and(is_removed));
+        Ok(removed.map(|(node, _)| node).collect())
+    }
+}
+
 /// The key of a server's record.
 pub(super) fn key_of(node: &str) -> String {
     format!("{PREFIX}{node}")

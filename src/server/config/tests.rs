@@ -89,7 +89,7 @@ fn what_cannot_be_is_refused_and_secrets_are_not_shown() {
         (vec!["--etcd-snapshot-key-file=/nonexistent"], "/nonexistent"),
         (vec!["--etcd-s3", "--etcd-s3-secret-key=hunter2"], "--etcd-s3-bucket"),
         (vec!["--etcd-s3", "--etcd-s3-bucket=b", "--etcd-s3-secret-key=hunter2"], "access key"),
-        (vec!["--etcd-s3-config-secret=s"], "from a Secret is not supported"),
+        (vec!["--etcd-s3", "--etcd-s3-config-secret=a/b"], "not a valid Secret name"),
         (vec!["--datastore-endpoint=http://a:port"], "host:port"),
         (vec!["--datastore-endpoint=https://a:2379"], "--datastore-cafile"),
         (vec!["--datastore-endpoint=http://a:2379", "--datastore-keyfile=k"], "certificate file"),
