@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use skiff_kube::controller::{Controller, ReconcileContext, ReconcileResult, Watch};
 use skiff_kube::core::{PersistentVolumeClaim, PersistentVolumeClaimTemplate, Pod};
 use skiff_kube::meta::ObjectMeta;
-use skiff_kube::{Error, Lister, Object, ObjectKey, ownership, pod, storage};
+use skiff_kube::{Cached, Error, Lister, Object, ObjectKey, ownership, pod, storage};
 
 use super::index::Index;
 use super::pod_claims::{self, PodClaims};
@@ -36,7 +36,7 @@ impl Controller for EphemeralController {
             self.pods.watch(|event| {
                 let claims = pod_claims::index(&self.pods_by_claim, event, PodClaims::ephemeral_keys);
                 // The updates of a pod change none of its volumes, and must not cut a back-off short.
-                let uid = |pod: &Option<skiff_kube::Cached<Pod>>| pod.as_ref().and_then(|pod| pod.uid().ok());
+                let uid = |pod: &Option<Cached<Pod>>| pod.as_ref().and_then(|pod| pod.uid().ok());
                 if claims.is_empty() || uid(&event.old) == uid(&event.new) {
                     Vec::new()
                 } else {

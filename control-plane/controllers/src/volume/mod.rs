@@ -12,7 +12,8 @@ pub(crate) mod pod_claims;
 use std::time::Duration;
 
 use skiff_kube::core::{ObjectReference, PersistentVolume, PersistentVolumeClaim};
-use skiff_kube::{Error, Object, ObjectKey};
+use skiff_kube::meta::Time;
+use skiff_kube::{Error, ObjectKey};
 
 use crate::manager::ControllerContext;
 
@@ -26,10 +27,10 @@ pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
     expand::start(context)
 }
 
-/// The time since an object was created.
-fn age(object: &impl Object) -> Duration {
-    let created = object.meta().creation_timestamp.as_ref().map_or(0, |time| time.0.as_second());
-    Duration::from_secs(skiff_kube::now_seconds().saturating_sub(created).try_into().unwrap_or_default())
+/// The time since a timestamp.
+fn elapsed(since: Option<&Time>) -> Duration {
+    let since = since.map_or(0, |time| time.0.as_second());
+    Duration::from_secs(skiff_kube::now_seconds().saturating_sub(since).try_into().unwrap_or_default())
 }
 
 /// The key of a claim's volume, once it has one.

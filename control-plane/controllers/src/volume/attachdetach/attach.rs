@@ -10,7 +10,7 @@ use skiff_kube::{Error, Object, ObjectKey};
 
 use super::state::{Placement, Volume, VolumeId};
 use super::{AttachDetachController, node};
-use crate::volume::age;
+use crate::volume::elapsed;
 
 /// After so long without an answer from the external attacher the pods get an event, and again after each such time.
 const ATTACH_TIMEOUT: Duration = Duration::from_secs(120);
@@ -61,20 +61,21 @@ impl AttachDetachController {
             return self.create_attachment(context, volume, node).await;
         };
         // One that is being deleted is created again once it is gone.
-        let error = status.and_then(|status| {
-            if is_deleting { &status.detach_error } else { &status.attach_error }.as_ref()
-        });
-        let remaining = ATTACH_TIMEOUT.saturating_sub(age(attachment));
-        let why = match (error.and_then(|error| error.message.as_deref()), is_deleting) {
-            (Some(error), true) => format!("volume attachment is being deleted: {error}"),
-            (Some(error), false) => error.to_owned(),
-            (None, true) => "volume attachment is being deleted".to_owned(),
-            (None, false) if remaining.is_zero() => format!(
-                "timed out waiting for external-attacher of {} CSI driver to attach volume {}",
+        let (status, metadata) = (status.cloned().unwrap_or_default(), &attachment.metadata);
+        let (operation, error, since) = match is_deleting {
+            true => ("detach", status.detach_error, &metadata.deletion_timestamp),
+            false => ("attach", status.attach_error, &metadata.creation_timestamp),
+        };
+        let remaining = ATTACH_TIMEOUT.saturating_sub(elapsed(since.as_ref()));
+        let why = match error.and_then(|error| error.message) {
+            Some(error) if is_deleting => format!("volume attachment is being deleted: {error}"),
+            Some(error) => error,
+            None if remaining.is_zero() => format!(
+                "timed out waiting for external-attacher of {} CSI driver to {operation} volume {}",
                 id.driver(),
                 id.handle()
             ),
-            (None, false) => return Ok(Some(remaining)),
+            None => return Ok(Some(remaining)),
         };
         report_failure(context, placement, &why);
         Ok(Some(ATTACH_TIMEOUT))

@@ -13,7 +13,7 @@ use super::state::VolumeId;
 
 /// The kubelet leaves attaching and detaching to this controller.
 const CONTROLLER_MANAGED: &str = "volumes.kubernetes.io/controller-managed-attach-detach";
-/// An administrator's word that the node is shut down.
+/// The taint with which an administrator declares that the node is shut down.
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
 #[derive(Default)]

@@ -119,7 +119,7 @@ impl AttachDetachController {
         let mut nodes = self.nodes_by_attached.get(&id);
         let (volumes, attachments) = (self.volumes_by_id.get(&id), self.attachments.all());
         for key in &volumes {
-            // From the cache and not from an index, which might not have the attachment of the last reconcile yet.
+            // For nodes that are gone. An index might not have the attachment of the last reconcile yet.
             let name = format!("\"{}\"", key.name);
             for attachment in attachments.iter().filter(|attachment| pod_claims::mentions(attachment, &name))
             {
@@ -140,8 +140,8 @@ impl AttachDetachController {
                 placement.pods.push(pod);
             }
         }
-        if volumes.is_empty() && !attachments.is_empty() {
-            // Only their names tell which attachments are those of a deleted PersistentVolume.
+        if !attachments.is_empty() {
+            // The attachments of a deleted PersistentVolume can be found only by their names.
             let all = self.nodes.all().into_iter().map(|node| node.key());
             nodes.extend(all.filter(|node| self.attachments.get(&id.attachment_key(&node.name)).is_some()));
         }

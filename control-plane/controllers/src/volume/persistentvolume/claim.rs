@@ -11,7 +11,7 @@ use skiff_kube::{Error, Object, ObjectKey, storage};
 use super::bind::{annotate, update};
 use super::{Counterpart, PersistentVolumeController, matching};
 use crate::volume::pod_claims::{self, PodClaims};
-use crate::volume::{age, claim_phase, claim_ref, claim_uid, optional, volume_key};
+use crate::volume::{claim_phase, claim_ref, claim_uid, elapsed, optional, volume_key};
 
 /// A pending claim's event is repeated before it expires: after the claim's age, within these bounds.
 const MIN_RESYNC: Duration = Duration::from_secs(15);
@@ -37,13 +37,13 @@ impl PersistentVolumeController {
             return self.bind(context, &volume, &claim).await.map(|()| None);
         }
         if claim_phase(&claim) != "Pending" {
-            // Its event continues.
+            // This write requeues it.
             return self.set_unbound(context, &claim, "Pending").await.map(|()| None);
         }
         if volume_key(&claim).is_none() {
             self.wait_for_volume(context, &claim, class.as_ref()).await?;
         }
-        Ok(Some(age(&claim).clamp(MIN_RESYNC, MAX_RESYNC)))
+        Ok(Some(elapsed(claim.metadata.creation_timestamp.as_ref()).clamp(MIN_RESYNC, MAX_RESYNC)))
     }
 
     /// The volume that a user has named in a claim, if it can be bound.
@@ -175,26 +175,24 @@ impl PersistentVolumeController {
             );
             return Ok(());
         }
-        if claim.annotation(storage::STORAGE_PROVISIONER) == Some(provisioner) {
-            let message = format!(
-                "Waiting for a volume to be created either by the external provisioner '{provisioner}' or manually by \
-                 the system administrator. If volume creation is delayed, please verify that the provisioner is \
-                 running and correctly registered."
-            );
-            context.normal(claim, "ExternalProvisioning", message);
-            return Ok(());
-        }
         let assign = |claim: &mut PersistentVolumeClaim| {
-            annotate(claim, storage::STORAGE_PROVISIONER, provisioner);
-            annotate(claim, storage::BETA_STORAGE_PROVISIONER, provisioner);
-        };
-        match update(context, &self.claims, claim, "", assign).await {
-            Err(error) if !error.is_conflict() && !error.is_not_found() => {
-                context.warning(claim, "ProvisioningFailed", format!("Error saving claim: {error}"));
-                Err(error)
+            if claim.annotation(storage::STORAGE_PROVISIONER) != Some(provisioner) {
+                annotate(claim, storage::STORAGE_PROVISIONER, provisioner);
+                annotate(claim, storage::BETA_STORAGE_PROVISIONER, provisioner);
             }
-            saved => saved.map(drop),
-        }
+        };
+        let claim = update(context, &self.claims, claim, "", assign).await.inspect_err(|error| {
+            if !error.is_conflict() && !error.is_not_found() {
+                context.warning(claim, "ProvisioningFailed", format!("Error saving claim: {error}"));
+            }
+        })?;
+        let message = format!(
+            "Waiting for a volume to be created either by the external provisioner '{provisioner}' or manually by the \
+             system administrator. If volume creation is delayed, please verify that the provisioner is running and \
+             correctly registered."
+        );
+        context.normal(&claim, "ExternalProvisioning", message);
+        Ok(())
     }
 
     async fn sync_bound_claim(

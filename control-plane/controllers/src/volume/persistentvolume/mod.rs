@@ -3,8 +3,8 @@
 //!
 //! A binding is four writes: the volume's `claimRef`, its phase, the claim's `volumeName`, its status. The first
 //! decides, and the rest follows from it after any crash. Each write holds only for the resourceVersion that it was
-//! decided on, so no volume is bound twice. Upstream resyncs everything periodically; here indexes tell which
-//! objects an event concerns.
+//! decided on, so no volume is bound twice. Upstream resyncs everything periodically; here indexes map each
+//! event to the objects that it concerns.
 //!
 //! Upstream: `pkg/controller/volume/persistentvolume`.
 
