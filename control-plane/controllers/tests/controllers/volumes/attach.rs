@@ -1,7 +1,10 @@
 //! Attaching and detaching CSI volumes.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
+use tokio::time::{self, Instant};
 
 use super::*;
 
@@ -46,7 +49,10 @@ impl Cluster {
     pub(super) async fn detach(&self, handle: &str, node: &str) {
         self.until_detaching(handle, node).await;
         let place = (STORAGE, ATTACHMENTS, &*attachment_name(handle, node));
-        self.edit(place, |attachment| attachment["metadata"]["finalizers"] = Value::Null).await;
+        let old = self.edit(place, |attachment| attachment["metadata"]["finalizers"] = Value::Null).await;
+        let is_gone =
+            |now: Option<&Value>| now.is_none_or(|now| now["metadata"]["uid"] != old["metadata"]["uid"]);
+        self.until_at(&self.target(place), is_gone).await;
     }
 
     pub(super) async fn set_in_use(&self, node: &str, handles: &[&str]) {
@@ -100,6 +106,27 @@ async fn a_mounted_volume_is_taken_from_a_node_that_is_out_of_service() {
     cluster.edit(("", "nodes", "n1"), move |node| node["spec"]["taints"] = taint.clone()).await;
     cluster.detach("data", "n1").await;
     cluster.attach("data", "n2").await;
+}
+
+#[tokio::test]
+async fn a_mounted_volume_is_taken_from_an_unhealthy_node_after_six_minutes() {
+    let began = Instant::now();
+    let cluster = still_mounted().await;
+    let not_ready =
+        |status: &mut Value| status["conditions"] = json!([{ "type": "Ready", "status": "False" }]);
+    cluster.edit_status(("", "nodes", "n1"), not_ready).await;
+    cluster.create("", "configmaps", json!({ "metadata": { "name": "clock" } })).await;
+    while cluster.attachment("data", "n1").await.unwrap()["metadata"]["deletionTimestamp"].is_null() {
+        assert!(began.elapsed() < Duration::from_secs(3600), "it is never detached");
+        time::pause();
+        time::advance(Duration::from_secs(1)).await;
+        time::resume();
+        // A write in each step, so that the renewals of the leader's Lease keep up with the clock.
+        let now = format!("{:?}", began.elapsed());
+        cluster.edit(("", "configmaps", "clock"), move |map| map["data"]["now"] = now.clone().into()).await;
+    }
+    assert!(began.elapsed() >= Duration::from_secs(360), "{:?}", began.elapsed());
+    assert!(!lists(&cluster.live(("", "nodes", "n1")).await.unwrap(), "data"));
 }
 
 #[tokio::test]
