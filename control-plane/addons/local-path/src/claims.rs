@@ -97,6 +97,11 @@ impl Provisioner {
             }
             Err(failure) => return Err(failure),
         };
+        // The configuration may have changed since an earlier attempt, and no node chooses what pods mount.
+        if !config.bases(node.name()).iter().any(|base| base.join(&plan.directory) == path) {
+            self.send(&node, &name, Operation::Abort).await?;
+            return Err(Failure::OtherPath { node: node.name().to_owned(), path });
+        }
         let volume = context.create(&self.volumes, &plan.volume(&node, &path)).await?;
         let ignored = plan.ignored();
         if !ignored.is_empty() {

@@ -51,6 +51,8 @@ pub(crate) enum Failure {
     /// The node may have done a part of it, or all.
     #[error("node {node}: {reason}")]
     Unfinished { node: String, reason: String },
+    #[error("node {node} had the directory at {}, which is not configured for the claim", path.display())]
+    OtherPath { node: String, path: PathBuf },
     #[error("too many nodes have not answered: {0}")]
     TooManyPending(String),
     #[error("the PersistentVolume has neither a local path nor a hostPath")]

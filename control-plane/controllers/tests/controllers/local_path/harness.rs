@@ -36,24 +36,21 @@ struct Peers {
 }
 
 impl Peers {
-    async fn step(&self) -> Result<(), Error> {
-        {
+    /// An action counts as two steps: before it, and after it.
+    async fn in_two_steps<T>(&self, action: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+        let left = {
             let mut left = self.steps_left.lock().unwrap();
-            let before = *left;
-            *left = before.and_then(|left| left.checked_sub(1));
-            if before != Some(0) {
-                return Ok(());
-            }
+            let after = left.and_then(|left| left.checked_sub(2));
+            std::mem::replace(&mut *left, after)
+        };
+        match left {
+            Some(0) => {}
+            Some(1) => drop(action.await),
+            _ => return action.await,
         }
         self.stopped.notify_one();
         self.resumed.notified().await;
         Err(Error::Transport("connection reset".to_owned()))
-    }
-
-    async fn in_two_steps<T>(&self, action: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-        self.step().await?;
-        let result = action.await;
-        self.step().await.and(result)
     }
 }
 

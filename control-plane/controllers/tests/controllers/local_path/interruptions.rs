@@ -64,3 +64,16 @@ async fn a_failed_request_is_repeated() {
 async fn a_failed_request_is_undone_for_a_deleted_claim() {
     interrupt_every_step(false, true).await;
 }
+
+#[tokio::test]
+async fn a_directory_is_replaced_if_the_configuration_changes_before_its_volume_exists() {
+    let mut fixture = Fixture::start().await;
+    fixture.stop_at(3);
+    let claim = fixture.claim("a", "plain", "n1", json!({})).await;
+    fixture.stopped().await;
+    let config = json!({ "nodePathMap": [{ "node": "n1", "paths": [fixture.path("new")] }] });
+    fixture.configure(json!({ "config.json": config.to_string() })).await;
+    fixture.resume(true).await;
+    assert!(volume_path(&fixture.provisioned(&claim).await).starts_with(fixture.path("new")));
+    assert_eq!(fs::read_dir(fixture.base()).unwrap().count(), 0);
+}
