@@ -19,6 +19,8 @@ mod progress;
 mod release;
 mod source;
 mod status;
+#[cfg(test)]
+mod tests;
 mod types;
 
 use std::sync::Arc;
