@@ -142,7 +142,9 @@ impl Reconciler {
     async fn run(mut self) {
         let (shared, mut backoff) = (self.shared.clone(), RETRY);
         let mut drivers = self.context.drivers.subscribe();
-        while let Some(succeeded) = Box::pin(self.reconcile()).await {
+        loop {
+            let serial = drivers.borrow().serial(&self.spec.driver);
+            let Some(succeeded) = Box::pin(self.reconcile()).await else { return };
             if succeeded {
                 backoff.reset();
             }
@@ -151,7 +153,7 @@ impl Reconciler {
                 tokio::select! {
                     () = pause => {}
                     () = shared.changed.notified() => {}
-                    _ = drivers.changed(), if !succeeded => {}
+                    _ = drivers.wait_for(|drivers| drivers.serial(&self.spec.driver) != serial), if !succeeded => {}
                 }
             };
             shared.unless_stopped(due).await;

@@ -47,6 +47,11 @@ impl Drivers {
         self.registered.values().map(|driver| (driver.client.name.clone(), driver.clone())).collect()
     }
 
+    /// It changes whenever the driver registers or goes.
+    pub(crate) fn serial(&self, name: &str) -> Option<u64> {
+        self.registered.iter().rfind(|(_, driver)| driver.client.name == name).map(|(serial, _)| *serial)
+    }
+
     /// Whether a driver that is not registered is absent, rather than about to register.
     pub(crate) fn is_complete(&self) -> bool {
         self.untried.as_ref().is_some_and(Vec::is_empty)
