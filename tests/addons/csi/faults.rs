@@ -1,0 +1,75 @@
+//! A driver that is missing, refuses or hangs.
+
+use skiff_testbed::csi::Method::{Publish, Stage, Unpublish, Unstage};
+use skiff_testbed::csi::{Code, Fault, Identity};
+use skiff_testbed::text;
+
+use super::sidecars::{ALL, Storage, pod};
+use crate::shared::cluster;
+
+#[test]
+fn a_driver_that_hangs_or_is_missing_is_named_and_holds_up_no_other_volume() {
+    let (ns, late_ns) = (cluster().namespace("csi-hang"), cluster().namespace("csi-late"));
+    let storage = Storage::install(&ns, "attachRequired: false", ALL);
+    let late = Storage::unregistered(&late_ns, "attachRequired: false", ALL);
+    storage.driver.inject(Publish, "stuck", Fault::HangAfter);
+    for (storage, name) in [(&storage, "stuck"), (&late, "waits"), (&late, "leaves")] {
+        storage.provision(name, "Filesystem", "");
+        storage.ns.create_pod(name, &pod(name, ""));
+    }
+    storage.driver.wait_hanging(&["stuck"]);
+    storage.provision("other", "Filesystem", "");
+    ns.run_pod("other", &pod("other", ""));
+    ns.delete_pod("other");
+    ns.wait_event(
+        "stuck",
+        "FailedMount",
+        &format!("CSI driver {} has not answered NodePublishVolume", ns.name),
+    );
+
+    // The driver fails the test if NodeUnpublishVolume comes before it has answered.
+    ns.api.delete(&ns.path("pods/stuck"));
+    let missing = format!("driver name {} not found in the list of registered CSI drivers", late_ns.name);
+    late_ns.wait_event("leaves", "FailedMount", &missing);
+    late_ns.delete_pod("leaves");
+    late.driver.register(Identity::default()).unwrap();
+    late_ns.wait_ready("waits");
+    late_ns.delete_pod("waits");
+
+    storage.driver.heal();
+    ns.wait_deleted("stuck");
+    storage.assert_released("stuck");
+}
+
+#[test]
+fn only_a_call_that_may_have_taken_effect_is_undone() {
+    let ns = cluster().namespace("csi-refuse");
+    let storage = Storage::install(&ns, "attachRequired: false", ALL);
+    ns.create_object("Secret", "login", "stringData: {password: correct-horse}");
+    let cases = [("refused", Code::InvalidArgument), ("uncertain", Code::DeadlineExceeded)];
+    for (name, code) in cases {
+        storage.driver.inject(Stage, name, Fault::Fail(code));
+        storage.provision(
+            name,
+            "Filesystem",
+            &format!("nodeStageSecretRef: {{namespace: {}, name: login}}", ns.name),
+        );
+        ns.create_pod(name, &pod(name, ""));
+    }
+    for (name, code) in cases {
+        let cause = format!("CSI driver {}: NodeStageVolume: rpc error: code = {code:?}", ns.name);
+        let event = ns.wait_event(name, "FailedMount", &cause);
+        assert!(text(&event["message"]).ends_with(r#"{"password": "***"}"#), "{event}");
+    }
+    ns.delete_pod("refused");
+    assert!(storage.driver.calls().iter().all(|call| call.method == Stage));
+
+    storage.driver.inject(Unpublish, "uncertain", Fault::Fail(Code::Internal));
+    ns.api.delete(&ns.path("pods/uncertain"));
+    ns.wait_event("uncertain", "FailedUnmount", "NodeUnpublishVolume");
+    storage.driver.heal();
+    ns.wait_deleted("uncertain");
+    assert_eq!(storage.driver.calls_of(Unstage, "uncertain").len(), 1);
+    cases.iter().for_each(|(name, _)| storage.assert_released(name));
+    assert!(!ns.node.log().contains("correct-horse"));
+}
