@@ -2,7 +2,7 @@
 //!
 //! Upstream: `pkg/api` of metrics-server.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::Deserialize;
@@ -13,7 +13,7 @@ use skiff_kube::{Cached, KubeletClient, Lister, Loopback, ObjectKey, conditions}
 use skiff_status::{Error, GroupResource, Result};
 
 use crate::GROUP;
-use crate::scraper::Scraper;
+use crate::scraper::{Scraper, Wanted};
 use crate::storage::Storage;
 use crate::types::{Metrics, NodeMetrics, PodMetrics};
 
@@ -82,18 +82,18 @@ impl MetricsServer {
     }
 
     /// Refreshes the metrics of these nodes; returns those that have a kubelet.
-    async fn refresh<'a>(&self, mut names: BTreeSet<&'a str>) -> Result<BTreeSet<&'a str>> {
+    async fn refresh<'a>(&self, mut wanted: Wanted<'a>) -> Result<Wanted<'a>> {
         let nodes = self.lister::<Node>().await?;
         let get = |name: &str| nodes.get(&ObjectKey::new("", name));
         self.scraper.retain(|name| get(name).is_some());
-        names.retain(|name| get(name).is_some_and(|node| has_kubelet(&node)));
-        self.scraper.refresh(&names.iter().copied().collect::<Vec<_>>()).await;
-        Ok(names)
+        wanted.retain(|name, _| get(name).is_some_and(|node| has_kubelet(&node)));
+        self.scraper.refresh(&wanted).await;
+        Ok(wanted)
     }
 
     async fn of_nodes(&self, nodes: &[Cached<Node>]) -> Result<Vec<NodeMetrics>> {
-        let scraped = self.refresh(nodes.iter().map(|node| node.name()).collect()).await?;
-        let metrics = nodes.iter().filter(|node| scraped.contains(node.name())).filter_map(|node| {
+        let scraped = self.refresh(nodes.iter().map(|node| (node.name(), Vec::new())).collect()).await?;
+        let metrics = nodes.iter().filter(|node| scraped.contains_key(node.name())).filter_map(|node| {
             let usage = self.scraper.read(node.name(), Storage::node)?;
             Some(NodeMetrics::new(metadata(node)?, &usage))
         });
@@ -103,9 +103,13 @@ impl MetricsServer {
     /// Only a pod's own node is believed about it.
     async fn of_pods(&self, lister: &Lister<Pod>, mut pods: Vec<Cached<Pod>>) -> Result<Vec<PodMetrics>> {
         pods.retain(|pod| is_running(lister, pod));
-        let scraped = self.refresh(pods.iter().map(|pod| lister.node_name(pod)).collect()).await?;
+        let mut wanted = Wanted::new();
+        for pod in &pods {
+            wanted.entry(lister.node_name(pod)).or_default().push(pod.key());
+        }
+        let scraped = self.refresh(wanted).await?;
         let metrics = pods.iter().filter_map(|pod| {
-            let node = scraped.get(lister.node_name(pod))?;
+            let (node, _) = scraped.get_key_value(lister.node_name(pod))?;
             let containers = self.scraper.read(node, |storage| storage.pod(&pod.key()))?;
             PodMetrics::new(metadata(pod)?, containers)
         });

@@ -3,13 +3,13 @@
 //!
 //! Upstream: `pkg/scraper` of metrics-server, which scrapes all nodes on a timer.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
 use parking_lot::Mutex;
-use skiff_kube::{KubeletClient, Request, Task};
+use skiff_kube::{KubeletClient, ObjectKey, Request, Task};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -18,7 +18,7 @@ use crate::storage::Storage;
 
 /// How long the result of a scrape, or its failure, is reused.
 const CACHE_TTL: Duration = Duration::from_secs(5);
-/// The time between the two scrapes that a first rate takes.
+/// The time between the two scrapes that a first rate takes, and how long a result that lacks a pod is reused.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a request waits for its nodes.
 const MAX_WAIT: Duration = Duration::from_secs(5);
@@ -29,6 +29,9 @@ const MAX_AGE: Duration = Duration::from_secs(60);
 /// Concurrent scrapes. Slow nodes have a limit of their own, so that they cannot starve the others.
 const CONCURRENCY: usize = 64;
 const SLOW_CONCURRENCY: usize = 8;
+
+/// The nodes that a request needs, each with the pods that it needs there.
+pub(crate) type Wanted<'a> = BTreeMap<&'a str, Vec<ObjectKey>>;
 
 #[derive(Debug, thiserror::Error)]
 enum ScrapeError {
@@ -101,8 +104,8 @@ impl Scraper {
     }
 
     /// Scrapes those of the nodes that are due, and waits for all but the slow ones.
-    pub(crate) async fn refresh(&self, nodes: &[&str]) {
-        let pending = nodes.iter().filter_map(|node| self.start(node));
+    pub(crate) async fn refresh(&self, wanted: &Wanted<'_>) {
+        let pending = wanted.iter().filter_map(|(node, pods)| self.start(node, pods));
         join_all(pending.map(|(deadline, mut done)| async move {
             let _ = tokio::time::timeout_at(deadline, done.changed()).await;
         }))
@@ -117,12 +120,15 @@ impl Scraper {
     }
 
     /// Starts or joins a refresh, unless the cached result will do.
-    fn start(&self, name: &str) -> Option<(Instant, watch::Receiver<()>)> {
+    fn start(&self, name: &str, pods: &[ObjectKey]) -> Option<(Instant, watch::Receiver<()>)> {
         let mut nodes = self.nodes.lock();
         let node = nodes.entry(name.to_owned()).or_default();
         if node.refresh.as_ref().is_none_or(|refresh| refresh.task.is_finished()) {
             let state = node.state.lock();
-            if state.recent(CACHE_TTL).is_some() {
+            let has_pods = || pods.iter().all(|pod| state.storage.pod(pod).is_some());
+            let will_do =
+                |outcome: Outcome| outcome.has_failed || outcome.at.elapsed() < SAMPLE_INTERVAL || has_pods();
+            if state.recent(CACHE_TTL).is_some_and(will_do) {
                 return None;
             }
             let (permits, wait) = match state.recent(MAX_AGE).is_some_and(|outcome| outcome.was_slow) {

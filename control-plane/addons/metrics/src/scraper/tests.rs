@@ -49,7 +49,7 @@ impl Fixture {
     /// How many seconds a request takes, and the nodes in its response.
     async fn top<'a>(&self, nodes: &[&'a str]) -> (u64, Vec<&'a str>) {
         let began = Instant::now();
-        self.scraper.refresh(nodes).await;
+        self.scraper.refresh(&nodes.iter().map(|node| (*node, Vec::new())).collect()).await;
         let has_usage = |node: &&str| {
             let usage = self.scraper.read(node, Storage::node);
             usage.inspect(|usage| assert_eq!(usage.nano_cores, 250_000_000)).is_some()
@@ -71,6 +71,18 @@ async fn nodes_are_scraped_only_on_request_and_requests_share_scrapes() {
     assert_eq!((fixture.top(&["a"]).await, fixture.requests()), ((1, vec!["a"]), 5));
     fixture.scraper.retain(|_| false);
     assert_eq!(fixture.scraper.read("a", Storage::node), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_result_that_lacks_a_pod_expires_sooner() {
+    let (fixture, wanted) = (Fixture::new(), Wanted::from([("a", vec![ObjectKey::new("n", "new")])]));
+    fixture.top(&["a"]).await;
+    fixture.scraper.refresh(&wanted).await;
+    sleep(SAMPLE_INTERVAL).await;
+    fixture.top(&["a"]).await;
+    assert_eq!(fixture.requests(), 2);
+    fixture.scraper.refresh(&wanted).await;
+    assert_eq!(fixture.requests(), 3);
 }
 
 #[tokio::test(start_paused = true)]
