@@ -82,7 +82,8 @@ fn until_event(host: &Host, reason: &str, message: &str) {
 fn three_servers_follow_the_schedule_and_tell_of_each_other() {
     let scratch = Scratch::new("server");
     let lab = Lab::new(scratch.path());
-    let line = "etcd-snapshot-schedule-cron: '@every 1s'\netcd-snapshot-retention: 2";
+    let line = "etcd-snapshot-schedule-cron: '@every 1s'\netcd-snapshot-retention: 2\n\
+                etcd-snapshot-reconcile-interval: 2s";
     let mut hosts = super::cluster_with(&lab, 3, line, &[]);
     for host in &hosts {
         eventually("every server tells of the snapshots of all", || {
@@ -146,6 +147,18 @@ fn three_servers_follow_the_schedule_and_tell_of_each_other() {
         }
     });
     until_objects(&hosts[0], "only s2 has none", |all| has(all, "s1") && !has(all, "s2") && has(all, "s3"));
+
+    // Or with its etcd member.
+    for node in ["s2-", "s3-"] {
+        eventually("the member is removed", || {
+            let members = hosts[0].etcdctl("member list")?;
+            match members.lines().find(|line| line.contains(node)).and_then(|line| line.split(',').next()) {
+                Some(id) => hosts[0].etcdctl(&format!("member remove {id}")).map(drop),
+                None => Ok(()),
+            }
+        });
+    }
+    until_objects(&hosts[0], "s3 has none", |all| has(all, "s1") && !has(all, "s3"));
 }
 
 #[test]
