@@ -115,11 +115,16 @@ async fn a_pod_is_rescheduled_when_its_provisioner_removes_the_selected_node() {
     assert_eq!(until_selected(&cluster, "p").await, "n1");
     cluster.add_node("n2").await;
     cluster.edit(("", "nodes", "n1"), |node| node["spec"]["unschedulable"] = true.into()).await;
-    // Once this is reported, the scheduler has seen the cordon.
-    let mut probe = pod("probe", "x", "i");
-    probe["spec"]["nodeSelector"] = json!({ "nowhere": "" });
-    cluster.create("", "pods", probe).await;
-    until_rejected(&cluster, "probe", "1 node(s) were unschedulable").await;
+    // The scheduler has seen the cordon once it rejects a pod for it.
+    for name in (0..).map(|index| format!("probe-{index}")) {
+        let mut probe = pod(&name, "x", "i");
+        probe["spec"]["nodeSelector"] = json!({ "nowhere": "here" });
+        cluster.create("", "pods", probe).await;
+        let event = cluster.until_event(&name, "FailedScheduling").await;
+        if event["message"].as_str().unwrap().contains("1 node(s) were unschedulable") {
+            break;
+        }
+    }
 
     cluster.edit(("", CLAIMS, "p"), |claim| claim["metadata"]["annotations"] = json!({})).await;
     let message =
