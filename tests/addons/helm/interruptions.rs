@@ -55,11 +55,10 @@ fn an_interrupted_release_recovers_and_keeps_its_claim() {
         node.start();
         eventually("the server is ready", || cluster.api.raw("/readyz"));
     };
-    let kill_helm = || agent.host.end(helm_pid(agent), "KILL");
 
     begin(&chart, 1, "pending-install");
     let claim = uid(&ns, "persistentvolumeclaims/app");
-    kill_helm();
+    agent.host.end(helm_pid(agent), "KILL");
     finish(&chart, 1);
     ns.wait_event("app", "ResetRelease", "pending-install");
     let job = ns.api.get(&chart.job_path()).unwrap();
@@ -67,7 +66,8 @@ fn an_interrupted_release_recovers_and_keeps_its_claim() {
 
     for (round, node) in [(2, server), (3, agent)] {
         begin(&chart, round, "pending-upgrade");
-        restart(node, &kill_helm);
+        let pid = helm_pid(agent);
+        restart(node, &|| agent.host.end(pid, "KILL"));
         finish(&chart, round);
     }
 
@@ -75,6 +75,7 @@ fn an_interrupted_release_recovers_and_keeps_its_claim() {
     begin(&chart, 4, "pending-upgrade");
     let (pid, revisions) = (helm_pid(agent), chart.history().unwrap().len());
     restart(agent, &|| {});
+    ns.run_pod("after-restart", "containers: [{name: main}]");
     assert_eq!((helm_pid(agent), chart.history().unwrap().len()), (pid, revisions));
     restart(server, &|| {});
     ns.api.patch(&hook_path(&chart), &yaml("spec: {suspend: false}"));

@@ -34,6 +34,8 @@ fn values_are_merged_in_order_and_stay_text_in_a_restricted_namespace() {
     chart.apply("HelmChartConfig", &layers(4, "b").to_string());
     chart.apply("HelmChart", &spec.to_string());
 
+    let refused = Chart::new(&ns, "refused", &charts::spec("bootstrap: true"));
+
     let mut expected = texts;
     expected["flag"] = json!(true);
     (1..=7).for_each(|number| expected[format!("v{number}")] = json!(number));
@@ -42,6 +44,8 @@ fn values_are_merged_in_order_and_stay_text_in_a_restricted_namespace() {
     assert_eq!(object["status"]["jobName"], "helm-install-app");
     assert_eq!(condition(&object, "Failed")["status"], "False");
     ns.wait_event("app", "ApplyJob", "helm-install-app");
+
+    refused.wait_failed("violates PodSecurity");
 
     ns.patch("secrets/values", "stringData: {b: 'v6: new'}");
     eventually("the Secret's change is installed", || expect_eq(&chart.values()?["v6"], "new"));
@@ -65,10 +69,19 @@ fn values_are_merged_in_order_and_stay_text_in_a_restricted_namespace() {
 }
 
 #[test]
-fn a_release_has_one_chart_and_is_uninstalled_when_that_namespace_is_deleted() {
+fn a_release_has_one_chart_and_is_uninstalled_with_that_charts_namespace() {
     let (target, home) = (cluster().namespace("helm-target"), cluster().namespace("helm-home"));
     let spec = charts::spec(&format!("targetNamespace: {}", target.name));
+    let role = "{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRole, metadata: {name: of-chart}}";
+    let role_path = "/apis/rbac.authorization.k8s.io/v1/clusterroles/of-chart";
+    let local = Chart::new(&home, "local", &charts::spec(&format!("values: {{extra: {role}}}")));
     Chart::new(&home, "app", &spec).wait_ready();
+    local.wait_ready();
+    home.api.get(role_path).unwrap();
+    eventually("the revision is protected", || {
+        let revision = home.api.get(&home.path("secrets/sh.helm.release.v1.local.v1"))?;
+        expect_eq(&revision["metadata"]["finalizers"][0], "helm.skiff.io/release-protection")
+    });
     let second = Chart::new(&target, "app", &spec);
     second.wait_failed(&format!("belongs to the HelmChart {}/app", home.name));
     second.delete();
@@ -78,6 +91,7 @@ fn a_release_has_one_chart_and_is_uninstalled_when_that_namespace_is_deleted() {
     home.api.delete(&path);
     eventually("the namespace is gone", || home.api.absent(&path));
     target.api.absent(&target.path("configmaps/app")).unwrap();
+    target.api.absent(role_path).unwrap();
     let selector = format!("helm.skiff.io/chart-namespace={}", home.name);
     let left = target
         .kubectl()
@@ -99,4 +113,7 @@ fn helm_waits_for_an_earlier_pod_of_its_release_and_leaves_an_unmanaged_one_inst
     ns.kubectl().ok("annotate helmchart app helmcharts.helm.cattle.io/unmanaged=true");
     chart.delete();
     assert_eq!(chart.history().unwrap(), ["deployed"]);
+    let revision = ns.path("secrets/sh.helm.release.v1.app.v1");
+    ns.api.delete(&revision);
+    eventually("no finalizer keeps the revision", || ns.api.absent(&revision));
 }

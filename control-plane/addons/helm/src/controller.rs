@@ -133,6 +133,7 @@ impl ChartController {
     /// Deletes what was made for a chart. The garbage collector would miss the binding and an uninstall's objects.
     async fn clean_up(&self, context: &ReconcileContext, chart: &ObjectKey) -> Result<(), Error> {
         self.references.lock().remove(chart);
+        self.protect(context, chart, false).await?;
         for job in self.jobs_of(chart) {
             delete_own(context, &self.jobs, &job.key(), chart).await?;
         }
@@ -201,8 +202,10 @@ impl Controller for ChartController {
         let Some(chart) = self.charts.get_decoded(key)? else {
             return self.clean_up(context, key).await.map(|()| None);
         };
-        let manager = chart.annotation(MANAGED_BY);
-        if manager.is_some_and(|manager| manager != NAME) || (chart.is_deleting() && !has_finalizer(&chart)) {
+        let is_foreign = chart.annotation(MANAGED_BY).is_some_and(|manager| manager != NAME);
+        let is_managed = !is_foreign && has_finalizer(&chart) && chart.annotation(UNMANAGED).is_none();
+        self.protect(context, key, is_managed && chart.target_namespace() == chart.namespace()).await?;
+        if is_foreign || (chart.is_deleting() && !has_finalizer(&chart)) {
             return Ok(None);
         }
         if chart.annotation(UNMANAGED).is_some() {

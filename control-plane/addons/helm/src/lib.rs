@@ -16,6 +16,7 @@ mod job;
 mod manifest;
 mod names;
 mod progress;
+mod protection;
 mod release;
 mod source;
 mod status;
@@ -41,7 +42,7 @@ const NAME: &str = "helm-controller";
 const LEASE: &str = "skiff-helm-controller";
 const RETRY: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(60));
 /// How long [`crds_served`] waits for a kind.
-const CRD_TIMEOUT: Duration = Duration::from_secs(5);
+const CRD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What the controller takes from its server.
 #[derive(Clone, Debug)]
@@ -78,7 +79,7 @@ pub fn run(
     lead(server.loopback(skiff_addons::USER, NAME), identity.to_owned(), options, stop).boxed()
 }
 
-/// Waits a few seconds at most for the CRDs that [`run`] installs.
+/// Waits for a limited time for the CRDs that [`run`] installs.
 pub fn crds_served(server: Arc<impl LoopbackServer>) -> BoxFuture<'static, ()> {
     let client = server.loopback(skiff_addons::USER, NAME);
     async move {

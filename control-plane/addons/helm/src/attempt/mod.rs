@@ -2,6 +2,7 @@
 //!
 //! Upstream: `OnChange`, `OnRemove` and `reconcileJob` of `pkg/controllers/chart`.
 
+mod retry;
 mod start;
 
 use std::net::SocketAddr;
@@ -14,9 +15,9 @@ use skiff_kube::{Api, Client, Error, Object, ObjectKey, Selector, now_seconds};
 
 use crate::config::{self, Config, ConfigError};
 use crate::controller::{CachedInputs, ChartController};
-use crate::names::{self, Names};
+use crate::names::Names;
 use crate::progress::{self, Phase};
-use crate::release::{Release, Storage};
+use crate::release::Storage;
 use crate::source::{self, Source};
 use crate::status::Failure;
 use crate::types::{HelmChart, Status};
@@ -25,7 +26,7 @@ use crate::types::{HelmChart, Status};
 const MAX_BACKOFF: i64 = 300;
 /// The seconds that a running helm has to finish before a newer configuration interrupts it.
 const FINISH_GRACE: i64 = 30;
-/// How soon a refused request is repeated, and a Job without a pod is looked at again.
+/// How soon a refused request is repeated.
 const RECHECK: Duration = Duration::from_secs(10);
 
 pub(crate) enum Outcome {
@@ -114,7 +115,7 @@ impl Attempts<'_> {
             return Ok(WAIT);
         };
         let api = start::api_address(controller, chart)?;
-        let is_homeless = chart.is_deleting() && start::is_terminating(controller, chart.namespace());
+        let runs_elsewhere = chart.is_deleting() && start::is_terminating(controller, chart.namespace());
         let mut attempts = Attempts {
             controller,
             context,
@@ -125,7 +126,7 @@ impl Attempts<'_> {
             } else {
                 Source::new(chart, &inputs, &api.to_string())
             },
-            names: if is_homeless { Names::in_system_namespace(&key) } else { Names::of(&key) },
+            names: if runs_elsewhere { Names::in_system_namespace(&key) } else { Names::of(&key) },
             api,
             storage: Storage::new(context.client().clone(), chart),
             status,
@@ -205,10 +206,6 @@ impl Attempts<'_> {
     /// Reports on a Job that has not finished.
     async fn observe(&mut self, job: &Job) -> Result<Outcome, Error> {
         let pods = self.pods_of(job)?;
-        let is_started = pods.iter().any(|pod| progress::running_since(pod).is_some());
-        if self.chart.is_deleting() && !is_started && self.storage.read().await?.is_none() {
-            return Ok(self.uninstalled());
-        }
         let mut error = pods.iter().find_map(progress::start_error);
         if pods.is_empty() {
             let events = Api::<Event>::namespaced(&self.client(), job.namespace());
@@ -218,79 +215,20 @@ impl Attempts<'_> {
                 .rfind(|event| event.reason.as_deref() == Some("FailedCreate"))
                 .and_then(|event| event.message);
         }
-        match error {
-            Some(error) => self.status.failed(Failure::Start, &error),
-            None => {
-                self.status.progressing(&pods.iter().find_map(progress::unschedulable).unwrap_or_default())
-            }
-        }
-        Ok(Outcome::Wait(pods.is_empty().then_some(RECHECK)))
-    }
-
-    /// Reports a failed Job, and deletes it when the next attempt is due.
-    async fn retry(&mut self, job: &Job, failed_at: i64) -> Result<Outcome, Error> {
-        let (attempt, release) = (progress::attempt(job), self.storage.read().await?);
-        if self.chart.is_deleting() && release.is_none() {
+        let unschedulable = pods.iter().find_map(progress::unschedulable);
+        // A helm that runs must finish, even after it has deleted the release's last revision.
+        let is_blocked = error.is_some() || unschedulable.is_some();
+        if self.chart.is_deleting() && is_blocked && self.storage.read().await?.is_none() {
             return Ok(self.uninstalled());
         }
-        let is_reported = self.status.failures == attempt && self.status.has_failed(Failure::Job);
-        if !is_reported {
-            // The cache of pods may be behind that of Jobs.
-            let labels = format!("batch.kubernetes.io/controller-uid={}", job.uid());
-            let pods = Api::<Pod>::namespaced(&self.client(), job.namespace());
-            let pods = pods.list(&Selector { labels, fields: String::new() }).await?.items;
-            let error =
-                pods.iter().find_map(progress::failure).unwrap_or_else(|| "helm did not finish".to_owned());
-            self.status.failures = attempt;
-            self.fail(&error);
+        match error {
+            Some(error) => self.status.failed(Failure::Start, &error),
+            None => self.status.progressing(&unschedulable.unwrap_or_default()),
         }
-        if release.is_some_and(|release| self.aborts(&release)) {
-            return Ok(WAIT);
-        }
-        if attempt > self.config.backoff_limit {
-            if self.chart.is_deleting() {
-                let message = format!("Uninstalling failed {attempt} times; the release is left as it is");
-                self.context.warning(self.chart, "JobFailed", message);
-                return Ok(Outcome::Finalize);
-            }
-            self.status.next("BackoffLimitExceeded", "Change the configuration, or delete the Job, to retry");
-            return Ok(WAIT);
-        }
-        self.status.next("Retrying", &format!("Attempt {attempt} has failed"));
-        let due = failed_at + (1i64 << attempt.saturating_sub(1).min(16)).min(MAX_BACKOFF);
-        let may_succeed_now = job.annotation(names::DEPENDENCIES) != Some(&self.dependencies());
-        // The status must be stored before the Job, its only other record, is deleted.
-        match is_reported && (may_succeed_now || due <= now_seconds()) {
-            true => self.delete(job).await,
-            false if may_succeed_now => Ok(wait_until(0)),
-            false => Ok(wait_until(due)),
-        }
-    }
-
-    fn fail(&mut self, error: &str) {
-        let passwords = self.source.as_ref().map_or(&[][..], |source| &source.passwords);
-        self.status.failed(Failure::Job, &source::redact(error, &self.config, passwords));
-    }
-
-    /// Whether the failure policy forbids another attempt, which the status then says.
-    fn aborts(&mut self, release: &Release) -> bool {
-        let is_aborted = release.is_aborted(&self.config);
-        if is_aborted {
-            if !self.status.has_failed(Failure::Job) {
-                self.fail(&release.last.info.description);
-            }
-            self.status
-                .next("Aborted", "failurePolicy is abort: roll back or uninstall the release, or change it");
-        }
-        is_aborted
-    }
-
-    /// A digest of what can end a failure without a change of configuration: new CRDs and new credentials.
-    fn dependencies(&self) -> String {
-        let crds = self.controller.crds.all();
-        let credentials = self.source.iter().flat_map(|source| source.files.values()).map(Vec::as_slice);
-        let parts = crds.iter().map(|crd| crd.name().as_bytes()).chain(credentials);
-        names::digest(parts.chain([self.chart.uid().as_bytes()]))[..8].to_owned()
+        // Events are not watched. The older the Job, the less often they are read.
+        let age =
+            now_seconds() - job.metadata.creation_timestamp.as_ref().map_or(0, |time| time.0.as_second());
+        Ok(if pods.is_empty() { wait_until(now_seconds() + age.min(MAX_BACKOFF)) } else { WAIT })
     }
 
     fn uninstalled(&self) -> Outcome {

@@ -126,14 +126,16 @@ impl Attempts<'_> {
         if self.chart.is_deleting() {
             let client = self.context.client();
             let is_served = |version: &str, kind: &str| client.resource_for_kind(version, kind).is_some();
-            if self.status.failures > 0
+            let is_terminating = is_terminating(self.controller, self.chart.target_namespace());
+            // In a terminating namespace the revision is gone after the first attempt.
+            if (self.status.failures > 0 || is_terminating)
                 && let Some(manifest) = manifest::without_unserved(&release.last.manifest, is_served)
             {
                 release.last.manifest = manifest;
                 self.storage.write(release).await?;
             }
             // Hooks cannot be created in a terminating namespace, and expect a release that has run.
-            let hooks = release.has_run() && !is_terminating(self.controller, self.chart.target_namespace());
+            let hooks = release.has_run() && !is_terminating;
             return Ok(Action::Uninstall { hooks });
         }
         let (action, status) = (release.action(&self.config), release.last.info.status.clone());
