@@ -5,8 +5,18 @@ use skiff_apiserver::engine::Propagation;
 
 use crate::cluster::{Cluster, controlled_by, names, pod, template};
 use crate::node::BROKEN;
+use crate::volumes::{VOLUMES, volume};
 
 const PLACE: (&str, &str, &str) = ("apps", "statefulsets", "db");
+
+/// A cluster with a volume for each of three claims: a pod is scheduled only once its claim is bound.
+async fn start() -> Cluster {
+    let cluster = Cluster::start().await;
+    for name in ["a", "b", "c"] {
+        cluster.create("", VOLUMES, volume(name, "1Gi", json!({}))).await;
+    }
+    cluster
+}
 
 fn set(replicas: u32, image: &str) -> Value {
     json!({
@@ -33,7 +43,7 @@ fn ready(count: u32) -> impl Fn(&Value) -> bool {
 
 #[tokio::test]
 async fn pods_come_and_go_in_order_and_keep_their_volumes() {
-    let cluster = Cluster::start().await;
+    let cluster = start().await;
     let pods = cluster.client.cache(&cluster.client.resource("", "pods").unwrap()).unwrap();
     let mut changes = pods.follow(pods.objects("").await.unwrap().1);
     cluster.create("apps", "statefulsets", set(3, "i")).await;
@@ -61,7 +71,7 @@ async fn pods_come_and_go_in_order_and_keep_their_volumes() {
 
 #[tokio::test]
 async fn a_new_template_begins_at_the_end_and_stops_where_it_is_broken() {
-    let cluster = Cluster::start().await;
+    let cluster = start().await;
     cluster.create("apps", "statefulsets", set(3, "one")).await;
     cluster.until(PLACE, ready(3)).await;
     let image = |image: &'static str| {
@@ -86,7 +96,7 @@ async fn a_new_template_begins_at_the_end_and_stops_where_it_is_broken() {
 
 #[tokio::test]
 async fn volumes_stay_when_the_user_has_thought_better_of_it() {
-    let cluster = Cluster::start().await;
+    let cluster = start().await;
     let mut db = set(1, "i");
     db["spec"]["persistentVolumeClaimRetentionPolicy"] = json!({ "whenDeleted": "Delete" });
     cluster.create("apps", "statefulsets", db).await;
@@ -101,7 +111,7 @@ async fn volumes_stay_when_the_user_has_thought_better_of_it() {
 
 #[tokio::test]
 async fn only_pods_with_its_names_are_adopted_and_their_identity_is_restored() {
-    let cluster = Cluster::start().await;
+    let cluster = start().await;
     for name in ["db-0", "other-0"] {
         cluster.create("", "pods", pod(name, "db", "i")).await;
     }
@@ -122,7 +132,7 @@ async fn only_pods_with_its_names_are_adopted_and_their_identity_is_restored() {
 
 #[tokio::test]
 async fn a_pending_pod_gets_its_missing_claim_back() {
-    let (cluster, mut db) = (Cluster::start().await, set(1, "i"));
+    let (cluster, mut db) = (start().await, set(1, "i"));
     db["spec"]["template"]["spec"]["nodeSelector"] = json!({ "no": "node" });
     cluster.create("apps", "statefulsets", db).await;
     cluster.until(("", "pods", "db-0"), |_| true).await;
@@ -134,7 +144,7 @@ async fn a_pending_pod_gets_its_missing_claim_back() {
 
 #[tokio::test]
 async fn a_claim_with_another_controller_is_left_to_it() {
-    let (cluster, mut db) = (Cluster::start().await, set(2, "i"));
+    let (cluster, mut db) = (start().await, set(2, "i"));
     let owner = cluster.create("", "configmaps", json!({ "metadata": { "name": "owner" } })).await;
     let mut claim = db["spec"]["volumeClaimTemplates"][0].clone();
     claim["metadata"] = json!({ "name": "data-db-0", "ownerReferences": controlled_by(&owner) });
