@@ -19,7 +19,7 @@ const RULES: &[(&[&str], &[&str], &[&str])] = &[
     (&["kine-api/"], &["raft/", "store/sql", "store/remote", "control-plane/", "agent/"], &[]),
     (&["agent/"], &["store/", "raft/", "kine-api/", "control-plane/"], &[]),
     (
-        &["control-plane/controllers", "control-plane/scheduler", "control-plane/addons"],
+        &["control-plane/controllers", "control-plane/scheduler", "control-plane/addons/"],
         &["control-plane/apiserver", "control-plane", "store/", "raft/", "kine-api/"],
         &["store/api"],
     ),

@@ -16,16 +16,17 @@ fn what_is_called_done_has_a_test() {
         assert!(!state.trim().starts_with("done") || !tests.is_empty(), "nothing shows{area}");
         for test in tests {
             let parts: Vec<&str> = test.split("::").collect();
-            let [program, file, name] = parts[..] else { panic!("{test}") };
-            let folder = match program {
+            let [program, modules @ .., name] = &parts[..] else { panic!("{test}") };
+            let folder = match *program {
                 "api" => "control-plane/apiserver/tests/api",
                 "controllers" => "control-plane/controllers/tests/controllers",
                 "server" => "tests/server",
                 "node" => "tests/node",
                 "network" => "tests/network",
+                "addons" => "tests/addons",
                 other => panic!("{other} is no program of tests"),
             };
-            let code = read(&format!("{folder}/{file}.rs"));
+            let code = read(&format!("{folder}/{}.rs", modules.join("/")));
             assert!(code.contains(&format!("fn {name}()")), "{test} does not exist");
         }
     }
