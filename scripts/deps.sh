@@ -55,6 +55,9 @@ if [ "${1:-build}" = test ]; then
     need pgbouncer command -v pgbouncer
     # Hosts as namespaces.
     need iproute2 command -v ip
+    # Volumes on loop devices.
+    need mount have_admin_program losetup
+    need e2fsprogs have_admin_program mkfs.ext4
     need openssl command -v openssl
     # Scripts, units, manual pages, and a machine to install on.
     need shellcheck command -v shellcheck

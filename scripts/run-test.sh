@@ -56,7 +56,7 @@ if [ "${SKIFF_SOAK:-}" != 1 ]; then
     done
 fi
 # Their tests mostly wait for pods.
-case $name in skiff.node | skiff.network) export RUST_TEST_THREADS="${RUST_TEST_THREADS:-8}" ;; esac
+case $name in skiff.node | skiff.network | skiff.addons) export RUST_TEST_THREADS="${RUST_TEST_THREADS:-8}" ;; esac
 printf '==> %s started\n' "$name" >&2
 bash "$note" >"$mine/output" 2>&1
 failed=$(($? != 0))

@@ -3,8 +3,6 @@
 //!
 //! Most tests share one cluster ([`shared`]); those that kill a process start their own.
 
-#![allow(dead_code)]
-
 mod csi;
 mod helm;
 mod local_path;
