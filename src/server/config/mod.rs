@@ -180,6 +180,7 @@ impl Config {
         }
         let agent_token = secret(settings, "agent-token")?.map(|token| password_of(&token));
         let mut warnings = settings.warnings.clone();
+        warnings.extend(snapshots::ignored_config_secret(settings));
         let datastore = datastore(settings, &layout, &mut warnings)?;
         let (snapshots, snapshot_zone) = snapshots::snapshots(settings, &layout)?;
         if matches!(datastore, Some(Datastore::Etcd(_))) && snapshots.archive.is_some() {
