@@ -27,7 +27,7 @@ ports:
     forwardedHeaders: {trustedIPs: [10.0.0.0/8, 192.168.0.0/16]}
   websecure:
     asDefault: true
-    nodePort: 30443
+    nodePort: 30043
     proxyProtocol: {trustedIPs: [10.0.0.0/8]}
     http3: {enabled: true}
     observability: {accessLogs: false}

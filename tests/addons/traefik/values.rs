@@ -157,7 +157,7 @@ fn unknown_values_are_named_and_change_nothing() {
                   websecure: {http: {tls: {domains: [{mian: a}]}}}},
           certificatesResolvers: {a: {acme: {mail: b}}}}",
     );
-    let unknown = "certificatesResolvers.a.acme.mail, hub, logs, \
+    let unknown = "certificatesResolvers.a.acme.mail, hub, logs.verbose, \
         ports.web.transport.respondingTimeouts.readTimeot, ports.websecure.http.tls.domains[0].mian";
     assert_eq!(warnings(&objects), [format!("The packaged Traefik chart ignores these values: {unknown}")]);
     let deployment = find(&objects, "Deployment", "traefik");

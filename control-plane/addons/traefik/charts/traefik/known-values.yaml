@@ -180,3 +180,7 @@ metrics:
 tracing:
   {addInternals, serviceName, sampleRate, resourceAttributes: {"*"}, capturedRequestHeaders, capturedResponseHeaders,
    safeQueryParams, otlp: {enabled, http: *http, grpc: *grpc}}
+
+# Earlier spellings. templates/_values.tpl has moved what it knows of them by now.
+logs: {$switch}
+certResolvers: {$switch}

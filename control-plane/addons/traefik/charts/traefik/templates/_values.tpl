@@ -36,9 +36,6 @@ Sets .values to the values that known-values.yaml lists, in today's spelling, an
       {{- end }}
     {{- end }}
   {{- end }}
-  {{- range list "logs" "certResolvers" }}
-    {{- if not (get $ .) }}{{ $_ := unset $ . }}{{ end }}
-  {{- end }}
 {{- end }}
 
 {{- /* Takes a map and two dotted paths; merges the value at the first, if there is one, over that at the second. */}}

@@ -2,6 +2,7 @@
 {{- $chart := dict "root" . "Values" .Values "Files" .Files "Release" .Release "Capabilities" .Capabilities "warnings" dict }}
 {{- $_ := include "traefik.readValues" $chart }}
 {{- $v := $chart.values }}
+{{- $_ = mergeOverwrite .Values (pick $v "nameOverride" "fullnameOverride") }}
 
 {{- $_ = set $chart "name" (include "traefik.fullname" .) }}
 {{- $_ = set $chart "serviceAccount" ($v.serviceAccount.name | default $chart.name) }}
