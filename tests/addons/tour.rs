@@ -12,6 +12,7 @@ use crate::shared::start;
 
 const POD: &str = "/api/v1/namespaces/notes/pods/notes-0";
 const HELM_CHARTS: &str = "/apis/helm.cattle.io/v1/namespaces/kube-system/helmcharts";
+const TRAEFIK: &str = "/apis/apps/v1/namespaces/kube-system/deployments/traefik";
 const TRAEFIK_PODS: &str =
     "/api/v1/namespaces/kube-system/pods?labelSelector=app.kubernetes.io/name%3Dtraefik";
 const STORAGE: &str = "/var/lib/skiff/storage";
@@ -29,6 +30,7 @@ fn the_tour_works_without_outside_network() {
         ("delete the pod", Tour::delete_the_pod),
         ("scale", Tour::scale),
         ("reboot", Tour::reboot),
+        ("misconfigure Traefik", Tour::misconfigure_traefik),
         ("change Traefik", Tour::change_traefik),
         ("remove", Tour::remove),
         ("disable Traefik", Tour::disable_traefik),
@@ -49,6 +51,10 @@ impl Tour {
         eventually(&format!("{path} exists"), || self.0.api.get(path))
     }
 
+    fn add_manifest(&self, name: &str) {
+        self.0.server().host.write(&format!("{MANIFESTS}/{name}"), tour::file(name));
+    }
+
     /// Where the test keeps the CA certificate that the chart has made.
     fn ca_file(&self) -> String {
         self.0.server().host.dir().join("notes-ca.crt").display().to_string()
@@ -57,13 +63,20 @@ impl Tour {
     /// Waits until the note is read over TLS, with the application's certificate.
     #[track_caller]
     fn read_note(&self) {
-        let notes =
-            eventually("the notes answer", || ask(&self.0, "https", "notes", &["--cacert", &self.ca_file()]));
-        assert_eq!(notes, NOTE);
+        // Until Traefik has the new endpoints, a former address of the pod may be the other replica's.
+        eventually("the note is read", || {
+            expect_eq(ask(&self.0, "https", "notes", &["--cacert", &self.ca_file()])?, NOTE)
+        });
+    }
+
+    /// The folders of the volumes.
+    fn volumes(&self) -> Vec<String> {
+        self.0.server().host.list(STORAGE).into_iter().filter(|name| name.starts_with("pvc-")).collect()
     }
 
     fn install(&self) {
-        tour::install(self.0.server());
+        tour::add_chart(self.0.server());
+        self.add_manifest("notes.yaml");
         eventually("the application is Ready", || {
             let pod = Pod(self.0.api.get(POD)?);
             require(pod.is_ready(), &pod["status"])
@@ -81,10 +94,18 @@ impl Tour {
         let class = self.get("/apis/networking.k8s.io/v1/ingressclasses/traefik");
         assert_eq!(class["metadata"]["annotations"]["ingressclass.kubernetes.io/is-default-class"], "true");
 
-        assert_eq!(eventually("port 80 answers", || ask(cluster, "http", "notes", &[])), "");
-        assert_eq!(ask(cluster, "http", "notes", &["--data", NOTE.trim_end()]).unwrap(), NOTE);
-        let other_host = ask(cluster, "http", "notes", &["--header", "Host: other.example.com"]);
-        assert!(other_host.as_ref().is_err_and(|error| error.contains("error: 404")), "{other_host:?}");
+        eventually("another host name is not found", || {
+            let answer = ask(cluster, "http", "notes", &["--header", "Host: other.example.com"]);
+            require(answer.as_ref().is_err_and(|error| error.contains("error: 404")), format!("{answer:?}"))
+        });
+        let notes =
+            eventually("a note is written through port 80", || match ask(cluster, "http", "notes", &[])? {
+                notes if notes.is_empty() => {
+                    ask(cluster, "http", "notes", &["--max-time", "120", "--data", NOTE.trim_end()])
+                }
+                notes => Ok(notes),
+            });
+        assert_eq!(notes, NOTE);
 
         let secret = self.get("/api/v1/namespaces/notes/secrets/notes-tls");
         std::fs::write(self.ca_file(), STANDARD.decode(text(&secret["data"]["ca.crt"])).unwrap()).unwrap();
@@ -113,6 +134,14 @@ impl Tour {
     }
 
     fn scale(&self) {
+        eventually("the HPA finds the idle application below its target", || {
+            let hpa =
+                self.0.api.get("/apis/autoscaling/v2/namespaces/notes/horizontalpodautoscalers/notes")?;
+            let percent =
+                hpa["status"]["currentMetrics"][0]["resource"]["current"]["averageUtilization"].as_u64();
+            let target = hpa["spec"]["metrics"][0]["resource"]["target"]["averageUtilization"].as_u64();
+            require(percent.is_some() && percent < target, &hpa["status"])
+        });
         std::thread::scope(|scope| {
             let waiter = scope.spawn(|| {
                 eventually("the second replica answers", || {
@@ -134,7 +163,7 @@ impl Tour {
                 json!(events),
             )
         });
-        assert_eq!(self.0.server().host.list(STORAGE).len(), 2);
+        assert_eq!(self.volumes().len(), 2);
     }
 
     fn reboot(&self) {
@@ -146,8 +175,31 @@ impl Tour {
         self.read_note();
     }
 
+    /// Not in the README: a failed upgrade names its cause, and leaves Traefik as it is.
+    fn misconfigure_traefik(&self) {
+        let before = self.get(TRAEFIK);
+        let config = json!({
+            "apiVersion": "helm.cattle.io/v1",
+            "kind": "HelmChartConfig",
+            "metadata": {"name": "traefik"},
+            "spec": {"valuesContent": "affinity: {nodeAfinity: {}}"},
+        });
+        self.0.kubectl("kube-system").apply(&config.to_string());
+        eventually("the failure names the field", || {
+            let chart = self.0.api.get(&format!("{HELM_CHARTS}/traefik"))?;
+            require(text(&condition(&chart, "Failed")["message"]).contains("nodeAfinity"), &chart["status"])
+        });
+        self.read_note();
+        let after = self.get(TRAEFIK);
+        assert_eq!(
+            (&after["metadata"]["uid"], &after["spec"]),
+            (&before["metadata"]["uid"], &before["spec"])
+        );
+    }
+
     fn change_traefik(&self) {
-        tour::add_manifest(self.0.server(), "traefik-config.yaml");
+        let uid = self.get(TRAEFIK)["metadata"]["uid"].clone();
+        self.add_manifest("traefik-config.yaml");
         eventually("HTTP is redirected", || {
             let location =
                 ask(&self.0, "http", "notes", &["--output", "/dev/null", "--write-out", "%{redirect_url}"])?;
@@ -163,6 +215,7 @@ impl Tour {
             let chart = self.0.api.get(&format!("{HELM_CHARTS}/traefik"))?;
             require(condition(&chart, "Ready")["status"] == "True", &chart["status"])
         });
+        assert_eq!(self.get(TRAEFIK)["metadata"]["uid"], uid, "it was reinstalled");
     }
 
     fn remove(&self) {
@@ -177,7 +230,7 @@ impl Tour {
             }
             api.absent("/apis/networking.k8s.io/v1/namespaces/notes/ingresses/notes")
         });
-        assert_eq!(host.list(STORAGE), [""; 0]);
+        assert_eq!(self.volumes(), [""; 0]);
     }
 
     fn disable_traefik(&self) {

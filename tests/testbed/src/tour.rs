@@ -37,27 +37,25 @@ pub fn images() -> &'static [Image] {
     &*IMAGES
 }
 
-/// Copies a file of the tour into a server's manifests directory.
-pub fn add_manifest(server: &Node, file: &str) {
-    let content = std::fs::read(repository().join("docs/tour").join(file)).expect("a file of the tour");
-    server.host.write(&format!("{MANIFESTS}/{file}"), content);
+/// The text of a file of the tour.
+pub fn file(name: &str) -> String {
+    std::fs::read_to_string(repository().join("docs/tour").join(name)).expect("a file of the tour")
 }
 
-/// Puts the chart and its HelmChart on a server.
-pub fn install(server: &Node) {
+/// Puts the application's chart into a server's static directory.
+pub fn add_chart(server: &Node) {
     let mut tar = Command::new("tar");
     let packed =
         tar.args(["-cz", "notes"]).current_dir(repository().join("docs/tour")).output().expect("tar");
     assert!(packed.status.success(), "{}", String::from_utf8_lossy(&packed.stderr));
     server.host.write("/var/lib/skiff/server/static/charts/notes.tgz", packed.stdout);
-    add_manifest(server, "notes.yaml");
 }
 
 /// What curl prints for a script of the application, such as `notes`, asked from outside the cluster at the first
 /// server. `scheme` is `http` or `https`.
 pub fn ask(cluster: &Cluster, scheme: &str, script: &str, flags: &[&str]) -> Result<String, String> {
     let mut curl = cluster.lab.command("curl");
-    curl.args(["-sSf", "--connect-timeout", "2", "--max-time", "60", "--connect-to"]);
+    curl.args(["-sSf", "--connect-timeout", "2", "--max-time", "10", "--connect-to"]);
     curl.arg(format!("::{}:", cluster.server().host.address())).args(flags);
     done(curl.arg(format!("{scheme}://{HOST}/cgi-bin/{script}"))).map_err(|error| error.to_string())
 }

@@ -70,4 +70,4 @@ spec:
     - type: Resource
       resource:
         name: cpu
-        target: {type: Utilization, averageUtilization: 50}
+        target: {type: Utilization, averageUtilization: 30}

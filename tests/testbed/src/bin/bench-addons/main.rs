@@ -62,7 +62,9 @@ fn first_start(skiff: &Path) -> (Duration, Duration) {
         Cluster::start(skiff, Options { traefik: true, images: tour::images(), ..Options::default() });
     let begin = cluster.server().started();
     let imported = begin.elapsed();
-    tour::install(cluster.server());
+    tour::add_chart(cluster.server());
+    // A file in the manifests directory would wait for the next scan.
+    cluster.kubectl("kube-system").apply(&tour::file("notes.yaml"));
     // Not `eventually`, whose pauses grow.
     while let Err(error) = tour::ask(&cluster, "http", "notes", &[]) {
         assert!(begin.elapsed() < START_TIMEOUT, "the Ingress does not answer: {error}");
