@@ -202,7 +202,7 @@ fn kubectl_rolls_out_and_back() {
         assert!(metrics.contains(metric), "{metric} is not exported");
     }
     let (found, said) = run(&host, "top nodes", "");
-    assert!(!found && said.contains("Metrics API not available"), "{said}");
+    assert!(!found && said.contains("metrics not available yet"), "the node has no kubelet: {said}");
 
     // Kept or taken along, as is wanted. Pods that run end when their node says so.
     good(&host, "delete deploy web --cascade=orphan", "");
