@@ -11,6 +11,7 @@ use crate::controller::Provisioner;
 
 const CLASS: &str = "local-path";
 const IS_DEFAULT: &str = "storageclass.kubernetes.io/is-default-class";
+const BETA_IS_DEFAULT: &str = "storageclass.beta.kubernetes.io/is-default-class";
 /// The annotation that names the Addon of an object.
 const OWNER: &str = "objectset.rio.cattle.io/owner-name";
 
@@ -28,8 +29,10 @@ impl Provisioner {
             return Ok(());
         }
         let mut classes = self.classes.all().into_iter().filter_map(|class| class.decode().ok());
-        let other =
-            classes.find(|other| other.name() != CLASS && other.annotation(IS_DEFAULT) == Some("true"));
+        let other = classes.find(|other| {
+            other.name() != CLASS
+                && [IS_DEFAULT, BETA_IS_DEFAULT].iter().any(|key| other.annotation(key) == Some("true"))
+        });
         let annotate = |current: &mut StorageClass| {
             let annotations = current.metadata.annotations.get_or_insert_default();
             annotations.entry(IS_DEFAULT.to_owned()).or_insert(other.is_none().to_string());

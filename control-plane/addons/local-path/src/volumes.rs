@@ -36,7 +36,7 @@ impl Provisioner {
             self.set_finalizer(context, &volume, objects::wants_finalizer).await?;
             return Ok(Outcome::Done);
         }
-        if self.claim_exists(&volume).await? {
+        if self.is_claimed(&volume).await? {
             return Ok(Outcome::Failed);
         }
         match self.delete_directory(context, &volume).await {
@@ -72,12 +72,16 @@ impl Provisioner {
         context.modify(&self.volumes, volume, change).await.map(drop)
     }
 
-    async fn claim_exists(&self, volume: &PersistentVolume) -> Result<bool, Error> {
+    /// Whether a volume's claim exists, and has not been bound to another volume meanwhile.
+    async fn is_claimed(&self, volume: &PersistentVolume) -> Result<bool, Error> {
         let reference = volume.spec.as_ref().and_then(|spec| spec.claim_ref.as_ref());
         let names = reference.and_then(|claim| claim.namespace.as_deref().zip(claim.name.as_deref()));
         let Some((namespace, name)) = names else { return Ok(false) };
         let claim = self.get_live(&self.claims, &ObjectKey::new(namespace, name)).await?;
-        Ok(claim.is_some_and(|claim| storage::is_bound_to_claim(volume, &claim)))
+        Ok(claim.is_some_and(|claim| {
+            storage::is_bound_to_claim(volume, &claim)
+                && objects::bound_volume(&claim).is_none_or(|name| name == volume.name())
+        }))
     }
 
     /// Returns the reason if the directory stays although the volume can go.

@@ -156,6 +156,26 @@ async fn data_is_deleted_only_with_its_claim_and_under_the_policy_delete() {
 }
 
 #[tokio::test]
+async fn a_released_volume_is_deleted_while_its_claim_exists_only_if_that_has_another() {
+    let fixture = Fixture::start().await;
+    let mut volumes = Vec::new();
+    for (name, other) in [("used", None), ("surplus", Some("static"))] {
+        let claim = fixture.claim(name, "plain", "n1", json!({})).await;
+        let path = volume_path(&fixture.provisioned(&claim).await);
+        let bound = other.map_or_else(|| volume_name(&claim), str::to_owned);
+        fixture
+            .cluster
+            .edit(("", CLAIMS, name), move |claim| claim["spec"]["volumeName"] = json!(bound))
+            .await;
+        fixture.release(&volume_name(&claim)).await;
+        volumes.push((volume_name(&claim), path));
+    }
+    let [used, surplus] = volumes.try_into().unwrap();
+    fixture.volume_gone(&surplus.0).await;
+    assert!(used.1.exists() && !surplus.1.exists());
+}
+
+#[tokio::test]
 async fn volumes_of_the_real_provisioner_are_deleted_only_at_its_default_path() {
     let fixture = Fixture::start().await;
     for (digit, directory, is_deleted) in
@@ -212,10 +232,11 @@ async fn a_volume_expands_as_far_as_its_filesystem_is_large() {
 
 #[tokio::test]
 async fn the_packaged_class_becomes_the_default_unless_there_is_one() {
-    for has_default in [false, true] {
+    let beta = "storageclass.beta.kubernetes.io/is-default-class";
+    for (key, has_default) in [(IS_DEFAULT, false), (IS_DEFAULT, true), (beta, true)] {
         let fixture = Fixture::start().await;
         let annotated = |key: &str, value: &str| json!({ "metadata": { "annotations": { key: value } } });
-        fixture.class("own", annotated(IS_DEFAULT, &has_default.to_string())).await;
+        fixture.class("own", annotated(key, &has_default.to_string())).await;
         fixture.class("local-path", annotated("objectset.rio.cattle.io/owner-name", "local-storage")).await;
         let mark = |class: &Value| class["metadata"]["annotations"][IS_DEFAULT].clone();
         let class =
