@@ -24,7 +24,7 @@ const MAX_NAME: usize = 63;
 /// The least `nodeAllocatableUpdatePeriodSeconds`.
 const MIN_UPDATE_PERIOD: i64 = 10;
 
-/// Tells a socket from a later one of the same name: its inode, and when that was made.
+/// Distinguishes a socket from a later one of the same name: its inode, and when that was made.
 type Identity = (u64, i64, i64);
 
 #[derive(Clone)]
@@ -198,7 +198,7 @@ impl Plugin {
             return Err(Error::Invalid(format!("CSI driver {} has given no node ID", driver.client.name)));
         }
         self.set(&driver);
-        // A registrar exits when it hears of a failure, so it hears of none that will pass.
+        // A registrar exits when it is notified of a failure, so transient ones are retried here.
         let mut backoff = RETRY;
         loop {
             match node_info::install(&self.context, &driver).await {
