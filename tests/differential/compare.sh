@@ -22,7 +22,7 @@ work=$2 skiff=$3
 shift 3
 : > "$work/config.yaml"
 "$skiff" server --config "$work/config.yaml" --data-dir "$work/data" --node-name server --node-ip 127.0.0.1 \
-    --disable-agent --disable-controller-manager --disable-scheduler > "$work/log" 2>&1 &
+    --disable-agent --disable-controller-manager --disable-scheduler --disable=local-storage,traefik > "$work/log" 2>&1 &
 tries=0
 until curl -sf --noproxy '*' --cacert "$work/data/server/tls/server-ca.crt" -o /dev/null https://127.0.0.1:6443/readyz; do
     [ $((tries += 1)) -lt 180 ] || { tail "$work/log" >&2; exit 1; }

@@ -16,7 +16,8 @@ fn the_recorded_cases_get_the_answers_of_kube_apiserver() {
     let scratch = Scratch::new("server");
     let lab = Lab::new(scratch.path());
     let mut host = lab.host(1);
-    host.start(&["--disable-controller-manager", "--disable-scheduler"]);
+    // The recording is of a cluster without a default StorageClass or IngressClass.
+    host.start(&["--disable-controller-manager", "--disable-scheduler", "--disable=local-storage,traefik"]);
     host.ready();
     let mut command = host.command(RUN);
     command.env("SKIFF_BUILD_DIR", skiff_test_support::tools::build_dir());
