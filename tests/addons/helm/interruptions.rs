@@ -1,6 +1,8 @@
-//! SIGKILL while helm runs, on a cluster of its own.
+//! Signals while helm runs. The test that kills nodes has a cluster of its own.
 
 use serde_json::json;
+use skiff_test_support::programs::Running;
+use skiff_test_support::tools::kubernetes;
 use skiff_testbed::{Node, Options, eventually, expect_eq, helm, yaml};
 
 use super::{Chart, charts, uid};
@@ -12,10 +14,11 @@ fn hook_path(chart: &Chart<'_>) -> String {
 }
 
 /// Applies a new value, and returns while helm waits for the hook. A later attempt has no hook.
-fn begin(chart: &Chart<'_>, round: u32, pending: &str) {
+fn begin(chart: &Chart<'_>, round: u32, policy: &str, pending: &str) {
     let ns = chart.ns;
     ns.create_object("ConfigMap", "hold", "{}");
-    chart.apply("HelmChart", &charts::spec(&format!("values: {{claim: true, round: {round}}}")));
+    let fields = format!("failurePolicy: {policy}, values: {{claim: true, round: {round}}}");
+    chart.apply("HelmChart", &charts::spec(&fields));
     eventually("helm waits for its hook", || ns.api.get(&hook_path(chart)));
     assert_eq!(chart.history().unwrap().last().unwrap(), pending);
     ns.api.delete(&ns.path("configmaps/hold"));
@@ -56,7 +59,7 @@ fn an_interrupted_release_recovers_and_keeps_its_claim() {
         eventually("the server is ready", || cluster.api.raw("/readyz"));
     };
 
-    begin(&chart, 1, "pending-install");
+    begin(&chart, 1, "reinstall", "pending-install");
     let claim = uid(&ns, "persistentvolumeclaims/app");
     agent.host.end(helm_pid(agent), "KILL");
     finish(&chart, 1);
@@ -65,14 +68,14 @@ fn an_interrupted_release_recovers_and_keeps_its_claim() {
     assert_eq!(job["spec"]["template"]["spec"]["containers"][0]["image"], image.name());
 
     for (round, node) in [(2, server), (3, agent)] {
-        begin(&chart, round, "pending-upgrade");
+        begin(&chart, round, "reinstall", "pending-upgrade");
         let pid = helm_pid(agent);
         restart(node, &|| agent.host.end(pid, "KILL"));
         finish(&chart, round);
     }
 
     // Helm outlives a kill of the agent or the server.
-    begin(&chart, 4, "pending-upgrade");
+    begin(&chart, 4, "reinstall", "pending-upgrade");
     let (pid, revisions) = (helm_pid(agent), chart.history().unwrap().len());
     restart(agent, &|| {});
     ns.run_pod("after-restart", "containers: [{name: main}]");
@@ -80,6 +83,12 @@ fn an_interrupted_release_recovers_and_keeps_its_claim() {
     restart(server, &|| {});
     ns.api.patch(&hook_path(&chart), &yaml("spec: {suspend: false}"));
     finish(&chart, 4);
+
+    // On SIGTERM helm itself marks the revision as failed, which is no failure of the chart.
+    begin(&chart, 5, "abort", "pending-upgrade");
+    agent.host.end(helm_pid(agent), "TERM");
+    finish(&chart, 5);
+    ns.wait_event("app", "JobFailed", "context canceled");
     let kept = ns.api.get(&ns.path("persistentvolumeclaims/app")).unwrap();
     assert_eq!((&kept["metadata"]["uid"], &kept["metadata"]["deletionTimestamp"]), (&claim, &json!(null)));
 
@@ -103,4 +112,38 @@ fn an_interrupted_release_recovers_and_keeps_its_claim() {
     server.start();
     chart.wait_ready();
     assert!(!server.log().contains("no matches for kind"), "{}", server.log());
+}
+
+#[test]
+fn an_adopted_release_recovers_from_a_killed_rollback_and_a_killed_uninstall() {
+    let ns = super::cluster().namespace("helm-manual");
+    // Helm waits for this suspended Job for as long as it lives.
+    let hook = "{apiVersion: batch/v1, kind: Job,
+        metadata: {name: hook, annotations: {helm.sh/hook: 'pre-rollback,pre-delete'}},
+        spec: {suspend: true, template: {spec: {restartPolicy: Never, containers: [{name: main, image: none}]}}}}";
+    let spec = |round: u32| {
+        charts::spec(&format!("takeOwnership: true, values: {{claim: true, round: {round}, extra: {hook}}}"))
+    };
+    ns.create_object("ConfigMap", "app", "{}");
+    let adopted = uid(&ns, "configmaps/app");
+    let chart = Chart::new(&ns, "app", &spec(1));
+    chart.wait_ready();
+    let claim = uid(&ns, "persistentvolumeclaims/app");
+
+    for (round, line, status) in
+        [(2, "rollback app 1", "pending-rollback"), (3, "uninstall app", "uninstalling")]
+    {
+        let (mut helm, home) = (ns.cluster.lab.command(kubernetes("helm")), ns.cluster.server().host.dir());
+        helm.env("HOME", home).env("KUBECONFIG", home.join("kubeconfig"));
+        let running = Running::start(helm.args(["--timeout=1h", "-n", &ns.name]).args(line.split(' ')));
+        // Helm writes nothing more once its hook exists.
+        eventually("helm waits for its hook", || ns.api.get(&hook_path(&chart)));
+        drop(running);
+        assert_eq!(chart.history().unwrap().last().unwrap(), status);
+
+        chart.apply("HelmChart", &spec(round));
+        finish(&chart, round);
+        ns.wait_event("app", "ResetRelease", status);
+    }
+    assert_eq!([uid(&ns, "configmaps/app"), uid(&ns, "persistentvolumeclaims/app")], [adopted, claim]);
 }

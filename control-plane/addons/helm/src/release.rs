@@ -25,6 +25,8 @@ use crate::types::{Driver, FailurePolicy, HelmChart};
 const MAX_REVISION_BYTES: u64 = 32 << 20;
 /// The description of a revision that was repaired.
 const INTERRUPTED: &str = "Interrupted; reset by the Helm controller";
+/// In the description of a revision whose helm got SIGTERM, as from a drain or a newer configuration.
+const CANCELED: &str = "context canceled";
 
 /// One revision. What the controller does not read is kept as it is.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
@@ -98,7 +100,8 @@ impl Release {
     /// Whether `failurePolicy: abort` leaves it to an operator. An interruption is not a failure of the chart.
     pub(crate) fn is_aborted(&self, config: &Config) -> bool {
         let Info { status, description, .. } = &self.last.info;
-        config.failure_policy == FailurePolicy::Abort && status == "failed" && description != INTERRUPTED
+        let was_interrupted = description == INTERRUPTED || description.contains(CANCELED);
+        config.failure_policy == FailurePolicy::Abort && status == "failed" && !was_interrupted
     }
 
     /// How to install or upgrade. Only a failed first install is ever uninstalled, and only where that can help
