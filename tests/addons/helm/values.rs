@@ -104,6 +104,11 @@ fn helm_waits_for_an_earlier_pod_of_its_release_and_leaves_an_unmanaged_one_inst
     let ns = cluster().namespace("helm-wait");
     ns.create_pod("earlier", "containers: [{name: main}]");
     ns.patch("pods/earlier", "metadata: {labels: {helmcharts.helm.cattle.io/chart: app}}");
+    // A pod in a namespace without such a chart holds up nothing, whatever its labels.
+    let other = cluster().namespace("helm-bystander");
+    let labels = json!({"helmcharts.helm.cattle.io/chart": "app", "helm.skiff.io/target-namespace": ns.name});
+    other.create_pod("labelled", "containers: [{name: main}]");
+    other.patch("pods/labelled", &json!({"metadata": {"labels": labels}}).to_string());
     let chart = Chart::new(&ns, "app", &charts::spec(""));
     chart.wait("waits", |chart| text(&condition(chart, "Ready")["message"]).contains("earlier to end"));
     ns.api.absent(&chart.job_path()).unwrap();

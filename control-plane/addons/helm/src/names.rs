@@ -21,7 +21,7 @@ pub(crate) const DEPENDENCIES: &str = "helm.skiff.io/dependencies";
 
 /// The longest label value, and so the longest name of a Job.
 const MAX_LABEL: usize = 63;
-const SYSTEM_NAMESPACE: &str = "kube-system";
+pub(crate) const SYSTEM_NAMESPACE: &str = "kube-system";
 
 /// SHA-256 of a sequence, in upper-case hexadecimal.
 pub(crate) fn digest(parts: impl IntoIterator<Item = impl AsRef<[u8]>>) -> String {

@@ -115,9 +115,14 @@ impl Attempts<'_> {
             fields: "status.phase!=Succeeded,status.phase!=Failed".to_owned(),
         };
         let pods = Api::<Pod>::all(&self.client()).list(&selector).await?.items;
-        Ok(pods.into_iter().find(|pod| {
-            pod.namespace() == self.chart.namespace() && pod.label(names::TARGET_NAMESPACE).is_none()
-                || pod.label(names::TARGET_NAMESPACE) == Some(self.chart.target_namespace())
+        // Anybody can label a pod, so one counts only where a Job of such a chart would run.
+        let runs_jobs = |namespace: &str| {
+            namespace == names::SYSTEM_NAMESPACE
+                || self.controller.charts.get(&ObjectKey::new(namespace, self.chart.name())).is_some()
+        };
+        Ok(pods.into_iter().find(|pod| match pod.label(names::TARGET_NAMESPACE) {
+            Some(target) => target == self.chart.target_namespace() && runs_jobs(pod.namespace()),
+            None => pod.namespace() == self.chart.namespace(),
         }))
     }
 
