@@ -1,5 +1,7 @@
 //! The server's part of the Helm controller.
 
+use std::net::Ipv4Addr;
+
 use skiff_addons::images;
 use tokio::task::JoinSet;
 
@@ -10,7 +12,8 @@ pub(super) fn start(context: &Context<'_>, tasks: &mut JoinSet<()>) -> Started {
     if config.addons.helm_controller {
         let pinned = || images::in_registry(images::HELM, context.registry());
         let image = config.addons.helm_job_image.clone().unwrap_or_else(pinned);
-        let options = skiff_helm::Options::new(image, config.listen_port);
+        let address = config.listen.ip().unwrap_or(Ipv4Addr::UNSPECIFIED.into());
+        let options = skiff_helm::Options::new(image, (address, config.listen_port).into());
         tasks.spawn(skiff_helm::run(api.clone(), &identity.node, options, stop.receiver()));
     }
     Ok(Vec::new())

@@ -36,11 +36,13 @@ const BOOTSTRAP_TAINTS: [(&str, Option<&str>); 6] = [
 ];
 
 /// The address of the API server for a Job, from that of the Service `kubernetes`.
-pub(crate) fn api_address(service: SocketAddr, bootstrap: bool, server_port: u16) -> SocketAddr {
+pub(crate) fn api_address(service: SocketAddr, bootstrap: bool, listen: SocketAddr) -> SocketAddr {
     match service.ip() {
         _ if !bootstrap => service,
-        IpAddr::V4(_) => (Ipv4Addr::LOCALHOST, server_port).into(),
-        IpAddr::V6(_) => (Ipv6Addr::LOCALHOST, server_port).into(),
+        // With `--bind-address`, nothing listens on the loopback.
+        _ if !listen.ip().is_unspecified() => listen,
+        IpAddr::V6(_) if listen.is_ipv6() => (Ipv6Addr::LOCALHOST, listen.port()).into(),
+        _ => (Ipv4Addr::LOCALHOST, listen.port()).into(),
     }
 }
 

@@ -24,6 +24,7 @@ mod status;
 mod tests;
 mod types;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -50,21 +51,21 @@ const CRD_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Options {
     /// The image of a Job whose chart names none.
     pub job_image: String,
-    /// The port of the API server on a server's loopback, for `bootstrap` charts.
-    pub api_port: u16,
+    /// What the API server listens on, for `bootstrap` charts.
+    pub listen: SocketAddr,
     /// The proxy variables that helm downloads with, by name and value.
     pub proxy: Vec<(String, String)>,
 }
 
 impl Options {
     /// With the proxy variables of this process.
-    pub fn new(job_image: String, api_port: u16) -> Options {
+    pub fn new(job_image: String, listen: SocketAddr) -> Options {
         let names = ["ALL_PROXY", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY"];
         let value = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
         let proxy = names
             .into_iter()
             .filter_map(|name| Some((name.to_owned(), value(name).or_else(|| value(&name.to_lowercase()))?)));
-        Options { job_image, api_port, proxy: proxy.collect() }
+        Options { job_image, listen, proxy: proxy.collect() }
     }
 }
 

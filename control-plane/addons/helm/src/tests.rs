@@ -5,7 +5,7 @@ use skiff_kube::{Object, ObjectKey};
 
 use crate::command::Commands;
 use crate::config::{Config, ConfigError, Data, Inputs};
-use crate::job::JobBuilder;
+use crate::job::{JobBuilder, api_address};
 use crate::names::{CONFIG_HASH, Names, hash_label};
 use crate::release::{Action, Release};
 use crate::source::{self, Source};
@@ -84,6 +84,20 @@ fn conflicts_are_forced_only_with_server_side_apply() {
         let args = args(json!({"chart": "a", "serverSide": mode, "forceConflicts": true}), was_client_side);
         assert!(args.contains(&format!("--server-side={expected}")), "{args:?}");
         assert_eq!(args.contains(&"--force-conflicts".to_owned()), expected, "{args:?}");
+    }
+}
+
+#[test]
+fn a_bootstrap_job_uses_an_address_that_the_server_listens_on() {
+    for (service, listen, expected) in [
+        ("10.43.0.1:443", "0.0.0.0:6443", "127.0.0.1:6443"),
+        ("10.43.0.1:443", "[::]:6443", "127.0.0.1:6443"),
+        ("10.43.0.1:443", "192.0.2.1:7443", "192.0.2.1:7443"),
+        ("[fd43::1]:443", "[::]:6443", "[::1]:6443"),
+        ("[fd43::1]:443", "0.0.0.0:6443", "127.0.0.1:6443"),
+    ] {
+        let address = |bootstrap| api_address(service.parse().unwrap(), bootstrap, listen.parse().unwrap());
+        assert_eq!([address(true).to_string(), address(false).to_string()], [expected, service]);
     }
 }
 
@@ -232,6 +246,8 @@ fn an_interruption_is_repaired_and_does_not_abort() {
     }
     let mut failed = release(&["deployed", "failed"], "", "");
     assert!(!failed.repair() && failed.is_aborted(&abort));
+    failed.last.info.description = r#"Upgrade "app" failed: context canceled"#.to_owned();
+    assert!(!failed.is_aborted(&abort));
 }
 
 #[test]

@@ -29,7 +29,7 @@ pub(super) fn api_address(controller: &ChartController, chart: &HelmChart) -> Re
     });
     let address =
         address.ok_or_else(|| Error::not_found("the Service default/kubernetes has no ClusterIP"))?;
-    Ok(job::api_address(address, chart.spec.bootstrap, controller.options.api_port))
+    Ok(job::api_address(address, chart.spec.bootstrap, controller.options.listen))
 }
 
 async fn apply<K: Object>(context: &ReconcileContext, lister: &Lister<K>, object: &K) -> Result<(), Error> {
