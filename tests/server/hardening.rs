@@ -110,7 +110,7 @@ fn the_control_plane_is_hardened_by_its_config_file() {
     );
     system(r#"patch pod a b --subresource=status -p {"status":{"phase":"Failed"}}"#);
     eventually("one terminated pod is left", || {
-        let pods = system("get pods -o name");
+        let pods = system("get pods --selector=run -o name");
         require(pods.lines().count() == 1, &pods)
     });
 
