@@ -20,6 +20,11 @@ pub const STORAGE_PROVISIONER: &str = "volume.kubernetes.io/storage-provisioner"
 pub const BETA_STORAGE_PROVISIONER: &str = "volume.beta.kubernetes.io/storage-provisioner";
 /// The older form of `storageClassName`, which it overrides.
 pub const BETA_STORAGE_CLASS: &str = "volume.beta.kubernetes.io/storage-class";
+/// On a class: `true` makes it the default.
+pub const IS_DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
+/// That annotation, and its older name.
+pub const DEFAULT_CLASS_ANNOTATIONS: &[&str] =
+    &[IS_DEFAULT_CLASS, "storageclass.beta.kubernetes.io/is-default-class"];
 /// The provisioner of a class whose volumes are all created by hand.
 pub const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 
@@ -33,6 +38,11 @@ pub fn claim_class(claim: &PersistentVolumeClaim) -> &str {
 pub fn volume_class(volume: &PersistentVolume) -> &str {
     let field = || volume.spec.as_ref()?.storage_class_name.as_deref();
     volume.annotation(BETA_STORAGE_CLASS).or_else(field).unwrap_or_default()
+}
+
+/// Whether a class is annotated as the default.
+pub fn is_default_class(class: &StorageClass) -> bool {
+    DEFAULT_CLASS_ANNOTATIONS.iter().any(|key| class.annotation(key) == Some("true"))
 }
 
 /// Whether the claims of a class are bound only once a pod that uses them is scheduled.

@@ -4,14 +4,13 @@
 
 use futures::StreamExt;
 use skiff_kube::api::storage::v1::StorageClass;
+use skiff_kube::storage::{IS_DEFAULT_CLASS, is_default_class};
 use skiff_kube::{Error, Object, ObjectKey};
 
 use crate::COMPONENT;
 use crate::controller::Provisioner;
 
 const CLASS: &str = "local-path";
-const IS_DEFAULT: &str = "storageclass.kubernetes.io/is-default-class";
-const BETA_IS_DEFAULT: &str = "storageclass.beta.kubernetes.io/is-default-class";
 /// The annotation that names the Addon of an object.
 const OWNER: &str = "objectset.rio.cattle.io/owner-name";
 
@@ -25,17 +24,14 @@ impl Provisioner {
                 _ => _ = events.next().await.ok_or(Error::NotSynced)??,
             }
         };
-        if class.annotation(IS_DEFAULT).is_some() {
+        if class.annotation(IS_DEFAULT_CLASS).is_some() {
             return Ok(());
         }
         let mut classes = self.classes.all().into_iter().filter_map(|class| class.decode().ok());
-        let other = classes.find(|other| {
-            other.name() != CLASS
-                && [IS_DEFAULT, BETA_IS_DEFAULT].iter().any(|key| other.annotation(key) == Some("true"))
-        });
+        let other = classes.find(|other| other.name() != CLASS && is_default_class(other));
         let annotate = |current: &mut StorageClass| {
             let annotations = current.metadata.annotations.get_or_insert_default();
-            annotations.entry(IS_DEFAULT.to_owned()).or_insert(other.is_none().to_string());
+            annotations.entry(IS_DEFAULT_CLASS.to_owned()).or_insert(other.is_none().to_string());
             Ok(())
         };
         let context = self.context();

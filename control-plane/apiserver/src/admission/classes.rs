@@ -19,8 +19,7 @@ use crate::request::Target;
 use crate::resource::{Registry, Resource};
 
 /// The annotations of the default StorageClass.
-const STORAGE: &[&str] =
-    &["storageclass.kubernetes.io/is-default-class", "storageclass.beta.kubernetes.io/is-default-class"];
+const STORAGE: &[&str] = skiff_kube::storage::DEFAULT_CLASS_ANNOTATIONS;
 /// The annotation of the default IngressClass.
 const INGRESS: &str = "ingressclass.kubernetes.io/is-default-class";
 /// The legacy annotation that preceded `ingressClassName`.

@@ -11,8 +11,7 @@ const ACCESS_MODES: [(&str, &str); 4] = [
     ("ReadWriteMany", "RWX"),
     ("ReadWriteOncePod", "RWOP"),
 ];
-const DEFAULT_CLASS: &[&str] =
-    &["storageclass.kubernetes.io/is-default-class", "storageclass.beta.kubernetes.io/is-default-class"];
+const DEFAULT_CLASS: &[&str] = skiff_kube::storage::DEFAULT_CLASS_ANNOTATIONS;
 
 const PHASE: Column = made("Status", |v| {
     if text::is_deleting(v) { "Terminating" } else { object::text(v, "status.phase") }.to_owned()

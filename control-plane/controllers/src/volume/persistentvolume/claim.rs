@@ -16,8 +16,6 @@ use crate::volume::{claim_phase, claim_ref, claim_uid, elapsed, optional, volume
 /// A pending claim's event is repeated before it expires: after the claim's age, within these bounds.
 const MIN_RESYNC: Duration = Duration::from_secs(15);
 const MAX_RESYNC: Duration = Duration::from_secs(600);
-const IS_DEFAULT_CLASS: [&str; 2] =
-    ["storageclass.kubernetes.io/is-default-class", "storageclass.beta.kubernetes.io/is-default-class"];
 
 impl PersistentVolumeController {
     pub(super) async fn sync_claim(
@@ -138,8 +136,7 @@ impl PersistentVolumeController {
     /// The newest default class; of several, the first by name.
     fn default_class(&self) -> Option<StorageClass> {
         let classes = self.classes.all().into_iter().filter_map(|class| class.decode().ok());
-        let defaults =
-            classes.filter(|class| IS_DEFAULT_CLASS.iter().any(|key| class.annotation(key) == Some("true")));
+        let defaults = classes.filter(storage::is_default_class);
         defaults
             .min_by_key(|class| (Reverse(class.metadata.creation_timestamp.clone()), class.name().to_owned()))
     }
