@@ -40,7 +40,8 @@ fn servers_of_every_role_are_nodes_that_any_server_reaches() {
     let start = |host: &Host, role| {
         let url = format!("--server=https://{}:6443", first.address());
         let cgroups = format!("--kubelet-arg=cgroup-root={}", host.cgroup_root());
-        host.daemon("skiff", &[SKIFF, "server", role, &url, "--token", token.trim(), &cgroups])
+        let line = [SKIFF, "server", role, "--disable=traefik", &url, "--token", token.trim(), &cgroups];
+        host.daemon("skiff", &line)
     };
     let [store, api] = [2, 3].map(|number| cluster.lab.host(number, None));
     start(&store, "--disable-apiserver");
