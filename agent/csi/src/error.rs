@@ -55,7 +55,7 @@ pub enum Error {
     /// A file or directory could not be read, made or removed.
     #[error("cannot {action} {}: {source}", path.display())]
     File {
-        /// What was tried.
+        /// The operation, as a verb.
         action: &'static str,
         /// With which file.
         path: PathBuf,
