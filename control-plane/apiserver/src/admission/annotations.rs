@@ -17,13 +17,13 @@ pub(crate) async fn annotated<T>(request: impl Future<Output = T>) -> (T, BTreeM
     ANNOTATIONS.scope(RefCell::default(), async { (request.await, ANNOTATIONS.with(RefCell::take)) }).await
 }
 
-/// Annotates the current request.
+/// Annotates the current request. A key keeps its first value.
 pub(super) fn annotate(key: impl Into<String>, value: impl Into<String>) {
     // In-process controller writes are not requests, and have no audit event.
     let _ = ANNOTATIONS.try_with(|annotations| {
         let mut annotations = annotations.borrow_mut();
         if annotations.len() < MAX_ANNOTATIONS {
-            annotations.insert(key.into(), value.into());
+            annotations.entry(key.into()).or_insert_with(|| value.into());
         }
     });
 }

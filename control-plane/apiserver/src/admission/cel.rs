@@ -5,7 +5,7 @@
 use serde_json::Value as Json;
 use skiff_cel::{Ask, Authority, Budget, Expression, Scope, Value};
 
-use super::match_resources::AdmissionRequest;
+use super::request::VersionedRequest;
 use crate::auth::{Authorizer, AuthorizerAttributes, User};
 use crate::error::Cause;
 use crate::object;
@@ -22,21 +22,21 @@ impl<'a> CelAuthorizer<'a> {
     }
 
     /// Binds the variables that all admission expressions may use.
-    pub(super) fn scope<'s>(&'s self, subject: &'s AdmissionRequest<'_>) -> Scope<'s> {
-        let target = subject.target;
+    pub(super) fn scope<'s>(&'s self, subject: &'s VersionedRequest<'_>) -> Scope<'s> {
+        let target = subject.pending.target;
         let request = Ask {
             group: target.resource.group.clone(),
             resource: target.resource.plural.clone(),
-            subresource: subject.subresource().to_owned(),
+            subresource: subject.pending.subresource().to_owned(),
             namespace: target.namespace.clone(),
             name: target.name.clone(),
             ..Ask::default()
         };
         Scope::new()
-            .with("object", read(subject.object))
-            .with("oldObject", read(subject.old))
+            .with("object", read(subject.object.as_deref()))
+            .with("oldObject", read(subject.old.as_deref()))
             .with("request", Value::read(&subject.request, None))
-            .with("namespaceObject", read(subject.namespace.as_ref()))
+            .with("namespaceObject", read(subject.pending.namespace.as_ref()))
             .with("authorizer", Value::Authority(Box::new(Authority::new(self, request))))
     }
 }

@@ -59,7 +59,8 @@ pub(crate) fn chain(
 ) -> Result<Chain> {
     let registry = served.borrow().clone();
     let policies = |mutates| Policies::new(&registry, served.subscribe(), authorizer.clone(), mutates);
-    let webhooks = |mutates| Webhooks::new(&registry, authorizer.clone(), webhook_client.clone(), mutates);
+    let webhooks =
+        |mutates| Webhooks::new(served.subscribe(), authorizer.clone(), webhook_client.clone(), mutates);
     let namespaces = || Getter::new(&registry, "", "namespaces");
     let nodes = || Getter::new(&registry, "", "nodes");
     let (mut builtin, mut dynamic) = (Vec::new(), Vec::new());

@@ -5,7 +5,7 @@
 use async_trait::async_trait;
 use serde_json::Value;
 
-use super::match_resources::{Action, PendingRequest};
+use super::request::{Action, PendingRequest};
 use super::{AdmissionPlugin, Attributes, ConnectAttributes, MutableAttributes, reinvocation};
 use crate::error::Result;
 use crate::lister::Listers;
@@ -63,7 +63,7 @@ impl<T: Dispatcher> AdmissionPlugin for T {
             return Ok(());
         }
         let action = Action::Write(operation);
-        self.mutate(listers, PendingRequest { writer, target, action, old, namespace: None }, object).await
+        self.mutate(listers, PendingRequest::new(writer, target, action, old), object).await
     }
 
     async fn validate(&self, listers: &dyn Listers, attributes: Attributes<'_>) -> Result<()> {
@@ -72,8 +72,7 @@ impl<T: Dispatcher> AdmissionPlugin for T {
             (true, Some(object)) => self.check_configuration(listers, writer, target, object).await,
             (false, _) if !self.mutates() => {
                 let action = Action::Write(operation);
-                self.review(listers, PendingRequest { writer, target, action, old, namespace: None }, object)
-                    .await
+                self.review(listers, PendingRequest::new(writer, target, action, old), object).await
             }
             _ => Ok(()),
         }
@@ -81,8 +80,7 @@ impl<T: Dispatcher> AdmissionPlugin for T {
 
     async fn admit_connect(&self, listers: &dyn Listers, attrs: ConnectAttributes<'_>) -> Result<()> {
         let ConnectAttributes { writer, target, connector, options } = attrs;
-        let pending =
-            PendingRequest { writer, target, action: Action::Connect(connector), old: None, namespace: None };
+        let pending = PendingRequest::new(writer, target, Action::Connect(connector), None);
         match self.mutates() {
             true => self.mutate(listers, pending, Some(options)).await,
             false => self.review(listers, pending, Some(options)).await,

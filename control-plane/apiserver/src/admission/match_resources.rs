@@ -1,142 +1,15 @@
-//! The AdmissionRequest, and the rules and selectors by which policies and webhooks match it.
+//! The rules and selectors by which policies and webhooks match a request.
 //!
 //! Upstream: `k8s.io/apiserver/pkg/admission/plugin/policy/matching`.
 
 use std::sync::Arc;
 
-use serde_json::{Value as Json, json};
+use serde_json::Value as Json;
 
-use crate::admission::Operation;
-use crate::error::Result;
+use super::request::PendingRequest;
 use crate::labels::LabelSelector;
-use crate::lister::Listers;
 use crate::object;
-use crate::request::{RequestContext, Target};
-use crate::resource::{Connector, Resource};
-use crate::scheme::normalize;
-
-/// The operation.
-#[derive(Clone, Copy)]
-pub(super) enum Action {
-    Write(Operation),
-    Connect(Connector),
-}
-
-/// A request as policies and webhooks see it.
-pub(super) struct AdmissionRequest<'a> {
-    pub(super) writer: &'a RequestContext,
-    pub(super) target: &'a Target,
-    pub(super) action: Action,
-    pub(super) object: Option<&'a Json>,
-    pub(super) old: Option<&'a Json>,
-    /// Its Namespace object.
-    pub(super) namespace: Option<Json>,
-    /// The `AdmissionRequest` without its objects, which is the CEL variable `request`.
-    pub(super) request: Json,
-}
-
-impl<'a> AdmissionRequest<'a> {
-    pub(super) fn new(
-        writer: &'a RequestContext,
-        target: &'a Target,
-        action: Action,
-        object: Option<&'a Json>,
-        old: Option<&'a Json>,
-        namespace: Option<Json>,
-    ) -> AdmissionRequest<'a> {
-        let mut subject =
-            AdmissionRequest { writer, target, action, object, old, namespace, request: Json::Null };
-        subject.request = subject.request();
-        subject
-    }
-
-    /// The subresource; empty for the object itself.
-    pub(super) fn subresource(&self) -> &'static str {
-        match self.action {
-            Action::Write(_) => self.target.part.as_ref().map_or("", |part| part.name),
-            Action::Connect(connector) => connector.name(),
-        }
-    }
-
-    /// The request, without its objects.
-    fn request(&self) -> Json {
-        let resource = &self.target.resource;
-        let (operation, kind) = match self.action {
-            Action::Write(Operation::Create) => ("CREATE", resource.kind.as_str()),
-            Action::Write(Operation::Update) => ("UPDATE", resource.kind.as_str()),
-            Action::Write(Operation::Delete) => ("DELETE", resource.kind.as_str()),
-            Action::Connect(connector) => ("CONNECT", connector.kind()),
-        };
-        let own = (resource.group.as_str(), resource.version.as_str(), kind);
-        let (group, version, kind) = body_kind(self.target).unwrap_or(own);
-        let kind = json!({ "group": group, "version": version, "kind": kind });
-        let plural =
-            json!({ "group": resource.group, "version": resource.version, "resource": resource.plural });
-        let part = self.subresource();
-        json!({
-            "kind": kind, "resource": plural, "subResource": part,
-            "requestKind": kind, "requestResource": plural, "requestSubResource": part,
-            "name": self.target.name, "namespace": self.target.namespace, "operation": operation,
-            "userInfo": self.writer.user.info(), "dryRun": self.writer.dry_run,
-        })
-    }
-}
-
-/// The group, version and kind of a subresource whose body is not its object: `scale`, `eviction`, ...
-fn body_kind(target: &Target) -> Option<(&str, &str, &str)> {
-    target.part.as_ref()?.part.kind()
-}
-
-/// A request whose object may still be mutated.
-pub(super) struct PendingRequest<'a> {
-    pub(super) writer: &'a RequestContext,
-    pub(super) target: &'a Target,
-    pub(super) action: Action,
-    pub(super) old: Option<&'a Json>,
-    pub(super) namespace: Option<Json>,
-}
-
-impl PendingRequest<'_> {
-    /// The request, with its object as it is now.
-    pub(super) fn subject<'s>(&'s self, object: Option<&'s Json>) -> AdmissionRequest<'s> {
-        AdmissionRequest::new(self.writer, self.target, self.action, object, self.old, self.namespace.clone())
-    }
-
-    /// Defaults and normalizes a mutated object; the inner error says why the mutation is not allowed.
-    ///
-    /// # Errors
-    /// 400 if it does not fit the schema.
-    pub(super) fn accept(&self, object: &Json, mut changed: Json) -> Result<Result<Json, &'static str>> {
-        // The handler decodes the options.
-        if matches!(self.action, Action::Connect(_)) {
-            return Ok(Ok(changed));
-        }
-        if body_kind(self.target).is_none() {
-            self.target.resource.set_defaults(&mut changed);
-        }
-        let changed = normalize(changed, &*self.target.schema()?)?;
-        // These determine the object's key and identity.
-        let own = |object: &Json| ["name", "namespace", "uid"].map(|field| object["metadata"][field].clone());
-        Ok(if own(&changed) == own(object) {
-            Ok(changed)
-        } else {
-            Err("may not change the object's name, namespace or UID")
-        })
-    }
-}
-
-/// The Namespace object of a request; `None` if it is cluster-scoped.
-pub(super) async fn namespace_of(
-    listers: &dyn Listers,
-    namespaces: &Arc<Resource>,
-    target: &Target,
-) -> Result<Option<Json>> {
-    if target.namespace.is_empty() {
-        return Ok(None);
-    }
-    let found = listers.caches().of(namespaces)?.get(&namespaces.key("", &target.namespace)).await?;
-    found.map(|namespace| namespace.value()).transpose()
-}
+use crate::resource::Resource;
 
 /// `matchConstraints`, `matchResources`, or a webhook's rules and selectors.
 #[derive(Debug)]
@@ -147,6 +20,8 @@ pub(super) struct MatchResources {
     excluded: Vec<ResourceRule>,
     /// Without rules, every request matches.
     empty_matches_all: bool,
+    /// `matchPolicy: Exact`.
+    is_exact: bool,
 }
 
 #[derive(Debug)]
@@ -185,26 +60,24 @@ impl ResourceRule {
         }
     }
 
-    fn includes(&self, subject: &AdmissionRequest<'_>) -> bool {
-        let Target { resource, name, .. } = subject.target;
-        let operation = subject.request["operation"].as_str().unwrap_or_default();
+    /// Whether it matches the request, if that were for `resource`.
+    fn includes(&self, pending: &PendingRequest<'_>, resource: &Resource) -> bool {
         let is_in_scope = match self.scope.as_str() {
             "Cluster" => !resource.namespaced,
             "Namespaced" => resource.namespaced,
             _ => true,
         };
-        let part = subject.subresource();
+        let part = pending.subresource();
         let is_meant = |pattern: &String| match pattern.split_once('/') {
             None => part.is_empty() && (pattern == "*" || *pattern == resource.plural),
             Some((of, below)) => (of == "*" || of == resource.plural) && (below == "*" || below == part),
         };
-        // A rule for one version matches all versions, as with `matchPolicy: Equivalent`.
         is_in_scope
             && names(&self.groups, &resource.group)
-            && !self.versions.is_empty()
-            && names(&self.operations, operation)
+            && names(&self.versions, &resource.version)
+            && names(&self.operations, pending.action.name())
             && self.resources.iter().any(is_meant)
-            && (self.names.is_empty() || self.names.contains(name))
+            && (self.names.is_empty() || self.names.contains(&pending.target.name))
     }
 }
 
@@ -226,23 +99,42 @@ impl MatchResources {
             rules: if match_resources["rules"].is_array() { rules("rules") } else { rules("resourceRules") },
             excluded: rules("excludeResourceRules"),
             empty_matches_all,
+            is_exact: match_resources["matchPolicy"] == "Exact",
         }
     }
 
-    pub(super) fn include(&self, subject: &AdmissionRequest<'_>) -> bool {
-        let any = |rules: &[ResourceRule]| rules.iter().any(|rule| rule.includes(subject));
-        if !(any(&self.rules) || self.empty_matches_all && self.rules.is_empty()) || any(&self.excluded) {
-            return false;
+    /// The resource as which a request matches: its own, or with `matchPolicy: Equivalent` another group or version.
+    pub(super) fn matched<'p>(
+        &self,
+        pending: &'p PendingRequest<'_>,
+        object: Option<&Json>,
+    ) -> Option<&'p Arc<Resource>> {
+        let matched = match self.empty_matches_all && self.rules.is_empty() {
+            true => &pending.target.resource,
+            false => self.find(&self.rules, pending)?,
+        };
+        (self.find(&self.excluded, pending).is_none() && self.selects(pending, object)).then_some(matched)
+    }
+
+    /// The request's own resource if any rule matches it, or else the equivalent that the earliest rule matches.
+    fn find<'p>(&self, rules: &[ResourceRule], pending: &'p PendingRequest<'_>) -> Option<&'p Arc<Resource>> {
+        let own = &pending.target.resource;
+        if rules.iter().any(|rule| rule.includes(pending, own)) {
+            return Some(own);
         }
-        let is_namespace = subject.target.resource.builtin() == "Namespace";
-        let namespace =
-            if is_namespace { subject.object.or(subject.old) } else { subject.namespace.as_ref() };
+        let equivalents = if self.is_exact { &[][..] } else { &pending.equivalents };
+        rules.iter().find_map(|rule| equivalents.iter().find(|resource| rule.includes(pending, resource)))
+    }
+
+    fn selects(&self, pending: &PendingRequest<'_>, object: Option<&Json>) -> bool {
+        let is_namespace = pending.target.resource.builtin() == "Namespace";
+        let namespace = if is_namespace { object.or(pending.old()) } else { pending.namespace.as_ref() };
         let in_namespace = match (&self.namespaces, namespace) {
             (Some(selector), Some(namespace)) => labels_match(selector, namespace),
             // A namespaceSelector does not exclude cluster-scoped objects.
             _ => true,
         };
-        let sides = || [subject.object, subject.old].into_iter().flatten();
+        let sides = || [object, pending.old()].into_iter().flatten();
         in_namespace
             && self
                 .objects

@@ -30,6 +30,7 @@ mod parse_cache;
 mod pod_security;
 mod priority;
 mod reinvocation;
+mod request;
 mod resize;
 mod resource_claims;
 mod resource_quota;

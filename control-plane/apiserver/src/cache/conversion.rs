@@ -14,6 +14,7 @@ use super::{Cache, Caches};
 use crate::client_config::WebhookClientConfig;
 use crate::error::{Error, Result};
 use crate::resource::{Conversion, Resource};
+use crate::scheme::normalize;
 use crate::{object, offload};
 
 /// Timeout of one call to a conversion webhook.
@@ -95,6 +96,29 @@ impl Caches {
         };
         checked.map_err(|error| Error::bad_request(format!("the object cannot be stored: {error}")))?;
         Ok(stored)
+    }
+
+    /// Converts an object between equivalent resources, built-in ones too.
+    ///
+    /// # Errors
+    /// 500 if the conversion webhook fails.
+    pub(crate) async fn to_version(
+        &self,
+        from: &Resource,
+        to: &Resource,
+        mut object: Value,
+    ) -> Result<Value> {
+        if from.custom.is_some() {
+            let converted = self.convert(from, vec![object], &to.api_version()).await?.pop();
+            return converted.ok_or_else(|| Error::internal("conversion returned no object"));
+        }
+        if let Some(conversion) = from.strategy.conversion {
+            (conversion.to_stored)(&mut object);
+        }
+        if let Some(conversion) = to.strategy.conversion {
+            (conversion.to_served)(&mut object);
+        }
+        normalize(object::ordered(object, &to.api_version(), &to.kind), &*to.schema()?)
     }
 
     async fn convert(

@@ -18,6 +18,7 @@ mod tests;
 mod watch_cache;
 
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -208,6 +209,14 @@ impl Caches {
             return Err(Error::method_not_allowed());
         }
         let mut running = self.0.caches.lock();
+        // A request in flight may have started a cache, which prunes by its schema, after its CRD changed.
+        if resource.custom.is_some()
+            && !is_replaced(resource)
+            && let Entry::Occupied(entry) = running.entry(name(resource))
+            && is_replaced(&entry.get().0.resource)
+        {
+            terminate(entry.remove());
+        }
         let (cache, _) = running.entry(name(resource)).or_insert_with(|| {
             let cache = Arc::new(Cache {
                 resource: resource.clone(),
@@ -229,6 +238,17 @@ impl Caches {
     }
 }
 
+fn is_replaced(resource: &Resource) -> bool {
+    resource.custom.as_ref().is_some_and(|custom| custom.replaced.load(Ordering::Acquire))
+}
+
+fn terminate((cache, task): (Arc<Cache>, AbortHandle)) {
+    task.abort();
+    cache.terminated.store(true, Ordering::Release);
+    // Wakes the watchers, which then see `terminated`.
+    cache.revision.send_modify(|_| {});
+}
+
 fn name(resource: &Resource) -> String {
     format!("{}/{}", resource.api_version(), resource.plural)
 }
@@ -237,7 +257,10 @@ impl Caches {
     /// The cache of a resource, if it is running and has synced.
     pub(crate) fn filled(&self, resource: &Resource) -> Option<Arc<Cache>> {
         let running = self.0.caches.lock();
-        running.get(&name(resource)).map(|(cache, _)| cache.clone()).filter(|cache| cache.revision() > 0)
+        running
+            .get(&name(resource))
+            .map(|(cache, _)| cache.clone())
+            .filter(|cache| cache.revision() > 0 && !is_replaced(&cache.resource))
     }
 
     /// Whether [`Caches::find_unreadable`] can find anything; it takes no lock.
@@ -277,11 +300,11 @@ impl Caches {
 
     /// Stops the cache of a resource that is no longer served, or whose CRD changed.
     pub(crate) fn forget(&self, resource: &Resource) {
-        if let Some((cache, task)) = self.0.caches.lock().remove(&name(resource)) {
-            task.abort();
-            cache.terminated.store(true, Ordering::Release);
-            // Wakes the watchers, which then see `terminated`.
-            cache.revision.send_modify(|_| {});
+        if let Some(custom) = &resource.custom {
+            custom.replaced.store(true, Ordering::Release);
+        }
+        if let Some(running) = self.0.caches.lock().remove(&name(resource)) {
+            terminate(running);
         }
     }
 }

@@ -12,6 +12,7 @@ use skiff_schema::FieldValidation;
 use super::handlers::APPLY;
 use super::path::{Parameters, Verb};
 use super::{body, negotiate};
+use crate::admission::verb::{WRITE_OPTIONS, set_options};
 use crate::auth::User;
 use crate::engine::DeleteOptions;
 use crate::error::{Cause, Error, Result};
@@ -82,6 +83,8 @@ pub(super) fn write(
         "Strict" => ctx.validation = FieldValidation::Strict,
         other => errors.not_supported("fieldValidation", other, &["", "Ignore", "Strict", "Warn"]),
     }
+    let sent = WRITE_OPTIONS.into_iter().filter(|name| !parameters.get(name).is_empty());
+    set_options(ctx, sent.map(|name| (name.to_owned(), parameters.get(name).into())).collect());
     let kind = match verb {
         Verb::Create => "CreateOptions",
         Verb::Update => "UpdateOptions",
@@ -128,6 +131,7 @@ pub(super) fn delete(
     let in_body = options["dryRun"].as_array().into_iter().flatten().filter_map(Value::as_str);
     ctx.dry_run = dry_run(&mut errors, &in_body.chain(parameters.all("dryRun")).collect::<Vec<_>>());
     check("DeleteOptions", errors)?;
+    set_options(ctx, options.as_object().cloned().unwrap_or_default());
     Ok((DeleteOptions::from_object(&options)?, if options["orphanDependents"] == false { 202 } else { 200 }))
 }
 
@@ -143,11 +147,13 @@ fn delete_from_body(content: &str, body: &[u8]) -> Result<Value> {
 
 fn delete_from_query(parameters: &Parameters) -> Result<Value> {
     let text = |name| parameters.has(name).then(|| parameters.get(name));
+    let given = ["uid", "resourceVersion"].into_iter().filter_map(|name| Some((name, text(name)?)));
+    let preconditions = Some(Value::from_iter(given)).filter(|given| *given != json!({}));
     Ok(json!({
         "gracePeriodSeconds": text("gracePeriodSeconds").map(|_| parameters.number("gracePeriodSeconds")).transpose()?,
         "orphanDependents": text("orphanDependents").map(|_| parameters.is_on("orphanDependents")),
         "propagationPolicy": text("propagationPolicy"),
-        "preconditions": { "uid": text("uid"), "resourceVersion": text("resourceVersion") },
+        "preconditions": preconditions,
     }))
 }
 

@@ -40,8 +40,14 @@ pub struct Custom {
     pub deprecation_warning: Option<String>,
     /// The CRD's conversion strategy.
     pub(crate) conversion: Conversion,
+    /// The CRD's `spec.preserveUnknownFields`, which only one that was created through `v1beta1` can have.
+    pub(super) preserves_unknown_fields: bool,
+    /// The CRD's versions that are not served; admission rules that name them still match.
+    pub(super) unserved: Vec<Arc<Resource>>,
     /// The CRD is being deleted. It is set in place, since replacing the resource would end its watches.
     pub(crate) terminating: AtomicBool,
+    /// The CRD has changed or is gone; only requests in flight still use this.
+    pub(crate) replaced: AtomicBool,
 }
 
 /// The conversion strategy of a CRD.
@@ -106,7 +112,10 @@ impl Custom {
                 let config = conversion.webhook.as_ref().map(|webhook| &webhook.client_config);
                 Conversion::Webhook(WebhookClientConfig::read(&json!(config)))
             }),
+            preserves_unknown_fields: spec.preserve_unknown_fields == Some(true),
+            unserved: Vec::new(),
             terminating: AtomicBool::new(false),
+            replaced: AtomicBool::new(false),
         })
     }
 }
@@ -147,8 +156,11 @@ fn has_own_prefix(spec: &CrdSpec) -> bool {
 
 /// The resources of a CRD under its accepted names, one for each served version whose schema compiles.
 pub(crate) fn resources(crd: &Crd, names: &CustomResourceDefinitionNames) -> Vec<Resource> {
-    let served = crd.spec.versions.iter().flatten().filter(|version| version.served);
-    served.filter_map(|version| resource(&crd.spec, version, names)).collect()
+    let versions =
+        |served| crd.spec.versions.iter().flatten().filter(move |version| version.served == served);
+    let unserved = versions(false).filter_map(|version| resource(&crd.spec, version, names));
+    let unserved: Vec<_> = unserved.map(Arc::new).collect();
+    versions(true).filter_map(|version| build(&crd.spec, version, names, unserved.clone())).collect()
 }
 
 /// The resource of one version, served or not.
@@ -156,6 +168,15 @@ pub(crate) fn resource(
     spec: &CrdSpec,
     version: &CrdVersion,
     names: &CustomResourceDefinitionNames,
+) -> Option<Resource> {
+    build(spec, version, names, Vec::new())
+}
+
+fn build(
+    spec: &CrdSpec,
+    version: &CrdVersion,
+    names: &CustomResourceDefinitionNames,
+    unserved: Vec<Arc<Resource>>,
 ) -> Option<Resource> {
     let storage =
         spec.versions.iter().flatten().find(|version| version.storage).filter(|_| has_own_prefix(spec))?;
@@ -189,7 +210,7 @@ pub(crate) fn resource(
         fields: fields.collect(),
         columns: columns::NAMED,
         strategy: Strategy::COUNTED,
-        custom: Some(Arc::new(custom)),
+        custom: Some(Arc::new(Custom { unserved, ..custom })),
     })
 }
 

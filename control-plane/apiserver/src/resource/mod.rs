@@ -4,7 +4,7 @@
 //! * `table`: the built-in resources.
 //! * [`Registry`]: looks them up.
 //! * [`Connector`]: the subresources that connect to a node.
-//! * `crd`: custom resources.
+//! * `crd`, `pruning`: custom resources.
 //! * `columns`: printer columns.
 //! * `strategy`: defaulting, validation and other resource-specific behaviour.
 //!
@@ -16,6 +16,7 @@ mod behavior;
 pub mod columns;
 mod connect;
 pub(crate) mod crd;
+mod pruning;
 mod registry;
 pub mod strategy;
 mod table;

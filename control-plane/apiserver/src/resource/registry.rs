@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::{Resource, table};
+use super::{Resource, Subresource, table};
 
 /// All resources that are served.
 #[derive(Debug)]
@@ -50,6 +50,18 @@ impl Registry {
         self.resources.iter().find(|resource| {
             resource.kind == kind && resource.storage.is_some() && resource.api_version() == api_version
         })
+    }
+
+    /// The other groups and versions of a resource's objects that have this subresource, including the versions that a
+    /// CRD does not serve. Upstream: `EquivalentResourceMapper`.
+    pub(crate) fn equivalents(&self, of: &Resource, part: Option<&Subresource>) -> Vec<Arc<Resource>> {
+        let Some(storage) = &of.storage else { return Vec::new() };
+        let all = self.resources.iter().chain(of.custom.iter().flat_map(|custom| &custom.unserved));
+        all.filter(|other| other.storage.as_ref().is_some_and(|other| other.prefix == storage.prefix))
+            .filter(|other| (&other.group, &other.version) != (&of.group, &of.version))
+            .filter(|other| part.is_none_or(|part| other.subresources.contains(part)))
+            .cloned()
+            .collect()
     }
 
     /// All, in the order of discovery.

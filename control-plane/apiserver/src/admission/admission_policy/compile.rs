@@ -29,6 +29,8 @@ pub(super) struct Policy {
     pub(super) conditions: MatchConditions,
     pub(super) variables: Vec<(String, Expression)>,
     pub(super) checks: Vec<Validation>,
+    /// `auditAnnotations`: keys and value expressions.
+    pub(super) audit_annotations: Vec<(String, Expression)>,
     pub(super) mutations: Vec<Mutation>,
     /// `paramKind`: apiVersion and kind.
     pub(super) parameters: Option<(String, String)>,
@@ -74,12 +76,12 @@ impl Reader {
         read.map_err(|problem| self.0.push(problem)).ok()
     }
 
-    /// Compiles `variables`.
-    fn variables(&mut self, policy: &Json) -> Vec<(String, Expression)> {
-        let all = policy["spec"]["variables"].as_array().into_iter().flatten().enumerate();
+    /// Compiles `variables` or `auditAnnotations`, whose entries have a name and an expression in these fields.
+    fn named(&mut self, spec: &Json, list: &str, [name, field]: [&str; 2]) -> Vec<(String, Expression)> {
+        let all = spec[list].as_array().into_iter().flatten().enumerate();
         all.filter_map(|(at, one)| {
-            let expression = self.expression(one, "expression", &format!("spec.variables[{at}]"))?;
-            Some((object::text(one, "name").to_owned(), expression))
+            let expression = self.expression(one, field, &format!("spec.{list}[{at}]"))?;
+            Some((object::text(one, name).to_owned(), expression))
         })
         .collect()
     }
@@ -136,8 +138,9 @@ impl Policy {
         Policy {
             match_resources: MatchResources::read(&spec["matchConstraints"], false),
             conditions,
-            variables: reader.variables(policy),
+            variables: reader.named(spec, "variables", ["name", "expression"]),
             checks,
+            audit_annotations: reader.named(spec, "auditAnnotations", ["key", "valueExpression"]),
             mutations,
             parameters,
             ignores_failures: spec["failurePolicy"] == "Ignore",
@@ -147,12 +150,9 @@ impl Policy {
     }
 
     /// Applies the failure policy to an error.
-    pub(super) fn failure(&self, why: &str) -> Vec<PolicyViolation> {
-        if self.ignores_failures {
-            return Vec::new();
-        }
+    pub(super) fn failure(&self, why: &str) -> Option<PolicyViolation> {
         let (code, reason) = REASONS[0];
-        vec![PolicyViolation { message: why.to_owned(), code, reason }]
+        (!self.ignores_failures).then(|| PolicyViolation { message: why.to_owned(), code, reason })
     }
 }
 
@@ -170,9 +170,8 @@ pub(super) struct Binding {
     pub(super) policy: String,
     pub(super) match_resources: MatchResources,
     pub(super) parameters: Parameters,
-    pub(super) denies: bool,
-    pub(super) warns: bool,
-    pub(super) audits: bool,
+    /// `validationActions`.
+    pub(super) actions: Vec<String>,
 }
 
 /// `paramRef`.
@@ -205,9 +204,7 @@ impl Binding {
         let given = &spec["paramRef"];
         let selector =
             given["selector"].is_object().then(|| LabelSelector::from_object(&given["selector"]).ok());
-        let acts = |action: &str| {
-            spec["validationActions"].as_array().is_some_and(|all| all.iter().any(|one| one == action))
-        };
+        let actions = spec["validationActions"].as_array().into_iter().flatten().filter_map(Json::as_str);
         Binding {
             policy: object::text(spec, "policyName").to_owned(),
             match_resources: MatchResources::read(&spec["matchResources"], true),
@@ -217,9 +214,11 @@ impl Binding {
                 selector: selector.flatten(),
                 denies_without: given["parameterNotFoundAction"] != "Allow",
             },
-            denies: acts("Deny"),
-            warns: acts("Warn"),
-            audits: acts("Audit"),
+            actions: actions.map(str::to_owned).collect(),
         }
+    }
+
+    pub(super) fn has_action(&self, action: &str) -> bool {
+        self.actions.iter().any(|known| known == action)
     }
 }

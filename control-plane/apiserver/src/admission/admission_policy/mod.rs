@@ -5,21 +5,19 @@
 
 mod compile;
 mod mutate;
+mod validate;
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use serde_json::{Value as Json, json};
-use skiff_cel::{Budget, Value};
+use serde_json::Value as Json;
 use tokio::sync::watch;
 
 use self::compile::{Binding, Policy};
-use super::annotations::annotate;
-use super::cel::CelAuthorizer;
 use super::dynamic::{Dispatcher, GROUP};
-use super::match_resources::{AdmissionRequest, PendingRequest, namespace_of};
 use super::parse_cache::ParseCache;
 use super::reinvocation;
+use super::request::PendingRequest;
 use crate::auth::{Authorizer, AuthorizerAttributes};
 use crate::cache::Cache;
 use crate::error::{Error, Result};
@@ -34,7 +32,6 @@ pub struct Policies {
     mutates: bool,
     policies: Arc<Resource>,
     bindings: Arc<Resource>,
-    namespaces: Arc<Resource>,
     /// All served resources, since parameters may be of any kind.
     served: watch::Receiver<Arc<Registry>>,
     authorizer: Arc<Authorizer>,
@@ -68,7 +65,6 @@ impl Policies {
             mutates,
             policies: get(GROUP, &format!("{plural}ies"))?,
             bindings: get(GROUP, &format!("{plural}ybindings"))?,
-            namespaces: get("", "namespaces")?,
             served,
             authorizer,
             read: ParseCache::default(),
@@ -163,69 +159,24 @@ impl Policies {
         found.map(|stored| stored.value()).collect()
     }
 
-    /// Evaluates a policy for one binding.
-    async fn evaluate(
+    /// As [`Policies::parameters`]; the error says why the policy cannot be evaluated.
+    async fn checked_parameters(
         &self,
         listers: &dyn Listers,
-        subject: &AdmissionRequest<'_>,
-        policy: &Policy,
-        binding: &Binding,
-    ) -> Result<Vec<PolicyViolation>> {
+        pending: &PendingRequest<'_>,
+        bound: &BoundPolicy,
+    ) -> Result<Vec<Json>, String> {
+        let BoundPolicy { policy, binding, .. } = bound;
         if let Some(problem) = policy.problems.first() {
-            return Ok(policy.failure(&format!("{}: {}", problem.field, problem.message)));
+            return Err(format!("{}: {}", problem.field, problem.message));
         }
-        let parameters = match self.parameters(listers, policy, binding, &subject.target.namespace).await {
-            Ok(parameters) if parameters.is_empty() && binding.parameters.denies_without => {
-                return Ok(
-                    policy.failure("no params found for policy binding with `Deny` parameterNotFoundAction")
-                );
+        match self.parameters(listers, policy, binding, &pending.target.namespace).await {
+            Ok(found) if found.is_empty() && binding.parameters.denies_without => {
+                Err("no params found for policy binding with `Deny` parameterNotFoundAction".to_owned())
             }
-            Ok(parameters) => parameters,
-            Err(error) => return Ok(policy.failure(&error.to_string())),
-        };
-        let cel_authorizer = CelAuthorizer::new(&self.authorizer, &subject.writer.user);
-        let mut violations = Vec::new();
-        for parameter in &parameters {
-            violations.extend(evaluate_with_param(policy, subject, parameter, &cel_authorizer));
-        }
-        Ok(violations)
-    }
-}
-
-/// Evaluates a policy with one parameter.
-fn evaluate_with_param(
-    policy: &Policy,
-    subject: &AdmissionRequest<'_>,
-    parameter: &Json,
-    cel_authorizer: &CelAuthorizer<'_>,
-) -> Vec<PolicyViolation> {
-    let mut scope = cel_authorizer.scope(subject).with("params", Value::read(parameter, None));
-    let budget = Budget::of_cost(Budget::OBJECT);
-    match policy.conditions.hold(&scope, &Budget::of_cost(Budget::MATCH_CONDITIONS)) {
-        Ok(true) => {}
-        Ok(false) => return Vec::new(),
-        Err(why) => return policy.failure(&why),
-    }
-    for (name, variable) in &policy.variables {
-        let value = variable.run(&scope, &budget);
-        scope.set_variable(name, value);
-    }
-    let mut violations = Vec::new();
-    for check in &policy.checks {
-        match check.holds.holds(&scope, &budget) {
-            Ok(true) => {}
-            Ok(false) => violations.push(check.violation(&scope, &budget)),
-            Err(fault) if fault.is_out_of_budget() => {
-                violations.extend(policy.failure(&fault.to_string()));
-                break;
-            }
-            Err(fault) => {
-                let why = format!("expression '{}' resulted in error: {fault}", check.holds.text());
-                violations.extend(policy.failure(&why));
-            }
+            found => found.map_err(|error| error.to_string()),
         }
     }
-    violations
 }
 
 #[async_trait]
@@ -257,11 +208,11 @@ impl Dispatcher for Policies {
         let Some(object) = object else { return Ok(()) };
         for bound in self.bound(listers, &mut pending).await? {
             let id = format!("MutatingAdmissionPolicyBinding/{}", bound.stored.name());
-            if reinvocation::should_call(&id) && bound.matches(&pending.subject(Some(object))) {
-                let BoundPolicy { policy, binding, stored } = &bound;
-                let has_changed =
-                    self.change(listers, &pending, object, policy, binding, stored.name()).await?;
-                reinvocation::called(id, policy.is_reinvocable, has_changed);
+            if reinvocation::should_call(&id)
+                && let Some(resource) = bound.matched(&pending, Some(object))
+            {
+                let has_changed = self.change(listers, &pending, resource, object, &bound).await?;
+                reinvocation::called(id, bound.policy.is_reinvocable, has_changed);
             }
         }
         Ok(())
@@ -274,18 +225,7 @@ impl Dispatcher for Policies {
         object: Option<&Json>,
     ) -> Result<()> {
         let all = self.bound(listers, &mut pending).await?;
-        if all.is_empty() {
-            return Ok(());
-        }
-        let subject = pending.subject(object);
-        for bound in &all {
-            if bound.matches(&subject) {
-                for violation in self.evaluate(listers, &subject, &bound.policy, &bound.binding).await? {
-                    bound.binding.enforce(&subject, bound.stored.name(), violation)?;
-                }
-            }
-        }
-        Ok(())
+        self.validate_all(listers, &pending, object, &all).await
     }
 }
 
@@ -298,8 +238,14 @@ struct BoundPolicy {
 }
 
 impl BoundPolicy {
-    fn matches(&self, subject: &AdmissionRequest<'_>) -> bool {
-        self.policy.match_resources.include(subject) && self.binding.match_resources.include(subject)
+    /// The resource as which the policy matches a request, if the binding matches too.
+    fn matched<'p>(
+        &self,
+        pending: &'p PendingRequest<'_>,
+        object: Option<&Json>,
+    ) -> Option<&'p Arc<Resource>> {
+        let matched = self.policy.match_resources.matched(pending, object)?;
+        self.binding.match_resources.matched(pending, object).map(|_| matched)
     }
 }
 
@@ -321,7 +267,8 @@ impl Policies {
         let policies = listers.caches().of(&self.policies)?;
         policies.wait_for_revision(1).await?;
         self.authorizer.refresh().await?;
-        pending.namespace = namespace_of(listers, &self.namespaces, pending.target).await?;
+        let served = self.served.borrow().clone();
+        pending.prepare(listers, &served).await?;
         let mut bound = Vec::new();
         for stored in bindings {
             let binding = self.read_bindings.of(&stored, Binding::read)?;
@@ -329,30 +276,5 @@ impl Policies {
             bound.push(BoundPolicy { policy: self.read.of(&policy, Policy::read)?, binding, stored });
         }
         Ok(bound)
-    }
-}
-
-impl Binding {
-    /// Applies the binding's `validationActions`.
-    fn enforce(&self, subject: &AdmissionRequest<'_>, name: &str, violation: PolicyViolation) -> Result<()> {
-        let PolicyViolation { message, code, reason } = violation;
-        if self.warns {
-            let policy = &self.policy;
-            subject.writer.warn(format!(
-                "Validation failed for ValidatingAdmissionPolicy '{policy}' with binding '{name}': {message}"
-            ));
-        }
-        if self.audits {
-            let failure = json!([{ "message": message, "policy": self.policy, "binding": name }]);
-            annotate("validation.policy.admission.k8s.io/validation_failure", failure.to_string());
-        }
-        if !self.denies {
-            return Ok(());
-        }
-        let why = format!(
-            "ValidatingAdmissionPolicy '{}' with binding '{name}' denied request: {message}",
-            self.policy
-        );
-        Err(Error::forbidden(&subject.target.resource, &subject.target.name, why).with_reason(code, reason))
     }
 }

@@ -2,82 +2,71 @@
 //!
 //! Upstream: `k8s.io/apiserver/pkg/admission/plugin/policy/mutating`.
 
+use std::sync::Arc;
+
 use serde_json::Value as Json;
 use skiff_cel::{Budget, Expression, Value};
 use skiff_schema::{apply, patch};
 
-use super::Policies;
-use super::compile::{Binding, Mutation, Policy};
+use super::compile::{Mutation, Policy};
+use super::{BoundPolicy, Policies};
 use crate::admission::cel::CelAuthorizer;
-use crate::admission::match_resources::PendingRequest;
+use crate::admission::request::{PendingRequest, VersionedRequest};
 use crate::error::{Error, Result};
 use crate::lister::Listers;
+use crate::resource::Resource;
 
 impl Policies {
-    /// Applies a mutating policy for one binding; returns whether it changed the object.
+    /// Applies a mutating policy for one binding, in the version of `matched`; returns whether it changed the object.
     pub(super) async fn change(
         &self,
         listers: &dyn Listers,
         pending: &PendingRequest<'_>,
+        matched: &Arc<Resource>,
         object: &mut Json,
-        policy: &Policy,
-        binding: &Binding,
-        name: &str,
+        bound: &BoundPolicy,
     ) -> Result<bool> {
-        let refuse = |why: String| {
-            let policy = &binding.policy;
-            let why =
-                format!("MutatingAdmissionPolicy '{policy}' with binding '{name}' denied request: {why}");
-            Error::forbidden(&pending.target.resource, &pending.target.name, why)
-        };
-        let unreadable =
-            policy.problems.first().map(|problem| format!("{}: {}", problem.field, problem.message));
-        let parameters = match unreadable {
-            Some(why) => Err(why),
-            None => {
-                let found = self.parameters(listers, policy, binding, &pending.target.namespace).await;
-                found.map_err(|error| error.to_string())
-            }
-        };
-        let parameters =
-            parameters.and_then(|found| match found.is_empty() && binding.parameters.denies_without {
-                true => {
-                    Err("no params found for policy binding with `Deny` parameterNotFoundAction".to_owned())
-                }
-                false => Ok(found),
-            });
-        let outcome = parameters.and_then(|parameters| {
-            // Either all mutations apply, or none.
-            let mut changed = object.clone();
+        // Either all mutations apply, or none.
+        let outcome = async {
+            let parameters = self.checked_parameters(listers, pending, bound).await?;
+            let unconverted = |error: Error| format!("failed to convert object version: {error}");
+            let mut request =
+                pending.versioned(listers.caches(), matched, Some(object)).await.map_err(unconverted)?;
+            let mut has_changed = false;
             for parameter in &parameters {
-                self.mutate_with_param(pending, &mut changed, policy, parameter)?;
+                has_changed |= self.mutate_with_param(&mut request, &bound.policy, parameter)?;
             }
-            Ok(changed)
-        });
-        match outcome {
-            Ok(changed) => Ok(std::mem::replace(object, changed) != *object),
-            Err(why) if policy.failure(&why).is_empty() => Ok(false),
-            Err(why) => Err(refuse(why)),
+            match has_changed {
+                true => request.into_object(listers.caches()).await.map_err(unconverted),
+                false => Ok(None),
+            }
+        };
+        match outcome.await {
+            Ok(Some(changed)) => Ok(std::mem::replace(object, changed) != *object),
+            Err(why) if bound.policy.failure(&why).is_some() => {
+                let (policy, name) = (&bound.binding.policy, bound.stored.name());
+                let why =
+                    format!("MutatingAdmissionPolicy '{policy}' with binding '{name}' denied request: {why}");
+                Err(Error::forbidden(&pending.target.resource, &pending.target.name, why))
+            }
+            _ => Ok(false),
         }
     }
 
-    /// Applies the mutations with one parameter.
+    /// Applies the mutations with one parameter; returns whether one changed the object.
     fn mutate_with_param(
         &self,
-        pending: &PendingRequest<'_>,
-        object: &mut Json,
+        request: &mut VersionedRequest<'_>,
         policy: &Policy,
         parameter: &Json,
-    ) -> Result<(), String> {
+    ) -> Result<bool, String> {
+        let mut has_changed = false;
         for (at, mutation) in policy.mutations.iter().enumerate() {
             let (Mutation::Merge(expression) | Mutation::Patch(expression)) = mutation;
             // Match conditions see the object before this policy's mutations.
-            let Some(made) =
-                self.evaluate_mutation(pending, object, policy, parameter, (at == 0, expression))?
-            else {
-                return Ok(());
-            };
-            let schema = pending.target.schema().map_err(|error| error.to_string())?;
+            let made = self.evaluate_mutation(request, policy, parameter, (at == 0, expression))?;
+            let (Some(made), Some(object)) = (made, &request.object) else { break };
+            let schema = request.target.schema().map_err(|error| error.to_string())?;
             let changed = match mutation {
                 Mutation::Merge(_) if !made["metadata"]["managedFields"].is_null() => {
                     Err("managedFields may not be set".to_owned())
@@ -88,27 +77,25 @@ impl Policies {
                 Mutation::Patch(_) => patch::json(object, &made).map_err(|error| error.to_string()),
             };
             let changed = changed.and_then(|changed| {
-                let accepted = pending.accept(object, changed).map_err(|error| error.to_string())?;
+                let accepted = request.accept(changed).map_err(|error| error.to_string())?;
                 accepted.map_err(str::to_owned)
             });
-            *object = changed.map_err(|why| format!("mutation {at}: {why}"))?;
+            has_changed |= changed.map_err(|why| format!("mutation {at}: {why}"))?;
         }
-        Ok(())
+        Ok(has_changed)
     }
 
     /// Evaluates a mutation's expression; `None` if the match conditions do not hold.
     fn evaluate_mutation(
         &self,
-        pending: &PendingRequest<'_>,
-        object: &Json,
+        request: &VersionedRequest<'_>,
         policy: &Policy,
         parameter: &Json,
         (is_first, expression): (bool, &Expression),
     ) -> Result<Option<Json>, String> {
-        let subject = pending.subject(Some(object));
-        let cel_authorizer = CelAuthorizer::new(&self.authorizer, &pending.writer.user);
+        let cel_authorizer = CelAuthorizer::new(&self.authorizer, &request.pending.writer.user);
         let budget = Budget::of_cost(Budget::OBJECT);
-        let mut scope = cel_authorizer.scope(&subject).with("params", Value::read(parameter, None));
+        let mut scope = cel_authorizer.scope(request).with("params", Value::read(parameter, None));
         if is_first && !policy.conditions.hold(&scope, &Budget::of_cost(Budget::MATCH_CONDITIONS))? {
             return Ok(None);
         }

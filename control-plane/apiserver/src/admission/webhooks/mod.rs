@@ -12,15 +12,16 @@ use futures::future::join_all;
 use serde_json::{Value as Json, json};
 use skiff_cel::Budget;
 use skiff_schema::patch;
+use tokio::sync::watch;
 
 use self::config::Webhook;
 use self::response::CallError;
 use super::annotations::annotate;
 use super::cel::CelAuthorizer;
 use super::dynamic::{Dispatcher, GROUP};
-use super::match_resources::{AdmissionRequest, PendingRequest, namespace_of};
 use super::parse_cache::ParseCache;
 use super::reinvocation;
+use super::request::{PendingRequest, VersionedRequest, Versions};
 use crate::auth::Authorizer;
 use crate::error::{Error, Result};
 use crate::lister::Listers;
@@ -31,7 +32,7 @@ use crate::webhook::WebhookClient;
 /// The plugin `MutatingAdmissionWebhook` or `ValidatingAdmissionWebhook`.
 pub struct Webhooks {
     configurations: Arc<Resource>,
-    namespaces: Arc<Resource>,
+    served: watch::Receiver<Arc<Registry>>,
     authorizer: Arc<Authorizer>,
     webhook_client: Arc<WebhookClient>,
     /// Whether it is the mutating plugin.
@@ -45,18 +46,17 @@ impl Webhooks {
     /// # Errors
     /// The registry lacks its resources.
     pub(crate) fn new(
-        registry: &Registry,
+        served: watch::Receiver<Arc<Registry>>,
         authorizer: Arc<Authorizer>,
         webhook_client: Arc<WebhookClient>,
         mutates: bool,
     ) -> Result<Webhooks> {
-        let get =
-            |group, plural| registry.get(group, "v1", plural).cloned().ok_or_else(Error::unknown_resource);
         let plural =
             if mutates { "mutatingwebhookconfigurations" } else { "validatingwebhookconfigurations" };
+        let configurations = served.borrow().get(GROUP, "v1", plural).cloned();
         Ok(Webhooks {
-            configurations: get(GROUP, plural)?,
-            namespaces: get("", "namespaces")?,
+            configurations: configurations.ok_or_else(Error::unknown_resource)?,
+            served,
             authorizer,
             webhook_client,
             mutates,
@@ -64,19 +64,17 @@ impl Webhooks {
         })
     }
 
-    /// Whether a webhook matches a request.
-    fn matches(&self, webhook: &Webhook, subject: &AdmissionRequest<'_>) -> Result<bool> {
-        if !webhook.match_resources.include(subject) {
-            return Ok(false);
-        }
-        let cel_authorizer = CelAuthorizer::new(&self.authorizer, &subject.writer.user);
+    /// Whether a webhook's `matchConditions` hold.
+    fn conditions_hold(&self, webhook: &Webhook, subject: &VersionedRequest<'_>) -> Result<bool> {
+        let PendingRequest { writer, target, .. } = subject.pending;
+        let cel_authorizer = CelAuthorizer::new(&self.authorizer, &writer.user);
         match webhook
             .conditions
             .hold(&cel_authorizer.scope(subject), &Budget::of_cost(Budget::MATCH_CONDITIONS))
         {
             Ok(matches) => Ok(matches),
             Err(_) if webhook.ignores_failures => Ok(false),
-            Err(why) => Err(Error::forbidden(&subject.target.resource, &subject.target.name, why)),
+            Err(why) => Err(Error::forbidden(&target.resource, &target.name, why)),
         }
     }
 
@@ -85,16 +83,16 @@ impl Webhooks {
         &self,
         listers: &dyn Listers,
         webhook: &Webhook,
-        subject: &AdmissionRequest<'_>,
+        subject: &VersionedRequest<'_>,
     ) -> Result<Option<Json>> {
-        if subject.writer.dry_run && !webhook.may_run_dry {
+        if subject.pending.writer.dry_run && !webhook.may_run_dry {
             let name = &webhook.name;
             return Err(Error::bad_request(format!("admission webhook {name:?} does not support dry run")));
         }
         let mut request = subject.request.clone();
         request["uid"] = object::uid().into();
-        request["object"] = subject.object.cloned().unwrap_or_default();
-        request["oldObject"] = subject.old.cloned().unwrap_or_default();
+        request["object"] = subject.object.as_deref().cloned().unwrap_or_default();
+        request["oldObject"] = subject.old.as_deref().cloned().unwrap_or_default();
         let review =
             json!({ "apiVersion": webhook.review_version, "kind": "AdmissionReview", "request": request });
         let answer =
@@ -119,7 +117,7 @@ impl Webhooks {
                 }
             };
         for warning in response["warnings"].as_array().into_iter().flatten().filter_map(Json::as_str) {
-            subject.writer.warn(warning);
+            subject.pending.writer.warn(warning);
         }
         for (key, value) in response["auditAnnotations"].as_object().into_iter().flatten() {
             annotate(format!("{}/{key}", webhook.name), value.as_str().unwrap_or_default());
@@ -142,7 +140,8 @@ impl Webhooks {
         let mut configurations = cache.all();
         if !configurations.is_empty() {
             self.authorizer.refresh().await?;
-            pending.namespace = namespace_of(listers, &self.namespaces, pending.target).await?;
+            let served = self.served.borrow().clone();
+            pending.prepare(listers, &served).await?;
         }
         configurations.sort_by(|one, other| one.name().cmp(other.name()));
         configurations.iter().map(|configuration| self.read.of(configuration, Webhook::read_all)).collect()
@@ -170,19 +169,25 @@ impl Dispatcher for Webhooks {
             if !reinvocation::should_call(&webhook.id) {
                 continue;
             }
-            let subject = pending.subject(object.as_deref());
-            if !self.matches(webhook, &subject)? {
+            let Some(resource) = webhook.match_resources.matched(&pending, object.as_deref()) else {
+                continue;
+            };
+            let mut subject = pending.versioned(listers.caches(), resource, object.as_deref()).await?;
+            if !self.conditions_hold(webhook, &subject)? {
                 continue;
             }
             let patch = self.call(listers, webhook, &subject).await?;
-            drop(subject);
             let mut has_changed = false;
-            if let (Some(patch), Some(object)) = (patch, object.as_deref_mut()) {
+            if let (Some(patch), Some(sent)) = (patch, &subject.object) {
                 let wrong =
                     |why: String| Error::internal(format!("admission webhook {:?}: {why}", webhook.name));
-                let changed = patch::json(object, &patch).map_err(|error| wrong(error.to_string()))?;
-                let changed = pending.accept(object, changed)?.map_err(|why| wrong(why.to_owned()))?;
-                has_changed = changed != *object;
+                let changed = patch::json(sent, &patch).map_err(|error| wrong(error.to_string()))?;
+                has_changed = subject.accept(changed)?.map_err(|why| wrong(why.to_owned()))?;
+            }
+            if has_changed
+                && let Some(changed) = subject.into_object(listers.caches()).await?
+                && let Some(object) = object.as_deref_mut()
+            {
                 *object = changed;
             }
             reinvocation::called(webhook.id.clone(), webhook.is_reinvocable, has_changed);
@@ -197,16 +202,16 @@ impl Dispatcher for Webhooks {
         object: Option<&Json>,
     ) -> Result<()> {
         let webhooks = self.all(listers, &mut pending).await?;
-        if webhooks.is_empty() {
-            return Ok(());
-        }
-        let subject = pending.subject(object);
-        let mut calls = Vec::new();
+        let (mut versions, mut matching) = (Versions::default(), Vec::new());
         for webhook in webhooks.iter().flat_map(|webhooks| webhooks.iter()) {
-            if self.matches(webhook, &subject)? {
-                calls.push(self.call(listers, webhook, &subject));
+            let Some(resource) = webhook.match_resources.matched(&pending, object) else { continue };
+            let subject = versions.get(listers.caches(), &pending, resource, object).await?;
+            if self.conditions_hold(webhook, &subject)? {
+                matching.push((webhook, subject));
             }
         }
+        let calls: Vec<_> =
+            matching.iter().map(|(webhook, subject)| self.call(listers, webhook, subject)).collect();
         // In parallel, since they cannot mutate.
         join_all(calls).await.into_iter().try_for_each(|answer| answer.map(drop))
     }

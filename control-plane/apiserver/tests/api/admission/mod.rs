@@ -1,5 +1,7 @@
 //! Admission plugins.
 
+mod audit_annotations;
+mod match_policy;
 mod plugins;
 mod recorded;
 mod resource_claims;
