@@ -1,7 +1,7 @@
 //! Servers and agents, each on a host of its own.
 
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use serde_json::Value;
@@ -36,6 +36,8 @@ pub struct Options<'a> {
     pub agent_disk_mib: Option<u64>,
     /// The text of every host's `registries.yaml`.
     pub registries: Option<&'a str>,
+    /// The servers' external datastore, in place of the embedded one.
+    pub datastore_endpoint: Option<&'a str>,
 }
 
 impl Default for Options<'_> {
@@ -53,6 +55,7 @@ impl Default for Options<'_> {
             kubelet_args: &[],
             agent_disk_mib: None,
             registries: None,
+            datastore_endpoint: None,
         }
     }
 }
@@ -74,7 +77,11 @@ pub struct Cluster {
 impl Cluster {
     /// Starts a cluster of the binary `skiff`, and waits until its nodes take pods.
     pub fn start(skiff: &Path, options: Options<'_>) -> Cluster {
-        let lab = Lab::with(options.families);
+        Cluster::start_in(Lab::with(options.families), skiff, options)
+    }
+
+    /// As [`Cluster::start`], in a lab of the same families that already serves something.
+    pub fn start_in(lab: Lab, skiff: &Path, options: Options<'_>) -> Cluster {
         let start = |host: Host, role: &[&str]| {
             let family_args = family_args(options.families, &host, role[0] == "server");
             let mut arguments = role.to_vec();
@@ -82,6 +89,8 @@ impl Cluster {
             arguments.extend(options.node_args);
             if role[0] == "server" {
                 arguments.extend(options.server_args);
+                arguments
+                    .extend(options.datastore_endpoint.iter().flat_map(|url| ["--datastore-endpoint", url]));
                 arguments.extend(options.agentless_servers.then_some("--disable-agent"));
                 arguments.extend((!options.traefik).then_some("--disable=traefik"));
             }
@@ -107,7 +116,12 @@ impl Cluster {
             host.write("/etc/skiff/token", &token);
             let (role, nodes) =
                 if is_server { ("server", &mut cluster.servers) } else { ("agent", &mut cluster.agents) };
-            nodes.push(start(host, &[role, "--server", &url, "--token-file=/etc/skiff/token"]));
+            let mut role = vec![role, "--token-file=/etc/skiff/token"];
+            // Servers of an external datastore find each other there.
+            if !is_server || options.datastore_endpoint.is_none() {
+                role.extend(["--server", &url]);
+            }
+            nodes.push(start(host, &role));
         }
         let servers = if options.agentless_servers { &[] } else { &cluster.servers[..] };
         for node in servers.iter().chain(&cluster.agents) {
@@ -126,6 +140,11 @@ impl Cluster {
     /// Where pods run unless a test says otherwise: the first agent, or else the first server.
     pub fn worker(&self) -> &Node {
         self.agents.first().unwrap_or(self.server())
+    }
+
+    /// The administrator's kubeconfig, for the first server as the lab reaches it.
+    pub fn kubeconfig(&self) -> PathBuf {
+        self.server().host.dir().join("kubeconfig")
     }
 
     /// Servers and agents.

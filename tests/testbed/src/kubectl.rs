@@ -33,7 +33,7 @@ impl Kubectl<'_> {
         let home = self.cluster.server().host.dir();
         let mut command = self.cluster.lab.command("env");
         command.arg(format!("PATH={}:/usr/bin:/bin", runtime_bin().display())).arg(program);
-        command.env("HOME", home).env("KUBECONFIG", home.join("kubeconfig"));
+        command.env("HOME", home).env("KUBECONFIG", self.cluster.kubeconfig());
         if self.transport == Transport::Spdy {
             command.env("KUBECTL_REMOTE_COMMAND_WEBSOCKETS", "false");
             command.env("KUBECTL_PORT_FORWARD_WEBSOCKETS", "false");

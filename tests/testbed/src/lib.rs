@@ -2,7 +2,7 @@
 //! the machine is changed. Needs root, `scripts/runtime.sh`, busybox-static, curl and nft.
 //!
 //! * [`Lab`] and [`Host`]: a bridge, and hosts with their own processes, files and cgroup parent.
-//! * [`Image`] and [`Registry`]: OCI images made from busybox, as archives and to pull.
+//! * [`Image`] and [`Registry`]: OCI images made from busybox, as archives and to pull; [`Layout`]: others' images.
 //! * [`Cluster`] and [`Node`]: `skiff server` and `skiff agent` on such hosts.
 //! * [`Namespace`], [`Pod`] and [`Api`]: one scenario's objects; [`Kubectl`] and [`Session`]: the real kubectl.
 //! * [`Netns`] and [`Echo`]: the test's own TCP and UDP sockets in a pod, on a host or in the lab.
@@ -25,6 +25,7 @@ mod host;
 mod image;
 mod kubectl;
 mod lab;
+mod layout;
 pub mod measure;
 mod namespace;
 mod netns;
@@ -44,6 +45,7 @@ pub use host::{Host, Process};
 pub use image::{BUSYBOX, Image};
 pub use kubectl::{Kubectl, Transport};
 pub use lab::{Families, Lab};
+pub use layout::{Layout, LayoutError};
 pub use namespace::Namespace;
 pub use netns::Netns;
 pub use node::Node;

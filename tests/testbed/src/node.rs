@@ -91,6 +91,11 @@ impl Node {
         pid
     }
 
+    /// Whether Skiff was started and has not ended.
+    pub fn is_running(&self) -> bool {
+        self.pid.lock().is_some_and(|pid| self.host.runs(pid))
+    }
+
     /// Sends Skiff a signal, such as `KILL`, and waits for its end.
     #[track_caller]
     pub fn end(&self, signal: &str) {

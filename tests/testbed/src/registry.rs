@@ -9,7 +9,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use parking_lot::Mutex;
 
 use crate::image::{Blob, MANIFEST};
-use crate::{Image, Lab};
+use crate::{Image, Lab, Layout};
 
 /// A registry at the test's address. Repositories below `private/` need basic authentication.
 #[derive(Debug)]
@@ -46,9 +46,18 @@ impl Registry {
 
     /// Offers an image under its repository and tag, whichever registry its name begins with.
     pub fn push(&self, image: &Image) {
-        let (_, path) = image.name().split_once('/').expect("a name with a registry");
-        let (repository, tag) = path.split_once(':').expect("a name with a tag");
         let (manifest, blobs) = image.blobs();
+        self.offer(image.name(), &manifest, blobs);
+    }
+
+    /// Offers every image of a layout likewise.
+    pub fn push_layout(&self, layout: &Layout) {
+        layout.images.iter().for_each(|image| self.offer(&image.name, &image.manifest, image.blobs.clone()));
+    }
+
+    fn offer(&self, name: &str, manifest: &Blob, blobs: Vec<Blob>) {
+        let (_, path) = name.split_once('/').expect("a name with a registry");
+        let (repository, tag) = path.split_once(':').expect("a name with a tag");
         let mut content = self.content.lock();
         for reference in [tag, &manifest.digest] {
             content.insert(format!("/v2/{repository}/manifests/{reference}"), manifest.clone());
