@@ -98,7 +98,8 @@ impl Storage {
     /// Datastore errors. After a timeout the outcome is unknown.
     pub async fn put(&self, prefix: &str, key: &str, at: i64, value: Vec<u8>, lease: i64) -> Result<Outcome> {
         let key = full(prefix, key);
-        let value = self.encrypt_value(&key, value)?;
+        // The datastore's watch history keeps this very buffer, and counts only its length.
+        let value = self.encrypt_value(&key, value)?.into_boxed_slice();
         let put = pb::PutRequest { key: key.clone(), value: value.into(), lease, ..Default::default() };
         self.change(key, at, Request::RequestPut(put)).await
     }

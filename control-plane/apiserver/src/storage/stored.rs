@@ -99,7 +99,7 @@ impl Stored {
             labels,
             controller: Controller::of(&value).map(Box::new),
             deleting: object::at(&value, "metadata.deletionTimestamp").is_some_and(|time| !time.is_null()),
-            json: value.to_string().into(),
+            json: serialize(&value)?,
         })
     }
 
@@ -161,7 +161,7 @@ impl Stored {
     pub fn at(&self, revision: i64) -> Result<Stored> {
         let mut value = self.value()?;
         object::set(&mut value, "resourceVersion", Some(revision.to_string().into()))?;
-        Ok(Stored { revision, json: value.to_string().into(), ..self.clone() })
+        Ok(Stored { revision, json: serialize(&value)?, ..self.clone() })
     }
 
     /// Approximate memory use, in bytes.
@@ -169,6 +169,11 @@ impl Stored {
     pub fn bytes(&self) -> usize {
         self.json.len() + 32 * (self.fields.len() + 2 * self.labels.len())
     }
+}
+
+/// JSON text without spare capacity, which would be up to half of what a watch cache holds.
+fn serialize(value: &Value) -> Result<Bytes> {
+    Ok(serde_json::to_vec(value).map_err(Error::internal)?.into_boxed_slice().into())
 }
 
 /// Drops entries of `managedFields` that an earlier release accepted and that a node cannot read within a list.
