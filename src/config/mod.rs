@@ -2,6 +2,7 @@
 
 mod auth;
 mod bootstrap;
+mod caches;
 mod features;
 mod limits;
 mod listen;
@@ -20,6 +21,7 @@ use skiff_telemetry::otlp::TracingOptions;
 
 pub(crate) use auth::AuthOptions;
 pub(crate) use bootstrap::Bootstrap;
+pub(crate) use caches::CacheSizes;
 pub(crate) use features::CorruptionChecks;
 pub(crate) use limits::Limits;
 pub(crate) use listen::Listen;
@@ -67,6 +69,8 @@ pub(crate) struct Config {
     pub(crate) catchup_entries: u64,
     /// Limits.
     pub(crate) limits: Limits,
+    /// The sizes of caches and write buffers.
+    pub(crate) caches: CacheSizes,
     /// Auto-compaction.
     pub(crate) auto_compaction: AutoCompaction,
     /// Interval of watch progress notifications.
@@ -159,6 +163,7 @@ impl Config {
             },
             catchup_entries: positive(settings, "snapshot-catchup-entries")?,
             limits: limits(settings)?,
+            caches: CacheSizes::default(),
             auto_compaction: auto_compaction(settings)?,
             progress_interval: settings.duration("watch-progress-notify-interval").max(MIN_PROGRESS_INTERVAL),
             warn_request: settings.duration("warning-unary-request-duration"),

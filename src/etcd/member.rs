@@ -42,10 +42,13 @@ pub(super) async fn start(config: &Config, tls: Option<Arc<PeerClientTls>>) -> R
         });
         (transport.clone(), transport as Arc<dyn PeerClient>)
     };
+    let rocks = RocksOptions {
+        memtable_bytes: config.caches.memtables,
+        block_cache_bytes: config.caches.block_cache,
+        ..RocksOptions::default()
+    };
     let parts = Parts {
-        engines: Arc::new(|dir| {
-            Ok(Arc::new(RocksEngine::open(dir, &RocksOptions::default())?) as Arc<dyn Engine>)
-        }),
+        engines: Arc::new(move |dir| Ok(Arc::new(RocksEngine::open(dir, &rocks)?) as Arc<dyn Engine>)),
         disk: Arc::new(RealDisk),
         clock: Arc::new(SystemClock),
     };
@@ -148,6 +151,7 @@ pub(crate) fn node_config(config: &Config) -> NodeConfig {
         pre_vote: config.pre_vote,
         catchup_entries: config.catchup_entries,
         flush_entries: config.snapshot_entries,
+        log_cache_bytes: config.caches.raft_log,
         quota_bytes: config.limits.quota_bytes,
         max_learners: config.limits.max_learners,
         strict_reconfig: config.strict_reconfig,
@@ -159,6 +163,7 @@ pub(crate) fn node_config(config: &Config) -> NodeConfig {
         compaction_pause: config.limits.compaction_sleep,
         token_ttl: config.auth.token_ttl,
         mvcc: MvccConfig {
+            watch_history_bytes: config.caches.watch_history,
             compaction_batch: config.limits.compaction_batch,
             index_file: Some(config.data_dir.join("member").join("index")),
             ..MvccConfig::default()

@@ -9,7 +9,7 @@ use skiff_control_plane::pki::{Ca, Pki};
 use skiff_control_plane::supervisor::JoinedMember;
 
 use crate::cli::{Request, Settings};
-use crate::config::Config as EtcdConfig;
+use crate::config::{CacheSizes, Config as EtcdConfig};
 
 /// The member's configuration. `members` are those of the cluster it joins.
 ///
@@ -69,7 +69,10 @@ pub(super) fn settings(
         _ => format!("invalid embedded datastore configuration (check --etcd-arg): {problem}"),
     };
     match Settings::parse(own.chain(extra_args.clone()), []) {
-        Ok(Request::Run(settings)) => EtcdConfig::from_settings(&settings).map_err(invalid),
+        Ok(Request::Run(settings)) => {
+            let config = EtcdConfig::from_settings(&settings).map_err(invalid)?;
+            Ok(EtcdConfig { caches: CacheSizes::EMBEDDED, ..config })
+        }
         Ok(_) => Err("--etcd-arg must not be help or version".to_owned()),
         Err(error) => Err(invalid(error.to_string())),
     }
