@@ -25,7 +25,19 @@ const PLANTED: [(&str, Chance, &[&str]); 11] = [
         RACE,
         &["--target=kine-sqlite", "--workload=churn", "--nemesis=compact-burst"],
     ),
-    ("stale-read", SURE, &["--target=skiff", "--workload=register", "--nemesis=pause"]),
+    // A read is stale only at a member that lags while the others commit. This seed partitions one from the rest
+    // for over five seconds, which outlasts an election; other seeds may heal it before any client gets there.
+    (
+        "stale-read",
+        SURE,
+        &[
+            "--target=skiff",
+            "--workload=register",
+            "--nemesis=partition-halves",
+            "--clients=36",
+            "--seed=708",
+        ],
+    ),
     ("lost-write", SURE, &["--target=kine-sqlite", "--workload=register", "--nemesis=none"]),
     ("repeated-write", SURE, &["--target=kine-sqlite", "--workload=queue", "--nemesis=none"]),
     ("split-batch", SURE, &["--target=kine-sqlite", "--workload=write-read", "--nemesis=none"]),
