@@ -24,7 +24,7 @@ WITH_ROCKSDB := scripts/with-rocksdb.sh
 AS_ROOT = $(if $(filter 0,$(shell id -u)),,env PATH="$$PATH:/usr/sbin:/sbin" unshare --map-root-user --net --mount)
 
 .PHONY: help run server etcd quick build pgo static test soak fuzz test-build consistency differential simulate bench-node verify fix
-.PHONY: bench-network bench-addons rocksdb runtime mysql deps deps-test env
+.PHONY: conformance bench-network bench-addons rocksdb runtime mysql deps deps-test env
 
 help: ## Lists the targets.
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 12
@@ -65,6 +65,11 @@ consistency: quick ## Checks the store under faults for a minute, and prints the
 
 differential: quick ## Compares 10,000 answers with a real kube-apiserver's; ARGS="--seed 2" draws others.
 	@$(AS_ROOT) tests/differential/compare.sh $(CARGO_TARGET_DIR)/quick/skiff $(ARGS)
+
+conformance: quick runtime ## Runs upstream's specs; E2E is its e2e.test, IMAGES an OCI layout of their images.
+	@test -n "$(E2E)" -a -n "$(IMAGES)" || { echo "set E2E and IMAGES: see docs/kubernetes-conformance.md" >&2; exit 2; }
+	$(WITH_ROCKSDB) cargo run $(CARGO_FLAGS) -p skiff-testbed --bin conformance -- --skiff $(CARGO_TARGET_DIR)/quick/skiff \
+		--e2e "$(E2E)" --images "$(IMAGES)" --out "$(or $(OUT),$(SKIFF_BUILD_DIR)/conformance)" $(ARGS)
 
 simulate: rocksdb ## Runs new seeds of simulated members for MINUTES (10).
 	CARGO_PROFILE_RELEASE_LTO=off SKIFF_SIM_MINUTES=$(or $(MINUTES),10) cargo test $(CARGO_FLAGS) --release -p skiff-raft --test simulation -- \

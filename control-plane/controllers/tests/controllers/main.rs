@@ -11,7 +11,6 @@ mod disruption;
 mod garbage;
 mod idle;
 mod jobs;
-mod listed;
 mod local_path;
 mod loopback;
 mod node;
