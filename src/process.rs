@@ -28,6 +28,13 @@ pub(crate) fn run_tool(command: &str, work: impl Future<Output = Result<(), Stri
     }
 }
 
+/// Starts a thread of jemalloc that returns freed memory to the kernel. Without it an arena does so only while it is
+/// in use, and one whose threads are idle keeps what they freed last, such as scrypt's 32 MiB.
+fn purge_in_background() -> tikv_jemalloc_ctl::Result<()> {
+    tikv_jemalloc_ctl::max_background_threads::write(1)?;
+    tikv_jemalloc_ctl::background_thread::write(true)
+}
+
 /// Runs a server to completion, and logs and prints its error.
 pub(crate) fn run(
     command: &str,
@@ -36,6 +43,9 @@ pub(crate) fn run(
 ) -> ExitCode {
     if let Err(error) = process_metrics::export() {
         tracing::warn!(%error, "failed to export process metrics");
+    }
+    if let Err(error) = purge_in_background() {
+        tracing::warn!(%error, "failed to start jemalloc's background thread; freed memory may stay resident");
     }
     let runtime = match build_runtime(workers) {
         Ok(runtime) => runtime,
