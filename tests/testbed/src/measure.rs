@@ -38,12 +38,17 @@ impl Latency {
 
 /// The memory of a process now.
 pub fn memory(host: &Host, pid: u32) -> Memory {
-    let status = host.read(&format!("/proc/{pid}/status")).expect("the process runs");
+    try_memory(host, pid).expect("the process runs")
+}
+
+/// The same; none if the process has ended.
+pub fn try_memory(host: &Host, pid: u32) -> Option<Memory> {
+    let status = host.read(&format!("/proc/{pid}/status")).ok()?;
     let mib = |field: &str| {
-        let line = status.lines().find_map(|line| line.strip_prefix(field)).expect("a field of the status");
-        line.trim_end_matches("kB").trim().parse::<f64>().expect("a size") / 1024.0
+        let line = status.lines().find_map(|line| line.strip_prefix(field))?;
+        Some(line.trim_end_matches("kB").trim().parse::<f64>().expect("a size") / 1024.0)
     };
-    Memory { rss_mib: mib("VmRSS:"), anonymous_mib: mib("RssAnon:") }
+    Some(Memory { rss_mib: mib("VmRSS:")?, anonymous_mib: mib("RssAnon:")? })
 }
 
 /// User and system time of a process, with the children that it has waited for.
