@@ -92,6 +92,11 @@ pub fn ordered(object: Value, api_version: &str, kind: &str) -> Value {
     ordered.into()
 }
 
+/// An object's JSON text. `to_string` gives the same more slowly, through a `Formatter`.
+pub(crate) fn to_json(object: &Value) -> Result<Vec<u8>> {
+    serde_json::to_vec(object).map_err(Error::internal)
+}
+
 /// An object without its resourceVersion and managedFields timestamps, for semantic comparison.
 #[must_use]
 pub fn essence(object: &Value) -> Value {

@@ -64,11 +64,12 @@ impl Change {
         live: &Value,
         schema: &Schema,
     ) -> Result<Value> {
-        let mut view = target.view_for_update(live);
+        let view = target.view_for_update(live);
         let patched = match self {
             Change::Edit(Edit(edit)) => {
-                edit(&mut view)?;
-                return Ok(view);
+                let mut edited = view.into_owned();
+                edit(&mut edited)?;
+                return Ok(edited);
             }
             Change::Replace(new) => {
                 check_versioned(target, new)?;

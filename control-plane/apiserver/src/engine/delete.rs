@@ -123,7 +123,7 @@ impl Engine {
         kv: &KeyValue,
     ) -> Result<Result<Deleted, Option<KeyValue>>> {
         let resource = &target.resource;
-        let live = storage_version::read(resource, kv)?;
+        let live = self.live(target, kv)?;
         metadata::check_expected(resource, &live, &options.uid, &options.version)?;
         // An eviction has been admitted as such.
         if target.part.is_none() {
@@ -157,8 +157,8 @@ impl Engine {
         let stored = storage_version::stored(resource, waiting);
         let mut revision = at;
         if !ctx.dry_run {
-            let text = self.caches.to_storage_version(resource, &stored).await?.to_string();
-            match self.storage.put(prefix, &key, at, text.into_bytes(), 0).await? {
+            let text = object::to_json(&self.caches.to_storage_version(resource, &stored).await?)?;
+            match self.storage.put(prefix, &key, at, text, 0).await? {
                 Outcome::Done(written) => revision = written,
                 Outcome::Changed(now) => return Ok(Err(now)),
             }

@@ -115,5 +115,16 @@ fn validate(ctx: &RequestContext, target: &Target, new: &Value, old: Option<&Val
 
 /// Whether two objects are semantically equal.
 fn is_same(one: &Value, other: &Value) -> bool {
-    crate::object::essence(one) == crate::object::essence(other)
+    // Most writes change something, which is found without the copies that `essence` makes.
+    is_equal_except(&one["metadata"], &other["metadata"], &["resourceVersion", "managedFields"])
+        && is_equal_except(one, other, &["metadata"])
+        && crate::object::essence(one) == crate::object::essence(other)
+}
+
+/// Whether two JSON objects are equal in all other fields.
+fn is_equal_except(one: &Value, other: &Value, ignored: &[&str]) -> bool {
+    let (Some(one), Some(other)) = (one.as_object(), other.as_object()) else { return one == other };
+    let counts = |name: &&String| !ignored.contains(&name.as_str());
+    one.keys().filter(counts).count() == other.keys().filter(counts).count()
+        && one.iter().filter(|(name, _)| counts(name)).all(|(name, value)| other.get(name) == Some(value))
 }

@@ -4,9 +4,10 @@
 
 use std::sync::Arc;
 
+use serde_json::Value;
 use skiff_store_api::pb::mvccpb::KeyValue;
 
-use super::{Engine, Target, storage_prefix};
+use super::{Engine, Target, served, storage_prefix};
 use crate::error::{Cause, Error, Result};
 use crate::offload;
 use crate::resource::Resource;
@@ -121,7 +122,24 @@ impl Engine {
         let kv = self.storage.get(storage_prefix(resource)?, &target.key(), stale).await?;
         let mut kv = kv.ok_or_else(|| Error::not_found(resource, &target.name))?;
         self.caches.to_served_version(resource, [&mut kv]).await?;
-        Stored::read(resource, &kv)
+        self.decode(target, &kv).map(Arc::unwrap_or_clone)
+    }
+
+    /// The object that a write starts from, in the served version.
+    pub(super) fn live(&self, target: &Target, kv: &KeyValue) -> Result<Value> {
+        Ok(served(&target.resource, self.decode(target, kv)?.value()?))
+    }
+
+    /// Decodes what storage returned for a target, unless the watch cache has decoded that revision already.
+    fn decode(&self, target: &Target, kv: &KeyValue) -> Result<Arc<Stored>> {
+        let resource = &target.resource;
+        // A CRD may have changed since its cache started, and the key that decrypted an object may be gone.
+        let cache =
+            (resource.custom.is_none() && kv.value.starts_with(b"{")).then(|| self.caches.filled(resource));
+        match cache.flatten().and_then(|cache| cache.known(&target.key())) {
+            Some(cached) if cached.revision == kv.mod_revision => Ok(cached),
+            _ => Stored::read(resource, kv).map(Arc::new),
+        }
     }
 
     /// Estimates the memory needed to update an object.

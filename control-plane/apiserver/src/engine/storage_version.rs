@@ -1,12 +1,9 @@
 //! Converts objects between the served version and the storage version.
 
 use serde_json::Value;
-use skiff_store_api::pb::mvccpb::KeyValue;
 
-use crate::error::Result;
 use crate::object;
 use crate::resource::Resource;
-use crate::storage::Stored;
 
 /// Converts a stored object to the served version.
 #[must_use]
@@ -36,9 +33,4 @@ pub fn stored(resource: &Resource, mut served: Value) -> Value {
         _ => resource.api_version(),
     };
     object::ordered(served, &version, &resource.kind)
-}
-
-/// Decodes a key-value into the served version.
-pub(super) fn read(resource: &Resource, kv: &KeyValue) -> Result<Value> {
-    Ok(served(resource, Stored::read(resource, kv)?.value()?))
 }

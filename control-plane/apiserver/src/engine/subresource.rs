@@ -3,6 +3,8 @@
 //!
 //! Upstream: the `StatusREST`, `ScaleREST` and similar types in `pkg/registry`.
 
+use std::borrow::Cow;
+
 use serde_json::{Value, json};
 use skiff_schema::apply::{self, FieldSet};
 use skiff_schema::{Gvk, Schema};
@@ -28,19 +30,26 @@ impl Target {
     /// The object as this endpoint presents it: a Scale for `scale`, otherwise the object itself.
     #[must_use]
     pub fn view(&self, object: &Value) -> Value {
-        match self.part.as_ref().map(|part| part.part) {
-            Some(SubresourceKind::Scale) => scale(&self.resource, object),
-            _ => object.clone(),
-        }
+        if self.is_scale() { scale(&self.resource, object) } else { object.clone() }
+    }
+
+    /// The same without a copy.
+    pub(crate) fn view_owned(&self, object: Value) -> Value {
+        if self.is_scale() { scale(&self.resource, &object) } else { object }
     }
 
     /// The same with the managedFields that a write through this endpoint starts from.
-    pub(super) fn view_for_update(&self, object: &Value) -> Value {
-        let mut view = self.view(object);
-        if self.part.as_ref().is_some_and(|part| part.part == SubresourceKind::Scale) {
-            apply::managers_to_scale(object, &replicas_path(&self.resource), &mut view);
+    pub(super) fn view_for_update<'a>(&self, object: &'a Value) -> Cow<'a, Value> {
+        if !self.is_scale() {
+            return Cow::Borrowed(object);
         }
-        view
+        let mut view = scale(&self.resource, object);
+        apply::managers_to_scale(object, &replicas_path(&self.resource), &mut view);
+        Cow::Owned(view)
+    }
+
+    fn is_scale(&self) -> bool {
+        self.part.as_ref().is_some_and(|part| part.part == SubresourceKind::Scale)
     }
 
     /// Merges the fields that this endpoint may write from `new` into `live`.

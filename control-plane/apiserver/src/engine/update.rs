@@ -106,7 +106,7 @@ impl Engine {
         kv: &KeyValue,
     ) -> Result<UpdateOutcome> {
         let resource = &target.resource;
-        let live = storage_version::read(resource, kv)?;
+        let live = self.live(target, kv)?;
         let subresource = target.part.as_ref().map(|part| part.part);
         let mut new = match subresource {
             Some(SubresourceKind::Scale) => self.scaled(ctx, target, change, &live).await?,
@@ -235,7 +235,7 @@ impl Engine {
         let goes = should_delete_during_update(&new, target);
         let stored = storage_version::stored(resource, new);
         if ctx.dry_run {
-            return Ok(UpdateOutcome::Done(target.view(&subresource::to_response(
+            return Ok(UpdateOutcome::Done(target.view_owned(subresource::to_response(
                 resource,
                 stored,
                 Some(kv.mod_revision),
@@ -246,14 +246,16 @@ impl Engine {
             true => self.storage.delete(prefix, &key, at).await?,
             false => {
                 let lease = self.lease(resource).await?;
-                let text = self.caches.to_storage_version(resource, &stored).await?.to_string();
-                self.storage.put(prefix, &key, at, text.into_bytes(), lease).await?
+                let text = object::to_json(&self.caches.to_storage_version(resource, &stored).await?)?;
+                self.storage.put(prefix, &key, at, text, lease).await?
             }
         };
         Ok(match outcome {
-            Outcome::Done(revision) => {
-                UpdateOutcome::Done(target.view(&subresource::to_response(resource, stored, Some(revision))?))
-            }
+            Outcome::Done(revision) => UpdateOutcome::Done(target.view_owned(subresource::to_response(
+                resource,
+                stored,
+                Some(revision),
+            )?)),
             Outcome::Changed(now) => UpdateOutcome::Again(now),
         })
     }

@@ -68,13 +68,13 @@ impl Encoder {
     }
 
     fn value(&self, stored: &Stored) -> Result<Value> {
-        Ok(self.target.view(&served(self.resource(), stored.value()?)))
+        Ok(self.target.view_owned(served(self.resource(), stored.value()?)))
     }
 
     /// Encodes an object in the served version.
     pub(super) fn object(&self, object: &Value) -> Result<Vec<u8>> {
         let shown = self.shown(object, true)?;
-        if self.answer.media == Media::Protobuf { binary(&shown) } else { Ok(shown.to_string().into_bytes()) }
+        if self.answer.media == Media::Protobuf { binary(&shown) } else { object::to_json(&shown) }
     }
 
     /// The negotiated representation of an object. With `columns`, a Table includes its column definitions.

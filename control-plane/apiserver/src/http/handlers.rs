@@ -6,6 +6,7 @@ use axum::body::Body;
 use axum::http::request::Parts;
 use axum::response::Response;
 use bytes::Bytes;
+use futures::FutureExt;
 use skiff_schema::decode::Syntax;
 
 use super::encode::{Encoder, Included};
@@ -66,13 +67,14 @@ impl ApiServer {
             }
             Verb::Get | Verb::Delete => {}
         }
+        // The futures of writes are large: unboxed, every request would allocate and copy the largest.
         match call.verb {
             Verb::Get => self.get(&encoder, &asked.parameters).await,
             Verb::List => self.list(&encoder, &asked.parameters, asked.ctx).await,
             Verb::Watch => watch::answer(self, encoder, &asked.parameters).await,
-            Verb::Create => self.create(&encoder, asked).await,
-            Verb::Update | Verb::Patch => self.update(&encoder, call.verb, asked).await,
-            Verb::Delete | Verb::DeleteCollection => self.delete(&encoder, call.verb, asked).await,
+            Verb::Create => self.create(&encoder, asked).boxed().await,
+            Verb::Update | Verb::Patch => self.update(&encoder, call.verb, asked).boxed().await,
+            Verb::Delete | Verb::DeleteCollection => self.delete(&encoder, call.verb, asked).boxed().await,
         }
     }
 

@@ -18,9 +18,9 @@ use crate::error::{Error, Result};
 use crate::object;
 use crate::request::RequestContext;
 
-fn written(object: &Value) -> Written {
+fn written(object: &Value) -> Result<Written> {
     let revision = object::text(object, "metadata.resourceVersion").parse().unwrap_or(0);
-    Written { body: object.to_string().into(), revision }
+    Ok(Written { body: object::to_json(object)?.into(), revision })
 }
 
 impl ApiServer {
@@ -30,7 +30,7 @@ impl ApiServer {
         let uri: Uri = path.parse().map_err(|error| Error::bad_request(format!("invalid path: {error}")))?;
         let call = path::parse(&self.registry(), &method, &RequestInfo::new(&method, &uri)?);
         if method == Method::GET && !matches!(call, Ok(Some(ResourceCall { verb: Verb::Get, .. }))) {
-            return Ok(written(&self.ask(&ctx.user, method, &path).await?));
+            return written(&self.ask(&ctx.user, method, &path).await?);
         }
         let ResourceCall { target, verb } = call?.ok_or_else(Error::unknown_resource)?;
         let change = match verb {
@@ -41,15 +41,15 @@ impl ApiServer {
             }
             Verb::Create => {
                 let object = body::parse(&body, Syntax::Json)?;
-                return Ok(written(&match target.part.is_some() || target.resource.storage.is_none() {
+                return written(&match target.part.is_some() || target.resource.storage.is_none() {
                     true => self.create_non_persisted(&target, &ctx, object).await?,
                     false => self.engine.create(&ctx, &target.resource, &target.namespace, object).await?,
-                }));
+                });
             }
             Verb::Delete => {
                 let options = DeleteOptions::from_object(&body::parse(&body, Syntax::Json)?)?;
                 let deleted = self.engine.delete(&ctx, &target, &options).await?;
-                return Ok(Written { revision: deleted.revision, ..written(&deleted.answer) });
+                return Ok(Written { revision: deleted.revision, ..written(&deleted.answer)? });
             }
             Verb::Update => Change::Replace(body::decode(&ctx, content_type, &body, &*target.schema()?)?),
             Verb::Patch => {
@@ -61,7 +61,7 @@ impl ApiServer {
             }
             Verb::List | Verb::Watch | Verb::DeleteCollection => return Err(Error::method_not_allowed()),
         };
-        Ok(written(&self.engine.update(&ctx, &target, &change).await?.0))
+        written(&self.engine.update(&ctx, &target, &change).await?.0)
     }
 
     /// Starts a watch, on the whole HTTP path.

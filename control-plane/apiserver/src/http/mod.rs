@@ -146,11 +146,11 @@ impl ApiServer {
         };
         let began = Instant::now();
         let is_patch = parts.method == "PATCH";
-        let (answer, annotations) = crate::admission::annotated(crate::admission::verb::scope(
-            is_patch,
-            recover(self.answer(parts, body, &mut state)),
-        ))
-        .await;
+        let (answer, annotations) = {
+            // Pinned, or each wrapper would hold copies of this future.
+            let answer = pin!(self.answer(parts, body, &mut state));
+            crate::admission::annotated(crate::admission::verb::scope(is_patch, recover(answer))).await
+        };
         if let Some(audit_event) = &mut state.audit_event {
             audit_event.annotate(annotations);
         }
@@ -265,7 +265,7 @@ impl ApiServer {
         let path = parts.uri.path().to_owned();
         let api_services = self.api_services.borrow().clone();
         if let Some(api_service) = api_services.at(&path) {
-            return self.serve_aggregated(api_service, info, (&user, real), parts, body, state).await;
+            return self.serve_aggregated(api_service, info, (&user, real), parts, body, state).boxed().await;
         }
         let call = match Route::parse(&self.registry, &parts.method, &path) {
             Ok(Some(route)) => {
@@ -296,7 +296,7 @@ impl ApiServer {
 }
 
 async fn handle(State(server): State<Arc<ApiServer>>, request: Request) -> Response {
-    let answer = offload::run(async move { server.respond(request).await });
+    let answer = offload::run(async move { server.respond(request).await }.boxed());
     answer.await.unwrap_or_else(|error| error_response(&error, ResponseFormat::PLAIN))
 }
 

@@ -278,3 +278,20 @@ async fn an_autoscaler_is_the_same_in_both_versions() {
         assert!(code == 422 && message.ends_with("equal to `minReplicas`"), "{version}: {message}");
     }
 }
+
+#[tokio::test]
+async fn a_get_or_an_update_never_starts_from_an_older_revision_in_the_watch_cache() {
+    let server = Server::start().await;
+    let path = format!("{MAPS}/a");
+    let mut written = server.config_map("a", json!({})).await;
+    // This fills the cache, which then may or may not have seen each write.
+    server.get(&format!("{MAPS}?resourceVersion=0")).await.good();
+    for round in 0..50 {
+        written["data"] = json!({ "round": round.to_string() });
+        written = server.put(&path, &written).await.good();
+        assert_eq!(server.get(&path).await.good(), written);
+    }
+    assert_eq!(server.put(&path, &written).await.good(), written, "a no-op is not written");
+    server.delete(&path, json!({})).await.good();
+    assert_eq!(server.get(&path).await.code, 404);
+}
