@@ -3,6 +3,8 @@
 use std::collections::HashMap;
 use std::marker::PhantomData;
 
+use serde::de::Error as _;
+use serde::de::value::MapDeserializer;
 use serde_json::Value;
 use skiff_apimachinery::field::{Error, ErrorList, ErrorType};
 
@@ -172,7 +174,24 @@ fn undecodable(error: &serde_json::Error) -> Validated {
 }
 
 fn decode<T: Strategy>(object: &Value) -> Result<T, serde_json::Error> {
-    T::deserialize(object).or_else(|_| decode_repaired(object))
+    decode_unmanaged(object).or_else(|_| decode_repaired(object))
+}
+
+/// managedFields are most of an object, and no strategy reads them.
+fn decode_unmanaged<T: Strategy>(object: &Value) -> Result<T, serde_json::Error> {
+    let fields = object.as_object().ok_or_else(|| serde_json::Error::custom("expected an object"))?;
+    let metadata = without_managed_fields(&object["metadata"]);
+    T::deserialize(MapDeserializer::new(fields.iter().map(|(name, value)| match &metadata {
+        Some(metadata) if name == "metadata" => (name.as_str(), metadata),
+        _ => (name.as_str(), value),
+    })))
+}
+
+/// A copy of metadata without its managedFields, if it has any.
+fn without_managed_fields(metadata: &Value) -> Option<Value> {
+    let fields = metadata.as_object().filter(|fields| fields.contains_key("managedFields"))?;
+    let others = fields.iter().filter(|(name, _)| *name != "managedFields");
+    Some(others.map(|(name, value)| (name.clone(), value.clone())).collect())
 }
 
 fn decode_repaired<T: Strategy>(object: &Value) -> Result<T, serde_json::Error> {
@@ -181,22 +200,20 @@ fn decode_repaired<T: Strategy>(object: &Value) -> Result<T, serde_json::Error> 
     if let Some(fields) = repaired.as_object_mut() {
         fields.retain(|name, _| name != "apiVersion" && name != "kind");
     }
-    T::deserialize(&repaired)
+    decode_unmanaged(&repaired)
 }
 
 /// Changes a JSON object through its struct. Only what `change` changes is written back, since the struct cannot
 /// hold every value that the API accepts.
 fn edit<T: Strategy>(object: &mut Value, change: &dyn Fn(&mut T)) -> bool {
-    // managedFields are most of an object, and no strategy reads them.
-    let managed_fields = object.pointer_mut("/metadata/managedFields").map(Value::take);
-    let encoded = decode::<T>(object).ok().and_then(|before| {
-        let mut after = before.clone();
-        change(&mut after);
-        (after != before).then(|| serde_json::to_value(before).ok().zip(serde_json::to_value(after).ok()))?
-    });
-    if let Some(managed_fields) = managed_fields {
-        object["metadata"]["managedFields"] = managed_fields;
+    let Ok(mut before) = decode::<T>(object) else { return false };
+    let mut after = before.clone();
+    change(&mut after);
+    if after == before {
+        return false;
     }
+    T::drop_unchanged(&mut before, &mut after);
+    let encoded = serde_json::to_value(before).ok().zip(serde_json::to_value(after).ok());
     encoded.map(|(before, after)| overlay(object, &before, after)).is_some()
 }
 

@@ -31,7 +31,7 @@ pub enum Subresource {
 /// there is no error a `warnings` method.
 ///
 /// Objects are as Go would encode them: a field with `omitempty` that is no pointer is `None` if it is empty or
-/// zero, and a struct that is no pointer is always `Some`.
+/// zero, and a struct that is no pointer is always `Some`. They have no `managedFields`.
 ///
 /// The caller validates `metadata`, resets the status on create and update, keeps what a subresource may not write,
 /// and increments the generation when the spec changes. It also ratchets: an error that validating the old object
@@ -48,6 +48,9 @@ pub(crate) trait Strategy:
 
     /// Sets defaults. It runs on every write and on reads of stored objects, so it must be idempotent.
     fn set_defaults(&mut self) {}
+
+    /// Removes large fields that an edit left alone from both its sides, which saves encoding them.
+    fn drop_unchanged(_before: &mut Self, _after: &mut Self) {}
 
     /// The warnings about a new object as it is before `prepare_for_create`; an invalid one gets them too.
     fn prepare_warnings(&self) -> Vec<String> {

@@ -7,6 +7,9 @@ use crate::types::{List, Type};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 
+/// Down to this depth, equal values are skipped without a walk. Each level may compare the whole object once more.
+const SKIP_EQUAL_DEPTH: usize = 2;
+
 /// The fields that differ. No field is in more than one set.
 #[derive(Debug, Default)]
 pub(super) struct Comparison {
@@ -43,6 +46,7 @@ struct Walk {
     added: Builder,
     modified: Builder,
     removed: Builder,
+    depth: usize,
 }
 
 type Side<'a> = Option<&'a Value>;
@@ -57,6 +61,9 @@ fn items(side: Side<'_>) -> &[Value] {
 
 impl Walk {
     fn values(&mut self, old: Side<'_>, new: Side<'_>, ty: &Type) {
+        if (1..=SKIP_EQUAL_DEPTH).contains(&self.depth) && old == new {
+            return;
+        }
         let shapes = (shape(ty, old.or(new)), shape(ty, new.or(old)));
         match shapes {
             (Shape::Fields(known), Shape::Fields(_)) if fields(old).is_some() || fields(new).is_some() => {
@@ -99,7 +106,9 @@ impl Walk {
 
     fn at(&mut self, element: &Element, visit: impl FnOnce(&mut Self)) {
         self.sets().into_iter().for_each(Builder::enter);
+        self.depth += 1;
         visit(self);
+        self.depth -= 1;
         self.sets().into_iter().for_each(|set| set.leave(element));
     }
 

@@ -135,9 +135,15 @@ fn clear(object: &mut Value) {
 }
 
 fn without_managers(object: &Value) -> Value {
-    let mut object = object.clone();
-    clear(&mut object);
-    object
+    let Value::Object(fields) = object else { return object.clone() };
+    let copy = |(name, value): (&String, &Value)| match value {
+        Value::Object(metadata) if name == "metadata" => {
+            let others = metadata.iter().filter(|(name, _)| *name != "managedFields");
+            (name.clone(), others.map(|(name, value)| (name.clone(), value.clone())).collect())
+        }
+        _ => (name.clone(), value.clone()),
+    };
+    fields.iter().map(copy).collect()
 }
 
 /// Fields that nobody manages: the server sets them, or they name the object.

@@ -147,12 +147,20 @@ impl<'s> Decoder<'s> {
                 node => self.at(Step::Field(object, field), |at| at.value(node, &field.ty)),
             });
         }
-        let fields = object.fields.iter().zip(values).filter_map(|(field, value)| {
+        let is_always_written =
+            |field: &Field| matches!(field.presence, Presence::Nullable | Presence::Always);
+        let written = object
+            .fields
+            .iter()
+            .zip(&values)
+            .filter(|(field, value)| value.is_some() || is_always_written(field));
+        let mut map = Map::with_capacity(written.count());
+        map.extend(object.fields.iter().zip(values).filter_map(|(field, value)| {
             let is_unset = value.as_ref().is_none_or(Value::is_null);
             let value = present(field, value)?;
             Some((field.name.clone(), if is_unset { self.filled(value) } else { value }))
-        });
-        Value::Object(fields.collect())
+        }));
+        Value::Object(map)
     }
 
     /// The object of a custom resource: as it was written, without what is unknown.

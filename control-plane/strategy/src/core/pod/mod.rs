@@ -51,6 +51,12 @@ impl Strategy for Pod {
         defaults::set_pod_defaults(self);
     }
 
+    fn drop_unchanged(before: &mut Self, after: &mut Self) {
+        if before.spec == after.spec {
+            (before.spec, after.spec) = (None, None);
+        }
+    }
+
     fn prepare_for_create(&mut self) {
         prepare::for_create(self);
     }
