@@ -27,6 +27,8 @@ pub(crate) struct NodeInfo {
     pub(crate) non_zero_requested: Resources,
     /// By UID.
     pub(crate) pods: HashMap<String, Arc<PodInfo>>,
+    /// The number of pods that are not terminating, by the UID of their controller.
+    controlled: HashMap<Box<str>, i64>,
 }
 
 #[derive(Default, Deserialize)]
@@ -94,6 +96,7 @@ impl NodeInfo {
         self.remove_pod(&pod.uid);
         self.requested.add(&pod.requests);
         self.non_zero_requested.add(&pod.non_zero_requests);
+        self.count_controlled(&pod, 1);
         self.pods.insert(pod.uid.clone(), pod);
     }
 
@@ -101,7 +104,21 @@ impl NodeInfo {
         if let Some(pod) = self.pods.remove(uid) {
             self.requested.subtract(&pod.requests);
             self.non_zero_requested.subtract(&pod.non_zero_requests);
+            self.count_controlled(&pod, -1);
         }
+    }
+
+    fn count_controlled(&mut self, pod: &PodInfo, change: i64) {
+        let Some(controller) = pod.controller.as_deref().filter(|_| !pod.is_terminating) else { return };
+        match self.controlled_by(controller) + change {
+            0 => self.controlled.remove(controller),
+            count => self.controlled.insert(controller.into(), count),
+        };
+    }
+
+    /// How many of its pods have this controller and are not terminating.
+    pub(crate) fn controlled_by(&self, controller: &str) -> i64 {
+        self.controlled.get(controller).copied().unwrap_or(0)
     }
 
     /// How many of its pods meet a condition.

@@ -139,16 +139,16 @@ impl<'a> PodTopologySpread<'a> {
 
 /// The topology key, `maxSkew` and counts of each preferred constraint, or of the default ones.
 fn preferred<'a>(pod: &'a PodInfo, cache: &Cache) -> Vec<(&'a str, i64, DomainCounts)> {
-    if !pod.spread_constraints.is_empty() || pod.controller.is_none() {
+    let Some(controller) = pod.controller.as_deref().filter(|_| pod.spread_constraints.is_empty()) else {
         let preferred = pod.spread_constraints.iter().filter(|constraint| !constraint.required);
         return preferred
             .map(|one| (one.topology_key.as_str(), one.max_skew, one.count(pod, cache)))
             .collect();
-    }
+    };
     let mut defaults =
         Vec::from(DEFAULT_CONSTRAINTS.map(|(key, max_skew)| (key, max_skew, DomainCounts::new())));
     for node in cache.nodes().filter(|node| pod.required_node_affinity.matches(*node)) {
-        let siblings = node.count_pods(|other| other.controller == pod.controller && !other.is_terminating);
+        let siblings = node.controlled_by(controller);
         defaults.iter_mut().for_each(|(key, _, counts)| add(counts, node, key, siblings));
     }
     defaults

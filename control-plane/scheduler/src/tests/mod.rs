@@ -198,6 +198,35 @@ fn topology_spread_limits_the_skew() {
     assert_eq!(nodes.iter().filter(|node| node.starts_with('a')).count(), 3, "{nodes:?}");
 }
 
+#[test]
+fn by_default_a_pod_avoids_the_live_pods_of_its_controller() {
+    let controlled = |name: &str, controller: &str, is_terminating: bool| {
+        let pod = Arc::into_inner(pod(name, "0", json!({}))).unwrap();
+        Arc::new(PodInfo { controller: Some(controller.into()), is_terminating, ..pod })
+    };
+    let scores = |cache: &Cache| {
+        let nodes = ["a1", "a2"].map(|name| cache.node(name).unwrap());
+        let scores =
+            crate::plugins::podtopologyspread::scores(&controlled("new", "set", false), cache, &nodes);
+        scores[0].cmp(&scores[1])
+    };
+    let mut cache = cluster();
+    cache.add_pod(controlled("stranger", "other", false), "a1");
+    assert!(scores(&cache).is_eq());
+    // An update of a pod does not count it again.
+    for _ in 0..2 {
+        cache.add_pod(controlled("first", "set", false), "a1");
+        assert!(scores(&cache).is_lt());
+    }
+    cache.add_pod(controlled("second", "set", false), "a2");
+    assert!(scores(&cache).is_eq());
+    cache.add_pod(controlled("first", "set", true), "a1");
+    assert!(scores(&cache).is_gt());
+    cache.remove_pod("first");
+    cache.remove_pod("second");
+    assert!(scores(&cache).is_eq());
+}
+
 /// The node and the victims that preemption selects, beside a PDB on some labels.
 fn victims(cache: &Cache, pod: &PodInfo, protected: Value, allowed: i32) -> Option<String> {
     let budget = json!({
