@@ -11,6 +11,7 @@ use skiff_kube::core::{Pod, PodCondition};
 use skiff_kube::{Cached, Lister, ObjectKey, conditions, now_seconds};
 
 use super::DELETION_TIMEOUT_SECONDS;
+use crate::util::mentions;
 use crate::util::pod::{DISRUPTION_TARGET, with_disruption_target};
 
 /// Its keys are those of pods.
@@ -29,7 +30,7 @@ impl StaleConditionController {
         struct Status {
             conditions: Option<Vec<PodCondition>>,
         }
-        if pod.is_deleting() || self.pods.is_terminal(pod) {
+        if pod.is_deleting() || self.pods.is_terminal(pod) || !mentions(pod, DISRUPTION_TARGET) {
             return None;
         }
         let status = pod.project::<Partial>().ok()?.status?;

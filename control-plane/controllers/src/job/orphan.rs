@@ -11,7 +11,8 @@ use skiff_kube::ownership::controller_of;
 use skiff_kube::{Cached, Error, Lister, ObjectKey, WatchEvent};
 
 use super::pod::JobPod;
-use super::tracking::remove_finalizer;
+use super::tracking::{TRACKING_FINALIZER, remove_finalizer};
+use crate::util::mentions;
 
 /// Its keys are those of pods.
 pub(super) struct OrphanPodController {
@@ -25,7 +26,7 @@ impl OrphanPodController {
             let job = || self.jobs.get(&ObjectKey::new(pod.namespace(), owner.name));
             owner.kind == "Job" && job().is_none_or(|job| job.uid().is_ok_and(|uid| uid != owner.uid))
         });
-        is_orphan && JobPod::new(pod).is_ok_and(|pod| pod.is_tracked())
+        is_orphan && mentions(pod, TRACKING_FINALIZER) && JobPod::new(pod).is_ok_and(|pod| pod.is_tracked())
     }
 
     fn keys_for_job(&self, event: &WatchEvent<Job>) -> Vec<ObjectKey> {

@@ -7,6 +7,13 @@ pub(crate) mod pod;
 pub(crate) mod pod_control;
 pub(crate) mod template;
 
+use skiff_kube::Cached;
+
+/// Whether an object's JSON contains a text, which is far cheaper to find out than decoding it.
+pub(crate) fn mentions<K>(object: &Cached<K>, text: &str) -> bool {
+    std::str::from_utf8(object.json()).is_ok_and(|json| json.contains(text))
+}
+
 /// A count in a status, which is left out where it is zero.
 pub(crate) fn nonzero(count: i32) -> Option<i32> {
     (count != 0).then_some(count)

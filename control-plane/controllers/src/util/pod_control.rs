@@ -3,6 +3,7 @@
 //! Upstream: `controller.RealPodControl` and `slowStartBatch`.
 
 use futures::future::join_all;
+use serde::Deserialize;
 use skiff_kube::controller::{ReconcileContext, delete_options};
 use skiff_kube::core::{ObjectReference, Pod, PodTemplateSpec};
 use skiff_kube::meta::ObjectMeta;
@@ -71,11 +72,20 @@ impl<'a> PodControl<'a> {
     }
 
     async fn create_one(&self, pod: Pod) -> Result<(), Error> {
-        let pod = self.context.create(self.pods, &pod).await?;
+        #[derive(Deserialize)]
+        struct Created {
+            metadata: Metadata,
+        }
+        #[derive(Deserialize)]
+        struct Metadata {
+            name: String,
+        }
+        let request = self.pods.resource().create(pod.namespace(), pod.encode());
+        let created: Created = serde_json::from_slice(&self.context.write(self.pods, request).await?)?;
         self.context.recorder().normal(
             &self.owner,
             "SuccessfulCreate",
-            format!("Created pod: {}", pod.name()),
+            format!("Created pod: {}", created.metadata.name),
         );
         Ok(())
     }

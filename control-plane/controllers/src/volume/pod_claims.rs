@@ -8,6 +8,7 @@ use skiff_kube::core::{PersistentVolumeClaim, Pod};
 use skiff_kube::{Cached, Object, ObjectKey, WatchEvent, pod, storage};
 
 use super::index::Index;
+use crate::util::mentions;
 
 /// The fields of a pod that say which claims it uses.
 #[derive(Default, Deserialize)]
@@ -45,11 +46,6 @@ struct Volume {
 #[serde(rename_all = "camelCase", default)]
 struct ClaimSource {
     claim_name: String,
-}
-
-/// Whether an object's JSON contains a text, which is far cheaper to find out than decoding it.
-pub(super) fn mentions<K>(object: &Cached<K>, text: &str) -> bool {
-    std::str::from_utf8(object.json()).is_ok_and(|json| json.contains(text))
 }
 
 impl PodClaims {

@@ -10,6 +10,7 @@ use skiff_kube::{Cached, Error, Object, ObjectKey, pod};
 
 use super::AttachDetachController;
 use super::node::NodeState;
+use crate::util::mentions;
 use crate::volume::{claim_key, claim_phase, claim_uid, pod_claims, volume_key};
 
 const UNIQUE_NAME_PREFIX: &str = "kubernetes.io/csi/";
@@ -121,8 +122,7 @@ impl AttachDetachController {
         for key in &volumes {
             // For nodes that are gone. An index might not have the attachment of the last reconcile yet.
             let name = format!("\"{}\"", key.name);
-            for attachment in attachments.iter().filter(|attachment| pod_claims::mentions(attachment, &name))
-            {
+            for attachment in attachments.iter().filter(|attachment| mentions(attachment, &name)) {
                 nodes.push(ObjectKey::new("", &attachment.decode()?.spec.node_name));
             }
             let volume = self.volumes.get(key).filter(|volume| VolumeId::of(volume).as_ref() == Some(&id));
