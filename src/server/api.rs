@@ -1,6 +1,7 @@
 //! Wires the API server to the supervisor's port, PKI and encryption keys. K3s: `apiServer` of
 //! `pkg/daemons/control/server.go`.
 
+use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -8,6 +9,7 @@ use std::time::{Duration, SystemTime};
 use axum::Router;
 use axum::extract::Request;
 use axum::middleware::{Next, from_fn};
+use parking_lot::Mutex;
 use skiff_apiserver::auth::{ServiceKeys, X509Identity};
 use skiff_apiserver::storage::Keys;
 use skiff_apiserver::{ApiServer, FrontProxy, Options};
@@ -121,14 +123,43 @@ impl ApiServerKeys for KeyUpdater {
 /// The API server's router, with the client certificate's identity. A certificate that does not parse
 /// identifies no one.
 pub(super) fn router(api: &Arc<ApiServer>) -> Router {
-    api.router().layer(from_fn(async |mut request: Request, next: Next| {
-        if let Some(ClientCertificate(der)) = request.extensions().get::<ClientCertificate>() {
-            let info = CertificateInfo::of(der).ok();
-            let (name, groups) = info.map(|info| (info.common_name, info.organizations)).unwrap_or_default();
-            request.extensions_mut().insert(X509Identity { name: name.unwrap_or_default(), groups });
+    let identities = Arc::new(Identities::default());
+    api.router().layer(from_fn(move |mut request: Request, next: Next| {
+        if let Some(certificate) = request.extensions().get::<ClientCertificate>() {
+            let identity = identities.of(certificate);
+            request.extensions_mut().insert(identity);
         }
-        next.run(request).await
+        next.run(request)
     }))
+}
+
+/// The identities in recently seen client certificates, by their DER. The listener has verified each.
+#[derive(Default)]
+struct Identities(Mutex<HashMap<Box<[u8]>, X509Identity>>);
+
+impl Identities {
+    /// At this number of certificates, all are forgotten.
+    const CAPACITY: usize = 1024;
+    /// A larger certificate is parsed for each request.
+    const MAX_CERTIFICATE_BYTES: usize = 4 << 10;
+
+    fn of(&self, ClientCertificate(der): &ClientCertificate) -> X509Identity {
+        let key: &[u8] = der;
+        if let Some(identity) = self.0.lock().get(key) {
+            return identity.clone();
+        }
+        let info = CertificateInfo::of(der).ok();
+        let (name, groups) = info.map(|info| (info.common_name, info.organizations)).unwrap_or_default();
+        let identity = X509Identity { name: name.unwrap_or_default(), groups };
+        if key.len() <= Self::MAX_CERTIFICATE_BYTES {
+            let mut known = self.0.lock();
+            if known.len() >= Self::CAPACITY {
+                known.clear();
+            }
+            known.insert(key.into(), identity.clone());
+        }
+        identity
+    }
 }
 
 /// Signs approved CertificateSigningRequests.
