@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use reqwest::{ClientBuilder, RequestBuilder, StatusCode, Url};
+use rustls::ClientConfig;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 use serde::de::DeserializeOwned;
@@ -54,19 +55,27 @@ pub(super) fn is_loopback(url: &str) -> bool {
     host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
-/// A client for `url`, with `ca` and `identity` as [`client_tls`] takes them. As in Go, the proxy variables hold
-/// for all but loopback.
+/// A client for `url`, with `ca` and `identity` as [`client_tls`] takes them.
 pub(super) fn client(
     url: &str,
     ca: Option<&[u8]>,
     identity: Option<(&[u8], &[u8])>,
 ) -> Result<ClientBuilder, ClientError> {
+    Ok(builder(url, tls(ca, identity)?))
+}
+
+/// [`client_tls`], but a bundle without a certificate is an error.
+pub(super) fn tls(ca: Option<&[u8]>, identity: Option<(&[u8], &[u8])>) -> Result<ClientConfig, ClientError> {
     if ca.is_some_and(|ca| !ca.is_empty() && CertificateDer::pem_slice_iter(ca).next().is_none()) {
         return Err(ClientError::NoCertificate);
     }
-    let tls = client_tls(ca, identity).map_err(ClientError::Tls)?;
+    client_tls(ca, identity).map_err(ClientError::Tls)
+}
+
+/// A client for `url`. As in Go, the proxy variables hold for all but loopback.
+pub(super) fn builder(url: &str, tls: ClientConfig) -> ClientBuilder {
     let builder = https::external(tls).timeout(TIMEOUT);
-    Ok(if is_loopback(url) { builder.no_proxy() } else { builder })
+    if is_loopback(url) { builder.no_proxy() } else { builder }
 }
 
 pub(super) async fn json<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, FetchError> {

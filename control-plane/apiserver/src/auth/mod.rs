@@ -4,6 +4,7 @@
 //! * [`Authorizer`]: the Node authorizer and RBAC. A request that cannot be decided is denied.
 //! * [`Tokens`]: issues and verifies ServiceAccount tokens.
 //! * [`bootstrap`]: the bootstrap tokens with which new nodes join.
+//! * [`kubeconfig`]: reads the kubeconfig of a token webhook, or of any other client.
 //!
 //! Upstream: `pkg/kubeapiserver`.
 
@@ -15,6 +16,7 @@ mod http_client;
 mod impersonation;
 mod jwt;
 mod keys;
+pub mod kubeconfig;
 mod node_authorizer;
 mod oidc;
 mod rbac;
