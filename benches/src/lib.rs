@@ -2,7 +2,7 @@
 //!
 //! * [`client`]: a client that costs little.
 //! * [`load`]: what is asked, by how many, how often; how long each answer took.
-//! * [`cluster`]: a Kubernetes cluster on paper.
+//! * [`cluster`]: a Kubernetes cluster under the load of fake nodes and their pods.
 //! * [`compare`]: two servers side by side.
 //! * `gauge`: what a process cost, as the kernel tells.
 //! * [`report`]: what came of it, as a table and as JSON.

@@ -84,8 +84,12 @@ fn timeout(flag: &str, given: &str, default: &str) -> Result<Duration, Exit> {
 }
 
 impl ServerArgs {
+    pub(super) fn connect_timeout(&self) -> Result<Duration, Exit> {
+        timeout("dial-timeout", &self.dial_timeout, DIAL_TIMEOUT)
+    }
+
     pub(super) fn access(&self) -> Result<Access, Exit> {
-        let connect_timeout = timeout("dial-timeout", &self.dial_timeout, DIAL_TIMEOUT)?;
+        let connect_timeout = self.connect_timeout()?;
         let file =
             |flag, given| Some(Setting::text(flag, given)).filter(|text| !text.is_empty()).map(Into::into);
         let skip_verify = self.insecure_skip_tls_verify.as_deref().unwrap_or("false");

@@ -35,7 +35,7 @@ skiff bench put [flags]         Overwrite keys.
   skiff bench kubernetes [flags]  The request mix of an API server.
   skiff bench nodes [flags]       The writes of a cluster: node leases and status, pods, events.
   skiff bench compare --help      Two servers side by side.
-  skiff bench cluster --help      A simulated Kubernetes cluster.";
+  skiff bench cluster --help      Any Kubernetes cluster, by its kubeconfig.";
 
 const DETAILS: &str = "\
 Examples:

@@ -4,13 +4,14 @@
 //!
 //! * `access`: endpoints, TLS and credentials, with etcdctl's flags.
 //! * `load`: one workload against running servers.
-//! * `cluster`: a simulated Kubernetes cluster.
+//! * `cluster`: any Kubernetes cluster; `target`: which one, by kubeconfig or by etcdctl's flags.
 //! * `compare`: two servers that it starts itself.
 
 mod access;
 mod cluster;
 mod compare;
 mod load;
+mod target;
 
 use std::process::ExitCode;
 

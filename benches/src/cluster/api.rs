@@ -1,89 +1,185 @@
-//! Requests of the Kubernetes API, over a few HTTP/2 connections.
+//! Requests of the Kubernetes API, over a few HTTP/2 connections. Upstream: `client-go/rest`.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use h2::RecvStream;
 use h2::client::SendRequest;
-use http::header::{ACCEPT, CONTENT_TYPE};
-use http::{Method, Request};
+use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
+use http::{HeaderValue, Method, Request, Response, StatusCode};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
+use tokio::time::{sleep, timeout};
 
-use crate::client::{Access, Failure, dial, received};
+use super::{Error, Target};
+use crate::client::{Failure, dial, received};
 
-/// Watches and calls on one connection; servers take no more than some hundreds.
-const STREAMS: usize = 200;
+/// Watches and calls on one connection; kube-apiserver may allow no more than 100.
+pub(super) const STREAMS: usize = 80;
+/// The largest response that is decoded, and the largest watch event.
+const MAX_BODY: usize = 64 << 20;
 
 /// The connections, which are used in turn.
 pub(super) struct Api {
     connections: Vec<SendRequest<Bytes>>,
-    base: String,
+    url: String,
+    authorization: Option<HeaderValue>,
+    timeout: Duration,
     next: AtomicUsize,
 }
 
+/// A `Status`, as far as errors need it.
+#[derive(Default, Deserialize)]
+pub(super) struct Status {
+    pub(super) code: Option<u16>,
+    pub(super) message: Option<String>,
+}
+
 impl Api {
-    /// Connects for so many calls at once.
-    pub(super) async fn open(access: &Access, calls: usize) -> Result<Api, Failure> {
+    /// Connects for so many calls at once, each of which may take `limit`.
+    pub(super) async fn open(target: &Target, calls: usize, limit: Duration) -> Result<Api, Error> {
+        let access = &target.access;
         let address = access.addresses.first();
         let address = address.ok_or_else(|| Failure::Lost("no endpoint specified".to_owned()))?;
         let mut connections = Vec::new();
         for _ in 0..calls.div_ceil(STREAMS).max(1) {
-            connections.push(dial(access, address).await?);
+            let late = |_| Error::Timeout(format!("no connection to {address}"), access.connect_timeout);
+            connections.push(timeout(access.connect_timeout, dial(access, address)).await.map_err(late)??);
         }
-        Ok(Api { connections, base: address.to_string(), next: AtomicUsize::new(0) })
+        let (url, authorization) = (format!("{address}{}", target.path_prefix), target.authorization.clone());
+        Ok(Api { connections, url, authorization, timeout: limit, next: AtomicUsize::new(0) })
     }
 
-    /// Sends a request; answers the body of the answer, which is still to be read.
-    pub(super) async fn open_body(
+    pub(super) fn url(&self) -> &str {
+        &self.url
+    }
+
+    /// Creates an object. Like `patch` and `get`, it returns the length of the response, which it does not decode.
+    pub(super) async fn create(&self, collection: &str, object: Value) -> Result<usize, Error> {
+        self.call(Method::POST, collection, object.to_string().into()).await
+    }
+
+    /// Applies a JSON merge patch.
+    pub(super) async fn patch(&self, path: &str, patch: Value) -> Result<usize, Error> {
+        self.call(Method::PATCH, path, patch.to_string().into()).await
+    }
+
+    pub(super) async fn get(&self, path: &str) -> Result<usize, Error> {
+        self.call(Method::GET, path, Bytes::new()).await
+    }
+
+    /// Deletes an object, unless it is gone.
+    pub(super) async fn delete(&self, path: &str) -> Result<usize, Error> {
+        match self.call(Method::DELETE, path, Bytes::new()).await {
+            Err(Error::Status(404, _)) => Ok(0),
+            done => done,
+        }
+    }
+
+    /// Gets an object or a list, and decodes it.
+    pub(super) async fn read<T: DeserializeOwned>(&self, path: &str) -> Result<T, Error> {
+        self.decoded(Method::GET, path, Bytes::new()).await
+    }
+
+    pub(super) async fn decoded<T: DeserializeOwned>(
         &self,
         method: Method,
         path: &str,
-        kind: &str,
-        body: &Value,
-    ) -> Result<RecvStream, Failure> {
+        body: Bytes,
+    ) -> Result<T, Error> {
+        let text = async { whole(self.request(&method, path, body).await?).await };
+        Ok(serde_json::from_slice(&self.in_time(&method, path, text).await?)?)
+    }
+
+    /// Starts a watch; `path` has the whole query.
+    pub(super) async fn watch(&self, path: &str) -> Result<Events, Error> {
+        let body = self.in_time(&Method::GET, path, self.request(&Method::GET, path, Bytes::new())).await?;
+        Ok(Events { body, read: Vec::new(), done: 0 })
+    }
+
+    async fn call(&self, method: Method, path: &str, body: Bytes) -> Result<usize, Error> {
+        let length = async {
+            let mut body = self.request(&method, path, body).await?;
+            let mut length = 0;
+            while let Some(data) = received(&mut body).await? {
+                length += data.len();
+            }
+            Ok(length)
+        };
+        self.in_time(&method, path, length).await
+    }
+
+    async fn in_time<T>(
+        &self,
+        method: &Method,
+        path: &str,
+        request: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let late = |_| Error::Timeout(format!("no response to {method} {path}"), self.timeout);
+        timeout(self.timeout, request).await.map_err(late)?
+    }
+
+    /// The body of a successful response. A request that API Priority and Fairness rejects is retried after its
+    /// `Retry-After`, until the caller's timeout.
+    async fn request(&self, method: &Method, path: &str, body: Bytes) -> Result<RecvStream, Error> {
+        loop {
+            let (head, response) = self.send(method, path, body.clone()).await?.into_parts();
+            if head.status.is_success() {
+                return Ok(response);
+            }
+            let status: Status = serde_json::from_slice(&whole(response).await?).unwrap_or_default();
+            let retry_after =
+                head.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse::<u16>().ok());
+            match retry_after.filter(|_| head.status == StatusCode::TOO_MANY_REQUESTS) {
+                Some(seconds) => sleep(Duration::from_secs(seconds.max(1).into())).await,
+                None => {
+                    let message = status.message.unwrap_or_else(|| "no reason given".to_owned());
+                    return Err(Error::Status(head.status.as_u16(), message));
+                }
+            }
+        }
+    }
+
+    async fn send(&self, method: &Method, path: &str, body: Bytes) -> Result<Response<RecvStream>, Error> {
         let turn = self.next.fetch_add(1, Ordering::Relaxed);
         let mut sender = self.connections[turn % self.connections.len()].clone();
-        let body = if body.is_null() { Bytes::new() } else { body.to_string().into() };
-        let head = Request::builder()
+        let kind = if method == Method::PATCH { "application/merge-patch+json" } else { "application/json" };
+        let mut head = Request::builder()
             .method(method)
-            .uri(format!("{}{path}", self.base))
-            .header(CONTENT_TYPE, format!("application/{kind}"))
-            .header(ACCEPT, "application/json")
-            .body(());
-        let head = head.map_err(|_| Failure::Odd("invalid request path"))?;
+            .uri(format!("{}{path}", self.url))
+            .header(CONTENT_TYPE, HeaderValue::from_static(kind))
+            .header(ACCEPT, HeaderValue::from_static("application/json"))
+            .header(USER_AGENT, HeaderValue::from_static("skiff-bench"));
+        if let Some(authorization) = &self.authorization {
+            head = head.header(AUTHORIZATION, authorization);
+        }
+        let head = head.body(()).map_err(|_| Failure::Odd("invalid request path"))?;
         std::future::poll_fn(|context| sender.poll_ready(context)).await?;
-        let (answer, mut stream) = sender.send_request(head, body.is_empty())?;
+        let (response, mut stream) = sender.send_request(head, body.is_empty())?;
+        // A server may refuse a request before its body. The response then has the reason.
         if !body.is_empty() {
-            stream.send_data(body, true)?;
+            let _ = stream.send_data(body, true);
         }
-        let (head, mut body) = answer.await?.into_parts();
-        if head.status.is_success() {
-            return Ok(body);
-        }
-        let mut text = Vec::new();
-        while let Some(data) = received(&mut body).await? {
-            text.extend_from_slice(&data);
-        }
-        let status: Value = serde_json::from_slice(&text).unwrap_or_default();
-        let why = status["message"].as_str().unwrap_or("no reason given").to_owned();
-        Err(Failure::Refused(head.status.as_u16().into(), why))
+        Ok(response.await?)
     }
+}
 
-    /// Sends a request and reads the whole answer; answers its length in bytes.
-    pub(super) async fn call(
-        &self,
-        method: Method,
-        path: &str,
-        kind: &str,
-        body: &Value,
-    ) -> Result<usize, Failure> {
-        let mut body = self.open_body(method, path, kind, body).await?;
-        let mut length = 0;
-        while let Some(data) = received(&mut body).await? {
-            length += data.len();
-        }
-        Ok(length)
+async fn whole(mut body: RecvStream) -> Result<Vec<u8>, Error> {
+    let mut text = Vec::new();
+    while let Some(data) = received(&mut body).await? {
+        append(&mut text, &data)?;
     }
+    Ok(text)
+}
+
+fn append(text: &mut Vec<u8>, data: &[u8]) -> Result<(), Failure> {
+    if text.len() + data.len() > MAX_BODY {
+        return Err(Failure::Odd("the response is larger than 64 MiB"));
+    }
+    text.extend_from_slice(data);
+    Ok(())
 }
 
 /// The events of a watch, line by line.
@@ -95,24 +191,19 @@ pub(super) struct Events {
 }
 
 impl Events {
-    pub(super) fn new(body: RecvStream) -> Events {
-        Events { body, read: Vec::new(), done: 0 }
-    }
-
-    /// The next event, as it came.
-    pub(super) async fn next(&mut self) -> Result<&[u8], Failure> {
+    /// The next event, as it came; `None` once the server has ended the watch.
+    pub(super) async fn next(&mut self) -> Result<Option<&[u8]>, Error> {
         loop {
             let rest = &self.read[self.done..];
             if let Some(length) = rest.iter().position(|byte| *byte == b'\n') {
                 let begin = self.done;
                 self.done += length + 1;
-                return Ok(&self.read[begin..begin + length]);
+                return Ok(Some(&self.read[begin..begin + length]));
             }
             self.read.drain(..self.done);
             self.done = 0;
-            let data = received(&mut self.body).await?;
-            let data = data.ok_or_else(|| Failure::Lost("a watch closed unexpectedly".to_owned()))?;
-            self.read.extend_from_slice(&data);
+            let Some(data) = received(&mut self.body).await? else { return Ok(None) };
+            append(&mut self.read, &data)?;
         }
     }
 }

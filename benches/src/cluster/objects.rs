@@ -1,54 +1,165 @@
-//! Objects as a cluster has them.
+//! The objects of a run. Upstream: kubemark's hollow nodes, and the pod templates of clusterloader2.
 
+use chrono::{SecondsFormat, Utc};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
-/// Where the pods are.
-pub(super) const NAMESPACE: &str = "skiff-bench";
-/// An annotation with the time at which its change was sent, in microseconds since 1970.
-pub(super) const SENT: &str = "skiff.bench/sent";
+/// The key of the fake nodes' label and taint. The value is the run's namespace.
+const FAKE_NODE: &str = "skiff.bench/fake-node";
+/// The pods that a fake node has room for, unless the run needs more.
+const PODS_PER_NODE: usize = 250;
 
-pub(super) fn pods() -> String {
-    format!("/api/v1/namespaces/{NAMESPACE}/pods")
+pub(super) const NAMESPACES: &str = "/api/v1/namespaces";
+pub(super) const NODES: &str = "/api/v1/nodes";
+pub(super) const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
+
+/// What is read of an `ObjectMeta` or a `ListMeta`.
+#[derive(Clone, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(super) struct Metadata {
+    pub(super) name: String,
+    pub(super) uid: String,
+    pub(super) resource_version: String,
+    pub(super) r#continue: String,
 }
 
-pub(super) fn lease(node: usize) -> String {
-    format!("/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{}", name(node))
+/// Any object or list, of which only the metadata is read.
+#[derive(Deserialize)]
+pub(super) struct Object {
+    pub(super) metadata: Metadata,
 }
 
-/// The name of a node.
-pub(super) fn name(node: usize) -> String {
-    format!("bench-{node}")
+/// The namespace of a run. Its generated name is in the names of the nodes, so runs never touch each other's objects
+/// or anybody else's.
+#[derive(Clone)]
+pub(super) struct Scope {
+    pub(super) namespace: String,
+    pub(super) uid: String,
 }
 
-/// A node that is well.
-pub(super) fn node(number: usize) -> Value {
-    let room = json!({ "cpu": "32", "memory": "128Gi", "pods": "250" });
-    let name = name(number);
-    json!({
-        "metadata": { "name": name, "labels": {
-            "kubernetes.io/hostname": name, "kubernetes.io/os": "linux", "kubernetes.io/arch": "amd64",
-            "topology.kubernetes.io/zone": format!("zone-{}", number % 3),
-        } },
-        "status": { "capacity": room, "allocatable": room, "conditions": [
-            { "type": "Ready", "status": "True", "reason": "KubeletReady", "message": "kubelet is posting ready status" },
-        ] },
-    })
+pub(super) fn namespace() -> Value {
+    json!({ "metadata": { "generateName": "skiff-bench-" } })
 }
 
-/// A pod, on a node or still without one.
-pub(super) fn pod(name: &str, kind: &str, node: Option<usize>) -> Value {
-    let mut pod = json!({
-        "metadata": { "name": name, "labels": { "app": "bench", "kind": kind, "pod-template-hash": "5d8c9f7b6" } },
-        "spec": { "terminationGracePeriodSeconds": 0, "containers": [{
-            "name": "app", "image": "registry.example.com/team/app:v1.2.3", "args": ["serve", "--port=8080"],
-            "ports": [{ "name": "http", "containerPort": 8080 }],
-            "env": [{ "name": "NODE", "valueFrom": { "fieldRef": { "fieldPath": "spec.nodeName" } } }],
-            "resources": { "requests": { "cpu": "100m", "memory": "128Mi" }, "limits": { "memory": "256Mi" } },
-            "readinessProbe": { "httpGet": { "path": "/ready", "port": "http" }, "periodSeconds": 5 },
-        }] },
-    });
-    if let Some(node) = node {
-        pod["spec"]["nodeName"] = self::name(node).into();
+impl Scope {
+    pub(super) fn path(&self) -> String {
+        format!("{NAMESPACES}/{}", self.namespace)
     }
-    pod
+
+    pub(super) fn pods(&self) -> String {
+        format!("{NAMESPACES}/{}/pods", self.namespace)
+    }
+
+    pub(super) fn pod_path(&self, name: impl std::fmt::Display) -> String {
+        format!("{NAMESPACES}/{}/pods/{name}", self.namespace)
+    }
+
+    pub(super) fn deployments(&self) -> String {
+        format!("/apis/apps/v1/namespaces/{}/deployments", self.namespace)
+    }
+
+    /// The path that lists the run's nodes.
+    pub(super) fn nodes(&self) -> String {
+        format!("{NODES}?labelSelector={FAKE_NODE}%3D{}", self.namespace)
+    }
+
+    pub(super) fn node_name(&self, node: usize) -> String {
+        format!("{}-{node}", self.namespace)
+    }
+
+    pub(super) fn node_path(&self, node: usize) -> String {
+        format!("{NODES}/{}", self.node_name(node))
+    }
+
+    pub(super) fn lease_path(&self, node: usize) -> String {
+        format!("{LEASES}/{}", self.node_name(node))
+    }
+
+    /// The metadata of a node and of its lease. The garbage collector deletes both with the namespace.
+    ///
+    /// There is no hostname or zone label, which would add empty domains to other pods' topology spread constraints,
+    /// and no OS label, by which most DaemonSets that tolerate every taint select their nodes.
+    fn node_metadata(&self, node: usize) -> Value {
+        json!({
+            "name": self.node_name(node),
+            "labels": { FAKE_NODE: self.namespace, "node.kubernetes.io/exclude-from-external-load-balancers": "true" },
+            "ownerReferences": [{ "apiVersion": "v1", "kind": "Namespace", "name": self.namespace, "uid": self.uid }],
+        })
+    }
+
+    /// A Ready node, with room for at least twice as many as `pods`.
+    pub(super) fn node(&self, node: usize, pods: usize) -> Value {
+        let scale = pods.div_ceil(PODS_PER_NODE / 2).max(1);
+        let times = |amount: usize, unit: &str| format!("{}{unit}", amount.saturating_mul(scale));
+        let room =
+            json!({ "cpu": times(32, ""), "memory": times(128, "Gi"), "pods": times(PODS_PER_NODE, "") });
+        let now = Utc::now().to_rfc3339_opts(SecondsFormat::Secs, true);
+        json!({
+            "metadata": self.node_metadata(node),
+            "spec": { "taints": [self.taint()] },
+            "status": { "capacity": room, "allocatable": room, "conditions": [{
+                "type": "Ready", "status": "True", "reason": "FakeNode", "message": "a fake node of skiff bench cluster",
+                "lastHeartbeatTime": now, "lastTransitionTime": now,
+            }] },
+        })
+    }
+
+    /// The nodes' taint, which is the pods' toleration too.
+    fn taint(&self) -> Value {
+        json!({ "key": FAKE_NODE, "value": self.namespace, "effect": "NoSchedule" })
+    }
+
+    pub(super) fn lease(&self, node: usize) -> Value {
+        json!({ "metadata": self.node_metadata(node), "spec": self.lease_spec(node) })
+    }
+
+    pub(super) fn lease_spec(&self, node: usize) -> Value {
+        let now = Utc::now().to_rfc3339_opts(SecondsFormat::Micros, true);
+        json!({ "holderIdentity": self.node_name(node), "leaseDurationSeconds": 40, "renewTime": now })
+    }
+
+    /// The spec of a pod that fits only the fake nodes. Without a grace period it is deleted without a kubelet.
+    fn pod_spec(&self) -> Value {
+        json!({
+            "terminationGracePeriodSeconds": 0,
+            "nodeSelector": { FAKE_NODE: self.namespace },
+            "tolerations": [self.taint()],
+            "containers": [{
+                "name": "app", "image": "registry.example.com/team/app:v1.2.3", "args": ["serve", "--port=8080"],
+                "ports": [{ "name": "http", "containerPort": 8080 }],
+                "env": [{ "name": "NODE", "valueFrom": { "fieldRef": { "fieldPath": "spec.nodeName" } } }],
+                "resources": { "requests": { "cpu": "100m", "memory": "128Mi" }, "limits": { "memory": "256Mi" } },
+                "readinessProbe": { "httpGet": { "path": "/ready", "port": "http" }, "periodSeconds": 5 },
+            }],
+        })
+    }
+
+    /// The pod `<kind>-<number>`, on a node or still without one.
+    pub(super) fn pod(&self, kind: &str, number: usize, node: Option<usize>) -> Value {
+        let labels = json!({ "app": "bench", "kind": kind, "pod-template-hash": "5d8c9f7b6" });
+        let mut pod = json!({ "metadata": { "name": format!("{kind}-{number}"), "labels": labels } });
+        // `json!` would copy it.
+        pod["spec"] = self.pod_spec();
+        if let Some(node) = node {
+            pod["spec"]["nodeName"] = self.node_name(node).into();
+        }
+        pod
+    }
+
+    pub(super) fn deployment(&self, kind: &str, replicas: usize) -> Value {
+        let labels = json!({ "app": "bench", "kind": kind });
+        let template = json!({ "metadata": { "labels": labels }, "spec": self.pod_spec() });
+        let spec =
+            json!({ "replicas": replicas, "selector": { "matchLabels": labels }, "template": template });
+        json!({ "metadata": { "name": kind }, "spec": spec })
+    }
+}
+
+/// A pod for a real node: it does not tolerate the fake ones.
+pub(super) fn real_pod(name: &str, image: &str) -> Value {
+    let container = json!({ "name": "app", "image": image, "imagePullPolicy": "IfNotPresent" });
+    json!({
+        "metadata": { "name": name, "labels": { "kind": "real" } },
+        "spec": { "terminationGracePeriodSeconds": 1, "containers": [container] },
+    })
 }

@@ -91,6 +91,14 @@ impl Default for Series {
 }
 
 impl Series {
+    /// Notes a successful request of a run that started at `begin`.
+    pub(crate) fn record(&mut self, begin: Instant, due: Instant, now: Instant) {
+        let latency = (now - due).as_nanos() as u64;
+        self.latencies.saturating_record(latency);
+        self.timeline.record(due - begin, latency);
+        self.last = self.last.max(now - begin);
+    }
+
     /// Adds the answers to others.
     pub(crate) fn add(&mut self, other: Series) {
         // Both have the same bounds.
@@ -143,11 +151,8 @@ impl Recorder {
         let series = self.series[operation as usize].get_or_insert_default();
         match answer {
             Ok(keys) => {
-                let latency = (now - due).as_nanos() as u64;
-                series.latencies.saturating_record(latency);
-                series.timeline.record(due - self.begin, latency);
+                series.record(self.begin, due, now);
                 series.keys += keys;
-                series.last = series.last.max(now - self.begin);
             }
             Err(failure) => {
                 series.errors += 1;

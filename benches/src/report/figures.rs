@@ -6,7 +6,7 @@ use hdrhistogram::Counter;
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
-use crate::load::{Operation, Series};
+use crate::load::Series;
 
 /// Points of the distribution: steps halve towards the slowest answer.
 const TICKS_PER_HALF: u32 = 5;
@@ -81,7 +81,7 @@ fn per_second(count: u64, time: Duration) -> f64 {
 }
 
 impl Figures {
-    pub(super) fn new(operation: Operation, series: &Series) -> Self {
+    pub(crate) fn new(operation: &str, series: &Series) -> Self {
         let latencies = &series.latencies;
         let distribution = match latencies.is_empty() {
             true => Vec::new(),
@@ -97,7 +97,7 @@ impl Figures {
             latency_us: Latency::new(slot),
         };
         Figures {
-            operation: operation.name().to_owned(),
+            operation: operation.to_owned(),
             requests: latencies.len(),
             errors: series.errors,
             keys: series.keys,

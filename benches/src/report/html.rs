@@ -1,7 +1,7 @@
 //! A report as one page that needs nothing else.
 
 use super::plot::{Axis, Line, Plot};
-use super::{Figures, Latency, Report, Run};
+use super::{Figures, Latency, Moment, Report, Run};
 use crate::load::Footprint;
 
 const STYLE: &str = "body{font:15px sans-serif;max-width:1000px;margin:2em auto;padding:0 1em}\
@@ -27,13 +27,7 @@ impl Report {
         plots.push(self.distribution());
         plots.extend(self.runs.iter().map(over_time));
         plots.extend(self.runs.iter().filter(|run| !run.footprint.is_empty()).map(growth));
-        let plots = plots.iter().map(Plot::svg).collect::<Result<Vec<_>, _>>()?.concat();
-        let title = escaped(&format!("skiff bench {}", self.workload));
-        let table = escaped(&self.to_string());
-        Ok(format!(
-            "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><title>{title}</title>\
-             <style>{STYLE}</style><h1>{title}</h1><pre>{table}</pre>{plots}</html>\n"
-        ))
+        page(&self.workload, &self.to_string(), &plots)
     }
 
     fn throughput(&self) -> Plot<'_> {
@@ -51,6 +45,57 @@ impl Report {
         };
         Plot { title: "Latency distribution", x: LATENCY, y: PART, lines }
     }
+}
+
+/// The page of operations that ran one after the other. `memory` is in MiB by second.
+///
+/// # Errors
+/// When a plot cannot be drawn.
+pub(crate) fn steps_page(
+    workload: &str,
+    table: &str,
+    steps: &[Figures],
+    memory: &[(f64, f64)],
+) -> Result<String, String> {
+    let distributions = steps.iter().map(|step| (step.operation.clone(), step.distribution.clone()));
+    let mut plots =
+        vec![Plot { title: "Latency distribution", x: LATENCY, y: PART, lines: distributions.collect() }];
+    let lines = |of: fn(&Moment) -> f64| -> Vec<Line> {
+        let line = |step: &Figures| step.over_time.iter().map(|moment| (moment.second, of(moment))).collect();
+        // One point makes no line.
+        let steps = steps.iter().filter(|step| step.over_time.len() > 1);
+        steps.map(|step| (step.operation.clone(), line(step))).collect()
+    };
+    let (rates, p99) = (lines(|at| at.per_second), lines(|at| at.latency_us.p99));
+    if !rates.is_empty() {
+        plots.push(Plot {
+            title: "Throughput since the start of each step",
+            x: SECONDS,
+            y: RATE,
+            lines: rates,
+        });
+        plots.push(Plot {
+            title: "p99 latency since the start of each step",
+            x: SECONDS,
+            y: LATENCY,
+            lines: p99,
+        });
+    }
+    if !memory.is_empty() {
+        let lines = vec![("resident memory".to_owned(), memory.to_vec())];
+        plots.push(Plot { title: "Server memory over time", x: SECONDS, y: MIB, lines });
+    }
+    page(workload, table, &plots)
+}
+
+fn page(workload: &str, table: &str, plots: &[Plot<'_>]) -> Result<String, String> {
+    let plots = plots.iter().map(Plot::svg).collect::<Result<Vec<_>, _>>()?.concat();
+    let title = escaped(&format!("skiff bench {workload}"));
+    let table = escaped(table);
+    Ok(format!(
+        "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><title>{title}</title>\
+             <style>{STYLE}</style><h1>{title}</h1><pre>{table}</pre>{plots}</html>\n"
+    ))
 }
 
 fn clients(run: &Run) -> String {

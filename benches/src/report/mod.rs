@@ -15,6 +15,7 @@ mod table;
 use serde::{Deserialize, Serialize};
 
 pub use figures::{Figures, Latency, Moment};
+pub(crate) use html::steps_page;
 pub use machine::Machine;
 pub use run::Run;
 

@@ -44,7 +44,7 @@ impl Run {
         for series in requests.filter_map(series) {
             total.add(series.clone());
         }
-        let figures = |operation| series(operation).map(|series| Figures::new(operation, series));
+        let figures = |operation| series(operation).map(|series| Figures::new(operation.name(), series));
         Run {
             clients: plan.clients,
             connections: plan.connections.min(plan.clients),
@@ -53,7 +53,7 @@ impl Run {
                 Pace::Closed(_) => None,
             },
             watchers: plan.watchers,
-            total: Figures { operation: "all".to_owned(), ..Figures::new(Operation::Put, &total) },
+            total: Figures::new("all", &total),
             operations: Operation::ALL.into_iter().filter_map(figures).collect(),
             writes: noted.writes(),
             made: noted.requests(),

@@ -26,11 +26,7 @@ impl fmt::Display for Report {
         let Report { workload, endpoints, machine, runs } = self;
         writeln!(f, "{workload} on {}; latencies in microseconds", endpoints.join(", "))?;
         writeln!(f, "{machine}\n")?;
-        let header = table::cells(
-            &FIGURES,
-            &[&"REQUEST", &"COUNT", &"ERRORS", &"PER SECOND", &"P50", &"P90", &"P99", &"P99.9", &"MAX"],
-        );
-        f.write_str(&table::row(&CLIENTS, &[&"CLIENTS", &header]))?;
+        f.write_str(&table::row(&CLIENTS, &[&"CLIENTS", &Figures::header()]))?;
         for run in runs {
             write!(f, "{run}")?;
         }
@@ -69,6 +65,16 @@ impl fmt::Display for Run {
             f.write_str(&table::row(&FOOTPRINT, &[&second, &size(point.memory_mib), &size(point.disk_mib)]))?;
         }
         Ok(())
+    }
+}
+
+impl Figures {
+    /// The names of the columns that they are displayed in.
+    pub(crate) fn header() -> String {
+        table::cells(
+            &FIGURES,
+            &[&"REQUEST", &"COUNT", &"ERRORS", &"PER SECOND", &"P50", &"P90", &"P99", &"P99.9", &"MAX"],
+        )
     }
 }
 
