@@ -24,7 +24,7 @@ WITH_ROCKSDB := scripts/with-rocksdb.sh
 AS_ROOT = $(if $(filter 0,$(shell id -u)),,env PATH="$$PATH:/usr/sbin:/sbin" unshare --map-root-user --net --mount)
 
 .PHONY: help run server etcd quick build pgo static test soak fuzz test-build consistency differential simulate bench-node verify fix
-.PHONY: conformance bench-network bench-addons bench-churn rocksdb runtime mysql deps deps-test env
+.PHONY: conformance bench-network bench-addons bench-churn bench-cluster rocksdb runtime mysql deps deps-test env
 
 help: ## Lists the targets.
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 12
@@ -88,6 +88,9 @@ bench-network: quick runtime ## Measures the service proxy and DNS beside upstre
 
 bench-addons: quick runtime ## Measures first start to Ingress answering, and claim to Running.
 	$(WITH_ROCKSDB) cargo run $(CARGO_FLAGS) -p skiff-testbed --bin bench-addons -- --skiff $(CARGO_TARGET_DIR)/quick/skiff $(ARGS)
+
+bench-cluster: build runtime ## Measures the control plane beside upstream's, and an idle one-node cluster.
+	$(WITH_ROCKSDB) cargo run $(CARGO_FLAGS) -p skiff-testbed --bin bench-cluster -- --skiff $(CARGO_TARGET_DIR)/release/skiff $(ARGS)
 
 bench-churn: build runtime ## Churns 20 pods on a node of 512 MiB for an hour; ARGS="--duration 5m" for less.
 	$(WITH_ROCKSDB) cargo run $(CARGO_FLAGS) -p skiff-testbed --bin bench-churn -- --skiff $(CARGO_TARGET_DIR)/release/skiff $(ARGS)
