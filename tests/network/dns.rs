@@ -23,7 +23,7 @@ const API: &str = "kubernetes.default.svc.cluster.local";
 /// A name, a type, and the data of its answers or its error.
 type Case<'a> = (&'a str, RecordType, &'a str);
 
-fn exchange(
+pub(crate) fn exchange(
     protocol: Protocol,
     server: SocketAddr,
     query: &[u8],

@@ -7,6 +7,7 @@ mod coredns;
 mod dns;
 mod dual_stack;
 mod egress;
+mod outage;
 mod overlay;
 mod policy;
 mod servicelb;

@@ -41,7 +41,7 @@ impl Service {
     }
 }
 
-fn port(value: &Value) -> u16 {
+pub(crate) fn port(value: &Value) -> u16 {
     value.as_u64().and_then(|port| port.try_into().ok()).expect("a port")
 }
 
@@ -70,7 +70,7 @@ fn wait_for_error(from: &Netns, to: SocketAddr, kind: io::ErrorKind) {
 }
 
 /// The whole answer to a GET from the calling thread's network.
-fn get(to: SocketAddr, path: &str) -> io::Result<String> {
+pub(crate) fn get(to: SocketAddr, path: &str) -> io::Result<String> {
     let (mut stream, mut answer) = (TcpStream::connect_timeout(&to, ANSWER)?, String::new());
     stream.set_read_timeout(Some(ANSWER))?;
     stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;

@@ -1,5 +1,6 @@
 //! A blocking client of the API server, far cheaper to poll with than kubectl.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -9,12 +10,12 @@ use serde_json::Value;
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 
-use crate::{Lab, Pod, eventually, items, text};
+use crate::{Lab, Node, Pod, eventually, items, text};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 const WATCH_RETRY: Duration = Duration::from_millis(200);
 
-/// The administrator's connection to one server. Paths begin with `/api` or `/apis`.
+/// The administrator's connection to one server, unless a method names another. Paths begin with `/api` or `/apis`.
 #[derive(Debug)]
 pub struct Api {
     /// Its threads are in the lab's network: every request must run on them.
@@ -57,11 +58,22 @@ impl Api {
 
     /// The status and body of an answer.
     fn send(&self, method: Method, path: &str, body: Option<&Value>) -> Result<(u16, String), String> {
+        self.send_to(&self.url, method, path, body, REQUEST_TIMEOUT)
+    }
+
+    fn send_to(
+        &self,
+        url: &str,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+        timeout: Duration,
+    ) -> Result<(u16, String), String> {
         let kind = match method {
             Method::PATCH => "application/strategic-merge-patch+json",
             _ => "application/json",
         };
-        let mut request = self.client.request(method, format!("{}{path}", self.url)).timeout(REQUEST_TIMEOUT);
+        let mut request = self.client.request(method, format!("{url}{path}")).timeout(timeout);
         if let Some(body) = body {
             request = request.header("content-type", kind).body(body.to_string());
         }
@@ -75,15 +87,34 @@ impl Api {
 
     /// The body of a successful GET.
     pub fn raw(&self, path: &str) -> Result<String, String> {
-        match self.send(Method::GET, path, None)? {
-            (200, body) => Ok(body),
-            (status, body) => Err(format!("{path}: {status} {body}")),
-        }
+        success(path, self.send(Method::GET, path, None)?)
+    }
+
+    /// The body of a successful GET at a server.
+    pub fn raw_at(&self, server: &Node, path: &str) -> Result<String, String> {
+        success(path, self.send_to(&url_of(server), Method::GET, path, None, REQUEST_TIMEOUT)?)
+    }
+
+    /// An object or a list at a server.
+    pub fn get_at(&self, server: &Node, path: &str) -> Result<Value, String> {
+        parse(path, &self.raw_at(server, path)?)
+    }
+
+    /// One attempt to create an object at a server. After an error it may exist or not.
+    pub fn try_create_at(
+        &self,
+        server: &Node,
+        collection: &str,
+        object: &Value,
+        timeout: Duration,
+    ) -> Result<Value, String> {
+        let answer = self.send_to(&url_of(server), Method::POST, collection, Some(object), timeout)?;
+        parse(collection, &success(collection, answer)?)
     }
 
     /// An object or a list.
     pub fn get(&self, path: &str) -> Result<Value, String> {
-        serde_json::from_str(&self.raw(path)?).map_err(|error| format!("{path}: {error}"))
+        parse(path, &self.raw(path)?)
     }
 
     /// The items of a list.
@@ -154,6 +185,18 @@ impl Api {
         });
         Watch { changes, task }
     }
+}
+
+fn url_of(server: &Node) -> String {
+    format!("https://{}", SocketAddr::new(server.host.ips()[0], 6443))
+}
+
+fn success(path: &str, (status, body): (u16, String)) -> Result<String, String> {
+    if matches!(status, 200 | 201) { Ok(body) } else { Err(format!("{path}: {status} {body}")) }
+}
+
+fn parse(path: &str, body: &str) -> Result<Value, String> {
+    serde_json::from_str(body).map_err(|error| format!("{path}: {error}"))
 }
 
 async fn record(
