@@ -3,6 +3,7 @@
 //!
 //! Upstream: `k8s.io/apiextensions-apiserver/pkg/apiserver/conversion`.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -78,16 +79,18 @@ impl Caches {
     ///
     /// # Errors
     /// As [`Caches::to_served_version`]; 400 if it exceeds the limits and might not be readable afterwards.
-    pub(crate) async fn to_storage_version(&self, resource: &Resource, object: &Value) -> Result<Value> {
+    pub(crate) async fn to_storage_version<'a>(
+        &self,
+        resource: &Resource,
+        object: &'a Value,
+    ) -> Result<Cow<'a, Value>> {
         let stored = match &resource.storage {
             Some(storage) if resource.custom.is_some() && object["apiVersion"] != storage.api_version => {
                 let converted = self.convert(resource, vec![object.clone()], &storage.api_version).await?;
-                converted
-                    .into_iter()
-                    .next()
-                    .ok_or_else(|| Error::internal("conversion returned no object"))?
+                let converted = converted.into_iter().next();
+                Cow::Owned(converted.ok_or_else(|| Error::internal("conversion returned no object"))?)
             }
-            _ => object.clone(),
+            _ => Cow::Borrowed(object),
         };
         // Whatever an earlier release stored can be deleted, and lose its finalizers.
         let checked = match object::text(&stored, "metadata.deletionTimestamp") {

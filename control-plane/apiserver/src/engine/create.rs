@@ -118,7 +118,7 @@ impl Engine {
             }
         } else {
             let lease = self.lease(resource).await?;
-            let text = object::to_json(&self.caches.to_storage_version(resource, &stored).await?)?;
+            let text = object::to_json(&*self.caches.to_storage_version(resource, &stored).await?)?;
             match self.storage.put(storage_prefix(resource)?, &key, 0, text, lease).await? {
                 Outcome::Done(revision) => Some(revision),
                 Outcome::Changed(_) => return Err(Error::already_exists(resource, &target.name)),

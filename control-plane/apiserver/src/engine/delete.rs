@@ -157,7 +157,7 @@ impl Engine {
         let stored = storage_version::stored(resource, waiting);
         let mut revision = at;
         if !ctx.dry_run {
-            let text = object::to_json(&self.caches.to_storage_version(resource, &stored).await?)?;
+            let text = object::to_json(&*self.caches.to_storage_version(resource, &stored).await?)?;
             match self.storage.put(prefix, &key, at, text, 0).await? {
                 Outcome::Done(written) => revision = written,
                 Outcome::Changed(now) => return Ok(Err(now)),

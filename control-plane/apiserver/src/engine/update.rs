@@ -246,7 +246,7 @@ impl Engine {
             true => self.storage.delete(prefix, &key, at).await?,
             false => {
                 let lease = self.lease(resource).await?;
-                let text = object::to_json(&self.caches.to_storage_version(resource, &stored).await?)?;
+                let text = object::to_json(&*self.caches.to_storage_version(resource, &stored).await?)?;
                 self.storage.put(prefix, &key, at, text, lease).await?
             }
         };
