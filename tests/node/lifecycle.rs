@@ -95,6 +95,23 @@ fn a_new_image_restarts_its_container_alone() {
 }
 
 #[test]
+fn a_pod_stays_ready_while_an_image_that_the_node_has_replaces_another() {
+    let ns = scenario("replaced-image");
+    let image = Image::busybox(&format!("{}/replaced-image:2", SHARED.registry.host()));
+    SHARED.registry.push(&image);
+    ns.run_pod("puller", &format!("containers: [{{image: '{}'}}]", image.name()));
+    ns.run_pod("box", "containers: [{}]");
+    ns.kubectl().ok(&format!("set image pod/box main={}", image.name()));
+    ns.history.saw("box", "with it", |seen| seen.pod.restarts("main") == 1 && seen.pod.runs("main"));
+    let mut since_ready = ns.history.of("box").into_iter().skip_while(|seen| !seen.pod.is_ready());
+    let unready = since_ready.find(|seen| !seen.pod.is_ready());
+    assert!(unready.is_none(), "{unready:?}");
+
+    ns.kubectl().ok(&format!("set image pod/box main={}/missing:1", SHARED.registry.host()));
+    ns.wait("box", "is not ready without an image", |pod| !pod.is_ready() && !pod.runs("main"));
+}
+
+#[test]
 fn a_pod_whose_sandbox_dies_gets_a_new_one() {
     let ns = scenario("sandbox");
     let pod = ns.run_pod("box", "{}");

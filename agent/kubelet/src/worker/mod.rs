@@ -45,6 +45,8 @@ use view::View;
 const RETRY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(10));
 /// No timer is set further ahead; one that is due later is set again.
 const MAX_SLEEP: Duration = Duration::from_secs(24 * 3600);
+/// A pod whose new image takes longer than this to pull is reported as not ready.
+const MAX_REPLACEMENT_HOLD: Duration = Duration::from_secs(2);
 
 /// Why a container does not start yet.
 #[derive(Debug, Default)]
@@ -237,12 +239,30 @@ impl Worker {
             return self.end(&state, members).await;
         }
         self.retry.reset();
-        self.publish(pod, members, Stage::Running);
-        match self.act(pod, members).await {
-            true => self.handle.wake(),
-            false => self.publish(pod, members, Stage::Running),
+        if self.replacement_hold(members).is_none() {
+            self.publish(pod, members, Stage::Running);
+        }
+        if self.act(pod, members).await {
+            self.handle.wake();
+        } else if let Some(hold) = self.replacement_hold(members).filter(|hold| !hold.is_zero()) {
+            self.wake_in(hold);
+        } else {
+            self.publish(pod, members, Stage::Running);
         }
         ControlFlow::Continue(())
+    }
+
+    /// If a container was stopped for a changed definition and nothing has failed since: how much longer the
+    /// status may wait for its replacement. Upstream stops, pulls and starts between two statuses, so that a new
+    /// image alone never makes a pod unready.
+    fn replacement_hold(&self, members: &[Member<'_>]) -> Option<Duration> {
+        let hold = |member: &Member<'_>| {
+            let run = self.view.latest(member.name()).filter(|run| run.has_exited() && run.stop.is_some())?;
+            let has_failed = self.starts.get(member.name()).is_some_and(|starts| starts.waiting.is_some());
+            (!has_failed && run.is_outdated(member))
+                .then(|| MAX_REPLACEMENT_HOLD.saturating_sub(supervise::age(run.status.finished_at)))
+        };
+        members.iter().filter_map(hold).min()
     }
 
     /// Takes the next steps; says whether the runtime has changed by them.

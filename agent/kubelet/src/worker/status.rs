@@ -218,9 +218,8 @@ impl Report<'_> {
             ready: match member.role {
                 Role::Init => latest.is_some_and(Instance::has_succeeded),
                 Role::Ephemeral => false,
-                Role::Sidecar | Role::Regular => {
-                    running.is_some_and(|run| run.health.ready && run.stop.is_none())
-                }
+                Role::Sidecar | Role::Regular => running
+                    .is_some_and(|run| run.health.ready && (run.stop.is_none() || run.is_outdated(member))),
             },
             state: Some(state),
             last_state: Some(last.map(|run| self.terminated(run)).unwrap_or_default()),

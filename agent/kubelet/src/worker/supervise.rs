@@ -15,9 +15,9 @@ use super::{Waiting, Worker};
 use crate::job::blocking;
 use crate::prober::action::Target;
 use crate::prober::{Kind, Prober};
-use crate::spec::container::{HASH, hash, termination_log};
+use crate::spec::Member;
+use crate::spec::container::termination_log;
 use crate::spec::resources::inherited_limits;
-use crate::spec::{Member, Role};
 
 /// The bytes of a termination message: of one container, and of all of a pod.
 const MAX_MESSAGE: usize = 4 << 10;
@@ -128,7 +128,7 @@ fn reason_to_stop(pod: &Pod, member: &Member<'_>, run: &Instance) -> Option<Stop
     let on_failure = restarts_on_failure(pod, member);
     let (why, grace, restart) = if run.status.state() == ContainerState::ContainerUnknown {
         ("is in an unknown state".to_owned(), None, on_failure)
-    } else if member.role != Role::Ephemeral && run.status.annotations.get(HASH) != Some(&hash(member)) {
+    } else if run.is_outdated(member) {
         ("definition changed".to_owned(), None, true)
     } else {
         let (kind, probe) = match run.health.failed? {

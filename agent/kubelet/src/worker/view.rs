@@ -8,7 +8,8 @@ use skiff_kube::core::{self, Pod, PodStatus, ResourceRequirements};
 use skiff_kube::meta::Time;
 
 use crate::prober::Health;
-use crate::spec::is_host_network;
+use crate::spec::container::{HASH, hash};
+use crate::spec::{Member, Role, is_host_network};
 
 /// The end of a container that the runtime has lost.
 pub(super) const LOST: (i32, &str, &str) =
@@ -95,6 +96,11 @@ impl Instance {
 
     pub(super) fn has_succeeded(&self) -> bool {
         self.has_exited() && self.status.exit_code == 0
+    }
+
+    /// Whether the container's definition has changed since this run was created.
+    pub(super) fn is_outdated(&self, member: &Member<'_>) -> bool {
+        member.role != Role::Ephemeral && self.status.annotations.get(HASH) != Some(&hash(member))
     }
 
     /// What an earlier status says of a run.
