@@ -2,14 +2,14 @@
 
 use std::error::Error;
 use std::io::{Read, Write};
-use std::net::{IpAddr, SocketAddr, TcpStream, UdpSocket};
+use std::net::{SocketAddr, TcpStream, UdpSocket};
 use std::time::Duration;
 
 use hickory_proto::op::{Message, Query, ResponseCode};
+use hickory_proto::rr::Name;
 use hickory_proto::rr::RecordType::{self, A, AAAA, PTR, SRV};
-use hickory_proto::rr::{Name, Record};
 use serde_json::json;
-use skiff_testbed::{Lab, Netns, Protocol, eventually, expect_eq, require, text};
+use skiff_testbed::{Netns, Protocol, eventually, expect_eq, mock_resolver, require, text};
 
 use crate::shared::{self, cluster_ips};
 
@@ -69,27 +69,6 @@ fn check(from: &Netns, (name, kind, expected): Case, timeout: Duration) -> Resul
 #[track_caller]
 fn wait_for(from: &Netns, cases: &[Case]) {
     eventually("the names resolve", || cases.iter().try_for_each(|case| check(from, *case, ATTEMPT)));
-}
-
-/// A name server at the lab's address, until the test program ends. It has one address for `www.*`, and no other name.
-fn mock_resolver(lab: &Lab, port: u16, address: IpAddr) -> SocketAddr {
-    let socket = lab.inside(|| UdpSocket::bind((Lab::ADDRESS, port))).unwrap();
-    let bound = socket.local_addr().unwrap();
-    std::thread::spawn(move || {
-        let mut packet = [0; 1500];
-        while let Ok((length, client)) = socket.recv_from(&mut packet) {
-            let Ok(query) = Message::from_vec(&packet[..length]) else { continue };
-            let (Query { name, query_type, .. }, mut response) =
-                (query.queries[0].clone(), query.into_response());
-            if !name.to_ascii().starts_with("www.") {
-                response.metadata.response_code = ResponseCode::NXDomain;
-            } else if query_type == A {
-                response.add_answer(Record::from_rdata(name, 60, address.into()));
-            }
-            let _ = socket.send_to(&response.to_vec().unwrap(), client);
-        }
-    });
-    bound
 }
 
 #[test]

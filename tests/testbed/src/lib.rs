@@ -32,6 +32,7 @@ mod netns;
 mod node;
 mod pod;
 mod registry;
+mod resolver;
 mod session;
 pub mod tour;
 mod wait;
@@ -51,6 +52,7 @@ pub use netns::Netns;
 pub use node::Node;
 pub use pod::{Pod, condition, items, pod_spec, text, yaml};
 pub use registry::Registry;
+pub use resolver::mock_resolver;
 pub use session::Session;
 pub use wait::{eventually, expect_eq, require};
 

@@ -1,11 +1,12 @@
 //! The cluster that the specs run against, with its registry and database.
 
+use std::net::Ipv4Addr;
 use std::path::Path;
 
 use clap::ValueEnum;
 use serde_json::json;
 use skiff_test_support::databases::{Disk, PostgresServer, Proxy};
-use skiff_testbed::{Cluster, Lab, Layout, Options, Registry};
+use skiff_testbed::{Cluster, Lab, Layout, Options, Registry, mock_resolver};
 use tokio::runtime::Runtime;
 
 const REGISTRY_PORT: u16 = 5000;
@@ -51,6 +52,8 @@ pub(crate) struct Setup {
 impl Setup {
     pub(crate) fn start(skiff: &Path, shape: &Shape, images: &Layout) -> Setup {
         let lab = Lab::start();
+        // Without a name server the hosts' search domain gives SERVFAIL, at which dig and nslookup stop searching.
+        mock_resolver(&lab, 53, Ipv4Addr::new(192, 0, 2, 1).into());
         let registry = Registry::start(&lab, REGISTRY_PORT);
         registry.push_layout(images);
         let mirror = json!({"endpoint": [format!("http://{}", registry.host())]});
