@@ -61,7 +61,9 @@ impl Stored {
         if object::text(&value, "metadata.name").is_empty() {
             return Err(Error::unreadable(&kv.key, "it is not an object with a name"));
         }
-        if resource.custom.is_none() {
+        if let Some(custom) = &resource.custom {
+            custom.prune(&mut value);
+        } else {
             drop_deep_managers(&mut value);
             resource.default_stored(&mut value);
         }

@@ -276,6 +276,34 @@ async fn objects_go_before_their_definition() {
     while server.get(TRAINS).await.code != 404 {}
 }
 
+#[tokio::test]
+async fn stored_objects_are_pruned_on_read() {
+    let (server, path) = (server().await, format!("{DEFINITIONS}/trains.example.com"));
+    let before = server.client().resource_of("example.com/v1", "Train").unwrap();
+    train(&server, "a", json!({ "line": "S1", "stops": [{ "name": "north", "minute": 5 }] })).await.good();
+    let minute =
+        "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/stops/items/properties/minute";
+    let patch = json!([{ "op": "remove", "path": minute }, { "op": "add", "path": "/spec/names/shortNames/-", "value": "trn" }]);
+    let mut definitions = server.watch(&format!("{DEFINITIONS}?watch=1")).await;
+    server.patch(&path, "json-patch+json", &patch.to_string()).await.good();
+    // The new name is accepted once the new schema is served.
+    while definitions.next().await.unwrap()["object"]["status"]["acceptedNames"]["shortNames"][1].is_null() {}
+    // As a request does that began before the change.
+    server.client().cache(&before).unwrap().objects("").await.unwrap();
+
+    let pruned = json!([{ "name": "north" }]);
+    assert_eq!(server.get(&format!("{TRAINS}/a")).await.good()["spec"]["stops"], pruned);
+    assert_eq!(server.get(TRAINS).await.good()["items"][0]["spec"]["stops"], pruned);
+    let mut events = server.watch(&format!("{TRAINS}?watch=1")).await;
+    assert_eq!(events.next().await.unwrap()["object"]["spec"]["stops"], pruned);
+    let beta = server.get(&format!("{}/a", TRAINS.replace("/v1/", "/v1beta1/"))).await.good();
+    assert_eq!(beta["spec"]["stops"][0]["minute"], 5, "this version still has the field");
+    let labelled = server
+        .patch(&format!("{TRAINS}/a"), "merge-patch+json", r#"{"metadata":{"labels":{"a":"b"}}}"#)
+        .await;
+    assert_eq!(labelled.good()["metadata"]["generation"], 1, "pruning is no change of the spec");
+}
+
 /// Waits until a CRD has a condition with this reason.
 async fn until_reason(server: &Server, name: &str, reason: &str) {
     let mut events =

@@ -131,7 +131,7 @@ async fn bind(server: &Server, kind: &str, policy: &str, mut spec: Value) {
 #[tokio::test]
 async fn policies_see_the_version_that_they_match() {
     let server = Server::start().await;
-    let message = "[object.apiVersion, request.requestKind.version, request.options.kind, \
+    let message = "[string(object.apiVersion), request.requestKind.version, string(request.options.kind), \
         string(object.spec.targetCPUUtilizationPercentage)].join(' ')";
     let deny = json!({ "validations": [{ "expression": "false", "messageExpression": message }] });
     bind(&server, "validating", "Exact", deny.clone()).await;
