@@ -4,6 +4,7 @@
 //! * `crd`: serves, establishes and finalizes CustomResourceDefinitions.
 //! * `flowcontrol`: the configuration of API Priority and Fairness.
 //! * `namespace`: the namespace controller, default ServiceAccounts and `kube-root-ca.crt`.
+//! * `service_cidr`: the status and the finalizer of ServiceCIDRs.
 //! * `serviceaccount_token`: the tokens controller.
 //!
 //! They need no leader election: every step is idempotent. The other controllers are in `skiff-controllers`.
@@ -12,6 +13,7 @@ mod apiservice;
 mod crd;
 mod flowcontrol;
 mod namespace;
+mod service_cidr;
 mod serviceaccount_token;
 
 use std::sync::atomic::Ordering;
@@ -51,6 +53,7 @@ impl ApiServer {
                 supervise("apiservices", || self.run_apiservice_controller()),
                 supervise("flowcontrol", || self.run_flowcontrol_controller()),
                 supervise("kubernetes-service", || self.run_endpoint_reconciler()),
+                supervise("servicecidrs", || self.run_service_cidr_controller()),
                 supervise("authentication", || self.authenticator.run()),
                 supervise("compaction", || self.engine.storage.compact())
             );

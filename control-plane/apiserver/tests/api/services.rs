@@ -122,3 +122,33 @@ async fn the_address_of_a_write_in_progress_is_not_taken_over() {
     let refused = server.post(SERVICES, service("a", json!({"clusterIP": "10.43.0.9"}))).await;
     assert!(refused.bad().2.ends_with("provided IP is already allocated"), "{}", refused.body);
 }
+
+#[tokio::test]
+async fn a_further_service_cidr_is_allocated_from_and_outlives_its_cluster_ips() {
+    let (server, cidrs) = (Server::start().await, "/apis/networking.k8s.io/v1/servicecidrs");
+    server.run();
+    let fixed = |name: &str, address: &str| service(name, json!({ "clusterIP": address }));
+    assert_eq!(server.post(SERVICES, fixed("a", "10.44.0.1")).await.code, 422);
+    for host in 2..=14 {
+        server.post(SERVICES, fixed(&format!("s{host}"), &format!("10.43.0.{host}"))).await.good();
+    }
+    assert!(server.post(SERVICES, service("b", json!({}))).await.bad().2.ends_with("range is full"));
+
+    let mut events = server.watch(&format!("{cidrs}?watch=1&fieldSelector=metadata.name%3Dmore")).await;
+    server
+        .post(cidrs, json!({ "metadata": { "name": "more" }, "spec": { "cidrs": ["10.44.0.0/29"] } }))
+        .await
+        .good();
+    while events.next().await.unwrap()["object"]["status"]["conditions"][0]["status"] != "True" {}
+    server.post(SERVICES, fixed("a", "10.44.0.1")).await.good();
+    let drawn = server.post(SERVICES, service("b", json!({}))).await.good();
+    assert!(text(&drawn, "/spec/clusterIP").starts_with("10.44.0."), "{drawn}");
+
+    server.delete(&format!("{cidrs}/more"), json!({})).await.good();
+    assert!(server.post(SERVICES, service("c", json!({}))).await.bad().2.ends_with("range is full"));
+    while events.next().await.unwrap()["object"]["status"]["conditions"][0]["reason"] != "Terminating" {}
+    for name in ["a", "b"] {
+        server.delete(&format!("{SERVICES}/{name}"), json!({})).await.good();
+    }
+    while events.told().await.0 != "DELETED" {}
+}

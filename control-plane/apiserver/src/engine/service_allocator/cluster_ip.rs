@@ -8,17 +8,20 @@
 use std::net::IpAddr;
 
 use skiff_apimachinery::validation::parse_ip_sloppy;
-use skiff_kube::api::networking::v1::{IPAddress, IPAddressSpec, ParentReference};
+use skiff_kube::api::networking::v1::{IPAddress, IPAddressSpec, ParentReference, ServiceCIDR};
 use skiff_kube::core::ServiceSpec;
 use skiff_kube::meta::ObjectMeta;
 use skiff_strategy::core::service::{IpFamily, ServiceNeeds};
 
 use super::{Network, Transaction};
-use crate::engine::{DeleteOptions, RequestContext, Target};
+use crate::engine::{DeleteOptions, ListQuery, RequestContext, Target};
 use crate::error::{Error, Result};
+use crate::selector::Selector;
 
 /// Addresses tried before the range counts as full.
 const MAX_ATTEMPTS: usize = 256;
+/// Addresses tried in a nearly full range before the next range is.
+const FIRST_ATTEMPTS: usize = 16;
 /// The age below which an IPAddress without its Service may belong to a write in progress.
 const LEAK_SECONDS: i64 = 60;
 const FIELD: &str = "spec.clusterIPs";
@@ -66,7 +69,9 @@ impl Transaction<'_> {
         address: IpAddr,
         requested: &[String],
     ) -> Result<()> {
-        let why = match (network.has(address), self.dry_run) {
+        let is_in_range = network.has(address)
+            || self.further_networks(network.family()).await?.iter().any(|further| further.has(address));
+        let why = match (is_in_range, self.dry_run) {
             (true, true) => return Ok(()),
             (false, true) => {
                 format!(
@@ -88,9 +93,50 @@ impl Transaction<'_> {
         if self.dry_run {
             return Ok(network.base());
         }
-        for address in network.candidates(MAX_ATTEMPTS) {
+        let mut all = vec![network.candidates(MAX_ATTEMPTS)];
+        let first =
+            |candidates: &[IpAddr]| candidates.iter().take(FIRST_ATTEMPTS).copied().collect::<Vec<_>>();
+        if let Some(address) = self.claim_any(first(&all[0]), requested).await? {
+            return Ok(address);
+        }
+        all.extend(
+            self.further_networks(network.family())
+                .await?
+                .iter()
+                .map(|further| further.candidates(MAX_ATTEMPTS)),
+        );
+        let mut candidates: Vec<IpAddr> = all[1..].iter().flat_map(|candidates| first(candidates)).collect();
+        candidates.extend(all.iter().flat_map(|candidates| candidates.iter().skip(FIRST_ATTEMPTS)));
+        self.claim_any(candidates, requested).await?.ok_or_else(|| {
+            let name = &self.service.name;
+            Error::internal(format!("failed to allocate a serviceIP for Service {name:?}: range is full"))
+        })
+    }
+
+    /// The ranges of a family in the ServiceCIDRs besides the default one, unless they are terminating.
+    async fn further_networks(&self, family: IpFamily) -> Result<Vec<Network>> {
+        let all =
+            self.engine.list(&self.allocator.service_cidrs, &ListQuery::newest(Selector::default())).await?;
+        let mut networks = Vec::new();
+        for stored in
+            all.objects.iter().filter(|stored| stored.name() != "kubernetes" && !stored.is_deleting())
+        {
+            let ServiceCIDR { spec, .. } =
+                serde_json::from_value(stored.value()?).map_err(Error::internal)?;
+            let cidrs = spec.and_then(|spec| spec.cidrs).unwrap_or_default();
+            // The controller reports a range of an unsupported size.
+            let cidrs: Vec<Network> =
+                cidrs.iter().map(|cidr| cidr.parse()).collect::<Result<_, _>>().unwrap_or_default();
+            networks.extend(cidrs.into_iter().filter(|network| network.family() == family));
+        }
+        Ok(networks)
+    }
+
+    /// Allocates the first of these addresses that is free.
+    async fn claim_any(&mut self, candidates: Vec<IpAddr>, requested: &[String]) -> Result<Option<IpAddr>> {
+        for address in candidates {
             match self.claim(address).await {
-                Ok(true) => return Ok(address),
+                Ok(true) => return Ok(Some(address)),
                 Ok(false) => {}
                 // The IPAddress cannot name a Service whose name is invalid.
                 Err(error) if error.code() == 422 => {
@@ -99,8 +145,7 @@ impl Transaction<'_> {
                 Err(error) => return Err(error),
             }
         }
-        let name = &self.service.name;
-        Err(Error::internal(format!("failed to allocate a serviceIP for Service {name:?}: range is full")))
+        Ok(None)
     }
 
     /// Allocates an address if it is free or has leaked.

@@ -4,7 +4,8 @@
 //! A write allocates before it is validated. If it fails, its allocations are rolled back; if it succeeds, those
 //! that the Service no longer has are released. A dry run stores nothing, and gets placeholders.
 //!
-//! A cluster has one Service CIDR for each of its IP families, and a Service one ClusterIP for each of its own.
+//! A cluster has one Service CIDR for each of its IP families, which further ServiceCIDR objects extend. A Service has
+//! one ClusterIP for each of its own families.
 //!
 //! Upstream: `pkg/registry/core/service/storage`.
 
@@ -48,6 +49,8 @@ pub(crate) struct ServiceAllocator {
     networks: Vec<Network>,
     /// The `ipaddresses` resource.
     addresses: Arc<Resource>,
+    /// The `servicecidrs` resource.
+    service_cidrs: Arc<Resource>,
     /// The `endpoints` resource.
     endpoints: Arc<Resource>,
 }
@@ -64,6 +67,7 @@ impl ServiceAllocator {
             ranges,
             networks,
             addresses,
+            service_cidrs: registry.get("networking.k8s.io", "v1", "servicecidrs")?.clone(),
             endpoints: registry.get("", "v1", "endpoints")?.clone(),
         })
     }
