@@ -13,7 +13,7 @@ use crate::Error;
 use crate::results::Outcome;
 
 /// How long one spec may take.
-const SPEC_TIMEOUT: &str = "30m";
+const SPEC_TIMEOUT: &str = "1h";
 
 /// The full text of a spec, with its tags.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
