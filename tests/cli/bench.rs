@@ -17,7 +17,7 @@ fn bench(arguments: &[&str]) -> Output {
             command.env_remove(name);
         }
     }
-    command.arg("bench").args(arguments).output().expect("the binary starts")
+    command.env_remove("KUBECONFIG").arg("bench").args(arguments).output().expect("the binary starts")
 }
 
 /// Runs a load that must succeed; answers its JSON.
@@ -182,6 +182,11 @@ fn mistakes_are_explained() {
         (&["put", "--data-dir=/does/not/exist"], 1, "/does/not/exist"),
         (&["compare", "--only=putt", "--binary", "/bin/sh"], 2, "no row has \"putt\""),
         (&["compare", "--members", "2", "--binary", "/bin/sh"], 2, "1 or 3"),
+        (&["cluster", "--context=prod"], 2, "--context requires --kubeconfig or KUBECONFIG"),
+        (&["cluster", "--kubeconfig=/does/not/exist"], 1, "cannot read /does/not/exist"),
+        (&["cluster", "--kubeconfig=/does/not/exist", "--cacert=ca.crt"], 2, "--cacert"),
+        (&["cluster", "--kubeconfig=/does/not/exist", "--pid=1,x"], 2, "--pid: \"x\""),
+        (&["cluster", "--kubeconfig=/does/not/exist", "--starts=3"], 2, "--image"),
     ];
     for (arguments, code, part) in table {
         let output = bench(arguments);

@@ -1,6 +1,7 @@
 //! `skiff server` as its users meet it: on hosts of their own, with the real etcdctl.
 
 mod api;
+mod bench;
 mod clients;
 mod datastores;
 mod degraded;
