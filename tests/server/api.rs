@@ -340,8 +340,6 @@ fn a_user_with_a_certificate_may_what_a_manifest_says() {
     assert!(!sees && said.contains("Forbidden"), "{said}");
     let addons = good(&host, "get addons -n kube-system", "");
     assert!(addons.contains("crew") && addons.contains("server/manifests/crew.yaml"), "{addons}");
-
-    crate::bench::measures_a_cluster_by_its_kubeconfig(&mut host);
 }
 
 #[test]

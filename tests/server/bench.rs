@@ -5,9 +5,10 @@ use std::process::{Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+use skiff_test_support::Scratch;
 
 use crate::api::{good, run};
-use crate::hosts::{Host, eventually};
+use crate::hosts::{Host, Lab, eventually};
 
 /// Somebody else's node, and a pod of theirs that only a fake node has room for.
 const OTHERS: &str = "\
@@ -32,7 +33,9 @@ users: [{name: robot, user: {tokenFile: robot.token}}]
 ";
 
 fn bench(host: &Host, flags: &str) -> Command {
-    let mut command = host.command(env!("CARGO_BIN_EXE_skiff"));
+    // Entering a host leaves the working directory.
+    let mut command = host.command("env");
+    command.arg("--chdir").arg(&host.dir).arg(env!("CARGO_BIN_EXE_skiff"));
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("ETCDCTL_")) {
         command.env_remove(name);
     }
@@ -58,10 +61,15 @@ fn wait_until_clean(host: &Host) {
     });
 }
 
-/// Runs on the server of another test, which has no nodes or pods.
-pub(super) fn measures_a_cluster_by_its_kubeconfig(host: &mut Host) {
+#[test]
+fn a_cluster_is_measured_by_its_kubeconfig() {
+    let scratch = Scratch::new("server");
+    let lab = Lab::new(scratch.path());
+    let mut host = lab.host(1);
+    host.start(&[]);
+    host.ready();
     let pids = format!("--pid={},{}", host.pid(), std::process::id());
-    let host = &*host;
+    let host = &host;
     good(host, "wait --for=create serviceaccount/default --timeout=90s", "");
     good(host, "apply -f -", OTHERS);
     std::fs::create_dir(host.dir.join("robot")).expect("a folder");
