@@ -66,7 +66,8 @@ fn a_cluster_is_measured_by_its_kubeconfig() {
     let scratch = Scratch::new("server");
     let lab = Lab::new(scratch.path());
     let mut host = lab.host(1);
-    host.start(&[]);
+    // The pods that install it would be bound to the node that is not the benchmark's.
+    host.start(&["--disable=traefik"]);
     host.ready();
     let pids = format!("--pid={},{}", host.pid(), std::process::id());
     let host = &host;
