@@ -16,7 +16,7 @@ use skiff_control_plane::snapshots::SnapshotManager;
 use skiff_control_plane::supervisor::{Supervisor, write_files};
 use skiff_control_plane::token::{self, SharedSecrets, password_of};
 use skiff_control_plane::{fallback_address, kubeconfig, startup};
-use skiff_controllers::Manager;
+use skiff_controllers::{Component, Manager};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
@@ -214,6 +214,15 @@ async fn start_api(
         }
         let stopping = stop.receiver();
         ports.spawn(async move { manager.run(stopping).await });
+    }
+    if config.components.contains(&Component::Controllers) {
+        let (api, mut stopping) = (api.clone(), stop.clone());
+        ports.spawn(async move {
+            tokio::select! {
+                () = stopping.wait() => {}
+                () = api.run_service_cidr_controller() => {}
+            }
+        });
     }
     let (running, mut stopping) = (api, stop.clone());
     ports.spawn(async move {

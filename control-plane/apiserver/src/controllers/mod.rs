@@ -53,11 +53,16 @@ impl ApiServer {
                 supervise("apiservices", || self.run_apiservice_controller()),
                 supervise("flowcontrol", || self.run_flowcontrol_controller()),
                 supervise("kubernetes-service", || self.run_endpoint_reconciler()),
-                supervise("servicecidrs", || self.run_service_cidr_controller()),
                 supervise("authentication", || self.authenticator.run()),
                 supervise("compaction", || self.engine.storage.compact())
             );
         }
         .boxed()
+    }
+
+    /// Runs the ServiceCIDR controller until dropped. Upstream's is part of kube-controller-manager, so it is not part
+    /// of [`ApiServer::run`].
+    pub fn run_service_cidr_controller(&self) -> BoxFuture<'_, ()> {
+        supervise("servicecidrs", || self.reconcile_service_cidrs()).boxed()
     }
 }

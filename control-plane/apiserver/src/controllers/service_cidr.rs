@@ -38,8 +38,8 @@ fn cidrs(object: &ServiceCIDR) -> impl Iterator<Item = &String> {
 }
 
 impl ApiServer {
-    /// Runs the ServiceCIDR controller until dropped.
-    pub(super) async fn run_service_cidr_controller(&self) {
+    /// Reconciles ServiceCIDRs until dropped.
+    pub(super) async fn reconcile_service_cidrs(&self) {
         while let Err(error) = self.watch_service_cidrs().await {
             tracing::warn!(%error, "failed to watch ServiceCIDRs; retrying");
             tokio::time::sleep(RETRY_PAUSE).await;

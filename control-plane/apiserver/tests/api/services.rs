@@ -126,7 +126,8 @@ async fn the_address_of_a_write_in_progress_is_not_taken_over() {
 #[tokio::test]
 async fn a_further_service_cidr_is_allocated_from_and_outlives_its_cluster_ips() {
     let (server, cidrs) = (Server::start().await, "/apis/networking.k8s.io/v1/servicecidrs");
-    server.run();
+    let api = server.api.clone();
+    tokio::spawn(async move { api.run_service_cidr_controller().await });
     let fixed = |name: &str, address: &str| service(name, json!({ "clusterIP": address }));
     assert_eq!(server.post(SERVICES, fixed("a", "10.44.0.1")).await.code, 422);
     for host in 2..=14 {
