@@ -38,7 +38,7 @@ pub(super) async fn run(config: Config) -> Result<(), String> {
         node = node.name,
         server = %config.server,
         folder = %dir.display(),
-        skiff_version = env!("CARGO_PKG_VERSION"),
+        skiff_version = skiff_kubelet::VERSION,
         "starting an agent"
     );
     let options =

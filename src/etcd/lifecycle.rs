@@ -110,7 +110,7 @@ impl Running {
             name = config.name,
             data_dir = %config.data_dir.display(),
             etcd_version = skiff_kine_api::ETCD_VERSION,
-            skiff_version = env!("CARGO_PKG_VERSION"),
+            skiff_version = skiff_kubelet::VERSION,
             "starting"
         );
         let member = member::start(&config, opened.peer_client_tls.clone()).await?;

@@ -21,7 +21,7 @@ pub(crate) fn version() -> String {
     format!(
         "etcd Version: {}\nSkiff Version: {}\nOS/Arch: {}/{}\nKubernetes Version: {}\n",
         skiff_kine_api::ETCD_VERSION,
-        env!("CARGO_PKG_VERSION"),
+        skiff_kubelet::VERSION,
         std::env::consts::OS,
         std::env::consts::ARCH,
         skiff_kubelet::VERSION,

@@ -54,7 +54,7 @@ pub(super) async fn run(config: Config) -> Result<(), String> {
     tracing::info!(
         datastore = %config.datastore,
         etcd_version = skiff_kine_api::ETCD_VERSION,
-        skiff_version = env!("CARGO_PKG_VERSION"),
+        skiff_version = skiff_kubelet::VERSION,
         "starting"
     );
     let (stop_clients, stop) = Stop::new();

@@ -48,7 +48,7 @@ impl Page<'_> {
             .title(self.name.to_uppercase())
             // No date, so that builds are reproducible. roff needs the quotes to keep the empty field.
             .date("\"\"")
-            .source(concat!("skiff ", env!("CARGO_PKG_VERSION")))
+            .source(format!("skiff {}", skiff_kubelet::VERSION))
             .manual("Skiff");
         let mut out = Vec::new();
         man.render_title(&mut out)?;

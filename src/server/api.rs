@@ -53,7 +53,7 @@ pub(super) fn start(
         reached: Some(server),
         ranges: Some(config.network.ranges.clone()),
         seats: skiff_apiserver::SEATS,
-        version: env!("CARGO_PKG_VERSION").to_owned(),
+        version: skiff_kubelet::VERSION.to_owned(),
         stop: stop.receiver(),
     };
     let mut settings = config.apiserver.load()?;

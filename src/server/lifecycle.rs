@@ -96,7 +96,7 @@ async fn run_once(config: &Config) -> Result<(), Ended> {
         node = identity.node,
         address = %identity.address,
         folder = %config.layout.server().display(),
-        skiff_version = env!("CARGO_PKG_VERSION"),
+        skiff_version = skiff_kubelet::VERSION,
         "starting a server"
     );
     let mut data = tokio::select! {

@@ -47,5 +47,5 @@ pub use error::KubeletError;
 pub use kubelet::{Kubelet, check_root};
 pub use network::{NetworkHook, Start};
 
-/// What the node reports as `kubeletVersion`.
-pub const VERSION: &str = concat!("v1.36.0+skiff", env!("CARGO_PKG_VERSION"));
+/// The release, `v1.36.x+skiffN`, which the node reports as `kubeletVersion`.
+pub const VERSION: &str = include_str!("../../../VERSION").trim_ascii();

@@ -59,7 +59,7 @@ pub struct Options {
     pub ranges: Option<Ranges>,
     /// The concurrency limit of API Priority and Fairness; usually [`SEATS`](crate::flowcontrol::SEATS).
     pub seats: usize,
-    /// Skiff's version.
+    /// Skiff's version: the whole `gitVersion`, or only what follows `+skiff` in it.
     pub version: String,
     /// Becomes true at shutdown, which ends all watches.
     pub stop: watch::Receiver<bool>,
@@ -257,6 +257,8 @@ impl ApiServer {
 }
 
 fn version(own: &str) -> Value {
+    let release =
+        if own.starts_with('v') { own.to_owned() } else { format!("v{MAJOR}.{MINOR}.0+skiff{own}") };
     json!({
         "major": MAJOR,
         "minor": MINOR,
@@ -264,7 +266,7 @@ fn version(own: &str) -> Value {
         "emulationMinor": MINOR,
         "minCompatibilityMajor": MAJOR,
         "minCompatibilityMinor": "35",
-        "gitVersion": format!("v{MAJOR}.{MINOR}.0+skiff{own}"),
+        "gitVersion": release,
         "gitCommit": "",
         "gitTreeState": "clean",
         "buildDate": "1970-01-01T00:00:00Z",
