@@ -7,7 +7,8 @@
 //! `skiff kubectl`, `skiff crictl` and `skiff ctr`, and links of those names, run the real programs
 //! against it. `skiff node`, `skiff token` and `skiff certificate` manage its nodes and secrets,
 //! `skiff etcd-snapshot` its snapshots, and `skiff secrets-encrypt` its encryption keys; `skiff
-//! check-config` checks the host. `skiff bench` benchmarks any server of the etcd API.
+//! check-config` checks the host, and `skiff status` the cluster. `skiff bench` benchmarks any server of
+//! the etcd API.
 
 mod agent;
 mod bench;
@@ -26,6 +27,7 @@ mod process;
 mod remote;
 mod secrets_encrypt;
 mod server;
+mod status;
 mod token;
 mod tools;
 mod util;
@@ -43,9 +45,10 @@ const USAGE: u8 = 2;
 /// Runs a command with the arguments after its name.
 type Run = fn(std::vec::IntoIter<String>) -> ExitCode;
 
-const COMMANDS: [(&str, Run); 14] = [
+const COMMANDS: [(&str, Run); 15] = [
     ("server", server::main),
     ("agent", agent::main),
+    ("status", status::main),
     ("node", node::main),
     ("token", token::main),
     ("certificate", certificate::main),
@@ -83,7 +86,8 @@ fn main() -> ExitCode {
             }
         }
     }
-    let Some(name) = arguments.next() else {
+    let global = cli::k3s::GlobalFlags::of(arguments.as_slice());
+    let Some(name) = arguments.nth(global.count) else {
         eprint!("{}", cli::help::SKIFF);
         return ExitCode::from(USAGE);
     };
@@ -95,8 +99,12 @@ fn main() -> ExitCode {
         "help" | "--help" | "-help" | "-h" => help(arguments),
         manual::COMPLETE => manual::complete(arguments),
         name => match (command(name), tools::find(name)) {
-            (Some(run), _) => run(arguments),
-            (None, Some(tool)) => tool.run(std::env::args_os().skip(2)),
+            (Some(run), _) => run(global.added_to(arguments).into_iter()),
+            (None, Some(tool)) => {
+                global.switches.iter().for_each(|flag| eprintln!("skiff {name}: {flag} has no effect"));
+                let data_dir = global.data_dir.into_iter().map(Into::into);
+                tool.run(data_dir.chain(std::env::args_os().skip(global.count + 2)))
+            }
             (None, None) => unknown(name),
         },
     }

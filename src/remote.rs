@@ -9,9 +9,9 @@ use skiff_control_plane::join::{Client, JoinError, ServerUrl, trusted};
 use skiff_control_plane::layout::Layout;
 use skiff_token::Token;
 
+use crate::USAGE;
 use crate::cli::flag::Table;
-use crate::cli::{Request, Settings};
-use crate::{USAGE, etcd, process};
+use crate::cli::{self, Reader, Settings};
 
 /// Runs such a command with these arguments: flags and subcommands.
 pub(crate) fn main(
@@ -21,25 +21,14 @@ pub(crate) fn main(
     run: impl AsyncFnOnce(&Settings, &[String]) -> Result<String, String>,
 ) -> ExitCode {
     let command = table.command;
-    let (settings, words) = match Settings::parse_with_words(table, arguments, process::environment()) {
-        Ok((Request::Run(settings), words)) if !words.is_empty() => (settings, words),
-        Ok((Request::Version, _)) => {
-            print!("{}", etcd::version());
-            return ExitCode::SUCCESS;
-        }
-        Ok((Request::Help, _)) => {
-            print!("{}", help());
-            return ExitCode::SUCCESS;
-        }
-        Ok((Request::Run(_), _)) => {
-            eprint!("{}", help());
-            return ExitCode::from(USAGE);
-        }
-        Err(problem) => {
-            eprintln!("{command}: {problem}\nSee {command} --help.");
-            return ExitCode::from(USAGE);
-        }
+    let (settings, words) = match cli::client::parse(Reader::DataDirOnly, table, help, arguments) {
+        Ok(parsed) => parsed,
+        Err(code) => return code,
     };
+    if words.is_empty() {
+        eprint!("{}", help());
+        return ExitCode::from(USAGE);
+    }
     match wait_for(run(&settings, &words)) {
         Ok(text) => {
             print!("{text}");
@@ -53,7 +42,7 @@ pub(crate) fn main(
 }
 
 /// Blocks on a server request.
-pub(crate) fn wait_for(asked: impl Future<Output = Result<String, String>>) -> Result<String, String> {
+pub(crate) fn wait_for<T>(asked: impl Future<Output = Result<T, String>>) -> Result<T, String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.map_err(|e| format!("failed to start the async runtime: {e}"))?.block_on(asked)
 }

@@ -13,13 +13,16 @@ use std::process::{Command, ExitCode};
 use skiff_control_plane::files;
 use skiff_control_plane::layout::Layout;
 
-use crate::cli::server::SERVER;
-use crate::cli::{Request, Settings, file};
+use crate::cli::server::{KUBECONFIG_COPY, SERVER};
+use crate::cli::{Request, Settings, file, k3s};
 use crate::{USAGE, process};
 
 /// The shell's exit codes for a program that is not executable, and one that is not found.
 const CANNOT_RUN: u8 = 126;
 const NOT_FOUND: u8 = 127;
+
+/// K3s's variables that locate the cluster's files.
+const K3S_VARIABLES: [&str; 3] = ["K3S_CONFIG_FILE", "K3S_DATA_DIR", "K3S_KUBECONFIG_OUTPUT"];
 
 /// A program that skiff execs.
 pub(crate) struct Tool {
@@ -68,7 +71,7 @@ struct ClusterPaths {
     data_dir: PathBuf,
     /// Nothing names another directory than the default one.
     is_default: bool,
-    /// `--write-kubeconfig`.
+    /// `--write-kubeconfig`, or its default.
     kubeconfig_copy: Option<PathBuf>,
 }
 
@@ -113,7 +116,9 @@ impl ClusterPaths {
     fn find(tool: &str, given: Option<PathBuf>) -> ClusterPaths {
         let given = given.or_else(|| variable("SKIFF_DATA_DIR").map(PathBuf::from));
         // Other variables are for a server, and may be invalid.
-        let environment = process::environment().filter(|(name, _)| name.starts_with("SKIFF_CONFIG"));
+        let environment = process::environment()
+            .filter(|(name, _)| name.starts_with("SKIFF_CONFIG") || K3S_VARIABLES.contains(&name.as_str()));
+        k3s::warn_of_variables(&format!("skiff {tool}"), &K3S_VARIABLES);
         let settings = match Settings::parse_layers(&SERVER, [], environment) {
             Ok(Request::Run(settings)) => Some(settings),
             Err(problem) if given.is_none() && variable("KUBECONFIG").is_none() => {
@@ -123,11 +128,16 @@ impl ClusterPaths {
             _ => None,
         };
         let setting = |flag| settings.as_ref().filter(|s| s.given(flag)).map(|s| PathBuf::from(s.text(flag)));
-        let named = given.or_else(|| setting("data-dir"));
+        let named =
+            given.or_else(|| setting("data-dir")).or_else(|| variable("K3S_DATA_DIR").map(PathBuf::from));
+        // With another data directory, it may be that of another cluster.
+        let has_default_copy = named.is_none()
+            || setting("write-kubeconfig-mode").or(setting("write-kubeconfig-group")).is_some();
         ClusterPaths {
             is_default: named.is_none(),
             data_dir: named.unwrap_or_else(|| SERVER.find("data-dir").map_or("", |flag| flag.default).into()),
-            kubeconfig_copy: setting("write-kubeconfig"),
+            kubeconfig_copy: setting("write-kubeconfig")
+                .or_else(|| has_default_copy.then(|| KUBECONFIG_COPY.into())),
         }
     }
 
@@ -166,7 +176,7 @@ fn kubectl(command: &mut Command, paths: &ClusterPaths) {
             ),
             _ => eprintln!(
                 "skiff kubectl: failed to read {shown}: {error}; use sudo, set KUBECONFIG, or start the server with \
-                 --write-kubeconfig FILE --write-kubeconfig-mode 644"
+                 --write-kubeconfig-mode 644"
             ),
         }
     }

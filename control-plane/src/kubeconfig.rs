@@ -3,9 +3,9 @@
 //! K3s: `writeKubeConfig` of `pkg/server`.
 
 use std::convert::Infallible;
-use std::fs::Permissions;
-use std::os::unix::fs::PermissionsExt;
-use std::path::PathBuf;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base64::Engine;
@@ -27,11 +27,29 @@ pub struct KubeconfigOptions<'a> {
     pub copy: Option<&'a (PathBuf, u32)>,
 }
 
+/// More settings of the copy.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CopyOptions {
+    /// The ID of its group.
+    pub group: Option<u32>,
+    /// Only warn if it cannot be written: the user did not choose its path.
+    pub optional: bool,
+}
+
 /// Writes the admin kubeconfig and logs its path.
 ///
 /// # Errors
 /// A file operation failed; the message names the path.
 pub fn write(options: &KubeconfigOptions<'_>, pki: &Pki) -> Result<(), String> {
+    write_with(options, CopyOptions::default(), pki)
+}
+
+/// Like [`write()`], with more settings of the copy.
+///
+/// # Errors
+/// As [`write()`].
+pub fn write_with(options: &KubeconfigOptions<'_>, more: CopyOptions, pki: &Pki) -> Result<(), String> {
     let read = |path: &str, ending: &str| -> Result<String, String> {
         let path = pki.file(path, ending);
         let text = files::read(&path)?.ok_or_else(|| format!("{} is missing", path.display()))?;
@@ -51,17 +69,55 @@ pub fn write(options: &KubeconfigOptions<'_>, pki: &Pki) -> Result<(), String> {
     let path = options.layout.kubeconfig();
     files::write(&path, text.as_bytes())?;
     if let Some((copy, mode)) = options.copy {
-        files::write(copy, text.as_bytes())?;
-        let opened = std::fs::set_permissions(copy, Permissions::from_mode(*mode));
-        opened.map_err(|e| format!("failed to set the mode of {}: {e}", copy.display()))?;
+        match write_copy(copy, &text, *mode, more.group) {
+            Ok(()) => {
+                tracing::info!(file = %copy.display(), "wrote a copy of the kubeconfig with mode {mode:o}")
+            }
+            Err(problem) if more.optional => tracing::warn!(
+                problem,
+                "--write-kubeconfig-mode and --write-kubeconfig-group have no effect: choose a file with \
+                 --write-kubeconfig"
+            ),
+            Err(problem) => return Err(problem),
+        }
     }
     tracing::info!(file = %path.display(), "use kubectl with --kubeconfig={}", path.display());
+    Ok(())
+}
+
+/// Writes a copy that the users whom `mode` names can reach: the directories that it needs are open to them.
+fn write_copy(path: &Path, text: &str, mode: u32, group: Option<u32>) -> Result<(), String> {
+    let failed = |action: &str, error| format!("failed to {action} {}: {error}", path.display());
+    let (dir, is_shared) = (files::folder_of(path), mode & 0o044 != 0);
+    if is_shared {
+        let missing: Vec<&Path> =
+            dir.ancestors().take_while(|dir| !dir.as_os_str().is_empty() && !dir.exists()).collect();
+        for dir in missing.into_iter().rev() {
+            let made =
+                fs::create_dir(dir).and_then(|()| fs::set_permissions(dir, Permissions::from_mode(0o755)));
+            made.map_err(|error| failed("create the directory of", error))?;
+        }
+    }
+    files::write(path, text.as_bytes())?;
+    if group.is_some() {
+        chown(path, None, group).map_err(|error| failed("set the group of", error))?;
+    }
+    fs::set_permissions(path, Permissions::from_mode(mode))
+        .map_err(|error| failed("set the mode of", error))?;
+    if is_shared && fs::metadata(dir).is_ok_and(|dir| dir.mode() & 0o011 == 0) {
+        tracing::warn!(folder = %dir.display(), "other users cannot read the kubeconfig: its directory is closed to them");
+    }
     Ok(())
 }
 
 /// Rewrites the kubeconfig whenever the admin certificate is renewed or the server CA is rotated. The write
 /// blocks, so poll this on the main thread and not on an async worker.
 pub async fn keep_updated(options: &KubeconfigOptions<'_>, pki: &Pki) -> Infallible {
+    keep_updated_with(options, CopyOptions::default(), pki).await
+}
+
+/// Like [`keep_updated`], with more settings of the copy.
+pub async fn keep_updated_with(options: &KubeconfigOptions<'_>, more: CopyOptions, pki: &Pki) -> Infallible {
     let sources = async || {
         let read = async |name| tokio::fs::read(pki.file(name, "crt")).await.ok();
         (read("client-admin").await, read(Ca::Server.path()).await)
@@ -71,7 +127,7 @@ pub async fn keep_updated(options: &KubeconfigOptions<'_>, pki: &Pki) -> Infalli
         tokio::time::sleep(POLL_INTERVAL).await;
         let current = sources().await;
         if current != written {
-            match write(options, pki) {
+            match write_with(options, more, pki) {
                 Ok(()) => written = current,
                 Err(problem) => tracing::warn!(problem, "failed to update the kubeconfig; retrying"),
             }

@@ -50,6 +50,10 @@ impl Records {
         Records { store }
     }
 
+    pub(crate) fn store(&self) -> &dyn Store {
+        self.store.as_ref()
+    }
+
     /// Reads one.
     ///
     /// # Errors

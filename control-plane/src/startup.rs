@@ -87,13 +87,29 @@ pub async fn bootstrap(
     pki: &Pki,
     config: &BootstrapConfig,
 ) -> Result<BootstrapData, String> {
+    bootstrap_advising(records, pki, config, QUORUM_ADVICE).await
+}
+
+/// What a server of the embedded datastore advises while it waits.
+pub const QUORUM_ADVICE: &str = "a quorum of etcd members must be up";
+
+/// Like [`bootstrap`], with the advice to log while the datastore does not respond.
+///
+/// # Errors
+/// As [`bootstrap`].
+pub async fn bootstrap_advising(
+    records: &Records,
+    pki: &Pki,
+    config: &BootstrapConfig,
+    advice: &str,
+) -> Result<BootstrapData, String> {
     let mut attempts = 0_u32;
     loop {
         match reconcile(records, pki, config).await {
             Ok(data) => return Ok(data),
             Err(BootstrapError::Refused(problem)) => return Err(problem),
             Err(BootstrapError::Later(problem)) if attempts.is_multiple_of(WARN_EVERY) && attempts > 0 => {
-                tracing::warn!(problem, "waiting for the datastore: a quorum of etcd members must be up");
+                tracing::warn!(problem, "waiting for the datastore: {advice}");
             }
             Err(BootstrapError::Later(problem)) => tracing::debug!(problem, "waiting for the datastore"),
         }

@@ -12,11 +12,8 @@ use tokio::task::JoinSet;
 use super::config::{Config, cluster_cidrs};
 use super::connection::{self, FOLLOW_INTERVAL};
 use super::node::{Joined, ManagedRuntime, TunnelPolicy};
-use super::{EMBEDDED_MARK, PASSWORD_FILE};
+use super::{EMBEDDED_MARK, PASSWORD_FILE, SERVERS_FILE};
 use crate::process;
-
-/// The saved server list, under the agent's directory.
-const SERVERS_FILE: &str = "etc/skiff-agent-load-balancer.json";
 
 /// Runs an agent until a signal or a fatal error.
 pub(super) async fn run(config: Config) -> Result<(), String> {

@@ -17,6 +17,8 @@ use crate::{USAGE, etcd, process};
 
 /// The node's password, below [`node::Options::node_dir`].
 pub(crate) const PASSWORD_FILE: &str = "password";
+/// The saved server list, under the agent's directory.
+pub(crate) const SERVERS_FILE: &str = "etc/skiff-agent-load-balancer.json";
 /// A file in the agent's directory while that is a server's own, and not that of a `skiff agent`.
 pub(crate) const EMBEDDED_MARK: &str = "embedded";
 

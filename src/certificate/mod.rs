@@ -9,14 +9,19 @@ use std::time::{Duration, SystemTime};
 
 use chrono::{DateTime, SecondsFormat, Utc};
 use serde_json::{Value, json};
+use skiff_agent::join::Kind;
 use skiff_console::table::{Column, row};
+use skiff_control_plane::files;
 use skiff_control_plane::layout::Layout;
 use skiff_control_plane::pki::{CertificateInfo, Checked, DAY, LEAVES, Names, Pki};
 
+use crate::USAGE;
 use crate::cli::upkeep::CERTIFICATE;
-use crate::cli::{Request, Settings, help};
+use crate::cli::{Reader, Settings, client, help};
 use crate::server::config::certificate_lifetime;
-use crate::{USAGE, etcd, process};
+
+/// The service of a node's own certificates.
+const KUBELET: &str = "kubelet";
 
 /// Runs the command with these arguments.
 pub(crate) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
@@ -24,22 +29,11 @@ pub(crate) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
     if arguments.next_if(|first| first == "rotate-ca").is_some() {
         return rotate_ca::main(arguments);
     }
-    let (settings, words) = match Settings::parse_with_words(&CERTIFICATE, arguments, process::environment())
-    {
-        Ok((Request::Run(settings), words)) => (settings, words),
-        Ok((Request::Version, _)) => {
-            print!("{}", etcd::version());
-            return ExitCode::SUCCESS;
-        }
-        Ok((Request::Help, _)) => {
-            print!("{}", help::certificate());
-            return ExitCode::SUCCESS;
-        }
-        Err(problem) => {
-            eprintln!("skiff certificate: {problem}\nSee skiff certificate --help.");
-            return ExitCode::from(USAGE);
-        }
-    };
+    let (settings, words) =
+        match client::parse(Reader::DataDirOnly, &CERTIFICATE, help::certificate, arguments) {
+            Ok(parsed) => parsed,
+            Err(code) => return code,
+        };
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let done = match words.as_slice() {
         ["check"] => check(&settings),
@@ -74,22 +68,44 @@ fn pki(settings: &Settings) -> Result<Pki, String> {
     Ok(pki)
 }
 
-/// The services in `--service`; an unknown name is an error.
-fn services(settings: &Settings) -> Result<Vec<String>, String> {
-    let asked = settings.list("service");
-    match asked.iter().find(|name| !LEAVES.iter().any(|leaf| leaf.service == name.as_str())) {
-        Some(wrong) => {
-            let mut known: Vec<&str> = LEAVES.iter().map(|leaf| leaf.service).collect();
-            known.dedup();
-            Err(format!("--service: unknown service {wrong:?}; expected one of {}", known.join(", ")))
+/// The certificates of the node with this data directory, with their paths below it.
+pub(crate) fn of_node(data_dir: &Path) -> Result<Vec<Checked>, String> {
+    let mut found = Vec::new();
+    for file in Kind::ALL.map(|kind| format!("agent/{}.crt", kind.name())) {
+        let path = data_dir.join(&file);
+        if let Some(pem) = files::read(&path)? {
+            let facts = CertificateInfo::all(&pem).map_err(|e| format!("{}: {e}", path.display()))?;
+            found.push(Checked { file, facts });
         }
-        None => Ok(asked),
     }
+    Ok(found)
+}
+
+/// The services in `--service`, under Skiff's names; an unknown name is an error.
+fn services(settings: &Settings) -> Result<Vec<String>, String> {
+    let mut known: Vec<&str> = LEAVES.iter().map(|leaf| leaf.service).chain([KUBELET]).collect();
+    known.sort_unstable();
+    known.dedup();
+    let own_name = |name: &String| match name.as_str() {
+        "k3s-controller" => Ok("skiff-controller".to_owned()),
+        // K3s's certificate of port 6443.
+        "k3s-server" => Ok("api-server".to_owned()),
+        name if known.contains(&name) => Ok(name.to_owned()),
+        wrong => Err(format!("--service: unknown service {wrong:?}; expected one of {}", known.join(", "))),
+    };
+    settings.list("service").iter().map(own_name).collect()
 }
 
 fn rotate(settings: &Settings) -> Result<String, String> {
+    let services = services(settings)?;
+    if services.iter().any(|name| name == KUBELET) {
+        eprintln!("skiff certificate: --service {KUBELET} has no effect: a node renews its own certificates");
+        if services.iter().all(|name| name == KUBELET) {
+            return Ok(String::new());
+        }
+    }
     let pki = pki(settings)?.with_lifetime(certificate_lifetime(settings)?);
-    let renewed = pki.rotate_keeping_names(SystemTime::now(), &services(settings)?)?;
+    let renewed = pki.rotate_keeping_names(SystemTime::now(), &services)?;
     let mut page = String::new();
     for path in renewed {
         page.push_str(&format!("{path}: rotated\n"));
@@ -98,13 +114,29 @@ fn rotate(settings: &Settings) -> Result<String, String> {
     Ok(page)
 }
 
-fn check(settings: &Settings) -> Result<String, String> {
+/// The certificates of the services in `--service`. Without it, those of the server, or else of the agent.
+fn selected(settings: &Settings) -> Result<Vec<Checked>, String> {
     let only = services(settings)?;
-    let of_service = |file: &str| {
-        let leaf = LEAVES.iter().find(|leaf| file.strip_suffix(".crt") == Some(leaf.path));
-        only.is_empty() || leaf.is_some_and(|leaf| only.iter().any(|name| name == leaf.service))
+    let is_selected = |service: &str| only.iter().any(|name| name == service);
+    let node = || of_node(Path::new(settings.text("data-dir")));
+    let pki = match pki(settings) {
+        Ok(pki) => pki,
+        Err(problem) if !only.is_empty() && !is_selected(KUBELET) => return Err(problem),
+        Err(problem) => return Some(node()?).filter(|files| !files.is_empty()).ok_or(problem),
     };
-    let checked: Vec<Checked> = pki(settings)?.check()?.into_iter().filter(|c| of_service(&c.file)).collect();
+    let mut checked = pki.check()?;
+    checked.retain(|checked| {
+        let leaf = LEAVES.iter().find(|leaf| checked.file.strip_suffix(".crt") == Some(leaf.path));
+        only.is_empty() || leaf.is_some_and(|leaf| is_selected(leaf.service))
+    });
+    if is_selected(KUBELET) {
+        checked.extend(node()?);
+    }
+    Ok(checked)
+}
+
+fn check(settings: &Settings) -> Result<String, String> {
+    let checked = selected(settings)?;
     let now = SystemTime::now();
     let page = match settings.text("output") {
         "table" => table(&checked, now),
@@ -135,7 +167,7 @@ fn status(facts: &CertificateInfo, now: SystemTime) -> &'static str {
     }
 }
 
-fn shown(at: SystemTime) -> String {
+pub(crate) fn shown(at: SystemTime) -> String {
     DateTime::<Utc>::from(at).to_rfc3339_opts(SecondsFormat::Secs, true)
 }
 

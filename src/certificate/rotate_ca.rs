@@ -12,26 +12,14 @@ use skiff_control_plane::pki::shared_files;
 use skiff_control_plane::supervisor::CaRotationRequest;
 
 use crate::cli::upkeep::ROTATE_CA;
-use crate::cli::{Request, Settings, help};
+use crate::cli::{Settings, client, help};
 use crate::remote::{ask, wait_for};
-use crate::{USAGE, etcd, process};
 
 /// Runs the command with these arguments.
 pub(super) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
-    let settings = match Settings::parse_for(&ROTATE_CA, arguments, process::environment()) {
-        Ok(Request::Run(settings)) => settings,
-        Ok(Request::Version) => {
-            print!("{}", etcd::version());
-            return ExitCode::SUCCESS;
-        }
-        Ok(Request::Help) => {
-            print!("{}", help::rotate_ca());
-            return ExitCode::SUCCESS;
-        }
-        Err(problem) => {
-            eprintln!("skiff certificate rotate-ca: {problem}\nSee skiff certificate rotate-ca --help.");
-            return ExitCode::from(USAGE);
-        }
+    let settings = match client::parse_flags(&ROTATE_CA, help::rotate_ca, arguments) {
+        Ok(settings) => settings,
+        Err(code) => return code,
     };
     match wait_for(run(&settings)) {
         Ok(text) => {

@@ -39,6 +39,7 @@ pub(crate) fn command() -> Command {
 
 /// Runs the command with these arguments.
 pub(crate) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
+    crate::cli::k3s::warn_of_variables(COMMAND, &[]);
     util::finish(COMMAND, run(&arguments.collect::<Vec<_>>()))
 }
 

@@ -32,7 +32,7 @@ const OWN: &[Flag] = &[
 
     on(Node, "node-name", Text, "", "Node name, in lower case. Defaults to the hostname."),
     on(Node, "with-node-id", Bool, "false", "Append a persistent random ID to the node name."),
-    on(Node, "node-ip", List, "", "IP addresses of this node. Defaults to the source address of the route to the server."),
+    on(Node, "node-ip", List, "", "IP addresses of this node. Defaults to the source address of the route to the server.").or(&["i"]),
     on(Node, "bind-address", Text, "0.0.0.0", "Address the kubelet listens on. Servers connect through the agent tunnel, so 127.0.0.1 is enough for them."),
     off("rootless", Bool, "false", "running pods requires root"),
 ];

@@ -5,6 +5,7 @@ use super::flag::{Effect, Flag, Group, Table};
 use super::kine::KINE;
 use super::server::SERVER;
 use super::snapshots::ETCD_SNAPSHOT;
+use super::status::STATUS;
 use super::table::ETCD;
 use super::upkeep::{CERTIFICATE, NODE, ROTATE_CA, SECRETS_ENCRYPT, TOKEN};
 use crate::etcd_snapshot::SUBCOMMANDS;
@@ -17,6 +18,7 @@ controllers, scheduler), the kubelet, and an etcd-compatible datastore.
 Usage:
   skiff server [flags]   Run a server: datastore, control plane and a node.
   skiff agent [flags]    Run a worker node.
+  skiff status           Show the health of the cluster, with an exit code for scripts.
   skiff kubectl          Run kubectl as the cluster admin.
   skiff crictl           Run crictl against this node's container runtime.
   skiff ctr              Run ctr against this node's containerd.
@@ -113,7 +115,7 @@ Usage:
 Flags take the form --flag=value or --flag value. Each is also an environment
 variable (--node-ip is SKIFF_NODE_IP; --server is also SKIFF_URL) and a config file
 key; key+ appends to a list. The command line overrides the environment, which
-overrides the config files.
+overrides the config files. K3s's K3S_* variables are read too, below the files.
 ",
     );
     page.push_str(&listed(&SERVER));
@@ -136,11 +138,29 @@ Usage:
 Flags take the form --flag=value or --flag value. Each is also an environment
 variable (--node-ip is SKIFF_NODE_IP; --server is also SKIFF_URL) and a config file
 key; key+ appends to a list. The command line overrides the environment, which
-overrides the config files.
+overrides the config files. K3s's K3S_* variables are read too, below the files.
 ",
     );
     page.push_str(&listed(&AGENT));
     page
+}
+
+/// The help of `skiff status`.
+pub(crate) fn status() -> String {
+    let usage = "\
+Shows the health of the cluster: servers, datastore, newest snapshot, certificates, nodes
+and add-ons. Run it as root on a server, even a stopped one. On an agent it shows that
+node and the servers it can reach.
+
+Usage:
+  skiff status                             Show the status.
+  skiff status -o json                     The same as JSON.
+  skiff status --check servers,datastore   Exit with 0 once all servers are ready.
+
+The exit code is 0 if the cluster is healthy, 1 if it serves but has problems, 2 for a
+usage error, 3 if no server is ready, and 4 if the data directory cannot be read.
+";
+    format!("{usage}{}", listed(&STATUS))
 }
 
 /// The help of `skiff node`.
@@ -324,6 +344,7 @@ mod tests {
             (&KINE, kine()),
             (&SERVER, server()),
             (&AGENT, agent()),
+            (&STATUS, status()),
             (&NODE, node()),
             (&TOKEN, token()),
             (&CERTIFICATE, certificate()),

@@ -1,27 +1,37 @@
-//! Layered settings, as in K3s's `pkg/configfilearg`: defaults, the config file, its drop-in files in name
-//! order, the environment, and the command line.
+//! Layered settings, as in K3s's `pkg/configfilearg`: defaults, `K3S_*` variables, the config file, its drop-in
+//! files in name order, `SKIFF_*` variables, and the command line.
 //!
-//! A key in a file replaces the value from earlier files, even a list; `key+` appends. The environment and
-//! the command line override the files. Only on the command line does a repeated list flag accumulate.
+//! A key in a file replaces the value from earlier files, even a list; `key+` appends. Only on the command line
+//! does a repeated list flag accumulate.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use super::file;
-use super::flag::{Flag, Kind, Table};
+use super::flag::{Effect, Flag, Kind, Table};
+use super::k3s;
+use super::layer_files::files;
 use super::settings::{Origin, Request, SEPARATOR, Settings, UsageError, unknown};
-
-/// The maximum number of drop-in files.
-const MAX_DROP_INS: usize = 1024;
 
 /// A flag's values, and where they come from, for errors.
 #[derive(Debug, Clone)]
-struct Values {
-    values: Vec<String>,
-    place: String,
+pub(super) struct Values {
+    pub(super) values: Vec<String>,
+    pub(super) place: String,
 }
 
-type Layer = BTreeMap<&'static str, Values>;
+pub(super) type Layer = BTreeMap<&'static str, Values>;
+
+/// How a command relates to the config file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reader {
+    /// The file is its own, so every key without effect causes a warning.
+    Daemon,
+    /// It reads the server's file, and takes the keys that it has flags for.
+    Client,
+    /// It takes only `data-dir` from that file, and runs without if it is unreadable. The keys `server` and
+    /// `token` there are those of the server that this one joined.
+    DataDirOnly,
+}
 
 impl Settings {
     /// Reads arguments (without the program's name), environment and files. The
@@ -31,15 +41,16 @@ impl Settings {
         arguments: impl IntoIterator<Item = String>,
         environment: impl IntoIterator<Item = (String, String)>,
     ) -> Result<Request, UsageError> {
-        let (request, words) = Settings::parse_layers_with_words(table, arguments, environment)?;
+        let (request, words) = Settings::parse_layers_as(Reader::Daemon, table, arguments, environment)?;
         match words.into_iter().next() {
             Some(word) => Err(UsageError::NotAFlag(word)),
             None => Ok(request),
         }
     }
 
-    /// The same for a command with positional arguments; returns these too.
-    pub(crate) fn parse_layers_with_words(
+    /// The same for any command; returns its positional arguments too.
+    pub(crate) fn parse_layers_as(
+        reader: Reader,
         table: &'static Table,
         arguments: impl IntoIterator<Item = String>,
         environment: impl IntoIterator<Item = (String, String)>,
@@ -52,18 +63,31 @@ impl Settings {
         };
         let environment: BTreeMap<String, String> =
             environment.into_iter().filter(|(_, text)| !text.is_empty()).collect();
-        let foreign = foreign_variables(table, &environment);
-        let environment = variables(table, &environment);
         let mut settings = Settings::new(table);
-        let named = command_line.get("config").or_else(|| environment.get("config"));
-        let mut layer = match named.and_then(|given| given.values.last()) {
-            Some(path) => files(table, Path::new(path), true, &mut settings.warnings)?,
-            None => {
-                let path = table.find("config").map_or("", |flag| flag.default);
-                files(table, Path::new(path), false, &mut settings.warnings)?
-            }
+        let foreign = foreign_variables(table, &environment);
+        let k3s = k3s_variables(table, &environment, &mut settings.warnings);
+        let mut environment = variables(table, &environment);
+        let named = [&command_line, &environment, &k3s].into_iter().find_map(|layer| layer.get("config"));
+        let named = named.and_then(|given| given.values.last()).map(Path::new);
+        let has_data_dir = command_line.contains_key("data-dir") || environment.contains_key("data-dir");
+        let mut layer = match reader {
+            Reader::DataDirOnly if has_data_dir => Layer::new(),
+            _ => match config_files(reader, table, named, &mut settings.warnings) {
+                Err(problem) if reader == Reader::DataDirOnly && !command_line.contains_key("config") => {
+                    settings.warnings.push(format!("ignoring the {problem}"));
+                    Layer::new()
+                }
+                layer => layer?,
+            },
         };
+        if reader != Reader::Daemon {
+            // They are meant for the server.
+            let applies = |name: &str| table.find(name).is_some_and(|flag| flag.effect == Effect::Applies);
+            layer.retain(|name, _| applies(name) && (reader == Reader::Client || *name == "data-dir"));
+            environment.retain(|name, _| applies(name));
+        }
         for (given, origin) in [
+            (&k3s, Origin::Environment),
             (&layer, Origin::File),
             (&environment, Origin::Environment),
             (&command_line, Origin::CommandLine),
@@ -72,6 +96,7 @@ impl Settings {
         }
         layer.extend(environment);
         layer.extend(command_line);
+        add_below(&mut layer, k3s, &mut settings.warnings);
         for (name, given) in foreign {
             layer.entry(name).or_insert(given);
         }
@@ -82,6 +107,62 @@ impl Settings {
         }
         settings.check_effects()?;
         Ok((Request::Run(settings), words))
+    }
+}
+
+/// The settings in the named config file, or else in the default one.
+fn config_files(
+    reader: Reader,
+    table: &'static Table,
+    named: Option<&Path>,
+    warnings: &mut Vec<String>,
+) -> Result<Layer, UsageError> {
+    let path = named.unwrap_or_else(|| Path::new(table.find("config").map_or("", |flag| flag.default)));
+    if reader != Reader::Daemon {
+        return files(table, path, named.is_some(), &mut Vec::new());
+    }
+    let layer = files(table, path, named.is_some(), warnings)?;
+    warnings.extend(k3s::unread_config(path).filter(|_| named.is_none() && layer.is_empty()));
+    Ok(layer)
+}
+
+/// The settings in K3s's variables; the variables without effect are added to `warnings`.
+fn k3s_variables(
+    table: &'static Table,
+    environment: &BTreeMap<String, String>,
+    warnings: &mut Vec<String>,
+) -> Layer {
+    let mut layer = Layer::new();
+    for (variable, text) in environment.iter().filter(|(name, _)| name.starts_with(k3s::PREFIX)) {
+        match k3s::flag_of(table, variable) {
+            Ok(Flag { effect: Effect::Ignored(why), .. }) => {
+                warnings.push(format!("{variable} has no effect: {why}"));
+            }
+            Ok(flag) => {
+                layer.insert(flag.name, Values { values: vec![text.clone()], place: variable.clone() });
+            }
+            Err(warning) => warnings.push(warning),
+        }
+    }
+    layer
+}
+
+/// Adds K3s's variables where no other layer has their setting, and names those that are overridden.
+fn add_below(layer: &mut Layer, k3s: Layer, warnings: &mut Vec<String>) {
+    // In reverse, so that `token-file` comes before `token`: in K3s the file wins.
+    for (name, given) in k3s.into_iter().rev() {
+        let other_form = match name.strip_suffix("-file") {
+            Some(inline) => inline.to_owned(),
+            None => format!("{name}-file"),
+        };
+        let other_form = layer.get(other_form.as_str()).filter(|other| other.values != [""]);
+        match layer.get(name).or(other_form) {
+            Some(winner) if winner.values == given.values => {}
+            Some(winner) => {
+                warnings.push(format!("{} has no effect: {} overrides it", given.place, winner.place))
+            }
+            None => drop(layer.insert(name, given)),
+        }
     }
 }
 
@@ -148,87 +229,6 @@ fn foreign_variables(table: &'static Table, environment: &BTreeMap<String, Strin
         Some((flag.name, Values { values, place: variable.to_owned() }))
     };
     table.flags.iter().filter_map(given).collect()
-}
-
-/// The settings in the config file and its drop-ins.
-fn files(
-    table: &'static Table,
-    path: &Path,
-    required: bool,
-    warnings: &mut Vec<String>,
-) -> Result<Layer, UsageError> {
-    let mut layer = Layer::new();
-    if path.exists() {
-        read(table, path, &mut layer, warnings)?;
-    }
-    let drop_ins = drop_ins(path)?;
-    if required && drop_ins.is_empty() && !path.exists() {
-        let problem = "not found".to_owned();
-        return Err(UsageError::File { path: path.display().to_string(), problem });
-    }
-    for path in drop_ins {
-        read(table, &path, &mut layer, warnings)?;
-    }
-    Ok(layer)
-}
-
-/// The files `<path>.d/*.yaml`, in the order of their names.
-fn drop_ins(path: &Path) -> Result<Vec<PathBuf>, UsageError> {
-    let mut dir = path.as_os_str().to_owned();
-    dir.push(".d");
-    let dir = PathBuf::from(dir);
-    let failed = |problem: String| UsageError::File { path: dir.display().to_string(), problem };
-    let entries = match std::fs::read_dir(&dir) {
-        Ok(entries) => entries,
-        Err(e) if matches!(e.kind(), std::io::ErrorKind::NotFound | std::io::ErrorKind::NotADirectory) => {
-            return Ok(Vec::new());
-        }
-        Err(e) => return Err(failed(format!("failed to read: {e}"))),
-    };
-    let mut found = Vec::new();
-    for entry in entries {
-        let path = entry.map_err(|e| failed(format!("failed to read: {e}")))?.path();
-        if path.extension().is_some_and(|end| end == "yaml" || end == "yml") && path.is_file() {
-            found.push(path);
-        }
-        if found.len() > MAX_DROP_INS {
-            return Err(failed(format!("contains more than {MAX_DROP_INS} files")));
-        }
-    }
-    found.sort();
-    Ok(found)
-}
-
-fn read(
-    table: &'static Table,
-    path: &Path,
-    layer: &mut Layer,
-    warnings: &mut Vec<String>,
-) -> Result<(), UsageError> {
-    let shown = path.display().to_string();
-    let failed = |problem| UsageError::File { path: shown.clone(), problem };
-    let text = file::read(&shown).map_err(failed)?;
-    warnings.extend(file::repeated_keys(&text, &shown));
-    for (key, values) in file::lists(&text).map_err(failed)? {
-        let (name, adds) = match key.strip_suffix('+') {
-            Some(name) => (name, true),
-            None => (key.as_str(), false),
-        };
-        // A file cannot name another.
-        let Some(flag) = table.find(name).filter(|flag| flag.name != "config") else {
-            warnings.push(format!("key {key} in {shown} is unknown and ignored"));
-            continue;
-        };
-        let place = format!("key {key} in {shown}");
-        let given =
-            layer.entry(flag.name).or_insert_with(|| Values { values: Vec::new(), place: place.clone() });
-        if !adds {
-            given.values.clear();
-        }
-        given.values.extend(values.into_iter().map(|value| file::boolean(flag, value)));
-        given.place = place;
-    }
-    Ok(())
 }
 
 /// The values as one text: all of a list, the last of anything else.

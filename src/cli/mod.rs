@@ -6,19 +6,24 @@
 //! than an adapted general parser.
 
 pub(crate) mod agent;
+pub(crate) mod client;
 pub(crate) mod file;
 pub(crate) mod flag;
 pub(crate) mod help;
+pub(crate) mod k3s;
 pub(crate) mod kine;
+mod layer_files;
 mod layers;
 mod nearest;
 mod node;
 pub(crate) mod server;
 mod settings;
 pub(crate) mod snapshots;
+pub(crate) mod status;
 pub(crate) mod table;
 pub(crate) mod upkeep;
 pub(crate) mod value;
 
+pub(crate) use layers::Reader;
 pub(crate) use nearest::nearest;
 pub(crate) use settings::{Origin, Request, Settings};

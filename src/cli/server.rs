@@ -11,6 +11,12 @@ use Kind::{Bool, Choice, Duration, Int, List, Strings, Text};
 /// The config file, unless `--config` overrides it.
 pub(crate) const CONFIG_FILE: &str = "/etc/skiff/config.yaml";
 
+/// The copy of the admin kubeconfig that has `--write-kubeconfig-mode`, unless `--write-kubeconfig` names another.
+pub(crate) const KUBECONFIG_COPY: &str = "/etc/skiff/skiff.yaml";
+
+const ONE_PORT: &str = "the API server and the supervisor share --bind-address and --https-listen-port";
+const NO_CLOUD: &str = "there is no cloud controller manager";
+
 /// The flags of `skiff server`.
 pub(crate) static SERVER: Table = Table { command: "skiff server", prefix: "SKIFF_", flags: &FLAGS };
 
@@ -37,8 +43,13 @@ const OWN: &[Flag] = &[
     on(Server, "advertise-port", Int, "0", "Port advertised to other nodes; 0 uses --https-listen-port."),
     on(Server, "tls-san", List, "", "Additional hostnames and IP addresses (SANs) for the serving certificate, such as a load balancer's."),
     on(Server, "supervisor-metrics", Bool, "false", "Serve /metrics on the HTTPS port to clients with the server token or a server's certificate."),
-    on(Server, "write-kubeconfig", Text, "", "Write a copy of the admin kubeconfig (<data-dir>/server/cred/admin.kubeconfig) to this file.").or(&["o"]),
-    on(Server, "write-kubeconfig-mode", Text, "600", "Octal file mode of that kubeconfig."),
+    on(Server, "write-kubeconfig", Text, "", "Write a copy of the admin kubeconfig (<data-dir>/server/cred/admin.kubeconfig) to this file. Defaults to /etc/skiff/skiff.yaml if a mode or a group is set.").or(&["o"]),
+    on(Server, "write-kubeconfig-mode", Text, "600", "Octal file mode of that copy."),
+    on(Server, "write-kubeconfig-group", Text, "", "Group of that copy: an ID, or a name in /etc/group."),
+    off("write-kubeconfig-name", Text, "default", "the cluster, user and context of the kubeconfig are named default"),
+    off("supervisor-port", Int, "0", ONE_PORT),
+    off("apiserver-port", Int, "0", ONE_PORT),
+    off("apiserver-bind-address", Text, "", ONE_PORT),
     off("tls-san-security", Bool, "true", "SANs are never added from client requests, only from --tls-san"),
 
     on(Network, "cluster-cidr", List, "10.42.0.0/16", "Pod CIDRs, one per IP family; each node is allocated a subnet. Defaults to fd00:42::/56 on a node whose address is IPv6. Must match on all servers."),
@@ -61,7 +72,7 @@ const OWN: &[Flag] = &[
     on(Cluster, "certificate-lifetime", Duration, "8760h0m0s", "Validity period of this server's certificates and those it issues to nodes. They are renewed at runtime, 120 days before expiry or in the last third of a shorter lifetime."),
     on(Cluster, "secrets-encryption", Bool, "false", "Encrypt Secrets at rest in a new cluster. For an existing cluster, run skiff secrets-encrypt enable."),
     off("secrets-encryption-provider", Choice(&["aescbc", "secretbox"]), "aescbc", "Secrets are always encrypted with AES-256-GCM, an authenticated cipher"),
-    on(Cluster, "server", Text, "", "URL of a server to join. Ignored once this server has its own datastore.").or(&["s", "url"]),
+    on(Cluster, "server", Text, "", "URL of a server to join. Ignored once this server has its own datastore, and with --datastore-endpoint.").or(&["s", "url"]),
     on(Cluster, "cluster-init", Bool, "false", "Initialize a new cluster. This is the default without --server; every server can be joined."),
     on(Cluster, "cluster-reset", Bool, "false", "Reset the cluster to this server as its only member, from its own data or a snapshot, then exit. The old data is moved aside and the other servers rejoin."),
     on(Cluster, "cluster-reset-restore-path", Text, "", "With --cluster-reset: snapshot to restore, as a name, file path or s3:// URL. etcd, K3s and RKE2 snapshots are accepted."),
@@ -88,12 +99,13 @@ const OWN: &[Flag] = &[
     snapshots::S3_FOLDER, snapshots::S3_PROXY, snapshots::S3_INSECURE, snapshots::S3_TIMEOUT, snapshots::S3_RETENTION,
     snapshots::S3_CONFIG_SECRET,
 
-    on(Components, "disable", List, "", "Packaged components to disable (coredns, servicelb, traefik, local-storage, metrics-server, runtimes). Their objects are deleted. coredns is the cluster DNS of either provider; runtimes is not shipped. Must match on all servers."),
+    on(Components, "disable", List, "", "Packaged components to disable (coredns, servicelb, traefik, local-storage, metrics-server, runtimes). Their objects are deleted, as are those of a file or directory of any listed name in server/manifests. coredns is the cluster DNS of either provider; runtimes is not shipped. Must match on all servers."),
     on(Components, "disable-cloud-controller", Bool, "false", "Changes nothing: there is no cloud controller manager, and the service load balancer keeps running, as in K3s. Must match on all servers."),
     on(Components, "disable-kube-proxy", Bool, "false", "Disable the service proxy; nodes remove its rules at their next start. Must match on all servers."),
     on(Components, "disable-network-policy", Bool, "false", "Do not enforce NetworkPolicies; nodes remove their rules at their next start. Must match on all servers."),
     on(Components, "disable-helm-controller", Bool, "false", "Disable the Helm controller; installed releases stay. Must match on all servers."),
     on(Components, "helm-job-image", Text, "", "Image with helm for the Jobs of HelmCharts that name none. Default: the pinned one."),
+    on(Components, "helm-controller-arg", Strings, "", "Extra Helm controller flag, as flag=value. Repeatable. default-job-image is the same as --helm-job-image; any other is logged as a warning."),
     on(Components, "default-local-storage-path", Text, "", "Directory of local-path volumes on every node. Default: <data-dir>/storage."),
     on(Components, "embedded-registry", Bool, "false", "Share images between nodes (not implemented yet). Must match on all servers."),
     on(Components, "disable-etcd", Bool, "false", "Do not run the embedded datastore; use that of the cluster joined with --server."),
@@ -107,13 +119,13 @@ const OWN: &[Flag] = &[
     on(Components, "disable-agent", Bool, "false", "Do not run containerd or the kubelet, and do not register a Node."),
 
     no("rootless", Bool, "false", "running pods requires root; the control plane runs unprivileged without this flag"),
-    off("kube-cloud-controller-manager-arg", Strings, "", "there is no cloud controller manager"),
-    off("write-kubeconfig-group", Text, "", "the file's group is that of the user who starts the server"),
+    off("kube-cloud-controller-manager-arg", Strings, "", NO_CLOUD),
+    off("kube-cloud-controller-arg", Strings, "", NO_CLOUD),
     off("kine-tls", Bool, "false", "the datastore is called in process, not over a socket"),
 
     on(Node, "node-name", Text, "", "Node name, in lower case. Defaults to the hostname."),
     on(Node, "with-node-id", Bool, "false", "Append a persistent random ID to the node name."),
-    on(Node, "node-ip", List, "", "IP addresses of this node. Defaults to the source address of the default route, or else another address of the host."),
+    on(Node, "node-ip", List, "", "IP addresses of this node. Defaults to the source address of the default route, or else another address of the host.").or(&["i"]),
     off("lb-server-port", Int, "6444", "the load balancer of a server's node uses an ephemeral port"),
 ];
 

@@ -116,7 +116,7 @@ impl Settings {
     }
 
     /// The same for a command with positional arguments; returns these too.
-    pub(crate) fn parse_with_words(
+    fn parse_with_words(
         table: &'static Table,
         arguments: impl IntoIterator<Item = String>,
         environment: impl IntoIterator<Item = (String, String)>,

@@ -1,9 +1,10 @@
 //! The flags of `skiff node`, `skiff token`, `skiff certificate` and `skiff secrets-encrypt`.
 
 use super::flag::{Flag, Group, Kind, Table};
-use super::table::on;
+use super::server::CONFIG_FILE;
+use super::table::{off, on};
 
-use Group::{Cluster, Server};
+use Group::{Cluster, Logging, Server};
 use Kind::{Bool, Choice, Duration, Int, List, Text};
 
 /// The flags of `skiff node`.
@@ -24,6 +25,12 @@ pub(crate) static CERTIFICATE: Table =
 pub(crate) static ROTATE_CA: Table =
     Table { command: "skiff certificate rotate-ca", prefix: "SKIFF_", flags: ROTATE_CA_FLAGS };
 
+const NO_LOG: &str = "this command writes no log";
+
+pub(super) const CONFIG: Flag =
+    on(Logging, "config", Text, CONFIG_FILE, "YAML config file, from which only data-dir is read.")
+        .or(&["c", "config-file"]);
+pub(super) const DEBUG: Flag = off("debug", Bool, "false", NO_LOG);
 const DATA_DIR: Flag =
     on(Cluster, "data-dir", Text, "/var/lib/skiff", "The server's data directory.").or(&["d"]);
 const SERVER: Flag = on(Server, "server", Text, "https://127.0.0.1:6443", "URL of the server to connect to.")
@@ -34,6 +41,8 @@ const TOKEN_OF_SERVERS: Flag =
 
 #[rustfmt::skip] // one line a flag reads better than eight
 const NODE_FLAGS: &[Flag] = &[
+    CONFIG,
+    DEBUG,
     DATA_DIR,
     SERVER,
     TOKEN_OF_SERVERS,
@@ -42,6 +51,8 @@ const NODE_FLAGS: &[Flag] = &[
 
 #[rustfmt::skip] // one line a flag reads better than eight
 const TOKEN_FLAGS: &[Flag] = &[
+    CONFIG,
+    DEBUG,
     DATA_DIR,
     SERVER,
     TOKEN_OF_SERVERS,
@@ -50,11 +61,14 @@ const TOKEN_FLAGS: &[Flag] = &[
     on(Cluster, "usages", List, "", "For create: allowed usages, authentication and signing. Defaults to both."),
     on(Cluster, "groups", List, "", "For create: extra groups that the token authenticates as."),
     on(Cluster, "description", Text, "", "For create: description of the token's purpose."),
-    on(Cluster, "output", Choice(&["text", "json"]), "text", "For list: output format.").or(&["o"]),
+    on(Cluster, "output", Choice(&["text", "json", "yaml"]), "text", "For list: output format.").or(&["o"]),
+    off("kubeconfig", Text, "", "the server is chosen with --server, and called with the server token"),
 ];
 
 #[rustfmt::skip] // one line a flag reads better than eight
 const SECRETS_ENCRYPT_FLAGS: &[Flag] = &[
+    CONFIG,
+    DEBUG,
     DATA_DIR,
     SERVER,
     TOKEN_OF_SERVERS,
@@ -65,15 +79,21 @@ const SECRETS_ENCRYPT_FLAGS: &[Flag] = &[
 
 #[rustfmt::skip] // one line a flag reads better than eight
 const CERTIFICATE_FLAGS: &[Flag] = &[
+    CONFIG,
+    DEBUG,
     DATA_DIR,
     on(Cluster, "output", Choice(&["text", "table", "json", "yaml"]), "text", "For check: output format.").or(&["o"]),
-    on(Cluster, "service", List, "", "For check and rotate: only these services, such as admin, api-server, etcd, scheduler, supervisor. Defaults to all.").or(&["s"]),
+    on(Cluster, "service", List, "", "For check and rotate: only these services, such as admin, api-server, etcd, kubelet, scheduler, supervisor. Defaults to all.").or(&["s"]),
     on(Cluster, "days", Int, "0", "For check: fail if a certificate expires within this many days."),
     on(Cluster, "certificate-lifetime", Duration, "8760h0m0s", "For rotate: validity period of the new certificates."),
+    off("log", Text, "", NO_LOG).or(&["l"]),
+    off("alsologtostderr", Bool, "false", NO_LOG),
 ];
 
 #[rustfmt::skip] // one line a flag reads better than eight
 const ROTATE_CA_FLAGS: &[Flag] = &[
+    CONFIG,
+    DEBUG,
     DATA_DIR,
     SERVER,
     TOKEN_OF_SERVERS,

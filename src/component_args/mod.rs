@@ -15,7 +15,7 @@ mod tls;
 pub(crate) use controller_manager::ControllerManagerArgs;
 pub(crate) use kubelet::KubeletArgs;
 pub(crate) use proxy::proxy_options;
-pub(crate) use tables::{APISERVER, SCHEDULER};
+pub(crate) use tables::{APISERVER, HELM_CONTROLLER, SCHEDULER};
 pub(crate) use tls::TlsArgs;
 
 use crate::cli::{Settings, nearest, value};

@@ -161,6 +161,9 @@ pub(crate) static CONTROLLER_MANAGER: Component = Component {
 pub(crate) static SCHEDULER: Component =
     Component { flags: &["kube-scheduler-arg"], honoured: &[], rules: &[("config", Harmless), IN_PROCESS] };
 
+pub(crate) static HELM_CONTROLLER: Component =
+    Component { flags: &["helm-controller-arg"], honoured: &[], rules: &[] };
+
 pub(super) static KUBELET: Component = Component {
     flags: &["kubelet-arg"],
     honoured: &[

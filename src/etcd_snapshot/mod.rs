@@ -10,7 +10,7 @@ mod delete;
 mod diff;
 mod drill;
 mod ls;
-mod output;
+pub(crate) mod output;
 mod progress;
 mod prune;
 mod restore;
@@ -25,9 +25,9 @@ use skiff_backup::Repository;
 use skiff_control_plane::layout::Layout;
 
 use crate::cli::snapshots::ETCD_SNAPSHOT;
-use crate::cli::{Request, Settings, help, nearest};
+use crate::cli::{self, Reader, Settings, help, nearest};
 use crate::server::snapshots::{places, places_of, repository_of};
-use crate::{USAGE, etcd, process, remote};
+use crate::{USAGE, remote};
 
 /// All subcommands, in the order of `--help`.
 pub(crate) const SUBCOMMANDS: &[&Subcommand] = &[
@@ -90,18 +90,10 @@ pub(crate) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
     if arguments.next_if(|first| restore::RESTORE.names.contains(&first.as_str())).is_some() {
         return restore::main(arguments);
     }
-    let parsed = Settings::parse_layers_with_words(&ETCD_SNAPSHOT, arguments, process::environment());
+    let parsed = cli::client::parse(Reader::Client, &ETCD_SNAPSHOT, help::etcd_snapshot, arguments);
     let (settings, mut words) = match parsed {
-        Ok((Request::Run(settings), words)) => (settings, words.into_iter()),
-        Ok((Request::Version, _)) => {
-            print!("{}", etcd::version());
-            return ExitCode::SUCCESS;
-        }
-        Ok((Request::Help, _)) => {
-            print!("{}", help::etcd_snapshot());
-            return ExitCode::SUCCESS;
-        }
-        Err(error) => return usage_error(&error.to_string()),
+        Ok((settings, words)) => (settings, words.into_iter()),
+        Err(code) => return code,
     };
     let Some(name) = words.next() else {
         eprint!("{}", help::etcd_snapshot());
@@ -135,6 +127,5 @@ async fn unless_interrupted(work: LocalBoxFuture<'_, Result<String, String>>) ->
 }
 
 fn usage_error(error: &str) -> ExitCode {
-    eprintln!("skiff etcd-snapshot: {error}\nSee skiff etcd-snapshot --help.");
-    ExitCode::from(USAGE)
+    cli::client::usage_error(&ETCD_SNAPSHOT, &error)
 }

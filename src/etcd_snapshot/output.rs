@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 /// Formats a value as YAML, with strings quoted as in JSON.
-pub(super) fn yaml(value: &Value) -> String {
+pub(crate) fn yaml(value: &Value) -> String {
     let mut text = String::new();
     block(value, 0, &mut text);
     text

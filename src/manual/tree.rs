@@ -5,7 +5,7 @@ use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgAction, Command};
 
 use crate::cli::flag::{Effect, Flag, Kind, Table};
-use crate::cli::{agent, help, kine, server, snapshots, table, upkeep};
+use crate::cli::{agent, help, kine, server, snapshots, status, table, upkeep};
 use crate::{bench, check_config, datastore, tools, util};
 
 /// Which flags the tree contains.
@@ -30,6 +30,7 @@ pub(super) fn skiff(flags: Flags) -> Command {
         .subcommands([
             go_style(&server::SERVER, help::server(), vec![]),
             go_style(&agent::AGENT, help::agent(), vec![]),
+            go_style(&status::STATUS, help::status(), vec![]),
             go_style(&upkeep::NODE, help::node(), vec![]),
             go_style(&upkeep::TOKEN, help::token(), vec![]),
             go_style(&upkeep::CERTIFICATE, help::certificate(), vec![rotate_ca]),

@@ -13,7 +13,7 @@ use skiff_control_plane::pki::{Ca, Pki};
 use skiff_control_plane::records::Records;
 use skiff_control_plane::replacement::{self, Probe};
 use skiff_control_plane::snapshots::SnapshotManager;
-use skiff_control_plane::supervisor::{Supervisor, write_files};
+use skiff_control_plane::supervisor::{KnownServers, Supervisor, write_files};
 use skiff_control_plane::token::{self, SharedSecrets, password_of};
 use skiff_control_plane::{fallback_address, kubeconfig, startup};
 use skiff_controllers::{Component, Manager};
@@ -24,7 +24,7 @@ use super::config::Config;
 use super::datastore::Data;
 use super::identity::ServerIdentity;
 use super::lifecycle::Ended;
-use super::{addons, api, node};
+use super::{addons, api, describe, node};
 use crate::process;
 use skiff_net::serve::{Access, ConnectionOptions, Listener, Port, Stop, serve};
 use skiff_net::tls::{KeyFiles, ServerTls, TlsOptions};
@@ -53,6 +53,7 @@ pub(super) async fn start(
         env!("CARGO_PKG_VERSION"),
         config.metrics,
     );
+    let _ = supervisor.description.set(describe::server(config, &identity.node));
     let encryption = supervisor.secrets.current().encryption.clone();
     let api = api::start(config, &identity.supervisor, pki, data.store(), &encryption, stop)?;
     if let Some(api) = &api {
@@ -86,6 +87,13 @@ pub(super) async fn start(
     ports.spawn(maintenance::sync_secrets(supervisor.clone(), keys, identity.node.clone(), stop.clone()));
     ports.spawn(maintenance::renew_certificates(supervisor.clone(), stop.clone()));
     ports.spawn(maintenance::release_node_names(supervisor.clone(), stop.clone()));
+    let local_url = format!("https://{}", config.local_address());
+    ports.spawn(KnownServers::keep_updated(
+        supervisor.clone(),
+        identity.node.clone(),
+        local_url,
+        stop.clone(),
+    ));
     match data {
         Data::Embedded(_) => etcdctl::write(&config.layout, pki, &own.client_url())?,
         Data::Remote(remote) => etcdctl::write(&config.layout, pki, &remote.urls().join(","))?,
@@ -96,15 +104,12 @@ pub(super) async fn start(
         let context = addons::Context { config, identity, api, supervisor: &supervisor, stop };
         addons::start(&context, ports).await?;
     }
-    let join = match config.datastore {
-        Some(_) => "the same --datastore-endpoint".to_owned(),
-        None => format!("--server https://{}", identity.supervisor),
-    };
+    let join = describe::join_advice(config.datastore.as_ref(), &identity.supervisor);
     tracing::info!(
         url = %config.listen,
         address = identity.supervisor,
         token = %config.layout.token().display(),
-        "ready: other servers join with {join} and this token"
+        "ready: other servers join with {join}"
     );
     process::notify("READY=1");
     if let Some(node) = node::run(config, identity, supervisor, stop.clone()) {
@@ -127,7 +132,8 @@ async fn bootstrap(
         agent: config.agent_token.clone(),
         encrypted: config.encrypts_secrets,
     };
-    let reconciling = startup::bootstrap(records, pki, &bootstrap_config);
+    let advice = describe::outage_advice(config.datastore.as_ref());
+    let reconciling = startup::bootstrap_advising(records, pki, &bootstrap_config, advice);
     let bootstrapped = match data.node() {
         Some(member) => {
             let probe = Probe {
@@ -231,5 +237,5 @@ async fn start_api(
             () = running.run() => {}
         }
     });
-    kubeconfig::write(&config.kubeconfig_options(), pki)
+    kubeconfig::write_with(&config.kubeconfig_options(), config.kubeconfig_copy, pki)
 }

@@ -123,7 +123,8 @@ async fn run_once(config: &Config) -> Result<(), Ended> {
             address_checked.map_err(Ended::Offline)?;
             components::start(config, &identity, &pki, &data, listener, &stop, &mut ports).await?;
             tokio::select! {
-                never = kubeconfig::keep_updated(&kubeconfig, &pki), if config.role != Role::Store => match never {},
+                never = kubeconfig::keep_updated_with(&kubeconfig, config.kubeconfig_copy, &pki),
+                    if config.role != Role::Store => match never {},
                 () = fallback_address::wait_until_superseded(identity.address, config.server.as_ref()),
                     if identity.is_fallback => Err(Ended::Offline(RequiredAddress::Any)),
                 else => std::future::pending().await,

@@ -8,6 +8,7 @@ mod audit;
 mod components;
 pub(crate) mod config;
 mod datastore;
+pub(crate) mod describe;
 pub(crate) mod drill;
 mod egress;
 mod identity;

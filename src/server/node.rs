@@ -4,7 +4,7 @@
 //! K3s: the agent that `pkg/cli/server` starts.
 
 use std::convert::Infallible;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,7 +54,6 @@ pub(super) fn run(
     mut stop: Stop,
 ) -> Option<impl Future<Output = ()> + use<>> {
     let options = config.agent.clone()?;
-    let bound = config.listen.ip().filter(|address| !address.is_unspecified());
     let node = Arc::new(ServerNode {
         node: Node {
             name: identity.node.clone(),
@@ -64,7 +63,7 @@ pub(super) fn run(
         options,
         cluster: config.cluster.clone(),
         supervisor,
-        local: SocketAddr::new(bound.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST)), config.listen_port),
+        local: config.local_address(),
         advertised: identity.supervisor.clone(),
         role: config.role,
         has_store: config.datastore.is_none() && config.role != Role::ControlPlane,

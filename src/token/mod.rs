@@ -11,6 +11,7 @@ use skiff_control_plane::token::{BootstrapToken, random};
 
 use crate::cli::upkeep::TOKEN;
 use crate::cli::{Settings, help};
+use crate::etcd_snapshot::output;
 use crate::remote::{self, ask};
 
 /// Runs the command with these arguments.
@@ -49,11 +50,13 @@ async fn create(settings: &Settings, token: Option<String>) -> Result<String, St
 
 async fn list(settings: &Settings) -> Result<String, String> {
     let text = ask(settings, Method::GET, "/tokens", None).await?;
-    if settings.text("output") == "json" {
-        return Ok(format!("{text}\n"));
+    let invalid = |e| format!("invalid response from the server: {e}");
+    match settings.text("output") {
+        "json" => return Ok(format!("{text}\n")),
+        "yaml" => return Ok(output::yaml(&serde_json::from_str(&text).map_err(invalid)?)),
+        _ => {}
     }
-    let tokens: Vec<BootstrapToken> =
-        serde_json::from_str(&text).map_err(|e| format!("invalid response from the server: {e}"))?;
+    let tokens: Vec<BootstrapToken> = serde_json::from_str(&text).map_err(invalid)?;
     let columns = [8, 10, 24].map(Column::left);
     let mut page = row(&columns, &[&"TOKEN", &"TTL", &"USAGES", &"DESCRIPTION"]);
     for token in tokens {

@@ -74,7 +74,7 @@ pub(super) fn key_values(result: &impl Serialize) -> Result<String, Exit> {
 }
 
 /// Formats a size in decimal units, as etcdutl does.
-pub(super) fn human_bytes(bytes: u64) -> String {
+pub(crate) fn human_bytes(bytes: u64) -> String {
     let mut size = bytes as f64;
     for unit in ["B", "kB", "MB", "GB"] {
         if size < 1000.0 {

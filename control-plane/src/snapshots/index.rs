@@ -82,6 +82,12 @@ impl SnapshotIndex {
     }
 }
 
+/// The entries that parse, from this server's possibly stale copy of the data.
+pub(crate) async fn listed_here(records: &Records) -> Result<Vec<SnapshotFile>, Error> {
+    let listed = records.list_here(PREFIX).await?;
+    Ok(listed.iter().filter_map(|(_, record)| serde_json::from_slice(&record.value).ok()).collect())
+}
+
 /// Adds entries, or replaces them.
 ///
 /// # Errors

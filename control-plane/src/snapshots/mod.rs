@@ -39,6 +39,7 @@ use std::time::{Duration, SystemTime};
 
 pub use cron::{TimeZone, UnknownTimeZone};
 pub use file::{Metadata, SnapshotError, SnapshotFile, Spec, Status};
+pub(crate) use index::listed_here;
 pub use manager::SnapshotManager;
 pub use request::{FileList, Operation, Request, Response, inherited_retention, list_offline};
 pub use s3::S3;

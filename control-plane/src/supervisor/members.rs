@@ -117,13 +117,15 @@ pub async fn announce(
 
 /// The other servers' supervisor URLs, from this server's possibly stale copy of the data.
 pub async fn known_servers(records: &Records, own: &str) -> Vec<ServerUrl> {
-    let known = records.list_here(PREFIX).await.unwrap_or_default();
+    let known = listed_here(records).await.unwrap_or_default();
     let others = known.iter().filter(|(node, _)| node != own);
-    let member = |(_, record): &(String, Record)| Member::read(record).ok();
-    others
-        .filter_map(member)
-        .filter_map(|m| ServerUrl::parse(&format!("https://{}", m.address)).ok())
-        .collect()
+    others.filter_map(|(_, member)| ServerUrl::parse(&format!("https://{}", member.address)).ok()).collect()
+}
+
+/// The records that parse, by node name, from this server's possibly stale copy of the data.
+pub(super) async fn listed_here(records: &Records) -> Result<Vec<(String, Member)>, Error> {
+    let listed = records.list_here(PREFIX).await?.into_iter();
+    Ok(listed.filter_map(|(node, record)| Some((node, Member::read(&record).ok()?))).collect())
 }
 
 /// The names of all servers registered by [`announce`].

@@ -6,7 +6,7 @@
 //! | anonymous | `/ping`, `/cacerts`, `/readyz`, `/livez`, `lineage`, `/static/` |
 //! | agent token, bootstrap token or node certificate | certificate signing, `node-name`, `config`, `apiservers`, `readyz` |
 //! | node certificate | `connect`: the node's tunnel to this server |
-//! | server token or admin certificate | `nodes`, `server-bootstrap`, `members`, `token`, `tokens`, `cert/cacerts`, `encrypt`, `/metrics`, `/db/info`, `/db/snapshot` |
+//! | server token or admin certificate | `status`, `nodes`, `server-bootstrap`, `members`, `token`, `tokens`, `cert/cacerts`, `encrypt`, `/metrics`, `/db/info`, `/db/snapshot` |
 //! | admin certificate | CONNECT to a port of a node |
 //!
 //! Callers authenticate with a password (basic), a bootstrap token (bearer) or a certificate from the client
@@ -18,6 +18,7 @@ mod ca_rotation;
 mod certificates;
 mod encryption;
 mod error;
+mod known_servers;
 mod members;
 mod node_names;
 pub(crate) mod node_password;
@@ -25,6 +26,7 @@ mod nodes;
 mod roles;
 mod snapshots;
 mod static_files;
+pub mod status;
 mod throttle;
 mod tokens;
 
@@ -48,6 +50,7 @@ pub use access::ClientCertificate;
 pub use ca_rotation::CaRotationRequest;
 pub use encryption::{EncryptAgain, EncryptionChange, EncryptionStatus};
 pub use error::HttpError;
+pub use known_servers::KnownServers;
 pub(crate) use members::announced;
 pub use members::{JoinedMember, Member, MemberReply, MemberRequest, announce, known_servers};
 pub use nodes::NodeEntry;
@@ -99,6 +102,8 @@ pub struct Supervisor {
     pub snapshots: OnceLock<Arc<SnapshotManager>>,
     /// Re-encrypts all Secrets; set if this server runs the API server.
     pub encrypt_again: OnceLock<EncryptAgain>,
+    /// What the status route says of this server.
+    pub description: OnceLock<status::Description>,
     throttle: Throttle,
     /// Whether the certificates and token files on disk match the CAs.
     settled: AtomicBool,
@@ -142,6 +147,7 @@ impl Supervisor {
             tunnels,
             snapshots: OnceLock::new(),
             encrypt_again: OnceLock::new(),
+            description: OnceLock::new(),
             throttle,
             settled,
         })
@@ -172,6 +178,7 @@ impl Supervisor {
             .route(wire::API_SERVERS, get(api_servers))
             .route(wire::CONNECT, get(nodes::connect))
             .route(wire::NODE_CLAIM, post(certificates::claim_name))
+            .route(status::ROUTE, get(status::get))
             .route("/nodes", get(nodes::list))
             .route("/nodes/{name}", delete(nodes::remove))
             .route("/client-ca.crt", get(client_ca))

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::cli::Settings;
+use crate::component_args::HELM_CONTROLLER;
 
 /// Their values.
 pub(in crate::server) struct Addons {
@@ -15,7 +16,18 @@ pub(in crate::server) struct Addons {
 }
 
 impl Addons {
-    pub(super) fn from_settings(settings: &Settings, data_dir: &Path) -> Result<Addons, String> {
+    pub(super) fn from_settings(
+        settings: &Settings,
+        data_dir: &Path,
+        warnings: &mut Vec<String>,
+    ) -> Result<Addons, String> {
+        let mut helm_job_image = settings.text("helm-job-image").to_owned();
+        for arg in HELM_CONTROLLER.args(settings) {
+            match arg.name.as_str() {
+                "default-job-image" => helm_job_image = arg.value,
+                _ => HELM_CONTROLLER.ignore(&arg, warnings).map_err(|error| error.to_string())?,
+            }
+        }
         let local_storage_path = match settings.text("default-local-storage-path") {
             "" => data_dir.join("storage"),
             path => {
@@ -24,8 +36,7 @@ impl Addons {
         };
         Ok(Addons {
             helm_controller: !settings.bool("disable-helm-controller"),
-            helm_job_image: Some(settings.text("helm-job-image").to_owned())
-                .filter(|image| !image.is_empty()),
+            helm_job_image: Some(helm_job_image).filter(|image| !image.is_empty()),
             local_storage_path,
         })
     }

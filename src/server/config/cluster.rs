@@ -4,7 +4,7 @@ use skiff_agent::{ClusterSettings, NetworkSettings, NodeSettings};
 use skiff_control_plane::join::critical;
 use skiff_controllers::PodNetworks;
 
-use crate::cli::Settings;
+use crate::cli::{Settings, nearest};
 
 /// Flags whose values must be the same on every server, and whose order in lists
 /// does not count.
@@ -24,7 +24,7 @@ pub(super) const CRITICAL: &[&str] = &[
 ];
 pub(super) const CRITICAL_LISTS: &[&str] = &["cluster-cidr", "service-cidr", "cluster-dns", "disable"];
 
-/// The components that `--disable` accepts.
+/// The packaged components. Any other name in `--disable` is that of a manifest on this server.
 const PACKAGED: [&str; 6] =
     ["coredns", "servicelb", "traefik", "local-storage", "metrics-server", "runtimes"];
 
@@ -36,25 +36,39 @@ pub(super) fn pod_networks(settings: &Settings) -> Result<PodNetworks, String> {
     networks.map_err(|problem| format!("--service-cidr: {problem}"))
 }
 
-pub(super) fn critical(settings: &Settings, agent_token: Option<&str>) -> Result<critical::Settings, String> {
-    let disabled = settings.list("disable");
-    if let Some(unknown) = disabled.iter().find(|name| !PACKAGED.contains(&name.as_str())) {
-        return Err(format!(
-            "--disable: unknown component {unknown:?}; expected one of {}",
-            PACKAGED.join(", ")
-        ));
+/// Names the component flags that have no effect, or may have none.
+pub(super) fn warn_of_components(settings: &Settings, warnings: &mut Vec<String>) {
+    for name in settings.list("disable").iter().filter(|name| !PACKAGED.contains(&name.as_str())) {
+        let hint = match nearest(name, PACKAGED.into_iter()) {
+            Some(meant) => format!("did you mean {meant}?"),
+            None => format!("the packaged components are {}", PACKAGED.join(", ")),
+        };
+        warnings.push(format!("--disable {name} has no effect, except on a manifest of that name; {hint}"));
     }
+    for (flag, why) in [
+        ("embedded-registry", "nodes do not share images; each pulls or imports its own"),
+        ("disable-cloud-controller", "there is no cloud controller manager"),
+    ] {
+        if settings.bool(flag) {
+            warnings.push(format!("--{flag} has no effect: {why}"));
+        }
+    }
+}
+
+pub(super) fn critical(settings: &Settings, agent_token: Option<&str>) -> critical::Settings {
     let mut critical = critical::Settings::default();
     for flag in CRITICAL {
         critical.set(flag, settings.text(flag));
     }
     for flag in CRITICAL_LISTS {
-        critical.set_list(flag, &settings.list(flag));
+        let mut items = settings.list(flag);
+        items.retain(|item| *flag != "disable" || PACKAGED.contains(&item.as_str()));
+        critical.set_list(flag, &items);
     }
     critical.set_agent_token(agent_token);
     // For agents; servers do not compare it.
     critical.set("system-default-registry", settings.text("system-default-registry"));
-    Ok(critical)
+    critical
 }
 
 pub(super) fn cluster_settings(settings: &Settings) -> NodeSettings {

@@ -24,15 +24,29 @@ pub(super) fn check_conflicts(settings: &Settings) -> Result<(), String> {
     if settings.bool("disable-etcd") && settings.bool("disable-apiserver") {
         return Err("--disable-etcd and --disable-apiserver leave a server nothing to do".to_owned());
     }
-    if endpoint && !settings.text("server").is_empty() {
-        return Err("--server cannot be used with --datastore-endpoint: servers discover each other through the datastore"
-            .to_owned());
-    }
-    if endpoint && settings.bool("cluster-init") {
-        return Err("--cluster-init cannot be used with --datastore-endpoint: the external datastore defines the cluster"
-            .to_owned());
-    }
     Ok(())
+}
+
+/// Names the flags that the selected datastore does not use. As in K3s, the endpoint wins.
+fn warn_of_unused(settings: &Settings, warnings: &mut Vec<String>) {
+    let is_external = !settings.text("datastore-endpoint").is_empty();
+    let groups: [(bool, &[&str], &str); 3] = [
+        (is_external, &["server", "cluster-init"], "servers find each other through --datastore-endpoint"),
+        (
+            is_external || settings.bool("disable-etcd"),
+            &["etcd-arg", "etcd-expose-metrics", "etcd-learner-timeout"],
+            "this server does not run the embedded datastore",
+        ),
+        (
+            !is_external,
+            &["datastore-cafile", "datastore-certfile", "datastore-keyfile"],
+            "--datastore-endpoint is not set",
+        ),
+    ];
+    let is_set = |flag: &&&str| settings.given(flag) && !["", "false"].contains(&settings.text(flag));
+    for (_, flags, why) in groups.into_iter().filter(|(is_unused, ..)| *is_unused) {
+        warnings.extend(flags.iter().filter(is_set).map(|flag| format!("--{flag} has no effect: {why}")));
+    }
 }
 
 pub(super) fn datastore(
@@ -40,6 +54,7 @@ pub(super) fn datastore(
     layout: &Layout,
     warnings: &mut Vec<String>,
 ) -> Result<Option<Datastore>, String> {
+    warn_of_unused(settings, warnings);
     let path = |flag: &str| Some(settings.text(flag)).filter(|text| !text.is_empty()).map(PathBuf::from);
     let tls = TlsFiles {
         ca_file: path("datastore-cafile"),

@@ -3,10 +3,11 @@
 mod addons;
 mod cluster;
 mod datastore;
+mod kubeconfig;
 mod network;
 mod values;
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use std::time::Duration;
 use skiff_agent::NodeSettings;
 use skiff_control_plane::join::ServerUrl;
 use skiff_control_plane::join::critical;
-use skiff_control_plane::kubeconfig::KubeconfigOptions;
+use skiff_control_plane::kubeconfig::{CopyOptions, KubeconfigOptions};
 use skiff_control_plane::layout::Layout;
 use skiff_control_plane::node_address;
 use skiff_control_plane::snapshots::{Settings as Snapshots, TimeZone};
@@ -26,7 +27,7 @@ use skiff_sql::endpoint::Endpoint as Datastore;
 use skiff_token::{Credentials, Token};
 
 use self::addons::Addons;
-use self::cluster::{cluster_settings, critical, pod_networks};
+use self::cluster::{cluster_settings, critical, pod_networks, warn_of_components};
 use self::datastore::{check_conflicts, datastore};
 use self::network::Network;
 pub(super) use self::network::family;
@@ -104,6 +105,8 @@ pub(super) struct Config {
     pub(super) cluster_domain: String,
     /// The path and mode of an additional admin kubeconfig.
     pub(super) kubeconfig: Option<(PathBuf, u32)>,
+    /// Its other settings.
+    pub(super) kubeconfig_copy: CopyOptions,
     /// Flags for the store.
     pub(super) etcd_args: Vec<String>,
     /// How long a learner may make no progress before it is removed.
@@ -153,6 +156,12 @@ impl Config {
         }
     }
 
+    /// Where this host reaches the supervisor.
+    pub(super) fn local_address(&self) -> SocketAddr {
+        let bound = self.listen.ip().filter(|address| !address.is_unspecified());
+        SocketAddr::new(bound.unwrap_or(Ipv4Addr::LOCALHOST.into()), self.listen_port)
+    }
+
     pub(super) fn kubeconfig_options(&self) -> KubeconfigOptions<'_> {
         KubeconfigOptions { layout: &self.layout, port: self.listen_port, copy: self.kubeconfig.as_ref() }
     }
@@ -168,6 +177,7 @@ impl Config {
         let layout = Layout::new(&data_dir);
         let server = match settings.text("server") {
             "" => None,
+            _ if !settings.text("datastore-endpoint").is_empty() => None,
             text => Some(ServerUrl::parse(text).map_err(|problem| format!("--server: {problem}"))?),
         };
         let settings = &network::with_derived_defaults(settings, &layout, server.as_ref())?;
@@ -194,18 +204,14 @@ impl Config {
         let apiserver = ApiServerArgs::read(settings, &mut warnings).map_err(|error| error.to_string())?;
         let controller_manager =
             controller_args(settings, &mut warnings).map_err(|error| error.to_string())?;
-        if (datastore.is_some() || settings.bool("disable-etcd")) && !settings.strings("etcd-arg").is_empty()
-        {
-            warnings
-                .push("--etcd-arg has no effect: this server does not run the embedded datastore".to_owned());
-        }
+        warn_of_components(settings, &mut warnings);
         let pod_networks = pod_networks(settings)?;
         let network = Network::from_settings(settings, &layout, &mut warnings)?;
         let agent = (!settings.bool("disable-agent"))
             .then(|| Arc::new(node::Options::from_settings(settings, &data_dir, &mut warnings)));
         Ok(Config {
             agent,
-            addons: Addons::from_settings(settings, &data_dir)?,
+            addons: Addons::from_settings(settings, &data_dir, &mut warnings)?,
             cluster: cluster_settings(settings),
             node: node_address::node_name(settings.text("node-name"))?,
             with_node_id: settings.bool("with-node-id"),
@@ -220,7 +226,7 @@ impl Config {
                 _ => self::port(settings, "advertise-port")?,
             },
             names: settings.list("tls-san"),
-            settings: network::in_order(critical(settings, agent_token.as_deref())?, settings),
+            settings: network::in_order(critical(settings, agent_token.as_deref()), settings),
             encrypts_secrets: settings.bool("secrets-encryption"),
             certificate_lifetime: certificate_lifetime(settings)?,
             datastore,
@@ -235,7 +241,8 @@ impl Config {
             pod_networks,
             network,
             cluster_domain: settings.text("cluster-domain").to_owned(),
-            kubeconfig: kubeconfig(settings)?,
+            kubeconfig: kubeconfig::copy(settings)?,
+            kubeconfig_copy: kubeconfig::copy_options(settings, &mut warnings),
             etcd_args: settings.strings("etcd-arg"),
             learner_timeout: learner_timeout(settings)?,
             snapshots,
@@ -257,17 +264,6 @@ impl Config {
             server,
         })
     }
-}
-
-fn kubeconfig(settings: &Settings) -> Result<Option<(PathBuf, u32)>, String> {
-    let mode = settings.text("write-kubeconfig-mode");
-    let parsed = u32::from_str_radix(mode, 8).ok().filter(|mode| *mode <= 0o777);
-    let parsed = parsed.ok_or_else(|| {
-        format!("--write-kubeconfig-mode: invalid mode {mode:?}; expected an octal mode such as 644")
-    })?;
-    Ok(Some(settings.text("write-kubeconfig"))
-        .filter(|path| !path.is_empty())
-        .map(|path| (path.into(), parsed)))
 }
 
 fn token(settings: &Settings) -> Result<Option<Token>, String> {
@@ -292,7 +288,7 @@ fn learner_timeout(settings: &Settings) -> Result<Duration, String> {
 fn listen(settings: &Settings, port: u16) -> Result<Endpoint, String> {
     let text = settings.text("bind-address");
     let address: IpAddr = text.parse().map_err(|_| format!("--bind-address: invalid IP address {text:?}"))?;
-    let shown = std::net::SocketAddr::new(address, port);
+    let shown = SocketAddr::new(address, port);
     Endpoint::parse(&format!("https://{shown}")).map_err(|problem| format!("--bind-address: {problem}"))
 }
 

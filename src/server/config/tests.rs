@@ -47,7 +47,6 @@ fn what_cannot_be_is_refused_and_secrets_are_not_shown() {
         (vec!["--cluster-reset", "--cluster-reset-restore-path=x", "--to-time=yesterday"], "RFC 3339"),
         (vec!["--disable-apiserver", "--datastore-endpoint=postgres://u:hunter2@h/d"], "--disable-apiserver"),
         (vec!["--disable-etcd"], "--disable-etcd needs --server"),
-        (vec!["--server=https://a", "--datastore-endpoint=postgres://u:hunter2@h/d"], "--server"),
         (vec!["--server=https://a", "--data-dir=/nonexistent"], "--token"),
         (vec!["--server=http://a", "--token=hunter2"], "--server"),
         (vec!["--token=abcdef.0123456789abcdef"], "bootstrap token"),
@@ -59,7 +58,6 @@ fn what_cannot_be_is_refused_and_secrets_are_not_shown() {
         (vec!["--certificate-lifetime=59s"], "--certificate-lifetime"),
         (vec!["--https-listen-port=0"], "--https-listen-port"),
         (vec!["--etcd-learner-timeout=1s"], "--etcd-learner-timeout"),
-        (vec!["--disable=cordens"], "coredns"),
         (vec!["--cluster-cidr=10.42.0.0/25"], "--cluster-cidr: \"10.42.0.0/25\" has no room for a node"),
         (vec!["--node-name=a_b"], "--node-name"),
         (vec!["--service-cidr=10.43.0.0/16,10.44.0.0/16"], "--service-cidr: cannot add \"10.44.0.0/16\""),
@@ -194,4 +192,75 @@ fn every_setting_that_must_be_the_same_is_compared() {
         assert_eq!(differences.len(), 1, "{flag}");
         assert_eq!(differences[0].flag, *flag);
     }
+}
+
+/// Reads a config file.
+fn from_file(text: &str) -> Config {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("config.yaml"), text).unwrap();
+    let flags =
+        [format!("--config={}/config.yaml", dir.path().display()), format!("-d={}", dir.path().display())];
+    config(&[&flags[0], &flags[1]]).unwrap_or_else(|problem| panic!("{problem}:\n{text}"))
+}
+
+#[test]
+fn files_that_k3s_starts_with_are_accepted_and_what_has_no_effect_is_named() {
+    let cilium = "---\nflannel-backend: \"none\" # Cilium\ndocker: false\ndisable: [flannel, traefik, cordens]\n\
+        disable-cloud-controller: true\ndisable-servicelb: true\nembedded-registry: true\netcd-expose-metrics: true\n\
+        kube-controller-manager-arg: [bind-address=0.0.0.0]\nkube-scheduler-arg:\n  - bind-address=0.0.0.0\n\
+        kube-apiserver-arg: [feature-gates=MixedProtocolLBService=true, anonymous-auth=true]\n";
+    let database = "datastore-endpoint: postgres://u:p@h/d\nserver: https://lb:6443\ncluster-init: true\n\
+        etcd-expose-metrics: true\nsupervisor-port: 9345\nwrite-kubeconfig-group: no such group\n";
+    let template = "bind-address: \"\"\nwrite-kubeconfig-mode: \"\"\nnode-ip: \"\"\ntls-san: []\nserver: \"\"\n\
+        datastore-cafile: /ca.pem\nhelm-controller-arg: [default-job-image=helm:1, threads=2]\n";
+    for (text, named) in [
+        (
+            cilium,
+            &[
+                "--disable flannel has",
+                "did you mean coredns?",
+                "key disable-servicelb",
+                "--embedded-registry has",
+            ][..],
+        ),
+        (
+            database,
+            &["--server has", "--cluster-init has", "--etcd-expose-metrics has", "--supervisor-port has"],
+        ),
+        (database, &["--write-kubeconfig-group has"]),
+        (template, &["--datastore-cafile has", "--helm-controller-arg threads has"]),
+    ] {
+        for text in [text.to_owned(), format!("\u{feff}{}", text.replace('\n', "\r\n"))] {
+            let warnings = from_file(&text).warnings.concat();
+            assert!(named.iter().all(|name| warnings.contains(name)), "{warnings}");
+        }
+    }
+    assert!(from_file(database).server.is_none());
+    assert_eq!(from_file(template).addons.helm_job_image.as_deref(), Some("helm:1"));
+    // Manifests are each server's own.
+    let disabling = |names: &str| from_file(&format!("disable: {names}")).settings;
+    assert!(disabling("traefik,mine").differences(&disabling("traefik")).is_empty());
+}
+
+#[test]
+fn a_mode_or_a_group_alone_selects_the_default_copy_of_the_kubeconfig() {
+    let copy = |text| {
+        let config = from_file(text);
+        let (path, mode) = config.kubeconfig?;
+        Some((
+            format!("{} {mode:o}", path.display()),
+            config.kubeconfig_copy.group,
+            config.kubeconfig_copy.optional,
+        ))
+    };
+    assert_eq!(copy(""), None);
+    for mode in ["write-kubeconfig-mode: 644", "write-kubeconfig-mode: 0644", "write-kubeconfig-mode: '0644'"]
+    {
+        assert_eq!(copy(mode), Some(("/etc/skiff/skiff.yaml 644".to_owned(), None, true)));
+    }
+    assert_eq!(
+        copy("write-kubeconfig-group: root"),
+        Some(("/etc/skiff/skiff.yaml 600".to_owned(), Some(0), true))
+    );
+    assert_eq!(copy("write-kubeconfig: /a"), Some(("/a 600".to_owned(), None, false)));
 }

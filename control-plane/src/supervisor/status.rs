@@ -1,0 +1,192 @@
+//! A server's own view of the cluster, for `skiff status`. It needs no quorum: everything is read from this
+//! server's copy of the data. K3s has no counterpart.
+
+use std::time::{Duration, SystemTime};
+
+use serde::{Deserialize, Serialize};
+use skiff_store::Error;
+use skiff_store::pb::etcdserverpb as pb;
+
+use super::access::ServerAccess;
+use super::body::Json;
+use super::members::{self, Member};
+use super::{HttpError, Role, Supervisor};
+use crate::pki::CertificateInfo;
+use crate::snapshots::{self, SnapshotFile};
+
+/// The route, below [`skiff_token::wire::PREFIX`].
+pub const ROUTE: &str = "/status";
+/// A server without a copy of the data waits for the datastore; then the rest is reported without it.
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What does not change while a server runs.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Description {
+    /// The node's name.
+    pub name: String,
+    /// The release, `v1.36.x+skiffN`.
+    pub version: String,
+    /// The kind of datastore.
+    pub datastore: String,
+    /// The external datastore, without its password.
+    pub endpoint: Option<String>,
+}
+
+/// The response of [`ROUTE`].
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct ServerStatus {
+    /// This server.
+    pub description: Description,
+    /// The newest revision that it has.
+    pub revision: i64,
+    /// The size of the datastore, in bytes.
+    pub size: i64,
+    /// The datastore's active alarms, such as `NOSPACE`.
+    pub alarms: Vec<String>,
+    /// The datastore's other errors.
+    pub errors: Vec<String>,
+    /// All servers; empty if they could not be read.
+    pub servers: Vec<Peer>,
+    /// The newest snapshot that can be restored.
+    pub snapshot: Option<SnapshotFile>,
+    /// The newest snapshot that failed.
+    pub failed_snapshot: Option<SnapshotFile>,
+    /// This server's certificates and CAs.
+    pub certificates: Vec<Validity>,
+}
+
+/// A server, as another one knows it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Peer {
+    /// The node's name, or the ID of an etcd member that no server has registered.
+    pub name: String,
+    /// The advertised host and port of its supervisor; empty for such a member.
+    pub address: String,
+    /// Its role.
+    pub role: Role,
+    /// Whether it has a member of the embedded etcd.
+    pub member: bool,
+    /// Whether that member is a learner.
+    pub learner: bool,
+    /// Whether that member is the leader.
+    pub leader: bool,
+}
+
+/// The validity period of a certificate.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Validity {
+    /// Its file.
+    pub file: String,
+    /// Its start.
+    pub not_before: SystemTime,
+    /// Its end.
+    pub not_after: SystemTime,
+    /// Whether it is a CA, which is not renewed automatically.
+    pub is_ca: bool,
+}
+
+impl Validity {
+    /// That of a certificate in this file.
+    #[must_use]
+    pub fn of(file: &str, info: &CertificateInfo) -> Validity {
+        let CertificateInfo { not_before, not_after, is_authority: is_ca, .. } = *info;
+        Validity { file: file.to_owned(), not_before, not_after, is_ca }
+    }
+}
+
+pub(super) async fn get(access: ServerAccess) -> Result<Json<ServerStatus>, HttpError> {
+    let supervisor = &access.supervisor;
+    let pki = supervisor.pki.clone();
+    let files = crate::blocking(move || pki.check()).await.map_err(HttpError::internal)?;
+    let (servers, snapshots) = tokio::join!(
+        tokio::time::timeout(READ_TIMEOUT, peers(supervisor)),
+        tokio::time::timeout(READ_TIMEOUT, snapshots::listed_here(&supervisor.records)),
+    );
+    let snapshots = snapshots.ok().and_then(Result::ok).unwrap_or_default();
+    let newest = |is_ready: bool| {
+        let files = snapshots.iter().filter(|file| file.status.ready_to_use == is_ready);
+        files.max_by_key(|file| &file.status.creation_time).cloned()
+    };
+    let store = supervisor.records.store().status();
+    let mut alarms: Vec<String> =
+        store.alarms.iter().map(|alarm| alarm.alarm().as_str_name().to_uppercase()).collect();
+    alarms.sort();
+    alarms.dedup();
+    Ok(Json(ServerStatus {
+        description: supervisor.description.get().cloned().unwrap_or_default(),
+        revision: store.revision,
+        size: store.db_size,
+        alarms,
+        errors: store.errors,
+        servers: servers.ok().and_then(Result::ok).unwrap_or_default(),
+        snapshot: newest(true),
+        failed_snapshot: newest(false),
+        certificates: files
+            .iter()
+            .flat_map(|file| file.facts.iter().map(|info| Validity::of(&file.file, info)))
+            .collect(),
+    }))
+}
+
+/// The cluster's servers, from this server's possibly stale copy of the data.
+pub(super) async fn peers(supervisor: &Supervisor) -> Result<Vec<Peer>, Error> {
+    let records = members::listed_here(&supervisor.records).await?;
+    let members = match &supervisor.cluster {
+        Some(cluster) => Some(cluster.members(false).await?),
+        None => None,
+    };
+    Ok(join(records, members.as_deref(), supervisor.records.store().status().leader))
+}
+
+/// Joins the servers' records with the etcd members, which an external datastore does not have. The record of
+/// a removed member stays, and is left out.
+fn join(records: Vec<(String, Member)>, members: Option<&[pb::Member]>, leader: u64) -> Vec<Peer> {
+    let with_member = |member: &pb::Member, peer| Peer {
+        member: true,
+        learner: member.is_learner,
+        leader: member.id == leader,
+        ..peer
+    };
+    let unregistered = members.into_iter().flatten().filter(|m| records.iter().all(|(_, r)| r.id != m.id));
+    let unregistered: Vec<Peer> = unregistered
+        .map(|member| with_member(member, Peer { name: format!("{:x}", member.id), ..Peer::default() }))
+        .collect();
+    let registered = records.into_iter().filter_map(|(name, record)| {
+        let peer = Peer { name, address: record.address, role: record.role, ..Peer::default() };
+        match members.filter(|_| record.role != Role::ControlPlane) {
+            None => Some(peer),
+            Some(all) => all.iter().find(|m| m.id == record.id).map(|member| with_member(member, peer)),
+        }
+    });
+    registered.chain(unregistered).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn removed_servers_are_left_out_and_unregistered_members_are_listed() {
+        let record = |name: &str, id, role| (name.to_owned(), Member { role, ..Member::new("i", id, "a:1") });
+        let records = || {
+            vec![record("a", 1, Role::All), record("gone", 2, Role::All), record("c", 0, Role::ControlPlane)]
+        };
+        let members = [(1, false), (0xab, true)].map(|(id, is_learner)| pb::Member {
+            id,
+            is_learner,
+            ..Default::default()
+        });
+        let peers = join(records(), Some(&members), 1);
+        let shown: Vec<_> = peers.iter().map(|p| (p.name.as_str(), p.member, p.leader, p.learner)).collect();
+        assert_eq!(shown, [("a", true, true, false), ("c", false, false, false), ("ab", true, false, true)]);
+        let external = join(records(), None, 1);
+        assert!(external.len() == 3 && external.iter().all(|peer| !peer.member && !peer.leader));
+    }
+}

@@ -1,0 +1,131 @@
+use serde_json::{Value, from_value, json};
+
+use super::*;
+use crate::status::probe::Answer;
+use crate::status::text;
+
+fn now() -> SystemTime {
+    DateTime::parse_from_rfc3339("2030-01-02T00:00:00Z").unwrap().into()
+}
+
+/// A ready member of the embedded etcd; `s1` leads.
+fn server(name: &str, mut status: Value) -> Server {
+    status["description"] = json!({"name": name, "datastore": EMBEDDED});
+    let peer = from_value(json!({"name": name, "member": true, "leader": name == "s1"})).unwrap();
+    let answer =
+        Answer { status: from_value(status).unwrap(), version: None, has_datastore: true, unready: None };
+    Server { peer, url: format!("https://{name}:6443"), answer: Ok(answer) }
+}
+
+fn cluster(servers: Vec<Server>) -> Observed {
+    Observed { local: Local::default(), servers, nodes: None, addons: None }
+}
+
+fn problems(observed: &Observed, policy: &Policy) -> Vec<String> {
+    let report = report(observed, policy, now());
+    assert_eq!(report.health == Health::Healthy, report.problems.is_empty());
+    report.problems.into_iter().map(|problem| problem.message).collect()
+}
+
+#[test]
+fn lag_learners_and_alarms_degrade() {
+    let mut servers: Vec<Server> = [("s1", 6001), ("s2", 1001), ("s3", 1000), ("s4", 6000)]
+        .map(|(name, revision)| server(name, json!({"revision": revision, "alarms": ["NOSPACE"]})))
+        .into();
+    servers[3].peer.learner = true;
+    let observed = cluster(servers);
+    assert_eq!(
+        problems(&observed, &Policy::default()),
+        [
+            "server s3 lags by 5001 revisions",
+            "server s4 is a learner, and does not vote yet",
+            "the alarm NOSPACE is active, and refuses writes"
+        ]
+    );
+    let ignored = vec!["s3".to_owned(), "s4".to_owned()];
+    assert!(
+        problems(&observed, &Policy { areas: vec![Area::Servers], ignored, ..Policy::default() }).is_empty()
+    );
+    assert_eq!(report(&observed, &Policy::default(), now()).datastore.unwrap().voters, Some(3));
+}
+
+#[test]
+fn an_outage_is_explained_whatever_is_checked_and_has_no_leader() {
+    let mut servers = vec![server("s1", json!({})), server("s2", json!({}))];
+    let first = servers[0].answer.as_mut().ok().unwrap();
+    (first.has_datastore, first.unready) = (false, Some("timed out".to_owned()));
+    servers[1].answer = Err("refused".to_owned());
+    let report = report(&cluster(servers), &Policy { areas: vec![Area::Addons], ..Policy::default() }, now());
+    assert_eq!(report.health, Health::Unavailable);
+    assert_eq!(
+        report.problems[2].message,
+        "etcd has no quorum: 1 of 2 voting members answer, and it needs 2"
+    );
+    assert!(!report.servers[0].leader && report.datastore.unwrap().leader.is_none());
+}
+
+#[test]
+fn a_snapshot_that_failed_last_or_is_too_old_degrades() {
+    let file = |hour: u8| {
+        json!({"metadata": {"name": "x"}, "spec": {"snapshotName": "a", "nodeName": "s1", "location": "file:///a"},
+               "status": {"size": "5", "creationTime": format!("2030-01-01T{hour}:00:00Z"), "readyToUse": true,
+                          "kind": "scheduled"}})
+    };
+    let count = |status: Value, hours: Option<u64>| {
+        let max_snapshot_age = hours.map(|hours| Duration::from_secs(hours * 3600));
+        problems(&cluster(vec![server("s1", status)]), &Policy { max_snapshot_age, ..Policy::default() })
+            .len()
+    };
+    assert_eq!((count(json!({}), None), count(json!({}), Some(13))), (0, 1));
+    assert_eq!(
+        (count(json!({"snapshot": file(12)}), Some(12)), count(json!({"snapshot": file(12)}), Some(11))),
+        (0, 1)
+    );
+    assert_eq!(count(json!({"snapshot": file(12), "failed_snapshot": file(11)}), None), 0);
+    assert_eq!(count(json!({"snapshot": file(12), "failed_snapshot": file(13)}), None), 1);
+}
+
+#[test]
+fn a_certificate_degrades_once_its_renewal_is_overdue() {
+    let of = |age: u32, left: u32, is_ca: bool| {
+        let (not_before, not_after) = (now() - DAY * age, now() + DAY * left);
+        json!({"file": format!("{left}.crt"), "not_before": not_before, "not_after": not_after, "is_ca": is_ca})
+    };
+    let fault =
+        |certificate, at| certificate_fault(&from_value(certificate).unwrap(), at).unwrap_or_default();
+    assert_eq!((fault(of(304, 61, false), now()), fault(of(3000, 121, true), now())), Default::default());
+    assert!(fault(of(306, 59, false), now()).contains("has not been renewed"));
+    assert!(fault(of(3000, 119, true), now()).contains("rotate-ca"));
+    assert!(fault(of(1, 1, false), now() + DAY * 2).contains("expired"));
+    assert!(fault(of(1, 300, false), now() - DAY * 2).contains("clocks"));
+
+    let with = |name, left| server(name, json!({"certificates": [of(1, 300, false), of(1, left, false)]}));
+    let observed = cluster(vec![with("s1", 200), with("s2", 100)]);
+    let first = report(&observed, &Policy::default(), now()).certificate.unwrap();
+    assert_eq!((first.host.as_str(), first.file.as_str(), first.days_left), ("s2", "100.crt", 100));
+}
+
+#[test]
+fn the_page_is_bounded_and_has_no_control_characters() {
+    let node = |number| NodeRow {
+        name: format!("n{number}"),
+        ready: number == 0,
+        schedulable: number != 1,
+        version: None,
+        message: Some(format!("\u{1b}[2J\n{}", "é".repeat(1000))),
+    };
+    let mut observed = cluster(vec![server("s1", json!({"revision": 7, "size": 2500}))]);
+    (observed.nodes, observed.addons) =
+        (Some(Ok((0..24).map(node).collect())), Some(Err("refused".to_owned())));
+    let page = text::page(&report(&observed, &Policy::default(), now()));
+    for line in [
+        "Health:        degraded",
+        "Datastore:     embedded etcd, 1 voting, leader s1, revision 7, 2.5 kB",
+        "Nodes:         1 of 24 Ready, 1 cordoned",
+        "Add-ons:       unknown",
+        "  and 4 more; -o json lists all",
+    ] {
+        assert!(page.lines().any(|shown| shown == line), "{line}:\n{page}");
+    }
+    assert!(!page.contains('\u{1b}') && page.lines().all(|line| line.chars().count() < 310), "{page}");
+}

@@ -1,0 +1,238 @@
+//! Finds the servers, and asks each how it is.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use skiff_control_plane::supervisor::Role;
+use skiff_control_plane::supervisor::status::{self, Peer, ServerStatus};
+use skiff_kube::{Client, Error, HttpsClient, Request};
+use skiff_net::tls::PeerClientTls;
+use skiff_token::wire::PREFIX;
+
+use super::host::Local;
+
+/// Makes the clients of servers.
+pub(super) struct Connector {
+    pub(super) tls: Arc<PeerClientTls>,
+    /// Of each request.
+    pub(super) timeout: Duration,
+}
+
+/// The client of one server.
+pub(super) struct Api {
+    client: HttpsClient,
+    timeout: Duration,
+}
+
+/// What a URL has answered.
+#[derive(Clone)]
+pub(super) struct Answer {
+    /// `None` from an earlier release, and to an agent.
+    pub(super) status: Option<ServerStatus>,
+    pub(super) version: Option<String>,
+    /// Whether it can read from the datastore, linearizably.
+    pub(super) has_datastore: bool,
+    /// Why it is not ready.
+    pub(super) unready: Option<String>,
+}
+
+/// A server, and its answer or why there is none.
+pub(super) struct Server {
+    pub(super) peer: Peer,
+    pub(super) url: String,
+    pub(super) answer: Result<Answer, String>,
+}
+
+type Answers = Vec<(String, Result<Answer, String>)>;
+
+impl Connector {
+    pub(super) fn to(&self, url: &str) -> Api {
+        let config = self.tls.config();
+        Api { client: HttpsClient::new(url, Arc::new(move || config.clone())), timeout: self.timeout }
+    }
+}
+
+impl Api {
+    async fn send(&self, path: &str) -> Result<bytes::Bytes, Error> {
+        let sent = tokio::time::timeout(self.timeout, self.client.send(Request::get(path.to_owned())));
+        sent.await.map_err(|_| Error::Transport(format!("no answer within {:?}", self.timeout)))?
+    }
+
+    pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Error> {
+        Ok(serde_json::from_slice(&self.send(path).await?)?)
+    }
+
+    async fn ask(&self) -> Result<Answer, String> {
+        #[derive(Deserialize)]
+        #[serde(rename_all = "camelCase")]
+        struct Version {
+            git_version: String,
+        }
+        let (status_path, datastore_path) =
+            (format!("{PREFIX}{}", status::ROUTE), format!("{PREFIX}/readyz"));
+        let (ping, status, version, datastore, api) = tokio::join!(
+            self.send(skiff_token::wire::PING),
+            self.get::<ServerStatus>(&status_path),
+            self.get::<Version>("/version"),
+            self.send(&datastore_path),
+            self.send("/readyz"),
+        );
+        ping.map_err(cause)?;
+        let status = status.ok();
+        let own = status.as_ref().map(|status| status.description.version.clone());
+        let has_datastore = datastore.is_ok();
+        let unready = match (datastore, api) {
+            (Err(Error::Transport(why)), _) => Some(format!("the datastore is unavailable: {why}")),
+            (Err(error), _) => Some(cause(error)),
+            (_, Err(error)) => Some(format!("/readyz fails: {}", failed_checks(&cause(error)))),
+            _ => None,
+        };
+        Ok(Answer {
+            version: own.or(version.ok().map(|version| version.git_version)),
+            status,
+            has_datastore,
+            unready,
+        })
+    }
+}
+
+/// An error's own message.
+pub(super) fn cause(error: Error) -> String {
+    match error {
+        Error::Transport(why) => why,
+        other => other.to_string(),
+    }
+}
+
+/// The failed checks in the body of `/readyz`, or else all of it.
+fn failed_checks(body: &str) -> String {
+    let failed: Vec<&str> = body.lines().filter_map(|line| line.strip_prefix("[-]")).collect();
+    if failed.is_empty() { body.to_owned() } else { failed.join("; ") }
+}
+
+impl Server {
+    pub(super) fn status(&self) -> Option<&ServerStatus> {
+        self.answer.as_ref().ok()?.status.as_ref()
+    }
+
+    pub(super) fn is_ready(&self) -> bool {
+        self.answer.as_ref().is_ok_and(|answer| answer.unready.is_none())
+    }
+
+    pub(super) fn serves_api(&self) -> bool {
+        self.is_ready() && self.peer.role != Role::Store
+    }
+}
+
+/// Asks the servers that this host knows, and then those that they know.
+pub(super) async fn servers(local: &Local, connector: &Connector) -> Vec<Server> {
+    let mut answers = Answers::new();
+    let known = local.known.iter().filter_map(|peer| url_of(local, peer));
+    ask_new(&mut answers, local.url.iter().chain(&local.given).cloned().chain(known), connector).await;
+    let peers = best_view(&answers).unwrap_or(&local.known).clone();
+    let silent = peers.iter().filter(|peer| answer_of(&answers, &peer.name).is_none());
+    let urls: Vec<String> = silent.filter_map(|peer| url_of(local, peer)).collect();
+    ask_new(&mut answers, urls, connector).await;
+    match_up(local, peers, &answers)
+}
+
+/// This host's server is reached locally: its advertised address may not be reachable from here.
+fn url_of(local: &Local, peer: &Peer) -> Option<String> {
+    let own = local.url.clone().filter(|_| peer.name == local.name);
+    own.or_else(|| (!peer.address.is_empty()).then(|| format!("https://{}", peer.address)))
+}
+
+async fn ask_new(answers: &mut Answers, urls: impl IntoIterator<Item = String>, connector: &Connector) {
+    let mut new: Vec<String> = Vec::new();
+    for url in urls {
+        if !new.contains(&url) && answers.iter().all(|(asked, _)| *asked != url) {
+            new.push(url);
+        }
+    }
+    let asked = new.into_iter().map(async |url| {
+        let answer = connector.to(&url).ask().await;
+        (url, answer)
+    });
+    answers.extend(join_all(asked).await);
+}
+
+/// The list of the server that is most up to date.
+fn best_view(answers: &Answers) -> Option<&Vec<Peer>> {
+    let views = answers.iter().filter_map(|(_, answer)| {
+        let answer = answer.as_ref().ok()?;
+        let status = answer.status.as_ref().filter(|status| !status.servers.is_empty())?;
+        Some(((answer.unready.is_none(), status.revision), &status.servers))
+    });
+    views.max_by_key(|(rank, _)| *rank).map(|(_, servers)| servers)
+}
+
+fn name_in(answer: &Result<Answer, String>) -> Option<&str> {
+    Some(&answer.as_ref().ok()?.status.as_ref()?.description.name)
+}
+
+fn answer_of<'a>(answers: &'a Answers, name: &str) -> Option<&'a (String, Result<Answer, String>)> {
+    answers.iter().find(|(_, answer)| name_in(answer) == Some(name))
+}
+
+/// Gives each server its answer. Where no servers are known, each URL that was asked counts as one.
+fn match_up(local: &Local, peers: Vec<Peer>, answers: &Answers) -> Vec<Server> {
+    if peers.is_empty() {
+        let server = |(url, answer): &(String, Result<Answer, String>)| {
+            let mut peer = Peer::default();
+            peer.name = name_in(answer).unwrap_or(url.trim_start_matches("https://")).to_owned();
+            Server { peer, url: url.clone(), answer: answer.clone() }
+        };
+        return answers.iter().map(server).collect();
+    }
+    let server = |peer: Peer| {
+        let url = url_of(local, &peer);
+        let at_url = answers.iter().find(|(asked, _)| Some(asked) == url.as_ref());
+        let (url, answer) = match (answer_of(answers, &peer.name), at_url) {
+            (Some(own), _) => own.clone(),
+            (None, Some((url, answer))) => match name_in(answer) {
+                Some(other) => (url.clone(), Err(format!("the server {other} answers at its address"))),
+                None => (url.clone(), answer.clone()),
+            },
+            (None, None) => (String::new(), Err("no server has registered this etcd member".to_owned())),
+        };
+        Server { peer, url, answer }
+    };
+    peers.into_iter().map(server).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn peer(name: &str, address: &str) -> Peer {
+        let mut peer = Peer::default();
+        (peer.name, peer.address) = (name.to_owned(), address.to_owned());
+        peer
+    }
+
+    fn answer(url: &str, name: Option<&str>) -> (String, Result<Answer, String>) {
+        let status = name.map(|name| {
+            let mut status = ServerStatus::default();
+            status.description.name = name.to_owned();
+            status
+        });
+        (url.to_owned(), Ok(Answer { status, version: None, has_datastore: true, unready: None }))
+    }
+
+    #[test]
+    fn a_server_is_up_only_if_it_answers_itself() {
+        let peers = vec![peer("a", "a:1"), peer("old", "b:1"), peer("gone", "a:1"), peer("1f", "")];
+        let answers = vec![answer("https://a:1", Some("a")), answer("https://b:1", None)];
+        let servers = match_up(&Local::default(), peers, &answers);
+        assert_eq!(servers.iter().map(Server::is_ready).collect::<Vec<_>>(), [true, true, false, false]);
+        assert_eq!(servers[2].answer.as_ref().err().unwrap(), "the server a answers at its address");
+    }
+
+    #[test]
+    fn only_the_failed_checks_are_shown() {
+        assert_eq!(failed_checks("[+]ping ok\n[-]etcd failed: x\nreadyz check failed"), "etcd failed: x");
+    }
+}

@@ -1,0 +1,128 @@
+//! The report as text.
+
+use skiff_console::table;
+use skiff_control_plane::supervisor::Role;
+
+use super::report::{AddonRow, AddonState, Datastore, Health, NodeRow, Report, ServerRow, ServerState};
+use crate::util::output::human_bytes;
+
+const UNKNOWN: &str = "unknown";
+/// The rest are counted; the JSON form has all.
+const MAX_PROBLEMS: usize = 20;
+/// In characters.
+const MAX_MESSAGE: usize = 300;
+
+pub(super) fn page(report: &Report) -> String {
+    let local = &report.local;
+    let health = match report.health {
+        Health::Healthy => "healthy",
+        Health::Degraded => "degraded",
+        Health::Unavailable => "unavailable",
+    };
+    let state = if local.running { "running" } else { "stopped" };
+    let name = format!("{} {}", local.role, local.name);
+    let mut rows =
+        vec![("Health", health.to_owned()), ("This host", format!("{}, {state}", name.trim_end()))];
+    let certificate = report.certificate.as_ref().map(|first| {
+        format!(
+            "first to expire in {} days, at {}: {} on {}",
+            first.days_left, first.expires_at, first.file, first.host
+        )
+    });
+    let nodes = report.nodes.as_deref().map(nodes);
+    let parts = match local.role {
+        "agent" => vec![("Certificates", certificate), ("Node", nodes)],
+        _ => vec![
+            ("Datastore", report.datastore.as_ref().map(datastore)),
+            ("Snapshot", snapshot(report)),
+            ("Certificates", certificate),
+            ("Nodes", nodes),
+            ("Add-ons", report.addons.as_deref().map(addons)),
+        ],
+    };
+    rows.extend(parts.into_iter().map(|(key, text)| (key, text.unwrap_or_else(|| UNKNOWN.to_owned()))));
+    let rows: Vec<[String; 2]> =
+        rows.into_iter().map(|(key, text)| [format!("{key}:"), one_line(&text)]).collect();
+    let mut page = table::key_values(&rows);
+    if !report.servers.is_empty() {
+        let header = ["SERVER", "STATE", "ROLE", "LAG", "VERSION", "URL"].map(str::to_owned);
+        let rows: Vec<_> = [header].into_iter().chain(report.servers.iter().map(server)).collect();
+        page.push_str(&format!("\n{}", table::aligned(&rows)));
+    }
+    if !report.problems.is_empty() {
+        page.push_str("\nProblems:\n");
+    }
+    for problem in report.problems.iter().take(MAX_PROBLEMS) {
+        page.push_str(&format!("  {}\n", one_line(&problem.message)));
+    }
+    if let Some(rest @ 1..) = report.problems.len().checked_sub(MAX_PROBLEMS) {
+        page.push_str(&format!("  and {rest} more; -o json lists all\n"));
+    }
+    page
+}
+
+/// Text that others wrote, made safe for a terminal.
+fn one_line(text: &str) -> String {
+    let line: String = text.chars().take(MAX_MESSAGE).map(|c| if c.is_control() { ' ' } else { c }).collect();
+    if text.chars().nth(MAX_MESSAGE).is_some() { format!("{line}...") } else { line }
+}
+
+fn datastore(store: &Datastore) -> String {
+    let mut parts = vec![store.endpoint.clone().unwrap_or_else(|| "embedded etcd".to_owned())];
+    parts.extend(store.voters.map(|voters| format!("{voters} voting")));
+    match (store.quorum, store.voters) {
+        (true, _) => parts.extend(store.leader.iter().map(|leader| format!("leader {leader}"))),
+        (false, Some(_)) => parts.push("no quorum".to_owned()),
+        (false, None) => parts.push("unavailable".to_owned()),
+    }
+    parts.extend([format!("revision {}", store.revision), human_bytes(store.size_bytes)]);
+    parts.extend(store.alarms.iter().map(|alarm| format!("alarm {alarm}")));
+    parts.join(", ")
+}
+
+fn snapshot(report: &Report) -> Option<String> {
+    let Some(newest) = &report.snapshot else { return report.datastore.as_ref().map(|_| "none".to_owned()) };
+    let age = match newest.age_seconds {
+        None => newest.created_at.clone(),
+        Some(seconds @ 0..120) => format!("{seconds}s ago"),
+        Some(seconds @ 120..7200) => format!("{}m ago", seconds / 60),
+        Some(seconds @ 7200..172_800) => format!("{}h ago", seconds / 3600),
+        Some(seconds) => format!("{}d ago", seconds / 86_400),
+    };
+    let place =
+        if newest.location.starts_with("file:") { format!("on {}", newest.node) } else { "in S3".to_owned() };
+    let size = newest.size_bytes.map(|size| format!(", {}", human_bytes(size))).unwrap_or_default();
+    Some(format!("{} {place}, {age}{size}", newest.name))
+}
+
+fn nodes(nodes: &[NodeRow]) -> String {
+    let ready = nodes.iter().filter(|node| node.ready).count();
+    match (nodes.len(), nodes.iter().filter(|node| !node.schedulable).count()) {
+        (0, _) => "none".to_owned(),
+        (all, 0) => format!("{ready} of {all} Ready"),
+        (all, cordoned) => format!("{ready} of {all} Ready, {cordoned} cordoned"),
+    }
+}
+
+fn addons(addons: &[AddonRow]) -> String {
+    let ready = addons.iter().filter(|addon| addon.state == AddonState::Ready).count();
+    if addons.is_empty() { "none".to_owned() } else { format!("{ready} of {} ready", addons.len()) }
+}
+
+fn server(row: &ServerRow) -> [String; 6] {
+    let state = match row.state {
+        ServerState::Ready => "ready",
+        ServerState::NotReady => "not-ready",
+        ServerState::Down => "down",
+    };
+    let roles = [
+        (row.leader, "leader"),
+        (row.learner, "learner"),
+        (row.role == Role::Store, "etcd-only"),
+        (row.role == Role::ControlPlane, "control-plane-only"),
+    ];
+    let roles: Vec<&str> = roles.into_iter().filter(|(has, _)| *has).map(|(_, role)| role).collect();
+    let lag = row.lag.map(|lag| lag.to_string()).unwrap_or_default();
+    [&row.name, state, &roles.join(","), &lag, row.version.as_deref().unwrap_or_default(), &row.url]
+        .map(|cell: &str| if cell.is_empty() { "-".to_owned() } else { one_line(cell) })
+}
