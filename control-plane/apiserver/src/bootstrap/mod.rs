@@ -41,6 +41,7 @@ impl ApiServer {
         let flows: Vec<_> = flows.collect();
         stream::iter(flows).buffer_unordered(CONCURRENCY).map_ok(drop).try_collect::<()>().await?;
         self.ensure_service_cidr().await?;
+        self.engine.repair_allocations(&self.target("", "services", "", "")?.resource).await?;
         self.ensure_kubernetes_service().await?;
         self.publish_endpoint().await;
         Ok(())

@@ -1,11 +1,12 @@
 //! API objects in the datastore, in the layout that etcd's tools and other API servers expect: one key each under
 //! `/registry/`, whose mod revision is the `resourceVersion`.
 //!
-//! Objects are written as JSON; protobuf written by another API server is read too. Secrets are encrypted at rest
+//! Objects are written as JSON; what kube-apiserver wrote is read too (`codec`). Secrets are encrypted at rest
 //! if there are [`Keys`], and any resource if an [`EncryptionConfig`] says so.
 //!
 //! Upstream: `k8s.io/apiserver/pkg/storage/etcd3`.
 
+pub(crate) mod codec;
 mod compactor;
 mod encryption;
 mod encryption_at_rest;

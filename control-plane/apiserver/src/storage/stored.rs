@@ -6,16 +6,12 @@
 use bytes::Bytes;
 use serde_json::Value;
 use skiff_apimachinery::limits::{ENVELOPE_DEPTH, Meter};
-use skiff_schema::{Schemas, protobuf};
 use skiff_store_api::pb::mvccpb::KeyValue;
 
-use super::encryption_at_rest;
+use super::codec;
 use crate::error::{Error, Result};
 use crate::object;
 use crate::resource::Resource;
-
-/// The magic prefix of Kubernetes protobuf, in storage and on the wire.
-const PROTOBUF: &[u8] = b"k8s\0";
 
 /// An object at a revision.
 #[derive(Debug, Clone)]
@@ -57,7 +53,8 @@ impl Stored {
     /// # Errors
     /// 500, naming the key, if it is unreadable.
     pub fn read(resource: &Resource, kv: &KeyValue) -> Result<Stored> {
-        let mut value = parse(&kv.value).map_err(|problem| Error::unreadable(&kv.key, problem))?;
+        let unreadable = |problem: codec::DecodeError| Error::unreadable(&kv.key, problem.to_string());
+        let mut value = codec::parse(&kv.value).map_err(unreadable)?;
         if object::text(&value, "metadata.name").is_empty() {
             return Err(Error::unreadable(&kv.key, "it is not an object with a name"));
         }
@@ -65,6 +62,7 @@ impl Stored {
             custom.prune(&mut value);
         } else {
             drop_deep_managers(&mut value);
+            value = codec::to_storage_version(resource, value).map_err(unreadable)?;
             resource.default_stored(&mut value);
         }
         Stored::new(resource, value, kv.mod_revision)
@@ -186,15 +184,5 @@ fn drop_deep_managers(object: &mut Value) {
     if let Some(Value::Array(managers)) = managers {
         managers
             .retain(|entry| Meter::new(ENVELOPE_DEPTH, usize::MAX, usize::MAX).value(entry, AROUND).is_ok());
-    }
-}
-
-fn parse(bytes: &[u8]) -> Result<Value, String> {
-    if bytes.starts_with(encryption_at_rest::MARK) {
-        return Err("it is encrypted with a key that this server does not have".to_owned());
-    }
-    match bytes.starts_with(PROTOBUF) {
-        true => protobuf::decode_stored(bytes, Schemas::builtin()).map_err(|e| e.to_string()),
-        false => serde_json::from_slice(bytes).map_err(|e| e.to_string()),
     }
 }

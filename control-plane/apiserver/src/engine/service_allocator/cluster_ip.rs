@@ -159,7 +159,7 @@ impl Transaction<'_> {
     }
 
     /// Creates an IPAddress; false if it exists.
-    async fn create(&self, address: IpAddr) -> Result<bool> {
+    pub(super) async fn create(&self, address: IpAddr) -> Result<bool> {
         let labels = [
             ("ipaddress.kubernetes.io/ip-family", IpFamily::of(address).name()),
             ("ipaddress.kubernetes.io/managed-by", "ipallocator.k8s.io"),

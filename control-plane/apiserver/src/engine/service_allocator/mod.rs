@@ -12,6 +12,7 @@
 mod cluster_ip;
 mod node_port;
 mod ports;
+mod repair;
 mod service_cidr;
 
 use std::collections::BTreeSet;
