@@ -61,8 +61,8 @@ pub(crate) struct Programs {
 }
 
 /// Finds a real program such as kubectl, ctr or crictl: in `../lib/skiff/bin` from this binary, where
-/// install.sh puts them, beside it, in `bin` beside it, or on PATH. A link of that name to skiff itself
-/// is passed over. Blocks.
+/// install.sh puts them, beside it, in `bin` beside it, on PATH, or among a release's host tools in
+/// `../lib/skiff/bin/aux`. A link of that name to skiff itself is passed over. Blocks.
 pub fn find_program(name: &str) -> Option<PathBuf> {
     find_in(&search_dirs(), name)
 }
@@ -95,12 +95,15 @@ fn find_ipam_dir(dirs: &[PathBuf]) -> Option<PathBuf> {
 }
 
 fn search_dirs() -> Vec<PathBuf> {
-    let mut dirs = Vec::new();
+    let (mut dirs, mut host_tools) = (Vec::new(), None);
     if let Some(own) = env::current_exe().ok().as_deref().and_then(Path::parent) {
-        dirs.extend([own.parent().unwrap_or(own).join("lib/skiff/bin"), own.to_owned(), own.join("bin")]);
+        let bundled = own.parent().unwrap_or(own).join("lib/skiff/bin");
+        host_tools = Some(bundled.join("aux"));
+        dirs.extend([bundled, own.to_owned(), own.join("bin")]);
     }
     dirs.extend(env::split_paths(&env::var_os("PATH").unwrap_or_default()).filter(|dir| dir.is_absolute()));
     dirs.extend(SYSTEM_DIRS.map(PathBuf::from));
+    dirs.extend(host_tools);
     dirs
 }
 

@@ -46,7 +46,12 @@ impl Host {
     pub(super) fn program(&self, name: &str) -> Option<PathBuf> {
         // The PATH of services, regardless of the user's own.
         let dirs = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
-        dirs.iter().map(|dir| self.path(dir).join(name)).find(|path| path.is_file())
+        let installed = dirs.iter().map(|dir| self.path(dir).join(name)).find(|path| path.is_file());
+        // A release brings some for the host that it runs on.
+        let is_bundled = |path: &PathBuf| {
+            path.starts_with(&self.root) && path.parent().is_some_and(|dir| dir.ends_with("skiff/bin/aux"))
+        };
+        installed.or_else(|| skiff_containerd::find_program(name).filter(is_bundled))
     }
 
     /// The names of the running processes.

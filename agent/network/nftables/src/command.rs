@@ -35,12 +35,15 @@ pub enum CommandError {
     },
 }
 
-/// Finds a program on PATH, or in the sbin folders, which a user's PATH lacks. Blocks.
+/// Finds a program on PATH, or in the sbin folders, which a user's PATH lacks, or among a release's host tools.
+/// Those come last, since the host's own nft may fail to read what a newer one writes. Blocks.
 pub fn find(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let dirs =
         std::env::split_paths(&path).chain(["/usr/local/sbin", "/usr/sbin", "/sbin"].map(PathBuf::from));
-    dirs.filter(|dir| dir.is_absolute()).map(|dir| dir.join(name)).find(|path| path.is_file())
+    let own = std::env::current_exe().ok();
+    let bundled = own.and_then(|own| Some(own.ancestors().nth(2)?.join("lib/skiff/bin/aux")));
+    dirs.chain(bundled).filter(|dir| dir.is_absolute()).map(|dir| dir.join(name)).find(|path| path.is_file())
 }
 
 /// Runs a program with an input; gives its stdout and stderr.
