@@ -10,6 +10,29 @@ use crate::layout::Layout;
 const BOOTSTRAP: &str = "SELECT value FROM kine k WHERE name LIKE '/bootstrap/%' AND deleted = 0 AND id = \
      (SELECT MAX(id) FROM kine WHERE name = k.name) LIMIT 16";
 
+/// Refuses a data directory that is K3s's, or half taken over from it, without opening anything in it.
+/// `has_endpoint` is set with `--datastore-endpoint`, whose database decides.
+///
+/// # Errors
+/// It is either; the message names the command to run.
+pub fn check_data_dir(layout: &Layout, has_endpoint: bool) -> Result<(), String> {
+    if layout.unfinished_takeover().exists() {
+        return Err(
+            "a takeover into this data directory has not finished: run the same `skiff takeover` again"
+                .to_owned(),
+        );
+    }
+    if has_endpoint || layout.has_member() || layout.endpoints().exists() {
+        return Ok(());
+    }
+    let etcd = layout.member().join("snap/db");
+    if !etcd.exists() && !layout.server().join("cred/passwd").exists() {
+        return Ok(());
+    }
+    let found = [etcd, layout.sqlite()].into_iter().find(|path| path.exists());
+    Err(format!("{}: {K3S_DATASTORE}", found.as_deref().unwrap_or(layout.server()).display()))
+}
+
 /// Refuses a database that K3s has written, leaving it unchanged.
 ///
 /// # Errors

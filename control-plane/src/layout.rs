@@ -69,6 +69,12 @@ impl Layout {
         self.db().join("reset-switch")
     }
 
+    /// Exists while `skiff takeover` fills the data directory.
+    #[must_use]
+    pub fn unfinished_takeover(&self) -> PathBuf {
+        self.server.with_file_name("takeover").join("unfinished")
+    }
+
     /// The IDs of the clusters that this data replaces, until the datastore records them.
     #[must_use]
     pub fn replaced(&self) -> PathBuf {

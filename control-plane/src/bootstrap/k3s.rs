@@ -1,8 +1,8 @@
 //! Detects K3s's bootstrap data, which uses the same keys as Skiff's. K3s: `pkg/cluster/encrypt.go`.
 
 /// The error for a K3s datastore, with the migration steps.
-pub const K3S_DATASTORE: &str = "this is a K3s datastore, which skiff server cannot use in place; its data is unchanged. To migrate, stop K3s, \
-     run `skiff datastore migrate --from ENDPOINT --to snapshot:k3s.db`, then `skiff etcd-snapshot restore ./k3s.db`";
+pub const K3S_DATASTORE: &str = "this is a K3s datastore, which skiff server cannot use in place; its data is unchanged. To move in, stop K3s \
+     and run `skiff takeover`, which copies it into a data directory and datastore of Skiff's own";
 
 /// Whether a value below `/bootstrap/` has K3s's form: a salt in hexadecimal, a colon, and base64.
 #[must_use]

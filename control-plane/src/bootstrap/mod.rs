@@ -167,6 +167,17 @@ async fn initialize(
     Ok(Some(BootstrapData { secrets, key, replaced: Vec::new(), warnings: Vec::new() }))
 }
 
+/// The keys and values that a first start stores for these files and secrets, for a datastore that is built
+/// offline. Blocks.
+///
+/// # Errors
+/// A file is missing, or there are no random numbers.
+pub fn initial_records(pki: &Pki, secrets: &Secrets) -> Result<Vec<(String, Bytes)>, String> {
+    let bundle = seal::seal(&secrets.server, &Bundle::of(pki, secrets)?.text()?)?;
+    let current = secrets.sealed(&seal_key(pki).map_err(|error| error.to_string())?)?;
+    Ok(vec![(key_of(&secrets.server), bundle.into()), (secrets::KEY.to_owned(), current)])
+}
+
 /// A later start: decrypts the stored bundle with the token, or finds the current token with this server's CA
 /// key.
 async fn take(

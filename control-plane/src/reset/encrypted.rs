@@ -46,9 +46,8 @@ impl fmt::Display for EncryptedObjects {
         write!(
             f,
             "WARNING: objects in the snapshot are encrypted with a key that is not restored: {} in all, the first is \
-             {}. The API server cannot read, list or delete them. Decrypt them in the old cluster (K3s: \
-             k3s secrets-encrypt disable, a restart, k3s secrets-encrypt reencrypt --force --skip), take a new \
-             snapshot, and restore that.",
+             {}. The API server cannot read, list or delete them. For a snapshot of K3s, use `skiff takeover` \
+             instead, which has its keys.",
             self.count, self.first
         )
     }

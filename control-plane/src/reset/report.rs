@@ -84,7 +84,7 @@ impl ResetReport {
             0 => Ok(()),
             _ => writeln!(
                 f,
-                "The snapshot also contained K3s bootstrap data, which only K3s can decrypt; it was not restored."
+                "The snapshot also contained K3s bootstrap data, which was not restored: `skiff takeover` keeps it."
             ),
         }
     }

@@ -53,6 +53,7 @@ pub use error::HttpError;
 pub use known_servers::KnownServers;
 pub(crate) use members::announced;
 pub use members::{JoinedMember, Member, MemberReply, MemberRequest, announce, known_servers};
+pub use node_password::k3s_node_password;
 pub use nodes::NodeEntry;
 pub use roles::Role;
 pub use snapshots::Line;

@@ -1,6 +1,8 @@
 //! Keeps a node's name for the node that had it first: the hash of its password is stored in the datastore
 //! until the node is deleted. K3s: `pkg/nodepassword`.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD_NO_PAD;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -32,6 +34,7 @@ static HASHING: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(2));
 
 #[derive(Serialize, Deserialize)]
 struct Stored {
+    /// 1: the salt is the text itself. 2: it is the bytes that the text has in hexadecimal, as in K3s.
     version: u32,
     log_n: u8,
     salt: String,
@@ -44,10 +47,30 @@ struct Stored {
 impl Stored {
     async fn encode(password: String, server: bool) -> Result<Bytes, HttpError> {
         let salt = random::hex::<16>().map_err(HttpError::internal)?;
-        let hash = hash(password, salt.clone(), LOG_N).await?;
+        let hash = hash(password, salt.clone().into_bytes(), LOG_N).await?;
         let stored = Stored { version: 1, log_n: LOG_N, salt, hash, server };
         serde_json::to_vec(&stored).map(Bytes::from).map_err(HttpError::internal)
     }
+}
+
+/// The key and value that stand for K3s's hash of a node's password, `$1:SALT:LOG_N:8:1:BASE64`; `None` for any
+/// other form. `server` is set for a server's own node.
+#[must_use]
+pub fn k3s_node_password(node: &str, hash: &str, server: bool) -> Option<(String, Bytes)> {
+    let ["$1", salt, log_n, "8", "1", hash] = hash.split(':').collect::<Vec<_>>()[..] else { return None };
+    let log_n = log_n.parse().ok().filter(|log_n| *log_n <= MAX_LOG_N && from_hex(salt).is_some())?;
+    // A shorter output of scrypt is the start of a longer one.
+    let hash = to_hex(STANDARD_NO_PAD.decode(hash).ok()?.get(..32)?);
+    let stored = Stored { version: 2, log_n, salt: salt.to_owned(), hash, server };
+    Some((format!("{PREFIX}{node}"), serde_json::to_vec(&stored).ok()?.into()))
+}
+
+fn to_hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+fn from_hex(text: &str) -> Option<Vec<u8>> {
+    (0..text.len()).step_by(2).map(|at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok()).collect()
 }
 
 impl Supervisor {
@@ -169,12 +192,17 @@ pub(super) async fn ensure(records: &Records, node: &str, password: String) -> R
 async fn compare(node: &str, found: &Record, password: String) -> Result<Holder, HttpError> {
     let stored: Stored = serde_json::from_slice(&found.value)
         .map_err(|e| HttpError::internal(format!("the password record of node {node} is corrupt: {e}")))?;
-    if stored.version != 1 || stored.log_n > MAX_LOG_N {
+    let salt = match stored.version {
+        1 => Some(stored.salt.into_bytes()),
+        2 => from_hex(&stored.salt),
+        _ => None,
+    };
+    let Some(salt) = salt.filter(|_| stored.log_n <= MAX_LOG_N) else {
         return Err(HttpError::internal(format!(
             "the password record of node {node} has an unsupported version"
         )));
-    }
-    let computed = hash(password, stored.salt, stored.log_n).await?;
+    };
+    let computed = hash(password, salt, stored.log_n).await?;
     // Comparing digests of the hashes leaks nothing through timing.
     match Sha256::digest(computed) == Sha256::digest(stored.hash) {
         true => Ok(if stored.server { Holder::Server } else { Holder::Agent }),
@@ -200,14 +228,13 @@ pub(super) async fn forget(records: &Records, node: &str) -> Result<bool, Error>
     records.delete(&format!("{PREFIX}{node}")).await
 }
 
-async fn hash(password: String, salt: String, log_n: u8) -> Result<String, HttpError> {
+async fn hash(password: String, salt: Vec<u8>, log_n: u8) -> Result<String, HttpError> {
     let _permit = HASHING.acquire().await.map_err(HttpError::internal)?;
     let hashed = tokio::task::spawn_blocking(move || {
         let params = scrypt::Params::new(log_n, 8, 1, 32).map_err(|e| e.to_string())?;
         let mut bytes = [0; 32];
-        scrypt::scrypt(password.as_bytes(), salt.as_bytes(), &params, &mut bytes)
-            .map_err(|e| e.to_string())?;
-        Ok::<_, String>(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
+        scrypt::scrypt(password.as_bytes(), &salt, &params, &mut bytes).map_err(|e| e.to_string())?;
+        Ok::<_, String>(to_hex(&bytes))
     });
     hashed.await.map_err(HttpError::internal)?.map_err(HttpError::internal)
 }

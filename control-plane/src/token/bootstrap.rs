@@ -108,6 +108,15 @@ impl BootstrapToken {
         })
     }
 
+    /// Its key and value in the datastore.
+    ///
+    /// # Errors
+    /// Serialization failed.
+    pub fn record(&self) -> Result<(String, Bytes), Error> {
+        let text = serde_json::to_vec(self).map_err(|e| Error::Other(e.to_string()))?;
+        Ok((format!("{PREFIX}{}", self.id), text.into()))
+    }
+
     fn is_expired(&self, now: SystemTime) -> bool {
         self.expires.is_some_and(|end| end <= seconds(now))
     }
@@ -126,8 +135,7 @@ fn seconds(at: SystemTime) -> u64 {
 /// # Errors
 /// The datastore request failed.
 pub async fn create(records: &Records, token: &BootstrapToken) -> Result<bool, Error> {
-    let text = Bytes::from(serde_json::to_vec(token).map_err(|e| Error::Other(e.to_string()))?);
-    let key = format!("{PREFIX}{}", token.id);
+    let (key, text) = token.record()?;
     // An expired token is kept for a while, but its ID can be reused.
     let ended = records.get(&key).await?.filter(|record| {
         BootstrapToken::read(&record.value).is_ok_and(|known| known.is_expired(SystemTime::now()))

@@ -58,6 +58,17 @@ impl Keys {
             false => Ok(Keys { keys, writes }),
         }
     }
+
+    /// The stored form of a Secret at `key`.
+    ///
+    /// # Errors
+    /// No random numbers.
+    pub fn encrypt(&self, key: &[u8], value: Vec<u8>) -> Result<Vec<u8>> {
+        match self.keys.first().filter(|_| self.writes) {
+            Some(writer) => writer.encrypt(key, value),
+            None => Ok(value),
+        }
+    }
 }
 
 /// All keys that are in use.

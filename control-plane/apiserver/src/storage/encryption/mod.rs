@@ -84,6 +84,23 @@ impl EncryptionConfig {
         file::parse(text).map(|rules| EncryptionConfig { rules })
     }
 
+    /// The plaintext of the value stored at `key`; `None` if no provider of its resource decrypts it.
+    #[must_use]
+    pub fn decrypt(&self, key: &[u8], stored: &[u8]) -> Option<Vec<u8>> {
+        self.providers(key)?.readers().find_map(|reader| reader.decrypt(key, stored))
+    }
+
+    /// The stored form of an object at `key`.
+    ///
+    /// # Errors
+    /// No random numbers.
+    pub fn encrypt(&self, key: &[u8], value: Vec<u8>) -> crate::error::Result<Vec<u8>> {
+        match self.providers(key).and_then(Providers::writer) {
+            Some(writer) => writer.encrypt(key, value),
+            None => Ok(value),
+        }
+    }
+
     /// The providers for the object at a key of the store.
     pub(super) fn providers(&self, key: &[u8]) -> Option<&Providers> {
         if self.rules.is_empty() {
