@@ -18,13 +18,20 @@ Installs and configures skiff as a systemd or OpenRC service.
   sudo ./install.sh                                     run again to upgrade; this
                                                         keeps all settings
 
-SKIFF_* variables are saved for the service in a file that only root can read.
-Passing any of them, or any flag, replaces all previously saved settings.
+SKIFF_* and K3S_* variables are saved for the service in a file that only root can
+read. Passing any of them, or any flag, replaces all previously saved settings.
+K3s's INSTALL_K3S_* variables count as those below, or are named as having no effect.
 
-INSTALL_SKIFF_BINARY        the binary to install; by default `skiff` next to this
-                            script, else the one that is installed
-INSTALL_SKIFF_ARTIFACT_URL  download the binary from this URL
-INSTALL_SKIFF_SHA256        its checksum; by default read from <URL>.sha256
+By default this installs the unpacked release that it is part of, else
+skiff-<arch>.tar.gz or `skiff` next to it, else it keeps the installed binary.
+
+INSTALL_SKIFF_ARCHIVE       the release archive to install
+INSTALL_SKIFF_MIRROR        download it, and sha256sum-<arch>.txt, from below this URL
+INSTALL_SKIFF_VERSION       refuse any other version; the folder below the mirror
+INSTALL_SKIFF_BINARY        install this binary alone
+INSTALL_SKIFF_ARTIFACT_URL  download the binary alone from this URL
+INSTALL_SKIFF_SHA256        the checksum of the archive or binary; by default read
+                            from sha256sum-<arch>.txt or <URL>.sha256
 INSTALL_SKIFF_SKIP_DOWNLOAD true: use the installed binary
 INSTALL_SKIFF_EXEC          server or agent and flags, as one string
 INSTALL_SKIFF_NAME          name the service skiff-<name>, not skiff or skiff-agent
@@ -47,8 +54,10 @@ TEXT
 }
 
 KNOWN="BINARY ARTIFACT_URL SHA256 SKIP_DOWNLOAD EXEC NAME TYPE BIN_DIR BIN_DIR_READ_ONLY SYSTEMD_DIR SYMLINK
-    SKIP_ENABLE SKIP_START FORCE_RESTART RUNTIME_DIR SKIP_RUNTIME"
-UNIT_DIR=${INSTALL_SKIFF_SYSTEMD_DIR:-/etc/systemd/system}
+    SKIP_ENABLE SKIP_START FORCE_RESTART RUNTIME_DIR SKIP_RUNTIME ARCHIVE MIRROR VERSION"
+# Through this link the programs of a release find their libraries.
+LIBRARIES_LINK=/var/lib/skiff-libraries
+PACKAGE_UNIT=/usr/lib/systemd/system/skiff.service
 INIT_DIR=/etc/init.d
 CONFIG_DIR=/etc/skiff
 LINKS="etcdutl kubectl ctr crictl"
@@ -65,6 +74,8 @@ die() {
 
 # The names of the variables that begin so.
 variables() { env | sed -n "s/^\($1[A-Za-z0-9_]*\)=.*/\1/p" | sort -u; }
+# Those that are saved for the service.
+settings() { variables SKIFF_ && variables K3S_; }
 value() { eval "printf '%s' \"\${$1-}\""; }
 # Whether a variable INSTALL_SKIFF_<name> is true.
 asked() {
@@ -73,6 +84,28 @@ asked() {
         false | '') return 1 ;;
         *) die "INSTALL_SKIFF_$1 must be true or false" ;;
     esac
+}
+
+# Takes each INSTALL_K3S_<name> for INSTALL_SKIFF_<name>, unless that is set.
+adopt_k3s_variables() {
+    for variable in $(variables INSTALL_K3S_); do
+        name=${variable#INSTALL_K3S_}
+        text=$(value "$variable")
+        case "$name=$text" in
+            *=) continue ;;
+            SKIP_DOWNLOAD=binary) text=true ;;
+            SKIP_DOWNLOAD=selinux) text=false ;;
+            VERSION=*+skiff*) ;;
+            SKIP_DOWNLOAD=* | SKIP_ENABLE=* | SKIP_START=* | FORCE_RESTART=* | EXEC=* | NAME=* | TYPE=*) ;;
+            BIN_DIR=* | BIN_DIR_READ_ONLY=* | SYSTEMD_DIR=* | SYMLINK=*) ;;
+            *) say "$variable has no effect" && continue ;;
+        esac
+        if [ -n "$(value "INSTALL_SKIFF_$name")" ]; then
+            say "$variable has no effect, since INSTALL_SKIFF_$name is set"
+        else
+            export "INSTALL_SKIFF_$name=$text"
+        fi
+    done
 }
 
 check_variables() {
@@ -90,6 +123,14 @@ check_variables() {
             die "INSTALL_SKIFF_RUNTIME_DIR conflicts with INSTALL_SKIFF_SKIP_RUNTIME and INSTALL_SKIFF_BIN_DIR_READ_ONLY"
         fi
     fi
+    sources=
+    for name in ARCHIVE MIRROR BINARY ARTIFACT_URL; do
+        [ -z "$(value "INSTALL_SKIFF_$name")" ] || sources="$sources${sources:+ or }INSTALL_SKIFF_$name"
+    done
+    case "$sources" in *' or '*) die "set $sources, not both" ;; esac
+    if [ -n "$sources" ] && { asked SKIP_DOWNLOAD || asked BIN_DIR_READ_ONLY; }; then
+        die "a binary to install was specified, but INSTALL_SKIFF_SKIP_DOWNLOAD or INSTALL_SKIFF_BIN_DIR_READ_ONLY is set"
+    fi
     case "${INSTALL_SKIFF_SYMLINK:-}" in
         '' | skip | force) ;;
         *) die "INSTALL_SKIFF_SYMLINK must be skip or force" ;;
@@ -104,7 +145,7 @@ check_variables() {
     case "${INSTALL_SKIFF_NAME:-}${INSTALL_SKIFF_TYPE:-}" in
         *[!A-Za-z0-9_-]*) die "INSTALL_SKIFF_NAME and INSTALL_SKIFF_TYPE may contain only letters, digits, _ and -" ;;
     esac
-    for variable in $(variables SKIFF_); do
+    for variable in $(settings); do
         case "$(value "$variable")" in
             *"$NEWLINE"*) die "$variable contains a newline" ;;
         esac
@@ -142,7 +183,7 @@ choose_command() {
             ;;
         -* | '')
             COMMAND=server
-            [ -z "${SKIFF_URL:-}" ] || COMMAND=agent
+            [ -z "${SKIFF_URL:-}${K3S_URL:-}" ] || COMMAND=agent
             ;;
         *) die "${FLAGS%%"$NEWLINE"*}: only server and agent can be installed as a service; flags must start with -" ;;
     esac
@@ -151,7 +192,8 @@ choose_command() {
 # Whether one of these settings is there: as a variable, a flag, or in the config file.
 given() {
     for setting in "$@"; do
-        [ -z "$(value "SKIFF_$(printf '%s' "$setting" | tr 'a-z-' 'A-Z_')")" ] || return 0
+        suffix=$(printf '%s' "$setting" | tr 'a-z-' 'A-Z_')
+        [ -z "$(value "SKIFF_$suffix")$(value "K3S_$suffix")" ] || return 0
         ! printf '%s\n' "$FLAGS" | grep -q "^--*$setting\(=.*\)\{0,1\}\$" || return 0
         ! cat "$CONFIG_DIR/config.yaml" "$CONFIG_DIR"/config.yaml.d/*.yaml 2>/dev/null | grep -q "^$setting:" || return 0
     done
@@ -198,50 +240,109 @@ fetch() { # fetch <url> <file>
 }
 checksum() { sha256sum "$1" | cut -d ' ' -f 1; }
 
+verify() { # verify <file> <what it is called> <checksum, if one is known>
+    [ -z "$3" ] || [ "$(checksum "$1")" = "$3" ] || die "checksum mismatch for $2: expected $3, got $(checksum "$1")"
+}
+
+# This machine's architecture, as the releases name it.
+architecture() {
+    case "$(uname -m)" in
+        x86_64) echo amd64 ;;
+        aarch64 | arm64) echo arm64 ;;
+        armv[78]*) echo armhf ;;
+        *) uname -m ;;
+    esac
+}
+
+# Unpacks an archive, and sets RELEASE to its folder.
+unpack() { # unpack <archive> <what it is called> <list of checksums, which may be missing>
+    expected=${INSTALL_SKIFF_SHA256:-}
+    if [ -z "$expected" ] && [ -f "$3" ]; then
+        expected=$(tr -d '\r' <"$3" | awk -v name="$ARCHIVE" '$2 == name || $2 == "*" name { print $1 }')
+        [ -n "$expected" ] || die "$SUMS has no checksum of $ARCHIVE"
+    fi
+    verify "$1" "$2" "$expected"
+    tar -xzof "$1" -C "$STAGE" || die "failed to unpack $2"
+    RELEASE=$STAGE/${ARCHIVE%.tar.gz}
+    [ -f "$RELEASE/SHA256SUMS" ] || die "$2 is not a skiff release for this machine ($(architecture))"
+}
+
+# Sets RELEASE to the folder of an unpacked release, if one is to be installed.
+find_release() {
+    ARCHIVE=skiff-$(architecture).tar.gz
+    SUMS=sha256sum-$(architecture).txt
+    archive=${INSTALL_SKIFF_ARCHIVE:-}
+    if [ -n "${INSTALL_SKIFF_MIRROR:-}" ]; then
+        folder=${INSTALL_SKIFF_MIRROR%/}${INSTALL_SKIFF_VERSION:+/$(printf '%s' "$INSTALL_SKIFF_VERSION" | sed 's/+/%2B/g')}
+        stage
+        [ -n "${INSTALL_SKIFF_SHA256:-}" ] || fetch "$folder/$SUMS" "$STAGE/$SUMS"
+        fetch "$folder/$ARCHIVE" "$STAGE/$ARCHIVE"
+        unpack "$STAGE/$ARCHIVE" "$folder/$ARCHIVE" "$STAGE/$SUMS"
+    elif [ -z "$archive" ] && [ -n "$HERE" ] && [ -f "$HERE/SHA256SUMS" ] && [ -f "$HERE/bin/skiff" ]; then
+        RELEASE=$HERE
+        verify "$RELEASE/bin/skiff" "$RELEASE/bin/skiff" "${INSTALL_SKIFF_SHA256:-}"
+    elif [ -n "$archive" ] || { [ -n "$HERE" ] && [ -f "$HERE/$ARCHIVE" ]; }; then
+        archive=${archive:-$HERE/$ARCHIVE}
+        [ -f "$archive" ] || die "$archive not found"
+        stage
+        unpack "$archive" "$archive" "$(dirname "$archive")/$SUMS"
+    else
+        return 0
+    fi
+    said=$(cd "$RELEASE" && sha256sum -c SHA256SUMS 2>&1) ||
+        die "the release is damaged: $(printf '%s\n' "$said" | grep -v ': OK$' | head -n 3)"
+}
+
 # Sets NEW to a binary that runs here: the installed one, or another beside it.
 find_binary() {
-    NEW=$BIN_DIR/skiff
+    NEW=$BIN_DIR/skiff RELEASE='' HERE='' STAGE=''
     from=${INSTALL_SKIFF_BINARY:-}
-    if asked SKIP_DOWNLOAD || asked BIN_DIR_READ_ONLY; then
-        [ -z "$from${INSTALL_SKIFF_ARTIFACT_URL:-}" ] || die "a binary to install was specified, but INSTALL_SKIFF_SKIP_DOWNLOAD or INSTALL_SKIFF_BIN_DIR_READ_ONLY is set"
-    elif [ -z "$from${INSTALL_SKIFF_ARTIFACT_URL:-}" ]; then
+    expected=${INSTALL_SKIFF_SHA256:-}
+    if ! asked SKIP_DOWNLOAD && ! asked BIN_DIR_READ_ONLY && [ -z "$from${INSTALL_SKIFF_ARTIFACT_URL:-}" ]; then
         # Piped into a shell, there is nothing beside this script.
-        case "$0" in
-            install.sh | */install.sh) [ ! -f "$(dirname "$0")/skiff" ] || from=$(dirname "$0")/skiff ;;
-        esac
+        case "$0" in install.sh | */install.sh | *-install.sh) HERE=$(dirname "$0") ;; esac
+        find_release
+        if [ -n "$RELEASE" ]; then
+            from=$RELEASE/bin/skiff expected=''
+        elif [ -n "$HERE" ] && [ -f "$HERE/skiff" ]; then
+            from=$HERE/skiff
+        fi
     fi
     if [ -n "${INSTALL_SKIFF_ARTIFACT_URL:-}" ]; then
-        [ -z "$from" ] || die "set INSTALL_SKIFF_BINARY or INSTALL_SKIFF_ARTIFACT_URL, not both"
         from=$INSTALL_SKIFF_ARTIFACT_URL
         stage
         fetch "$from" "$NEW"
-        if [ -z "${INSTALL_SKIFF_SHA256:-}" ]; then
+        if [ -z "$expected" ]; then
             fetch "$from.sha256" "$NEW.sha256"
-            INSTALL_SKIFF_SHA256=$(cut -d ' ' -f 1 "$NEW.sha256")
+            expected=$(cut -d ' ' -f 1 "$NEW.sha256")
+            [ -n "$expected" ] || die "$from.sha256 is empty"
         fi
     elif [ -n "$from" ]; then
         [ -f "$from" ] || die "$from not found"
         stage
         cp "$from" "$NEW" || die "failed to copy $from to $BIN_DIR"
     else
-        [ -f "$NEW" ] || die "no binary to install: put skiff next to this script, or set INSTALL_SKIFF_BINARY=path"
+        [ -f "$NEW" ] || die "no binary to install: put skiff-$(architecture).tar.gz or skiff next to this script, or set INSTALL_SKIFF_ARCHIVE=path"
         from=$NEW
     fi
-    if [ -n "${INSTALL_SKIFF_SHA256:-}" ] && [ "$(checksum "$NEW")" != "$INSTALL_SKIFF_SHA256" ]; then
-        die "checksum mismatch for $from: expected $INSTALL_SKIFF_SHA256, got $(checksum "$NEW")"
-    fi
+    verify "$NEW" "$from" "$expected"
     [ "$NEW" = "$BIN_DIR/skiff" ] || chmod 755 "$NEW"
-    "$NEW" --version 2>/dev/null | grep -q '^Skiff Version' || die "$from is not a skiff binary for this machine ($(uname -m))"
+    version=$("$NEW" --version 2>/dev/null | sed -n 's/^Skiff Version: //p')
+    [ -n "$version" ] || die "$from is not a skiff binary for this machine ($(uname -m))"
+    [ "${INSTALL_SKIFF_VERSION:-$version}" = "$version" ] || die "$from is version $version, not $INSTALL_SKIFF_VERSION"
 }
 
-# Lets NEW be a file that is removed in the end. It lies where the binary will, since
-# a running one can be replaced, but not written to.
+# Lets NEW be a file in STAGE, a folder that is removed in the end. It lies where the
+# binary will, since a running one can be replaced, but not written to.
 stage() {
+    [ -z "$STAGE" ] || return 0
     [ -d "$BIN_DIR" ] || die "$BIN_DIR does not exist; create it, or choose another INSTALL_SKIFF_BIN_DIR"
-    NEW=$BIN_DIR/.skiff.new
-    trap 'rm -f "$NEW" "$NEW.sha256"' EXIT
+    STAGE=$BIN_DIR/.skiff.new
+    NEW=$STAGE/skiff
+    trap 'rm -rf "$STAGE"' EXIT
     trap 'exit 130' INT TERM
-    : >"$NEW" || die "failed to write to $BIN_DIR; choose another INSTALL_SKIFF_BIN_DIR"
+    rm -rf "$STAGE"
+    mkdir -m 700 "$STAGE" || die "failed to write to $BIN_DIR; choose another INSTALL_SKIFF_BIN_DIR"
 }
 
 # Lets the binary itself look at the flags.
@@ -258,8 +359,29 @@ WORDS
     esac
 )
 
+# The programs of a release, and before them their libraries: running pods' shims may start runc at any time.
+install_bundle() {
+    bundle=${RUNTIME_DIR%/bin}
+    if [ "$(readlink "$LIBRARIES_LINK")" != "$bundle/lib" ]; then
+        ln -sfn "$bundle/lib" "$LIBRARIES_LINK" || die "failed to write $LIBRARIES_LINK"
+        say "installed $LIBRARIES_LINK"
+    fi
+    files=$(sed -n 's,^[0-9a-f]*  lib/skiff/,,p' "$RELEASE/SHA256SUMS" | sort -r)
+    for file in $files; do
+        ! cmp -s "$RELEASE/lib/skiff/$file" "$bundle/$file" || continue
+        { (umask 022 && mkdir -p "$(dirname "$bundle/$file")") && cp "$RELEASE/lib/skiff/$file" "$bundle/.new" &&
+            chmod 755 "$bundle/.new" && mv -f "$bundle/.new" "$bundle/$file"; } || die "failed to write $bundle/$file"
+        BINARY_CHANGED=true
+        say "installed $bundle/$file"
+    done
+    for folder in "$bundle"/lib/*; do
+        [ -d "$RELEASE/lib/skiff/lib/${folder##*/}" ] || rm -rf "$folder"
+    done
+}
+
 install_binary() {
     BINARY_CHANGED=false
+    [ -z "$RELEASE" ] || asked SKIP_RUNTIME || install_bundle
     [ "$NEW" != "$BIN_DIR/skiff" ] || return 0
     ! cmp -s "$NEW" "$BIN_DIR/skiff" || return 0
     mv -f "$NEW" "$BIN_DIR/skiff"
@@ -273,7 +395,9 @@ install_links() {
         if [ "$link ${INSTALL_SKIFF_SYMLINK:-}" != "etcdutl force" ]; then
             if command -v "$link" >/dev/null 2>&1 || [ -e "$BIN_DIR/$link" ]; then continue; fi
         fi
+        [ "$(readlink "$BIN_DIR/$link")" != skiff ] || continue
         ln -sf skiff "$BIN_DIR/$link"
+        say "installed $BIN_DIR/$link"
     done
 }
 
@@ -354,7 +478,8 @@ add_packages() { # add_packages <manager> <package>...
 install_runtime() { # install_runtime <name>
     ! asked SKIP_RUNTIME || return 0
     [ -z "${INSTALL_SKIFF_RUNTIME_DIR:-}" ] || copy_runtime
-    needs_runtime "$1" || return 0
+    # A release has brought all that is needed.
+    [ ! -x "$RUNTIME_DIR/aux/nft" ] && needs_runtime "$1" || return 0
     for manager in apt-get dnf zypper apk pacman none; do
         ! command -v $manager >/dev/null 2>&1 || break
     done
@@ -365,7 +490,7 @@ install_runtime() { # install_runtime <name>
     [ "$manager" = none ] || say "installing $packages; set INSTALL_SKIFF_SKIP_RUNTIME=true to skip this"
     # Not from our input, which may be this script; and the packages' scripts get no token.
     # shellcheck disable=SC2046,SC2086 # an argument for each
-    if (unset INSTALL_SKIFF_EXEC $(variables SKIFF_) && add_packages $manager $packages </dev/null); then
+    if (unset INSTALL_SKIFF_EXEC INSTALL_K3S_EXEC $(settings) && add_packages $manager $packages </dev/null); then
         CHANGED=true
         # Skiff runs a containerd of its own; the service that the new package has started would idle.
         $had_containerd || [ $INIT != systemd ] || systemctl disable --now containerd >/dev/null 2>&1 || true
@@ -382,12 +507,13 @@ put() { # put <file> <mode> <text>
     (umask 077 && printf '%s\n' "$3" >"$1.new") || die "failed to write $1"
     chmod "$2" "$1.new"
     mv -f "$1.new" "$1"
+    say "installed $1"
     CHANGED=true
 }
 
 # Variables in a form that both systemd and a shell read.
 environment() {
-    for variable in $(variables SKIFF_); do
+    for variable in $(settings); do
         printf '%s="%s"\n' "$variable" "$(value "$variable" | sed 's/[\\"`$]/\\&/g')"
     done
 }
@@ -487,11 +613,12 @@ set -u
 INIT=$INIT
 UNITS=$(unit_of 'skiff')
 BINARY=$BIN_DIR/skiff
+RUNTIME=$RUNTIME_DIR
 SCRIPT
     cat <<'SCRIPT'
 
 [ "$(id -u)" = 0 ] || { echo "skiff: run this as root" >&2; exit 1; }
-PATH=$PATH:/usr/sbin:/sbin
+PATH=$PATH:/usr/sbin:/sbin:$RUNTIME/aux
 
 # The services of skiff that are installed here.
 services() {
@@ -719,14 +846,14 @@ ENVIRONMENT=$(environment_of "$1")
 SCRIPTS=$SCRIPT_DIR
 KEEP_BINARY=$KEEP_BINARY
 LINKS="$LINKS"
-RUNTIME=$RUNTIME_DIR
+LIBRARIES_LINK=$LIBRARIES_LINK
 SCRIPT
     cat <<'SCRIPT'
 
 # Folders of data that variables, flags or the config file name.
 data_dirs() {
     cat "$ENVIRONMENT" /etc/skiff/config.yaml /etc/skiff/config.yaml.d/*.yaml 2>/dev/null |
-        sed -n "s/^SKIFF_DATA_DIR=//p; s/^data-dir: *//p" | sed "s/ *#.*//" | tr -d "\"'"
+        sed -n "s/^SKIFF_DATA_DIR=//p; s/^K3S_DATA_DIR=//p; s/^data-dir: *//p" | sed "s/ *#.*//" | tr -d "\"'"
     # Without quotes a flag and its value are words.
     grep -E '^(ExecStart|command_args)=' "$UNIT" | tr -d "\"'\\\\" | tr '=' ' ' |
         awk '{ for (i = 2; i < NF; i++) if ($i ~ /^--?(data-dir|d)$/) print $(i + 1) }'
@@ -767,7 +894,7 @@ fi
 for link in $LINKS; do
     [ "$(readlink "${BINARY%/*}/$link")" != skiff ] || rm -f "${BINARY%/*}/$link"
 done
-$KEEP_BINARY || rm -rf "$BINARY" "$RUNTIME"
+$KEEP_BINARY || rm -rf "$BINARY" "$RUNTIME" "${RUNTIME%/bin}/lib" "$LIBRARIES_LINK"
 rmdir "${RUNTIME%/bin}" 2>/dev/null
 rm -rf /var/lib/skiff /etc/skiff "$SCRIPTS/skiff-killall.sh" "$SCRIPTS/$NAME-uninstall.sh"
 echo "skiff: uninstall complete"
@@ -854,7 +981,7 @@ install() {
     write_scripts "$name"
     CHANGED=$BINARY_CHANGED
     write_service "$name" "$(run_line)" "${INSTALL_SKIFF_TYPE:-notify}"
-    [ $INIT = systemd ] || mkdir -p "$CONFIG_DIR"
+    [ -d "$CONFIG_DIR" ] || mkdir -m 755 "$CONFIG_DIR"
     put "$(environment_of "$name")" 600 "$(environment)"
     install_runtime "$name"
     install_links
@@ -881,13 +1008,18 @@ main() {
     case "${1:-}" in -h | --help | help) usage && exit ;; esac
     [ "$(id -u)" = 0 ] || die "run this as root, with the variables: sudo -E $0"
     [ $INIT = systemd ] || [ -x /sbin/openrc-run ] || die "neither systemd nor OpenRC found; one is required to run the service"
+    if grep -qs '^# Part of the package skiff' "$PACKAGE_UNIT"; then
+        die "the package skiff is installed; upgrade that, or remove it first"
+    fi
+    adopt_k3s_variables
+    UNIT_DIR=${INSTALL_SKIFF_SYSTEMD_DIR:-/etc/systemd/system}
     choose_bin_dir
     check_variables
     kept=$(installed)
     if [ -n "${INSTALL_SKIFF_NAME:-}" ]; then
         kept=$(printf '%s\n' "$kept" | grep -x "skiff-$INSTALL_SKIFF_NAME" || true)
     fi
-    if [ $# = 0 ] && [ -n "$kept" ] && [ -z "${INSTALL_SKIFF_EXEC:-}$(variables SKIFF_)" ]; then
+    if [ $# = 0 ] && [ -n "$kept" ] && [ -z "${INSTALL_SKIFF_EXEC:-}$(settings)" ]; then
         # shellcheck disable=SC2086 # an argument for each
         upgrade $kept
     else
