@@ -40,3 +40,28 @@ export_cargo_env() {
 # counters for each step of an iterator, which nothing here reads.
 # shellcheck disable=SC2034 # for those who source this
 ROCKSDB_CXXFLAGS="-fno-semantic-interposition -ftls-model=initial-exec -DNPERF_CONTEXT -DNIOSTATS_CONTEXT"
+
+# Through this link the programs of a release find their libraries; bundle.sh says why.
+# shellcheck disable=SC2034 # for those who source this
+LIBRARIES_LINK=/var/lib/skiff-libraries
+
+# This machine's architecture, as Debian and the releases name it.
+host_architecture() {
+    case "$(uname -m)" in
+    x86_64) echo amd64 ;;
+    aarch64) echo arm64 ;;
+    armv[78]*) echo armhf ;;
+    *) uname -m ;;
+    esac
+}
+
+# Sets the names that GNU's tools, Rust and qemu have for architecture $1.
+# shellcheck disable=SC2034 # for those who source this
+set_architecture() {
+    case $1 in
+    amd64) TRIPLET=x86_64-linux-gnu RUST_TARGET=x86_64-unknown-linux-gnu QEMU=qemu-x86_64 ;;
+    arm64) TRIPLET=aarch64-linux-gnu RUST_TARGET=aarch64-unknown-linux-gnu QEMU=qemu-aarch64 ;;
+    armhf) TRIPLET=arm-linux-gnueabihf RUST_TARGET=armv7-unknown-linux-gnueabihf QEMU=qemu-arm ;;
+    *) die "the architecture must be amd64, arm64 or armhf, not '$1'" ;;
+    esac
+}

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Makes sure that what the build (`deps.sh build`), a node (`deps.sh node`) or the
-# tests (`deps.sh test`) need is installed. Installs Debian packages where it may
+# Makes sure that what the build (`deps.sh build`), a node (`deps.sh node`), a release
+# (`deps.sh release ARCH`) or the tests (`deps.sh test`) need is installed.
+# Installs Debian packages where it may
 # (root, or sudo without a password); otherwise prints the command and stops.
 . "$(dirname "$0")/common.sh"
 
@@ -32,7 +33,14 @@ need g++ command -v g++
 need make command -v make
 need libclang-dev have_libclang
 need libclang-dev have_clang_headers
-if [ "${1:-build}" != build ]; then
+if [ "${1:-build}" = release ]; then
+    set_architecture "${2:-}"
+    for program in patchelf python3 skopeo zstd; do need $program command -v $program; done
+    if [ "$2" != "$(host_architecture)" ]; then
+        need "g++-${TRIPLET//_/-}" command -v "$TRIPLET-g++"
+        need qemu-user command -v "$QEMU"
+    fi
+elif [ "${1:-build}" != build ]; then
     # Masquerading and host ports of pods; the registries' certificates.
     need nftables have_admin_program nft
     need iptables have_admin_program iptables
@@ -62,6 +70,8 @@ if [ "${1:-build}" = test ]; then
     # Scripts, units, manual pages, and a machine to install on.
     need shellcheck command -v shellcheck
     need systemd command -v systemd-analyze
+    need mmdebstrap command -v mmdebstrap
+    need patchelf command -v patchelf
     need mandoc command -v mandoc
     need busybox-static command -v busybox
     need zsh command -v zsh

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Links the release so that it needs nothing of the system it runs on, not even a C
 # library: <build folder>/static/skiff. Arguments go to cargo. For another processor see
-# docs/install.md.
+# cross.sh.
 . "$(dirname "$0")/common.sh"
 export_cargo_env
 
@@ -19,6 +19,16 @@ elif [ -f "$PROFILE" ]; then
     target=(--target "$SKIFF_TARGET")
     export RUSTFLAGS="${RUSTFLAGS:-} -Cprofile-use=$PROFILE"
 fi
+
+case "${SKIFF_TARGET:-$(uname -m)}" in
+# jemalloc refuses pages larger than those it was built for; kernels have 4, 16 (Raspberry Pi 5) or 64 KiB.
+aarch64*) export JEMALLOC_SYS_WITH_LG_PAGE=16 ;;
+arm*)
+    export JEMALLOC_SYS_WITH_LG_PAGE=14
+    # Without it, RocksDB cannot open files of 2 GiB.
+    export CXXFLAGS="${CXXFLAGS:-} -D_FILE_OFFSET_BITS=64"
+    ;;
+esac
 
 # Crates name the C++ and C libraries without saying that they shall be the static ones.
 # In a folder that has no others, and is looked at first, the linker finds these.

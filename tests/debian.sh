@@ -24,6 +24,7 @@ debian_mirror() {
 }
 
 # Runs apt-get with a private folder for sources, lists and cache; $1 is the line for the sources.
+# APT_ARCHITECTURE names another architecture than this machine's.
 private_apt() {
     line=$1
     shift
@@ -31,6 +32,8 @@ private_apt() {
     mkdir -p "$apt/etc/parts" "$apt/state/lists/partial" "$apt/cache/archives/partial"
     printf '%s\n' "$line" > "$apt/etc/sources.list"
     : > "$apt/status"
+    [ -z "${APT_ARCHITECTURE:-}" ] ||
+        set -- -o APT::Architecture="$APT_ARCHITECTURE" -o APT::Architectures="$APT_ARCHITECTURE" "$@"
     apt-get -q -o Dir::Etc::sourcelist="$apt/etc/sources.list" -o Dir::Etc::sourceparts="$apt/etc/parts" \
         -o Dir::Etc::preferencesparts="$apt/etc/parts" -o Dir::State="$apt/state" \
         -o Dir::State::status="$apt/status" -o Dir::Cache="$apt/cache" -o APT::Sandbox::User="$(id -un)" \

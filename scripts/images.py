@@ -1,0 +1,118 @@
+"""images.py ARCH FOLDER: writes an OCI layout with the images of the packaged components, under their pinned names.
+
+SKIFF_IMAGES_FROM says where they come from:
+
+    a registry, such as docker.io (the default) or http://mirror:5000    the real images, pulled by skopeo
+    conda-forge    stand-ins for this machine's architecture, made of conda-forge's helm and traefik
+"""
+
+import hashlib
+import io
+import json
+import os
+import re
+import subprocess
+import sys
+import tarfile
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parent.parent
+BUILD = Path(os.environ.get("SKIFF_BUILD_DIR") or Path.home() / ".cache/skiff")
+PLATFORMS = {"amd64": ("amd64", ""), "arm64": ("arm64", ""), "armhf": ("arm", "v7")}
+MEDIA = "application/vnd.oci.image."
+REF_NAME = "org.opencontainers.image.ref.name"
+CA_BUNDLE = "etc/ssl/certs/ca-certificates.crt"
+# Of each stand-in: the script that installs the program, the program, its place in the image, and the user.
+STAND_INS = {
+    "HELM": ("tests/kubernetes.sh", "kubernetes/bin/helm", "usr/bin/helm", "1000"),
+    "TRAEFIK": ("tests/traefik.sh", "traefik/bin/traefik", "usr/local/bin/traefik", ""),
+}
+
+
+def pinned() -> dict[str, str]:
+    """The images by the names of their constants."""
+    source = (ROOT / "control-plane/addons/src/images.rs").read_text()
+    return dict(re.findall(r'^pub const (\w+): &str = "([^"]+)";', source, re.MULTILINE))
+
+
+def pull(registry: str, arch: str, folder: Path) -> list[dict]:
+    architecture, variant = PLATFORMS[arch]
+    skopeo = ["skopeo", "--insecure-policy", "--override-os=linux", f"--override-arch={architecture}"]
+    skopeo += [f"--override-variant={variant}", "copy", "--quiet", "--remove-signatures"]
+    if registry.startswith("http://"):
+        skopeo.append("--src-tls-verify=false")
+    host = registry.split("://")[-1].rstrip("/")
+    for image in pinned().values():
+        if subprocess.run([*skopeo, f"docker://{host}/{image}", f"oci:{folder}:docker.io/{image}"], check=False).returncode:
+            sys.exit(f"error: cannot pull {host}/{image}; SKIFF_IMAGES_FROM names another registry, or conda-forge")
+    return json.loads((folder / "index.json").read_text())["manifests"]
+
+
+def add_blob(folder: Path, kind: str, content: bytes) -> dict:
+    digest = hashlib.sha256(content).hexdigest()
+    (folder / "blobs/sha256").mkdir(parents=True, exist_ok=True)
+    (folder / "blobs/sha256" / digest).write_bytes(content)
+    return {"mediaType": MEDIA + kind, "digest": f"sha256:{digest}", "size": len(content)}
+
+
+def layer_with(program: Path, place: str) -> bytes:
+    """A program, the libraries that it loads, and the CAs."""
+    # Of a program that needs the loader alone, ldd names nothing; of the shell, it names the loader.
+    listed = subprocess.run(["ldd", program, "/bin/sh"], capture_output=True, text=True, check=False).stdout
+    files = {path[1:]: Path(path) for path in re.findall(r"(/\S+) \(0x", listed)}
+    files |= {place: program, CA_BUNDLE: Path("/", CA_BUNDLE)}
+    layer = io.BytesIO()
+    with tarfile.open(fileobj=layer, mode="w") as tar:
+        entry = tarfile.TarInfo("tmp")
+        entry.type, entry.mode = tarfile.DIRTYPE, 0o1777
+        tar.addfile(entry)
+        for name, file in sorted(files.items()):
+            entry = tarfile.TarInfo(name)
+            entry.size, entry.mode = file.stat().st_size, 0o755
+            with file.open("rb") as content:
+                tar.addfile(entry, content)
+    return layer.getvalue()
+
+
+def assemble(arch: str, folder: Path) -> list[dict]:
+    if (arch, os.uname().machine) not in [("amd64", "x86_64"), ("arm64", "aarch64")]:
+        sys.exit(f"error: stand-ins for {arch} cannot be made on this machine; SKIFF_IMAGES_FROM must name a registry")
+    print("==> the images are stand-ins from conda-forge, whose versions may differ from their tags", file=sys.stderr)
+    manifests = []
+    for constant, (script, program, place, user) in STAND_INS.items():
+        subprocess.run(["sh", ROOT / script], check=True)
+        layer = add_blob(folder, "layer.v1.tar", layer_with(BUILD / program, place))
+        config = {
+            "architecture": arch,
+            "os": "linux",
+            "config": {
+                "User": user,
+                "Entrypoint": [f"/{place}"],
+                "Env": ["PATH=/usr/local/bin:/usr/bin"],
+                "Labels": {"skiff.io/stand-in": "conda-forge"},
+            },
+            "rootfs": {"type": "layers", "diff_ids": [layer["digest"]]},
+        }
+        manifest = {
+            "schemaVersion": 2,
+            "mediaType": MEDIA + "manifest.v1+json",
+            "config": add_blob(folder, "config.v1+json", json.dumps(config).encode()),
+            "layers": [layer],
+        }
+        descriptor = add_blob(folder, "manifest.v1+json", json.dumps(manifest).encode())
+        manifests.append({**descriptor, "annotations": {REF_NAME: f"docker.io/{pinned()[constant]}"}})
+    return manifests
+
+
+def main(arch: str, folder: Path) -> None:
+    source = os.environ.get("SKIFF_IMAGES_FROM") or "docker.io"
+    folder.mkdir(parents=True)
+    manifests = assemble(arch, folder) if source == "conda-forge" else pull(source, arch, folder)
+    for manifest in manifests:
+        manifest["annotations"]["io.containerd.image.name"] = manifest["annotations"][REF_NAME]
+    (folder / "oci-layout").write_text('{"imageLayoutVersion":"1.0.0"}')
+    (folder / "index.json").write_text(json.dumps({"schemaVersion": 2, "manifests": manifests}))
+
+
+if __name__ == "__main__":
+    main(sys.argv[1], Path(sys.argv[2]))
