@@ -1,9 +1,11 @@
 //! `--kube-controller-manager-arg`: the flags of kube-controller-manager that Skiff's controllers honour.
 
+use std::num::NonZeroU32;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use skiff_controllers::HpaConfig;
+use skiff_kube::controller::RateLimit;
 
 use super::tables::CONTROLLER_MANAGER;
 use super::{Arg, ArgError};
@@ -18,6 +20,7 @@ pub(crate) struct ControllerManagerArgs {
     /// 0 keeps all pods.
     pub(crate) terminated_pod_gc_threshold: Option<usize>,
     pub(crate) hpa: HpaConfig,
+    pub(crate) rate_limit: RateLimit,
 }
 
 impl ControllerManagerArgs {
@@ -32,6 +35,15 @@ impl ControllerManagerArgs {
         match arg.name.as_str() {
             "terminated-pod-gc-threshold" => {
                 self.terminated_pod_gc_threshold = Some(arg.number::<i32>()?.try_into().unwrap_or(0));
+            }
+            // As in client-go, 0 is the default and a negative rate is no limit.
+            "kube-api-qps" => {
+                let qps = Some(arg.number::<f64>()?).filter(|qps| !qps.is_nan());
+                let qps = qps.ok_or_else(|| arg.invalid("must be a number"))?;
+                self.rate_limit.qps = NonZeroU32::new(if qps < 0.0 { u32::MAX } else { qps.ceil() as u32 });
+            }
+            "kube-api-burst" => {
+                self.rate_limit.burst = arg.number::<i32>()?.try_into().ok().filter(|burst| *burst > 0);
             }
             "horizontal-pod-autoscaler-sync-period" => hpa.sync_period = duration(arg, 1..=MAX_SECONDS)?,
             "horizontal-pod-autoscaler-downscale-stabilization" => hpa.downscale_stabilization = period()?,
@@ -70,6 +82,21 @@ mod tests {
         }
         assert_eq!(warnings, [""; 0]);
         Ok(args.hpa)
+    }
+
+    #[test]
+    fn the_rate_limit_is_read_as_client_go_reads_it() {
+        let limit = |flag: &str| {
+            let mut args = ControllerManagerArgs::default();
+            args.set(&Arg::parse("kube-controller-manager-arg", flag), &mut Vec::new()).ok()?;
+            Some((args.rate_limit.qps.map(NonZeroU32::get), args.rate_limit.burst))
+        };
+        assert_eq!(limit("kube-api-qps=200"), Some((Some(200), None)));
+        assert_eq!(limit("kube-api-qps=0.5"), Some((Some(1), None)));
+        assert_eq!(limit("kube-api-qps=0"), Some((None, None)));
+        assert_eq!(limit("kube-api-qps=-1"), Some((Some(u32::MAX), None)));
+        assert_eq!(limit("kube-api-burst=300"), Some((None, Some(300))));
+        assert_eq!(limit("kube-api-qps=NaN"), None);
     }
 
     #[test]

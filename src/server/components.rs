@@ -214,6 +214,7 @@ async fn start_api(
         let manager = manager.map_err(|error| error.to_string())?;
         let manager = manager.with_signer(Arc::new(api::CsrSigner(pki.clone())));
         let manager = manager.with_hpa_config(config.controller_manager.hpa);
+        let manager = manager.with_rate_limit(config.controller_manager.rate_limit);
         let mut manager = manager.with_networks(config.pod_networks.clone());
         if let Some(threshold) = config.controller_manager.terminated_pod_gc_threshold {
             manager = manager.with_terminated_pod_gc_threshold(threshold);

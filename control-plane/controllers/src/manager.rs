@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use skiff_kube::controller::{self, Controller};
+use skiff_kube::controller::{self, Controller, RateLimit};
 use skiff_kube::events::Recorder;
 use skiff_kube::leaderelection::LeaderElector;
 use skiff_kube::{Error, Lister, Loopback, LoopbackServer, Object};
@@ -77,6 +77,7 @@ pub(crate) struct Options {
     pub(crate) hpa: HpaConfig,
     pub(crate) cluster_cidrs: Option<PodNetworks>,
     pub(crate) terminated_pod_gc_threshold: usize,
+    pub(crate) rate_limit: RateLimit,
 }
 
 /// What a controller is started with. Its tasks end when the lease is lost.
@@ -93,7 +94,13 @@ impl ControllerContext {
     }
 
     pub(crate) fn spawn(&mut self, controller: impl Controller + 'static) {
-        self.spawn_task(controller::run(Arc::new(controller), self.client.clone(), self.recorder.clone()));
+        let (client, recorder) = (self.client.clone(), self.recorder.clone());
+        self.spawn_task(controller::run_limited(
+            Arc::new(controller),
+            client,
+            recorder,
+            self.options.rate_limit,
+        ));
     }
 
     /// For a controller with a loop of its own, which must never end.
@@ -128,6 +135,7 @@ impl Manager {
             hpa: HpaConfig::default(),
             cluster_cidrs: None,
             terminated_pod_gc_threshold: TERMINATED_POD_GC_THRESHOLD,
+            rate_limit: RateLimit::default(),
         };
         Ok(Manager { component, client, elector, options })
     }
@@ -164,6 +172,13 @@ impl Manager {
     #[must_use]
     pub fn with_terminated_pod_gc_threshold(mut self, threshold: usize) -> Manager {
         self.options.terminated_pod_gc_threshold = threshold;
+        self
+    }
+
+    /// Limits the writes of each controller.
+    #[must_use]
+    pub fn with_rate_limit(mut self, limit: RateLimit) -> Manager {
+        self.options.rate_limit = limit;
         self
     }
 

@@ -14,6 +14,7 @@ use futures::stream::{self, BoxStream, FuturesUnordered, SelectAll, StreamExt};
 use tokio::time::Instant;
 
 pub use self::context::{ReconcileContext, delete_options};
+pub use self::pacing::RateLimit;
 use self::pacing::{Pacing, Writes};
 use crate::cache::{RawEvent, WatchCache};
 use crate::events::Recorder;
@@ -81,8 +82,18 @@ impl Watch<'_> {
 
 /// Runs a controller for as long as it is polled.
 pub async fn run(controller: Arc<dyn Controller>, client: Arc<dyn Loopback>, recorder: Recorder) {
+    run_limited(controller, client, recorder, RateLimit::default()).await;
+}
+
+/// As [`run`], with a user's limit on its writes.
+pub async fn run_limited(
+    controller: Arc<dyn Controller>,
+    client: Arc<dyn Loopback>,
+    recorder: Recorder,
+    limit: RateLimit,
+) {
     let recorder = recorder.for_component(controller.name());
-    let runner = Runner { controller: &*controller, client, recorder };
+    let runner = Runner { controller: &*controller, client, recorder, limit };
     loop {
         let Err(error) = recover(runner.list_and_watch()).await;
         tracing::warn!(controller = controller.name(), %error, "watch failed; relisting");
@@ -94,6 +105,7 @@ struct Runner<'a> {
     controller: &'a dyn Controller,
     client: Arc<dyn Loopback>,
     recorder: Recorder,
+    limit: RateLimit,
 }
 
 impl Runner<'_> {
@@ -112,7 +124,7 @@ impl Runner<'_> {
                 watch.keys(name, added).into_iter().for_each(|key| queue.add(key));
             }
         }
-        let mut pacing = Pacing::new(Instant::now());
+        let mut pacing = Pacing::new(self.limit, Instant::now());
         let (mut workers, mut other_keys) = (FuturesUnordered::new(), self.controller.other_keys().fuse());
         loop {
             let now = Instant::now();

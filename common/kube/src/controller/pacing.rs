@@ -5,6 +5,7 @@
 //! writes are charged when it ends, and the next one waits for the debt. So a large object holds no worker.
 
 use std::collections::{HashMap, HashSet};
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -17,6 +18,26 @@ const PER_OBJECT: Rate = Rate { interval: Duration::from_millis(20), burst: 1_00
 const PER_CONTROLLER: Rate = Rate { interval: Duration::from_millis(2), burst: 5_000 };
 /// How often buckets that are full again are dropped.
 const PRUNE_PERIOD: Duration = Duration::from_secs(60);
+
+/// A user's limit on a controller's writes; what is set replaces the defaults for a controller and for an object.
+/// Upstream: `--kube-api-qps` and `--kube-api-burst`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RateLimit {
+    /// Writes a second.
+    pub qps: Option<NonZeroU32>,
+    /// Writes at once.
+    pub burst: Option<u32>,
+}
+
+impl RateLimit {
+    fn or(self, default: Rate) -> Rate {
+        Rate {
+            interval: self.qps.map_or(default.interval, |qps| Duration::from_secs(1) / qps.get()),
+            burst: self.burst.unwrap_or(default.burst),
+        }
+    }
+}
 
 struct Rate {
     interval: Duration,
@@ -50,6 +71,8 @@ pub(super) struct Writes {
 
 /// Decides when a controller may reconcile, and which changes requeue a key.
 pub(super) struct Pacing {
+    per_controller: Rate,
+    per_object: Rate,
     controller: Bucket,
     objects: HashMap<ObjectKey, Bucket>,
     pruned: Instant,
@@ -60,8 +83,10 @@ pub(super) struct Pacing {
 }
 
 impl Pacing {
-    pub(super) fn new(now: Instant) -> Pacing {
+    pub(super) fn new(limit: RateLimit, now: Instant) -> Pacing {
         Pacing {
+            per_controller: limit.or(PER_CONTROLLER),
+            per_object: limit.or(PER_OBJECT),
             controller: Bucket(now),
             objects: HashMap::new(),
             pruned: now,
@@ -72,7 +97,7 @@ impl Pacing {
 
     /// Until when the controller must start no reconcile.
     pub(super) fn paused_until(&self, now: Instant) -> Option<Instant> {
-        self.controller.blocked_until(&PER_CONTROLLER, now)
+        self.controller.blocked_until(&self.per_controller, now)
     }
 
     /// Starts the reconcile of a key.
@@ -80,7 +105,9 @@ impl Pacing {
     /// # Errors
     /// The time until which it is throttled.
     pub(super) fn start(&mut self, key: &ObjectKey, now: Instant) -> Result<(), Instant> {
-        if let Some(until) = self.objects.get(key).and_then(|bucket| bucket.blocked_until(&PER_OBJECT, now)) {
+        if let Some(until) =
+            self.objects.get(key).and_then(|bucket| bucket.blocked_until(&self.per_object, now))
+        {
             return Err(until);
         }
         self.running.insert(key.clone(), HashSet::new());
@@ -102,8 +129,12 @@ impl Pacing {
             self.pruned = now;
         }
         if writes.attempts > 0 {
-            self.controller.charge(&PER_CONTROLLER, writes.attempts, now);
-            self.objects.entry(key.clone()).or_insert(Bucket(now)).charge(&PER_OBJECT, writes.attempts, now);
+            self.controller.charge(&self.per_controller, writes.attempts, now);
+            self.objects.entry(key.clone()).or_insert(Bucket(now)).charge(
+                &self.per_object,
+                writes.attempts,
+                now,
+            );
         }
         let seen = self.running.remove(key).unwrap_or_default();
         if !failed {
@@ -128,7 +159,7 @@ mod tests {
     fn an_insatiable_object_gets_its_rate_and_delays_no_other() {
         let (huge, small) = (ObjectKey::new("a", "huge"), ObjectKey::new("a", "small"));
         let began = Instant::now();
-        let (mut pacing, mut now, mut written) = (Pacing::new(began), began, 0);
+        let (mut pacing, mut now, mut written) = (Pacing::new(RateLimit::default(), began), began, 0);
         while now < began + Duration::from_secs(600) {
             match pacing.start(&huge, now) {
                 Ok(()) => {
@@ -145,7 +176,7 @@ mod tests {
     #[test]
     fn many_objects_together_get_the_rate_of_the_controller() {
         let now = Instant::now();
-        let mut pacing = Pacing::new(now);
+        let mut pacing = Pacing::new(RateLimit::default(), now);
         for name in 0..12 {
             pacing.finish(&ObjectKey::new("a", &name.to_string()), writes(500, &[]), false, now);
         }
@@ -153,9 +184,20 @@ mod tests {
     }
 
     #[test]
+    fn a_users_limit_replaces_both_defaults() {
+        let (key, now) = (ObjectKey::new("a", "b"), Instant::now());
+        let mut pacing = Pacing::new(RateLimit { qps: NonZeroU32::new(1_000), burst: Some(8_000) }, now);
+        pacing.finish(&key, writes(8_000, &[]), false, now);
+        assert_eq!((pacing.paused_until(now), pacing.start(&key, now)), (None, Ok(())));
+        pacing.finish(&key, writes(3_000, &[]), false, now);
+        let until = now + Duration::from_secs(3);
+        assert_eq!((pacing.paused_until(now), pacing.start(&key, now)), (Some(until), Err(until)));
+    }
+
+    #[test]
     fn only_the_changes_of_others_end_a_back_off() {
         let (key, now) = (ObjectKey::new("a", "b"), Instant::now());
-        let mut pacing = Pacing::new(now);
+        let mut pacing = Pacing::new(RateLimit::default(), now);
         let mut reconcile = |during: i64, own: &[i64], failed| {
             pacing.start(&key, now).unwrap();
             assert!(!pacing.changed(&key, during), "one worker at a time has a key");

@@ -71,7 +71,13 @@ fn main() {
 }
 
 fn skiff(flags: &Flags) -> ControlPlane {
-    let cluster = Cluster::start(&flags.skiff, Options { agentless_servers: true, ..Options::default() });
+    // As upstream's are lifted.
+    let server_args = &[
+        "--kube-controller-manager-arg=kube-api-qps=100000",
+        "--kube-controller-manager-arg=kube-api-burst=100000",
+    ];
+    let options = Options { agentless_servers: true, server_args, ..Options::default() };
+    let cluster = Cluster::start(&flags.skiff, options);
     let server = cluster.server();
     measure("Skiff", flags, &server.host, KUBECONFIG, &[server.pid()])
 }
