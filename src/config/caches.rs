@@ -18,10 +18,13 @@ pub(crate) struct CacheSizes {
 }
 
 impl CacheSizes {
-    /// For the embedded datastore of `skiff server`. Its clients are API servers, whose watch caches hold the
-    /// objects and their recent events already.
-    pub(crate) const EMBEDDED: CacheSizes =
-        CacheSizes { memtables: 32 << 20, block_cache: 16 << 20, raft_log: 4 << 20, watch_history: 4 << 20 };
+    /// For the embedded datastore of `skiff server`, on a machine with this much memory. Its clients are API
+    /// servers, whose watch caches hold the objects and their recent events already. Below 2 GiB the caches shrink
+    /// with the machine, down to a quarter.
+    pub(crate) fn embedded(memory_bytes: u64) -> CacheSizes {
+        let unit = (memory_bytes >> 9).clamp(1 << 20, 4 << 20) as usize;
+        CacheSizes { memtables: 8 * unit, block_cache: 4 * unit, raft_log: unit, watch_history: unit }
+    }
 }
 
 impl Default for CacheSizes {
@@ -33,5 +36,19 @@ impl Default for CacheSizes {
             raft_log: NodeConfig::default().log_cache_bytes,
             watch_history: MvccConfig::default().watch_history_bytes,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn embedded_caches_shrink_with_a_small_machine() {
+        let total_mib = |memory_bytes| {
+            let sizes = CacheSizes::embedded(memory_bytes);
+            (sizes.memtables + sizes.block_cache + sizes.raft_log + sizes.watch_history) >> 20
+        };
+        assert_eq!([0, 512 << 20, 1 << 30, 2 << 30, u64::MAX].map(total_mib), [14, 14, 28, 56, 56]);
     }
 }

@@ -20,6 +20,7 @@ use std::path::{Path, PathBuf};
 
 pub use node::{Filesystem, Level, Machine, NodeResources};
 pub use persistent::{Meter, PersistentVolumes, PodVolumeStats, PvcReference, SummaryWithVolumes, Tracked};
+pub use procfs::memory_capacity;
 pub use provider::Provider;
 pub use summary::*;
 

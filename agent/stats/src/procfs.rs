@@ -19,7 +19,11 @@ fn field(text: &str, key: &str) -> Option<u64> {
     text.lines().find_map(|line| line.strip_prefix(key))?.split_whitespace().next()?.parse().ok()
 }
 
-pub(crate) fn memory_capacity() -> Result<u64, Error> {
+/// The machine's memory, in bytes.
+///
+/// # Errors
+/// `/proc/meminfo` cannot be read.
+pub fn memory_capacity() -> Result<u64, Error> {
     read("/proc/meminfo", |text| field(text, "MemTotal:")?.checked_mul(1024))
 }
 

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use skiff_store_api::pb::mvccpb::{Event, KeyValue};
 use skiff_store_api::watch::{WatchItem, WatchSpec};
@@ -168,7 +168,7 @@ fn read(cache: &Cache, events: &[Event]) -> Vec<(String, Change)> {
 
 fn advance(cache: &Cache, changes: Vec<(String, Change)>, revision: i64) {
     let mut state = cache.state.lock();
-    state.advance(changes, revision);
+    state.advance(changes, revision, Instant::now());
     let revision = state.revision;
     drop(state);
     cache.revision.send_replace(revision);

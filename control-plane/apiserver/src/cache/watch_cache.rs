@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use super::Change;
 use crate::storage::Stored;
@@ -11,6 +12,10 @@ use crate::storage::Stored;
 /// Limits on the event history, in events and in bytes.
 const MAX_CHANGES: usize = 4096;
 const MAX_BYTES: usize = 8 << 20;
+/// Older events are evicted, but for the newest [`MIN_CHANGES`], so that memory follows the rate of writes and not
+/// their total. Upstream: `DefaultEventFreshDuration` and `defaultLowerBoundCapacity`.
+const MAX_AGE: Duration = Duration::from_secs(75);
+const MIN_CHANGES: usize = 100;
 
 /// Objects by key, and the recent event history.
 #[derive(Default)]
@@ -20,8 +25,8 @@ pub(super) struct State {
     controlled: HashMap<Box<str>, BTreeSet<String>>,
     /// The revision that the cache has reached.
     pub(super) revision: i64,
-    /// Every change after `oldest`, in order.
-    changes: VecDeque<Arc<Change>>,
+    /// Every change after `oldest`, in order, with the time of its arrival.
+    changes: VecDeque<(Instant, Arc<Change>)>,
     pub(super) oldest: i64,
     bytes: usize,
     /// The keys of unreadable objects, which are not in `objects`.
@@ -80,17 +85,21 @@ impl State {
     }
 
     /// Applies the changes up to a revision, and evicts the oldest history.
-    pub(super) fn advance(&mut self, changes: Vec<(String, Change)>, revision: i64) {
+    pub(super) fn advance(&mut self, changes: Vec<(String, Change)>, revision: i64, now: Instant) {
         for (key, change) in changes {
             self.set(key, change.after.clone());
             self.bytes += change.bytes();
-            self.changes.push_back(Arc::new(change));
+            self.changes.push_back((now, Arc::new(change)));
         }
         self.revision = self.revision.max(revision);
-        while self.changes.len() > MAX_CHANGES || self.bytes > MAX_BYTES {
+        while let Some((arrived, change)) = self.changes.front() {
+            let is_stale = self.changes.len() > MIN_CHANGES && now.duration_since(*arrived) > MAX_AGE;
+            if !is_stale && self.changes.len() <= MAX_CHANGES && self.bytes <= MAX_BYTES {
+                break;
+            }
             // The changes of one revision are evicted together.
-            let Some(first) = self.changes.front().map(|change| change.revision) else { break };
-            while let Some(gone) = self.changes.pop_front_if(|change| change.revision == first) {
+            let first = change.revision;
+            while let Some((_, gone)) = self.changes.pop_front_if(|(_, change)| change.revision == first) {
                 self.bytes = self.bytes.saturating_sub(gone.bytes());
             }
             self.oldest = first;
@@ -100,9 +109,9 @@ impl State {
     /// About `limit` changes after a revision, never splitting a revision; and the revision up to which they are
     /// complete.
     pub(super) fn after(&self, revision: i64, about: usize) -> (Vec<Arc<Change>>, i64) {
-        let start = self.changes.partition_point(|change| change.revision <= revision);
+        let start = self.changes.partition_point(|(_, change)| change.revision <= revision);
         let mut taken: Vec<Arc<Change>> = Vec::new();
-        for change in self.changes.range(start..) {
+        for (_, change) in self.changes.range(start..) {
             match taken.last() {
                 Some(last) if taken.len() >= about && last.revision != change.revision => {
                     let upto = last.revision;
@@ -112,5 +121,30 @@ impl State {
             }
         }
         (taken, self.revision.max(revision))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn old_history_is_evicted_but_for_the_newest_changes() {
+        let changes = |revisions: std::ops::RangeInclusive<i64>| -> Vec<_> {
+            revisions
+                .map(|revision| (String::new(), Change { revision, before: None, after: None }))
+                .collect()
+        };
+        let (mut state, start) = (State::default(), Instant::now());
+        state.advance(changes(1..=300), 300, start);
+        state.advance(changes(301..=500), 500, start + MAX_AGE);
+        assert_eq!((state.oldest, state.changes.len()), (0, 500));
+
+        state.advance(Vec::new(), 501, start + MAX_AGE + Duration::from_secs(1));
+        assert_eq!((state.oldest, state.changes.len()), (300, 200));
+
+        state.advance(Vec::new(), 502, start + 10 * MAX_AGE);
+        assert_eq!((state.oldest, state.changes.len()), (400, MIN_CHANGES));
+        assert_eq!(state.bytes, MIN_CHANGES * size_of::<Change>());
     }
 }
