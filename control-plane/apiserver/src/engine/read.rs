@@ -122,21 +122,20 @@ impl Engine {
         let kv = self.storage.get(storage_prefix(resource)?, &target.key(), stale).await?;
         let mut kv = kv.ok_or_else(|| Error::not_found(resource, &target.name))?;
         self.caches.to_served_version(resource, [&mut kv]).await?;
-        self.decode(target, &kv).map(Arc::unwrap_or_clone)
+        self.decode(resource, &target.key(), &kv).map(Arc::unwrap_or_clone)
     }
 
     /// The object that a write starts from, in the served version.
     pub(super) fn live(&self, target: &Target, kv: &KeyValue) -> Result<Value> {
-        Ok(served(&target.resource, self.decode(target, kv)?.value()?))
+        Ok(served(&target.resource, self.decode(&target.resource, &target.key(), kv)?.value()?))
     }
 
-    /// Decodes what storage returned for a target, unless the watch cache has decoded that revision already.
-    fn decode(&self, target: &Target, kv: &KeyValue) -> Result<Arc<Stored>> {
-        let resource = &target.resource;
+    /// Decodes what storage returned for a key, unless the watch cache has decoded that revision already.
+    fn decode(&self, resource: &Resource, key: &str, kv: &KeyValue) -> Result<Arc<Stored>> {
         // A CRD may have changed since its cache started, and the key that decrypted an object may be gone.
         let cache =
             (resource.custom.is_none() && kv.value.starts_with(b"{")).then(|| self.caches.filled(resource));
-        match cache.flatten().and_then(|cache| cache.known(&target.key())) {
+        match cache.flatten().and_then(|cache| cache.known(key)) {
             Some(cached) if cached.revision == kv.mod_revision => Ok(cached),
             _ => Stored::read(resource, kv).map(Arc::new),
         }
@@ -198,14 +197,14 @@ impl Engine {
             }
             let count = page.pairs.len();
             for (index, kv) in page.pairs.iter().enumerate() {
-                let Ok(object) = Stored::read(resource, kv) else {
+                let Ok(object) = self.decode(resource, &key_of(kv), kv) else {
                     unreadable.push(key_of(kv));
                     continue;
                 };
                 if !query.selector.matches(&object) {
                     continue;
                 }
-                objects.push(Arc::new(object));
+                objects.push(object);
                 let is_last = index + 1 == count && page.next.is_none();
                 if objects.len() == query.limit && !is_last {
                     let start = format!("{}\0", key_of(kv));
