@@ -42,7 +42,7 @@ pub(super) const FLAGS: &[Flag] = &[
     off("vpn-auth-file", Text, "", NO_VPN),
     off("disable-apiserver-lb", Bool, "false", "the client-side load balancer is always enabled"),
     off("enable-pprof", Bool, "false", "pprof is only served by skiff etcd and skiff kine"),
-    off("prefer-bundled-bin", Bool, "false", "programs next to the skiff binary are always preferred to those on PATH"),
+    off("prefer-bundled-bin", Bool, "false", "the bundled container runtime is always preferred, and the bundled nft, ip and setpriv are used only where the host has none"),
 ];
 
 /// A command's own flags, then those of a node. `N` is the number of both together.
