@@ -28,6 +28,7 @@ mod remote;
 mod secrets_encrypt;
 mod server;
 mod status;
+mod takeover;
 mod token;
 mod tools;
 mod util;
@@ -45,7 +46,7 @@ const USAGE: u8 = 2;
 /// Runs a command with the arguments after its name.
 type Run = fn(std::vec::IntoIter<String>) -> ExitCode;
 
-const COMMANDS: [(&str, Run); 15] = [
+const COMMANDS: [(&str, Run); 16] = [
     ("server", server::main),
     ("agent", agent::main),
     ("status", status::main),
@@ -55,6 +56,7 @@ const COMMANDS: [(&str, Run); 15] = [
     ("etcd-snapshot", etcd_snapshot::main),
     ("secrets-encrypt", secrets_encrypt::main),
     ("check-config", check_config::main),
+    ("takeover", takeover::main),
     ("datastore", datastore::main),
     ("etcd", etcd::main),
     ("kine", kine::main),

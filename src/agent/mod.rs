@@ -22,6 +22,11 @@ pub(crate) const SERVERS_FILE: &str = "etc/skiff-agent-load-balancer.json";
 /// A file in the agent's directory while that is a server's own, and not that of a `skiff agent`.
 pub(crate) const EMBEDDED_MARK: &str = "embedded";
 
+/// Validates settings as a start does.
+pub(crate) fn check_settings(settings: &Settings) -> Result<(), String> {
+    Config::from_settings(settings).map(drop)
+}
+
 /// Runs the command with these arguments.
 pub(crate) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
     let settings = match Settings::parse_layers(&AGENT, arguments, process::environment()) {

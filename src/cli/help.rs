@@ -28,6 +28,7 @@ Usage:
   skiff etcd-snapshot    Manage datastore snapshots: save, ls, restore, delete, prune, verify.
   skiff secrets-encrypt  Manage encryption of Secrets at rest: status, enable, rotate-keys.
   skiff check-config     Check that this host meets the requirements for a node.
+  skiff takeover         Take over a stopped K3s server or agent, with its data and settings.
   skiff etcd [flags]     Run a standalone etcd-compatible member.
   skiff etcd util        Inspect and restore the files of a stopped member, like etcdutl.
   skiff kine [flags]     Serve the etcd API on Postgres, MySQL, MariaDB or SQLite.

@@ -18,12 +18,14 @@ mod node;
 mod open;
 pub(crate) mod reset;
 pub(crate) mod snapshots;
+pub(crate) mod takeover;
 
 use std::process::ExitCode;
 
 use self::config::Config;
 use crate::cli::server::SERVER;
 use crate::cli::{Request, Settings, help};
+use skiff_control_plane::k3s_datastore;
 use skiff_telemetry::logging;
 
 use crate::{USAGE, etcd, process};
@@ -46,6 +48,7 @@ pub(crate) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
         }
     };
     let started = Config::from_settings(&settings).and_then(|config| {
+        k3s_datastore::check_data_dir(&config.layout, config.datastore.is_some())?;
         logging::start(&config.log)?;
         Ok(config)
     });

@@ -16,6 +16,12 @@ use crate::util::restore::{self, Unmade};
 
 /// Resets the cluster, and prints what to do next.
 pub(super) async fn run(config: &Config, request: &Reset) -> Result<(), String> {
+    print!("{}", reset(config, request).await?);
+    Ok(())
+}
+
+/// Resets the cluster.
+pub(super) async fn reset(config: &Config, request: &Reset) -> Result<reset::ResetReport, String> {
     let prepared = reset::prepare(&config.layout, request)?;
     let is_wal_dir = |argument: &&String| argument.trim_start_matches('-').starts_with("wal-dir=");
     if let Some(argument) = config.etcd_args.iter().find(is_wal_dir) {
@@ -35,8 +41,7 @@ pub(super) async fn run(config: &Config, request: &Reset) -> Result<(), String> 
         storage: &config.snapshots.places,
         datastore: config.datastore.as_ref(),
     };
-    print!("{}", prepared.run(&options, create, fill_database).await?);
-    Ok(())
+    prepared.run(&options, create, fill_database).await
 }
 
 /// The configuration of a first start, with a cluster token that no other cluster has had.

@@ -37,7 +37,7 @@ fn a_database_of_k3s_is_named_and_not_changed() {
         host.start(arguments);
         let (code, log) = host.ended();
         assert!(code == Some(1) && log.contains("state.db: this is a K3s datastore"), "{log}");
-        assert!(log.contains("skiff datastore migrate"), "{log}");
+        assert!(log.contains("skiff takeover"), "{log}");
         assert_eq!(tables_after(&endpoint, &[]), before);
         assert!(!host.server_dir().join("db/etcd").exists());
     }

@@ -1,0 +1,176 @@
+//! Skiff's config file: K3s's settings, without those that point at K3s's own data.
+
+use std::path::Path;
+
+use serde_json::{Value, json};
+use skiff_takeover::Survey;
+
+use super::TakeoverArgs;
+use super::k3s::{self, Flags, K3s};
+use crate::cli::flag::Kind;
+use crate::cli::{Settings, value};
+
+/// The settings of the whole cluster, which a snapshot on a new host must get too.
+const CLUSTER_WIDE: [&str; 14] = [
+    "cluster-cidr",
+    "service-cidr",
+    "service-node-port-range",
+    "cluster-dns",
+    "cluster-domain",
+    "flannel-backend",
+    "flannel-ipv6-masq",
+    "flannel-external-ip",
+    "egress-selector-mode",
+    "disable",
+    "disable-cloud-controller",
+    "disable-kube-proxy",
+    "disable-network-policy",
+    "disable-helm-controller",
+];
+const DROPPED: [&str; 8] = [
+    "config",
+    "data-dir",
+    "token",
+    "token-file",
+    "datastore-endpoint",
+    "cluster-init",
+    "cluster-reset",
+    "cluster-reset-restore-path",
+];
+
+/// The settings that are written.
+pub(super) struct ConfigFile<'a> {
+    k3s: &'a K3s,
+    flags: Flags,
+    pub(super) notes: Vec<String>,
+}
+
+impl<'a> ConfigFile<'a> {
+    /// K3s's settings for the target that `args` name. `joins` is set where the datastore is left out.
+    pub(super) fn new(k3s: &'a K3s, args: &TakeoverArgs, joins: bool) -> Result<ConfigFile<'a>, String> {
+        let mut file = ConfigFile { k3s, flags: Vec::new(), notes: Vec::new() };
+        for flag in k3s.table.flags.iter().filter(|flag| k3s.settings.given(flag.name)) {
+            let is_removed = k3s.overrides.contains(&(flag.name, flag.default.to_owned()));
+            let is_unused = match flag.name {
+                "server" => !k3s.is_agent,
+                name => name.starts_with("datastore-") && args.datastore_endpoint.is_none(),
+            };
+            if !is_removed && !is_unused && !DROPPED.contains(&flag.name) {
+                let values = match flag.kind {
+                    Kind::List => k3s.settings.list(flag.name),
+                    Kind::Strings => k3s.settings.strings(flag.name),
+                    _ => vec![k3s.settings.text(flag.name).to_owned()],
+                };
+                file.flags.extend(values.into_iter().map(|value| (flag.name, value)));
+            }
+        }
+        let is_k3s = |text: &str| {
+            [&k3s.data_dir, &k3s.config_dir].iter().any(|dir| text.contains(&format!("{}/", dir.display())))
+        };
+        // Skiff would overwrite K3s's kubeconfig, and prune its snapshots.
+        file.flags.retain(|(name, value)| {
+            !(["write-kubeconfig", "etcd-snapshot-dir"].contains(name) && is_k3s(value))
+        });
+        for (name, value) in &file.flags {
+            if ["etcd-snapshot-dir", "etcd-s3-bucket", "etcd-s3-config-secret"].contains(name) {
+                file.notes.push(format!(
+                    "{name} is K3s's too: retention will prune its snapshots; keep a copy of one"
+                ));
+            } else if is_k3s(value) && *name != "default-local-storage-path" {
+                file.notes.push(format!(
+                    "{name} names a file in K3s's directories: move it before you uninstall K3s"
+                ));
+            }
+        }
+        file.set("data-dir", &args.data_dir.to_string_lossy());
+        for (name, value) in [("server", &args.server), ("datastore-endpoint", &args.datastore_endpoint)] {
+            if let Some(value) = value {
+                k3s.table
+                    .find(name)
+                    .ok_or_else(|| format!("--{name} is for servers, and this is an agent"))?;
+                file.set(name, value);
+            }
+        }
+        if joins {
+            let token = k3s.tokens(args)?.into_iter().next();
+            file.set("token", &token.ok_or("K3s's token was not found: pass --token or --token-file")?);
+        }
+        Ok(file)
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        self.flags.iter().find(|(known, _)| *known == name).map(|(_, value)| value.as_str())
+    }
+
+    pub(super) fn set(&mut self, name: &'static str, value: &str) {
+        self.flags.retain(|(known, _)| *known != name);
+        self.flags.push((name, value.to_owned()));
+    }
+
+    /// Adds what the cluster's objects say, where the settings say nothing.
+    pub(super) fn complete(&mut self, survey: &Survey) {
+        let is_overridden = |name: &str| self.k3s.overrides.iter().any(|(other, _)| *other == name);
+        let (mut recorded, _) = k3s::split(self.k3s.table, &survey.server_args);
+        recorded.retain(|(name, _)| {
+            CLUSTER_WIDE.contains(name) && self.get(name).is_none() && !is_overridden(name)
+        });
+        self.flags.extend(recorded);
+        for name in survey.tls_sans.iter().filter(|_| !is_overridden("tls-san")) {
+            if !self.flags.contains(&("tls-san", name.clone())) {
+                self.flags.push(("tls-san", name.clone()));
+            }
+        }
+        if let (None, Some(path)) = (self.get("default-local-storage-path"), &survey.local_storage_path) {
+            self.set("default-local-storage-path", path);
+        }
+        if survey.has_custom_coredns && self.get("cluster-dns-provider") != Some("coredns") {
+            self.notes.push(
+                "the built-in DNS does not read the ConfigMap coredns-custom: to keep it, set cluster-dns-provider to \
+                 coredns on every server"
+                    .to_owned(),
+            );
+        }
+    }
+
+    /// Keeps K3s's directory of local-path volumes: only volumes below a configured one are ever reclaimed.
+    pub(super) fn keep_storage_path(&mut self) {
+        let default = self.k3s.data_dir.join("storage").display().to_string();
+        let path = self.get("default-local-storage-path").map_or(default, str::to_owned);
+        if Path::new(&path).starts_with(&self.k3s.data_dir) {
+            self.notes
+                .push(format!("local-path volumes stay in {path}, which K3s's uninstall script DELETES"));
+        }
+        if !self.k3s.is_agent {
+            self.set("default-local-storage-path", &path);
+        }
+    }
+
+    /// The names of its keys.
+    pub(super) fn keys(&self) -> Vec<&'static str> {
+        self.k3s.table.flags.iter().map(|flag| flag.name).filter(|name| self.get(name).is_some()).collect()
+    }
+
+    /// Its text. JSON values are YAML.
+    pub(super) fn text(&self) -> String {
+        let mut text = "# Written by skiff takeover from K3s's settings.\n".to_owned();
+        for flag in self.k3s.table.flags {
+            let values = self.flags.iter().filter(|(name, _)| *name == flag.name).map(|(_, value)| value);
+            let values: Vec<&String> = values.collect();
+            let value: Value = match (flag.kind, values.last()) {
+                (_, None) => continue,
+                (Kind::List | Kind::Strings, _) => json!(values),
+                (Kind::Bool, Some(last)) => value::bool(last).map_or_else(|_| json!(last), Value::from),
+                (_, Some(last)) => json!(last),
+            };
+            text.push_str(&format!("{}: {value}\n", flag.name));
+        }
+        text
+    }
+
+    /// The settings that the server or agent will read from it. Writes a copy below `scratch`.
+    pub(super) fn settings(&self, scratch: &Path) -> Result<Settings, String> {
+        let path = scratch.join("config.yaml");
+        skiff_control_plane::files::write(&path, self.text().as_bytes())?;
+        k3s::parse(self.k3s.table, &vec![("config", path.display().to_string())], Vec::new())
+    }
+}

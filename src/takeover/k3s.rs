@@ -1,0 +1,195 @@
+//! K3s's installation on this host: its role, directories and settings.
+
+use std::path::{Path, PathBuf};
+
+use skiff_control_plane::files;
+use skiff_control_plane::layout::Layout;
+use skiff_control_plane::token::{self, password_of};
+use skiff_sql::endpoint::{Endpoint, TlsFiles};
+use skiff_takeover::Source;
+use skiff_token::Token;
+
+use super::TakeoverArgs;
+use super::unit::Unit;
+use crate::cli::agent::AGENT;
+use crate::cli::flag::{Kind, Table};
+use crate::cli::server::SERVER;
+use crate::cli::{Request, Settings};
+use crate::server::config::secret;
+
+const CONFIG_FILE: &str = "/etc/rancher/k3s/config.yaml";
+const DATA_DIR: &str = "/var/lib/rancher/k3s";
+const UNITS: [&str; 2] = ["/etc/systemd/system/k3s.service", "/etc/systemd/system/k3s-agent.service"];
+
+/// Flags by their names, with their values.
+pub(super) type Flags = Vec<(&'static str, String)>;
+
+/// An installation. On a new host it has only defaults.
+pub(super) struct K3s {
+    pub(super) is_agent: bool,
+    /// The flags of its role.
+    pub(super) table: &'static Table,
+    pub(super) settings: Settings,
+    /// The settings that `--set` overrides.
+    pub(super) overrides: Flags,
+    pub(super) data_dir: PathBuf,
+    /// `/etc/rancher/k3s`.
+    pub(super) config_dir: PathBuf,
+    /// What is not carried over.
+    pub(super) notes: Vec<String>,
+}
+
+impl K3s {
+    /// Reads the settings with K3s's precedence.
+    pub(super) fn read(args: &TakeoverArgs) -> Result<K3s, String> {
+        let unit =
+            args.k3s_unit.clone().or_else(|| UNITS.iter().map(PathBuf::from).find(|path| path.exists()));
+        let Unit { mut arguments, environment } =
+            unit.as_deref().map(Unit::read).transpose()?.unwrap_or_default();
+        let from = args.from.as_deref().map(Path::new).filter(|path| path.is_dir());
+        let is_agent = match arguments.iter().position(|word| word == "server" || word == "agent") {
+            Some(position) => arguments.remove(position) == "agent",
+            None => {
+                let dir = from.unwrap_or(Path::new(DATA_DIR));
+                dir.join("agent").exists() && !dir.join("server").exists()
+            }
+        };
+        let table = if is_agent { &AGENT } else { &SERVER };
+        let (mut flags, mut notes) = split(table, &arguments);
+        let overrides = args.set.iter().map(|text| {
+            let (name, value) = text.split_once('=').ok_or("--set: expected KEY=VALUE")?;
+            let flag =
+                table.find(name).ok_or_else(|| format!("--set: {} has no flag {name:?}", table.command))?;
+            Ok((flag.name, if value.is_empty() { flag.default } else { value }.to_owned()))
+        });
+        let overrides = overrides.collect::<Result<Flags, String>>()?;
+        flags.retain(|(name, _)| overrides.iter().all(|(other, _)| other != name));
+        flags.extend(overrides.clone());
+
+        let named = flags.iter().rfind(|(name, _)| *name == "config").map(|(_, path)| path);
+        let named =
+            args.k3s_config.clone().or(named.or(environment.get("K3S_CONFIG_FILE")).map(PathBuf::from));
+        let has_default = Path::new(CONFIG_FILE).exists() || Path::new(&format!("{CONFIG_FILE}.d")).exists();
+        let config = named.unwrap_or_else(|| if has_default { CONFIG_FILE } else { "/dev/null" }.into());
+        flags.push(("config", config.display().to_string()));
+        let (own, others): (Vec<_>, Vec<_>) =
+            environment.into_iter().partition(|(name, _)| name.starts_with("K3S_"));
+        notes.extend(others.iter().map(|(name, _)| format!("copy the variable {name} to the unit of Skiff")));
+        let settings = parse(table, &flags, own)?;
+        notes.extend(settings.warnings.iter().cloned());
+
+        let configured = if settings.given("data-dir") { settings.text("data-dir") } else { DATA_DIR };
+        let data_dir = std::path::absolute(from.unwrap_or(Path::new(configured)))
+            .map_err(|error| format!("K3s's data directory: {error}"))?;
+        let config_dir =
+            files::folder_of(args.k3s_config.as_deref().unwrap_or(Path::new(CONFIG_FILE))).to_owned();
+        Ok(K3s { is_agent, table, settings, overrides, data_dir, config_dir, notes })
+    }
+
+    /// Where its datastore is.
+    pub(super) fn source(&self, from: Option<&str>) -> Result<Source, String> {
+        let source = match from {
+            Some(text) if Endpoint::is_one(text) => Source::at(self.endpoint(text)?),
+            Some(text) if Path::new(text).is_file() => Source::file(Path::new(text)),
+            Some(text) if !Path::new(text).is_dir() => {
+                return Err(
+                    "--from: no such file or directory; a database needs a scheme, such as postgres://"
+                        .to_owned(),
+                );
+            }
+            _ => {
+                let text = Some(self.settings.text("datastore-endpoint"))
+                    .filter(|text| !["", "sqlite", "sqlite://"].contains(text));
+                Source::of(&self.data_dir, text.map(|text| self.endpoint(text)).transpose()?)
+            }
+        };
+        source.map_err(|error| error.to_string())
+    }
+
+    fn endpoint(&self, text: &str) -> Result<Endpoint, String> {
+        let path =
+            |flag: &str| Some(self.settings.text(flag)).filter(|text| !text.is_empty()).map(PathBuf::from);
+        let [ca_file, cert_file, key_file] =
+            ["datastore-cafile", "datastore-certfile", "datastore-keyfile"].map(path);
+        Endpoint::parse(text, TlsFiles { ca_file, cert_file, key_file, skip_verify: false })
+            .map_err(|error| format!("K3s's database: {error}"))
+    }
+
+    /// The candidates for its token, as text, best first.
+    pub(super) fn tokens(&self, args: &TakeoverArgs) -> Result<Vec<String>, String> {
+        if let Some(path) = &args.token_file {
+            let text = files::read_line(path)?
+                .ok_or_else(|| format!("--token-file: {} not found", path.display()))?;
+            return Ok(vec![text]);
+        }
+        if let Some(text) = &args.token {
+            return Ok(vec![text.clone()]);
+        }
+        let saved = files::read_line(&Layout::new(&self.data_dir).token())?;
+        // Its token file may be gone since it has joined.
+        let configured = secret(&self.settings, "token").ok().flatten().map(|token| match &token.ca_hash {
+            Some(hash) if self.is_agent => match &token.credentials {
+                skiff_token::Credentials::Password(password) => {
+                    token::full(hash, &password.user, &password.password)
+                }
+                skiff_token::Credentials::Bootstrap(_) => token::full_bootstrap(hash, &password_of(&token)),
+            },
+            _ => password_of(&token),
+        });
+        Ok(saved.into_iter().chain(configured).collect())
+    }
+
+    /// The passwords of those tokens.
+    pub(super) fn passwords(&self, args: &TakeoverArgs) -> Result<Vec<String>, String> {
+        let password = |text: &String| text.parse::<Token>().map(|token| password_of(&token));
+        self.tokens(args)?
+            .iter()
+            .map(password)
+            .collect::<Result<_, _>>()
+            .map_err(|error| format!("K3s's token: {error}"))
+    }
+}
+
+/// The known flags among arguments, and a note for each other one.
+pub(super) fn split(table: &'static Table, arguments: &[String]) -> (Flags, Vec<String>) {
+    let (mut flags, mut notes, mut arguments) = (Vec::new(), Vec::new(), arguments.iter());
+    while let Some(argument) = arguments.next() {
+        // A word without a dash is the value of an unknown flag.
+        let Some(body) = argument.strip_prefix('-').map(|body| body.trim_start_matches('-')) else {
+            continue;
+        };
+        let (name, inline) = body.split_once('=').map_or((body, None), |(name, value)| (name, Some(value)));
+        match table.find(name) {
+            Some(flag) if flag.kind == Kind::Bool => {
+                flags.push((flag.name, inline.unwrap_or("true").to_owned()))
+            }
+            Some(flag) => {
+                let value = inline.or_else(|| arguments.next().map(String::as_str));
+                flags.push((flag.name, value.unwrap_or_default().to_owned()));
+            }
+            None => notes.push(format!("flag --{name} in K3s's unit is unknown and ignored")),
+        }
+    }
+    (flags, notes)
+}
+
+/// The settings of a command line and an environment.
+pub(super) fn parse(
+    table: &'static Table,
+    flags: &Flags,
+    environment: Vec<(String, String)>,
+) -> Result<Settings, String> {
+    let arguments = flags.iter().map(|(name, value)| format!("--{name}={value}"));
+    match Settings::parse_layers(table, arguments, environment) {
+        Ok(Request::Run(settings)) => Ok(settings),
+        Ok(_) => Err("K3s's settings ask for help or the version".to_owned()),
+        Err(error) => Err(invalid(&error.to_string())),
+    }
+}
+
+/// Adds the remedy to an error in the settings.
+pub(super) fn invalid(problem: &str) -> String {
+    format!(
+        "K3s's settings: {problem}. Override a setting with --set KEY=VALUE, or remove it with --set KEY="
+    )
+}

@@ -1,0 +1,98 @@
+//! `skiff takeover`: turns a stopped K3s server or agent into Skiff's, and leaves K3s's files as they are.
+//!
+//! * `k3s`, `unit`: K3s's settings, from its config files and its systemd unit.
+//! * `config`: Skiff's config file.
+//! * `run`: the steps; `target`: the directory and files that they write.
+
+mod config;
+mod k3s;
+mod run;
+mod target;
+mod unit;
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::{Args, Command};
+use skiff_telemetry::logging::{self, LogOptions};
+
+use crate::cli::server::CONFIG_FILE;
+use crate::process;
+use crate::util::{finish, parse};
+
+const COMMAND: &str = "skiff takeover";
+
+const DETAILS: &str = "\
+Examples:
+  skiff takeover --dry-run                     Check everything, and show what would be done.
+  skiff takeover                               On the first server, and on each agent.
+  skiff takeover --server https://first:6443   On each further server.
+  skiff takeover --from snapshot.zip --token-file token
+
+Copies K3s's objects, CAs, keys, tokens, settings and manifests into an empty data
+directory and a new config file. Kubeconfigs, tokens and node passwords stay valid.
+K3s's files and database are only read. Run an interrupted takeover again.";
+
+#[derive(Debug, Args)]
+struct TakeoverArgs {
+    /// K3s's data directory, the URL of its database, or a snapshot, zipped or not (default: as K3s's settings say)
+    #[arg(long, value_name = "SOURCE")]
+    from: Option<String>,
+    /// K3s's server token (default: server/token in its data directory, or its settings)
+    #[arg(long, conflicts_with = "token_file")]
+    token: Option<String>,
+    /// File containing that token
+    #[arg(long, value_name = "FILE")]
+    token_file: Option<PathBuf>,
+    /// K3s's config file; registries.yaml is beside it, and the node password in ../node (default:
+    /// /etc/rancher/k3s/config.yaml)
+    #[arg(long, value_name = "FILE")]
+    k3s_config: Option<PathBuf>,
+    /// K3s's systemd unit (default: k3s.service or k3s-agent.service in /etc/systemd/system)
+    #[arg(long, value_name = "FILE")]
+    k3s_unit: Option<PathBuf>,
+    /// Skiff's data directory, which must be empty
+    #[arg(long, short, value_name = "DIR", default_value = "/var/lib/skiff")]
+    data_dir: PathBuf,
+    /// Skiff's config file to write, which must be missing or empty
+    #[arg(long, short, value_name = "FILE", default_value = CONFIG_FILE)]
+    config: PathBuf,
+    /// An empty SQL database for Skiff, in place of the embedded datastore
+    #[arg(long, value_name = "URL", conflicts_with = "server")]
+    datastore_endpoint: Option<String>,
+    /// Join this server, which has taken over the data; implies --settings-only
+    #[arg(long, value_name = "URL")]
+    server: Option<String>,
+    /// Leave out the datastore, which another server has taken over
+    #[arg(long)]
+    settings_only: bool,
+    /// Override a setting of K3s, or remove it with an empty value. Repeatable
+    #[arg(long, value_name = "KEY=VALUE")]
+    set: Vec<String>,
+    /// Directory for temporary copies of the data (default: in the data directory; in a dry run, the system's)
+    #[arg(long, value_name = "DIR")]
+    scratch_dir: Option<PathBuf>,
+    /// Read and convert everything, but keep nothing
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// The command, for parsing, completion and manual pages.
+pub(crate) fn command() -> Command {
+    TakeoverArgs::augment_args(Command::new("takeover"))
+        .about("Take over a stopped K3s server or agent")
+        .override_usage("skiff takeover [flags]")
+        .after_help(DETAILS)
+}
+
+/// Runs the command with these arguments.
+pub(crate) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
+    let parsed = parse::parse::<TakeoverArgs>(command(), &arguments.collect::<Vec<_>>()).and_then(|args| {
+        logging::start(&LogOptions::for_kine(false, false).quiet())?;
+        Ok(args)
+    });
+    match parsed {
+        Ok(args) => process::run_tool(COMMAND, run::run(args)),
+        Err(exit) => finish(COMMAND, Err(exit)),
+    }
+}

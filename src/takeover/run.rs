@@ -1,0 +1,167 @@
+//! The steps of a takeover. Everything is read, converted and checked before the target is written.
+
+use std::path::{Path, PathBuf};
+
+use skiff_control_plane::files;
+use skiff_control_plane::layout::Layout;
+use skiff_store_tools::etcdutl::ScratchDir;
+use skiff_takeover::manifests::UserFiles;
+use skiff_takeover::{Cluster, Error, Report, is_empty};
+
+use super::TakeoverArgs;
+use super::config::ConfigFile;
+use super::k3s::{K3s, invalid};
+use super::target::Target;
+use crate::agent::{self, PASSWORD_FILE, node};
+use crate::datastore::blocking;
+use crate::process;
+use crate::server::takeover::NewServer;
+
+/// The most keys that a line of the report names.
+const MAX_NAMED: usize = 10;
+
+pub(super) async fn run(mut args: TakeoverArgs) -> Result<(), String> {
+    for path in [&mut args.data_dir, &mut args.config] {
+        *path = std::path::absolute(&*path).map_err(|error| format!("{}: {error}", path.display()))?;
+    }
+    let k3s = K3s::read(&args)?;
+    let joins = k3s.is_agent || args.settings_only || args.server.is_some();
+    if joins && !k3s.is_agent && args.server.is_none() && args.datastore_endpoint.is_none() {
+        return Err(
+            "--settings-only needs --server or --datastore-endpoint: those of the cluster to join".to_owned()
+        );
+    }
+    Target::check_apart(&args, &k3s)?;
+    Target::check(&args)?;
+    let source = (!joins).then(|| k3s.source(args.from.as_deref())).transpose()?;
+    let work_dir = files::folder_of(&Layout::new(&args.data_dir).unfinished_takeover()).to_owned();
+    let lock = (!args.dry_run).then(|| process::lock_dir("takeover directory", &work_dir)).transpose()?;
+    let parent = args.scratch_dir.as_deref().or(lock.as_ref().map(|_| work_dir.as_path()));
+    let temporary = ScratchDir::new(parent).map_err(|error| error.to_string())?;
+    // The copies contain Secrets and keys.
+    let scratch = temporary.path().join("private");
+    files::make_dir(&scratch)?;
+
+    let mut config = ConfigFile::new(&k3s, &args, joins)?;
+    let user_files = UserFiles::find(&k3s.data_dir).map_err(|error| error.to_string())?;
+    let mut cluster = None;
+    if let Some(source) = &source {
+        let server = NewServer::new(&config.settings(&scratch)?).map_err(|problem| invalid(&problem))?;
+        let (passwords, keys) = (k3s.passwords(&args)?, server.encryption_config()?);
+        println!("Reading {source}");
+        let failed = |error: Error| format!("{source}: {error}");
+        let replica = source.read(&scratch).await.map_err(failed)?;
+        let converted = Cluster::convert(replica, passwords, keys, user_files.skipped(), &scratch).await;
+        config.complete(&cluster.insert(converted.map_err(failed)?).survey);
+    }
+    config.keep_storage_path();
+    let mut written = host_files(&k3s, &args, &mut config, &scratch)?;
+    let settings = config.settings(&scratch)?;
+    let server = match k3s.is_agent {
+        true => agent::check_settings(&settings).map(|()| None),
+        false => NewServer::new(&settings).map(Some),
+    };
+    let server = server.map_err(|problem| invalid(&problem))?;
+
+    // Again, under the lock: reading may have taken long.
+    let target = Target::check(&args)?;
+    written.iter().try_for_each(|(path, contents)| target.check_file(path, contents))?;
+    written.push((args.config.clone(), config.text().into_bytes()));
+    let mut places: Vec<String> = written.iter().map(|(path, _)| path.display().to_string()).collect();
+    if let Some(database) = server.as_ref().and_then(NewServer::datastore).filter(|_| !joins) {
+        let is_free = target.has_written(&database.to_string())
+            || is_empty(database).await.map_err(|error| format!("--datastore-endpoint: {error}"))?;
+        if !is_free {
+            return Err(format!(
+                "{database} is not empty: Skiff needs a database of its own, apart from K3s's"
+            ));
+        }
+        places.push(database.to_string());
+    }
+    cluster.iter().for_each(|cluster| describe(&cluster.report));
+    println!("Settings: {}", config.keys().join(", "));
+    println!("Files to write: {}", places.join(", "));
+    list(
+        "Files to copy",
+        &user_files.paths().iter().map(|path| path.display().to_string()).collect::<Vec<_>>(),
+    );
+    let mut notes =
+        [&k3s.notes[..], &config.notes, server.as_ref().map_or(&[], NewServer::warnings)].concat();
+    notes.sort();
+    notes.dedup();
+    notes.iter().for_each(|note| println!("Note: {note}"));
+    if args.dry_run {
+        println!("This was a dry run: nothing was changed.");
+        return Ok(());
+    }
+
+    let (from, to, snapshot) =
+        (k3s.data_dir.clone(), args.data_dir.clone(), cluster.as_ref().map(|one| one.snapshot.clone()));
+    let target = blocking(move || {
+        target.begin(places)?;
+        written.iter().try_for_each(|(path, contents)| files::write(path, contents))?;
+        user_files.copy(&from, &to).map_err(|error| error.to_string())?;
+        cluster
+            .iter()
+            .try_for_each(|cluster| cluster.install(&target.layout))
+            .map_err(|error| error.to_string())?;
+        Ok(target)
+    });
+    let target = target.await?;
+    if let (Some(server), Some(snapshot)) = (&server, &snapshot) {
+        server.restore(snapshot).await?;
+    }
+    target.finish()?;
+    println!(
+        "Done; K3s's files are unchanged. Disable K3s's service, stop its pods with k3s-killall.sh, and start\n  {} \
+         --config {}",
+        k3s.table.command,
+        args.config.display()
+    );
+    Ok(())
+}
+
+/// The node's password and ID, and registries.yaml, by their new paths.
+fn host_files(
+    k3s: &K3s,
+    args: &TakeoverArgs,
+    config: &mut ConfigFile<'_>,
+    scratch: &Path,
+) -> Result<Vec<(PathBuf, Vec<u8>)>, String> {
+    let node_dir =
+        node::Options::from_settings(&config.settings(scratch)?, &args.data_dir, &mut Vec::new()).node_dir;
+    let id = if k3s.is_agent { node_dir.join("id") } else { Layout::new(&args.data_dir).node_id() };
+    let mut copies = vec![("../node/password", node_dir.join(PASSWORD_FILE)), ("../node/id", id)];
+    if config.get("private-registry").is_none() && k3s.config_dir.join("registries.yaml").exists() {
+        let path = args.config.with_file_name("registries.yaml");
+        config.set("private-registry", &path.to_string_lossy());
+        copies.push(("registries.yaml", path));
+    }
+    let mut found = Vec::new();
+    for (name, path) in copies {
+        // An agent without a config file has no directory for `..` to pass through.
+        let original = match name.strip_prefix("../") {
+            Some(name) => std::path::absolute(&k3s.config_dir).unwrap_or_default().with_file_name(name),
+            None => k3s.config_dir.join(name),
+        };
+        found.extend(files::read(&original)?.map(|contents| (path, contents)));
+    }
+    Ok(found)
+}
+
+fn describe(report: &Report) {
+    println!(
+        "{} objects at revision {}, {} of them encrypted Secrets; {} node passwords; the CAs, keys and tokens",
+        report.objects, report.revision, report.encrypted, report.node_passwords
+    );
+    list("Left out, as Skiff has these components built in", &report.dropped);
+    list("Without K3s's finalizers", &report.changed);
+    list("Copied, but not decodable as a kind that Skiff serves", &report.undecodable);
+}
+
+fn list(what: &str, names: &[String]) {
+    if !names.is_empty() {
+        let more = if names.len() > MAX_NAMED { ", ..." } else { "" };
+        println!("{what} ({}): {}{more}", names.len(), names[..names.len().min(MAX_NAMED)].join(", "));
+    }
+}

@@ -1,0 +1,118 @@
+//! The data directory and config file that a takeover fills.
+//!
+//! `takeover/unfinished` in the data directory is written before anything else, and renamed to `takeover/finished`
+//! last. While it exists no server starts there, so another attempt may discard what it finds.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+use skiff_control_plane::files;
+use skiff_control_plane::layout::Layout;
+
+use super::TakeoverArgs;
+use super::k3s::K3s;
+
+const VERSION: u32 = 1;
+
+/// What an attempt has begun to write.
+#[derive(Serialize, Deserialize)]
+struct Attempt {
+    version: u32,
+    /// Paths, and the database without its password.
+    places: Vec<String>,
+}
+
+/// A target that is empty, or holds an unfinished takeover.
+pub(super) struct Target {
+    pub(super) layout: Layout,
+    /// What an earlier attempt has written.
+    earlier: Vec<String>,
+}
+
+impl Target {
+    /// Refuses a data directory in K3s's. Changes nothing.
+    pub(super) fn check_apart(args: &TakeoverArgs, k3s: &K3s) -> Result<(), String> {
+        let resolve = |path: &Path| {
+            let existing = path
+                .ancestors()
+                .find_map(|base| Some((base.canonicalize().ok()?, path.strip_prefix(base).ok()?)));
+            existing.map_or_else(|| path.to_owned(), |(base, rest)| base.join(rest))
+        };
+        match resolve(&args.data_dir).starts_with(resolve(&k3s.data_dir)) {
+            true => Err("--data-dir must be outside K3s's data directory, which stays as it is".to_owned()),
+            false => Ok(()),
+        }
+    }
+
+    /// Checks the data directory and the config file. Changes nothing.
+    pub(super) fn check(args: &TakeoverArgs) -> Result<Target, String> {
+        let layout = Layout::new(&args.data_dir);
+        let (marker, shown) = (layout.unfinished_takeover(), args.data_dir.display());
+        let mut target = Target { layout, earlier: Vec::new() };
+        let server = fs::read_dir(target.layout.server()).into_iter().flatten().flatten();
+        if let Some(text) = files::read(&marker)? {
+            let attempt =
+                serde_json::from_slice::<Attempt>(&text).ok().filter(|attempt| attempt.version == VERSION);
+            let attempt = attempt.ok_or_else(|| format!("{} has an unknown format", marker.display()))?;
+            target.earlier = attempt.places;
+        } else if target.finished().exists() {
+            return Err(format!(
+                "K3s was already taken over into {shown}; nothing was changed. To start again from K3s's data, stop \
+                 Skiff, and move that directory and {} away",
+                args.config.display()
+            ));
+        } else if server.into_iter().any(|entry| entry.file_name() != "LOCK")
+            || args.data_dir.join("agent/joined.json").exists()
+        {
+            return Err(format!("{shown} is not empty: move it away, or choose another --data-dir"));
+        }
+        let drop_ins = format!("{}.d", args.config.display());
+        if fs::read_dir(&drop_ins).is_ok_and(|mut entries| entries.next().is_some()) {
+            return Err(format!("{drop_ins} is not empty: move it away, and pass its settings with --set"));
+        }
+        target.check_file(&args.config, b"")?;
+        Ok(target)
+    }
+
+    /// Refuses to replace a file that has other contents, unless an earlier attempt wrote it.
+    pub(super) fn check_file(&self, path: &Path, contents: &[u8]) -> Result<(), String> {
+        match files::read(path)?.is_none_or(|found| found == contents)
+            || self.has_written(&path.to_string_lossy())
+        {
+            true => Ok(()),
+            false => Err(format!("{} exists: move it away first", path.display())),
+        }
+    }
+
+    pub(super) fn has_written(&self, place: &str) -> bool {
+        self.earlier.iter().any(|earlier| earlier == place)
+    }
+
+    /// Records the places that will be written, and discards the server's files of an earlier attempt.
+    pub(super) fn begin(&self, places: Vec<String>) -> Result<(), String> {
+        let attempt = Attempt { version: VERSION, places: [self.earlier.clone(), places].concat() };
+        files::write(
+            &self.layout.unfinished_takeover(),
+            &serde_json::to_vec(&attempt).map_err(|e| e.to_string())?,
+        )?;
+        match fs::remove_dir_all(self.layout.server()) {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                Err(format!("failed to delete {}: {error}", self.layout.server().display()))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Lets a server start.
+    pub(super) fn finish(&self) -> Result<(), String> {
+        let (marker, finished) = (self.layout.unfinished_takeover(), self.finished());
+        let renamed =
+            fs::rename(&marker, &finished).and_then(|()| File::open(files::folder_of(&marker))?.sync_all());
+        renamed.map_err(|error| format!("failed to write {}: {error}", finished.display()))
+    }
+
+    fn finished(&self) -> PathBuf {
+        self.layout.unfinished_takeover().with_file_name("finished")
+    }
+}

@@ -1,0 +1,87 @@
+//! The command line and environment of K3s's systemd unit, as its install script and k3s-ansible write them.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use crate::cli::file;
+
+/// What a unit starts.
+#[derive(Debug, Default)]
+pub(super) struct Unit {
+    /// The arguments after the program.
+    pub(super) arguments: Vec<String>,
+    pub(super) environment: BTreeMap<String, String>,
+}
+
+impl Unit {
+    /// Reads a unit, its drop-ins and its environment files.
+    pub(super) fn read(path: &Path) -> Result<Unit, String> {
+        let drop_ins = std::fs::read_dir(format!("{}.d", path.display())).into_iter().flatten().flatten();
+        let mut paths: Vec<PathBuf> = drop_ins.map(|entry| entry.path()).collect();
+        paths.retain(|path| path.extension().is_some_and(|extension| extension == "conf"));
+        paths.sort();
+        paths.insert(0, path.to_owned());
+        let name = path.file_stem().unwrap_or_default().to_string_lossy();
+        let (mut unit, mut files) = (Unit::default(), Vec::new());
+        for path in &paths {
+            for (key, value) in assignments(path)? {
+                match key.as_str() {
+                    "ExecStart" => unit.arguments = words(&value).into_iter().skip(1).collect(),
+                    "EnvironmentFile" => files.push(value.trim_start_matches('-').replace("%N", &name)),
+                    "Environment" => {
+                        unit.environment.extend(words(&value).iter().filter_map(|word| pair(word)))
+                    }
+                    _ => {}
+                }
+            }
+        }
+        for path in files.iter().map(Path::new).filter(|path| path.exists()) {
+            let variables = assignments(path)?.into_iter();
+            unit.environment.extend(variables.map(|(name, value)| (name, words(&value).join(" "))));
+        }
+        let expand = |word: &String| match word.strip_prefix('$').and_then(|name| unit.environment.get(name))
+        {
+            Some(value) => words(value),
+            None => {
+                let fill = |word: String, (name, value): (&String, &String)| {
+                    word.replace(&format!("${{{name}}}"), value)
+                };
+                vec![unit.environment.iter().fold(word.replace("%%", "%"), fill)]
+            }
+        };
+        unit.arguments = unit.arguments.iter().flat_map(expand).collect();
+        Ok(unit)
+    }
+}
+
+/// The `KEY=VALUE` lines of a file; a backslash at the end continues a line.
+fn assignments(path: &Path) -> Result<Vec<(String, String)>, String> {
+    let text =
+        file::read(&path.to_string_lossy()).map_err(|problem| format!("{}: {problem}", path.display()))?;
+    let lines: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';'])).collect();
+    Ok((lines.join("\n") + "\n").replace("\\\n", " ").lines().filter_map(pair).collect())
+}
+
+fn pair(text: &str) -> Option<(String, String)> {
+    text.split_once('=').map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned()))
+}
+
+/// Splits at white space outside quotes.
+fn words(text: &str) -> Vec<String> {
+    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
+    let mut chars = text.chars();
+    while let Some(char) = chars.next() {
+        match (quote, char) {
+            (Some(open), _) if open == char => quote = None,
+            (None, '\'' | '"') => {
+                quote = Some(char);
+                word.get_or_insert_default();
+            }
+            (None | Some('"'), '\\') => word.get_or_insert_default().extend(chars.next()),
+            (None, _) if char.is_whitespace() => words.extend(word.take()),
+            _ => word.get_or_insert_default().push(char),
+        }
+    }
+    words.extend(word);
+    words
+}
