@@ -2,6 +2,8 @@
 
 use skiff_sql::db::{self, PoolOptions};
 use skiff_sql::endpoint::{Endpoint, TlsFiles};
+use skiff_test_support::databases::{Disk, PostgresServer};
+use skiff_test_support::tools::{Finished, kubernetes, oracle};
 
 use super::*;
 
@@ -41,4 +43,22 @@ fn a_database_of_k3s_is_named_and_not_changed() {
         assert_eq!(tables_after(&endpoint, &[]), before);
         assert!(!host.server_dir().join("db/etcd").exists());
     }
+}
+
+/// See `tests/takeover/run.py`.
+#[test]
+fn what_kube_apiserver_wrote_is_taken_over_from_every_datastore() {
+    let scratch = Scratch::new("server");
+    let lab = Lab::new(scratch.path());
+    let host = lab.host(1);
+    let postgres = PostgresServer::start(Disk::Relaxed);
+    let endpoint = postgres.endpoint("");
+    let port = endpoint.rsplit(':').next().and_then(|rest| rest.split('/').next()).unwrap();
+    let mut command = host.command("python3");
+    command.args(["-B", concat!(env!("CARGO_MANIFEST_DIR"), "/tests/takeover/run.py")]);
+    command.env("SKIFF", env!("CARGO_BIN_EXE_skiff")).env("ETCDCTL", oracle().etcdctl);
+    command.env("KUBE_APISERVER", kubernetes("kube-apiserver")).env("PSQL", PostgresServer::psql());
+    // The socket's file reaches into the host's network namespace.
+    command.env("POSTGRES_SOCKET", postgres.socket_folder()).env("POSTGRES_PORT", port);
+    Finished::from(command.output().expect("python3 runs")).ok();
 }
