@@ -15,10 +15,10 @@ const SKIFF: &str = env!("CARGO_BIN_EXE_skiff");
 const NO_PODS: &str = "this node runs no pods";
 
 /// A process that writes to its host's log.
-struct Running(Child);
+pub(crate) struct Running(Child);
 
 impl Running {
-    fn start(host: &Host, mut command: Command) -> Running {
+    pub(crate) fn start(host: &Host, mut command: Command) -> Running {
         let log = std::fs::File::create(host.dir.join("log")).unwrap();
         Running(command.stderr(log).spawn().unwrap())
     }

@@ -25,6 +25,7 @@ mod reset;
 mod roles;
 mod rotation;
 mod snapshots;
+mod status;
 mod tools;
 mod traffic;
 mod upstream_components;

@@ -1,0 +1,131 @@
+//! `skiff status`, and K3s's variables, on real servers.
+
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+
+use serde_json::{Value, json};
+
+use super::degraded::Running;
+use super::*;
+
+const RELEASE: &str = include_str!("../../VERSION").trim_ascii();
+/// Its pods cannot run here.
+const NO_TRAEFIK: &str = "disable: traefik";
+
+/// Waits until the command exits with this code, and its report has these values at these JSON pointers.
+fn reports(host: &Host, flags: &[&str], code: i32, expected: &[(&str, Value)]) -> Value {
+    let mut report = Value::Null;
+    eventually(&format!("exit code {code} and {expected:?}"), || {
+        let output = host.skiff(&[&["status", "-o", "json"], flags].concat());
+        report = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
+        let fits = expected.iter().all(|(pointer, value)| report.pointer(pointer) == Some(value));
+        if fits && output.status.code() == Some(code) {
+            Ok(())
+        } else {
+            Err(format!("{}: {report:#}", output.status))
+        }
+    });
+    report
+}
+
+#[test]
+fn the_status_follows_three_servers_and_an_agent_through_an_outage() {
+    let scratch = Scratch::new("status");
+    let lab = Lab::new(scratch.path());
+    let mut hosts = cluster_with(&lab, 3, NO_TRAEFIK, &[]);
+    let state = |text: &str| json!(text);
+    let healthy = [
+        ("/datastore/kind", json!("embedded-etcd")),
+        ("/datastore/voters", json!(3)),
+        ("/servers/2/version", json!(RELEASE)),
+        ("/servers/2/lag", json!(0)),
+        ("/certificate/daysLeft", json!(364)),
+        ("/snapshot", Value::Null),
+        ("/nodes", json!([])),
+    ];
+    reports(&hosts[1], &[], 0, &healthy);
+
+    let agent = lab.host(4);
+    reports(&agent, &[], 4, &[("/health", json!("unknown"))]);
+    let mut command = agent.command(env!("CARGO_BIN_EXE_skiff"));
+    command.arg("agent").env("K3S_URL", FIRST).env("K3S_TOKEN", hosts[0].read("token"));
+    let running = Running::start(&agent, command);
+    let joined = [
+        ("/local", json!({"role": "agent", "name": "s4", "running": true, "version": RELEASE})),
+        ("/servers/2/state", state("ready")),
+        ("/servers/2/version", json!(RELEASE)),
+        ("/problems/0/message", json!("node s4 is not registered")),
+    ];
+    reports(&agent, &[], 1, &joined);
+    drop(running);
+    reports(&agent, &[], 1, &[("/problems/0/message", json!("the agent is not running on this host"))]);
+
+    eventually("the first has saved the others' addresses", || {
+        let saved =
+            std::fs::read_to_string(hosts[0].server_dir().join("known-servers.json")).unwrap_or_default();
+        if saved.contains("10.77.0.2:") && saved.contains("10.77.0.3:") { Ok(()) } else { Err(saved) }
+    });
+    hosts[0].stop();
+    let stopped = [
+        ("/problems/0/message", json!("server s1 is not running on this host")),
+        ("/servers/1/state", state("ready")),
+        ("/servers/2/state", state("ready")),
+        ("/datastore/quorum", json!(true)),
+    ];
+    reports(&hosts[0], &[], 1, &stopped);
+    reports(&hosts[2], &["--ignore=s1", "--check=servers"], 0, &[("/servers/0/state", state("down"))]);
+
+    hosts[1].kill();
+    let no_quorum = [
+        ("/servers/2/state", state("not-ready")),
+        ("/datastore/leader", Value::Null),
+        ("/problems/3/message", json!("etcd has no quorum: 1 of 3 voting members answer, and it needs 2")),
+    ];
+    reports(&hosts[2], &["--timeout=3s"], 3, &no_quorum);
+    hosts[2].kill();
+    reports(&hosts[2], &[], 3, &[("/datastore", Value::Null), ("/certificate/host", json!("s3"))]);
+}
+
+#[test]
+fn a_server_on_sqlite_is_configured_by_k3s_variables_and_reports_snapshots_and_manifests() {
+    let scratch = Scratch::new("status");
+    let lab = Lab::new(scratch.path());
+    let mut host = lab.host(1);
+    let copy = host.dir.join("new/kubeconfig");
+    host.configure(NO_TRAEFIK);
+    host.set("K3S_DATASTORE_ENDPOINT", "sqlite".to_owned());
+    host.set("K3S_KUBECONFIG_OUTPUT", copy.display().to_string());
+    host.set("K3S_KUBECONFIG_MODE", "640".to_owned());
+    host.set("K3S_KUBECONFIG_GROUP", "root".to_owned());
+    host.set("K3S_CLUSTER_SECRET", "hunter2".to_owned());
+    host.start(&["--https-listen-port=7443"]);
+    host.ready();
+    let log = host.log();
+    assert!(log.contains("K3S_CLUSTER_SECRET has no effect") && !log.contains("hunter2"), "{log}");
+    assert_eq!(std::fs::metadata(&copy).unwrap().mode() & 0o777, 0o640);
+    assert_eq!(std::fs::metadata(host.dir.join("new")).unwrap().permissions().mode() & 0o777, 0o755);
+
+    reports(&host, &[], 0, &[("/datastore/kind", json!("sqlite")), ("/servers/0/name", json!("s1"))]);
+    reports(&host, &["--max-snapshot-age=1h"], 1, &[("/problems/0/area", json!("snapshots"))]);
+    let saved = host.skiff(&["etcd-snapshot", "save", "--etcd-server=https://127.0.0.1:7443"]);
+    assert!(saved.status.success(), "{saved:?}");
+    assert!(
+        String::from_utf8_lossy(&saved.stderr).contains("K3S_KUBECONFIG_MODE has no effect"),
+        "{saved:?}"
+    );
+    reports(&host, &["--max-snapshot-age=1h"], 0, &[("/snapshot/node", json!("s1"))]);
+
+    std::fs::write(host.server_dir().join("manifests/mine.yaml"), "kind: [").unwrap();
+    reports(&host, &[], 1, &[("/problems/0/name", json!("mine"))]);
+    let page = String::from_utf8(host.skiff(&["status", "--timeout=60s"]).stdout).unwrap();
+    assert!(
+        page.contains("sqlite://") && page.contains("on-demand-s1-") && page.contains("Addon mine"),
+        "{page}"
+    );
+    assert_eq!(host.skiff(&["status", "--check=node"]).status.code(), Some(2));
+    let dir = host.dir.join("data").display().to_string();
+    let checked = host.skiff(&["--data-dir", &dir, "certificate", "check", "--service=k3s-controller"]);
+    assert!(
+        String::from_utf8_lossy(&checked.stdout).starts_with("client-skiff-controller.crt"),
+        "{checked:?}"
+    );
+}
