@@ -171,9 +171,13 @@ impl Cluster {
     /// Puts an object into the datastore as it is, as an earlier release may have left it.
     pub(crate) async fn store(&self, place: Place<'_>, object: &Value) {
         let key = format!("/registry/{}/default/{}", place.1, place.2);
-        let put = PutRequest { key: key.into(), value: object.to_string().into(), ..PutRequest::default() };
-        self.store.put(put).await.unwrap();
+        self.store_bytes(&key, object.to_string().into()).await;
         self.until(place, |_| true).await;
+    }
+
+    pub(crate) async fn store_bytes(&self, key: &str, value: Vec<u8>) {
+        let put = PutRequest { key: key.to_owned().into(), value: value.into(), ..PutRequest::default() };
+        self.store.put(put).await.unwrap();
     }
 
     /// Defines the resource `things.example.com`, which has a scale subresource.

@@ -26,5 +26,6 @@ mod stateful;
 mod storage_protection;
 mod tokens;
 mod upgrade;
+mod upstream_workloads;
 mod volume_scheduling;
 mod volumes;
