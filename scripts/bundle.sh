@@ -114,6 +114,8 @@ check() {
         *) arguments=(--version) ;;
         esac
         timeout 120 "${run[@]}" "$program" "${arguments[@]}" >"$work/log" 2>&1 </dev/null ||
+            # nft opens its socket before it reads its flags, and qemu-user has no such socket.
+            { [ "${run[0]}" = "$QEMU" ] && grep -q 'Netlink socket: Protocol not supported' "$work/log"; } ||
             die "${program##*/} for $arch does not run: $(tail -n 5 "$work/log")"
     done < <(find "$new/bin" -type f)
 }
