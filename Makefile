@@ -17,6 +17,10 @@ endif
 # ARGS="--name m1", it starts `skiff etcd` instead: scripts/run.sh has the rules.
 ARGS ?=
 export SKIFF_DATA_DIR ?=
+# What `make release` is for: amd64, arm64 or armhf.
+HOST_ARCH := $(shell bash -c '. scripts/common.sh && host_architecture')
+ARCH = $(HOST_ARCH)
+CROSS = $(filter-out $(HOST_ARCH),$(ARCH))
 
 # Releases link the compiled RocksDB statically; everything else takes an installed one if it can.
 WITH_ROCKSDB := scripts/with-rocksdb.sh
@@ -24,7 +28,7 @@ WITH_ROCKSDB := scripts/with-rocksdb.sh
 AS_ROOT = $(if $(filter 0,$(shell id -u)),,env PATH="$$PATH:/usr/sbin:/sbin" unshare --map-root-user --net --mount)
 
 .PHONY: help run server etcd quick build pgo static test soak fuzz test-build consistency differential simulate bench-node verify fix
-.PHONY: conformance bench-network bench-addons bench-churn bench-cluster rocksdb runtime mysql deps deps-test env
+.PHONY: release release-test upgrade-test conformance bench-network bench-addons bench-churn bench-cluster rocksdb runtime mysql deps deps-test env
 
 help: ## Lists the targets.
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 12
@@ -49,6 +53,18 @@ pgo: rocksdb ## Builds a faster release, guided by a profile: <build folder>/pgo
 
 static: rocksdb ## Builds a release that runs on any Linux: <build folder>/static/skiff.
 	@scripts/static.sh $(CARGO_FLAGS)
+
+release: $(if $(BINARY)$(CROSS),,static) ## Makes the archive, Debian package and air-gap images: <build folder>/release.
+	@scripts/deps.sh release $(ARCH)
+	$(if $(BINARY),,$(if $(CROSS),scripts/cross.sh $(ARCH) $(CARGO_FLAGS)))
+	scripts/release.sh --arch $(ARCH) --binary "$(or $(BINARY),$(SKIFF_BUILD_DIR)/$(CROSS:%=%/)static/skiff)" $(PARTS)
+
+release-test: test-build ## Installs the test build from the archive, a mirror and the Debian package, and runs a pod.
+	python3 -B tests/packaging/release.py $(CARGO_TARGET_DIR)/debug/skiff install
+
+upgrade-test: deps-test quick ## Upgrades three servers under writes, from the binary OLD or the commit FROM (703ce04).
+	old=$(or $(OLD),$$(scripts/old-release.sh $(or $(FROM),703ce04))) && \
+		python3 -B tests/packaging/release.py $(CARGO_TARGET_DIR)/quick/skiff upgrade "$$old"
 
 test: test-build ## Runs the tests; soaks and matrices in short form.
 	@$(WITH_ROCKSDB) scripts/test.sh $(CARGO_FLAGS)

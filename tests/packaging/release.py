@@ -1,0 +1,295 @@
+"""Installs a release outside the checkout, on hosts that boot systemd and reach nothing but each other.
+
+    release.py SKIFF install        from the archive and from the Debian package: a pod runs, and outlives an upgrade
+    release.py SKIFF upgrade [OLD]  three servers under writes, one by one: from OLD to SKIFF, and to SKIFF again
+
+`make release-test` runs the first, `make upgrade-test` the second.
+"""
+
+import io
+import json
+import os
+import shutil
+import ssl
+import sys
+import tarfile
+import tempfile
+import threading
+import urllib.request
+from hashlib import sha256
+from http.client import HTTPException
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(ROOT / "tests/systemd"))
+from hosts import Host, Lab, eventually, isolate, run
+
+IMAGE = "images.test/busybox:1"
+# Thresholds that the state of the machine's own memory does not reach.
+CONFIG = """\
+disable: [traefik]
+kubelet-arg: ["eviction-hard=memory.available<1Mi,nodefs.available<1Mi,imagefs.available<1Mi"]
+"""
+CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
+LEFTOVERS = "find /etc /usr /var/lib /run -xdev -name '*skiff*' ! -path '/run/systemd/*' ! -path '/var/lib/systemd/*'"
+
+
+def tar(files: dict[str, bytes]) -> bytes:
+    archive = io.BytesIO()
+    with tarfile.open(fileobj=archive, mode="w") as writer:
+        for name, content in files.items():
+            entry = tarfile.TarInfo(name)
+            entry.size, entry.mode = len(content), 0o755
+            writer.addfile(entry, io.BytesIO(content))
+    return archive.getvalue()
+
+
+def busybox_image() -> bytes:
+    """The machine's static busybox, in Docker's form."""
+    layer = tar({"busybox": Path(shutil.which("busybox")).read_bytes(), "www/index.html": b"hello"})
+    rootfs = {"type": "layers", "diff_ids": [f"sha256:{sha256(layer).hexdigest()}"]}
+    architecture = {"x86_64": "amd64", "aarch64": "arm64"}[os.uname().machine]
+    config = {"architecture": architecture, "os": "linux", "rootfs": rootfs}
+    manifest = [{"Config": "config.json", "RepoTags": [IMAGE], "Layers": ["layer.tar"]}]
+    documents = {"config.json": config, "manifest.json": manifest}
+    return tar({"layer.tar": layer, **{name: json.dumps(value).encode() for name, value in documents.items()}})
+
+
+def prepare(host: Host, skiff: Path, *files: Path) -> None:
+    """Gives a host the files in /srv, a configuration and an image, and takes away what a release brings."""
+    host.add_libraries_of(skiff)
+    for file in files:
+        shutil.copy(file, host.path("/srv"))
+    host.write("/etc/skiff/config.yaml.d/test.yaml", CONFIG)
+    images = host.path("/var/lib/skiff/agent/images")
+    images.mkdir(parents=True)
+    (images / "busybox.tar").write_bytes(busybox_image())
+    host.sh("rm -f /usr/sbin/nft /usr/sbin/iptables* /usr/sbin/ip6tables* /usr/bin/setpriv /usr/bin/ip /usr/sbin/ip")
+
+
+class Api:
+    """The administrator's client of a server."""
+
+    def __init__(self, host: Host) -> None:
+        tls = host.path("/var/lib/skiff/server/tls")
+        self.url = f"https://{host.address}:6443"
+        context = ssl.create_default_context(cafile=tls / "server-ca.crt")
+        context.load_cert_chain(tls / "client-admin.crt", tls / "client-admin.key")
+        handlers = urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=context)
+        self.opener = urllib.request.build_opener(*handlers)
+
+    def send(self, path: str, body: dict | None = None) -> dict:
+        """A GET, or with a body a POST."""
+        data = None if body is None else json.dumps(body).encode()
+        request = urllib.request.Request(self.url + path, data, {"Content-Type": "application/json"})
+        with self.opener.open(request, timeout=30) as answer:
+            return json.load(answer)
+
+
+class Pod:
+    """A web server on a host, with a host port."""
+
+    def __init__(self, host: Host, name: str, port: int) -> None:
+        self.host, self.name, self.port, self.api = host, name, port, Api(host)
+        container = {
+            "name": "web",
+            "image": IMAGE,
+            "command": ["/busybox", "httpd", "-f", "-p", "8080", "-h", "/www"],
+            "ports": [{"containerPort": 8080, "hostPort": port}],
+            "securityContext": {"seccompProfile": {"type": "RuntimeDefault"}},
+        }
+        pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}}
+        pod["spec"] = {"nodeName": host.name, "containers": [container]}
+        listing = "skiff ctr images list --quiet"
+        eventually(f"{host.name} has the image", lambda: IMAGE in host.sh(listing))
+        eventually("pods are admitted", lambda: self.api.send("/api/v1/namespaces/default/serviceaccounts/default"))
+        self.api.send("/api/v1/namespaces/default/pods", pod)
+        self.first = eventually(f"{name} serves", self.state)
+
+    def state(self) -> tuple:
+        """Its container and process, if it serves."""
+        status = self.api.send(f"/api/v1/namespaces/default/pods/{self.name}")["status"]
+        (container,) = status.get("containerStatuses") or [{}]
+        assert container.get("ready"), status
+        assert run("curl", "-sSf", "-m", "5", "--noproxy", "*", f"http://{self.host.address}:{self.port}") == "hello"
+        assert self.host.sh(f"skiff kubectl exec {self.name} -- /busybox echo inside") == "inside"
+        task = container["containerID"].split("//")[1]
+        tasks = dict(line.split()[:2] for line in self.host.sh("skiff ctr tasks list").splitlines())
+        return task, tasks.get(task), container["restartCount"]
+
+    def assert_untouched(self) -> None:
+        # Once a new pod runs, the kubelet has seen the old one.
+        Pod(self.host, f"{self.name}-later", self.port + 1)
+        now = eventually(f"{self.name} serves", self.state)
+        assert now == self.first, f"{self.name} was {self.first} and is {now}"
+
+
+def restarted_by(host: Host, script: str) -> None:
+    service = "systemctl show --value -p InvocationID skiff"
+    before = host.sh(service)
+    host.sh(script)
+    assert host.sh(service) != before, f"{script} has restarted nothing"
+
+
+def assert_removed(host: Host) -> None:
+    assert host.sh(LEFTOVERS) == "", host.sh(LEFTOVERS)
+    assert host.sh("pgrep -l 'skiff|containerd|busybox' || true") == ""
+
+
+def from_archive(host: Host) -> None:
+    said = host.sh("cd /srv; INSTALL_K3S_CHANNEL=stable INSTALL_K3S_EXEC='--debug=false' ./install.sh")
+    assert "INSTALL_K3S_CHANNEL has no effect" in said and "installing" not in said, said
+    assert "--debug=false" in host.sh("systemctl cat skiff")
+    assert "/usr/local/lib/skiff/bin/aux/nft" in host.sh("skiff check-config || true")
+    pod = Pod(host, "web", 8000)
+    libraries = host.sh("cat /proc/$(pgrep -ox containerd)/maps | grep -o '/.*[.]so.*' | sort -u").split()
+    assert libraries and all(path.startswith("/usr/local/lib/skiff/lib/") for path in libraries), libraries
+
+    host.sh("cd /srv; tar -xzf skiff-*.tar.gz")
+    said = host.sh("/srv/skiff-*/install.sh")
+    assert "nothing has changed" in said and "installed" not in said, said
+    said = host.sh("cd /srv/skiff-*/; echo >>bin/skiff; ! ./install.sh 2>&1")
+    assert "the release is damaged: bin/skiff" in said, said
+    restarted_by(host, "cd /srv/skiff-*/; sed -i '/ bin.skiff$/d' SHA256SUMS; sha256sum bin/skiff >>SHA256SUMS; ./install.sh")
+    pod.assert_untouched()
+    host.sh("skiff-uninstall.sh")
+    assert_removed(host)
+
+
+def from_mirror(host: Host) -> None:
+    host.sh("systemd-run --unit mirror python3 -m http.server --bind 127.0.0.1 --directory /srv 8100")
+    eventually("the mirror serves", lambda: host.sh("curl -sSf http://127.0.0.1:8100/"))
+    variables = "K3S_URL=https://127.0.0.1:6443 K3S_TOKEN=secret INSTALL_K3S_SKIP_ENABLE=true"
+    script = f"cat /srv/install.sh | {variables} INSTALL_SKIFF_MIRROR=http://127.0.0.1:8100 sh 2>&1"
+    host.sh(script)
+    assert 'K3S_TOKEN="secret"' in host.sh("cat /etc/systemd/system/skiff-agent.service.env")
+    host.sh("skiff kubectl version --client; skiff-agent-uninstall.sh; echo >>$(ls /srv/*.tar.gz)")
+    said = host.sh(f"! {script}")
+    assert "checksum mismatch" in said, said
+    assert_removed(host)
+
+
+def from_package(host: Host) -> None:
+    host.sh("dpkg -i /srv/*.deb; ! systemctl is-active skiff && systemctl enable --now skiff")
+    pod = Pod(host, "web", 8000)
+    assert "the package skiff is installed" in host.sh("! /srv/install.sh 2>&1")
+    restarted_by(host, "echo 'debug: false' >>/etc/skiff/config.yaml; dpkg -i /srv/*.deb")
+    pod.assert_untouched()
+    host.sh("dpkg --remove skiff; grep '^debug' /etc/skiff/config.yaml; test -s /var/lib/skiff/server/token")
+    host.sh("dpkg --purge skiff")
+    assert_removed(host)
+
+
+def install(lab: Lab, skiff: Path, release: Path) -> None:
+    first, second = lab.boot("n1", "n2")
+    for host, pattern in (first, "*.tar.gz"), (second, "*.deb"):
+        prepare(host, skiff, release / "install.sh", *release.glob(pattern), *release.glob("sha256sum-*"))
+    for host, scenario in (first, from_archive), (first, from_mirror), (second, from_package):
+        scenario(host)
+        print(f"{scenario.__name__}: passed", flush=True)
+
+
+class Writer(threading.Thread):
+    """Creates ConfigMaps through one server, and notes those that were acknowledged."""
+
+    def __init__(self, host: Host) -> None:
+        super().__init__(daemon=True)
+        self.host, self.api, self.done = host, Api(host), threading.Event()
+        self.acknowledged: dict[str, tuple] = {}
+        self.start()
+
+    @staticmethod
+    def identity(item: dict) -> tuple:
+        return item["metadata"]["uid"], item["metadata"]["resourceVersion"], item["data"]
+
+    def run(self) -> None:
+        number = 0
+        while not self.done.wait(0.02):
+            number += 1
+            name = f"{self.host.name}-{number}"
+            item = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"name": name}}
+            try:
+                self.acknowledged[name] = Writer.identity(self.api.send(CONFIG_MAPS, item))
+            except (OSError, HTTPException, ValueError):
+                self.done.wait(0.2)
+
+    def advance(self) -> None:
+        goal = len(self.acknowledged) + 20
+        eventually(f"{self.host.name} takes writes", lambda: len(self.acknowledged) >= goal)
+
+
+def upgrade(lab: Lab, skiff: Path, release: Path, old: Path | None) -> None:
+    hosts = lab.boot("n1", "n2", "n3")
+    join = ""
+    for host in hosts:
+        prepare(host, skiff, release / "install.sh", *release.glob("*.tar.gz"))
+        source = ""
+        if old:
+            host.add_libraries_of(old)
+            shutil.copy(old, host.path("/srv/old"))
+            # That release runs no pods, and refuses the kubelet's flags.
+            host.sh("mv /etc/skiff/config.yaml.d/test.yaml /srv")
+            source = "INSTALL_SKIFF_BINARY=/srv/old INSTALL_SKIFF_SKIP_RUNTIME=true"
+        host.sh(f"{source} {join} /srv/install.sh server")
+        token = hosts[0].sh("cat /var/lib/skiff/server/token")
+        join = f"SKIFF_URL=https://{hosts[0].address}:6443 SKIFF_TOKEN={token}"
+    writers = [Writer(host) for host in hosts]
+
+    def roll(script: str) -> None:
+        for host in [*hosts, None]:
+            for writer in writers:
+                writer.advance()
+            if host:
+                restarted_by(host, script)
+
+    if old:
+        roll("mv /srv/test.yaml /etc/skiff/config.yaml.d; /srv/install.sh")
+        for host in hosts:
+            host.sh("cmp /proc/$(systemctl show --value -p MainPID skiff)/exe /usr/local/bin/skiff")
+            host.sh("! cmp -s /srv/old /usr/local/bin/skiff")
+    pods = [Pod(host, f"web-{host.name}", 8000) for host in hosts]
+    roll("cp /usr/local/bin/skiff /srv/new; echo >>/srv/new; INSTALL_SKIFF_BINARY=/srv/new /srv/install.sh")
+    acknowledged = {}
+    for writer in writers:
+        writer.done.set()
+        writer.join()
+        acknowledged |= writer.acknowledged
+    for writer in writers:
+        items = writer.api.send(CONFIG_MAPS)["items"]
+        stored = {item["metadata"]["name"]: Writer.identity(item) for item in items}
+        lost = [name for name, identity in acknowledged.items() if stored.get(name) != identity]
+        assert not lost, f"{writer.host.name} has lost or changed {lost}"
+    for pod in pods:
+        pod.assert_untouched()
+    print(f"each server has all {len(acknowledged)} acknowledged writes, and no pod was restarted")
+
+
+def main() -> None:
+    if len(sys.argv) < 3 or sys.argv[2] not in ("install", "upgrade"):
+        sys.exit(__doc__)
+    skiff, scenario = Path(sys.argv[1]).resolve(), sys.argv[2]
+    if "SKIFF_TEST_RELEASE" not in os.environ:
+        # Packing may need the network, which the lab lacks.
+        with tempfile.TemporaryDirectory(prefix="skiff-release-") as folder:
+            stripped = Path(folder, "stripped")
+            run("strip", "-o", stripped, skiff)
+            parts = ["archive", "deb"] if scenario == "install" else ["archive"]
+            run(ROOT / "scripts/release.sh", "--binary", stripped, "--out", folder, "--fast", *parts)
+            os.environ["SKIFF_TEST_RELEASE"] = folder
+            sys.exit(os.spawnv(os.P_WAIT, sys.executable, [sys.executable, "-B", *sys.argv]))
+    isolate()
+    release = Path(os.environ["SKIFF_TEST_RELEASE"])
+    with Lab() as lab:
+        try:
+            if scenario == "install":
+                install(lab, skiff, release)
+            else:
+                upgrade(lab, skiff, release, Path(sys.argv[3]).resolve() if len(sys.argv) > 3 else None)
+        except Exception:
+            for host in lab.hosts:
+                print(host.sh("journalctl --no-pager -n 30 -u skiff"), file=sys.stderr)
+            raise
+
+
+if __name__ == "__main__":
+    main()
