@@ -28,6 +28,7 @@ mod proxies;
 mod rules;
 mod services;
 mod streams;
+mod upstream_data;
 mod watches;
 mod webhooks;
 mod wire;
