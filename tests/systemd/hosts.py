@@ -34,10 +34,19 @@ TIMEOUT_SECONDS = int(os.environ.get("SKIFF_TEST_TIMEOUT", "240"))
 CGROUPS = Path("/sys/fs/cgroup")
 # What would act on the machine's kernel, or change a host while a test compares it.
 MASKED = (
-    "systemd-sysctl.service systemd-binfmt.service systemd-modules-load.service systemd-pstore.service "
-    "proc-sys-fs-binfmt_misc.automount sys-kernel-config.mount sys-kernel-debug.mount "
-    "sys-kernel-tracing.mount sys-fs-fuse-connections.mount dev-hugepages.mount timers.target getty.target"
-).split()
+    "systemd-sysctl.service",
+    "systemd-binfmt.service",
+    "systemd-modules-load.service",
+    "systemd-pstore.service",
+    "proc-sys-fs-binfmt_misc.automount",
+    "sys-kernel-config.mount",
+    "sys-kernel-debug.mount",
+    "sys-kernel-tracing.mount",
+    "sys-fs-fuse-connections.mount",
+    "dev-hugepages.mount",
+    "timers.target",
+    "getty.target",
+)
 
 T = TypeVar("T")
 
