@@ -28,7 +28,7 @@ WITH_ROCKSDB := scripts/with-rocksdb.sh
 AS_ROOT = $(if $(filter 0,$(shell id -u)),,env PATH="$$PATH:/usr/sbin:/sbin" unshare --map-root-user --net --mount)
 
 .PHONY: help run server etcd quick build pgo static test soak fuzz test-build consistency differential simulate bench-node verify fix
-.PHONY: release release-test upgrade-test conformance bench-network bench-addons bench-churn bench-cluster rocksdb runtime mysql deps deps-test env
+.PHONY: ansible-test release release-test upgrade-test conformance bench-network bench-addons bench-churn bench-cluster rocksdb runtime mysql deps deps-test env
 
 help: ## Lists the targets.
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 12
@@ -65,6 +65,10 @@ release-test: test-build ## Installs the test build from the archive, a mirror a
 upgrade-test: deps-test quick ## Upgrades three servers under writes, from the binary OLD or the commit FROM (703ce04).
 	old=$(or $(OLD),$$(scripts/old-release.sh $(or $(FROM),703ce04))) && \
 		python3 -B tests/packaging/release.py $(CARGO_TARGET_DIR)/quick/skiff upgrade "$$old"
+
+ansible-test: deps-test quick ## Lints the Ansible collection, and runs its playbooks on hosts that boot systemd.
+	scripts/ansible.sh lint
+	tests/ansible/playbooks.py $(CARGO_TARGET_DIR)/quick/skiff $(ARGS)
 
 test: test-build ## Runs the tests; soaks and matrices in short form.
 	@$(WITH_ROCKSDB) scripts/test.sh $(CARGO_FLAGS)
