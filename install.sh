@@ -894,8 +894,8 @@ fi
 for link in $LINKS; do
     [ "$(readlink "${BINARY%/*}/$link")" != skiff ] || rm -f "${BINARY%/*}/$link"
 done
-$KEEP_BINARY || rm -rf "$BINARY" "$RUNTIME" "${RUNTIME%/bin}/lib" "$LIBRARIES_LINK"
-rmdir "${RUNTIME%/bin}" 2>/dev/null
+$KEEP_BINARY || rm -rf "$BINARY" "$RUNTIME" "${RUNTIME%/bin}"/lib/[0-9a-f]* "$LIBRARIES_LINK"
+rmdir "${RUNTIME%/bin}/lib" "${RUNTIME%/bin}" 2>/dev/null
 rm -rf /var/lib/skiff /etc/skiff "$SCRIPTS/skiff-killall.sh" "$SCRIPTS/$NAME-uninstall.sh"
 echo "skiff: uninstall complete"
 SCRIPT
