@@ -97,6 +97,8 @@ impl Machine {
             for folder in /lib /lib64 /usr/lib /usr/lib64; do
                 [ ! -d $folder ] || mount --bind $folder \"$root$folder\"
             done
+            # The CNI plugins of this machine stay hidden.
+            [ ! -d /usr/lib/cni ] || mount -t tmpfs tmpfs \"$root/usr/lib/cni\"
             mount --bind /dev \"$root/dev\"
             mount -t proc proc \"$root/proc\"
             mount --bind \"$1\" \"$root/srv/skiff\"
