@@ -167,7 +167,8 @@ impl Cluster {
             report.objects += 1;
             let (plaintext, is_users) = decryption.plaintext(&kv.key, &kv.value)?;
             let object = Unstructured::decode(&plaintext);
-            if object.is_none() {
+            // The allocators' bitmaps are no kind that is served.
+            if object.is_none() && !name.starts_with("/registry/ranges/") {
                 report.undecodable.push(name.clone());
             }
             if let Some(json) = object.and_then(|object| packaged::released(&object, &survey.load_balancers))
