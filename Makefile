@@ -66,7 +66,7 @@ upgrade-test: deps-test quick ## Upgrades three servers under writes, from the b
 	old=$(or $(OLD),$$(scripts/old-release.sh $(or $(FROM),703ce04))) && \
 		python3 -B tests/packaging/release.py $(CARGO_TARGET_DIR)/quick/skiff upgrade "$$old"
 
-ansible-test: deps-test quick ## Lints the Ansible collection, and runs its playbooks on hosts that boot systemd.
+ansible-test: deps-test quick runtime ## Lints the Ansible collection, and runs its playbooks on hosts that boot systemd.
 	scripts/ansible.sh lint
 	tests/ansible/playbooks.py $(CARGO_TARGET_DIR)/quick/skiff $(ARGS)
 

@@ -15,7 +15,8 @@ from pathlib import Path
 from hosts import Host, Lab, run
 
 ROOT = Path(__file__).resolve().parents[2]
-VENV = Path(os.environ.get("SKIFF_BUILD_DIR") or Path.home() / ".cache/skiff") / "ansible/bin"
+BUILD = Path(os.environ.get("SKIFF_BUILD_DIR") or Path.home() / ".cache/skiff")
+VENV = BUILD / "ansible/bin"
 USER = "deploy"
 PLAYBOOK_SECONDS = 900
 # Thresholds that the state of the machine's own memory does not reach.

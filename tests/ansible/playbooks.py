@@ -24,13 +24,13 @@ from pathlib import Path
 sys.dont_write_bytecode = True
 sys.path += [str(Path(__file__).resolve().parents[1] / folder) for folder in ("systemd", "packaging")]
 from hosts import GATEWAY, Host, Lab, eventually, isolate, run
-from lab import KUBELET, ROOT, USER, Control
+from lab import BUILD, KUBELET, ROOT, USER, Control
 from release import IMAGE, busybox_image
 
 VERSION = (ROOT / "VERSION").read_text().strip()
 SERVER_CONFIG = f"disable: [traefik]\n{KUBELET}"
-# What changes on a host that is only logged in to, and ufw's rules, which `state` reads from ufw.
-VOLATILE = r"^/(var/log/journal|var/lib/systemd|var/lib/sudo|var/tmp|etc/ufw|etc/firewalld|home/\w+/\.ansible|root/\.ansible)"
+# What logging in and the test's own kubectl change, and the firewalls' files: `state` asks their programs.
+VOLATILE = r"^/(var/log/journal|var/lib/systemd|var/lib/sudo|var/tmp|etc/ufw|etc/firewalld|home/\w+/\.ansible|root/\.(ansible|kube))"
 
 
 def pack(skiff: Path, folder: Path, suffix: bytes) -> None:
@@ -131,7 +131,7 @@ def embedded(control: Control, releases: Path) -> None:
     assert s3.sh(f"su - {USER} -c 'bash -ic \"kubectl get nodes -l rack=r1 -o name\"'") == "node/a1"
     eventually("the manifest is applied", lambda: s1.sh("kubectl get namespace extra"))
     assert "secret-in-a-variable" in a1.sh("cat /proc/$(systemctl show --value -p MainPID skiff-agent)/environ")
-    kubectl = [str(s1.path("/usr/local/lib/skiff/bin/kubectl")), "--context=k3s-ansible"]
+    kubectl = [str(BUILD / "runtime/bin/kubectl"), "--context=k3s-ansible"]
     assert control.tool(*kubectl, "get", "--raw=/readyz").ok().text == "ok"
     assert control.tool(*kubectl[:1], "config", "current-context").ok().text == "other\n"
     token = s1.path("/var/lib/skiff/server/token").read_text()
