@@ -1,4 +1,10 @@
 ---
+# any_errors_fatal does not always end a run for a host that is unreachable.
+- name: Stop once a host of this role has dropped out
+  ansible.builtin.fail:
+    msg: "Unreachable or failed: {{ ansible_play_hosts_all | difference(ansible_play_hosts) | join(', ') }}"
+  when: ansible_play_hosts | length < ansible_play_hosts_all | length
+
 - name: Read the token of the first server
   ansible.builtin.slurp:
     src: "{{ hostvars[skiff_seed].skiff_settings.data_dir | default(skiff_settings.data_dir) }}/server/token"

@@ -35,7 +35,7 @@
       {% if not skiff_host.k3s %}
       rm -rf "$data/agent/images" "$data/server/manifests" "$data/storage"
       {% endif %}
-      rmdir "$data/agent" "$data/server" "$data" 2> /dev/null || true
+      rmdir "$data/agent" "$data/server" "$data" /var/lib/cni/results /var/lib/cni 2> /dev/null || true
       for folder in {{ systemd_dir | quote }}/skiff.service.d {{ systemd_dir | quote }}/skiff-agent.service.d; do
         rm -f "$folder/environment.conf"
         rmdir "$folder" 2> /dev/null || true
