@@ -117,6 +117,7 @@ bench-churn: build runtime ## Churns 20 pods on a node of 512 MiB for an hour; A
 
 verify: deps-test ## Checks format, lints and docs; changes nothing.
 	scripts/ruff.sh
+	scripts/ansible.sh lint
 	cargo fmt --all --check
 	$(WITH_ROCKSDB) cargo clippy $(CARGO_FLAGS) --workspace --all-targets -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(WITH_ROCKSDB) cargo doc $(CARGO_FLAGS) --workspace --no-deps
