@@ -12,6 +12,7 @@ import sqlite3
 import ssl
 import subprocess
 import sys
+import tempfile
 import time
 import urllib.error
 import urllib.request
@@ -22,7 +23,8 @@ import k3s
 import objects
 from objects import APPS, CORE, SHOP, WIDGETS
 
-ROOT = Path.cwd()
+# Kept if the test fails.
+ROOT = Path(tempfile.mkdtemp(prefix="skiff-takeover-"))
 K3S = ROOT / "k3s"
 SERVER, ETC = K3S / "data/server", K3S / "etc"
 ETCDCTL = Path(os.environ["ETCDCTL"])
@@ -445,6 +447,8 @@ def from_snapshot(upstream):
 
 
 if __name__ == "__main__":
+    os.chdir(ROOT)
     written = Upstream()
     for step in [from_etcd, from_sqlite, from_postgres, from_snapshot]:
         step(written)
+    shutil.rmtree(ROOT)
