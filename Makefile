@@ -54,6 +54,7 @@ pgo: rocksdb ## Builds a faster release, guided by a profile: <build folder>/pgo
 static: rocksdb ## Builds a release that runs on any Linux: <build folder>/static/skiff.
 	@scripts/static.sh $(CARGO_FLAGS)
 
+release: export SKIFF_PROFILE ?= dist
 release: $(if $(BINARY)$(CROSS),,static) ## Makes the archive, Debian package and air-gap images: <build folder>/release.
 	@scripts/deps.sh release $(ARCH)
 	$(if $(BINARY),,$(if $(CROSS),scripts/cross.sh $(ARCH) $(CARGO_FLAGS)))

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # cross.sh ARCH: does what static.sh does for another processor, with Debian's cross compiler:
-# <build folder>/ARCH/static/skiff. Further arguments go to cargo, which also compiles RocksDB.
+# <build folder>/ARCH/static/skiff. Further arguments go to cargo.
 . "$(dirname "$0")/common.sh"
 
 arch="${1:-}"
@@ -16,4 +16,5 @@ target="${RUST_TARGET//-/_}"
 export "CARGO_TARGET_${target^^}_LINKER=$TRIPLET-gcc"
 export "BINDGEN_EXTRA_CLANG_ARGS_$target=--sysroot=/usr/$TRIPLET"
 export SKIFF_BUILD_DIR="$BUILD/$arch" SKIFF_TARGET="$RUST_TARGET" SKIFF_CXX="$TRIPLET-g++" SKIFF_STRIP="$TRIPLET-strip"
+CXX="$SKIFF_CXX" AR="$TRIPLET-ar" "$ROOT/scripts/rocksdb.sh"
 exec "$ROOT/scripts/static.sh" "$@"

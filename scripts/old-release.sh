@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# old-release.sh COMMIT: builds the binary of an earlier commit, lightly optimised, into
+# old-release.sh COMMIT: builds the binary of an earlier commit, unoptimised, into
 # <build folder>/releases/COMMIT/skiff, and prints that path. Does nothing where it is there.
 . "$(dirname "$0")/common.sh"
 
@@ -13,8 +13,8 @@ if [ ! -x "$into/skiff" ]; then
     "$ROOT/scripts/rocksdb.sh"
     export_cargo_env
     export CARGO_TARGET_DIR="$into/target"
-    # The profile `quick`, which early releases lack.
-    export CARGO_PROFILE_DEV_DEBUG=false CARGO_PROFILE_DEV_DEBUG_ASSERTIONS=false CARGO_INCREMENTAL=0
+    # Without the assertions and failpoints of a debug build, and as quickly as it can be built.
+    export CARGO_PROFILE_DEV_OPT_LEVEL=0 CARGO_PROFILE_DEV_DEBUG=false CARGO_PROFILE_DEV_DEBUG_ASSERTIONS=false CARGO_INCREMENTAL=0
     (cd "$into/source" && cargo build --locked --bin skiff >&2)
     mv "$into/target/debug/skiff" "$into/skiff"
     rm -rf "$into/source" "$into/target"

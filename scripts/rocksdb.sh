@@ -70,7 +70,7 @@ flags=(-std=c++20 "-O$OPT_LEVEL" -fPIC -ffunction-sections -fdata-sections -w -i
     -DROCKSDB_SCHED_GETCPU_PRESENT -DROCKSDB_AUXV_GETAUXVAL_PRESENT -DROCKSDB_FALLOCATE_PRESENT
     -DROCKSDB_RANGESYNC_PRESENT -I "$crate/rocksdb" -I "$crate/rocksdb/include"
     -I "$crate/rocksdb/third-party/gtest-1.8.1/fused-src" -I "$lz4/liblz4/lib")
-if [ "$(getconf LONG_BIT)" = 64 ]; then
+if [ "$("${CXX:-g++}" -E -P - <<<__SIZEOF_POINTER__)" = 8 ]; then
     flags+=(-DHAVE_UINT128_EXTENSION)
 else
     flags+=(-D_FILE_OFFSET_BITS=64 -D_LARGEFILE64_SOURCE=1)

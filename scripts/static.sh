@@ -1,19 +1,17 @@
 #!/usr/bin/env bash
 # Links the release so that it needs nothing of the system it runs on, not even a C
-# library: <build folder>/static/skiff. Arguments go to cargo. For another processor see
-# cross.sh.
+# library: <build folder>/static/skiff. SKIFF_PROFILE names cargo's profile (release), and
+# arguments go to cargo. For another processor see cross.sh.
 . "$(dirname "$0")/common.sh"
 export_cargo_env
 
 into="$BUILD/static"
+profile="${SKIFF_PROFILE:-release}"
 mkdir -p "$into/libraries"
-target=()
+target=() link=()
 if [ -n "${SKIFF_TARGET:-}" ]; then
     target=(--target "$SKIFF_TARGET")
-    # The compiled RocksDB is for this machine.
-    unset ROCKSDB_LIB_DIR ROCKSDB_STATIC
-    export CXXFLAGS="$ROCKSDB_CXXFLAGS ${CXXFLAGS:-}"
-elif [ -f "$PROFILE" ]; then
+elif [ "$profile" = release ] && [ -f "$PROFILE" ]; then
     say "using PGO profile $PROFILE"
     SKIFF_TARGET="$(rustc --print host-tuple)"
     target=(--target "$SKIFF_TARGET")
@@ -23,10 +21,10 @@ fi
 case "${SKIFF_TARGET:-$(uname -m)}" in
 # jemalloc refuses pages larger than those it was built for; kernels have 4, 16 (Raspberry Pi 5) or 64 KiB.
 aarch64*) export JEMALLOC_SYS_WITH_LG_PAGE=16 ;;
-arm*)
-    export JEMALLOC_SYS_WITH_LG_PAGE=14
-    # Without it, RocksDB cannot open files of 2 GiB.
-    export CXXFLAGS="${CXXFLAGS:-} -D_FILE_OFFSET_BITS=64"
+arm*) export JEMALLOC_SYS_WITH_LG_PAGE=14 ;;
+x86_64*)
+    # Saves 2 MB. An older glibc would not apply such relocations.
+    if printf 'glibc 2.36\n%s\n' "$(getconf GNU_LIBC_VERSION)" | sort -CV; then link=(-C "link-arg=-Wl,-z,pack-relative-relocs"); fi
     ;;
 esac
 
@@ -40,10 +38,10 @@ done
 
 # The flags are for the binary alone: all crates below it are those of `make build`, or of `make pgo`.
 cd "$ROOT"
-cargo rustc --release --bin skiff "${target[@]}" "$@" -- \
-    -C target-feature=+crt-static -L native="$into/libraries"
+cargo rustc --profile "$profile" --bin skiff "${target[@]}" "$@" -- \
+    -C target-feature=+crt-static -L native="$into/libraries" "${link[@]}"
 
-"${SKIFF_STRIP:-strip}" -o "$into/skiff.new" "$CARGO_TARGET_DIR/${SKIFF_TARGET:-}/release/skiff"
+"${SKIFF_STRIP:-strip}" -o "$into/skiff.new" "$CARGO_TARGET_DIR/${SKIFF_TARGET:-}/$profile/skiff"
 if readelf -d "$into/skiff.new" | grep -F '(NEEDED)' >&2; then
     die "the binary is still dynamically linked to these libraries"
 fi
