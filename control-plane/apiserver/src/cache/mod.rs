@@ -148,6 +148,16 @@ impl Cache {
         *self.revision.borrow()
     }
 
+    /// Whether it has stopped, because its CRD changed or was deleted.
+    pub(crate) fn is_terminated(&self) -> bool {
+        self.terminated.load(Ordering::Acquire)
+    }
+
+    /// Waits until it has.
+    pub(crate) async fn termination(&self) {
+        let _ = self.revision.subscribe().wait_for(|_| self.is_terminated()).await;
+    }
+
     /// Waits until the cache has reached a revision at which an object of this resource was written. Revision 1
     /// waits for the initial sync.
     ///

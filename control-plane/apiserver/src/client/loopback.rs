@@ -1,11 +1,12 @@
 //! [`Client`] as the [`Loopback`] that controllers and the scheduler are written against.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt};
+use parking_lot::RwLock;
 use skiff_kube::cache::{ControllerRef, RawEvent, RawObject, WatchCache};
 use skiff_kube::dynamic::ApiResource;
 use skiff_kube::metadata::{MetadataEvent, MetadataWatch};
@@ -45,7 +46,8 @@ impl Loopback for Client {
         let served =
             self.server.registry().get(&resource.group, &resource.version, &resource.plural).cloned();
         let resource = served.ok_or_else(crate::error::Error::unknown_resource)?;
-        Ok(Arc::new(SharedCache { cache: self.cache(&resource)?, resource }))
+        let cache = RwLock::new(self.cache(&resource)?);
+        Ok(Arc::new(SharedCache { server: Arc::downgrade(&self.server), resource, cache }))
     }
 
     fn watch_metadata(&self) -> Box<dyn MetadataWatch> {
@@ -98,10 +100,35 @@ impl MetadataWatch for AllMetadata {
     }
 }
 
-/// The watch cache of a resource, which HTTP watches read too.
+/// The watch cache of a resource, which HTTP watches read too. A change of a CRD replaces that cache: watches end,
+/// and this switches to the new one, as an informer relists.
 struct SharedCache {
+    server: Weak<ApiServer>,
     resource: Arc<Resource>,
-    cache: Arc<Cache>,
+    cache: RwLock<Arc<Cache>>,
+}
+
+impl SharedCache {
+    /// The running cache; the last one if the resource is no longer served.
+    fn current(&self) -> Arc<Cache> {
+        let last = self.cache.read().clone();
+        if last.is_terminated() { self.successor().unwrap_or(last) } else { last }
+    }
+
+    /// The newest cache that has synced: one that has not would report every object as missing.
+    fn synced(&self) -> Arc<Cache> {
+        let last = self.cache.read().clone();
+        let successor = last.is_terminated().then(|| self.successor()).flatten();
+        let Some(cache) = successor.filter(|cache| cache.revision() > 0) else { return last };
+        *self.cache.write() = cache.clone();
+        cache
+    }
+
+    fn successor(&self) -> Option<Arc<Cache>> {
+        let (server, Resource { group, version, plural, .. }) = (self.server.upgrade()?, &*self.resource);
+        let resource = server.registry().get(group, version, plural)?.clone();
+        server.engine.caches.of(&resource).ok()
+    }
 }
 
 fn raw(object: Arc<Stored>) -> Arc<dyn RawObject> {
@@ -111,19 +138,20 @@ fn raw(object: Arc<Stored>) -> Arc<dyn RawObject> {
 #[async_trait]
 impl WatchCache for SharedCache {
     fn get(&self, key: &ObjectKey) -> Option<Arc<dyn RawObject>> {
-        self.cache.known(&self.resource.key(&key.namespace, &key.name)).map(raw)
+        self.synced().known(&self.resource.key(&key.namespace, &key.name)).map(raw)
     }
 
     fn list(&self, namespace: &str) -> Vec<Arc<dyn RawObject>> {
-        self.cache.within(namespace).into_iter().map(raw).collect()
+        self.synced().within(namespace).into_iter().map(raw).collect()
     }
 
     fn controlled_by(&self, uid: &str) -> Vec<Arc<dyn RawObject>> {
-        self.cache.controlled(uid).into_iter().map(raw).collect()
+        self.synced().controlled(uid).into_iter().map(raw).collect()
     }
 
     async fn snapshot(&self) -> Result<(Vec<Arc<dyn RawObject>>, i64), Error> {
-        let (objects, revision) = self.cache.objects("").await?;
+        self.wait_for(1).await?;
+        let (objects, revision) = self.synced().objects("").await?;
         Ok((objects.into_iter().map(raw).collect(), revision))
     }
 
@@ -137,11 +165,17 @@ impl WatchCache for SharedCache {
             let batch = watcher.next().await.map_err(Error::from);
             Some((batch.map(|batch| batch.changes.iter().map(event).collect()), watcher))
         };
-        stream::unfold(self.cache.follow(after), next).boxed()
+        stream::unfold(self.synced().watch(after), next).boxed()
     }
 
     async fn wait_for(&self, revision: i64) -> Result<(), Error> {
-        Ok(self.cache.reaches(revision).await?)
+        loop {
+            let cache = self.current();
+            tokio::select! {
+                reached = cache.wait_for_revision(revision) => return Ok(reached?),
+                () = cache.termination(), if !cache.is_terminated() => {}
+            }
+        }
     }
 }
 

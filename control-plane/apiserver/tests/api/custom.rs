@@ -1,8 +1,11 @@
 //! Resources that users define.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures::StreamExt;
 use serde_json::{Value, json};
+use skiff_kube::{Lister, Loopback, ObjectKey};
 
 use crate::client::{Reply, Server, text};
 use crate::webhooks::program;
@@ -326,6 +329,26 @@ async fn a_terminating_crd_refuses_creates_and_waits_for_its_objects() {
     let mut definitions = server.watch(&format!("{DEFINITIONS}?watch=1")).await;
     server.patch(&held, "merge-patch+json", r#"{"metadata":{"finalizers":null}}"#).await.good();
     while definitions.told().await.0 != "DELETED" {}
+}
+
+/// A built-in controller changes the CRD that K3s or an earlier release has installed.
+#[tokio::test]
+async fn a_lister_outlives_a_change_of_its_crd() {
+    let server = server().await;
+    train(&server, "a", json!({ "line": "S1" })).await.good();
+    let client: Arc<dyn Loopback> = Arc::new(server.client());
+    let lister =
+        Lister::dynamic(&client, client.resource_for_kind("example.com/v1", "Train").unwrap()).unwrap();
+    let mut events = lister.events_after(lister.snapshot().await.unwrap().1);
+    let names = r#"{"spec":{"names":{"shortNames":["trn"]}}}"#;
+    server.patch(&format!("{DEFINITIONS}/trains.example.com"), "merge-patch+json", names).await.good();
+    while events.next().await.unwrap().is_ok() {}
+    assert!(lister.get(&ObjectKey::new("default", "a")).is_some(), "also before the new cache has synced");
+
+    let mut events = lister.events_after(lister.snapshot().await.unwrap().1);
+    train(&server, "b", json!({ "line": "S2" })).await.good();
+    while events.next().await.unwrap().unwrap().is_empty() {}
+    assert_eq!(lister.all().len(), 2);
 }
 
 #[tokio::test]
