@@ -27,6 +27,7 @@ use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::request_op::Request;
 use pb::response_op::Response;
 
+pub use codec::decode;
 pub use encryption::{EncryptionConfig, EncryptionConfigError};
 pub use encryption_at_rest::Keys;
 pub use pagination::{ContinueToken, Page};

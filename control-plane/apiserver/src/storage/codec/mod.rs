@@ -6,6 +6,7 @@
 //! Upstream: the storage codec of `k8s.io/apiserver/pkg/server/storage`, and the conversions in `pkg/apis`.
 
 mod crd;
+mod ingress;
 mod versions;
 
 use prost::Message;
@@ -56,6 +57,12 @@ pub(crate) fn protobuf_message(value: &[u8]) -> Option<Vec<u8>> {
     Some(Unknown::decode(value.strip_prefix(PROTOBUF)?).ok()?.raw)
 }
 
+/// An unencrypted value as JSON, unconverted; `None` if it cannot be decoded.
+#[must_use]
+pub fn decode(value: &[u8]) -> Option<Value> {
+    parse(value).ok()
+}
+
 /// Parses a value, and leaves it in the version that it names.
 pub(crate) fn parse(value: &[u8]) -> Result<Value, DecodeError> {
     if value.starts_with(encryption_at_rest::MARK) {
@@ -66,15 +73,21 @@ pub(crate) fn parse(value: &[u8]) -> Result<Value, DecodeError> {
     }
     match protobuf::decode_stored(value, Schemas::builtin()) {
         Err(ProtobufError::UnknownKind(gvk)) if versions::has_v1_wire_format(&gvk) => {
-            parse_as_v1(value, &gvk)
+            parse_as_v1(value, &gvk, &gvk.group)
+        }
+        Err(ProtobufError::UnknownKind(gvk)) if ingress::is_v1beta1(&gvk) => {
+            let mut object = parse_as_v1(value, &gvk, ingress::GROUP)?;
+            ingress::add_backends(&mut object, &protobuf_message(value).unwrap_or_default())
+                .map_err(|error| ProtobufError::Malformed(error.to_string()))?;
+            Ok(object)
         }
         decoded => Ok(decoded?),
     }
 }
 
-/// Decodes a version that has no schema here by that of `v1`.
-fn parse_as_v1(value: &[u8], gvk: &Gvk) -> Result<Value, DecodeError> {
-    let type_meta = TypeMeta { api_version: format!("{}/v1", gvk.group), kind: gvk.kind.clone() };
+/// Decodes a version that has no schema here by that of `v1` of a group.
+fn parse_as_v1(value: &[u8], gvk: &Gvk, group: &str) -> Result<Value, DecodeError> {
+    let type_meta = TypeMeta { api_version: format!("{group}/v1"), kind: gvk.kind.clone() };
     let envelope = Unknown { type_meta: Some(type_meta), raw: protobuf_message(value).unwrap_or_default() };
     let value = [PROTOBUF, &envelope.encode_to_vec()].concat();
     let mut object = protobuf::decode_stored(&value, Schemas::builtin())?;

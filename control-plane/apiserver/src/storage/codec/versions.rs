@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use skiff_schema::Gvk;
 use skiff_strategy::core::service::IpFamily;
 
-use super::{crd, items, nest, put, take};
+use super::{crd, ingress, items, nest, put, take};
 use crate::resource::strategy;
 
 const FLOW_CONTROL: &str = "flowcontrol.apiserver.k8s.io";
@@ -45,9 +45,30 @@ pub(super) fn conversion(gvk: &Gvk) -> Option<fn(&mut Value)> {
         ("resource.k8s.io", "v1beta1", _) => devices,
         ("resource.k8s.io", "v1beta2", _) => |_| (),
         (FLOW_CONTROL, "v1beta1" | "v1beta2" | "v1beta3", "PriorityLevelConfiguration") => priority_level,
+        ("admissionregistration.k8s.io", "v1beta1", kind) if kind.ends_with("WebhookConfiguration") => {
+            webhooks
+        }
+        _ if ingress::is_v1beta1(gvk) => ingress::from_v1beta1,
         _ if has_v1_wire_format(gvk) => |_| (),
         _ => return None,
     })
+}
+
+/// The defaults of `v1beta1` that `v1` does not share. A webhook that is older than a field lacks it.
+fn webhooks(configuration: &mut Value) {
+    for webhook in items(configuration, "/webhooks") {
+        for (field, default) in [
+            ("failurePolicy", json!("Ignore")),
+            ("matchPolicy", json!("Exact")),
+            ("sideEffects", json!("Unknown")),
+            ("timeoutSeconds", json!(30)),
+            ("admissionReviewVersions", json!(["v1beta1"])),
+        ] {
+            if webhook[field].is_null() {
+                put(webhook, field, default);
+            }
+        }
+    }
 }
 
 /// Before `v1`, zero shares stood for the default unless an annotation said otherwise.

@@ -126,6 +126,25 @@ async fn every_kind_reads_as_upstream_served_it_and_can_be_written() {
     }
 }
 
+#[tokio::test]
+async fn an_ingress_that_was_applied_as_v1beta1_can_be_written() {
+    const PATH: &str = "/apis/networking.k8s.io/v1/namespaces/default/ingresses/a";
+    let manager = json!({ "manager": "helm", "operation": "Apply", "apiVersion": "extensions/v1beta1",
+        "fieldsType": "FieldsV1", "fieldsV1": { "f:spec": { "f:backend": { "f:serviceName": {} } } } });
+    let old = json!({ "apiVersion": "extensions/v1beta1", "kind": "Ingress",
+        "metadata": { "name": "a", "namespace": "default", "uid": "1", "managedFields": [manager] },
+        "spec": { "backend": { "serviceName": "web", "servicePort": 80 } } });
+    let server = Server::start().await;
+    store(&server, "/registry/ingress/default/a", old.to_string().into()).await;
+    let read = server.get(PATH).await.good();
+    let applied = json!({ "apiVersion": read["apiVersion"], "kind": "Ingress", "metadata": { "name": "a" },
+        "spec": { "ingressClassName": "traefik", "defaultBackend": read["spec"]["defaultBackend"] } });
+    let url = format!("{PATH}?fieldManager=helm");
+    let written = server.patch(&url, "apply-patch+yaml", &applied.to_string()).await.good();
+    assert_eq!(written["spec"], applied["spec"]);
+    server.put(PATH, &written).await.good();
+}
+
 fn service(name: &str, cluster_ip: Option<&str>, node_port: Option<u16>) -> Value {
     json!({
         "apiVersion": "v1", "kind": "Service", "metadata": { "name": name, "namespace": "default" },

@@ -124,10 +124,64 @@ fn a_service_from_before_dual_stack_has_its_family() {
 }
 
 #[test]
+fn a_beta_webhook_has_the_defaults_of_its_version() {
+    const V1: &str = "admissionregistration.k8s.io/v1";
+    let mut configuration = of(&format!("{V1}beta1"), "ValidatingWebhookConfiguration", Value::Null);
+    configuration["webhooks"] = json!([{ "name": "a.example.com", "failurePolicy": "Fail" }]);
+    let webhook =
+        read(V1, "validatingwebhookconfigurations", stored(&configuration, V1))["webhooks"][0].take();
+    let fields = ["failurePolicy", "matchPolicy", "timeoutSeconds", "admissionReviewVersions"];
+    assert_eq!(json!(fields.map(|field| &webhook[field])), json!(["Fail", "Exact", 30, ["v1beta1"]]));
+}
+
+/// A protobuf field of under 128 bytes.
+fn field(number: u8, parts: &[&[u8]]) -> Vec<u8> {
+    let body = parts.concat();
+    [&[number << 3 | 2, i8::try_from(body.len()).unwrap().unsigned_abs()], &body[..]].concat()
+}
+
+/// An Ingress with a numbered port, a named port and a resource as its backends, as protobuf and as JSON.
+fn beta_ingress(api_version: &str) -> [Vec<u8>; 2] {
+    let numbered = field(1, &[&field(1, &[b"web"]), &field(2, &[b"\x08\x00\x10\x50\x1a\x00"])]);
+    let named = field(2, &[&field(1, &[b"api"]), &field(2, &[b"\x08\x01\x10\x00\x1a\x04http"])]);
+    let bucket = field(3, &[&field(2, &[b"Bucket"]), &field(3, &[b"b"])]);
+    let resource = field(2, &[&field(1, &[]), &field(2, &[b"\x08\x00\x10\x00\x1a\x00"]), &bucket]);
+    let paths = [field(1, &[&field(1, &[b"/a"]), &named]), field(1, &[&resource, &field(3, &[b"Exact"])])];
+    let rule = field(3, &[&field(1, &[b"h"]), &field(2, &[&field(1, &[&paths.concat()])])]);
+    let spec = field(2, &[&numbered, &field(3, &[&field(1, &[b"bare"]), &field(2, &[])]), &rule]);
+    let type_meta = field(1, &[&field(1, &[api_version.as_bytes()]), &field(2, &[b"Ingress"])]);
+    let raw = field(2, &[&field(1, &[&field(1, &[b"a"])]), &spec]);
+    let paths = json!([
+        { "path": "/a", "backend": { "serviceName": "api", "servicePort": "http" } },
+        { "pathType": "Exact", "backend": { "servicePort": 0, "resource": { "kind": "Bucket", "name": "b" } } },
+    ]);
+    let rules = json!([{ "host": "bare" }, { "host": "h", "http": { "paths": paths } }]);
+    let spec = json!({ "backend": { "serviceName": "web", "servicePort": 80 }, "rules": rules });
+    [[b"k8s\0", &type_meta[..], &raw].concat(), of(api_version, "Ingress", spec).to_string().into()]
+}
+
+#[test]
+fn a_beta_ingress_keeps_its_backends() {
+    for value in ["extensions/v1beta1", "networking.k8s.io/v1beta1"].into_iter().flat_map(beta_ingress) {
+        let spec = read("networking.k8s.io/v1", "ingresses", value)["spec"].take();
+        assert_eq!(spec["defaultBackend"], json!({ "service": { "name": "web", "port": { "number": 80 } } }));
+        assert_eq!(spec["rules"][0], json!({ "host": "bare" }));
+        let paths = &spec["rules"][1]["http"]["paths"];
+        let backend = json!({ "service": { "name": "api", "port": { "name": "http" } } });
+        assert_eq!(
+            paths[0],
+            json!({ "path": "/a", "pathType": "ImplementationSpecific", "backend": backend })
+        );
+        assert_eq!(paths[1]["pathType"], "Exact");
+        assert_eq!(paths[1]["backend"]["resource"]["name"], "b");
+        assert_eq!(paths[1]["backend"].get("service"), None);
+    }
+}
+
+#[test]
 fn a_version_without_a_conversion_is_unreadable_and_never_served_as_another() {
-    let ingress = of("networking.k8s.io/v1beta1", "Ingress", json!({}));
-    for value in [stored(&ingress, "networking.k8s.io/v1"), ingress.to_string().into()] {
+    for value in beta_ingress("networking.k8s.io/v1alpha1") {
         let error = try_read("networking.k8s.io/v1", "ingresses", value).unwrap_err();
-        assert!(error.is_unreadable() && error.to_string().contains("networking.k8s.io/v1beta1"), "{error}");
+        assert!(error.is_unreadable() && error.to_string().contains("networking.k8s.io/v1alpha1"), "{error}");
     }
 }
