@@ -238,3 +238,34 @@ async fn hash(password: String, salt: Vec<u8>, log_n: u8) -> Result<String, Http
     });
     hashed.await.map_err(HttpError::internal)?.map_err(HttpError::internal)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The hashes are OpenSSL's, of the password `secret`.
+    #[tokio::test]
+    async fn records_of_both_versions_are_read_and_others_refused() {
+        let record = |version: u32, hash: &str| {
+            Bytes::from(format!(r#"{{"version":{version},"log_n":4,"salt":"ff00","hash":"{hash}"}}"#))
+        };
+        let (of_text, of_bytes) = (
+            "37b98cc759382bebfdd199f3aa93b41e85765b539cd5921801cbb8217bfdfc22",
+            "9783b99fd73fc0f4fb109e29e652e1306f7fec3036ef5b5b2bdaab9174be3dac",
+        );
+        let k3s = "$1:ff00:4:8:1:l4O5n9c/wPT7EJ4p5lLhMG9/7DA271tbK9qrkXS+Pazb6XSMCqJwpUL2RqRamKhHCUlkyOSr8RRwmGaSqBcnXA";
+        assert_eq!(k3s_node_password("a", k3s, false).unwrap().1, record(2, of_bytes));
+        assert_eq!(k3s_node_password("a", &k3s.replace(":4:", ":19:"), false), None);
+        let records = crate::records::in_memory();
+        for (value, is_read) in
+            [(record(1, of_text), true), (record(2, of_bytes), true), (record(3, of_bytes), false)]
+        {
+            records.change(&[Change::Put(format!("{PREFIX}a"), value)]).await.unwrap();
+            assert_eq!(
+                verify(&records, "a", "secret".to_owned()).await.ok(),
+                is_read.then_some(Some(Holder::Agent))
+            );
+            assert!(verify(&records, "a", "another".to_owned()).await.is_err());
+        }
+    }
+}
