@@ -25,8 +25,10 @@ fn block(value: &Value, depth: usize, text: &mut String) {
         }
     };
     match value {
-        Value::Object(fields) => fields.iter().for_each(|(name, value)| entry(format!("{name}:"), value)),
-        Value::Array(items) => items.iter().for_each(|item| entry("-".to_owned(), item)),
+        Value::Object(fields) if !fields.is_empty() => {
+            fields.iter().for_each(|(name, value)| entry(format!("{name}:"), value))
+        }
+        Value::Array(items) if !items.is_empty() => items.iter().for_each(|item| entry("-".to_owned(), item)),
         value => text.push_str(&format!("{indent}{value}\n")),
     }
 }

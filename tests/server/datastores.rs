@@ -14,7 +14,7 @@ use super::hosts::{Host, Lab, eventually};
 use super::rotation::ask;
 
 /// A member of a real etcd, on a host of its own.
-struct Etcd {
+pub(super) struct Etcd {
     host: Host,
     cluster: String,
     process: Option<Child>,
@@ -22,7 +22,7 @@ struct Etcd {
 
 impl Etcd {
     /// Members on hosts of these numbers.
-    fn start(lab: &Lab, numbers: &[u8]) -> Vec<Etcd> {
+    pub(super) fn start(lab: &Lab, numbers: &[u8]) -> Vec<Etcd> {
         let member = |number: &u8| format!("s{number}=http://10.77.0.{number}:2380");
         let cluster = numbers.iter().map(member).collect::<Vec<_>>().join(",");
         let mut members: Vec<Etcd> = numbers
@@ -88,7 +88,7 @@ fn shares_tokens(one: &Host, other: &Host, id: &str) -> Result<(), String> {
 }
 
 /// Starts two servers that share a datastore, and sees that they share everything.
-fn two_servers(lab: &Lab, flags: &[&str]) -> [Host; 2] {
+pub(super) fn two_servers(lab: &Lab, flags: &[&str]) -> [Host; 2] {
     let mut hosts = [lab.host(1), lab.host(2)];
     hosts[0].start(flags);
     hosts[0].ready();

@@ -4,6 +4,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
 use serde_json::{Value, json};
 
+use super::datastores::{Etcd, two_servers};
 use super::degraded::Running;
 use super::*;
 
@@ -105,6 +106,19 @@ fn a_server_on_sqlite_is_configured_by_k3s_variables_and_reports_snapshots_and_m
     assert_eq!(std::fs::metadata(host.dir.join("new")).unwrap().permissions().mode() & 0o777, 0o755);
 
     reports(&host, &[], 0, &[("/datastore/kind", json!("sqlite")), ("/servers/0/name", json!("s1"))]);
+    assert_eq!(
+        host.skiff(&["token", "list", "-o", "yaml", "--server=https://127.0.0.1:7443"]).stdout,
+        b"[]\n"
+    );
+
+    // The list of servers that an agent learns is the one that it was given.
+    let agent = lab.host(2);
+    let mut command = agent.command(env!("CARGO_BIN_EXE_skiff"));
+    command.arg("agent").env("K3S_URL", "https://10.77.0.1:7443").env("K3S_TOKEN", host.read("token"));
+    let running = Running::start(&agent, command);
+    reports(&agent, &["--check=servers"], 0, &[("/servers/0/url", json!("https://10.77.0.1:7443"))]);
+    drop(running);
+
     reports(&host, &["--max-snapshot-age=1h"], 1, &[("/problems/0/area", json!("snapshots"))]);
     let saved = host.skiff(&["etcd-snapshot", "save", "--etcd-server=https://127.0.0.1:7443"]);
     assert!(saved.status.success(), "{saved:?}");
@@ -128,4 +142,21 @@ fn a_server_on_sqlite_is_configured_by_k3s_variables_and_reports_snapshots_and_m
         String::from_utf8_lossy(&checked.stdout).starts_with("client-skiff-controller.crt"),
         "{checked:?}"
     );
+}
+
+#[test]
+fn a_server_that_has_left_an_external_datastore_can_be_deleted() {
+    let scratch = Scratch::new("status");
+    let lab = Lab::new(scratch.path());
+    let _etcd = Etcd::start(&lab, &[7]);
+    let mut hosts = two_servers(&lab, &["--datastore-endpoint=http://10.77.0.7:2379"]);
+    let servers = ["--check=servers"];
+    // Whether its name was reserved depends on how far its node has started.
+    hosts[0].skiff(&["node", "delete", "s2"]);
+    reports(&hosts[0], &servers, 0, &[("/servers/1/name", json!("s2"))]);
+    hosts[1].stop();
+    reports(&hosts[0], &servers, 1, &[("/servers/1/state", json!("down"))]);
+    let deleted = hosts[0].skiff(&["node", "delete", "s2"]);
+    assert!(deleted.status.success(), "{deleted:?}");
+    assert_eq!(reports(&hosts[0], &servers, 0, &[])["servers"].as_array().unwrap().len(), 1);
 }

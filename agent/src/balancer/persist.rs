@@ -38,8 +38,9 @@ fn read(file: &Path) -> std::io::Result<Option<Kept>> {
     Ok(files::read(file, MAX_BYTES)?.map(|bytes| serde_json::from_slice(&bytes)).transpose()?)
 }
 
-/// Writes the list whenever it changes.
+/// Writes the list at once, and whenever it changes. With one server it never does, and `skiff status` reads it.
 pub(super) async fn run(file: PathBuf, seed: ServerAddress, mut list: watch::Receiver<Arc<[ServerAddress]>>) {
+    list.mark_changed();
     while list.changed().await.is_ok() {
         let servers = list.borrow_and_update().iter().map(ServerAddress::to_string).collect();
         let (kept, file) = (Kept { server: seed.to_string(), servers }, file.clone());

@@ -14,14 +14,19 @@ use serde::{Deserialize, Serialize};
 use skiff_token::wire;
 use skiff_tunnel::upgrade::respond;
 use tokio::io::copy_bidirectional_with_sizes;
+use tokio::net::TcpStream;
 
 use super::access::{AgentAccess, Caller, MasterAccess, ServerAccess};
 use super::body::Json;
-use super::{HttpError, certificates, node_password};
+use super::members::{self, Member};
+use super::{HttpError, Role, Supervisor, certificates, node_password};
+use crate::records::Change;
 use crate::tunnels::{AdmitError, DialError, Node};
 
 /// The timeout of a protocol upgrade.
 const UPGRADE_TIMEOUT: Duration = Duration::from_secs(10);
+/// A server that accepts no connection within this time is not running.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
 /// The buffer size per direction of a proxied connection.
 const COPY_BYTES: usize = 16 << 10;
 
@@ -121,14 +126,32 @@ pub(super) async fn list(access: ServerAccess) -> Result<Json<Vec<NodeEntry>>, H
 
 /// Releases a node name, so that another host can join with it.
 pub(super) async fn remove(access: ServerAccess, Path(name): Path<String>) -> Result<StatusCode, HttpError> {
+    let was_server = unregister(&access.supervisor, &name).await?;
     let forgotten = node_password::forget(&access.supervisor.records, &name).await;
-    match forgotten.map_err(|e| HttpError::from_store(&e))? {
+    match forgotten.map_err(|e| HttpError::from_store(&e))? || was_server {
         true => {
             tracing::info!(node = name, "released a node name");
             Ok(StatusCode::NO_CONTENT)
         }
         false => Err(HttpError::not_found(format!("node {name} not found"))),
     }
+}
+
+/// Deletes the record of a stopped server that has no etcd member, whose removal would say that it has left.
+/// One that runs stays: rotations of keys and CAs must wait for it.
+async fn unregister(supervisor: &Supervisor, name: &str) -> Result<bool, HttpError> {
+    let (key, failed) = (members::key_of(name), |error| HttpError::from_store(&error));
+    let Some(record) = supervisor.records.get(&key).await.map_err(failed)? else { return Ok(false) };
+    let server = Member::read(&record)?;
+    if supervisor.cluster.is_some() && server.role != Role::ControlPlane {
+        return Ok(false);
+    }
+    let is_successor = |other: &Member| other.address == server.address && other.written > server.written;
+    let dialled = tokio::time::timeout(DIAL_TIMEOUT, TcpStream::connect(&server.address)).await;
+    if matches!(dialled, Ok(Ok(_))) && !members::registered(supervisor).await?.values().any(is_successor) {
+        return Ok(false);
+    }
+    supervisor.records.change(&[Change::DeleteAt(key, record.revision)]).await.map_err(failed)
 }
 
 impl From<AdmitError> for HttpError {
