@@ -1,7 +1,13 @@
 //! Detects a K3s database before anything is written to it.
 
+use std::fs::{File, Permissions};
+use std::io::{self, Read};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
 use skiff_sql::db::{self, Database, DbError, DbErrorKind, PoolOptions, Row};
-use skiff_sql::endpoint::{Endpoint, TlsFiles};
+use skiff_sql::endpoint::{Endpoint, SqliteEndpoint, Synchronous};
 
 use crate::bootstrap::{K3S_DATASTORE, is_k3s};
 use crate::layout::Layout;
@@ -9,9 +15,13 @@ use crate::layout::Layout;
 /// The live values below `/bootstrap/` in kine's table. K3s keeps one.
 const BOOTSTRAP: &str = "SELECT value FROM kine k WHERE name LIKE '/bootstrap/%' AND deleted = 0 AND id = \
      (SELECT MAX(id) FROM kine WHERE name = k.name) LIMIT 16";
+/// How SQLite's schema names Skiff's first table.
+const SKIFF_SCHEMA: &[u8] = b"CREATE TABLE skiff_head (";
+/// SQLite's largest page.
+const PAGE_BYTES: u64 = 64 << 10;
 
 /// Refuses a data directory that is K3s's, or half taken over from it, without opening anything in it.
-/// `has_endpoint` is set with `--datastore-endpoint`, whose database decides.
+/// `has_endpoint` is set with `--datastore-endpoint`.
 ///
 /// # Errors
 /// It is either; the message names the command to run.
@@ -22,7 +32,9 @@ pub fn check_data_dir(layout: &Layout, has_endpoint: bool) -> Result<(), String>
                 .to_owned(),
         );
     }
-    if has_endpoint || layout.has_member() || layout.endpoints().exists() {
+    // A server with an external datastore leaves no other trace of its own.
+    let has_started = has_endpoint && layout.tls().join("client-skiff-controller.crt").exists();
+    if has_started || layout.has_member() || layout.endpoints().exists() {
         return Ok(());
     }
     let etcd = layout.member().join("snap/db");
@@ -33,7 +45,7 @@ pub fn check_data_dir(layout: &Layout, has_endpoint: bool) -> Result<(), String>
     Err(format!("{}: {K3S_DATASTORE}", found.as_deref().unwrap_or(layout.server()).display()))
 }
 
-/// Refuses a database that K3s has written, leaving it unchanged.
+/// Refuses a database that K3s has written. Call [`refuse_sqlite`] before opening a file.
 ///
 /// # Errors
 /// It belongs to K3s (the message explains the migration), or the query failed.
@@ -43,6 +55,68 @@ pub async fn refuse_database(db: &dyn Database, endpoint: &Endpoint) -> Result<(
         Ok(false) => Ok(()),
         Err(error) => Err(format!("{endpoint}: {error}")),
     }
+}
+
+/// Refuses an SQLite file that K3s has written. Opening it would move the commits of its write-ahead log into it,
+/// so one that is not Skiff's is checked on a temporary copy.
+///
+/// # Errors
+/// It belongs to K3s (the message explains the migration), or cannot be read.
+pub async fn refuse_sqlite(path: &Path) -> Result<(), String> {
+    let (original, failed) = (path.to_owned(), |error: String| format!("{}: {error}", path.display()));
+    let copied = crate::blocking(move || {
+        if !original.is_file() || has_skiff_schema(&original).map_err(|error| error.to_string())? {
+            return Ok(None);
+        }
+        let copied = tempfile::Builder::new()
+            .permissions(Permissions::from_mode(0o700))
+            .tempdir()
+            .and_then(|dir| Ok(Some((copy_sqlite(&original, &dir.path().join("copy.db"))?, dir))));
+        copied.map_err(|error| format!("failed to copy it to {}: {error}", std::env::temp_dir().display()))
+    });
+    let Some((copy, _dir)) = copied.await.map_err(failed)? else { return Ok(()) };
+    let options = PoolOptions { create: false, ..PoolOptions::default() };
+    let db = db::connect(&copy, &options).await.map_err(|error| failed(error.to_string()))?;
+    let is_k3s = belongs_to_k3s(db.as_ref()).await;
+    db.close().await;
+    match is_k3s.map_err(|error| failed(error.to_string()))? {
+        true => Err(failed(K3S_DATASTORE.to_owned())),
+        false => Ok(()),
+    }
+}
+
+/// Copies an SQLite file with its write-ahead log or journal, and returns the copy's endpoint. Blocks.
+///
+/// # Errors
+/// A file operation failed.
+pub fn copy_sqlite(path: &Path, copy: &Path) -> io::Result<Endpoint> {
+    // The log is beside a symlink's target.
+    let path = path.canonicalize()?;
+    for suffix in ["", "-wal", "-journal"] {
+        let [from, to] = [path.as_path(), copy].map(|path| {
+            let mut path = path.as_os_str().to_owned();
+            path.push(suffix);
+            PathBuf::from(path)
+        });
+        if from.exists() {
+            // Unlike fs::copy, this does not carry over a read-only mode.
+            io::copy(&mut File::open(from)?, &mut File::create(to)?)?;
+        }
+    }
+    let (busy_timeout, synchronous) = (Duration::from_secs(30), Synchronous::Off);
+    Ok(Endpoint::Sqlite(SqliteEndpoint { path: copy.to_owned(), busy_timeout, synchronous }))
+}
+
+/// Searches the file's pages; in one that Skiff has created, the first few have it.
+fn has_skiff_schema(path: &Path) -> io::Result<bool> {
+    let (file, mut pages) = (File::open(path)?, Vec::new());
+    while (&file).take(PAGE_BYTES).read_to_end(&mut pages)? > 0 {
+        if pages.windows(SKIFF_SCHEMA.len()).any(|bytes| bytes == SKIFF_SCHEMA) {
+            return Ok(true);
+        }
+        pages.clear();
+    }
+    Ok(false)
 }
 
 /// For a server without `--datastore-endpoint`, which does not use `server/db/state.db`, K3s's default
@@ -55,17 +129,11 @@ pub async fn check_state_db(layout: &Layout, creates_cluster: bool) -> Result<()
     if !path.exists() {
         return Ok(());
     }
-    if creates_cluster && let Ok(Endpoint::Sqlite(mut sqlite)) = Endpoint::parse("", TlsFiles::default()) {
-        sqlite.path.clone_from(&path);
-        let endpoint = Endpoint::Sqlite(sqlite);
-        let remedy =
-            |problem: String| format!("{problem}. To start an empty cluster instead, move that file away");
-        let options = PoolOptions { create: false, ..PoolOptions::default() };
-        let db =
-            db::connect(&endpoint, &options).await.map_err(|error| remedy(format!("{endpoint}: {error}")))?;
-        let checked = refuse_database(db.as_ref(), &endpoint).await;
-        db.close().await;
-        checked.map_err(remedy)?;
+    if creates_cluster {
+        let checked = refuse_sqlite(&path).await;
+        checked.map_err(|problem| {
+            format!("{problem}. To start an empty cluster instead, move that file away")
+        })?;
     }
     tracing::warn!(
         "{} is not used: without --datastore-endpoint the embedded datastore is used",

@@ -21,6 +21,10 @@ pub(crate) struct ControllerManagerArgs {
     pub(crate) terminated_pod_gc_threshold: Option<usize>,
     pub(crate) hpa: HpaConfig,
     pub(crate) rate_limit: RateLimit,
+    /// For the only IP family.
+    pub(crate) node_cidr_mask_size: Option<u8>,
+    pub(crate) node_cidr_mask_size_ipv4: Option<u8>,
+    pub(crate) node_cidr_mask_size_ipv6: Option<u8>,
 }
 
 impl ControllerManagerArgs {
@@ -36,6 +40,9 @@ impl ControllerManagerArgs {
             "terminated-pod-gc-threshold" => {
                 self.terminated_pod_gc_threshold = Some(arg.number::<i32>()?.try_into().unwrap_or(0));
             }
+            "node-cidr-mask-size" => self.node_cidr_mask_size = mask_size(arg)?,
+            "node-cidr-mask-size-ipv4" => self.node_cidr_mask_size_ipv4 = mask_size(arg)?,
+            "node-cidr-mask-size-ipv6" => self.node_cidr_mask_size_ipv6 = mask_size(arg)?,
             // As in client-go, 0 is the default and a negative rate is no limit.
             "kube-api-qps" => {
                 let qps = Some(arg.number::<f64>()?).filter(|qps| !qps.is_nan());
@@ -59,6 +66,11 @@ impl ControllerManagerArgs {
         }
         Ok(())
     }
+}
+
+/// 0 is the default.
+fn mask_size(arg: &Arg) -> Result<Option<u8>, ArgError> {
+    Ok(Some(arg.number()?).filter(|size| *size > 0))
 }
 
 fn duration(arg: &Arg, seconds: RangeInclusive<u64>) -> Result<Duration, ArgError> {

@@ -9,7 +9,8 @@ use skiff_control_plane::fallback_address::{self, RequiredAddress};
 use skiff_control_plane::join::{ServerUrl, attempt, learners};
 use skiff_control_plane::pki::Pki;
 use skiff_control_plane::supervisor::Role;
-use skiff_control_plane::{kubeconfig, node_address, replacement, reset, startup};
+use skiff_control_plane::{k3s_datastore, kubeconfig, node_address, replacement, reset, startup};
+use skiff_sql::endpoint::Endpoint;
 use tokio::task::JoinSet;
 
 use super::components;
@@ -48,6 +49,9 @@ impl From<replacement::Error> for Ended {
 
 /// Runs a server until a signal or a fatal error.
 pub(super) async fn run(mut config: Config) -> Result<(), String> {
+    if let Some(Endpoint::Sqlite(sqlite)) = &config.datastore {
+        k3s_datastore::refuse_sqlite(&sqlite.path).await?;
+    }
     if let Some(request) = &config.reset {
         return super::reset::run(&config, request).await;
     }
@@ -110,11 +114,11 @@ async fn run_once(config: &Config) -> Result<(), Ended> {
     let mut ports = JoinSet::new();
     let mut background = JoinSet::new();
     let address_checked = match data.node().filter(|_| identity.is_fallback) {
-        Some(node) => fallback_address::check_members(&node, identity.address).await,
+        Some(node) => fallback_address::check_members(&node, identity.etcd_address).await,
         None => Ok(()),
     };
     if let Some(node) = data.node().filter(|_| address_checked.is_ok()) {
-        background.spawn(startup::update_peer_url(node.clone(), member::peer_url(identity.address)));
+        background.spawn(startup::update_peer_url(node.clone(), member::peer_url(identity.etcd_address)));
         background.spawn(learners::run(node, config.learner_timeout));
     }
     let kubeconfig = config.kubeconfig_options();

@@ -5,6 +5,7 @@ use skiff_control_plane::join::critical;
 use skiff_controllers::PodNetworks;
 
 use crate::cli::{Settings, nearest};
+use crate::component_args::ControllerManagerArgs;
 
 /// Flags whose values must be the same on every server, and whose order in lists
 /// does not count.
@@ -29,8 +30,18 @@ const PACKAGED: [&str; 6] =
     ["coredns", "servicelb", "traefik", "local-storage", "metrics-server", "runtimes"];
 
 /// The CIDRs that nodes get their pod CIDRs from, excluding the Service CIDRs.
-pub(super) fn pod_networks(settings: &Settings) -> Result<PodNetworks, String> {
-    let networks = PodNetworks::new(&settings.list("cluster-cidr"));
+pub(super) fn pod_networks(settings: &Settings, args: &ControllerManagerArgs) -> Result<PodNetworks, String> {
+    let cidrs = settings.list("cluster-cidr");
+    let (any, ipv4, ipv6) =
+        (args.node_cidr_mask_size, args.node_cidr_mask_size_ipv4, args.node_cidr_mask_size_ipv6);
+    if any.is_some() && (cidrs.len() > 1 || ipv4.or(ipv6).is_some()) {
+        return Err(
+            "--kube-controller-manager-arg: node-cidr-mask-size is for a single IP family, and excludes \
+             node-cidr-mask-size-ipv4 and -ipv6; use only those"
+                .to_owned(),
+        );
+    }
+    let networks = PodNetworks::with_mask_sizes(&cidrs, ipv4.or(any), ipv6.or(any));
     let networks = networks.map_err(|problem| format!("--cluster-cidr: {problem}"))?;
     let networks = networks.without(&settings.list("service-cidr"));
     networks.map_err(|problem| format!("--service-cidr: {problem}"))

@@ -69,6 +69,8 @@ pub(super) struct Config {
     pub(super) listen_port: u16,
     /// The advertised address, if not the node IP.
     pub(super) advertise: Option<IpAddr>,
+    /// That of the etcd member, if not the node IP.
+    pub(super) etcd_advertise: Option<IpAddr>,
     /// The advertised port.
     pub(super) advertise_port: u16,
     /// Additional SANs.
@@ -205,7 +207,7 @@ impl Config {
         let controller_manager =
             controller_args(settings, &mut warnings).map_err(|error| error.to_string())?;
         warn_of_components(settings, &mut warnings);
-        let pod_networks = pod_networks(settings)?;
+        let pod_networks = pod_networks(settings, &controller_manager)?;
         let network = Network::from_settings(settings, &layout, &mut warnings)?;
         let agent = (!settings.bool("disable-agent"))
             .then(|| Arc::new(node::Options::from_settings(settings, &data_dir, &mut warnings)));
@@ -221,6 +223,7 @@ impl Config {
             listen: listen(settings, port)?,
             listen_port: port,
             advertise: addresses(settings, "advertise-address")?.first().copied(),
+            etcd_advertise: addresses(settings, "etcd-advertise-address")?.first().copied(),
             advertise_port: match settings.int("advertise-port") {
                 0 => port,
                 _ => self::port(settings, "advertise-port")?,

@@ -18,6 +18,8 @@ enum CidrError {
     Invalid(String),
     #[error("{0:?} has no room for a node: each node gets a /{1}")]
     TooSmall(String, u8),
+    #[error("a node CIDR of {0:?} cannot be a /{1}: the mask size must be between 1 and {2}")]
+    MaskSize(String, u8, u8),
     #[error("cannot add {0:?}: at most one CIDR per IP family is allowed")]
     DuplicateFamily(String),
     #[error("at least one CIDR is required")]
@@ -32,10 +34,6 @@ fn is_ipv4(cidr: IpNet) -> bool {
     cidr.addr().is_ipv4()
 }
 
-fn node_mask_size(cidr: IpNet) -> u8 {
-    if is_ipv4(cidr) { NODE_MASK_SIZE_IPV4 } else { NODE_MASK_SIZE_IPV6 }
-}
-
 fn to_bits(address: IpAddr) -> u128 {
     match address {
         IpAddr::V4(address) => address.to_bits().into(),
@@ -47,6 +45,7 @@ fn to_bits(address: IpAddr) -> u128 {
 #[derive(Debug, Clone)]
 struct CidrSet {
     cluster: IpNet,
+    node_mask_size: u8,
     /// Ranges of indexes in use: the last index, by the first index and the owner.
     used: BTreeMap<(u128, String), u128>,
     /// Where the next search starts, so that a released CIDR is reused last.
@@ -56,7 +55,7 @@ struct CidrSet {
 impl CidrSet {
     /// The number of host bits in a node CIDR.
     fn host_bits(&self) -> u8 {
-        self.cluster.max_prefix_len() - node_mask_size(self.cluster)
+        self.cluster.max_prefix_len() - self.node_mask_size
     }
 
     /// The index of the node CIDR that contains an address of the cluster CIDR.
@@ -70,7 +69,7 @@ impl CidrSet {
             IpNet::V4(_) => Ipv4Addr::from_bits(bits.try_into().ok()?).into(),
             IpNet::V6(_) => Ipv6Addr::from_bits(bits).into(),
         };
-        IpNet::new(address, node_mask_size(self.cluster)).ok()
+        IpNet::new(address, self.node_mask_size).ok()
     }
 
     fn first_free(&self, start: u128) -> Option<u128> {
@@ -113,20 +112,39 @@ impl ClusterCidrs {
     /// # Errors
     /// A message, if there is no CIDR, or one is invalid, too small for a node, or the second of its IP family.
     pub fn new(cidrs: &[String]) -> Result<ClusterCidrs, String> {
-        ClusterCidrs::parse(cidrs).map_err(|error| error.to_string())
+        ClusterCidrs::with_mask_sizes(cidrs, None, None)
     }
 
-    fn parse(cidrs: &[String]) -> Result<ClusterCidrs, CidrError> {
+    /// The same, with other prefix lengths of node CIDRs than upstream's defaults.
+    ///
+    /// # Errors
+    /// As [`ClusterCidrs::new`], or a length leaves no address for a pod.
+    pub fn with_mask_sizes(
+        cidrs: &[String],
+        ipv4: Option<u8>,
+        ipv6: Option<u8>,
+    ) -> Result<ClusterCidrs, String> {
+        let (ipv4, ipv6) = (ipv4.unwrap_or(NODE_MASK_SIZE_IPV4), ipv6.unwrap_or(NODE_MASK_SIZE_IPV6));
+        ClusterCidrs::parse(cidrs, ipv4, ipv6).map_err(|error| error.to_string())
+    }
+
+    fn parse(cidrs: &[String], ipv4: u8, ipv6: u8) -> Result<ClusterCidrs, CidrError> {
         let mut sets: Vec<CidrSet> = Vec::new();
         for text in cidrs {
             let cluster = parse(text)?;
-            if cluster.prefix_len() > node_mask_size(cluster) {
-                return Err(CidrError::TooSmall(text.clone(), node_mask_size(cluster)));
+            let node_mask_size = if is_ipv4(cluster) { ipv4 } else { ipv6 };
+            // Room for the network, the gateway, a pod and the broadcast address.
+            let longest = cluster.max_prefix_len() - 2;
+            if !(1..=longest).contains(&node_mask_size) {
+                return Err(CidrError::MaskSize(text.clone(), node_mask_size, longest));
+            }
+            if cluster.prefix_len() > node_mask_size {
+                return Err(CidrError::TooSmall(text.clone(), node_mask_size));
             }
             if sets.iter().any(|set| is_ipv4(set.cluster) == is_ipv4(cluster)) {
                 return Err(CidrError::DuplicateFamily(text.clone()));
             }
-            sets.push(CidrSet { cluster, used: BTreeMap::new(), next_candidate: 0 });
+            sets.push(CidrSet { cluster, node_mask_size, used: BTreeMap::new(), next_candidate: 0 });
         }
         if sets.is_empty() { Err(CidrError::Empty) } else { Ok(ClusterCidrs(sets)) }
     }
