@@ -117,7 +117,15 @@ def of_k3s():
     server = {
         "labels": {"node-role.kubernetes.io/control-plane": "true"},
         "annotations": {
-            "k3s.io/node-args": json.dumps(["server", "--service-cidr", "10.99.0.0/16"])
+            "k3s.io/node-args": json.dumps(
+                [
+                    "server",
+                    "--service-cidr",
+                    "10.99.0.0/16",
+                    "--disable-network-policy",
+                    "false",
+                ]
+            )
         },
         "finalizers": ["wrangler.cattle.io/node", "example.com/mine"],
     }
@@ -138,8 +146,14 @@ def of_k3s():
         }
     )
     secrets = f"{CORE}/{SYSTEM}/secrets"
+    addons = {"group": "k3s.cattle.io", "names": {"plural": "addons", "kind": "Addon"}}
     staying = [
         (f"{CORE}/nodes", named("old-server", server)),
+        # Skiff changes its schema at the first start.
+        (
+            "/apis/apiextensions.k8s.io/v1/customresourcedefinitions",
+            named("addons.k3s.cattle.io", spec=CRD | addons),
+        ),
         (
             f"{CORE}/{SHOP}/services",
             named(

@@ -374,6 +374,7 @@ def from_etcd(upstream):
         '["traefik"]',
         '["a=b"]',
         '"one"',
+        "disable-network-policy: false",
         objects.STORAGE,
     ]:
         assert text in config, config

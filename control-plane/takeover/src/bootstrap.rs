@@ -92,3 +92,58 @@ fn agent_password(passwd: &str) -> Option<String> {
         Some(quoted.map_or_else(|| password.to_owned(), |inner| inner.replace("\"\"", "\"")))
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn sealed(password: &str, files: &Value) -> bytes::Bytes {
+        let (mut key, mut text, nonce) = ([0; 32], files.to_string().into_bytes(), [7; NONCE_LEN]);
+        pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA1, ITERATIONS, b"0123abcd", password.as_bytes(), &mut key);
+        let key = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &key).unwrap());
+        key.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut text).unwrap();
+        format!("0123abcd:{}", STANDARD.encode([&nonce[..], &text].concat())).into()
+    }
+
+    fn files(passwd: &str) -> Value {
+        let file =
+            |text: &str| json!({ "Timestamp": "2026-01-01T00:00:00Z", "Content": STANDARD.encode(text) });
+        let mut files =
+            json!({ "ServiceKey": file("key"), "PasswdFile": file(passwd), "EncryptionConfig": file("") });
+        for (name, _) in CAS {
+            (files[name], files[format!("{name}Key")]) = (file("certificate"), file("key"));
+        }
+        files
+    }
+
+    fn open(values: &[bytes::Bytes]) -> Result<Bootstrap, Error> {
+        Bootstrap::open(values, &["stale".to_owned(), "right".to_owned()])
+    }
+
+    #[test]
+    fn any_token_may_open_any_value() {
+        let passwd = "right,server,server,k3s:server\r\n\"a,\"\"b\",node,node,k3s:agent\r\n";
+        let opened = open(&[sealed("rotated", &files("")), sealed("right", &files(passwd))]).unwrap();
+        assert_eq!((opened.password.as_str(), opened.agent.as_deref()), ("right", Some("a,\"b")));
+        assert_eq!((opened.files.len(), opened.encryption_config), (11, None));
+        assert_eq!(open(&[sealed("right", &files("right,node,node,k3s:agent\n"))]).unwrap().agent, None);
+    }
+
+    #[test]
+    fn unusable_data_is_named_without_quoting_it() {
+        assert!(matches!(open(&["skiff-seal".into()]), Err(Error::NotK3s)));
+        for value in [sealed("another", &files("")), "ab:".into(), "ab:AAAA".into(), "ab:!".into()] {
+            assert!(matches!(open(&[value]), Err(Error::WrongToken)));
+        }
+        let mut partial = files("");
+        partial["ClientCAKey"]["Content"].take();
+        for (files, problem) in
+            [(partial, "ClientCAKey is missing"), (json!({ "ServiceKey": "hunter2" }), "unknown format")]
+        {
+            let error = open(&[sealed("right", &files)]).err().unwrap().to_string();
+            assert!(error.contains(problem) && !error.contains("hunter2"), "{error}");
+        }
+    }
+}

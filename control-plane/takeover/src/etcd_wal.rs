@@ -71,32 +71,7 @@ impl Request {
 
 /// Applies the entries in `dir` that `database` lacks to its replica.
 pub(crate) fn replay(dir: &Path, database: File, mvcc: &Mvcc) -> Result<(), Error> {
-    let applied = consistent_index(database)?;
-    let mut segments: Vec<(u64, PathBuf)> = Vec::new();
-    for entry in fs::read_dir(dir).map_err(Error::io(dir))? {
-        let path = entry.map_err(Error::io(dir))?.path();
-        segments.extend(first_index(&path).map(|first| (first, path)));
-    }
-    segments.sort_by(|one, other| one.1.cmp(&other.1));
-    let start = segments.iter().rposition(|(first, _)| *first <= applied).unwrap_or(0);
-    let mut entries = BTreeMap::new();
-    for (position, (_, path)) in segments.iter().enumerate().skip(start) {
-        let is_whole = read(path, |entry| {
-            // A new leader overwrites the entries from this one on.
-            entries.split_off(&entry.index);
-            if entry.index > applied {
-                entries.insert(entry.index, entry);
-            }
-        });
-        // Only the last write can be torn.
-        if !is_whole.map_err(Error::io(path))? && position + 1 < segments.len() {
-            return Err(Error::Wal(format!("{} is corrupt", path.display())));
-        }
-    }
-    for (previous, entry) in (applied..).zip(entries.into_values()) {
-        if entry.index - 1 != previous {
-            return Err(Error::Wal(format!("lacks the entries after {previous}")));
-        }
+    for entry in unapplied(dir, consistent_index(database)?)? {
         // Entries of the v2 API do not decode, and change no key.
         let request = Request::decode(&entry.data[..]).ok().filter(|_| entry.kind == 0);
         let Some(op) = request.and_then(Request::op) else { continue };
@@ -105,6 +80,37 @@ pub(crate) fn replay(dir: &Path, database: File, mvcc: &Mvcc) -> Result<(), Erro
         mvcc.apply(&[Entry { term, index, position: mvcc.position(), commands: vec![Command::from(op)] }])?;
     }
     Ok(())
+}
+
+/// The entries in `dir` after the index `applied`, in order.
+fn unapplied(dir: &Path, applied: u64) -> Result<Vec<RaftEntry>, Error> {
+    let mut segments: Vec<(u64, PathBuf)> = Vec::new();
+    for entry in fs::read_dir(dir).map_err(Error::io(dir))? {
+        let path = entry.map_err(Error::io(dir))?.path();
+        segments.extend(first_index(&path).map(|first| (first, path)));
+    }
+    segments.sort_by(|one, other| one.1.cmp(&other.1));
+    let start = segments.iter().rposition(|(first, _)| *first <= applied).unwrap_or(0);
+    let mut entries = BTreeMap::new();
+    for (position, (first, path)) in segments.iter().enumerate().skip(start) {
+        let mut last = first.saturating_sub(1);
+        let is_whole = read(path, |entry| {
+            last = entry.index;
+            // A new leader overwrites the entries from this one on.
+            entries.split_off(&entry.index);
+            if entry.index > applied {
+                entries.insert(entry.index, entry);
+            }
+        });
+        // Only the last write can be torn, and etcd has not applied that.
+        if !is_whole.map_err(Error::io(path))? && (position + 1 < segments.len() || last < applied) {
+            return Err(Error::Wal(format!("{} is corrupt", path.display())));
+        }
+    }
+    match entries.keys().zip(applied..=u64::MAX).find(|(index, previous)| *index - 1 != *previous) {
+        Some((_, previous)) => Err(Error::Wal(format!("lacks the entries after {previous}"))),
+        None => Ok(entries.into_values().collect()),
+    }
 }
 
 /// The index in a segment's name, `SEQUENCE-INDEX.wal`.
@@ -152,5 +158,56 @@ fn read(path: &Path, mut visit: impl FnMut(RaftEntry)) -> io::Result<bool> {
             let Ok(entry) = RaftEntry::decode(&record.data[..]) else { return Ok(false) };
             visit(entry);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Records of entries with these indexes; each one's data is its position.
+    fn segment(indexes: &[u64]) -> Vec<u8> {
+        let (mut bytes, mut crc) = (Vec::new(), 0);
+        for (position, index) in (0..).zip(indexes) {
+            let data = RaftEntry { kind: 0, index: *index, data: vec![position] }.encode_to_vec();
+            crc = crc32c::crc32c_append(crc, &data);
+            let record = Record { kind: ENTRY, crc, data }.encode_to_vec();
+            let padding = record.len().next_multiple_of(8) - record.len();
+            bytes.extend((record.len() as u64 | (0x80 | padding as u64) << 56).to_le_bytes());
+            bytes.extend(record.into_iter().chain(vec![0; padding]));
+        }
+        bytes
+    }
+
+    /// The indexes and positions of the entries after `applied`, in segments that start at these indexes.
+    fn after(applied: u64, segments: &[(u64, &[u8])]) -> Result<Vec<(u64, u8)>, String> {
+        let dir = tempfile::tempdir().unwrap();
+        for (sequence, (first, bytes)) in segments.iter().enumerate() {
+            fs::write(dir.path().join(format!("{sequence:016x}-{first:016x}.wal")), bytes).unwrap();
+        }
+        let entries = unapplied(dir.path(), applied).map_err(|error| error.to_string())?;
+        Ok(entries.iter().map(|entry| (entry.index, entry.data[0])).collect())
+    }
+
+    #[test]
+    fn entries_that_a_new_leader_overwrote_are_left_out() {
+        let preallocated = [segment(&[5, 6, 7, 6]), vec![0; 64]].concat();
+        assert_eq!(
+            after(3, &[(0, &segment(&[1, 2, 3, 4])), (5, &preallocated)]),
+            Ok(vec![(4, 3), (5, 0), (6, 3)])
+        );
+        assert_eq!(after(u64::MAX, &[(5, &preallocated)]), Ok(vec![]));
+    }
+
+    #[test]
+    fn only_the_last_write_may_be_torn() {
+        let whole = segment(&[1, 2, 3]);
+        let torn = &whole[..whole.len() - 9];
+        assert_eq!(after(1, &[(0, torn)]), Ok(vec![(2, 1)]));
+        assert!(after(1, &[(0, torn), (4, &segment(&[4]))]).unwrap_err().contains("is corrupt"));
+        let mut damaged = whole.clone();
+        damaged[12] ^= 1;
+        assert!(after(2, &[(0, &damaged)]).unwrap_err().contains("is corrupt"));
+        assert!(after(1, &[(3, &segment(&[3, 4]))]).unwrap_err().contains("lacks the entries after 1"));
     }
 }

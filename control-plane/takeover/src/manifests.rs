@@ -90,3 +90,28 @@ fn is_packaged(path: &Path, skipped: &BTreeSet<String>) -> bool {
         _ => false,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_users_files_are_found_and_a_cycle_is_an_error() {
+        let dir = tempfile::tempdir().unwrap();
+        let users = [
+            "agent/images/a.tar",
+            "server/manifests/apps/traefik.yaml",
+            "server/manifests/coredns.yaml.skip",
+        ];
+        let packaged =
+            ["server/manifests/coredns.yaml", "server/static/charts/traefik-1+up1.tgz", "server/tls/a.key"];
+        for name in users.iter().chain(&packaged) {
+            skiff_control_plane::files::write(&dir.path().join(name), b"").unwrap();
+        }
+        let found = UserFiles::find(dir.path()).unwrap();
+        assert_eq!(found.paths(), users.map(PathBuf::from));
+        assert_eq!(found.skipped(), BTreeSet::from(["coredns".to_owned()]));
+        std::os::unix::fs::symlink(".", dir.path().join("server/manifests/again")).unwrap();
+        assert!(UserFiles::find(dir.path()).unwrap_err().to_string().contains("following symlinks"));
+    }
+}

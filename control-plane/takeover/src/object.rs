@@ -1,16 +1,14 @@
 //! Stored objects: their decryption and decoding.
 
 use serde_json::Value;
-use skiff_apiserver::storage::EncryptionConfig;
+use skiff_apiserver::storage::{self, EncryptionConfig};
 use skiff_kube::meta::ObjectMeta;
-use skiff_schema::{Schemas, protobuf};
 use skiff_store::mvcc::{Export, KeyRange, Mvcc, Version};
 
 use crate::Error;
 
 pub(crate) const SECRETS: &[u8] = b"/registry/secrets/";
 const ENCRYPTED: &[u8] = b"k8s:enc:";
-const PROTOBUF: &[u8] = b"k8s\0";
 
 /// Visits the current keys in `from..to`, in order; `"\0"` as `to` is the end of all keys.
 pub(crate) fn each(
@@ -58,10 +56,7 @@ pub(crate) struct Unstructured {
 impl Unstructured {
     /// `None` for a kind that Kubernetes has removed, and for a value that is no object.
     pub(crate) fn decode(plaintext: &[u8]) -> Option<Unstructured> {
-        let value: Value = match plaintext.starts_with(PROTOBUF) {
-            true => protobuf::decode_stored(plaintext, Schemas::builtin()).ok()?,
-            false => serde_json::from_slice(plaintext).ok()?,
-        };
+        let value = storage::decode(plaintext)?;
         let metadata = serde_json::from_value(value.get("metadata")?.clone()).ok()?;
         Some(Unstructured { value, metadata })
     }

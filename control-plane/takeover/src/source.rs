@@ -12,9 +12,10 @@ use std::time::Duration;
 use rustix::process::{FlockType, fcntl_getlk};
 use skiff_backup::place::Folder;
 use skiff_backup::{Repository, Silent};
+use skiff_control_plane::k3s_datastore;
 use skiff_control_plane::layout::Layout;
 use skiff_sql::db::{self, Database, DbError, DbErrorKind, PoolOptions};
-use skiff_sql::endpoint::{Endpoint, SqliteEndpoint, Synchronous};
+use skiff_sql::endpoint::Endpoint;
 use skiff_sql::transfer::Reader;
 use skiff_store::engine::rocks::{RocksEngine, RocksOptions};
 use skiff_store::etcd_snapshot::{Checksum, unpack};
@@ -98,13 +99,8 @@ impl Source {
         match self.clone() {
             Source::Etcd(etcd) => blocking(move || read_etcd(&etcd.join("member"), &dir)).await,
             Source::Sqlite(path) => {
-                let endpoint = SqliteEndpoint {
-                    path: copy.clone(),
-                    busy_timeout: Duration::from_secs(30),
-                    synchronous: Synchronous::Off,
-                };
-                blocking(move || copy_sqlite(&path, &copy)).await?;
-                read_kine(connect(&Endpoint::Sqlite(endpoint)).await?, dir).await
+                let endpoint = blocking(move || copy_sqlite(&path, &copy)).await?;
+                read_kine(connect(&endpoint).await?, dir).await
             }
             Source::Database(endpoint) => {
                 let db = connect(&endpoint).await?;
@@ -172,8 +168,7 @@ async fn read_kine(db: Arc<dyn Database>, dir: PathBuf) -> Result<Replica, Error
 }
 
 /// Copies a database with its write-ahead log: opening the original would move the log's commits into it.
-fn copy_sqlite(path: &Path, copy: &Path) -> Result<(), Error> {
-    let path = &fs::canonicalize(path).map_err(Error::io(path))?;
+fn copy_sqlite(path: &Path, copy: &Path) -> Result<Endpoint, Error> {
     // In WAL mode, every connection holds a read lock for as long as it is open.
     let check_closed = || {
         let file = File::open(path).map_err(Error::io(path))?;
@@ -185,21 +180,9 @@ fn copy_sqlite(path: &Path, copy: &Path) -> Result<(), Error> {
         }
     };
     check_closed()?;
-    for suffix in ["", "-wal", "-journal"] {
-        let [from, to] = [path.as_path(), copy].map(|path| {
-            let mut path = path.as_os_str().to_owned();
-            path.push(suffix);
-            PathBuf::from(path)
-        });
-        if from.exists() {
-            // Unlike fs::copy, this does not carry over a read-only mode.
-            let mut original = File::open(&from).map_err(Error::io(&from))?;
-            File::create(&to)
-                .and_then(|mut file| std::io::copy(&mut original, &mut file))
-                .map_err(Error::io(&to))?;
-        }
-    }
-    check_closed()
+    let endpoint = k3s_datastore::copy_sqlite(path, copy)
+        .map_err(|error| Error::Convert(format!("failed to copy it to {}: {error}", copy.display())))?;
+    check_closed().map(|()| endpoint)
 }
 
 fn read_etcd(member: &Path, dir: &Path) -> Result<Replica, Error> {

@@ -14,7 +14,7 @@ use crate::packaged;
 #[derive(Default)]
 #[non_exhaustive]
 pub struct Survey {
-    /// The arguments of a server's last start, with secrets masked.
+    /// The arguments of a server's last start, with secrets masked. A flag has its value after `=`.
     pub server_args: Vec<String>,
     /// The names that K3s's certificate had, other than those that every server's has.
     pub tls_sans: Vec<String>,
@@ -67,7 +67,7 @@ impl Survey {
                     let args = object
                         .annotation("k3s.io/node-args")
                         .and_then(|args| serde_json::from_str(args).ok());
-                    self.server_args = args.unwrap_or_else(|| self.server_args.clone());
+                    self.server_args = args.map_or_else(|| self.server_args.clone(), rejoined);
                 }
             }
             ("ConfigMap", "kube-system", "coredns-custom") => self.has_custom_coredns = true,
@@ -95,6 +95,18 @@ impl Survey {
             _ => {}
         }
     }
+}
+
+/// K3s records `--flag=value` as two words, which would turn `--disable-network-policy=false` into true.
+fn rejoined(words: Vec<String>) -> Vec<String> {
+    let mut arguments: Vec<String> = Vec::new();
+    for word in words {
+        match arguments.last_mut().filter(|last| last.starts_with("--") && !last.contains('=')) {
+            Some(flag) if !word.starts_with('-') => *flag = format!("{flag}={word}"),
+            _ => arguments.push(word),
+        }
+    }
+    arguments
 }
 
 fn default_path(config: ConfigMap) -> Option<String> {
@@ -129,4 +141,75 @@ fn bootstrap_token(secret: &Secret) -> Option<BootstrapToken> {
         groups: groups.split(',').filter(|group| !group.is_empty()).map(str::to_owned).collect(),
         description: text(secret, "description").unwrap_or_default(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use base64::Engine as _;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// Of objects whose keys are their names, with a `.skip` file for local-storage.
+    fn survey(objects: &[Value]) -> Survey {
+        let mut survey = Survey::default();
+        for object in objects {
+            let object = Unstructured::decode(object.to_string().as_bytes()).unwrap();
+            survey.add(object.name().as_bytes(), &object, &BTreeSet::from(["local-storage".to_owned()]));
+        }
+        survey
+    }
+
+    #[test]
+    fn a_recorded_flag_keeps_its_value() {
+        let args = json!(["server", "--disable-network-policy", "false", "--debug", "--disable", "traefik"]);
+        let node = |role: &str, args: Value| {
+            json!({ "apiVersion": "v1", "kind": "Node", "metadata": { "name": role,
+                "labels": { format!("node-role.kubernetes.io/{role}"): "true" },
+                "annotations": { "k3s.io/node-args": args.to_string() } } })
+        };
+        let found = survey(&[node("control-plane", args), node("worker", json!(["agent"]))]);
+        assert_eq!(
+            found.server_args,
+            ["server", "--disable-network-policy=false", "--debug", "--disable=traefik"]
+        );
+    }
+
+    #[test]
+    fn only_objects_of_replaced_addons_are_dropped() {
+        let owned = |kind: &str, namespace: &str, name: &str, addon: &str| {
+            json!({ "apiVersion": "v1", "kind": kind, "metadata": { "namespace": namespace, "name": name, "annotations": {
+                "objectset.rio.cattle.io/owner-gvk": "k3s.cattle.io/v1, Kind=Addon",
+                "objectset.rio.cattle.io/owner-name": addon } } })
+        };
+        let found = survey(&[
+            owned("ConfigMap", "kube-system", "packaged", "coredns"),
+            owned("Service", "kube-system", "kube-dns", "coredns"),
+            owned("ConfigMap", "shop", "in-another-namespace", "coredns"),
+            owned("ConfigMap", "kube-system", "of-a-user", "mine"),
+            owned("ConfigMap", "kube-system", "skipped", "local-storage"),
+        ]);
+        assert_eq!(found.dropped, BTreeSet::from([b"packaged".to_vec()]));
+    }
+
+    #[test]
+    fn a_token_that_cannot_authenticate_does_not_become_valid() {
+        let tokens = |key: &str, value: &str| {
+            let mut data = json!({});
+            let valid =
+                [("token-id", "abcdef"), ("token-secret", "s"), ("usage-bootstrap-authentication", "true")];
+            for (key, value) in valid.into_iter().chain([(key, value)]) {
+                data[key] = base64::engine::general_purpose::STANDARD.encode(value).into();
+            }
+            let secret = json!({ "apiVersion": "v1", "kind": "Secret", "type": "bootstrap.kubernetes.io/token",
+                "metadata": { "namespace": "kube-system", "name": "bootstrap-token-abcdef" }, "data": data });
+            survey(&[secret]).bootstrap_tokens
+        };
+        assert_eq!(tokens("expiration", "1970-01-01T00:01:00Z")[0].expires, Some(60));
+        for (key, value) in
+            [("expiration", "soon"), ("usage-bootstrap-authentication", "false"), ("token-id", "ghijkl")]
+        {
+            assert!(tokens(key, value).is_empty(), "{key}");
+        }
+    }
 }
