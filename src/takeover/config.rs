@@ -4,6 +4,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 use skiff_takeover::Survey;
+use skiff_token::{Credentials, Token};
 
 use super::TakeoverArgs;
 use super::k3s::{self, Flags, K3s};
@@ -93,7 +94,14 @@ impl<'a> ConfigFile<'a> {
         }
         if joins {
             let token = k3s.tokens(args)?.into_iter().next();
-            file.set("token", &token.ok_or("K3s's token was not found: pass --token or --token-file")?);
+            let token = token.ok_or("K3s's token was not found: pass --token or --token-file")?;
+            if matches!(token.parse(), Ok(Token { credentials: Credentials::Bootstrap(_), .. })) {
+                file.notes.push(
+                    "the node joins again, with a bootstrap token: if that has expired, pass another with --token"
+                        .to_owned(),
+                );
+            }
+            file.set("token", &token);
         }
         Ok(file)
     }

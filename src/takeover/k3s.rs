@@ -19,7 +19,9 @@ use crate::server::config::secret;
 
 const CONFIG_FILE: &str = "/etc/rancher/k3s/config.yaml";
 const DATA_DIR: &str = "/var/lib/rancher/k3s";
-const UNITS: [&str; 2] = ["/etc/systemd/system/k3s.service", "/etc/systemd/system/k3s-agent.service"];
+const UNIT_DIR: &str = "/etc/systemd/system";
+/// The last is the agent's in old versions of k3s-ansible.
+const UNITS: [&str; 3] = ["k3s.service", "k3s-agent.service", "k3s-node.service"];
 
 /// Flags by their names, with their values.
 pub(super) type Flags = Vec<(&'static str, String)>;
@@ -42,8 +44,7 @@ pub(super) struct K3s {
 impl K3s {
     /// Reads the settings with K3s's precedence.
     pub(super) fn read(args: &TakeoverArgs) -> Result<K3s, String> {
-        let unit =
-            args.k3s_unit.clone().or_else(|| UNITS.iter().map(PathBuf::from).find(|path| path.exists()));
+        let unit = args.k3s_unit.clone().map_or_else(installed_unit, |path| Ok(Some(path)))?;
         let Unit { mut arguments, environment } =
             unit.as_deref().map(Unit::read).transpose()?.unwrap_or_default();
         let from = args.from.as_deref().map(Path::new).filter(|path| path.is_dir());
@@ -56,6 +57,12 @@ impl K3s {
         };
         let table = if is_agent { &AGENT } else { &SERVER };
         let (mut flags, mut notes) = split(table, &arguments);
+        if unit.is_none() {
+            notes.push(format!(
+                "K3s has no unit in {UNIT_DIR}: pass the flags of its command line with --set, or its unit with \
+                 --k3s-unit"
+            ));
+        }
         let overrides = args.set.iter().map(|text| {
             let (name, value) = text.split_once('=').ok_or("--set: expected KEY=VALUE")?;
             let flag =
@@ -125,7 +132,9 @@ impl K3s {
         if let Some(text) = &args.token {
             return Ok(vec![text.clone()]);
         }
-        let saved = files::read_line(&Layout::new(&self.data_dir).token())?;
+        // On an agent it would be left over from an earlier installation.
+        let saved =
+            if self.is_agent { None } else { files::read_line(&Layout::new(&self.data_dir).token())? };
         // Its token file may be gone since it has joined.
         let configured = secret(&self.settings, "token").ok().flatten().map(|token| match &token.ca_hash {
             Some(hash) if self.is_agent => match &token.credentials {
@@ -147,6 +156,16 @@ impl K3s {
             .map(password)
             .collect::<Result<_, _>>()
             .map_err(|error| format!("K3s's token: {error}"))
+    }
+}
+
+/// The only unit of K3s. Of several, one may be a leftover with another role and other flags.
+fn installed_unit() -> Result<Option<PathBuf>, String> {
+    let found: Vec<&str> = UNITS.into_iter().filter(|name| Path::new(UNIT_DIR).join(name).exists()).collect();
+    match found[..] {
+        [] => Ok(None),
+        [name] => Ok(Some(Path::new(UNIT_DIR).join(name))),
+        _ => Err(format!("{UNIT_DIR} has {}: name the one in use with --k3s-unit", found.join(" and "))),
     }
 }
 

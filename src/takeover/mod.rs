@@ -48,7 +48,7 @@ struct TakeoverArgs {
     /// /etc/rancher/k3s/config.yaml)
     #[arg(long, value_name = "FILE")]
     k3s_config: Option<PathBuf>,
-    /// K3s's systemd unit (default: k3s.service or k3s-agent.service in /etc/systemd/system)
+    /// K3s's systemd unit (default: k3s.service, k3s-agent.service or k3s-node.service in /etc/systemd/system)
     #[arg(long, value_name = "FILE")]
     k3s_unit: Option<PathBuf>,
     /// Skiff's data directory, which must be empty

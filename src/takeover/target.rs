@@ -31,16 +31,31 @@ pub(super) struct Target {
 }
 
 impl Target {
-    /// Refuses a data directory in K3s's. Changes nothing.
+    /// Refuses to write below K3s's directories. Changes nothing.
     pub(super) fn check_apart(args: &TakeoverArgs, k3s: &K3s) -> Result<(), String> {
         let resolve = |path: &Path| {
+            let path = &std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
             let existing = path
                 .ancestors()
                 .find_map(|base| Some((base.canonicalize().ok()?, path.strip_prefix(base).ok()?)));
             existing.map_or_else(|| path.to_owned(), |(base, rest)| base.join(rest))
         };
-        match resolve(&args.data_dir).starts_with(resolve(&k3s.data_dir)) {
-            true => Err("--data-dir must be outside K3s's data directory, which stays as it is".to_owned()),
+        let written = [
+            ("data-dir", Some(&args.data_dir)),
+            ("config", Some(&args.config)),
+            ("scratch-dir", args.scratch_dir.as_ref()),
+        ];
+        for (flag, path) in written {
+            if path.is_some_and(|path| resolve(path).starts_with(resolve(&k3s.data_dir))) {
+                return Err(format!("--{flag} must be outside K3s's data directory, which stays as it is"));
+            }
+        }
+        let drop_ins = format!("{}.d", k3s.settings.text("config"));
+        match [k3s.settings.text("config"), &drop_ins]
+            .iter()
+            .any(|own| resolve(&args.config).starts_with(resolve(own.as_ref())))
+        {
+            true => Err("--config must not be a config file of K3s, which stays as it is".to_owned()),
             false => Ok(()),
         }
     }
@@ -50,7 +65,12 @@ impl Target {
         let layout = Layout::new(&args.data_dir);
         let (marker, shown) = (layout.unfinished_takeover(), args.data_dir.display());
         let mut target = Target { layout, earlier: Vec::new() };
-        let server = fs::read_dir(target.layout.server()).into_iter().flatten().flatten();
+        let server = match fs::read_dir(target.layout.server()) {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                return Err(format!("failed to read {}: {error}", target.layout.server().display()));
+            }
+            entries => entries.into_iter().flatten().flatten(),
+        };
         if let Some(text) = files::read(&marker)? {
             let attempt =
                 serde_json::from_slice::<Attempt>(&text).ok().filter(|attempt| attempt.version == VERSION);

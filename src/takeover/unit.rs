@@ -26,31 +26,47 @@ impl Unit {
         for path in &paths {
             for (key, value) in assignments(path)? {
                 match key.as_str() {
-                    "ExecStart" => unit.arguments = words(&value).into_iter().skip(1).collect(),
+                    "ExecStart" => unit.arguments = words(&value.replace("%%", "%")),
+                    "EnvironmentFile" if value.is_empty() => files.clear(),
+                    "Environment" if value.is_empty() => unit.environment.clear(),
                     "EnvironmentFile" => files.push(value.trim_start_matches('-').replace("%N", &name)),
-                    "Environment" => {
-                        unit.environment.extend(words(&value).iter().filter_map(|word| pair(word)))
-                    }
+                    "Environment" => unit
+                        .environment
+                        .extend(words(&value.replace("%%", "%")).iter().filter_map(|word| pair(word))),
                     _ => {}
                 }
             }
         }
+        if unit.arguments.is_empty() {
+            return Err(format!(
+                "{} has no ExecStart; unmask it, or name another with --k3s-unit",
+                path.display()
+            ));
+        }
         for path in files.iter().map(Path::new).filter(|path| path.exists()) {
             let variables = assignments(path)?.into_iter();
-            unit.environment.extend(variables.map(|(name, value)| (name, words(&value).join(" "))));
+            unit.environment.extend(variables.map(|(name, value)| (name, unquoted(&value))));
         }
-        let expand = |word: &String| match word.strip_prefix('$').and_then(|name| unit.environment.get(name))
-        {
-            Some(value) => words(value),
-            None => {
-                let fill = |word: String, (name, value): (&String, &String)| {
-                    word.replace(&format!("${{{name}}}"), value)
-                };
-                vec![unit.environment.iter().fold(word.replace("%%", "%"), fill)]
-            }
-        };
-        unit.arguments = unit.arguments.iter().flat_map(expand).collect();
+        unit.arguments = unit.arguments[1..].iter().flat_map(|word| unit.expand(word)).collect();
         Ok(unit)
+    }
+
+    /// `$NAME` is any number of words, `${NAME}` a part of one, and `$$` a dollar sign.
+    fn expand(&self, word: &str) -> Vec<String> {
+        let value = |name: &str| self.environment.get(name).map_or("", String::as_str);
+        if let Some(name) = word.strip_prefix('$').filter(|name| !name.starts_with(['{', '$'])) {
+            return words(value(name));
+        }
+        let (mut expanded, mut rest) = (String::new(), word);
+        while let Some((before, after)) = rest.split_once('$') {
+            let (text, after) = match after.strip_prefix('{').and_then(|after| after.split_once('}')) {
+                Some((name, after)) => (value(name), after),
+                None => ("$", after.strip_prefix('$').unwrap_or(after)),
+            };
+            expanded.extend([before, text]);
+            rest = after;
+        }
+        vec![expanded + rest]
     }
 }
 
@@ -58,12 +74,32 @@ impl Unit {
 fn assignments(path: &Path) -> Result<Vec<(String, String)>, String> {
     let text =
         file::read(&path.to_string_lossy()).map_err(|problem| format!("{}: {problem}", path.display()))?;
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let lines: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';'])).collect();
     Ok((lines.join("\n") + "\n").replace("\\\n", " ").lines().filter_map(pair).collect())
 }
 
 fn pair(text: &str) -> Option<(String, String)> {
     text.split_once('=').map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned()))
+}
+
+/// A value in an environment file. Unlike in a shell, a quote after unquoted text is an ordinary character.
+fn unquoted(text: &str) -> String {
+    let (mut value, mut quote, mut is_bare) = (String::new(), None, false);
+    let mut chars = text.chars().peekable();
+    while let Some(char) = chars.next() {
+        match (quote, char) {
+            (Some(open), _) if open == char => quote = None,
+            (Some('"'), '\\') => value.push(chars.next_if(|next| "\"\\`$".contains(*next)).unwrap_or(char)),
+            (Some(_), _) => value.push(char),
+            (None, '\'' | '"') if !is_bare => quote = Some(char),
+            (None, _) => {
+                is_bare = true;
+                value.extend(if char == '\\' { chars.next() } else { Some(char) });
+            }
+        }
+    }
+    value
 }
 
 /// Splits at white space outside quotes.
