@@ -7,14 +7,15 @@
 //! `skiff kubectl`, `skiff crictl` and `skiff ctr`, and links of those names, run the real programs
 //! against it. `skiff node`, `skiff token` and `skiff certificate` manage its nodes and secrets,
 //! `skiff etcd-snapshot` its snapshots, and `skiff secrets-encrypt` its encryption keys; `skiff
-//! check-config` checks the host, and `skiff status` the cluster. `skiff bench` benchmarks any server of
-//! the etcd API.
+//! check-config` checks the host, and `skiff status` the cluster. `skiff cluster` manages clusters within
+//! it, also when invoked as `k3kcli`. `skiff bench` benchmarks any server of the etcd API.
 
 mod agent;
 mod bench;
 mod certificate;
 mod check_config;
 mod cli;
+mod cluster;
 mod component_args;
 mod config;
 mod datastore;
@@ -46,7 +47,7 @@ const USAGE: u8 = 2;
 /// Runs a command with the arguments after its name.
 type Run = fn(std::vec::IntoIter<String>) -> ExitCode;
 
-const COMMANDS: [(&str, Run); 16] = [
+const COMMANDS: [(&str, Run); 17] = [
     ("server", server::main),
     ("agent", agent::main),
     ("status", status::main),
@@ -57,6 +58,7 @@ const COMMANDS: [(&str, Run); 16] = [
     ("secrets-encrypt", secrets_encrypt::main),
     ("check-config", check_config::main),
     ("takeover", takeover::main),
+    ("cluster", cluster::main),
     ("datastore", datastore::main),
     ("etcd", etcd::main),
     ("kine", kine::main),
@@ -81,6 +83,7 @@ fn main() -> ExitCode {
     match Path::new(&program).file_name().and_then(|name| name.to_str()) {
         Some("etcd") => return etcd::main(arguments),
         Some("etcdutl") => return util::main(arguments),
+        Some("k3kcli") => return cluster::k3kcli(arguments),
         Some("kine") => return kine::main(arguments),
         name => {
             if let Some(tool) = name.and_then(tools::find) {

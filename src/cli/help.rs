@@ -29,6 +29,7 @@ Usage:
   skiff secrets-encrypt  Manage encryption of Secrets at rest: status, enable, rotate-keys.
   skiff check-config     Check that this host meets the requirements for a node.
   skiff takeover         Take over a stopped K3s server or agent, with its data and settings.
+  skiff cluster          Manage clusters within this one: create, list, update, delete, policy.
   skiff etcd [flags]     Run a standalone etcd-compatible member.
   skiff etcd util        Inspect and restore the files of a stopped member, like etcdutl.
   skiff kine [flags]     Serve the etcd API on Postgres, MySQL, MariaDB or SQLite.
@@ -52,8 +53,8 @@ Start a standalone etcd member and write a key:
   skiff etcd --data-dir /tmp/m1
   etcdctl put greeting hello
 
-Invoked through a symlink named `etcd`, `etcdutl`, `kine`, `kubectl`, `crictl` or `ctr`,
-skiff runs the matching command (`etcdutl` is `skiff etcd util`).
+Invoked through a symlink named `etcd`, `etcdutl`, `kine`, `kubectl`, `crictl`, `ctr` or `k3kcli`,
+skiff runs the matching command (`etcdutl` is `skiff etcd util`, `k3kcli` is `skiff cluster`).
 ";
 
 /// The help of `skiff etcd`.
@@ -172,7 +173,7 @@ Manages the nodes of a cluster. Requires a running server.
 Usage:
   skiff node list                  List all nodes that have joined, and their tunnel status.
   skiff node delete <name>...      Release node names so that other hosts can join with them.
-                                   Stop their agents first.
+                                   Stop them first. A server without an etcd member also leaves the cluster.
 ";
     format!("{usage}{}", listed(&NODE))
 }

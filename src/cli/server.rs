@@ -89,6 +89,7 @@ const OWN: &[Flag] = &[
     on(Database, "datastore-max-open-connections", Int, "0", "Maximum number of open database connections, at least 8; 0 or less chooses automatically."),
     on(Database, "datastore-connection-max-lifetime", Duration, "0s", "Maximum lifetime of a database connection; 0 for no limit."),
     on(Database, "datastore-connection-max-idle-time", Duration, "2m0s", "Maximum idle time of a database connection; 0 for no limit."),
+    on(Database, "etcd-advertise-address", Text, "", "IP address at which other servers reach the embedded datastore, where that is not the node IP, as behind NAT or a Service. It then listens on all addresses."),
     on(Database, "etcd-expose-metrics", Bool, "false", "Serve the embedded datastore's metrics on port 2381 of the node IP as well as on loopback."),
     on(Database, "etcd-arg", Strings, "", "Extra skiff etcd flag for the embedded datastore, as flag=value. Repeatable."),
 
@@ -113,7 +114,7 @@ const OWN: &[Flag] = &[
     on(Components, "disable-controller-manager", Bool, "false", "Do not run the controller manager on this server."),
     on(Components, "disable-scheduler", Bool, "false", "Do not run the scheduler on this server."),
     on(Components, "kube-apiserver-arg", Strings, "", "Extra API server flag, as flag=value. Repeatable. Admission, authentication, encryption at rest, TLS and audit log flags are supported. Any other is refused if ignoring it would weaken security, and otherwise logged as a warning."),
-    on(Components, "kube-controller-manager-arg", Strings, "", "Extra controller manager flag, as flag=value. Repeatable. terminated-pod-gc-threshold, kube-api-qps, kube-api-burst and horizontal-pod-autoscaler-* are supported; any other is refused or logged as a warning."),
+    on(Components, "kube-controller-manager-arg", Strings, "", "Extra controller manager flag, as flag=value. Repeatable. terminated-pod-gc-threshold, node-cidr-mask-size*, kube-api-qps, kube-api-burst and horizontal-pod-autoscaler-* are supported; any other is refused or logged as a warning."),
     on(Components, "kube-controller-arg", Strings, "", "Older name of --kube-controller-manager-arg."),
     on(Components, "kube-scheduler-arg", Strings, "", "Extra scheduler flag, as flag=value. Repeatable. None is supported; each is logged as a warning."),
     on(Components, "disable-agent", Bool, "false", "Do not run containerd or the kubelet, and do not register a Node."),

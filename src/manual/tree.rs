@@ -38,6 +38,7 @@ pub(super) fn skiff(flags: Flags) -> Command {
             go_style(&upkeep::SECRETS_ENCRYPT, help::secrets_encrypt(), vec![]),
             check_config::command(),
             crate::takeover::command(),
+            crate::cluster::command(),
             Command::new("datastore").about("Migrate a datastore").subcommand(datastore::command()),
             go_style(&table::ETCD, help::etcd(), vec![util::etcdutl::command()]),
         ])

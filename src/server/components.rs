@@ -69,7 +69,7 @@ pub(super) async fn start(
         Some(_) => member::name(&config.layout, &identity.node)?,
         None => identity.node.clone(),
     };
-    let own = EtcdMember { name: instance.clone(), address: identity.address };
+    let own = EtcdMember { name: instance.clone(), address: identity.etcd_address };
     let id = node.as_ref().map_or(0, |node| node.id());
     startup::register(&records, &identity.node, &instance, id, &identity.supervisor, config.role).await;
     let snapshots = SnapshotManager::new(

@@ -14,6 +14,8 @@ pub(super) struct ServerIdentity {
     pub(super) address: IpAddr,
     /// The node IPs, that of the cluster's primary family first.
     pub(super) addresses: Vec<IpAddr>,
+    /// Where other servers reach its etcd member.
+    pub(super) etcd_address: IpAddr,
     /// Whether the address is a fallback, for lack of a default route.
     pub(super) is_fallback: bool,
     /// The advertised host and port of its supervisor.
@@ -38,14 +40,23 @@ impl ServerIdentity {
         let address = addresses.first().copied().unwrap_or(address);
         let supervisor =
             SocketAddr::new(config.advertise.unwrap_or(address), config.advertise_port).to_string();
-        Ok(ServerIdentity { node, address, addresses, is_fallback: found.is_none(), supervisor })
+        let etcd_address = config.etcd_advertise.unwrap_or(address);
+        Ok(ServerIdentity {
+            node,
+            address,
+            addresses,
+            etcd_address,
+            is_fallback: found.is_none(),
+            supervisor,
+        })
     }
 
     /// The SANs of this server's certificates.
     pub(super) fn certificate_names(&self, config: &Config) -> Names {
         let mut own =
             vec!["127.0.0.1".to_owned(), "::1".to_owned(), "localhost".to_owned(), self.node.clone()];
-        own.extend(self.addresses.iter().chain(&config.external_ips).map(ToString::to_string));
+        let addresses = self.addresses.iter().chain(&config.external_ips).chain(&config.etcd_advertise);
+        own.extend(addresses.map(ToString::to_string));
         let mut public: Vec<String> =
             ["kubernetes", "kubernetes.default", "kubernetes.default.svc"].map(str::to_owned).into();
         public.push(format!("kubernetes.default.svc.{}", config.cluster_domain));

@@ -1,13 +1,13 @@
 //! The embedded etcd's flags: `skiff etcd` with the server's certificates, on K3s's ports. K3s: `cluster` of
 //! `pkg/etcd/etcd.go`.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use skiff_control_plane::etcd::member::{CLIENT_PORT, EtcdMember, METRICS_PORT, PEER_PORT, initial_cluster};
-use skiff_control_plane::layout::Layout;
 use skiff_control_plane::pki::{Ca, Pki};
 use skiff_control_plane::supervisor::JoinedMember;
 
+use super::config::Config;
 use crate::cli::{Request, Settings};
 use crate::config::{CacheSizes, Config as EtcdConfig};
 
@@ -16,7 +16,7 @@ use crate::config::{CacheSizes, Config as EtcdConfig};
 /// # Errors
 /// It is invalid, possibly because of `--etcd-arg`.
 pub(super) fn settings(
-    layout: &Layout,
+    config: &Config,
     pki: &Pki,
     member: &EtcdMember,
     members: Option<&[JoinedMember]>,
@@ -24,14 +24,21 @@ pub(super) fn settings(
     extra_args: &[String],
 ) -> Result<EtcdConfig, String> {
     let local = |port| SocketAddr::from(([127, 0, 0, 1], port));
-    let listen = |own: String, port| match member.address == local(port).ip() {
-        true => own,
-        false => format!("{own},https://{}", local(port)),
+    let listen = |scheme: &str, port| {
+        let any: IpAddr = if member.address.is_ipv4() {
+            Ipv4Addr::UNSPECIFIED.into()
+        } else {
+            Ipv6Addr::UNSPECIFIED.into()
+        };
+        match (config.etcd_advertise, SocketAddr::new(member.address, port)) {
+            // This host does not have that address.
+            (Some(_), _) => format!("{scheme}://{}", SocketAddr::new(any, port)),
+            (None, own) if own == local(port) => format!("{scheme}://{own}"),
+            (None, own) => format!("{scheme}://{own},{scheme}://{}", local(port)),
+        }
     };
     let metrics = match expose_metrics {
-        true => {
-            format!("http://{},http://{}", local(METRICS_PORT), SocketAddr::new(member.address, METRICS_PORT))
-        }
+        true => listen("http", METRICS_PORT),
         false => format!("http://{}", local(METRICS_PORT)),
     };
     let (state, cluster) = match members {
@@ -41,10 +48,10 @@ pub(super) fn settings(
     let file = |path: &str, ending: &str| pki.file(path, ending).display().to_string();
     let flags = [
         ("name", member.name.clone()),
-        ("data-dir", layout.etcd().display().to_string()),
-        ("listen-client-urls", listen(member.client_url(), CLIENT_PORT)),
+        ("data-dir", config.layout.etcd().display().to_string()),
+        ("listen-client-urls", listen("https", CLIENT_PORT)),
         ("advertise-client-urls", member.client_url()),
-        ("listen-peer-urls", listen(member.peer_url(), PEER_PORT)),
+        ("listen-peer-urls", listen("https", PEER_PORT)),
         ("initial-advertise-peer-urls", member.peer_url()),
         ("listen-metrics-urls", metrics),
         ("initial-cluster", cluster),

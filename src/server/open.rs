@@ -36,7 +36,8 @@ pub(super) async fn open(config: &Config, identity: &ServerIdentity, pki: &Arc<P
         return Ok(Data::Remote(remote::join(options, pki).await?));
     }
     let has_member = config.layout.has_member();
-    let own = EtcdMember { name: member::name(&config.layout, &identity.node)?, address: identity.address };
+    let own =
+        EtcdMember { name: member::name(&config.layout, &identity.node)?, address: identity.etcd_address };
     let mut members = attempt::unfinished(&config.layout)?;
     let joins = match (&config.server, config.join_token()?) {
         (Some(server), Some(token)) => Some((server, token)),
@@ -71,7 +72,7 @@ pub(super) async fn open(config: &Config, identity: &ServerIdentity, pki: &Arc<P
     }
     ensure_certificates(pki).await?;
     let settings = super::member::settings(
-        &config.layout,
+        config,
         pki,
         &own,
         members.as_deref(),

@@ -31,7 +31,7 @@ pub(super) async fn reset(config: &Config, request: &Reset) -> Result<reset::Res
         ));
     }
     let identity = ServerIdentity::of(config)?;
-    let member = EtcdMember { name: generate_name(&identity.node)?, address: identity.address };
+    let member = EtcdMember { name: generate_name(&identity.node)?, address: identity.etcd_address };
     let create = member_builder(member_config(config, &member)?, request.bump);
     let options = ResetOptions {
         node: &identity.node,
@@ -48,7 +48,7 @@ pub(super) async fn reset(config: &Config, request: &Reset) -> Result<reset::Res
 fn member_config(config: &Config, member: &EtcdMember) -> Result<EtcdConfig, String> {
     let pki = Pki::new(config.layout.tls(), Names::default());
     let unique = format!("initial-cluster-token=reset-{}", random::hex::<16>()?);
-    let mut settings = member::settings(&config.layout, &pki, member, None, false, &[unique])?;
+    let mut settings = member::settings(config, &pki, member, None, false, &[unique])?;
     settings.data_dir = reset::staging_dir(&config.layout);
     Ok(settings)
 }

@@ -23,6 +23,7 @@ const RULES: &[(&[&str], &[&str], &[&str])] = &[
         &["control-plane/apiserver", "control-plane", "store/", "raft/", "kine-api/"],
         &["store/api"],
     ),
+    (&["control-plane/nested"], &["control-plane/apiserver", "control-plane/controllers"], &[]),
     (
         &["control-plane/apiserver"],
         &[

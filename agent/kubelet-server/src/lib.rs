@@ -15,6 +15,7 @@ mod response;
 mod routes;
 mod streams;
 mod tls;
+pub mod virtual_kubelet;
 
 use std::path::PathBuf;
 use std::sync::Arc;

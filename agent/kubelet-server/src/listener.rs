@@ -16,6 +16,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use parking_lot::Mutex;
 use rustix::net::sockopt;
 use rustls::pki_types::CertificateDer;
+use rustls::server::ResolvesServerCert;
 use rustls::{CipherSuite, SupportedProtocolVersion};
 use skiff_local_path::Volumes;
 use tokio::net::{TcpListener, TcpStream};
@@ -23,6 +24,8 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
+use crate::request::Request;
+use crate::response::Response;
 use crate::routes::Server;
 use crate::{Host, Options, tls};
 
@@ -75,6 +78,17 @@ pub(crate) struct Connection {
     pub(crate) idle_timeout: Duration,
 }
 
+/// Answers the requests of the port.
+pub(crate) trait Handler: Send + Sync {
+    fn handle<'a>(&'a self, request: Request, connection: &'a Connection) -> BoxFuture<'a, Response>;
+}
+
+impl Handler for Server {
+    fn handle<'a>(&'a self, request: Request, connection: &'a Connection) -> BoxFuture<'a, Response> {
+        Box::pin(Server::handle(self, request, connection))
+    }
+}
+
 /// Serves until it is dropped, which ends every connection and stream.
 pub fn serve(listener: TcpListener, options: Options, host: Arc<dyn Host>) -> BoxFuture<'static, ()> {
     serve_with(listener, options, Transport::default(), host)
@@ -109,8 +123,17 @@ async fn accept(
     host: Arc<dyn Host>,
     local_path: Option<Arc<Volumes>>,
 ) {
-    let acceptor = TlsAcceptor::from(tls::config(options.certificate.clone(), &transport));
-    let server = Arc::new(Server::new(options, host, local_path));
+    let certificate = options.certificate.clone();
+    accept_for(listener, certificate, transport, Arc::new(Server::new(options, host, local_path))).await;
+}
+
+pub(crate) async fn accept_for(
+    listener: TcpListener,
+    certificate: Arc<dyn ResolvesServerCert>,
+    transport: Transport,
+    server: Arc<dyn Handler>,
+) {
+    let acceptor = TlsAcceptor::from(tls::config(certificate, &transport));
     let mut connections = JoinSet::new();
     let mut unauthorized = VecDeque::<(AbortHandle, Arc<AtomicBool>)>::new();
     loop {
@@ -152,7 +175,7 @@ async fn accept(
 async fn serve_connection(
     socket: TcpStream,
     acceptor: TlsAcceptor,
-    server: Arc<Server>,
+    server: Arc<dyn Handler>,
     authorized: Arc<AtomicBool>,
     idle_timeout: Duration,
 ) -> io::Result<()> {

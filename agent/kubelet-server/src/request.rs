@@ -36,6 +36,10 @@ impl Query {
         uri.query().unwrap_or_default().split_terminator('&').map(pair).collect::<Result<_>>().map(Query)
     }
 
+    pub(crate) fn into_pairs(self) -> Vec<(String, String)> {
+        self.0
+    }
+
     pub(crate) fn all(&self, name: &'static str) -> impl Iterator<Item = &str> {
         self.0.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
     }

@@ -46,6 +46,7 @@ pub use config::{Config, ConfigError, FlagEffect, Signal, Threshold};
 pub use error::KubeletError;
 pub use kubelet::{Kubelet, check_root};
 pub use network::{NetworkHook, Start};
+pub use spec::env::service_variables;
 
 /// The release, `v1.36.x+skiffN`, which the node reports as `kubeletVersion`.
 pub const VERSION: &str = include_str!("../../../VERSION").trim_ascii();

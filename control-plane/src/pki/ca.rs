@@ -79,6 +79,18 @@ impl CertificateAuthority {
         now: SystemTime,
         lifetime: Duration,
     ) -> Result<String, String> {
+        self.issue_with(request, None, key, now, lifetime)
+    }
+
+    /// The same, with one more attribute in the subject.
+    pub(super) fn issue_with(
+        &self,
+        request: &Request,
+        attribute: Option<(DnType, &str)>,
+        key: &impl PublicKeyData,
+        now: SystemTime,
+        lifetime: Duration,
+    ) -> Result<String, String> {
         let failed =
             |e: rcgen::Error| format!("failed to issue a certificate for {}: {e}", request.common_name);
         let mut params = CertificateParams::new(request.names.clone()).map_err(failed)?;
@@ -86,6 +98,9 @@ impl CertificateAuthority {
         name.push(DnType::CommonName, request.common_name.as_str());
         if let Some(organization) = &request.organization {
             name.push(DnType::OrganizationName, organization.as_str());
+        }
+        if let Some((kind, value)) = attribute {
+            name.push(kind, value);
         }
         params.distinguished_name = name;
         (params.not_before, params.not_after) = self.term(now, lifetime);

@@ -7,6 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
+use axum::extract::Path;
+use axum::http::StatusCode;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use skiff_store::pb::etcdserverpb as pb;
@@ -17,6 +19,7 @@ use super::body::Json;
 use super::roles::{self, Role};
 use super::{HttpError, Supervisor, certificates};
 use crate::bootstrap::Bundle;
+use crate::etcd::member::PEER_PORT;
 use crate::join::ServerUrl;
 use crate::records::{Change, Record, Records};
 
@@ -256,6 +259,28 @@ pub(super) async fn join(
         Ok((own, members)) => added(records, key, member, own.id, &members, &request).await,
         Err(error) => Err(not_added(&request, &error)),
     }
+}
+
+/// Removes the member of a server, as `etcdctl member remove` does. Idempotent.
+pub(super) async fn remove(access: ServerAccess, Path(node): Path<String>) -> Result<StatusCode, HttpError> {
+    let supervisor = &access.supervisor;
+    let cluster = supervisor.cluster.as_ref().ok_or_else(no_members)?;
+    let record = supervisor.records.get(&key_of(&node)).await.map_err(|e| HttpError::from_store(&e))?;
+    let Some(server) = record.as_ref().map(Member::read).transpose()? else {
+        return Ok(StatusCode::NO_CONTENT);
+    };
+    let members = cluster.members(true).await.map_err(|e| HttpError::from_store(&e))?;
+    // A member whose ID was never recorded has not started, and is known by its address alone.
+    let host = server.address.rsplit_once(':').map(|(host, _)| format!("https://{host}:{PEER_PORT}"));
+    let is_its = |member: &&pb::Member| match server.id {
+        0 => member.name.is_empty() && host.as_ref().is_some_and(|url| member.peer_ur_ls.contains(url)),
+        id => member.id == id,
+    };
+    if let Some(member) = members.iter().find(is_its) {
+        cluster.remove(member.id).await.map_err(|e| HttpError::from_store(&e))?;
+        tracing::info!(node, member = format!("{:x}", member.id), "removed a server's member");
+    }
+    Ok(StatusCode::NO_CONTENT)
 }
 
 /// The never-started member that an earlier attempt of this server added before its response was lost,

@@ -186,6 +186,7 @@ impl Supervisor {
             .route("/server-ca.crt", get(server_ca))
             .route("/server-bootstrap", get(members::bootstrap))
             .route("/members", post(members::join))
+            .route("/members/{name}", delete(members::remove))
             .route("/cert/cacerts", get(server_ca_for_servers).put(ca_rotation::replace))
             .route("/encrypt/status", get(encryption::status))
             .route("/encrypt/config", put(encryption::change))

@@ -12,6 +12,8 @@ use skiff_cri::pb;
 use skiff_kube::Object;
 use skiff_kube::core::Pod;
 
+pub(crate) use self::proxy::is_negotiation;
+pub(crate) use self::relay::relay;
 use crate::listener::Connection;
 use crate::pods::container_tty;
 use crate::request::{Query, Request};

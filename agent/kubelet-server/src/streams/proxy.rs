@@ -37,7 +37,7 @@ pub(super) fn require_upgrade(request: &Request) -> Result<()> {
 }
 
 /// The headers that the runtime gets. Credentials are not among them.
-fn is_negotiation(name: &HeaderName) -> bool {
+pub(crate) fn is_negotiation(name: &HeaderName) -> bool {
     let name = name.as_str();
     matches!(name, "connection" | "upgrade" | "origin" | "x-stream-protocol-version")
         || name.starts_with("sec-websocket-")

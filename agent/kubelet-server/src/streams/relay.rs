@@ -15,7 +15,7 @@ const BUFFER: usize = 16 << 10;
 ///
 /// When the runtime closes, the client is still read from: closing a socket with unread input sends a reset,
 /// which would destroy the last output and the exit code on their way.
-pub(super) async fn relay(
+pub(crate) async fn relay(
     client: impl AsyncRead + AsyncWrite,
     runtime: impl AsyncRead + AsyncWrite,
     idle_timeout: Duration,

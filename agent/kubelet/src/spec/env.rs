@@ -126,7 +126,7 @@ async fn value_of(setting: &Setting<'_>, source: &EnvVarSource) -> Result<Option
 }
 
 /// Those of the pod's namespace unless it says no, and always that of the API server.
-fn service_variables(pod: &Pod, services: &[Arc<Service>]) -> Environment {
+pub fn service_variables(pod: &Pod, services: &[Arc<Service>]) -> BTreeMap<String, String> {
     let links = spec(pod).enable_service_links != Some(false);
     let api =
         services.iter().filter(|service| service.namespace() == "default" && service.name() == "kubernetes");

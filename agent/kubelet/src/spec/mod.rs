@@ -2,7 +2,7 @@
 
 pub(crate) mod container;
 mod dns;
-mod env;
+pub(crate) mod env;
 mod env_file;
 mod expand;
 mod hosts;

@@ -120,6 +120,24 @@ pub async fn run(
     }
 }
 
+/// As [`run`], in a pod: it serves on these sockets, and changes no route or rule.
+pub async fn serve(
+    config: Config,
+    sources: Sources,
+    recorder: &Recorder,
+    (udp, tcp): (tokio::net::UdpSocket, tokio::net::TcpListener),
+) -> Result<Infallible, InvalidDomain> {
+    let resolver = Arc::new(Resolver::new(config)?);
+    sync::restore(&resolver).await;
+    let server = server::Server::new(resolver.clone());
+    tokio::select! {
+        never = sync::follow(&resolver, sources, recorder) => Ok(never),
+        never = resolv_conf::follow(&resolver) => Ok(never),
+        never = server.clone().serve_udp(udp) => Ok(never),
+        never = server.serve_tcp(tcp) => Ok(never),
+    }
+}
+
 /// Removes the routes and rules that an earlier [`run`] left. A failure is logged.
 pub async fn remove() {
     if let Err(error) = listen::remove().await {

@@ -58,7 +58,7 @@ pub use escalation::Escalation;
 pub use limit_ranger::LimitRanger;
 pub use namespace::NamespaceLifecycle;
 pub use node_restriction::NodeRestriction;
-pub use pod_security::PodSecurity;
+pub use pod_security::{PodSecurity, check_pod_security};
 pub use priority::Priority;
 pub use resource_quota::ResourceQuota;
 pub use service_account::ServiceAccount;

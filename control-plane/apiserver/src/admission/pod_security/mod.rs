@@ -102,6 +102,17 @@ impl PodSecurity {
     }
 }
 
+/// Checks a pod against the latest version of a level, such as `baseline`, outside of admission.
+///
+/// # Errors
+/// The violations, as the plugin words them; or why the level or the pod cannot be read.
+pub fn check_pod_security(level: &str, pod: &Value) -> std::result::Result<(), String> {
+    let level = level.parse().map_err(|error: policy::ParseError| error.to_string())?;
+    let pod = Pod::read(pod).map_err(|error| error.to_string())?;
+    let verdict = checks::verdict(&pod, policy::Standard { level, version: policy::Version::Latest });
+    verdict.map_or(Ok(()), |verdict| Err(format!("violates {verdict}")))
+}
+
 /// Whether an update changes what a pod runs or how it is confined. Other updates pass, so that a
 /// pod from before the policy can still be relabelled and deleted.
 fn is_significant(pod: &Value, old: &Value) -> bool {

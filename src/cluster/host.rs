@@ -1,0 +1,150 @@
+//! The connection to the host cluster, and waiting for a cluster in it. Upstream: `cli/cmds/root.go`.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use skiff_apiserver::auth::kubeconfig;
+use skiff_control_plane::layout::Layout;
+use skiff_kube::{Api, Client, Object, ObjectKey, Request, Resource, conditions};
+use skiff_nested::api::{Cluster, Phase, READY, SPEC_WARNING};
+use skiff_nested::rest::RestClient;
+use skiff_telemetry::logging::{self, LogOptions};
+
+use super::Failure;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const DATA_DIR: &str = "/var/lib/skiff";
+
+#[derive(Debug, Args)]
+pub(super) struct HostArgs {
+    /// Kubeconfig of the host cluster (default: the files in KUBECONFIG, or ~/.kube/config)
+    #[arg(long, value_name = "FILE")]
+    kubeconfig: Option<PathBuf>,
+    /// Context of the kubeconfig (default: its current-context)
+    #[arg(long, value_name = "NAME")]
+    context: Option<String>,
+    /// Enable debug logging
+    #[arg(long)]
+    debug: bool,
+}
+
+impl HostArgs {
+    /// The files to merge. Like kubectl, it skips those of `KUBECONFIG` that do not exist.
+    fn files(&self) -> Vec<PathBuf> {
+        if let Some(file) = self.kubeconfig.as_ref().filter(|file| !file.as_os_str().is_empty()) {
+            return vec![file.clone()];
+        }
+        let exists = |file: &PathBuf| matches!(file.try_exists(), Ok(true));
+        if let Some(list) = std::env::var_os("KUBECONFIG").filter(|list| !list.is_empty()) {
+            return std::env::split_paths(&list).filter(exists).collect();
+        }
+        let own = std::env::home_dir().map(|home| home.join(".kube/config"));
+        own.into_iter()
+            .chain([Layout::new(Path::new(DATA_DIR)).kubeconfig()])
+            .filter(exists)
+            .take(1)
+            .collect()
+    }
+
+    pub(super) async fn connect(&self) -> Result<Host, Failure> {
+        logging::start(&LogOptions::for_kine(false, self.debug).quiet()).map_err(Failure::File)?;
+        let files = self.files();
+        if files.is_empty() {
+            return Err(Failure::NoKubeconfig);
+        }
+        let files: Vec<&Path> = files.iter().map(PathBuf::as_path).collect();
+        let config = kubeconfig::load(&files, self.context.as_deref(), "skiff cluster")?;
+        let client = RestClient::new(
+            config.server.as_str(),
+            config.tls,
+            config.authorization,
+            config.proxy_url.as_deref(),
+        )?;
+        match client.send(Request::get(format!("/apis/{}", Cluster::API_VERSION))).await {
+            Err(error) if error.is_not_found() => return Err(Failure::NotInstalled),
+            served => drop(served?),
+        }
+        let address = config.server.host_str().unwrap_or_default().trim_matches(['[', ']']).to_owned();
+        Ok(Host { client: Arc::new(client), address })
+    }
+}
+
+/// A cluster's key; as in k3kcli, its namespace is `k3k-NAME` by default.
+pub(super) fn key(namespace: Option<&str>, name: &str) -> ObjectKey {
+    let namespace = namespace.filter(|namespace| !namespace.is_empty());
+    ObjectKey {
+        namespace: namespace.map_or_else(|| format!("k3k-{name}"), str::to_owned),
+        name: name.to_owned(),
+    }
+}
+
+pub(super) struct Host {
+    pub(super) client: Arc<dyn Client>,
+    /// The name or IP of its API server.
+    pub(super) address: String,
+}
+
+impl Host {
+    pub(super) fn api<K: Object>(&self, namespace: &str) -> Api<K> {
+        Api::namespaced(&self.client, namespace)
+    }
+
+    pub(super) async fn cluster(&self, key: &ObjectKey) -> Result<Cluster, Failure> {
+        self.api(&key.namespace).get_optional(&key.name).await?.ok_or_else(|| Failure::NoCluster(key.clone()))
+    }
+
+    /// Waits until the newest spec is ready, and shows each step.
+    pub(super) async fn wait_until_ready(
+        &self,
+        key: &ObjectKey,
+        timeout: Duration,
+    ) -> Result<Cluster, Failure> {
+        let (start, mut shown) = (Instant::now(), "waiting for the controller".to_owned());
+        loop {
+            let cluster = match self.cluster(key).await {
+                Err(Failure::Api(error)) if error.is_transient() => Cluster::default(),
+                cluster => cluster?,
+            };
+            let status = cluster.status.clone().unwrap_or_default();
+            let ready = conditions::find(&status.conditions, READY);
+            if let Some(ready) =
+                ready.filter(|ready| ready.observed_generation == cluster.metadata.generation)
+            {
+                match status.phase {
+                    Phase::Ready => {
+                        if let Some(warning) = conditions::find(&status.conditions, SPEC_WARNING) {
+                            eprintln!("warning: {}", warning.message);
+                        }
+                        eprintln!("[{:5.1}s] {key} is ready", start.elapsed().as_secs_f64());
+                        return Ok(cluster);
+                    }
+                    Phase::Failed | Phase::Pending | Phase::Terminating => {
+                        return Err(Failure::Refused(key.clone(), ready.message.clone()));
+                    }
+                    _ if ready.message == shown => {}
+                    _ => {
+                        shown.clone_from(&ready.message);
+                        eprintln!("[{:5.1}s] {shown}", start.elapsed().as_secs_f64());
+                    }
+                }
+            }
+            if start.elapsed() > timeout {
+                return Err(Failure::TimedOut(shown));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    pub(super) async fn wait_until_gone(&self, cluster: &Cluster, timeout: Duration) -> Result<(), Failure> {
+        let (start, api) = (Instant::now(), self.api::<Cluster>(cluster.namespace()));
+        while api.get_optional(cluster.name()).await?.is_some_and(|found| found.uid() == cluster.uid()) {
+            if start.elapsed() > timeout {
+                return Err(Failure::TimedOut(format!("{} is still being deleted", cluster.key())));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+}
