@@ -1,9 +1,11 @@
 ---
+# site.yml explains why plays with `serial: 1` must not set any_errors_fatal.
 - name: Inspect the hosts
   hosts: k3s_cluster
   become: true
   gather_facts: false
   any_errors_fatal: true
+  max_fail_percentage: 0
   vars:
     ansible_pipelining: true
   tasks:
@@ -13,10 +15,9 @@
         tasks_from: inspect
 
 - name: Reboot the servers, one at a time
-  hosts: skiff_server
+  hosts: k3s_cluster:&skiff_server
   become: true
   gather_facts: false
-  any_errors_fatal: true
   serial: 1
   vars:
     ansible_pipelining: true
@@ -27,10 +28,9 @@
         tasks_from: reboot
 
 - name: Reboot the agents, one at a time
-  hosts: skiff_agent
+  hosts: k3s_cluster:&skiff_agent
   become: true
   gather_facts: false
-  any_errors_fatal: true
   serial: 1
   vars:
     ansible_pipelining: true

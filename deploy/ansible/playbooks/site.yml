@@ -1,9 +1,12 @@
 ---
+# ansible-core ends a run when as many hosts have dropped out as a batch has, but any_errors_fatal counts an
+# unreachable host twice. So plays with `serial: 1` must not set it, and the others also need max_fail_percentage.
 - name: Prepare the hosts
   hosts: k3s_cluster
   become: true
   gather_facts: false
   any_errors_fatal: true
+  max_fail_percentage: 0
   vars:
     ansible_pipelining: true
   tasks:
@@ -25,10 +28,11 @@
 
 # Servers that are down start together, since none may be ready without the others.
 - name: Start the servers that are not running
-  hosts: skiff_server
+  hosts: k3s_cluster:&skiff_server
   become: true
   gather_facts: false
   any_errors_fatal: true
+  max_fail_percentage: 0
   vars:
     ansible_pipelining: true
   tasks:
@@ -45,10 +49,9 @@
       when: not skiff_host.running and (inventory_hostname != skiff_seed or skiff_host.member)
 
 - name: Update the running servers, one at a time
-  hosts: skiff_server
+  hosts: k3s_cluster:&skiff_server
   become: true
   gather_facts: false
-  any_errors_fatal: true
   serial: 1
   vars:
     ansible_pipelining: true
@@ -60,10 +63,11 @@
       when: skiff_host.running
 
 - name: Set up one agent, then the others
-  hosts: skiff_agent
+  hosts: k3s_cluster:&skiff_agent
   become: true
   gather_facts: false
   any_errors_fatal: true
+  max_fail_percentage: 0
   serial: [1, 50]
   vars:
     ansible_pipelining: true
@@ -74,10 +78,11 @@
         tasks_from: node
 
 - name: Set up kubectl
-  hosts: skiff_server
+  hosts: k3s_cluster:&skiff_server
   become: true
   gather_facts: false
   any_errors_fatal: true
+  max_fail_percentage: 0
   vars:
     ansible_pipelining: true
   tasks:

@@ -28,11 +28,22 @@ class SettingError(Exception):
     """A variable that cannot be used. The message names it, and never shows its value."""
 
 
+class Loader(yaml.SafeLoader):
+    """Keeps as text the numbers and dates that would be written back differently, such as the mode 0644."""
+
+    def number(self, node: yaml.ScalarNode) -> int | str:
+        return int(node.value) if re.fullmatch(r"0|-?[1-9][0-9]*", node.value) else str(node.value)
+
+
+for tag in ("int", "float", "timestamp"):
+    Loader.add_constructor(f"tag:yaml.org,2002:{tag}", Loader.number)
+
+
 def mapping(name: str, value: object) -> Json:
     """A variable that holds a mapping, or YAML text of one."""
     if isinstance(value, str):
         try:
-            value = yaml.safe_load(value.lstrip("\ufeff"))
+            value = yaml.load(value.lstrip("\ufeff"), Loader)
         except yaml.YAMLError as error:
             mark = getattr(error, "problem_mark", None)
             raise SettingError(f"{name} is not valid YAML" + (f" (line {mark.line + 1})" if mark else "")) from None
@@ -69,6 +80,12 @@ def items(value: object) -> list[str]:
     return [item.strip() for part in parts for item in str(part).split(",") if item.strip()]
 
 
+def port_number(name: str, value: object) -> int:
+    if not re.fullmatch(r"[0-9]{1,5}", str(value)) or not 0 < int(str(value)) < 65536:
+        raise SettingError(f"{name} must be a port number")
+    return int(str(value))
+
+
 def url(host: str, port: object) -> str:
     host = str(host).strip("[]")
     return f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}"
@@ -102,10 +119,11 @@ def read_settings(given: Json, role: str) -> Json:
     environment = install_env | dict(line.split("=", 1) for line in service_env)
     effective = from_environment("K3S_", environment) | config | from_environment("SKIFF_", environment)
     effective |= flags(arguments)
-    if "config" in map(ALIASES.get, effective):
+    effective = {ALIASES.get(name, name): value for name, value in effective.items()}
+    if "config" in effective:
         raise SettingError(f"--config is not supported: put the settings into {role}_config_yaml")
     data_dir = str(effective.get("data-dir", "/var/lib/skiff"))
-    if not data_dir.startswith("/"):
+    if not data_dir.startswith("/") or not os.path.normpath(data_dir).strip("/"):
         raise SettingError("k3s_server_location, or data-dir, must be an absolute path below /")
 
     external = bool(effective.get("datastore-endpoint"))
@@ -117,9 +135,10 @@ def read_settings(given: Json, role: str) -> Json:
     elif given.get("k3s_version"):
         warnings.append("k3s_version has no effect: skiff_version, or else the source, chooses the release")
 
+    port_number("api_port", given["api_port"])
     registries = given.get("registries_config_yaml")
-    cidrs = items(effective.get("cluster-cidr", given.get("cluster_cidr", "10.42.0.0/16")))
-    cidrs += items(effective.get("service-cidr", given.get("service_cidr", "10.43.0.0/16")))
+    cidrs = items(effective.get("cluster-cidr") or given.get("cluster_cidr") or "10.42.0.0/16")
+    cidrs += items(effective.get("service-cidr") or given.get("service_cidr") or "10.43.0.0/16")
     try:
         cidrs = [str(ipaddress.ip_network(cidr, strict=False)) for cidr in cidrs]
     except ValueError:
@@ -137,7 +156,7 @@ def read_settings(given: Json, role: str) -> Json:
         "version": version,
         "data_dir": data_dir,
         "bin_dir": install_env.get("INSTALL_SKIFF_BIN_DIR", install_env.get("INSTALL_K3S_BIN_DIR", "/usr/local/bin")),
-        "port": effective.get("https-listen-port", 6443),
+        "port": port_number("https-listen-port", effective.get("https-listen-port", 6443)),
         "bind_address": effective.get("bind-address"),
         "cidrs": cidrs,
         "addresses": items(effective.get("node-ip")) + items(effective.get("node-external-ip")),
@@ -161,9 +180,13 @@ def digest(text: str) -> str:
 def plan(node: Json, host: Json, release: str, endpoint: str, join: str, token: str) -> Json:
     """The files that differ on a host, and whether its service must be installed and started again."""
     config = json.loads(json.dumps(node["config"], default=str))
-    files = {}
+    arguments, files = list(node["arguments"]), {}
     if node["role"] == "server":
-        config["tls-san"] = list(dict.fromkeys([*items(config.get("tls-san")), str(endpoint).strip("[]")]))
+        san = str(endpoint).strip("[]")
+        config["tls-san"] = list(dict.fromkeys([*items(config.get("tls-san")), san]))
+        # A flag replaces the list in the file.
+        if "tls-san" in flags(arguments):
+            arguments.append(f"--tls-san={san}")
     if join and not (node["role"] == "server" and node["external"]):
         config.setdefault("server", str(join))
     if token and not node["own_token"]:
@@ -175,14 +198,14 @@ def plan(node: Json, host: Json, release: str, endpoint: str, join: str, token: 
     if node["service_env"] or "/etc/skiff/service.env" in host["files"]:
         files["/etc/skiff/service.env"] = "".join(f"{line}\n" for line in ["# extra_service_envs", *node["service_env"]])
     stale = {path: text for path, text in files.items() if host["files"].get(path) != digest(text)}
-    applied = digest(json.dumps([release, files, node["arguments"], node["install_env"]], sort_keys=True))
+    applied = digest(json.dumps([release, files, arguments, node["install_env"]], sort_keys=True))
     exports = "".join(f"export {name}={shlex.quote(value)}\n" for name, value in node["install_env"].items())
     return {
         "files": stale,
         "applied": applied,
         "restart": bool(stale) or applied != host["applied"] or not host["running"] or not host["enabled"],
         # For the input of a shell: Ansible logs a task's environment, even with no_log.
-        "prologue": f"{exports}set -- {shlex.join([node['role'], *node['arguments']])}\n",
+        "prologue": f"{exports}set -- {shlex.join([node['role'], *arguments])}\n",
     }
 
 

@@ -26,13 +26,19 @@ apply() { # apply <add or remove> <lines>
         # shellcheck disable=SC2086 # words
         ufw $verb $rule > /dev/null
     done
-    for zone in $(printf '%s\n' "$2" | awk '$1 == "firewalld" { print $2 }' | sort -u); do
-        firewalld "$1" "$zone" "$(printf '%s\n' "$2" | sed -n "s/^firewalld $zone //p")"
+    # One call of firewall-cmd takes one zone and one kind.
+    printf '%s\n' "$2" | sed -n 's/^firewalld \([^=]*\)=.*/\1/p' | sort -u | while read -r zone kind; do
+        firewalld "$1" "$zone" "$(printf '%s\n' "$2" | sed -n "s/^firewalld $zone \($kind=\)/\1/p")"
     done
 }
 
 if [ "$action" = remove ]; then
-    [ ! -f "$record" ] || { apply remove "$(sort -u "$record")" && cat "$record"; }
+    # Not the rules of a firewall that has been uninstalled since.
+    rules=$(sort -u "$record" | while read -r tool rule; do
+        if command -v "$tool" > /dev/null; then echo "$tool $rule"; fi
+    done)
+    apply remove "$rules"
+    printf '%s\n' "$rules"
     exit
 fi
 tool=$3 api_ports=$4 node_ports=$5 addresses=$6 cidrs=$7

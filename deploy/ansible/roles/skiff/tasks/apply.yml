@@ -28,16 +28,18 @@
   changed_when: true
   when: ansible_check_mode
 
-# One task, since it is on the serial path. Until `applied` is written again, a run takes the node for unfinished.
+# One task, since it is on the serial path. From the restart until `applied` is written again, the node is unfinished.
 - name: Write the settings, run install.sh and restart the service
   ansible.builtin.command:
     argv: [sh, -es]
     stdin: |
       {{ skiff_plan.prologue }}
       cd {{ skiff_state_dir }}
-      rm -f applied
+      [ ! -f applied ] || echo outdated > applied
       umask 022
       mkdir -p /etc/skiff /etc/modules-load.d
+      config=/etc/skiff/config.yaml
+      [ -f release ] || [ ! -f $config ] || [ -f $config.orig ] || cp -p $config $config.orig
       {% for path, text in skiff_plan.files.items() %}
       (umask 077 && printf %s {{ text | quote }} > {{ path }}.new)
       mv {{ path }}.new {{ path }}
@@ -55,6 +57,7 @@
       rm -f {{ skiff_archive }} {{ skiff_sums }}
       if command -v restorecon > /dev/null; then restorecon -Ri {{ skiff_settings.bin_dir | quote }}/skiff /etc/skiff; fi
       modprobe -a overlay br_netfilter 2> /dev/null || true
+      rm -f applied
       systemctl stop {{ skiff_service }}
       systemctl start --no-block {{ skiff_service }}
   register: skiff_install

@@ -38,6 +38,7 @@
   ansible.builtin.set_fact:
     skiff_host: "{{ skiff_probe.stdout | from_json }}"
 
+# Hosts join these groups in any order; the pattern `k3s_cluster:&skiff_server` has that of the inventory.
 - name: Group it by its role
   ansible.builtin.group_by:
     key: skiff_{{ skiff_settings.role }}

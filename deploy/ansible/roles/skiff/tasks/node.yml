@@ -1,5 +1,5 @@
 ---
-# any_errors_fatal does not always end a run for a host that is unreachable.
+# After a batch of agents with an unreachable one, ansible-core still starts the next batch.
 - name: Stop once a host of this role has dropped out
   ansible.builtin.fail:
     msg: "Unreachable or failed: {{ ansible_play_hosts_all | difference(ansible_play_hosts) | join(', ') }}"

@@ -1,4 +1,15 @@
 ---
+# First, since a run that follows a failed one cannot tell that this was a server.
+- name: Remove the kubeconfig of ansible_user
+  ansible.builtin.command:
+    argv: [sh, -es]
+    stdin: |
+      home=$(getent passwd {{ skiff_user | quote }} | cut -d : -f 6)
+      rm -rf "${home:?}/.kube/config" "$home/.kube/cache"
+      rmdir "$home/.kube" 2> /dev/null || true
+    removes: "{{ skiff_state_dir }}"
+  when: skiff_is_server and skiff_host.member and user_kubectl | bool
+
 - name: Run the uninstall script
   ansible.builtin.command:
     argv: ["{{ skiff_settings.bin_dir }}/{{ item }}-uninstall.sh"]
@@ -26,11 +37,6 @@
   ansible.builtin.command:
     argv: [sh, -es]
     stdin: |
-      {% if skiff_is_server and skiff_host.member and user_kubectl | bool %}
-      home=$(getent passwd {{ skiff_user | quote }} | cut -d : -f 6)
-      rm -rf "${home:?}/.kube/config" "$home/.kube/cache"
-      rmdir "$home/.kube" 2> /dev/null || true
-      {% endif %}
       data={{ skiff_settings.data_dir | quote }}
       {% if not skiff_host.k3s %}
       rm -rf "$data/agent/images" "$data/server/manifests" "$data/storage"

@@ -14,6 +14,7 @@ skiff_mirror_url: >-
   {{ skiff_mirror | regex_replace('/+$', '') }}{{ ('/' ~ skiff_settings.version | urlencode) if skiff_settings.version else '' }}
 
 skiff_variables:
+  - api_port
   - k3s_version
   - k3s_server_location
   - extra_server_args
