@@ -12,15 +12,17 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from hosts import Host, Lab, run
+from hosts import TIMEOUT_SECONDS, Host, Lab, run
 
 ROOT = Path(__file__).resolve().parents[2]
 BUILD = Path(os.environ.get("SKIFF_BUILD_DIR") or Path.home() / ".cache/skiff")
+VERSION = (ROOT / "VERSION").read_text().strip()
 VENV = BUILD / "ansible/bin"
 USER = "deploy"
 PLAYBOOK_SECONDS = 900
 # Thresholds that the state of the machine's own memory does not reach.
 KUBELET = 'kubelet-arg: ["eviction-hard=memory.available<1Mi,nodefs.available<1Mi,imagefs.available<1Mi"]\n'
+SERVER_CONFIG = f"disable: [traefik]\n{KUBELET}"
 
 
 @dataclass
@@ -37,7 +39,7 @@ class Played:
     def excerpt(self) -> str:
         lines = self.text.splitlines()
         told = [n for n, line in enumerate(lines) if re.match(r"fatal:|failed:|\[ERROR\]", line)]
-        return "\n".join(line[:2000] for line in lines[min(told, default=max(len(lines) - 60, 0)) :][:120])
+        return "\n".join(line[:600] for line in lines[min(told, default=max(len(lines) - 60, 0)) :][:80])
 
     def ok(self) -> Played:
         assert self.status == 0, self.excerpt()
@@ -67,16 +69,23 @@ class Control:
             "HOME": str(self.home),
             "LANG": "C.UTF-8",
             "ANSIBLE_PYTHON_INTERPRETER": "/usr/bin/python3",
+            # Also for sudo's prompt. The default of 10 s is too short where all hosts share a busy machine.
+            "ANSIBLE_TIMEOUT": str(TIMEOUT_SECONDS),
             # The default without -C: compressing the archives again takes most of the time.
             "ANSIBLE_SSH_ARGS": "-o ControlMaster=auto -o ControlPersist=60s",
         }
         if log := os.environ.get("ANSIBLE_LOG_PATH"):
             self.environment["ANSIBLE_LOG_PATH"] = log
+        # Tasks on the control node would use the home in /etc/passwd.
+        (self.home / "host_vars").mkdir()
+        (self.home / "host_vars/localhost.json").write_text(json.dumps({"ansible_remote_tmp": f"{self.home}/tmp"}))
         run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", self.home / "key")
 
     def tool(self, *command: str | Path) -> Played:
+        # Ansible's workers and ssh's masters leave their session. In a PID namespace they end with the command.
+        contained = ["setpriv", "--pdeathsig=KILL", "unshare", "--pid", "--mount-proc", "--kill-child"]
         done = subprocess.run(
-            command,
+            [*contained, *command],
             env=self.environment,
             cwd=self.home,
             stdin=subprocess.DEVNULL,
@@ -133,8 +142,18 @@ class Control:
         self.transcript += played.text
         return played
 
+    def play_losing(self, host: Host, play: str, playbook: str, *arguments: str, **variables: object) -> None:
+        """Runs a playbook in which a host is unreachable during a play, which must be the last one."""
+        port = f"{{{{ 23 if inventory_hostname == '{host.name}' and ansible_play_name == '{play}' else 22 }}}}"
+        played = self.play(playbook, *arguments, ansible_port=port, **variables)
+        assert played.status != 0 and played.count("unreachable")[host.name] == 1, played.excerpt()
+        after = played.text[played.text.index("UNREACHABLE!") :]
+        assert re.findall(r"^(?:PLAY|TASK) \[.*", after, re.MULTILINE) == [], after[:3000]
+
     def assert_not_printed(self, *secrets: str) -> None:
+        """Neither by Ansible, nor into the journal of a host."""
+        text = self.transcript + "".join(host.sh("journalctl --all --output=cat") for host in self.lab.hosts)
         for secret in secrets:
             assert len(secret) >= 12, secret
-            at = self.transcript.find(secret)
-            assert at < 0, f"a secret was printed:\n{self.transcript[max(at - 1500, 0) : at + 200]}"
+            at = text.find(secret)
+            assert at < 0, f"a secret was printed:\n{text[max(at - 1500, 0) : at + 200]}"

@@ -8,7 +8,8 @@ root=$1 name=$2 address=$3 gateway=$4 lab=$5 port=$6
 read -r pid _ < /proc/self/stat
 hostname "$name"
 ip link set lo up
-ip link add eth0 type veth peer name "$port" netns "$lab"
+# The same MAC address at each boot, or the neighbours' ARP entries would be wrong.
+ip link add eth0 address "$(printf '02:00:00:00:00:%02x' "${address##*.}")" type veth peer name "$port" netns "$lab"
 nsenter --net="$lab" ip link set "$port" master lab up
 ip address add "$address/24" dev eth0
 ip link set eth0 up
@@ -43,6 +44,9 @@ mkdir dev/pts dev/shm
 mount -t devpts -o newinstance,ptmxmode=666,mode=620,gid=5 devpts dev/pts
 ln -s pts/ptmx dev/ptmx
 mount -t tmpfs -o mode=755 tmpfs run
+# By its boot ID, Ansible and the kubelet notice that a host has rebooted.
+cat proc/sys/kernel/random/uuid > run/boot_id
+mount --bind -o ro run/boot_id proc/sys/kernel/random/boot_id
 
 pivot_root . mnt
 umount -l /mnt

@@ -46,6 +46,8 @@ MASKED = (
     "dev-hugepages.mount",
     "timers.target",
     "getty.target",
+    # With cgroup v1, systemd in a container does not learn that it has exited; logins and reboots wait minutes for it.
+    "user@.service",
 )
 
 T = TypeVar("T")
@@ -227,6 +229,10 @@ class Lab:
 
     def __exit__(self, *_: object) -> None:
         self._stack.close()
+
+    def defer(self, cleanup: Callable[[], object]) -> None:
+        """Runs something before the lab is removed."""
+        self._stack.callback(cleanup)
 
     def boot(self, *names: str) -> list[Host]:
         """New hosts, once they have booted."""
