@@ -28,7 +28,7 @@ WITH_ROCKSDB := scripts/with-rocksdb.sh
 AS_ROOT = $(if $(filter 0,$(shell id -u)),,env PATH="$$PATH:/usr/sbin:/sbin" unshare --map-root-user --net --mount)
 
 .PHONY: help run server etcd quick build pgo static test soak fuzz test-build consistency differential simulate bench-node verify fix
-.PHONY: ansible-test release release-test upgrade-test conformance bench-network bench-addons bench-churn bench-cluster rocksdb runtime mysql deps deps-test env
+.PHONY: ansible-test release release-test upgrade-test conformance bench-network bench-addons bench-nested bench-churn bench-cluster rocksdb runtime mysql deps deps-test env
 
 help: ## Lists the targets.
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 12
@@ -55,7 +55,7 @@ static: rocksdb ## Builds a release that runs on any Linux: <build folder>/stati
 	@scripts/static.sh $(CARGO_FLAGS)
 
 release: export SKIFF_PROFILE ?= dist
-release: $(if $(BINARY)$(CROSS),,static) ## Makes the archive, Debian package and air-gap images: <build folder>/release.
+release: $(if $(BINARY)$(CROSS),,static) ## Makes the archive, Debian package, air-gap images and image of Skiff: <build folder>/release.
 	@scripts/deps.sh release $(ARCH)
 	$(if $(BINARY),,$(if $(CROSS),scripts/cross.sh $(ARCH) $(CARGO_FLAGS)))
 	scripts/release.sh --arch $(ARCH) --binary "$(or $(BINARY),$(SKIFF_BUILD_DIR)/$(CROSS:%=%/)static/skiff)" $(PARTS)
@@ -109,6 +109,9 @@ bench-network: quick runtime ## Measures the service proxy and DNS beside upstre
 
 bench-addons: quick runtime ## Measures first start to Ingress answering, and claim to Running.
 	$(WITH_ROCKSDB) cargo run $(CARGO_FLAGS) -p skiff-testbed --bin bench-addons -- --skiff $(CARGO_TARGET_DIR)/quick/skiff $(ARGS)
+
+bench-nested: quick runtime ## Measures how fast clusters within a cluster start, and what 20 idle ones take.
+	$(WITH_ROCKSDB) cargo run $(CARGO_FLAGS) -p skiff-testbed --bin bench-nested -- --skiff $(CARGO_TARGET_DIR)/quick/skiff $(ARGS)
 
 bench-cluster: build runtime ## Measures the control plane beside upstream's, and an idle one-node cluster.
 	$(WITH_ROCKSDB) cargo run $(CARGO_FLAGS) -p skiff-testbed --bin bench-cluster -- --skiff $(CARGO_TARGET_DIR)/release/skiff $(ARGS)

@@ -1,6 +1,7 @@
-"""images.py ARCH FOLDER: writes an OCI layout with the images of the packaged components, under their pinned names.
+"""images.py ARCH FOLDER [PREFIX]: writes an OCI layout with the images of the packaged components, under their pinned
+names; or with the image of Skiff, which has the files of a release below PREFIX in /usr/local.
 
-SKIFF_IMAGES_FROM says where they come from:
+SKIFF_IMAGES_FROM says where the packaged components' come from:
 
     a registry, such as docker.io (the default) or http://mirror:5000    the real images, pulled by skopeo
     conda-forge    stand-ins for this machine's architecture, made of conda-forge's helm and traefik
@@ -22,6 +23,8 @@ PLATFORMS = {"amd64": ("amd64", ""), "arm64": ("arm64", ""), "armhf": ("arm", "v
 MEDIA = "application/vnd.oci.image."
 REF_NAME = "org.opencontainers.image.ref.name"
 CA_BUNDLE = "etc/ssl/certs/ca-certificates.crt"
+# The default of the chart skiff-clusters. No registry can have it, so a node never pulls a stranger's image.
+SKIFF_REPOSITORY = "skiff.invalid/skiff"
 # Of each stand-in: the script that installs the program, the program, its place in the image, and the user.
 STAND_INS = {
     "HELM": ("tests/kubernetes.sh", "kubernetes/bin/helm", "usr/bin/helm", "1000"),
@@ -55,12 +58,14 @@ def add_blob(folder: Path, kind: str, content: bytes) -> dict:
     return {"mediaType": MEDIA + kind, "digest": f"sha256:{digest}", "size": len(content)}
 
 
-def layer_with(program: Path, place: str) -> bytes:
-    """A program, the libraries that it loads, and the CAs."""
+def layer_with(program: Path, files: dict[str, Path], links: dict[str, str]) -> bytes:
+    """Files and symlinks by their places, the libraries that a program loads, and the CAs."""
+    listed = subprocess.run(["ldd", program], capture_output=True, text=True, check=False).stdout
     # Of a program that needs the loader alone, ldd names nothing; of the shell, it names the loader.
-    listed = subprocess.run(["ldd", program, "/bin/sh"], capture_output=True, text=True, check=False).stdout
-    files = {path[1:]: Path(path) for path in re.findall(r"(/\S+) \(0x", listed)}
-    files |= {place: program, CA_BUNDLE: Path("/", CA_BUNDLE)}
+    if b"/ld-linux" in program.read_bytes()[:4096]:
+        listed += subprocess.run(["ldd", "/bin/sh"], capture_output=True, text=True, check=False).stdout
+    files = {path[1:]: Path(path) for path in re.findall(r"(/\S+) \(0x", listed)} | files
+    files[CA_BUNDLE] = Path("/", CA_BUNDLE)
     layer = io.BytesIO()
     with tarfile.open(fileobj=layer, mode="w") as tar:
         entry = tarfile.TarInfo("tmp")
@@ -71,7 +76,31 @@ def layer_with(program: Path, place: str) -> bytes:
             entry.size, entry.mode = file.stat().st_size, 0o755
             with file.open("rb") as content:
                 tar.addfile(entry, content)
+        for name, target in sorted(links.items()):
+            entry = tarfile.TarInfo(name)
+            entry.type, entry.linkname = tarfile.SYMTYPE, target
+            tar.addfile(entry)
     return layer.getvalue()
+
+
+def add_image(folder: Path, arch: str, name: str, content: bytes, settings: dict) -> dict:
+    """An image of one layer; returns its descriptor."""
+    layer = add_blob(folder, "layer.v1.tar", content)
+    architecture, variant = PLATFORMS[arch]
+    config = {
+        "architecture": architecture,
+        **({"variant": variant} if variant else {}),
+        "os": "linux",
+        "config": {"Env": ["PATH=/usr/local/bin:/usr/bin"], **settings},
+        "rootfs": {"type": "layers", "diff_ids": [layer["digest"]]},
+    }
+    manifest = {
+        "schemaVersion": 2,
+        "mediaType": MEDIA + "manifest.v1+json",
+        "config": add_blob(folder, "config.v1+json", json.dumps(config).encode()),
+        "layers": [layer],
+    }
+    return {**add_blob(folder, "manifest.v1+json", json.dumps(manifest).encode()), "annotations": {REF_NAME: name}}
 
 
 def assemble(arch: str, folder: Path) -> list[dict]:
@@ -81,33 +110,28 @@ def assemble(arch: str, folder: Path) -> list[dict]:
     manifests = []
     for constant, (script, program, place, user) in STAND_INS.items():
         subprocess.run(["sh", ROOT / script], check=True)
-        layer = add_blob(folder, "layer.v1.tar", layer_with(BUILD / program, place))
-        config = {
-            "architecture": arch,
-            "os": "linux",
-            "config": {
-                "User": user,
-                "Entrypoint": [f"/{place}"],
-                "Env": ["PATH=/usr/local/bin:/usr/bin"],
-                "Labels": {"skiff.io/stand-in": "conda-forge"},
-            },
-            "rootfs": {"type": "layers", "diff_ids": [layer["digest"]]},
-        }
-        manifest = {
-            "schemaVersion": 2,
-            "mediaType": MEDIA + "manifest.v1+json",
-            "config": add_blob(folder, "config.v1+json", json.dumps(config).encode()),
-            "layers": [layer],
-        }
-        descriptor = add_blob(folder, "manifest.v1+json", json.dumps(manifest).encode())
-        manifests.append({**descriptor, "annotations": {REF_NAME: f"docker.io/{pinned()[constant]}"}})
+        layer = layer_with(BUILD / program, {place: BUILD / program}, {})
+        settings = {"User": user, "Entrypoint": [f"/{place}"], "Labels": {"skiff.io/stand-in": "conda-forge"}}
+        manifests.append(add_image(folder, arch, f"docker.io/{pinned()[constant]}", layer, settings))
     return manifests
 
 
-def main(arch: str, folder: Path) -> None:
+def skiff_image(arch: str, folder: Path, prefix: Path) -> dict:
+    files = {f"usr/local/{path.relative_to(prefix)}": path for path in prefix.rglob("*") if path.is_file()}
+    links = {os.environ["LIBRARIES_LINK"][1:]: "/usr/local/lib/skiff/lib"}
+    links |= {f"usr/local/bin/{name}": "skiff" for name in ("kubectl", "ctr", "k3kcli")}
+    tag = (ROOT / "VERSION").read_text().strip().replace("+", "-")
+    layer = layer_with(prefix / "bin/skiff", files, links)
+    return add_image(folder, arch, f"{SKIFF_REPOSITORY}:{tag}", layer, {"Entrypoint": ["/usr/local/bin/skiff"]})
+
+
+def main(arch: str, folder: Path, prefix: Path | None = None) -> None:
     source = os.environ.get("SKIFF_IMAGES_FROM") or "docker.io"
     folder.mkdir(parents=True)
-    manifests = assemble(arch, folder) if source == "conda-forge" else pull(source, arch, folder)
+    if prefix:
+        manifests = [skiff_image(arch, folder, prefix)]
+    else:
+        manifests = assemble(arch, folder) if source == "conda-forge" else pull(source, arch, folder)
     for manifest in manifests:
         manifest["annotations"]["io.containerd.image.name"] = manifest["annotations"][REF_NAME]
     (folder / "oci-layout").write_text('{"imageLayoutVersion":"1.0.0"}')
@@ -115,4 +139,4 @@ def main(arch: str, folder: Path) -> None:
 
 
 if __name__ == "__main__":
-    main(sys.argv[1], Path(sys.argv[2]))
+    main(sys.argv[1], *map(Path, sys.argv[2:]))

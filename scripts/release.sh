@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Packs a ready binary into the files of a release; docs/install.md describes them.
 #
-#   release.sh --binary PATH [--arch amd64|arm64|armhf] [--out DIR] [--fast] [archive] [deb] [images]
+#   release.sh --binary PATH [--arch amd64|arm64|armhf] [--out DIR] [--fast] [archive] [deb] [images] [image]
 #
-# By default it makes all three, for this machine, in <build folder>/release. --fast is for tests: it takes
+# By default it makes all four, for this machine, in <build folder>/release. --fast is for tests: it takes
 # any binary and the programs that were downloaded before, and hardly compresses.
 . "$(dirname "$0")/common.sh"
 
@@ -18,12 +18,12 @@ while [ $# -gt 0 ]; do
         shift
         ;;
     --fast) fast=true ;;
-    archive | deb | images) parts+=("$1") ;;
+    archive | deb | images | image) parts+=("$1") ;;
     *) die "unknown argument $1; the first lines of $0 list them" ;;
     esac
     shift
 done
-[ ${#parts[@]} -gt 0 ] || parts=(archive deb images)
+[ ${#parts[@]} -gt 0 ] || parts=(archive deb images image)
 set_architecture "$arch"
 version="$(tr -d '[:space:]' <"$ROOT/VERSION")"
 deb="skiff_${version#v}_$arch.deb"
@@ -110,19 +110,30 @@ make_deb() {
     mv "$work/new" "$out/$deb"
 }
 
-make_images() {
+# pack_images <file> [<prefix>]
+pack_images() {
     local level=-12
     ! $fast || level=-1
-    python3 "$ROOT/scripts/images.py" "$arch" "$work/images"
-    tar -C "$work/images" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" \
+    LIBRARIES_LINK=$LIBRARIES_LINK python3 "$ROOT/scripts/images.py" "$arch" "$work/$1" "${@:2}"
+    tar -C "$work/$1" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" \
         -c oci-layout index.json blobs | zstd -q -T0 "$level" >"$work/new"
-    mv "$work/new" "$out/skiff-airgap-images-$arch.tar.zst"
+    mv "$work/new" "$out/$1"
+}
+
+make_images() { pack_images "skiff-airgap-images-$arch.tar.zst"; }
+
+# What the pods of clusters within a cluster run, and the chart of their controller.
+make_image() {
+    make_prefix
+    pack_images "skiff-image-$arch.tar.zst" "$prefix"
+    tar -C "$ROOT/deploy/charts" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" \
+        -c skiff-clusters | gzip -n >"$out/skiff-clusters.tgz"
 }
 
 # Of the files that are there, so that the parts can be made one by one.
 write_checksums() (
     cd "$out"
-    for file in install.sh "skiff-$arch.tar.gz" "$deb" "skiff-airgap-images-$arch.tar.zst"; do
+    for file in install.sh "skiff-$arch.tar.gz" "$deb" skiff-{airgap-images,image}-"$arch.tar.zst" skiff-clusters.tgz; do
         [ ! -f "$file" ] || sha256sum "$file"
     done >"sha256sum-$arch.txt"
 )

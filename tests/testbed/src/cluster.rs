@@ -159,7 +159,7 @@ impl Cluster {
 
     /// kubectl for a namespace.
     pub fn kubectl<'a>(&'a self, namespace: &'a str) -> Kubectl<'a> {
-        Kubectl { cluster: self, namespace, transport: Transport::WebSocket }
+        Kubectl { cluster: self, namespace, transport: Transport::WebSocket, kubeconfig: None }
     }
 
     /// Waits until a Node object is in a state; Skiff must run there meanwhile.

@@ -1,5 +1,6 @@
 //! The unmodified kubectl, run from the test's place in the network.
 
+use std::path::Path;
 use std::process::Command;
 
 use skiff_test_support::tools::Finished;
@@ -21,6 +22,8 @@ pub struct Kubectl<'a> {
     pub(crate) cluster: &'a Cluster,
     pub(crate) namespace: &'a str,
     pub(crate) transport: Transport,
+    /// In place of the administrator's.
+    pub(crate) kubeconfig: Option<&'a Path>,
 }
 
 impl Kubectl<'_> {
@@ -33,7 +36,7 @@ impl Kubectl<'_> {
         let home = self.cluster.server().host.dir();
         let mut command = self.cluster.lab.command("env");
         command.arg(format!("PATH={}:/usr/bin:/bin", runtime_bin().display())).arg(program);
-        command.env("HOME", home).env("KUBECONFIG", self.cluster.kubeconfig());
+        command.env("HOME", home).env("KUBECONFIG", self.kubeconfig.unwrap_or(&self.cluster.kubeconfig()));
         if self.transport == Transport::Spdy {
             command.env("KUBECTL_REMOTE_COMMAND_WEBSOCKETS", "false");
             command.env("KUBECTL_PORT_FORWARD_WEBSOCKETS", "false");

@@ -7,6 +7,7 @@
 //! * [`Namespace`], [`Pod`] and [`Api`]: one scenario's objects; [`Kubectl`] and [`Session`]: the real kubectl.
 //! * [`Netns`] and [`Echo`]: the test's own TCP and UDP sockets in a pod, on a host or in the lab.
 //! * [`csi::Driver`]: a CSI driver that makes real mounts on a host, and hangs or fails where a test says.
+//! * [`nested::HostCluster`]: a cluster with the chart `skiff-clusters`, and the clusters within it.
 //!
 //! What goes wrong panics, and a failing test prints pods, events and the ends of the logs.
 //!
@@ -14,6 +15,7 @@
 //! |---|---|
 //! | `SKIFF_TEST_DIR` | where the hosts' disks are; overlayfs must work there |
 //! | `SKIFF_KEEP` | keeps those disks, with the logs |
+//! | `SKIFF_TEST_IMAGE` | the `skiff-image-ARCH.tar.zst` of a release, for nested clusters to run |
 //! | `SKIFF_TEST_TIMEOUT` | seconds that any one wait may take (180) |
 
 mod api;
@@ -28,6 +30,7 @@ mod lab;
 mod layout;
 pub mod measure;
 mod namespace;
+pub mod nested;
 mod netns;
 mod node;
 mod pod;
