@@ -4,6 +4,10 @@ use skiff_testbed::{Image, Registry, eventually, expect_eq};
 
 use crate::{HOST, delete, output, run_web};
 
+/// Thresholds that the state of the machine's own disk and memory does not reach.
+const NO_EVICTION: &str =
+    "--kubelet-arg=eviction-hard=memory.available<1Mi,nodefs.available<1Mi,imagefs.available<1Mi";
+
 #[test]
 fn a_virtual_cluster_runs_workloads_on_nodes_of_its_own() {
     let registry = Registry::start(&HOST.cluster.lab, 5000);
@@ -28,7 +32,8 @@ metadata: {{name: whole}}
 spec:
   mode: virtual
   agents: 1
-  serverArgs: [--disable traefik]
+  serverArgs: [--disable traefik, "{NO_EVICTION}"]
+  agentArgs: ["{NO_EVICTION}"]
   expose: {{nodePort: {{}}}}
   secretMounts:
     - {{secretName: registries, mountPath: /etc/rancher/k3s/registries.yaml, subPath: registries.yaml, role: all}}

@@ -15,8 +15,8 @@ pub const REPOSITORY: &str = "skiff.invalid/skiff";
 pub const NAMESPACE: &str = "skiff-system";
 const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/charts/skiff-clusters");
 const VERSION: &str = include_str!("../../../VERSION");
-const RUNTIME: [&str; 7] =
-    ["containerd", "containerd-shim-runc-v2", "runc", "bridge", "host-local", "loopback", "portmap"];
+const RUNTIME: [&str; 8] =
+    ["containerd", "containerd-shim-runc-v2", "ctr", "runc", "bridge", "host-local", "loopback", "portmap"];
 
 /// The name of the image that the chart runs.
 pub fn image_name() -> String {

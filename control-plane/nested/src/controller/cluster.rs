@@ -26,8 +26,8 @@ use crate::rest::RestClient;
 const RESYNC: Duration = Duration::from_secs(600);
 /// The same while it waits for what no informer reports, such as a quota.
 const PROVISIONING_RESYNC: Duration = Duration::from_secs(10);
-/// The same while only its Service does not answer yet.
-const PROBE_INTERVAL: Duration = Duration::from_millis(200);
+/// The same while it waits for something in the inner cluster.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Those of virtual mode differ from a K3s host's.
 const VIRTUAL_CLUSTER_CIDR: &str = "10.52.0.0/16";
@@ -40,8 +40,10 @@ const DNS_OFFSET: usize = 10;
 /// How far a cluster is.
 pub(super) enum Progress {
     Done,
-    /// What is waited for.
+    /// What is waited for on the host.
     Waiting(String),
+    /// What is waited for in the inner cluster, which is not watched.
+    Polling(String),
 }
 
 /// The API server of an inner cluster, behind its Service.
@@ -118,10 +120,11 @@ pub(super) async fn reconcile(host: &Host, key: &ObjectKey) -> Reconciled {
 
     let mut plan = Plan::new(&cluster, spec, policy, status);
     let (phase, reason, message, result) = match provision(host, &mut plan).await {
-        Ok((Progress::Done, delay)) => {
-            (Phase::Ready, "Provisioned", "it is ready".to_owned(), Ok(Some(delay)))
+        Ok(Progress::Done) => (Phase::Ready, "Provisioned", "it is ready".to_owned(), Ok(Some(RESYNC))),
+        Ok(Progress::Waiting(what)) => {
+            (Phase::Provisioning, "Provisioning", what, Ok(Some(PROVISIONING_RESYNC)))
         }
-        Ok((Progress::Waiting(what), delay)) => (Phase::Provisioning, "Provisioning", what, Ok(Some(delay))),
+        Ok(Progress::Polling(what)) => (Phase::Provisioning, "Provisioning", what, Ok(Some(POLL_INTERVAL))),
         Err(error) if error.is_race() => return Err(error),
         Err(error) => (Phase::Provisioning, "ProvisioningFailed", error.to_string(), Err(error)),
     };
@@ -188,8 +191,7 @@ async fn host_service_cidr(host: &Host) -> Result<String, Error> {
     Ok(first.unwrap_or_else(|| DEFAULT_SERVICE_CIDR.to_owned()))
 }
 
-/// Returns how far the cluster is, and when to look again.
-async fn provision(host: &Host, plan: &mut Plan<'_>) -> Result<(Progress, Duration), Error> {
+async fn provision(host: &Host, plan: &mut Plan<'_>) -> Result<Progress, Error> {
     let (token, authorities) = secrets::reconcile(host, plan).await?;
     let address = services::reconcile(host, plan).await?;
     plan.status.tls_sans = services::tls_sans(plan, address.ip());
@@ -201,18 +203,18 @@ async fn provision(host: &Host, plan: &mut Plan<'_>) -> Result<(Progress, Durati
     let inner = Inner { address, authorities: &authorities, token: &token };
     let servers = servers::reconcile(host, plan, &inner).await?;
     let workers = workers::reconcile(host, plan, &inner, matches!(servers, Progress::Done)).await?;
-    if let (waiting @ Progress::Waiting(_), _) | (_, waiting @ Progress::Waiting(_)) = (servers, workers) {
-        return Ok((waiting, PROVISIONING_RESYNC));
+    if let Some(waiting) = [servers, workers].into_iter().find(|part| !matches!(part, Progress::Done)) {
+        return Ok(waiting);
     }
     if plan.status.phase != Phase::Ready {
         let client = inner.client()?;
         let probe = tokio::time::timeout(PROBE_TIMEOUT, client.send(Request::get("/readyz".to_owned())));
         if !matches!(probe.await, Ok(Ok(_))) {
             let what = format!("waiting for the API server to answer the controller at {address}");
-            return Ok((Progress::Waiting(what), PROBE_INTERVAL));
+            return Ok(Progress::Polling(what));
         }
     }
-    Ok((Progress::Done, RESYNC))
+    Ok(Progress::Done)
 }
 
 async fn refuse(

@@ -7,14 +7,15 @@ use skiff_control_plane::token::random;
 use skiff_kube::core::{PersistentVolumeClaim, Secret};
 use skiff_kube::meta::{ObjectMeta, OwnerReference};
 use skiff_kube::{ByteString, Object, Resource, now_seconds};
+use skiff_token::{CaBundle, Credentials, Password, Token};
 
 use super::Host;
 use super::plan::Plan;
-use crate::Error;
 use crate::credentials::{self, Authorities, User, value_of};
 use crate::endpoint::Endpoint;
 use crate::names::{self, Component, KUBECONFIG_KEY, TOKEN_KEY, strings};
 use crate::reconciler::{apply, modify};
+use crate::{Error, rest};
 
 /// On the kubeconfig's Secret: a digest of its server and CAs, and the Unix time of its renewal.
 const DIGEST: &str = "skiff.io/digest";
@@ -23,16 +24,6 @@ const RENEW_AT: &str = "skiff.io/renew-at";
 /// Returns the token and the CAs, which it generates once.
 pub(super) async fn reconcile(host: &Host, plan: &Plan<'_>) -> Result<(String, Authorities), Error> {
     let secrets = host.api::<Secret>(plan.namespace());
-    let token = match secrets.get_optional(&plan.token_secret()).await? {
-        Some(token) => adopt(host, token).await?,
-        None if plan.spec.token_secret_ref.is_some() => return Err(Error::NoSecret(plan.token_secret())),
-        None => {
-            let password = ByteString(random::password().map_err(Error::Pki)?.into_bytes());
-            secrets.create(&unowned(plan, "token", [(TOKEN_KEY.to_owned(), password)].into())).await?
-        }
-    };
-    let token = String::from_utf8_lossy(value_of(&token, TOKEN_KEY)?).trim().to_owned();
-    token.parse::<skiff_token::Token>()?;
     let cas = match secrets.get_optional(&plan.name_of("ca")).await? {
         Some(cas) => adopt(host, cas).await?,
         None => {
@@ -40,7 +31,25 @@ pub(super) async fn reconcile(host: &Host, plan: &Plan<'_>) -> Result<(String, A
             secrets.create(&unowned(plan, "ca", data)).await?
         }
     };
-    Ok((token, Authorities::of(&cas)?))
+    let authorities = Authorities::of(&cas)?;
+    let token = match secrets.get_optional(&plan.token_secret()).await? {
+        Some(token) => adopt(host, token).await?,
+        None if plan.spec.token_secret_ref.is_some() => return Err(Error::NoSecret(plan.token_secret())),
+        None => {
+            let token = ByteString(generate_token(&authorities)?.into_bytes());
+            secrets.create(&unowned(plan, "token", [(TOKEN_KEY.to_owned(), token)].into())).await?
+        }
+    };
+    let token = String::from_utf8_lossy(value_of(&token, TOKEN_KEY)?).trim().to_owned();
+    token.parse::<Token>()?;
+    Ok((token, authorities))
+}
+
+/// With the hash of the CA, so that whoever joins verifies the server.
+fn generate_token(authorities: &Authorities) -> Result<String, Error> {
+    let ca_hash = Some(CaBundle::from_pem(authorities.server_pem.clone()).map_err(rest::pki)?.hash());
+    let password = Password { user: "server".to_owned(), password: random::password().map_err(Error::Pki)? };
+    Ok(Token { ca_hash, credentials: Credentials::Password(password) }.reveal())
 }
 
 /// The finalizer deletes it: the data on the claims is of no use without it.

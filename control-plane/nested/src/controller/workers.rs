@@ -16,6 +16,9 @@ use crate::kubelet::Settings;
 use crate::names::{self, Component};
 use crate::reconciler::{apply, delete};
 
+/// Makes a server no node.
+const AGENTLESS: [&str; 2] = ["--disable-agent", "--disable-agent=true"];
+
 /// The ClusterRoleBinding of a cluster's virtual kubelet. No namespaced object can own it.
 pub(super) fn cluster_role_binding(cluster: &Cluster) -> ObjectKey {
     ObjectKey::new("", &format!("k3k:{}:{}:kubelet", cluster.namespace(), cluster.name()))
@@ -136,7 +139,8 @@ async fn deploy(
     Ok((Progress::Waiting(what), pods))
 }
 
-/// Deletes the Nodes of agents that are gone, whose pods would otherwise wait for minutes to be evicted.
+/// Deletes the Nodes of agents that are gone, whose pods would otherwise wait for minutes to be evicted, and
+/// waits for the others.
 async fn reconcile_nodes(
     host: &Host,
     plan: &Plan<'_>,
@@ -145,7 +149,7 @@ async fn reconcile_nodes(
 ) -> Result<Progress, Error> {
     let client = inner.client()?;
     let nodes = match Api::<Node>::all(&client).list(&Selector::default()).await {
-        Err(error) if error.is_transient() => return Ok(Progress::Waiting(error.to_string())),
+        Err(error) if error.is_transient() => return Ok(Progress::Polling(error.to_string())),
         nodes => nodes?.items,
     };
     let prefix = names::of(plan.name(), "agent-");
@@ -157,9 +161,16 @@ async fn reconcile_nodes(
             delete(&client, node).await?;
         }
     }
-    let is_registered = |pod: &&Pod| nodes.iter().any(|node| node.name() == pod.name());
-    Ok(match agents.iter().filter(|pod| servers::is_ready(pod)).find(|pod| !is_registered(pod)) {
-        Some(pod) => Progress::Waiting(format!("waiting for the Node {} to register", pod.name())),
+    let is_ready = |name: &String| {
+        let mut status = nodes.iter().filter(|node| node.name() == name).flat_map(|node| &node.status);
+        status.any(|status| conditions::is_true(&status.conditions, "Ready"))
+    };
+    let is_agentless = pods::words(&plan.spec.server_args).any(|word| AGENTLESS.contains(&word));
+    let servers =
+        (0..plan.spec.servers as usize).filter(|_| !is_agentless).map(|at| names::server(plan.name(), at));
+    let agents = agents.iter().filter(|pod| servers::is_ready(pod)).map(|pod| pod.name().to_owned());
+    Ok(match servers.chain(agents).find(|name| !is_ready(name)) {
+        Some(name) => Progress::Polling(format!("waiting for the Node {name} to be Ready")),
         None => Progress::Done,
     })
 }

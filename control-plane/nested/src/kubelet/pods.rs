@@ -6,7 +6,7 @@ use std::time::Duration;
 use skiff_kube::core::{ConfigMap, Container, Pod, Secret, Service};
 use skiff_kube::informer::Informer;
 use skiff_kube::shared_informer::SharedInformer;
-use skiff_kube::{Api, Object, ObjectKey, Resource, Selector, pod};
+use skiff_kube::{Api, Object, ObjectKey, Resource, Selector, now_seconds, pod};
 
 use super::pod_spec::{self, Translated};
 use super::syncer::Syncer;
@@ -18,6 +18,9 @@ use crate::reconciler::{self, Queue, Reconciled, delete, delete_within, modify, 
 const WORKERS: usize = 8;
 /// How often a new pod looks whether its ConfigMaps and Secrets have their copies.
 const COPY_POLL: Duration = Duration::from_millis(100);
+/// After so long it says what it waits for, and looks less often.
+const COPY_SECONDS: i64 = 5;
+const SLOW_COPY_POLL: Duration = Duration::from_secs(2);
 
 pub(super) struct Informers {
     pub(super) inner: Informer<Pod>,
@@ -126,10 +129,20 @@ impl Pods<'_> {
         };
         // The host's kubelet would not wait for an optional one, nor for a change.
         let key = |name: &String| ObjectKey::new(inner.namespace(), name);
-        if !translated.config_maps.iter().all(|name| config_maps.is_current(&context.settings, &key(name)))
-            || !translated.secrets.iter().all(|name| secrets.is_current(&context.settings, &key(name)))
+        let settings = &context.settings;
+        let config_map =
+            translated.config_maps.iter().find(|name| !config_maps.is_current(settings, &key(name)));
+        let secret = translated.secrets.iter().find(|name| !secrets.is_current(settings, &key(name)));
+        if let Some((kind, name)) =
+            config_map.map(|name| (ConfigMap::KIND, name)).or(secret.map(|name| (Secret::KIND, name)))
         {
-            return Ok(Some(COPY_POLL));
+            let created = inner.metadata.creation_timestamp.as_ref().map_or(0, |time| time.0.as_second());
+            if now_seconds() - created < COPY_SECONDS {
+                return Ok(Some(COPY_POLL));
+            }
+            let message = format!("the {kind} {name} has no copy on the host yet; its events say why");
+            self.set_status(inner, |pod| pod_status::wait(pod, "FailedSync", message)).await?;
+            return Ok(Some(SLOW_COPY_POLL));
         }
         translated.pod.spec.iter_mut().for_each(|spec| spec.ephemeral_containers = None);
         let created = async {

@@ -11,7 +11,7 @@ use skiff_kube::Object;
 use skiff_kube::core::{Service, ServicePort, ServiceSpec};
 
 use super::syncer::Copied;
-use super::translate::harmless_annotations;
+use super::translate::{harmless_annotations, inner_uid};
 use super::{Context, Refusal, Settings};
 use crate::Error;
 use crate::reconciler::modify;
@@ -118,6 +118,11 @@ impl Copied for Service {
             health_check_node_port: old.health_check_node_port.filter(|_| needs_health_check),
             ..spec
         });
+    }
+
+    /// A new Service of that name asks for its own cluster IP.
+    fn must_be_replaced(&self, desired: &Self) -> bool {
+        inner_uid(self) != inner_uid(desired)
     }
 
     async fn report(&self, context: &Context, copy: Option<&Self>) -> Result<(), Error> {
