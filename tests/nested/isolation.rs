@@ -8,7 +8,7 @@ use crate::{HOST, delete, exec, get, output, pod, run_web, wait_ready};
 /// Whether the pod `client` can connect.
 fn reaches(guest: &Guest<'_>, address: &str, port: u16) -> bool {
     let script = format!("nc -w 2 {address} {port} </dev/null >/dev/null 2>&1 && echo open || echo closed");
-    exec(guest.kubectl(), "client", &script).unwrap() == "open\n"
+    eventually("the virtual kubelet answers", || exec(guest.kubectl(), "client", &script)) == "open\n"
 }
 
 /// Waits until a pod is refused, and returns why.

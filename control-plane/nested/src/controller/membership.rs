@@ -4,6 +4,8 @@
 //! A member is known by the UID of its *storage*: its claim, or its pod where it is ephemeral. A server whose storage
 //! has another UID has lost its data, and must be removed before it joins again.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 /// What the controller has decided so far. It is stored, as JSON, before it is acted on.
@@ -12,6 +14,8 @@ use serde::{Deserialize, Serialize};
 pub(super) struct Membership {
     /// The storage of each server that was allowed to start, by ordinal.
     pub(super) members: Vec<String>,
+    /// The ordinals of those that have never been ready, and so may not have a vote.
+    pub(super) joining: BTreeSet<usize>,
     /// The last of them is being removed.
     pub(super) leaving: bool,
     /// The storage of a removed member, until it is gone.
@@ -76,14 +80,19 @@ impl Membership {
             };
         }
         if count > 0 && !has_quorum {
+            let voters = survivors.iter().filter(|ordinal| !self.joining.contains(ordinal)).count();
             return match survivors.len() {
                 0 => Step::Record(Membership::default()),
-                most if most * 2 > count => Step::Wait,
+                all if all == count || voters * 2 > count => Step::Wait,
                 _ if is_ephemeral => Step::Discard(survivors),
                 _ => Step::QuorumLost,
             };
         }
         let mut next = self.clone();
+        next.joining.retain(|&ordinal| ordinal < count && !self.is_ready(ordinal, servers));
+        if next != *self {
+            return Step::Record(next);
+        }
         if self.leaving {
             (next.leaving, next.retired) = (false, next.members.pop());
             return Step::Remove(next.members.len(), next);
@@ -95,11 +104,13 @@ impl Membership {
             (0..count).find_map(|at| Some((at, storage(at).filter(|_| !survivors.contains(&at))?)))
         {
             next.members[ordinal] = new;
+            next.joining.insert(ordinal);
             return Step::Remove(ordinal, next);
         }
         match storage(count).filter(|_| self.replicas(desired, servers) > count) {
             Some(new) => {
                 next.members.push(new);
+                next.joining.insert(count);
                 Step::Record(next)
             }
             None => Step::Wait,
@@ -124,13 +135,24 @@ mod tests {
         Membership { members: text.chars().map(String::from).collect(), ..Membership::default() }
     }
 
+    fn joining(ordinal: usize, text: &str) -> Membership {
+        Membership { joining: [ordinal].into(), ..members(text) }
+    }
+
+    #[test]
+    fn a_server_that_has_not_joined_yet_does_not_count_towards_the_quorum() {
+        assert_eq!(joining(0, "xbc").next(3, &servers("xyc"), true), Step::Discard(vec![0, 2]));
+        assert_eq!(joining(1, "ab").next(3, &servers("ab"), true), Step::Wait);
+        assert_eq!(joining(0, "xbc").next(3, &servers("XBC"), true), Step::Record(members("xbc")));
+    }
+
     #[test]
     fn servers_join_one_at_a_time_while_all_others_are_ready() {
         assert_eq!(members("").replicas(3, &[]), 1);
-        assert_eq!(members("").next(3, &servers("a"), false), Step::Record(members("a")));
+        assert_eq!(members("").next(3, &servers("a"), false), Step::Record(joining(0, "a")));
         assert_eq!(members("a").replicas(3, &servers("a")), 1);
         assert_eq!(members("a").replicas(3, &servers("A")), 2);
-        assert_eq!(members("a").next(3, &servers("Ab"), false), Step::Record(members("ab")));
+        assert_eq!(members("a").next(3, &servers("Ab"), false), Step::Record(joining(1, "ab")));
         assert_eq!(members("ab").next(3, &servers("Abc"), false), Step::Wait);
         assert_eq!(members("abc").replicas(3, &servers("abc")), 3);
     }
@@ -138,7 +160,7 @@ mod tests {
     #[test]
     fn a_server_that_lost_its_data_is_removed_before_it_joins_and_never_initializes() {
         assert_eq!(members("abc").next(3, &servers("-BC"), true), Step::Wait);
-        assert_eq!(members("abc").next(3, &servers("xBC"), true), Step::Remove(0, members("xbc")));
+        assert_eq!(members("abc").next(3, &servers("xBC"), true), Step::Remove(0, joining(0, "xbc")));
         assert_eq!(members("abc").next(3, &servers("xbc"), true), Step::Wait);
     }
 
@@ -148,7 +170,7 @@ mod tests {
         assert_eq!(members("abc").next(3, &servers("xyc"), true), Step::Discard(vec![2]));
         assert_eq!(members("abc").next(3, &servers("xyz"), true), Step::Record(members("")));
         // The second was still a learner.
-        assert_eq!(members("ab").next(3, &servers("Ax"), true), Step::Remove(1, members("ax")));
+        assert_eq!(members("ab").next(3, &servers("Ax"), true), Step::Remove(1, joining(1, "ax")));
     }
 
     #[test]

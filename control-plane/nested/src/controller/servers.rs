@@ -24,7 +24,8 @@ use crate::{Error, rest};
 
 /// The part of the name of the ConfigMap with the membership, and each server's address under its pod's name.
 pub(super) const STATE: &str = "servers";
-const MEMBERSHIP_KEY: &str = "membership.json";
+/// It has the format's version. Without this key the cluster is left alone.
+const MEMBERSHIP_KEY: &str = "membership.v1.json";
 /// On a kept claim: the address of the member whose data it has.
 pub(super) const ADDRESS_ANNOTATION: &str = "skiff.io/server-address";
 const DEFAULT_SIZE: &str = "2G";
@@ -199,7 +200,7 @@ fn progress(
             format!("{done} of {desired} servers are ready{cause}")
         }
         Step::Wait if members.members.len() == desired => return Progress::Done,
-        _ => "removing a server".to_owned(),
+        _ => "updating the datastore's membership".to_owned(),
     })
 }
 
