@@ -11,14 +11,16 @@ use std::sync::LazyLock;
 
 use serde_json::Value;
 use skiff_testbed::nested::{Guest, HostCluster};
-use skiff_testbed::{BUSYBOX, Kubectl, Options, eventually, expect_eq, require};
+use skiff_testbed::{BUSYBOX, Kubectl, Options, eventually, expect_eq, require, tour};
 
 /// The binary under test.
 const SKIFF: &str = env!("CARGO_BIN_EXE_skiff");
 
-/// A server and an agent. Never dropped: the hosts end with the test program.
-static HOST: LazyLock<HostCluster> =
-    LazyLock::new(|| HostCluster::start(SKIFF.as_ref(), Options { agents: 1, ..Options::default() }));
+/// A server and an agent, with Traefik. Never dropped: the hosts end with the test program.
+static HOST: LazyLock<HostCluster> = LazyLock::new(|| {
+    let options = Options { agents: 1, traefik: true, images: tour::images(), ..Options::default() };
+    HostCluster::start(SKIFF.as_ref(), options)
+});
 
 /// What kubectl prints, if it succeeds.
 fn output(kubectl: Kubectl<'_>, line: &str) -> Result<String, String> {

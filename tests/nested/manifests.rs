@@ -1,8 +1,8 @@
 //! Manifests and command lines as k3k's users write them.
 
-use skiff_testbed::{Session, eventually, expect_eq, require, text};
+use skiff_testbed::{BUSYBOX, Session, eventually, expect_eq, require, text};
 
-use crate::{HOST, SKIFF, delete, get, output};
+use crate::{HOST, SKIFF, delete, get, output, run_web};
 
 fn cluster(name: &str, spec: &str) -> String {
     format!("{{apiVersion: k3k.io/v1beta1, kind: Cluster, metadata: {{name: {name}}}, spec: {{{spec}}}}}")
@@ -50,12 +50,18 @@ fn a_manifest_for_k3k_works_and_k3kcli_reaches_it() {
         output(kubectl, "get namespace/extra storageclass/local-path")
     });
     kubectl.ok("create ingress web --rule web.example.test/=web:80");
-    eventually("the Ingress is copied", || {
-        let copies = get(host, "ingresses -l skiff.io/component=workload")?;
-        let backend =
-            &copies["items"][0]["spec"]["rules"][0]["http"]["paths"][0]["backend"]["service"]["name"];
-        require(backend.as_str().is_some_and(|name| name.starts_with("web-default-sample-")), &copies)
+    run_web(kubectl, BUSYBOX, "sample", "");
+    let node = HOST.cluster.server().host.address();
+    eventually("the host's Traefik serves the tenant's Ingress", || {
+        let mut curl = HOST.cluster.lab.command("curl");
+        curl.args(["-sS", "-m", "5", "-H", "Host: web.example.test", &format!("http://{node}")]);
+        expect_eq(Session::start(&mut curl).finish().stdout, "sample\n")
     });
+
+    host.apply(&cluster("sample", &format!("{spec}, expose: {{ingress: {{}}}}")));
+    guest.wait_phase("Ready");
+    k3kcli(&format!("kubeconfig generate sample -n manifests --kubeconfig-server {node}")).ok();
+    eventually("Traefik passes the client's certificate through", || output(kubectl, "get secrets"));
 
     host.apply(&cluster("sample", &format!("{spec}, expose: {{ingress: {{ingressClassName: nginx}}}}")));
     guest.wait_phase("Ready");
@@ -93,4 +99,29 @@ fn what_is_not_honoured_is_refused_by_name() {
     );
     HOST.cli("delete --all -n refused").ok();
     eventually("nothing of it is left", || expect_eq(crate::leftovers(&guest)?.len(), 0));
+}
+
+#[test]
+fn a_cluster_has_the_cas_and_the_token_that_it_is_given() {
+    // The host's own, with their files saved as Windows does.
+    let (server, certs) = (&HOST.cluster.server().host, tempfile::tempdir().unwrap());
+    std::fs::create_dir(certs.path().join("etcd")).unwrap();
+    for file in skiff_control_plane::pki::shared_files() {
+        let text = server.read(&format!("/var/lib/skiff/server/tls/{file}")).unwrap();
+        std::fs::write(certs.path().join(file), format!("\u{feff}{}", text.replace('\n', "\r\n"))).unwrap();
+    }
+    let flags = format!(
+        "--token chosen-token --custom-certs {} --persistence-type ephemeral",
+        certs.path().display()
+    );
+    let guest = HOST.create("custom", "own", &flags);
+    let ca = |kubectl| {
+        eventually("the CA is published", || get(kubectl, "configmap kube-root-ca.crt"))["data"].take()
+    };
+    assert_eq!(ca(guest.kubectl()), ca(guest.on_host()));
+    let opens = |token| {
+        guest.on_host().run(&format!("exec k3k-own-server-0 -- skiff token list --token {token}")).code == 0
+    };
+    assert!(opens("chosen-token") && !opens("other-token"));
+    delete(&guest);
 }

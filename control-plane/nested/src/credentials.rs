@@ -152,7 +152,8 @@ impl Authorities {
     pub fn kubeconfig(&self, endpoint: &Endpoint, user: &User) -> Result<String, Error> {
         let PemKeyPair { certificate, key } = self.identity(user)?;
         let quoted = |text: &str| serde_json::Value::from(text).to_string();
-        let server_name = endpoint.tls_server_name.map(|name| format!("    tls-server-name: {name}\n"));
+        let server_name =
+            endpoint.tls_server_name.as_ref().map(|name| format!("    tls-server-name: {}\n", quoted(name)));
         Ok(format!(
             "apiVersion: v1\nkind: Config\ncurrent-context: default\n\
              clusters:\n- name: default\n  cluster:\n    server: {}\n{}    certificate-authority-data: {}\n\

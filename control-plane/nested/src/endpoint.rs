@@ -20,7 +20,7 @@ pub struct Endpoint {
     /// Its port.
     pub port: u16,
     /// The name to verify, where the certificate lacks the URL's host: a new SAN would restart the servers.
-    pub tls_server_name: Option<&'static str>,
+    pub tls_server_name: Option<String>,
 }
 
 impl Endpoint {
@@ -61,10 +61,16 @@ impl Endpoint {
         };
         let host = chosen.or(host)?;
         let is_named = Some(host) == cluster_ip.as_deref() || spec.tls_sans.iter().any(|name| name == host);
+        // An Ingress routes by it.
+        let name = ingress_hosts(spec).next().filter(|_| spec.expose.ingress.is_some());
+        let tls_server_name = match name {
+            Some(name) => (!ingress_hosts(spec).any(|routed| routed == host)).then_some(name),
+            None => (!is_named).then_some(ALWAYS_VALID),
+        };
         Some(Endpoint {
             host: host.to_owned(),
             port: port.try_into().ok()?,
-            tls_server_name: (!is_named).then_some(ALWAYS_VALID),
+            tls_server_name: tls_server_name.map(Into::into),
         })
     }
 }
@@ -98,7 +104,8 @@ mod tests {
         assert_eq!(external(node_port.clone(), None), at("https://[fd00::1]:30001", true));
         assert_eq!(external(node_port, Some("a.test")), at("https://a.test:30001", false));
         let ingress = json!({"expose": {"ingress": {}}, "tlsSANs": ["10.0.0.1", "a.test"]});
-        assert_eq!(external(ingress, None), at("https://a.test", false));
+        assert_eq!(external(ingress.clone(), None), at("https://a.test", false));
+        assert_eq!(external(ingress, Some("10.0.0.1")), at("https://10.0.0.1", true));
         assert_eq!(external(json!({"expose": {"loadBalancer": {}}}), None), None);
     }
 }
