@@ -27,7 +27,7 @@ WITH_ROCKSDB := scripts/with-rocksdb.sh
 # Hosts made of namespaces need root, and that of a user namespace is enough.
 AS_ROOT = $(if $(filter 0,$(shell id -u)),,env PATH="$$PATH:/usr/sbin:/sbin" unshare --map-root-user --net --mount)
 
-.PHONY: help run server etcd quick build pgo static test soak fuzz test-build consistency differential simulate bench-node verify fix
+.PHONY: help run server etcd quick build pgo static test soak fuzz test-build prune consistency differential simulate bench-node verify fix
 .PHONY: ansible-test release release-test upgrade-test conformance bench-network bench-addons bench-nested bench-churn bench-cluster rocksdb runtime mysql deps deps-test env
 
 help: ## Lists the targets.
@@ -79,6 +79,9 @@ soak: test-build ## Runs the tests with long soaks and full matrices.
 
 test-build: deps-test runtime mysql ## Compiles the tests.
 	$(WITH_ROCKSDB) cargo test $(CARGO_FLAGS) --workspace --no-run
+
+prune: test-build ## Removes what earlier commits have left in the build of the tests.
+	@$(WITH_ROCKSDB) scripts/prune.sh $(CARGO_FLAGS)
 
 consistency: quick ## Checks the store under faults for a minute, and prints the path of the report.
 	$(WITH_ROCKSDB) cargo build $(CARGO_FLAGS) --profile quick -p jepsen-tests

@@ -7,6 +7,9 @@
 # get the settings below. A variable that is set already stays as it is.
 set -u
 
+# A program of the short run that takes longer hangs, as MySQL does on a full disk.
+LIMIT=20m
+
 # Seeds, rounds and durations of the short run of program $1; the tests' own defaults are the soak's.
 short_settings() {
     case $1 in
@@ -58,8 +61,11 @@ fi
 # Their tests mostly wait for pods.
 case $name in skiff.node | skiff.network | skiff.addons) export RUST_TEST_THREADS="${RUST_TEST_THREADS:-8}" ;; esac
 printf '==> %s started\n' "$name" >&2
-bash "$note" >"$mine/output" 2>&1
-failed=$(($? != 0))
+[ "${SKIFF_SOAK:-}" != 1 ] || LIMIT=0
+timeout --foreground "$LIMIT" bash "$note" >"$mine/output" 2>&1
+status=$?
+[ "$status" != 124 ] || printf '\nerror: %s was ended after %s\n' "$name" "$LIMIT" >>"$mine/output"
+failed=$((status != 0))
 [ "$failed" = 0 ] || [ -n "${SKIFF_TEST_ALL:-}" ] || touch "$SKIFF_TEST_RUN/failed"
 exec 9>"$SKIFF_TEST_RUN/lock"
 flock 9

@@ -13,10 +13,15 @@ ALONE=(skiff.node skiff.network skiff.addons skiff.nested)
 FIRST=(skiff.server skiff.etcd skiff-sql.store skiff.sql jepsen-tests.smoke skiff-raft.simulation)
 # A test program holds a lock file for each port that it has handed out.
 OPEN_FILES=8192
+# The nodes of `nested` take most: each unpacks an image of the binary.
+FREE_GIB=10
 
 cd "$ROOT"
 lanes="${TEST_LANES:-2}"
 [ "$lanes" -ge 1 ] || die "TEST_LANES must be a positive number, not $lanes"
+free="$(df -Pk "${TMPDIR:-/tmp}" | awk 'NR == 2 { print int($4 / 1048576) }')"
+[ "$free" -ge "$FREE_GIB" ] ||
+    die "the tests need $FREE_GIB GiB in ${TMPDIR:-/tmp}, which has $free; set TMPDIR, or make room (make prune)"
 SKIFF_TEST_RUN="$(mktemp -d "${TMPDIR:-/tmp}/skiff-tests-XXXXXX")"
 export SKIFF_TEST_RUN
 trap 'rm -rf "$SKIFF_TEST_RUN"' EXIT
