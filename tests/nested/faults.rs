@@ -54,19 +54,33 @@ fn killing_the_controller(guest: &Guest<'_>, work: impl FnOnce() + Send) {
     assert!(is_done.into_inner() && kills > 0, "the controller was never killed");
 }
 
+/// Sends a signal to the server in a pod.
+fn signal_server(guest: &Guest<'_>, pod: &Pod, signal: &str) {
+    let host = &guest.host.cluster.server().host;
+    let service = get(guest.on_host(), &format!("service {}", pod.name())).unwrap();
+    let flag = format!("--etcd-advertise-address={} ", text(&service["spec"]["clusterIP"]));
+    let server =
+        host.processes().into_iter().find(|process| process.arguments.join(" ").contains(&flag)).unwrap();
+    host.try_script(&format!("kill -{signal} {}", server.pid)).unwrap();
+}
+
+/// Kills a server, and waits until its container is ready again in the same pod.
+fn crash_server(guest: &Guest<'_>, ordinal: usize) {
+    signal_server(guest, &guest.host_pods("server").unwrap()[ordinal], "KILL");
+    eventually("the server has restarted", || {
+        let pod = &guest.host_pods("server")?[ordinal];
+        expect_eq(pod.restarts("server"), 1)?;
+        require(pod.is_ready(), "it is not ready")
+    });
+}
+
 /// Kills servers with their pods, and waits until as many others are ready.
 fn replace_servers(guest: &Guest<'_>, ordinals: &[usize]) {
     let before = guest.host_pods("server").unwrap();
-    let host = &guest.host.cluster.server().host;
-    for &ordinal in ordinals {
-        let service = get(guest.on_host(), &format!("service {}", before[ordinal].name())).unwrap();
-        let flag = format!("--etcd-advertise-address={} ", text(&service["spec"]["clusterIP"]));
-        let server =
-            host.processes().into_iter().find(|process| process.arguments.join(" ").contains(&flag)).unwrap();
-        host.end(server.pid, "KILL");
-    }
+    // The kubelet kills them. Had they ended before their pods' deletion, it might restart them with their data.
+    ordinals.iter().for_each(|&ordinal| signal_server(guest, &before[ordinal], "STOP"));
     let names: Vec<_> = ordinals.iter().map(|&ordinal| before[ordinal].name()).collect();
-    guest.on_host().ok(&format!("delete pods {} --wait=false", names.join(" ")));
+    guest.on_host().ok(&format!("delete pods {} --wait=false --grace-period=1", names.join(" ")));
     eventually("new servers are ready", || {
         let pods = guest.host_pods("server")?;
         expect_eq(pods.iter().filter(|pod| pod.is_ready() && !pod.is_terminating()).count(), before.len())?;
@@ -99,6 +113,7 @@ fn killing_the_controller_or_servers_converges_and_keeps_the_data() {
     let guest = host.guest("faults", "ha");
     killing_the_controller(&guest, || drop(host.create("faults", "ha", "")));
     write(&guest, "a");
+    crash_server(&guest, 0);
     replace_servers(&guest, &[0]);
 
     killing_the_controller(&guest, || drop(guest.cli("update", "--servers 3 -y").ok()));
@@ -132,6 +147,7 @@ fn killing_the_controller_or_servers_converges_and_keeps_the_data() {
 
     let guest = host.create("faults", "brief", "--servers 3 --persistence-type ephemeral");
     write(&guest, "a");
+    crash_server(&guest, 1);
     replace_servers(&guest, &[0]);
     assert_eq!(written(&guest), "a");
     replace_servers(&guest, &[0, 1]);
