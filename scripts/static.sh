@@ -25,6 +25,10 @@ arm*) export JEMALLOC_SYS_WITH_LG_PAGE=14 ;;
 x86_64*)
     # Saves 2 MB. An older glibc would not apply such relocations.
     if printf 'glibc 2.36\n%s\n' "$(getconf GNU_LIBC_VERSION)" | sort -CV; then link=(-C "link-arg=-Wl,-z,pack-relative-relocs"); fi
+    # Functions with the same code become one. A rustc that brings LLD links with it here; GNU ld lacks the option.
+    if [ "$profile" = dist ] && [ -e "$(rustc --print target-libdir)/../bin/gcc-ld/ld.lld" ]; then
+        link+=(-C "link-arg=-Wl,--icf=all")
+    fi
     ;;
 esac
 
