@@ -28,7 +28,7 @@ WITH_ROCKSDB := scripts/with-rocksdb.sh
 AS_ROOT = $(if $(filter 0,$(shell id -u)),,env PATH="$$PATH:/usr/sbin:/sbin" unshare --map-root-user --net --mount)
 
 .PHONY: help run server etcd quick build pgo static test soak fuzz test-build prune consistency differential simulate bench-node verify fix
-.PHONY: ansible-test release release-test upgrade-test conformance bench-network bench-addons bench-nested bench-churn bench-cluster rocksdb runtime mysql deps deps-test env
+.PHONY: ansible-test release release-test cross-test upgrade-test conformance bench-network bench-addons bench-nested bench-churn bench-cluster rocksdb runtime mysql deps deps-test env
 
 help: ## Lists the targets.
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 12
@@ -62,6 +62,9 @@ release: $(if $(BINARY)$(CROSS),,static) ## Makes the archive, Debian package, a
 
 release-test: test-build ## Installs the test build from the archive, a mirror and the Debian package, and runs a pod.
 	python3 -B tests/packaging/release.py $(CARGO_TARGET_DIR)/debug/skiff install
+
+cross-test: quick runtime ## Runs the binary of `make release ARCH=armhf`, or BINARY, under qemu-user.
+	tests/packaging/emulated.sh $(ARCH) "$(or $(BINARY),$(SKIFF_BUILD_DIR)/$(ARCH)/static/skiff)" $(CARGO_TARGET_DIR)/quick/skiff
 
 upgrade-test: deps-test quick ## Upgrades three servers under writes, from the binary OLD or the commit FROM (703ce04).
 	old=$(or $(OLD),$$(scripts/old-release.sh $(or $(FROM),703ce04))) && \

@@ -65,7 +65,7 @@ done < <(grep . "$crate/rocksdb_lib_sources.txt")
 cp "$crate/build_version.cc" "$work/version.cc"
 
 # What the crate's build script defines on Linux.
-flags=(-std=c++20 "-O$OPT_LEVEL" -fPIC -ffunction-sections -fdata-sections -w -include cstdint
+flags=(-std=c++20 "-O$OPT_LEVEL" -fPIC -ffunction-sections -fdata-sections -w -Wno-psabi -include cstdint
     -DNDEBUG=1 -DLZ4=1 -DHAVE_ALIGNED_NEW -DOS_LINUX -DROCKSDB_PLATFORM_POSIX -DROCKSDB_LIB_IO_POSIX
     -DROCKSDB_SCHED_GETCPU_PRESENT -DROCKSDB_AUXV_GETAUXVAL_PRESENT -DROCKSDB_FALLOCATE_PRESENT
     -DROCKSDB_RANGESYNC_PRESENT -I "$crate/rocksdb" -I "$crate/rocksdb/include"
