@@ -11,19 +11,29 @@ const FREQUENCY: i32 = 100;
 /// Time between two samples of a thread, in nanoseconds.
 const PERIOD: i64 = 1_000_000_000 / FREQUENCY as i64;
 const CPU: ValueType = ("cpu", "nanoseconds");
-/// Libraries that may hold the locks that unwinding takes, so they are not sampled. Time in libc and in system
-/// calls is therefore missing.
-const BLOCKLIST: [&str; 4] = ["libc", "libgcc", "pthread", "vdso"];
+
+/// Libraries that may hold the locks that unwinding takes are not sampled. Time in libc and in system calls is
+/// therefore missing.
+#[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
+fn profiler() -> Option<ProfilerGuardBuilder> {
+    Some(ProfilerGuardBuilder::default().blocklist(&["libc", "libgcc", "pthread", "vdso"]))
+}
+
+/// Here pprof cannot leave those libraries out, and a sample could deadlock the process.
+#[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
+fn profiler() -> Option<ProfilerGuardBuilder> {
+    None
+}
 
 /// Samples the process for `time`; returns a gzipped profile.
 ///
 /// # Errors
-/// The timer cannot be set, or the stacks cannot be read.
+/// The architecture is not supported, the timer cannot be set, or the stacks cannot be read.
 pub(super) async fn profile(time: Duration) -> Result<Vec<u8>, String> {
     let started = SystemTime::now();
-    let guard = ProfilerGuardBuilder::default()
+    let guard = profiler()
+        .ok_or("CPU profiles are supported on amd64 and arm64 only")?
         .frequency(FREQUENCY)
-        .blocklist(&BLOCKLIST)
         .build()
         .map_err(|error| error.to_string())?;
     tokio::time::sleep(time).await;
