@@ -25,12 +25,15 @@ arm*) export JEMALLOC_SYS_WITH_LG_PAGE=14 ;;
 x86_64*)
     # Saves 2 MB. An older glibc would not apply such relocations.
     if printf 'glibc 2.36\n%s\n' "$(getconf GNU_LIBC_VERSION)" | sort -CV; then link=(-C "link-arg=-Wl,-z,pack-relative-relocs"); fi
-    # Functions with the same code become one. A rustc that brings LLD links with it here; GNU ld lacks the option.
-    if [ "$profile" = dist ] && [ -e "$(rustc --print target-libdir)/../bin/gcc-ld/ld.lld" ]; then
-        link+=(-C "link-arg=-Wl,--icf=all")
-    fi
     ;;
 esac
+
+# The LLD that rustup brings. GNU ld takes many minutes for armhf, and cannot make one of functions with the same code.
+lld="$(rustc --print target-libdir)/../bin/gcc-ld"
+if [ -e "$lld/ld.lld" ]; then
+    link+=(-C "link-arg=-B$lld" -C link-arg=-fuse-ld=lld)
+    [ "$profile" != dist ] || link+=(-C "link-arg=-Wl,--icf=all")
+fi
 
 # Crates name the C++ and C libraries without saying that they shall be the static ones.
 # In a folder that has no others, and is looked at first, the linker finds these.
