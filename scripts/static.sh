@@ -35,6 +35,14 @@ if [ -e "$lld/ld.lld" ]; then
     [ "$profile" != dist ] || link+=(-C "link-arg=-Wl,--icf=all")
 fi
 
+# On arm64 glibc's code reaches only the first 4,096 entries of the GOT, and LLD does not say when that is too few. It
+# makes the entries in the order in which it has met the symbols, so it gets to see glibc first.
+if [[ ${SKIFF_TARGET:-$(uname -m)} == aarch64* ]]; then
+    [ -e "$lld/ld.lld" ] || die "a static binary for arm64 needs the LLD of rustup's toolchain"
+    printf '%s\n' '%rename startfile usual_startfile' '' '*startfile:' '%(usual_startfile) -lc -lm -lgcc' >"$into/glibc-first.specs"
+    link+=(-C "link-arg=-specs=$into/glibc-first.specs")
+fi
+
 # Crates name the C++ and C libraries without saying that they shall be the static ones.
 # In a folder that has no others, and is looked at first, the linker finds these.
 for name in stdc++ c m dl pthread rt util atomic; do

@@ -13,7 +13,7 @@ ip link set lo up
 work="$(mktemp -d)" server=''
 finish() {
     local status=$?
-    [ -z "$server" ] || kill -KILL "$server"
+    [ -z "$server" ] || kill -KILL "$server" 2>/dev/null || true
     [ $status = 0 ] || tail -n 30 "$work/log" >&2
     rm -rf "$work"
 }
