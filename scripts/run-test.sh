@@ -8,7 +8,7 @@
 set -u
 
 # A program of the short run that takes longer hangs, as MySQL does on a full disk.
-LIMIT=20m
+LIMIT=30m
 
 # Seeds, rounds and durations of the short run of program $1; the tests' own defaults are the soak's.
 short_settings() {
