@@ -4,6 +4,7 @@
 . "$(dirname "$0")/../../scripts/common.sh"
 
 [ $# = 3 ] || die "usage: $0 ARCH BINARY NATIVE"
+[ -f "$2" ] || die "$2 not found; make release ARCH=arm64, or armhf, builds it"
 if [ -z "${SKIFF_TEST_ISOLATED:-}" ]; then
     SKIFF_TEST_ISOLATED=1 exec unshare --map-root-user --net "$0" "$@"
 fi
