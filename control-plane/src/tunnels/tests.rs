@@ -2,7 +2,7 @@ use std::net::SocketAddr;
 
 use skiff_tunnel::{Forwarder, Policy, Refusal, RefusalCode, Target, TunnelError};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::task::JoinHandle;
 
 use super::*;
@@ -86,7 +86,10 @@ async fn a_dial_waits_for_a_tunnel_and_the_agent_judges_the_address() {
 async fn who_cannot_be_reached_is_said_with_the_reason() {
     let records = in_memory();
     let tunnels = NodeTunnels::new(records.clone());
-    let gone = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port();
+    // Bound and not listening: it refuses connections, and nobody else gets the port.
+    let refusing = TcpSocket::new_v4().unwrap();
+    refusing.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let gone = refusing.local_addr().unwrap().port();
     let (_n1, _kept1) = connect(&tunnels, node("n1", &["10.0.0.1", "10.0.0.9"]), gone).await;
     let (_n2, _kept2) = connect(&tunnels, node("n2", &["10.0.0.2", "10.0.0.9"]), gone).await;
     let error = async |node: &str, port| tunnels.dial(node, port).await.unwrap_err();

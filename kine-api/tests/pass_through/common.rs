@@ -8,6 +8,7 @@ use std::time::Duration;
 use skiff_kine_api::pass_through::{Endpoint, Options, router};
 use skiff_kine_api::services::kv_client::KvClient;
 use skiff_store::pb::etcdserverpb::*;
+pub use skiff_test_support::ports::free_port;
 use tokio::sync::watch;
 use tonic::transport::Channel;
 
@@ -29,10 +30,6 @@ pub fn program(name: &str) -> PathBuf {
         assert!(Command::new("sh").arg(script).status().unwrap().success(), "no etcd to test with");
     }
     path
-}
-
-pub fn free_port() -> u16 {
-    std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
 /// An etcd process, killed when dropped.

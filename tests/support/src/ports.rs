@@ -2,8 +2,11 @@
 
 use std::collections::HashMap;
 use std::fs::{self, File};
-use std::net::TcpListener;
+use std::io;
+use std::net::Ipv4Addr;
 use std::sync::Mutex;
+
+use tokio::net::TcpSocket;
 
 /// Below the range the kernel takes ports for outgoing connections from: such a connection must not
 /// sit on the port of a process that is down for a moment.
@@ -29,7 +32,7 @@ pub fn free_port() -> u16 {
             continue;
         }
         if let Some(lock) = reserve(port)
-            && TcpListener::bind(("127.0.0.1", port)).is_ok()
+            && probe(port).is_ok()
         {
             taken.insert(port, lock);
             return port;
@@ -38,9 +41,36 @@ pub fn free_port() -> u16 {
     panic!("no free port between {FIRST} and {LAST}");
 }
 
+/// Binds `port` without listening. A process that another thread is starting holds a copy of the socket until
+/// its exec: a listener would go on accepting connections there, and keep the real server from binding.
+fn probe(port: u16) -> io::Result<TcpSocket> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind((Ipv4Addr::LOCALHOST, port).into())?;
+    Ok(socket)
+}
+
 fn reserve(port: u16) -> Option<File> {
     let dir = std::env::temp_dir().join("skiff-test-ports");
     fs::create_dir_all(&dir).ok()?;
     let file = File::create(dir.join(port.to_string())).ok()?;
     file.try_lock().ok().map(|()| file)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::ErrorKind;
+    use std::net::{TcpListener, TcpStream};
+
+    use super::*;
+
+    #[test]
+    fn a_probe_that_is_still_open_is_not_taken_for_the_server_and_does_not_block_it() {
+        let port = free_port();
+        let _inherited = probe(port).unwrap();
+        let early = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap_err();
+        assert_eq!(early.kind(), ErrorKind::ConnectionRefused);
+        let _server = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
+        assert_eq!(probe(port).unwrap_err().kind(), ErrorKind::AddrInUse);
+    }
 }
