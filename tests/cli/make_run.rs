@@ -1,11 +1,11 @@
 //! Which command `make run` starts: the rules of `scripts/run.sh`, with the real commands' flags.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
 use skiff_test_support::Scratch;
+use skiff_test_support::scratch::write_script;
 use skiff_test_support::tools::Finished;
 
 /// A copy of the script whose `skiff` prints its arguments, and which gets no container runtime.
@@ -14,12 +14,7 @@ struct Checkout(Scratch);
 impl Checkout {
     fn new() -> Self {
         let scratch = Scratch::new("make-run");
-        let write = |path: &str, text: &str| {
-            let path = scratch.path().join(path);
-            fs::create_dir_all(path.parent().expect("a folder")).expect("a folder");
-            fs::write(&path, text).expect("a script");
-            fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).expect("its mode");
-        };
+        let write = |path: &str, text: &str| write_script(&scratch.path().join(path), text);
         write("scripts/common.sh", include_str!("../../scripts/common.sh"));
         write("scripts/run.sh", include_str!("../../scripts/run.sh"));
         write("scripts/deps.sh", "#!/bin/sh\nexit 1\n");

@@ -4,11 +4,12 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
+use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use skiff_test_support::Scratch;
+use skiff_test_support::scratch::write_script;
 use skiff_test_support::tools::Finished;
 
 use crate::{SKIFF, checkout, run};
@@ -45,8 +46,8 @@ impl Machine {
         {
             fs::create_dir_all(root.join(folder)).expect("a folder");
         }
-        let busybox = run(Command::new("sh").args(["-c", "command -v busybox"])).ok();
-        fs::copy(busybox.trim(), root.join("bin/busybox")).expect("busybox");
+        // By a child process, for the reason that `write_script` gives.
+        run(Command::new("sh").args(["-c", r#"cp "$(command -v busybox)" bin/"#]).current_dir(root)).ok();
         for name in run(Command::new("busybox").arg("--list")).ok().lines().filter(|name| *name != "busybox")
         {
             symlink("busybox", root.join("bin").join(name)).expect("a link");
@@ -76,8 +77,7 @@ impl Machine {
                 "#!/bin/sh\ncase \"$*\" in\n*is-active*|*status) [ -e /{GIVEN}/running ]; exit;;\nesac\n\
                  echo \"${{0##*/}} $*\" >>/{ASKED}\n"
             );
-            fs::write(self.path(program), script).expect("a program");
-            fs::set_permissions(self.path(program), fs::Permissions::from_mode(0o755)).expect("its mode");
+            write_script(&self.path(program), &script);
         }
     }
 

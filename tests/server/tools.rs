@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use skiff_test_support::Scratch;
+use skiff_test_support::scratch::write_script;
 
 const SKIFF: &str = env!("CARGO_BIN_EXE_skiff");
 const TOOLS: [&str; 3] = ["kubectl", "ctr", "crictl"];
@@ -21,8 +22,7 @@ impl Setup {
                       $CONTAINER_RUNTIME_ENDPOINT|$CRI_CONFIG_FILE\"\nexit 7\n";
         std::fs::create_dir(setup.path("links")).unwrap();
         for tool in TOOLS {
-            let program = setup.write(&format!("real/{tool}"), script);
-            std::fs::set_permissions(program, std::fs::Permissions::from_mode(0o755)).unwrap();
+            write_script(&setup.path("real").join(tool), script);
             symlink(SKIFF, setup.path("links").join(tool)).unwrap();
         }
         setup.write("config.yaml", &format!("data-dir: {}\ntoken: x\n", setup.path("data").display()));

@@ -1,6 +1,7 @@
 //! A temporary folder that stays when its test fails.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 /// A folder of its own for one test; removed at the end unless the test panics or
 /// `SKIFF_KEEP` is set.
@@ -40,4 +41,15 @@ impl Drop for Scratch {
             eprintln!("kept {}", dir.keep().display());
         }
     }
+}
+
+/// Writes an executable script, and the folders above it. A child process does the writing: a file that this
+/// one wrote may still be open in another test's fork, and running it then fails with `ETXTBSY`.
+///
+/// # Panics
+/// When it cannot be written.
+pub fn write_script(path: &Path, text: &str) {
+    let write = r#"mkdir -p "${1%/*}" && printf %s "$2" >"$1" && chmod 755 "$1""#;
+    let done = Command::new("sh").args(["-c", write, "sh"]).arg(path).arg(text).status();
+    assert!(done.expect("sh starts").success(), "cannot write {}", path.display());
 }
