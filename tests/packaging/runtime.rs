@@ -1,14 +1,16 @@
 //! How `install.sh` gets the container runtime, and how its scripts remove what pods leave.
 
 use std::path::Path;
+use std::process::Command;
+
+use skiff_test_support::scratch::write_script;
 
 use crate::machine::{Init, Machine};
+use crate::run;
 
 /// Gives the machine a program with this body.
 fn add_program(machine: &Machine, path: &str, body: &str) {
-    std::fs::create_dir_all(machine.path(path).parent().unwrap()).unwrap();
-    std::fs::write(machine.path(path), format!("#!/bin/sh\n{body}\n")).unwrap();
-    machine.sh(&format!("chmod +x {path}")).ok();
+    write_script(&machine.path(path), &format!("#!/bin/sh\n{body}\n"));
 }
 
 #[test]
@@ -142,7 +144,7 @@ fn the_devices_routes_and_tables_of_the_cluster_network_go_and_those_of_others_s
     for program in ["ip", "nft"] {
         let found = ["/usr/sbin", "/usr/bin", "/sbin"].map(|folder| Path::new(folder).join(program));
         let found = found.iter().find(|path| path.is_file()).expect(program);
-        std::fs::copy(found, machine.path(&format!("/usr/local/bin/{program}"))).unwrap();
+        run(Command::new("cp").arg(found).arg(machine.path("/usr/local/bin"))).ok();
     }
     let checks = r#"PATH=/bin:/sbin /usr/local/bin/skiff-killall.sh 2>&1 | grep 'iproute2 is not installed'
         ip route | grep 10.50.0.0
