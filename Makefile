@@ -22,8 +22,10 @@ HOST_ARCH := $(shell bash -c '. scripts/common.sh && host_architecture')
 ARCH = $(HOST_ARCH)
 CROSS = $(filter-out $(HOST_ARCH),$(ARCH))
 
-# Releases link the compiled RocksDB statically; everything else takes an installed one if it can.
-WITH_ROCKSDB := scripts/with-rocksdb.sh
+# Releases link the compiled RocksDB statically; everything else takes a prebuilt one if it can.
+# EXTRA_CFLAGS is for jemalloc, which ignores cargo's profile and takes -O3 -g3.
+WITH_ROCKSDB := EXTRA_CFLAGS="-O1 -g0" scripts/with-rocksdb.sh
+TESTBED = $(WITH_ROCKSDB) scripts/quick.sh testbed $(CARGO_FLAGS) && $(CARGO_TARGET_DIR)/quick/testbed
 # Hosts made of namespaces need root, and that of a user namespace is enough.
 AS_ROOT = $(if $(filter 0,$(shell id -u)),,env PATH="$$PATH:/usr/sbin:/sbin" unshare --map-root-user --net --mount)
 
@@ -43,7 +45,7 @@ etcd: quick ## Starts a single etcd member.
 	@scripts/run.sh etcd $(ARGS)
 
 quick: deps ## Builds what `make run` starts: <build folder>/target/quick/skiff.
-	$(WITH_ROCKSDB) cargo build $(CARGO_FLAGS) --profile quick
+	$(WITH_ROCKSDB) scripts/quick.sh skiff $(CARGO_FLAGS)
 
 build: rocksdb ## Builds the release: <build folder>/target/release/skiff.
 	cargo build $(CARGO_FLAGS) --release
@@ -80,14 +82,15 @@ test: test-build ## Runs the tests; soaks and matrices in short form.
 soak: test-build ## Runs the tests with long soaks and full matrices.
 	@SKIFF_SOAK=1 $(WITH_ROCKSDB) scripts/test.sh $(CARGO_FLAGS)
 
-test-build: deps-test runtime mysql ## Compiles the tests.
-	$(WITH_ROCKSDB) cargo test $(CARGO_FLAGS) --workspace --no-run
+# The pipe only runs both at once, and waits for both.
+test-build: deps-test ## Compiles the tests, and gets the programs that they run.
+	tests/tools.sh >&2 | $(WITH_ROCKSDB) cargo test $(CARGO_FLAGS) --workspace --tests --no-run
 
 prune: test-build ## Removes what earlier commits have left in the build of the tests.
 	@$(WITH_ROCKSDB) scripts/prune.sh $(CARGO_FLAGS)
 
 consistency: quick ## Checks the store under faults for a minute, and prints the path of the report.
-	$(WITH_ROCKSDB) cargo build $(CARGO_FLAGS) --profile quick -p jepsen-tests
+	$(WITH_ROCKSDB) scripts/quick.sh jepsen-tests $(CARGO_FLAGS)
 	@$(AS_ROOT) $(CARGO_TARGET_DIR)/quick/jepsen-tests quick $(ARGS)
 
 differential: quick ## Compares 10,000 answers with a real kube-apiserver's; ARGS="--seed 2" draws others.
@@ -95,7 +98,7 @@ differential: quick ## Compares 10,000 answers with a real kube-apiserver's; ARG
 
 conformance: quick runtime ## Runs upstream's specs; E2E is its e2e.test, IMAGES an OCI layout of their images.
 	@test -n "$(E2E)" -a -n "$(IMAGES)" || { echo "set E2E and IMAGES: see docs/kubernetes-conformance.md" >&2; exit 2; }
-	$(WITH_ROCKSDB) cargo run $(CARGO_FLAGS) -p skiff-testbed --bin conformance -- --skiff $(CARGO_TARGET_DIR)/quick/skiff \
+	$(TESTBED) $@ --skiff $(CARGO_TARGET_DIR)/quick/skiff \
 		--e2e "$(E2E)" --images "$(IMAGES)" --out "$(or $(OUT),$(SKIFF_BUILD_DIR)/conformance)" $(ARGS)
 
 simulate: rocksdb ## Runs new seeds of simulated members for MINUTES (10).
@@ -105,25 +108,25 @@ simulate: rocksdb ## Runs new seeds of simulated members for MINUTES (10).
 fuzz: ## Fuzzes the decoders; ARGS="yaml 60" picks a target and its seconds.
 	scripts/fuzz.sh $(ARGS)
 
-bench-node: quick runtime ## Measures the node; ARGS="--kubelet PATH" sets upstream's beside it.
-	$(WITH_ROCKSDB) cargo run $(CARGO_FLAGS) -p skiff-testbed --bin bench-node -- --skiff $(CARGO_TARGET_DIR)/quick/skiff $(ARGS)
+bench-node: build runtime ## Measures the node; ARGS="--kubelet PATH" sets upstream's beside it.
+	$(TESTBED) $@ --skiff $(CARGO_TARGET_DIR)/release/skiff $(ARGS)
 
-bench-network: quick runtime ## Measures the service proxy and DNS beside upstream's kube-proxy and CoreDNS.
+bench-network: build runtime ## Measures the service proxy and DNS beside upstream's kube-proxy and CoreDNS.
 	sh tests/kubernetes.sh && sh tests/coredns.sh
-	$(WITH_ROCKSDB) cargo run $(CARGO_FLAGS) -p skiff-testbed --bin bench-network -- --skiff $(CARGO_TARGET_DIR)/quick/skiff \
+	$(TESTBED) $@ --skiff $(CARGO_TARGET_DIR)/release/skiff \
 		--kube-proxy $(SKIFF_BUILD_DIR)/kubernetes/bin/kube-proxy --coredns $(SKIFF_BUILD_DIR)/coredns/bin/coredns $(ARGS)
 
-bench-addons: quick runtime ## Measures first start to Ingress answering, and claim to Running.
-	$(WITH_ROCKSDB) cargo run $(CARGO_FLAGS) -p skiff-testbed --bin bench-addons -- --skiff $(CARGO_TARGET_DIR)/quick/skiff $(ARGS)
+bench-addons: build runtime ## Measures first start to Ingress answering, and claim to Running.
+	$(TESTBED) $@ --skiff $(CARGO_TARGET_DIR)/release/skiff $(ARGS)
 
-bench-nested: quick runtime ## Measures how fast clusters within a cluster start, and what 20 idle ones take.
-	$(WITH_ROCKSDB) cargo run $(CARGO_FLAGS) -p skiff-testbed --bin bench-nested -- --skiff $(CARGO_TARGET_DIR)/quick/skiff $(ARGS)
+bench-nested: build runtime ## Measures how fast clusters within a cluster start, and what 20 idle ones take.
+	$(TESTBED) $@ --skiff $(CARGO_TARGET_DIR)/release/skiff $(ARGS)
 
 bench-cluster: build runtime ## Measures the control plane beside upstream's, and an idle one-node cluster.
-	$(WITH_ROCKSDB) cargo run $(CARGO_FLAGS) -p skiff-testbed --bin bench-cluster -- --skiff $(CARGO_TARGET_DIR)/release/skiff $(ARGS)
+	$(TESTBED) $@ --skiff $(CARGO_TARGET_DIR)/release/skiff $(ARGS)
 
 bench-churn: build runtime ## Churns 20 pods on a node of 512 MiB for an hour; ARGS="--duration 5m" for less.
-	$(WITH_ROCKSDB) cargo run $(CARGO_FLAGS) -p skiff-testbed --bin bench-churn -- --skiff $(CARGO_TARGET_DIR)/release/skiff $(ARGS)
+	$(TESTBED) $@ --skiff $(CARGO_TARGET_DIR)/release/skiff $(ARGS)
 
 verify: deps-test ## Checks format, lints and docs; changes nothing.
 	scripts/ruff.sh

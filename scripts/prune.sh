@@ -9,7 +9,7 @@ INCREMENTAL_MINUTES=360
 cd "$ROOT"
 debug="${CARGO_TARGET_DIR:?run this by make prune}/debug"
 # Files end in a hash of how they were built. The programs of packages are reported by a second name, a hard link.
-used="$(cargo test "$@" --workspace --no-run --quiet --message-format=json | grep -oE -- '-[0-9a-f]{16}[".]' | tr -d '".' | sort -u)"
+used="$(cargo test "$@" --workspace --tests --no-run --quiet --message-format=json | grep -oE -- '-[0-9a-f]{16}[".]' | tr -d '".' | sort -u)"
 find "$debug/deps" -maxdepth 1 -type f -links 1 \( -name '*.rlib' -o -name '*.o' -o ! -name '*.*' \) |
     { grep -vFf <(echo "$used") || true; } | xargs -r -d '\n' rm -f
 [ ! -d "$debug/incremental" ] ||

@@ -94,9 +94,9 @@ printf '%s\0' "${units[@]}" | xargs -0 -P "$jobs" -I '{}' bash -c '
 
 rm -f "$LIB.new"
 "${AR:-ar}" crs "$LIB.new" ./*.o
-mv "$LIB.new" "$LIB"
 # Cargo has a copy of the library before, and does not look whether that has changed.
-find "$BUILD" -maxdepth 6 -path '*/.fingerprint/librocksdb-sys-*' -prune -exec rm -r {} + || true
+[ ! -e "$LIB" ] || find "$BUILD" -maxdepth 6 -path '*/.fingerprint/librocksdb-sys-*' -prune -exec rm -r {} + || true
+mv "$LIB.new" "$LIB"
 printf '%s\n' "$WANT" >"$STAMP"
 cd "$ROOT"
 rm -rf "$work"

@@ -2,6 +2,7 @@
 # Runs the compiled tests, two programs at a time: most of them wait for servers that they have
 # started. Arguments are passed on to cargo: with --no-fail-fast all run, whatever fails. TEST_LANES=1
 # runs one after the other. SKIFF_SOAK=1 runs soaks and matrices in full; see `run-test.sh`.
+# TEST_BESIDE is a command to run meanwhile at the lowest priority, which must succeed too.
 #
 # Cargo has its own order, so it only notes how to start each program, and the lanes start
 # them. `make test` sets what cargo needs to know.
@@ -43,10 +44,18 @@ run() {
     printf '%s\0' "${@:2}" | xargs -0 -n 1 -P "$1" "$ROOT/scripts/run-test.sh" || failed=1
 }
 failed=0
+# First, since it needs cargo's lock, which the command beside the tests may hold for long.
+run 1 workspace.doc
+nice -n 19 bash -c "${TEST_BESIDE:-}" >"$SKIFF_TEST_RUN/beside" 2>&1 &
+beside=$!
 run 1 "${ALONE[@]}"
-run "$lanes" "${FIRST[@]}" "${noted[@]##*/}" workspace.doc
+run "$lanes" "${FIRST[@]}" "${noted[@]##*/}"
+beside_status=0
+wait "$beside" || beside_status=$?
+cat "$SKIFF_TEST_RUN/beside"
 
 say "slowest test binaries (total time $((SECONDS / 60)) min $((SECONDS % 60)) s):"
 sort -rn "$SKIFF_TEST_RUN/times" | awk 'NR <= 20 { printf "%6d s  %s%s\n", $1, $2, $3 ? "  FAILED" : "" }' >&2
 [ "$failed" = 0 ] ||
     die "tests failed in $(awk '$3 { printf "%s ", $2 }' "$SKIFF_TEST_RUN/times")(see their output above)"
+[ "$beside_status" = 0 ] || die "$TEST_BESIDE failed (see its output above)"

@@ -4,12 +4,15 @@
 #
 # An installed shared library serves if it is of exactly the crate's version and has lz4.
 # It is looked for by pkg-config, in $CONDA_PREFIX and in the standard folders. Where there
-# is none, `rocksdb.sh` compiles one. SKIFF_ROCKSDB=FOLDER names the library's folder or
-# prefix; SKIFF_ROCKSDB=compile ignores what is installed.
+# is none, conda-forge's is put into the build directory; failing that, `rocksdb.sh` compiles
+# one beside the command. SKIFF_ROCKSDB=FOLDER names the library's folder or prefix;
+# SKIFF_ROCKSDB=compile takes no prebuilt library.
 . "$(dirname "$0")/common.sh"
 
 version="$(rocksdb_version)"
 version="${version#*+}"
+prebuilt="rocksdb-$version"
+compiled="$BUILD/rocksdb/lib/librocksdb.a"
 
 candidates() {
     case "${SKIFF_ROCKSDB:-}" in
@@ -17,6 +20,7 @@ candidates() {
     "")
         pkg-config --variable=libdir rocksdb 2>/dev/null || true
         printf '%s\n' "${CONDA_PREFIX:+$CONDA_PREFIX/lib}" /usr/local/lib{,64} /usr/lib{,64} /usr/lib/*-linux-gnu*
+        [ ! -e "$BUILD/$prebuilt/installed" ] || echo "$BUILD/$prebuilt/lib"
         ;;
     *) realpath -ms -- "$SKIFF_ROCKSDB"{,/lib,/lib64} ;;
     esac
@@ -60,6 +64,12 @@ installed() {
 }
 
 folder="$(installed)"
+# A build directory stays with the library that it has compiled: a change rebuilds every crate.
+if [ -z "$folder${SKIFF_ROCKSDB:-}" ] && [ ! -e "$compiled" ]; then
+    say "installing RocksDB $version from conda-forge; SKIFF_ROCKSDB=compile does without"
+    sh "$ROOT/tests/conda.sh" "$prebuilt" "rocksdb=$version" || say "no prebuilt RocksDB is available"
+    folder="$(installed)"
+fi
 if [ -n "$folder" ]; then
     # Binaries find it there without LD_LIBRARY_PATH, together with the libraries beside it.
     rpath="-Clink-arg=-Wl,-rpath,$folder"
@@ -81,5 +91,14 @@ if [ "${1:-}" = --print ]; then
     echo "export CARGO_TARGET_DIR=\"${CARGO_TARGET_DIR:-$BUILD/target}\" ROCKSDB_LIB_DIR=\"$ROCKSDB_LIB_DIR\" $line"
     exit 0
 fi
-[ -n "$folder" ] || "$ROOT/scripts/rocksdb.sh"
-exec "$@"
+[ -z "$folder" ] || exec "$@"
+# A library of another version is replaced before cargo decides what is fresh.
+if [ -e "$compiled" ]; then
+    "$ROOT/scripts/rocksdb.sh"
+    exec "$@"
+fi
+# A pipeline, not a background job, so that Ctrl-C ends both. The command keeps our standard input.
+{
+    "$ROOT/scripts/rocksdb.sh" </dev/null >&2 |
+        SKIFF_RUSTC_WRAPPER="${RUSTC_WRAPPER:-}" RUSTC_WRAPPER="$ROOT/scripts/await-rocksdb.sh" "$@" <&8
+} 8<&0

@@ -45,10 +45,10 @@ npm_packages() {
     npm ci --prefix "$1" --ignore-scripts --no-audit --no-fund
 }
 
-# go_program <folder>: the program named after the client.
+# go_program <folder>: the program named after the client, unoptimised.
 go_program() {
     command -v go >/dev/null || lacks "go is not installed"
-    (cd "$1" && go build -o "$build/$what-client" .) >&2 || {
+    (cd "$1" && go build -buildvcs=false -gcflags='all=-N -l -dwarf=false' -ldflags=-w -o "$build/$what-client" .) >&2 || {
         # An older go cannot fetch the newer one that the client's module asks for.
         version="$(go env GOVERSION)"
         case "$version" in go1.?|go1.?.*|go1.1?*|go1.20*) lacks "$version is too old for this client" ;; esac
@@ -57,10 +57,10 @@ go_program() {
     printf '%s\n' "$build/$what-client"
 }
 
-# cargo_program <folder> <name>
+# cargo_program <folder> <name>: all share one target directory, and none needs the flags that link RocksDB.
 cargo_program() {
-    (cd "$1" && cargo build --locked --target-dir "$build/$what") >&2
-    printf '%s\n' "$build/$what/debug/$2"
+    (cd "$1" && RUSTFLAGS='' cargo build --locked --target-dir "$build/rust") >&2
+    printf '%s\n' "$build/rust/debug/$2"
 }
 
 case "$what" in
