@@ -2,6 +2,7 @@
 //!
 //! Upstream: `k3s.cattle.io/v1` of K3s.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use serde::Deserialize;
@@ -31,6 +32,7 @@ pub(crate) struct Addon {
 
 #[derive(Deserialize)]
 struct AddonSpec {
+    source: Option<PathBuf>,
     checksum: Option<String>,
 }
 
@@ -75,8 +77,9 @@ impl Addons {
         Ok(Addons(lister))
     }
 
-    pub(crate) fn exists(&self, name: &str) -> bool {
-        self.0.get(&ObjectKey::new(NAMESPACE, name)).is_some()
+    /// The file of an Addon, on the server that last applied it.
+    pub(crate) fn source(&self, name: &str) -> Option<PathBuf> {
+        self.0.get(&ObjectKey::new(NAMESPACE, name))?.project::<Addon>().ok()?.spec?.source
     }
 
     pub(crate) async fn get_or_create(

@@ -52,6 +52,10 @@ pub(crate) struct Deploy<'a> {
 impl Deploy<'_> {
     /// Failures are also recorded as events, so the Addon is created first.
     pub(crate) async fn run(&self) -> Result<(), DeployError> {
+        // Its objects were deleted after this start, and the file is still there.
+        if self.file.disabled && self.file.linked && !self.force {
+            return Ok(());
+        }
         let addon = self.addons.get_or_create(self.context, self.file).await?;
         match self.file.disabled {
             true => self.delete(&addon).await?,
@@ -170,7 +174,7 @@ impl Deploy<'_> {
         Ok(())
     }
 
-    /// Deletes a disabled component: its objects, its file and its Addon.
+    /// Deletes a disabled component: its objects, its Addon, and its file unless that is linked.
     async fn delete(&self, addon: &Addon) -> Result<(), DeployError> {
         let path = &self.file.path;
         let text = manifest::read(path).await.unwrap_or_default();
@@ -178,7 +182,8 @@ impl Deploy<'_> {
         if !self.is_replaced(&text).await? {
             self.prune(addon, &manifest::parse(text).await.unwrap_or_default(), &HashSet::new()).await?;
         }
-        match tokio::fs::remove_file(path).await {
+        let removed = if self.file.linked { Ok(()) } else { tokio::fs::remove_file(path).await };
+        match removed {
             Err(source) if source.kind() != io::ErrorKind::NotFound => {
                 Err(DeployError::DeleteFile { path: path.clone(), source })
             }

@@ -2,6 +2,7 @@
 //!
 //! Upstream: `listFiles` in K3s's `pkg/deploy`.
 
+use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -26,8 +27,10 @@ pub(crate) struct Directory {
 pub(crate) struct File {
     pub(crate) path: PathBuf,
     pub(crate) stamp: Stamp,
-    /// It and its objects are to be deleted.
+    /// Its objects are to be deleted, and it too unless it is `linked`.
     pub(crate) disabled: bool,
+    /// It is reached through a symlink to a directory, and so lies outside the data directory.
+    pub(crate) linked: bool,
 }
 
 /// What shows that a file has changed.
@@ -70,28 +73,41 @@ impl Directory {
             let skip = format!("{}.skip", name(path));
             found.iter().any(|(other, _)| name(other) == skip)
         };
-        let mut files: Vec<File> = Vec::new();
+        let (mut files, mut enabled) = (Vec::new(), HashMap::new());
         for (path, stamp) in &found {
             let disabled = self.is_disabled(path);
             if name(path).starts_with('.') || !is_manifest(path) || (!disabled && skipped(path)) {
                 continue;
             }
-            let file = File { path: path.clone(), stamp: stamp.clone(), disabled };
+            let file =
+                File { path: path.clone(), stamp: stamp.clone(), disabled, linked: self.is_linked(path) };
             // Each would prune the other's objects.
-            if let Some(other) = files.iter().find(|other| other.addon() == file.addon()) {
-                let (file, other) = (path.display(), other.path.display());
-                tracing::warn!(%file, %other, "skipping manifest: another one has the same Addon name");
-                continue;
+            if !disabled {
+                let first = *enabled.entry(stem(path)).or_insert(path);
+                if first != path {
+                    let (file, other) = (path.display(), first.display());
+                    tracing::warn!(%file, %other, "skipping manifest: another one has the same Addon name");
+                    continue;
+                }
             }
             files.push(file);
         }
+        // The Addon of such a name has the objects of the enabled file.
+        files.retain(|file| !file.disabled || !enabled.contains_key(file.addon()));
         Ok(files)
     }
 
-    /// A component is a file, or a directory with several.
+    /// Whether `--disable` has the file's name without its last extension, or the path from here to a directory
+    /// above it. Upstream: `shouldDisableFile`.
     pub(crate) fn is_disabled(&self, path: &Path) -> bool {
-        let below = path.strip_prefix(&self.path).unwrap_or(path);
-        below.iter().any(|part| self.disabled.iter().any(|name| name == stem(Path::new(part))))
+        let parents = path.strip_prefix(&self.path).unwrap_or(path).ancestors().skip(1).map(Path::as_os_str);
+        let mut names = parents.chain(path.file_stem()).filter(|name| !name.is_empty());
+        names.any(|name| self.disabled.iter().any(|disabled| name == disabled.as_str()))
+    }
+
+    /// Whether this directory, or one between it and the file, is a symlink.
+    fn is_linked(&self, path: &Path) -> bool {
+        path.ancestors().skip(1).take_while(|parent| parent.starts_with(&self.path)).any(Path::is_symlink)
     }
 }
 
@@ -150,6 +166,34 @@ mod tests {
         }
         let error = Directory { path: directory.path().to_owned(), disabled: Vec::new() }.read().unwrap_err();
         assert!(error.to_string().contains("more than 10000 entries"), "{error}");
+    }
+
+    #[test]
+    fn a_disabled_name_is_a_whole_file_name_or_a_path_from_the_top() {
+        let disabled = ["traefik", "apps/old", "db.v1", ""].map(str::to_owned).into();
+        let directory = Directory { path: "/traefik/manifests".into(), disabled };
+        let is_disabled = |file: &str| directory.is_disabled(&directory.path.join(file));
+        for file in ["traefik.yaml", "apps/traefik.json", "traefik/a/b.yaml", "apps/old/a.yml", "db.v1.yaml"]
+        {
+            assert!(is_disabled(file), "{file}");
+        }
+        for file in ["apps/traefik/a.yaml", "traefik.mine.yaml", "traefik.d/a.yaml", "old/a.yaml", "db.yaml"]
+        {
+            assert!(!is_disabled(file), "{file}");
+        }
+    }
+
+    #[test]
+    fn every_file_of_a_directory_that_is_a_symlink_is_linked() {
+        let root = tempfile::tempdir().unwrap();
+        std::fs::create_dir_all(root.path().join("disk/manifests")).unwrap();
+        std::fs::write(root.path().join("disk/manifests/a.yaml"), "").unwrap();
+        std::os::unix::fs::symlink("disk", root.path().join("data")).unwrap();
+        std::os::unix::fs::symlink("disk/manifests", root.path().join("manifests")).unwrap();
+        for (path, linked) in [("manifests", true), ("data/manifests", false)] {
+            let files = Directory { path: root.path().join(path), disabled: Vec::new() }.read().unwrap();
+            assert_eq!(files[0].linked, linked, "{path}");
+        }
     }
 
     #[test]

@@ -64,6 +64,11 @@ impl Packaged {
         directory.path.join(self.file)
     }
 
+    /// Whether a path is that of its file, in any server's manifests directory.
+    pub(crate) fn is_at(&self, path: &Path) -> bool {
+        path.ends_with(self.file)
+    }
+
     pub(crate) fn is_disabled(&self, directory: &Directory) -> bool {
         directory.is_disabled(&self.path(directory))
     }
@@ -85,14 +90,16 @@ impl Packaged {
                 tracing::warn!(file = %path.display(), "keeping a file in place of the packaged manifest of its name");
                 return Ok(());
             }
-            Err(ManifestError::Io(error)) if error.kind() == io::ErrorKind::NotFound => {}
+            // A dangling symlink is the user's, and its target may come back.
+            Err(ManifestError::Io(error))
+                if error.kind() == io::ErrorKind::NotFound && !path.is_symlink() => {}
             Err(error) => return Err(error),
         }
         if let Some(parent) = path.parent() {
             tokio::fs::create_dir_all(parent).await?;
         }
-        // A scan ignores this extension.
-        let temporary = path.with_extension("tmp");
+        // A scan ignores this extension, and no user gives it to a file.
+        let temporary = path.with_extension("skiff-tmp");
         tokio::fs::write(&temporary, &self.text).await?;
         Ok(tokio::fs::rename(temporary, path).await?)
     }
@@ -101,6 +108,20 @@ impl Packaged {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn staging_replaces_neither_a_dangling_symlink_nor_a_file_beside_it() {
+        let folder = tempfile::tempdir().unwrap();
+        let directory = Directory { path: folder.path().to_owned(), disabled: Vec::new() };
+        let (link, beside) = (directory.path.join("a.yaml"), directory.path.join("b.tmp"));
+        std::os::unix::fs::symlink("unmounted/a.yaml", &link).unwrap();
+        std::fs::write(&beside, "mine").unwrap();
+        for file in ["a.yaml", "b.yaml"] {
+            Packaged::new(file, "", &[]).stage(&directory).await;
+        }
+        assert!(link.is_symlink() && directory.path.join("b.yaml").exists());
+        assert_eq!(std::fs::read_to_string(beside).unwrap(), "mine");
+    }
 
     #[tokio::test]
     async fn only_a_file_with_the_header_is_rewritten() {

@@ -1,5 +1,6 @@
 //! What files say is so in the cluster.
 
+use std::os::unix::fs::symlink;
 use std::path::Path;
 
 use serde_json::Value;
@@ -38,6 +39,17 @@ fn start(cluster: &Cluster, folder: &Path, disabled: &[&str]) -> watch::Sender<b
     let disabled = disabled.iter().map(|name| (*name).to_owned()).collect();
     tokio::spawn(AddOns::new(cluster.server.clone(), folder.to_owned(), disabled).run(stopping));
     stop
+}
+
+/// Applies or deletes each file once.
+async fn deploy(cluster: &Cluster, folder: &Path, disabled: &[&str]) {
+    let disabled = disabled.iter().map(|name| (*name).to_owned()).collect();
+    let addons = AddOns::new(cluster.server.clone(), folder.to_owned(), disabled);
+    drop(crate::packaged::run(cluster, folder, addons).await);
+}
+
+async fn has_map(cluster: &Cluster, name: &str) -> bool {
+    cluster.client.get(&cluster.target(("", "configmaps", name))).await.is_ok()
 }
 
 /// Waits until an event says this of an addon.
@@ -95,4 +107,38 @@ async fn a_component_that_is_not_wanted_goes() {
     let _running = start(&cluster, folder.path(), &["traefik"]);
     cluster.until_gone(("", "configmaps", "a")).await;
     told(&cluster, "traefik", "DeletingManifest").await;
+}
+
+#[tokio::test]
+async fn disabling_deletes_no_file_behind_a_symlink_and_none_of_a_similar_name() {
+    let (cluster, root) = (&Cluster::idle().await, tempfile::tempdir().unwrap());
+    let folder = &root.path().join("manifests");
+    // Each with its ConfigMap, whether that stays, and whether the file stays.
+    let files = [
+        ("manifests/traefik/a.yaml", "a", false, false),
+        ("manifests/apps/traefik/b.yaml", "b", true, true),
+        ("manifests/traefik.mine.yaml", "c", true, true),
+        ("checkout/deep/d.yaml", "d", false, true),
+        ("single.yaml", "e", false, true),
+        // Two files of one Addon.
+        ("manifests/traefik/routes.yaml", "f", false, true),
+        ("manifests/wiki/routes.yaml", "g", true, true),
+    ];
+    for (file, name, ..) in files {
+        let path = root.path().join(file);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(path, map(name, "")).unwrap();
+    }
+    symlink("../checkout", folder.join("extras")).unwrap();
+    symlink("../single.yaml", folder.join("link.yaml")).unwrap();
+    deploy(cluster, folder, &[]).await;
+    for name in ["a", "d", "e", "f"] {
+        assert!(has_map(cluster, name).await, "{name}");
+    }
+    deploy(cluster, folder, &["traefik", "extras", "link"]).await;
+    for (file, name, map_stays, file_stays) in files {
+        let found = (has_map(cluster, name).await, root.path().join(file).exists());
+        assert_eq!(found, (map_stays, file_stays), "{file}");
+    }
+    assert!(folder.join("extras").is_symlink() && !folder.join("link.yaml").is_symlink());
 }

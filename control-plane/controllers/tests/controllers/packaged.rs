@@ -39,7 +39,7 @@ async fn prepare(cluster: &Cluster, folder: &Path, disabled: &[&str], manifest: 
 
 /// Runs the deploy controller until the result is dropped, and waits until it has applied a new file that
 /// sorts last.
-async fn run(cluster: &Cluster, folder: &Path, addons: AddOns) -> watch::Sender<bool> {
+pub(crate) async fn run(cluster: &Cluster, folder: &Path, addons: AddOns) -> watch::Sender<bool> {
     static RUNS: AtomicU32 = AtomicU32::new(0);
     let mark = format!("z{:04}", RUNS.fetch_add(1, Ordering::Relaxed));
     let last = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": mark}});
@@ -145,5 +145,17 @@ async fn a_manifest_yields_while_its_api_service_has_a_service() {
         restart(disabled).await;
         let spec = &get().await.unwrap()["spec"];
         assert_eq!((&spec["service"]["name"], &spec["versionPriority"]), (&json!("absent"), &json!(7)));
+    }
+}
+
+#[tokio::test]
+async fn a_disabled_manifest_leaves_the_addon_of_another_servers_file_alone() {
+    let cluster = &Cluster::idle().await;
+    let (first, second) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let own = "{apiVersion: v1, kind: ConfigMap, metadata: {name: mine}}";
+    std::fs::write(first.path().join("api.yaml"), own).unwrap();
+    for folder in [first.path(), second.path()] {
+        drop(start(cluster, folder, &["extra"], Packaged::new("extra/api.yaml", "", &[])).await);
+        cluster.client.get(&cluster.target(("", "configmaps", "mine"))).await.unwrap();
     }
 }
