@@ -16,7 +16,7 @@ use skiff_kube::{Error, Lister, ObjectKey};
 use crate::addon::{Addon, Addons};
 use crate::directory::File;
 use crate::manifest::{self, ManifestError, Unstructured};
-use crate::objectset::{self, Gvk, HASH_LABEL};
+use crate::objectset::{self, Gvk, HASH_LABEL, PRUNE_LABEL};
 use crate::{CRD_TIMEOUT, FIELD_MANAGER, Packaged, cluster_ip};
 
 /// Why a file was not deployed.
@@ -148,7 +148,7 @@ impl Deploy<'_> {
         Ok((resource.qualified_name(), key))
     }
 
-    /// Deletes the Addon's objects, except `keep`, of the kinds that the file has or had.
+    /// Deletes the Addon's objects, except `keep` and those that opt out, of the kinds that the file has or had.
     async fn prune(
         &self,
         addon: &Addon,
@@ -164,10 +164,16 @@ impl Deploy<'_> {
             let (cached, _) = lister.snapshot().await?;
             for object in cached.iter().filter(|object| object.label(HASH_LABEL) == Some(&hash)) {
                 let key = object.key();
-                if !object.is_deleting() && !keep.contains(&(name.clone(), key.clone())) {
+                let is_kept =
+                    object.label(PRUNE_LABEL) == Some("false") || keep.contains(&(name.clone(), key.clone()));
+                if !object.is_deleting() && !is_kept {
                     let addon = self.file.addon();
                     tracing::info!(kind, object = %key, addon, "pruning an object that is no longer in its manifest");
-                    self.context.delete(&lister, &key, &delete_options(&object.uid()?)).await?;
+                    // The cache may not show yet that it has moved to another file, or has opted out.
+                    let mut options = delete_options(&object.uid()?);
+                    options.preconditions.get_or_insert_default().resource_version =
+                        Some(object.revision().to_string());
+                    self.context.delete(&lister, &key, &options).await?;
                 }
             }
         }

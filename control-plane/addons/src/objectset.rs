@@ -10,6 +10,8 @@ use crate::addon::{API_VERSION, KIND, NAMESPACE};
 
 /// The label that all objects of an Addon share.
 pub(crate) const HASH_LABEL: &str = "objectset.rio.cattle.io/hash";
+/// With the value `false`, it keeps an object from being pruned.
+pub(crate) const PRUNE_LABEL: &str = "objectset.rio.cattle.io/prune";
 
 /// An `apiVersion` and a `kind`.
 pub(crate) type Gvk = (String, String);

@@ -5,9 +5,11 @@ use std::path::Path;
 
 use serde_json::Value;
 use skiff_controllers::AddOns;
+use skiff_kube::ObjectKey;
 use tokio::sync::watch;
 
 use crate::cluster::Cluster;
+use crate::idle::counting::Counting;
 
 const DEFINED: &str = "
 apiVersion: example.com/v1
@@ -141,4 +143,36 @@ async fn disabling_deletes_no_file_behind_a_symlink_and_none_of_a_similar_name()
         assert_eq!(found, (map_stays, file_stays), "{file}");
     }
     assert!(folder.join("extras").is_symlink() && !folder.join("link.yaml").is_symlink());
+}
+
+#[tokio::test]
+async fn an_object_with_prune_false_outlives_its_manifest() {
+    let cluster = &Cluster::idle().await;
+    for disabled in [&[][..], &["shop"]] {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("shop.yaml");
+        let labelled = |name: &str, prune: &str| {
+            map(&format!("{name}, labels: {{objectset.rio.cattle.io/prune: '{prune}'}}"), "")
+        };
+        std::fs::write(&file, labelled("guarded", "false") + &labelled("plain", "true")).unwrap();
+        deploy(cluster, folder.path(), &[]).await;
+        assert!(has_map(cluster, "plain").await);
+        std::fs::write(&file, "").unwrap();
+        deploy(cluster, folder.path(), disabled).await;
+        assert_eq!((has_map(cluster, "guarded").await, has_map(cluster, "plain").await), (true, false));
+    }
+}
+
+#[tokio::test]
+async fn an_object_that_has_moved_to_another_file_is_not_pruned_from_a_stale_cache() {
+    let (cluster, folder) = (&Cluster::idle().await, tempfile::tempdir().unwrap());
+    let folder = folder.path();
+    std::fs::write(folder.join("old.yaml"), map("moved", "")).unwrap();
+    deploy(cluster, folder, &[]).await;
+    let server = Counting::new(cluster.server.clone());
+    server.freeze("configmaps", &ObjectKey::new("default", "moved"));
+    std::fs::rename(folder.join("old.yaml"), folder.join("new.yaml")).unwrap();
+    std::fs::write(folder.join("old.yaml"), "").unwrap();
+    drop(crate::packaged::run(cluster, folder, AddOns::new(server, folder.to_owned(), Vec::new())).await);
+    assert!(has_map(cluster, "moved").await);
 }

@@ -158,7 +158,15 @@ impl WatchCache for Counting<(String, Arc<dyn WatchCache>)> {
     }
 
     async fn snapshot(&self) -> Result<(Vec<Arc<dyn RawObject>>, i64), Error> {
-        self.inner.1.snapshot().await
+        let (mut objects, revision) = self.inner.1.snapshot().await?;
+        let frozen = self.frozen.lock();
+        for object in &mut objects {
+            let name = format!("{} {}", self.inner.0, ObjectKey::new(object.namespace(), object.name()));
+            if let Some(Some(old)) = frozen.get(&name) {
+                *object = old.clone();
+            }
+        }
+        Ok((objects, revision))
     }
 
     fn watch(&self, after: i64) -> BoxStream<'static, Result<Vec<RawEvent>, Error>> {
