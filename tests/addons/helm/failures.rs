@@ -69,3 +69,20 @@ fn only_a_failed_first_install_is_reinstalled_and_abort_leaves_a_failed_upgrade_
     assert_eq!(uid(&ns, "configmaps/app"), second);
     eventually("the history is kept", || expect_eq(chart.history()?, ["superseded", "failed", "deployed"]));
 }
+
+#[test]
+fn deleting_a_chart_that_can_have_no_release_leaves_the_release_and_a_users_job() {
+    let ns = cluster().namespace("helm-foreign");
+    ns.kubectl().apply(
+        "{apiVersion: batch/v1, kind: Job, metadata: {name: copy, labels: {helmcharts.helm.cattle.io/chart: app}},
+        spec: {suspend: true, template: {spec: {restartPolicy: Never, containers: [{name: main, image: none}]}}}}",
+    );
+    Chart::new(&ns, "app", &charts::spec("")).wait_ready();
+    for spec in [charts::spec("helmVersion: v2"), "valuesContent: 'a: 1'".to_owned()] {
+        let chart = Chart::new(&ns, "app", &spec);
+        chart.wait("has failed", |chart| condition(chart, "Failed")["status"] == "True");
+        chart.delete();
+        assert_eq!(chart.history().unwrap(), ["deployed"]);
+    }
+    ns.kubectl().ok("get configmap/app job/copy");
+}

@@ -86,12 +86,6 @@ impl Config {
         default_image: &str,
     ) -> Result<Config, ConfigError> {
         let (spec, own) = (&chart.spec, &chart.spec.overridable);
-        if !matches!(spec.helm_version.as_str(), "" | "v3") {
-            return Err(ConfigError::HelmVersion(spec.helm_version.clone()));
-        }
-        if spec.chart.trim().is_empty() && spec.chart_content.is_empty() {
-            return Err(ConfigError::NoChart);
-        }
         check_release(chart)?;
         let mut config = Config {
             archive: archive(&spec.chart_content)?,
@@ -181,8 +175,15 @@ impl Config {
     }
 }
 
-/// Whether the chart's release can exist.
+/// Whether the chart can have a release. If not, one of its name is somebody else's, and is never uninstalled.
 pub(crate) fn check_release(chart: &HelmChart) -> Result<(), ConfigError> {
+    let spec = &chart.spec;
+    if !matches!(spec.helm_version.as_str(), "" | "v3") {
+        return Err(ConfigError::HelmVersion(spec.helm_version.clone()));
+    }
+    if spec.chart.trim().is_empty() && spec.chart_content.is_empty() {
+        return Err(ConfigError::NoChart);
+    }
     if chart.name().len() > MAX_RELEASE_NAME {
         return Err(ConfigError::NameTooLong);
     }

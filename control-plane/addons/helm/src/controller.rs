@@ -122,11 +122,11 @@ impl ChartController {
         Ok(Some(owner.1).filter(|owner| *owner != chart.key()))
     }
 
-    /// The Jobs of a chart, wherever they run.
+    /// The Jobs of a chart, wherever they run. A user's copy of one has its labels, but another name.
     pub(crate) fn jobs_of(&self, chart: &ObjectKey) -> Vec<Cached<Job>> {
-        let namespaces =
-            BTreeSet::from([Names::of(chart).namespace, Names::in_system_namespace(chart).namespace]);
-        let jobs = namespaces.iter().flat_map(|namespace| self.jobs.list(namespace));
+        let places = [Names::of(chart), Names::in_system_namespace(chart)];
+        let keys = places.iter().flat_map(|names| [names.job(true), names.job(false)]);
+        let jobs = keys.filter_map(|key| self.jobs.get(&key));
         jobs.filter(|job| names::chart_of(job).as_ref() == Some(chart)).collect()
     }
 
