@@ -11,7 +11,7 @@ use skiff_local_path::api::{InvalidPath, clean_base};
 
 pub(crate) const NAMESPACE: &str = "kube-system";
 pub(crate) const NAME: &str = "local-path-config";
-const KEY: &str = "config.json";
+pub(crate) const KEY: &str = "config.json";
 const OTHER_NODES: &str = "DEFAULT_PATH_FOR_NON_LISTED_NODES";
 /// The fields of `config.json`, which Go reads in any letter case.
 const FIELDS: [&str; 5] = ["nodePathMap", "sharedFileSystemPath", "storageClassConfigs", "node", "paths"];

@@ -103,9 +103,12 @@ impl Provisioner {
         }
     }
 
+    pub(crate) fn config_map(&self) -> Result<Option<ConfigMap>, Error> {
+        self.config_maps.get_decoded(&ObjectKey::new(config::NAMESPACE, config::NAME))
+    }
+
     pub(crate) fn config(&self, class: &str) -> Result<Config, Failure> {
-        let config_map = self.config_maps.get_decoded(&ObjectKey::new(config::NAMESPACE, config::NAME))?;
-        Ok(Config::new(config_map.as_ref(), class)?)
+        Ok(Config::new(self.config_map()?.as_ref(), class)?)
     }
 
     pub(crate) fn claim_has_work(&self, claim: &PersistentVolumeClaim) -> bool {

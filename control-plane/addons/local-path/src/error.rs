@@ -58,11 +58,17 @@ pub(crate) enum Failure {
     #[error("the PersistentVolume has neither a local path nor a hostPath")]
     NoSource,
     #[error(
-        "{} was not created by Skiff, and is not PV_NAMESPACE_CLAIM directly below a path in config.json; delete \
-         the directory and the PersistentVolume by hand",
+        "{} was not created by Skiff, and is not PV_NAMESPACE_CLAIM directly below a path in config.json; \
+         deleting the PersistentVolume leaves the directory",
         .0.display()
     )]
     Foreign(PathBuf),
+    #[error(
+        "{} is kept: ConfigMap kube-system/local-path-config has a custom teardown, which Skiff does not run; \
+         deleting the PersistentVolume leaves the directory",
+        .0.display()
+    )]
+    CustomTeardown(PathBuf),
     #[error(transparent)]
     Api(#[from] skiff_kube::Error),
 }

@@ -14,6 +14,7 @@ mod nodes;
 mod objects;
 mod pattern;
 mod plan;
+mod teardown;
 mod volumes;
 
 use std::sync::Arc;

@@ -12,6 +12,7 @@ use crate::controller::{Outcome, Provisioner};
 use crate::error::Failure;
 use crate::nodes::unexpected;
 use crate::objects::{self, VOLUME_FINALIZER};
+use crate::teardown;
 
 pub(crate) fn volume_has_work(volume: &PersistentVolume) -> bool {
     objects::is_provisioned(volume)
@@ -44,7 +45,9 @@ impl Provisioner {
             Ok(Some(reason)) => context.warning(&volume, "DirectoryKept", reason),
             Err(failure) => {
                 context.warning(&volume, "VolumeFailedDelete", failure.to_string());
-                if !(volume.is_deleting() && matches!(failure, Failure::Foreign(_) | Failure::NoSource)) {
+                let is_refused =
+                    matches!(failure, Failure::Foreign(_) | Failure::CustomTeardown(_) | Failure::NoSource);
+                if !(volume.is_deleting() && is_refused) {
                     return Ok(Outcome::Failed);
                 }
             }
@@ -94,27 +97,19 @@ impl Provisioner {
         let Some(node) = self.node_of(volume).await? else {
             return Ok(Some(format!("{} was not deleted: its node no longer exists", path.display())));
         };
-        let (adopt, config) = (!objects::is_recorded(volume), self.config(storage::volume_class(volume)));
-        let has_teardown =
-            config.iter().flat_map(|config| &config.ignored).any(|name| name.starts_with("teardown"));
+        if self.config_map()?.as_ref().is_some_and(teardown::is_custom) {
+            return Err(Failure::CustomTeardown(path.to_owned()));
+        }
+        let adopt = !objects::is_recorded(volume);
         if adopt {
-            let config = config?;
+            let config = self.config(storage::volume_class(volume))?;
             let is_base = |parent: &Path| config.bases(node.name()).iter().any(|base| base == parent);
             if !is_named_after(path, volume) || !path.parent().is_some_and(is_base) {
                 return Err(Failure::Foreign(path.to_owned()));
             }
         }
         match self.send(&node, volume.name(), Operation::Delete { path: path.to_owned(), adopt }).await? {
-            Response::Done => {
-                if has_teardown {
-                    context.warning(
-                        volume,
-                        "SettingsIgnored",
-                        "The directory was deleted without the script teardown",
-                    );
-                }
-                Ok(None)
-            }
+            Response::Done => Ok(None),
             Response::Kept(reason) => Ok(Some(format!("not deleted on node {}: {reason}", node.name()))),
             response => Err(unexpected(&node, &response)),
         }

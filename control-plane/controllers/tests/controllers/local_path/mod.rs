@@ -259,3 +259,25 @@ async fn a_disabled_provisioner_leaves_the_data_and_no_finalizer() {
     fixture.volume_gone(&volume_name(&claim)).await;
     assert!(path.is_dir());
 }
+
+#[tokio::test]
+async fn data_stays_while_there_is_a_custom_teardown() {
+    let fixture = Fixture::start().await;
+    let config = json!({ "nodePathMap": [{ "node": "n1", "paths": [fixture.base()] }] }).to_string();
+    fixture.configure(json!({ "config.json": config, "teardown": "mv $VOL_DIR /archive" })).await;
+    let mut volumes = Vec::new();
+    for name in ["kept", "deleted"] {
+        let claim = fixture.claim(name, "plain", "n1", json!({})).await;
+        let (volume, path) = (volume_name(&claim), volume_path(&fixture.provisioned(&claim).await));
+        fixture.delete_claim(name).await;
+        fixture.release(&volume).await;
+        fixture.event(&volume, "VolumeFailedDelete", "custom teardown").await;
+        volumes.push((volume, path));
+    }
+    let [kept, deleted] = volumes.try_into().unwrap();
+    fixture.delete(VOLUMES, &kept.0).await;
+    fixture.volume_gone(&kept.0).await;
+    fixture.configure(json!({ "config.json": config, "teardown": "rm -rf $VOL_DIR" })).await;
+    fixture.volume_gone(&deleted.0).await;
+    assert!(kept.1.exists() && !deleted.1.exists());
+}
