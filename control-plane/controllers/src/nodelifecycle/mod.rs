@@ -7,6 +7,7 @@
 
 mod tainteviction;
 mod taints;
+mod zone;
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -132,31 +133,41 @@ impl NodeLifecycleController {
         Ok(())
     }
 
-    /// Whether a node may get a NoExecute taint now. If no node is ready, this server is probably the one that is
-    /// partitioned, and nothing is evicted. Upstream: full disruption mode.
+    /// Whether a node may have a NoExecute taint now. If no node is ready, this server is probably the one that is
+    /// partitioned, and even pending evictions are cancelled. Upstream: full disruption mode.
     fn may_evict(&self, node: &Node) -> bool {
-        if !is_not_ready(node) || taints::of(node).iter().any(taints::is_eviction_taint) {
+        if !is_not_ready(node) {
             return true;
         }
-        if !self.nodes.all().iter().filter_map(ready_condition).any(|ready| ready.status == "True") {
+        let is_ready =
+            |node: &Cached<Node>| ready_condition(node).is_some_and(|ready| ready.status == "True");
+        let mut nodes = self.nodes.all();
+        if !nodes.iter().any(|other| other.name() != node.name() && is_ready(other)) {
             return false;
         }
+        if taints::of(node).iter().any(taints::is_eviction_taint) {
+            return true;
+        }
+        nodes.retain(|other| zone::LABELS.iter().all(|key| other.label(key) == node.label(key)));
+        // The cache may not show yet that this one is not ready.
+        let not_ready = nodes.iter().filter(|other| other.name() == node.name() || !is_ready(other)).count();
+        let Some(interval) = zone::eviction_interval(nodes.len(), not_ready) else { return false };
         let mut last = self.last_eviction.lock();
-        let allowed = last.is_none_or(|last| last.elapsed() >= EVICTION_INTERVAL);
+        let allowed = last.is_none_or(|last| last.elapsed() >= interval);
         if allowed {
             *last = Some(Instant::now());
         }
         allowed
     }
 
-    /// A node's NoExecute taints. One without `timeAdded`, as `kubectl taint` writes it, counts from when it was
-    /// first observed.
+    /// A node's NoExecute taints. None counts from before it was first observed: while no server ran, the node could
+    /// not have reported that it is ready again.
     fn observe_no_execute_taints<'a>(&self, node: &'a Node) -> Vec<TimedTaint<'a>> {
         let mut evicting = self.evicting.lock();
         let observed = evicting.remove(node.name()).unwrap_or_default();
         let timed = |taint: &'a Taint| {
             let added = taint.time_added.as_ref().map(|time| time.0.as_second());
-            (taint, added.or(observed.get(&taint.key).copied()).unwrap_or_else(now_seconds))
+            (taint, observed.get(&taint.key).copied().unwrap_or_else(now_seconds).max(added.unwrap_or(0)))
         };
         let taints: Vec<_> =
             taints::of(node).iter().filter(|taint| taint.effect == NO_EXECUTE).map(timed).collect();

@@ -37,7 +37,7 @@ fn is_managed(taint: &Taint) -> bool {
     is_eviction_taint(taint) || taint.effect == NO_SCHEDULE && keys.any(|key| key == taint.key)
 }
 
-/// The managed taints that a node must have. Without `may_evict` it gets no new NoExecute taint.
+/// The managed taints that a node must have. Without `may_evict` it has no NoExecute taint.
 pub(super) fn desired(node: &Node, may_evict: bool) -> Vec<Taint> {
     let mut desired = Vec::new();
     let key = match condition(node, "Ready").map(|ready| ready.status.as_str()) {
@@ -48,9 +48,8 @@ pub(super) fn desired(node: &Node, may_evict: bool) -> Vec<Taint> {
     };
     if let Some(key) = key {
         desired.push(taint(key, NO_SCHEDULE));
-        let no_execute = Taint { time_added: Some(now()), ..taint(key, NO_EXECUTE) };
-        if may_evict || of(node).iter().any(|existing| same_taint(existing, &no_execute)) {
-            desired.push(no_execute);
+        if may_evict {
+            desired.push(Taint { time_added: Some(now()), ..taint(key, NO_EXECUTE) });
         }
     }
     for (type_, key) in CONDITION_TAINTS {

@@ -5,6 +5,8 @@ use skiff_apiserver::engine::Propagation;
 
 use crate::cluster::{Cluster, condition, controlled_by, pod, template};
 
+const LONG_AGO: &str = "2020-01-01T00:00:00Z";
+
 #[tokio::test]
 async fn pods_leave_a_node_that_is_not_ready_when_their_patience_ends() {
     let cluster = Cluster::start().await;
@@ -131,4 +133,39 @@ async fn a_pod_whose_deletion_never_came_is_no_disruption_target() {
     let stale = json!([{ "type": "DisruptionTarget", "status": "True", "lastTransitionTime": "2020-01-01T00:00:00Z" }]);
     cluster.edit_status(place, move |status| status["conditions"] = stale.clone()).await;
     cluster.until(place, |pod| condition(pod, "DisruptionTarget")["status"] == "False").await;
+}
+
+/// Starts the controllers on nodes that are ready or not. The first has these taints, and a pod with the default
+/// tolerations, which must be marked as not ready and not be evicted. Returns whether it has a NoExecute taint then.
+async fn is_evicting_after_a_start(ready: &[&'static str], taints: Value) -> bool {
+    let cluster = Cluster::idle().await;
+    let (mut bound, place) = (pod("bound", "x", "i"), ("", "pods", "bound"));
+    bound["spec"]["nodeName"] = json!("n1");
+    cluster.create("", "pods", bound).await;
+    let mut old = cluster.until(place, |pod| condition(pod, "Ready")["status"] == "True").await;
+    old["metadata"]["creationTimestamp"] = json!(LONG_AGO);
+    cluster.store(place, &old).await;
+    cluster.until(place, |pod| pod["metadata"]["creationTimestamp"] == LONG_AGO).await;
+    for (index, &ready) in ready.iter().enumerate() {
+        let name = format!("n{}", index + 1);
+        if index > 0 {
+            cluster.add_node(&name).await;
+        }
+        let report = move |status: &mut Value| status["conditions"][0]["status"] = json!(ready);
+        cluster.edit_status(("", "nodes", &name), report).await;
+    }
+    cluster.edit(("", "nodes", "n1"), move |node| node["spec"]["taints"] = taints.clone()).await;
+    cluster.manage("a");
+    cluster.until_event("bound", "NodeNotReady").await;
+    let node = cluster.client.get(&cluster.target(("", "nodes", "n1"))).await.unwrap();
+    node["spec"]["taints"].to_string().contains("NoExecute")
+}
+
+#[tokio::test]
+async fn no_pod_is_evicted_for_the_servers_downtime_or_when_most_nodes_are_lost() {
+    let old =
+        json!([{ "key": "node.kubernetes.io/not-ready", "effect": "NoExecute", "timeAdded": LONG_AGO }]);
+    assert!(is_evicting_after_a_start(&["False", "True"], old.clone()).await);
+    assert!(!is_evicting_after_a_start(&["False", "False"], old).await);
+    assert!(!is_evicting_after_a_start(&["False", "False", "False", "True"], json!([])).await);
 }
