@@ -97,18 +97,43 @@ fn a_pod_has_the_inner_clusters_config_and_identity(guest: &Guest<'_>) {
     assert_eq!(addresses.split_whitespace().filter(|word| *word == text(&api)).count(), 2, "{addresses}");
 }
 
-fn a_claim_keeps_its_data(guest: &Guest<'_>) {
+/// Applies the claim `data`, and lets a pod add a line to a file on it; returns the file.
+fn append_to_claim(guest: &Guest<'_>) -> String {
     let kubectl = guest.kubectl();
+    crate::wait_for_service_account(kubectl);
     kubectl.apply(
         "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data}, \
          spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}}",
     );
+    let volume = "volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]";
+    kubectl.apply(&pod("writer", volume, "volumeMounts: [{name: data, mountPath: /data}]"));
+    wait_ready(kubectl, "writer");
+    let runs = exec(kubectl, "writer", "echo run >>/data/runs; cat /data/runs").unwrap();
+    kubectl.ok("delete pod writer");
+    runs
+}
+
+#[test]
+fn a_claim_outlives_the_inner_datastore_and_an_orphaning_deletion() {
+    let guest = HOST.create("lost", "lost", "--persistence-type ephemeral");
+    let host = guest.on_host();
+    assert_eq!(append_to_claim(&guest), "run\n");
+    host.ok("delete pod k3k-lost-server-0");
+    eventually("it starts empty", || {
+        expect_eq(output(guest.kubectl(), "get pvc -o name --request-timeout=5s")?, "")
+    });
+    assert_eq!(append_to_claim(&guest), "run\nrun\n");
+
+    host.apply("{apiVersion: v1, kind: Secret, metadata: {name: mine, labels: {k3k.io/clusterName: lost}}}");
+    host.ok("delete clusters.k3k.io lost --cascade=orphan");
+    host.ok("get secret mine");
+    assert_eq!(host.ok("get pvc -o name").lines().count(), 1);
+}
+
+fn a_claim_keeps_its_data(guest: &Guest<'_>) {
+    let kubectl = guest.kubectl();
     for expected in ["run\n", "run\nrun\n"] {
-        let volume = "volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]";
-        kubectl.apply(&pod("writer", volume, "volumeMounts: [{name: data, mountPath: /data}]"));
-        wait_ready(kubectl, "writer");
-        assert_eq!(exec(kubectl, "writer", "echo run >>/data/runs; cat /data/runs").unwrap(), expected);
-        kubectl.ok("delete pod writer");
+        assert_eq!(append_to_claim(guest), expected);
     }
     kubectl.ok("delete pvc data");
     eventually("its volume and the host's claim are gone", || {

@@ -57,9 +57,9 @@ impl Component {
     }
 }
 
-/// Selects every object of a cluster.
+/// Selects every object that was made for a cluster. Users put the first label on their own, to let its pods reach them.
 pub(crate) fn selector(cluster: &str) -> Selector {
-    Selector { labels: format!("{CLUSTER_LABEL}={cluster}"), fields: String::new() }
+    Selector { labels: format!("{CLUSTER_LABEL}={cluster},{COMPONENT_LABEL}"), fields: String::new() }
 }
 
 /// The labels of a Secret that is to be deleted with the cluster, or kept with its data.

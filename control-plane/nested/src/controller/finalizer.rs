@@ -49,8 +49,20 @@ pub(super) async fn finalize(host: &Host, cluster: &Cluster) -> Reconciled {
     if !has_finalizer(cluster) {
         return Ok(None);
     }
-    let claims = list::<PersistentVolumeClaim>(host, cluster).await?;
     let keeps_data = cluster.annotation(KEEP_DATA).is_some_and(|value| value.eq_ignore_ascii_case("true"));
+    if !keeps_data && is_orphaning(host, cluster).await? {
+        // Recorded, since what shows it is about to be deleted.
+        modify(&host.client, cluster, "", |cluster| {
+            cluster
+                .metadata
+                .annotations
+                .get_or_insert_default()
+                .insert(KEEP_DATA.to_owned(), "true".to_owned());
+        })
+        .await?;
+        return Ok(Some(POLL_INTERVAL));
+    }
+    let claims = list::<PersistentVolumeClaim>(host, cluster).await?;
     let first_claim =
         claims.iter().find(|claim| keeps_data && claim.name() == servers::claim_name(cluster.name(), 0));
     if keeps_data {
@@ -92,6 +104,17 @@ pub(super) async fn finalize(host: &Host, cluster: &Cluster) -> Reconciled {
     .await?;
     tracing::info!(cluster = %cluster.key(), keeps_data, "deleted a cluster");
     Ok(None)
+}
+
+/// Whether it was deleted with `--cascade=orphan`. The garbage collector removes that finalizer only after the
+/// dependents' ownerReferences.
+async fn is_orphaning(host: &Host, cluster: &Cluster) -> Result<bool, Error> {
+    if cluster.metadata.finalizers.iter().flatten().any(|finalizer| finalizer == "orphan") {
+        return Ok(true);
+    }
+    let states = host.api::<ConfigMap>(cluster.namespace());
+    let state = states.get_optional(&names::of(cluster.name(), servers::STATE)).await?;
+    Ok(state.is_some_and(|state| state.metadata.owner_references.is_none_or(|owners| owners.is_empty())))
 }
 
 /// Returns whether all are gone. A tenant's wait for the virtual kubelet's end, which would replace them.

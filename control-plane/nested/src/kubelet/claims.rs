@@ -12,10 +12,9 @@ use skiff_kube::core::{
     PersistentVolumeSpec, TypedLocalObjectReference,
 };
 use skiff_kube::meta::ObjectMeta;
-use skiff_kube::{Api, Object, ObjectKey, Resource, Selector};
+use skiff_kube::{Api, Object, ObjectKey, Resource, Selector, storage};
 
 use super::syncer::{Copied, Syncer};
-use super::translate::inner_uid;
 use super::{Context, Refusal, Settings};
 use crate::Error;
 use crate::names::strings;
@@ -30,7 +29,7 @@ fn placeholder_name(claim: &PersistentVolumeClaim) -> String {
 
 #[async_trait]
 impl Copied for PersistentVolumeClaim {
-    const HOLDS_DATA: bool = true;
+    const FINALIZER: Option<&'static str> = Some("pvc.k3k.io/finalizer");
 
     fn to_host(&self, settings: &Settings) -> Result<Vec<Self>, Refusal> {
         let is_copied = settings.sync.persistent_volume_claims.selects(&self.metadata);
@@ -62,12 +61,13 @@ impl Copied for PersistentVolumeClaim {
     }
 
     fn update(&mut self, desired: &Self) {
-        self.spec.get_or_insert_default().resources =
-            desired.spec.as_ref().and_then(|spec| spec.resources.clone());
-    }
-
-    fn must_be_replaced(&self, desired: &Self) -> bool {
-        inner_uid(self) != inner_uid(desired)
+        // A claim may adopt a larger copy, which cannot shrink.
+        let capacity =
+            storage::storage_bytes(self.status.as_ref().and_then(|status| status.capacity.as_ref()));
+        if storage::requested_bytes(desired) > capacity {
+            self.spec.get_or_insert_default().resources =
+                desired.spec.as_ref().and_then(|spec| spec.resources.clone());
+        }
     }
 
     async fn report(&self, context: &Context, copy: Option<&Self>) -> Result<(), Error> {
@@ -175,8 +175,15 @@ mod tests {
     }
 
     #[test]
-    fn only_a_new_claim_of_the_same_name_replaces_the_data() {
-        assert!(!copy("1").must_be_replaced(&copy("1")));
-        assert!(copy("1").must_be_replaced(&copy("2")));
+    fn a_copy_grows_and_never_shrinks() {
+        let sized = |size: &str| -> PersistentVolumeClaim {
+            let size = json!({"storage": size});
+            object(json!({"spec": {"resources": {"requests": size}}, "status": {"capacity": size}}))
+        };
+        for (requested, expected) in [("1", 2), ("3", 3)] {
+            let mut copy = sized("2");
+            copy.update(&sized(requested));
+            assert_eq!(storage::requested_bytes(&copy), expected);
+        }
     }
 }

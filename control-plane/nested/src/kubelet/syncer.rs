@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use skiff_kube::informer::Informer;
 use skiff_kube::{Api, Object, ObjectKey, Patch, Selector};
 
-use super::translate::{inner_key, update_metadata};
+use super::translate::{inner_key, is_copy_of, update_metadata};
 use super::{Context, Refusal, Settings};
 use crate::Error;
 use crate::reconciler::{self, Queue, Reconciled, delete, modify, synced};
@@ -16,8 +16,9 @@ const WORKERS: usize = 2;
 /// A kind that is copied.
 #[async_trait]
 pub(super) trait Copied: Object {
-    /// Whether a copy stays for as long as its object, even if it would not be made now.
-    const HOLDS_DATA: bool = false;
+    /// For a kind that holds data: a finalizer on the inner object, which alone deletes the copy. An object that is
+    /// merely absent may have been lost with the inner datastore, and the next of its name adopts the copy.
+    const FINALIZER: Option<&'static str> = None;
 
     /// The copies to try, in order, until the host takes one as valid; none if the object is not copied.
     fn to_host(&self, settings: &Settings) -> Result<Vec<Self>, Refusal>;
@@ -83,7 +84,7 @@ impl<K: Copied> Syncer<K> {
     async fn reconcile(&self, context: &Context, key: ObjectKey) -> Reconciled {
         let copy = self.host.get(&context.settings.host_key(&key));
         let Some(inner) = self.inner.get(&key) else {
-            if let Some(copy) = copy {
+            if let Some(copy) = copy.filter(|_| K::FINALIZER.is_none()) {
                 delete(&context.host, &*copy).await?;
             }
             return Ok(None);
@@ -92,8 +93,22 @@ impl<K: Copied> Syncer<K> {
             context.refuse(&inner.reference(), &refusal);
             Vec::new()
         });
-        let is_unwanted =
-            |copy: &K| candidates.first().map_or(!K::HOLDS_DATA, |desired| copy.must_be_replaced(desired));
+        if let Some(finalizer) = K::FINALIZER {
+            if inner.is_deleting() {
+                return finalize(context, &*inner, finalizer).await.map(|()| None);
+            }
+            let is_copied = !candidates.is_empty() || copy.is_some();
+            if is_copied && !inner.meta().finalizers.iter().flatten().any(|name| name == finalizer) {
+                let add = |inner: &mut K| {
+                    inner.metadata_mut().finalizers.get_or_insert_default().push(finalizer.to_owned());
+                };
+                // The change brings the next reconcile.
+                return modify(&context.inner, &*inner, "", add).await.map(|_| None);
+            }
+        }
+        let is_unwanted = |copy: &K| {
+            candidates.first().map_or(K::FINALIZER.is_none(), |desired| copy.must_be_replaced(desired))
+        };
         // Its deletion brings the next reconcile.
         if let Some(copy) = copy.as_deref().filter(|copy| copy.is_deleting() || is_unwanted(copy)) {
             return delete(&context.host, copy).await.map(|()| None);
@@ -113,6 +128,20 @@ impl<K: Copied> Syncer<K> {
         let written = written.inspect_err(|error| context.report_host_error(&*inner, error))?;
         inner.report(context, written.as_ref()).await.map(|()| None)
     }
+}
+
+/// Deletes the copy of a terminating object once no other finalizer holds that, and then lets it go.
+async fn finalize<K: Copied>(context: &Context, inner: &K, finalizer: &str) -> Result<(), Error> {
+    if !matches!(inner.meta().finalizers.as_deref(), Some([last]) if last == finalizer) {
+        return Ok(());
+    }
+    // The informer may not have a new copy yet.
+    let name = context.settings.host_name(inner.namespace(), inner.name());
+    let copy = context.on_host::<K>().get_optional(&name).await?;
+    if let Some(copy) = copy.filter(|copy| is_copy_of(copy, inner)) {
+        delete(&context.host, &copy).await?;
+    }
+    modify(&context.inner, inner, "", |inner| inner.metadata_mut().finalizers = None).await.map(drop)
 }
 
 impl Context {
