@@ -235,3 +235,29 @@ fn a_killed_agent_adopts_volumes_and_tears_down_those_of_orphans() {
     wait_cleaned_up(&ns, kept.uid());
     wait_journal("kept\norphan\nkept\n");
 }
+
+#[test]
+fn files_below_a_lost_mount_stay_until_they_are_rescued() {
+    let cluster = start(Options { agents: 1, agentless_servers: true, ..Options::default() });
+    let ns = cluster.namespace("pv-lost");
+    let (node, dir) = (ns.node, folder(&ns));
+    create_claim(&ns, "data", &format!("local: {{path: {dir}}}"));
+    let pod = ns.run_pod("box", &format!("{{{DATA}, containers: [{{{MOUNT}, serve: ''}}]}}"));
+    let pods = "/var/lib/kubelet/pods";
+    let point = format!("{pods}/{}/volumes/kubernetes.io~local-volume/{}-data", pod.uid(), ns.name);
+    node.host.script(&format!("umount {point}; echo kept > {point}/orders"));
+    ns.delete_pod("box");
+    ns.wait_event("box", "FailedUnmount", &point);
+
+    node.end("KILL");
+    let warnings = || node.log().matches(&point).count();
+    let before = warnings();
+    node.start();
+    eventually("the orphan is reported", || require(warnings() > before, "not yet"));
+    node.end("KILL");
+    // A file beside the pods' folders is no orphan.
+    node.host.script(&format!("mv {point}/orders {pods}"));
+    node.start();
+    wait_cleaned_up(&ns, pod.uid());
+    assert_eq!(node.host.read(&format!("{pods}/orders")).unwrap(), "kept\n");
+}

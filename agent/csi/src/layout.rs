@@ -307,4 +307,17 @@ mod tests {
         b.remove(true).unwrap();
         assert_eq!(names(&root.path().join(DEVICES)).unwrap(), ["publish"]);
     }
+
+    #[test]
+    fn files_in_a_bare_target_or_staging_path_stay() {
+        for block in [false, true] {
+            let root = tempfile::tempdir().unwrap();
+            let record = Record { root: root.path().into(), block, ..read(UPSTREAM).unwrap() };
+            record.write().and(record.create_staging()).and(create_dir(&record.target())).unwrap();
+            let files = [record.target(), record.staging()].map(|dir| dir.join("file"));
+            files.iter().for_each(|file| fs::write(file, "data").unwrap());
+            remove(&record.target()).and(record.remove_staging()).and(record.remove(true)).unwrap();
+            assert!(records(root.path(), "u").is_empty() && files.iter().all(|file| file.exists()));
+        }
+    }
 }

@@ -200,6 +200,9 @@ pub enum TearDownError {
     /// A file or folder could not be removed.
     #[error(transparent)]
     Remove(PathError),
+    /// These mount points hold files although nothing is mounted there. All else was removed.
+    #[error("files that were written while their volume was not mounted are kept in {0:?}; move them away")]
+    NotEmpty(Vec<PathBuf>),
 }
 
 /// An I/O error with what was tried, and on what.

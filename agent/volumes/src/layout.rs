@@ -6,7 +6,8 @@ use std::{fs, io};
 
 use crate::error::{Context, PathError};
 
-const VOLUMES: &str = "volumes";
+pub(crate) const VOLUMES: &str = "volumes";
+pub(crate) const PLUGIN_PREFIX: &str = "kubernetes.io~";
 pub(crate) const SUB_PATHS: &str = "volume-subpaths";
 pub(crate) const LOCAL: &str = "local-volume";
 pub(crate) const NFS: &str = "nfs";
@@ -22,7 +23,7 @@ pub(crate) fn is_dns_label(name: &str) -> bool {
 }
 
 pub(crate) fn plugin_dir(pod_dir: &Path, plugin: &str) -> PathBuf {
-    pod_dir.join(VOLUMES).join(format!("kubernetes.io~{plugin}"))
+    pod_dir.join(VOLUMES).join(format!("{PLUGIN_PREFIX}{plugin}"))
 }
 
 pub(crate) fn volume_dir(pod_dir: &Path, plugin: &str, name: &str) -> PathBuf {
@@ -31,7 +32,7 @@ pub(crate) fn volume_dir(pod_dir: &Path, plugin: &str, name: &str) -> PathBuf {
 
 /// An empty file that exists once a mount has its options and ownership.
 pub(crate) fn ready_file(pod_dir: &Path, plugin: &str, name: &str) -> PathBuf {
-    pod_dir.join("plugins").join(format!("kubernetes.io~{plugin}")).join(name).join("ready")
+    pod_dir.join("plugins").join(format!("{PLUGIN_PREFIX}{plugin}")).join(name).join("ready")
 }
 
 pub(crate) fn sub_path_target(pod_dir: &Path, volume: &str, container: &str, index: usize) -> PathBuf {

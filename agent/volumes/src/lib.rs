@@ -3,6 +3,7 @@
 //! Upstream: pkg/volume and pkg/kubelet/volumemanager.
 
 mod atomic_writer;
+mod cleanup;
 mod empty_dir;
 mod error;
 mod host_path;
@@ -106,10 +107,14 @@ pub async fn unmount_persistent(pod_dir: &Path) -> Result<(), TearDownError> {
 }
 
 /// Unmounts all below a pod's folder, then removes it. Needs no state, and never deletes through a mount.
+///
+/// Files in the bare mount point of a persistent volume or a subPath stay: see [`TearDownError::NotEmpty`].
 pub async fn tear_down(pod_dir: &Path) -> Result<(), TearDownError> {
     in_pod_dir(pod_dir, |pod_dir| {
         mounts::unmount_all(pod_dir, pod_dir).map_err(TearDownError::Unmount)?;
-        tree::remove(pod_dir).context("remove", pod_dir).map_err(TearDownError::Remove)
+        let kept =
+            cleanup::remove_pod_dir(pod_dir).context("remove", pod_dir).map_err(TearDownError::Remove)?;
+        if kept.is_empty() { Ok(()) } else { Err(TearDownError::NotEmpty(kept)) }
     })
     .await
 }

@@ -34,13 +34,18 @@ pub(crate) fn bind(volume: &Path, sub_path: &Path, target: &Path) -> Result<(), 
             mounts::isolate(target)?;
             mounts::detach(target)?;
         }
-        let removed = if tree::is_dir(&found) { fs::remove_dir(target) } else { fs::remove_file(target) };
-        removed.context("remove", target)?;
+        // One of the right type is mounted over: it may hold what was written while its mount was lost.
+        if tree::is_dir(&found) != tree::is_dir(&stat) || target.is_symlink() {
+            let removed = if tree::is_dir(&found) { fs::remove_dir(target) } else { fs::remove_file(target) };
+            removed.context("remove", target)?;
+        }
     }
-    layout::create_parents(target)?;
-    let created =
-        if tree::is_dir(&stat) { fs::create_dir(target) } else { fs::File::create_new(target).map(drop) };
-    created.context("create", target)?;
+    if !target.exists() {
+        layout::create_parents(target)?;
+        let created =
+            if tree::is_dir(&stat) { fs::create_dir(target) } else { fs::File::create_new(target).map(drop) };
+        created.context("create", target)?;
+    }
     let descriptor = format!("/proc/self/fd/{}", source.as_raw_fd());
     Ok(rustix::mount::mount_bind(descriptor, target).context("bind", target)?)
 }

@@ -19,6 +19,7 @@ pub(super) async fn find(context: &Context) -> skiff_cri::Result<Vec<Pod>> {
     let mut found: HashMap<String, ObjectMeta> = blocking(move || {
         let folders = std::fs::read_dir(dir).into_iter().flatten().flatten();
         folders
+            .filter(|folder| folder.file_type().is_ok_and(|kind| kind.is_dir()))
             .filter_map(|folder| Some((folder.file_name().into_string().ok()?, ObjectMeta::default())))
             .collect()
     })

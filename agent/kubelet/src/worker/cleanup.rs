@@ -4,7 +4,9 @@ use std::collections::HashMap;
 use std::io;
 use std::ops::ControlFlow;
 
+use skiff_kube::Object;
 use skiff_kube::core::Pod;
+use skiff_volumes::TearDownError;
 
 use super::Worker;
 use crate::job::blocking;
@@ -25,7 +27,7 @@ enum CleanupError {
     #[error(transparent)]
     Cgroup(#[from] skiff_cgroups::Error),
     #[error(transparent)]
-    Volumes(#[from] skiff_volumes::TearDownError),
+    Volumes(#[from] TearDownError),
 }
 
 impl Worker {
@@ -111,7 +113,17 @@ impl Worker {
         })
         .await?;
         if !self.is_torn_down && volumes == Progress::Done {
-            skiff_volumes::tear_down(&self.context.config.pod_dir(&self.handle.uid)).await?;
+            match skiff_volumes::tear_down(&self.context.config.pod_dir(&self.handle.uid)).await {
+                // The folder stays as an orphan's, which is looked at again until the files are gone.
+                Err(kept @ TearDownError::NotEmpty(_)) => {
+                    tracing::warn!(pod = %self.handle.key, uid = self.handle.uid, "{kept}");
+                    let pod = self.handle.pod();
+                    if pod.spec.is_some() {
+                        self.context.recorder.warning(&pod.reference(), "FailedUnmount", kept.to_string());
+                    }
+                }
+                removed => removed?,
+            }
             self.context.user_namespaces.release(&self.handle.uid);
             self.is_torn_down = true;
         }

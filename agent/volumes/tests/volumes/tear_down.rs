@@ -4,10 +4,10 @@ use std::fs;
 use std::os::unix::fs::symlink;
 
 use rustix::fs::{Mode, OFlags, mkdirat, open, openat};
-use rustix::mount::{MountPropagationFlags, mount_bind, mount_change};
+use rustix::mount::{MountPropagationFlags, UnmountFlags, mount_bind, mount_change, unmount};
 use rustix::process::{Resource, Rlimit, setrlimit};
 use serde_json::json;
-use skiff_volumes::{disk_usage, tear_down};
+use skiff_volumes::{TearDownError, disk_usage, tear_down};
 
 use crate::support::{in_mount_namespace, mount_tmpfs, names};
 
@@ -84,5 +84,66 @@ fn deep_and_wide_trees_are_measured_and_removed_with_few_descriptors() {
 
         tear_down(&node.pod_dir).await.unwrap();
         assert!(!node.pod_dir.exists());
+    });
+}
+
+#[test]
+fn only_files_in_a_bare_mount_point_outlive_their_pod() {
+    in_mount_namespace(async |node| {
+        let kept = [
+            "volume-subpaths/v/c/0/file",
+            "volume-subpaths/v/c/1",
+            "volumes/example.com~flex/pv/file",
+            "volumes/kubernetes.io~csi/pv/mount/vol_data.json",
+            "volumes/kubernetes.io~iscsi/pv/file",
+            "volumes/kubernetes.io~local-volume/pv/file",
+            "volumes/kubernetes.io~nfs/pv/file",
+        ]
+        .map(|file| node.pod_dir.join(file));
+        let removed = [
+            "etc-hosts",
+            "plugins/kubernetes.io~nfs/pv/ready",
+            "volumes/kubernetes.io~configmap/v/file",
+            "volumes/kubernetes.io~csi/pv/vol_data.json",
+            "volumes/kubernetes.io~downward-api/v/file",
+            "volumes/kubernetes.io~empty-dir/v/file",
+            "volumes/kubernetes.io~projected/v/file",
+            "volumes/kubernetes.io~secret/v/file",
+        ]
+        .map(|file| node.pod_dir.join(file));
+        for file in kept.iter().chain(&removed) {
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(file, "data").unwrap();
+        }
+        // This one was mounted again since.
+        mount_tmpfs(&node.pod_dir.join("volumes/kubernetes.io~nfs/pv"), c"");
+
+        let error = tear_down(&node.pod_dir).await.unwrap_err();
+        assert!(matches!(&error, TearDownError::NotEmpty(points) if points.len() == kept.len()), "{error}");
+        assert_eq!(removed.iter().find(|file| file.exists()), None);
+        kept.iter().for_each(|file| fs::remove_file(file).unwrap());
+        tear_down(&node.pod_dir).await.unwrap();
+        assert!(!node.pod_dir.exists());
+    });
+}
+
+#[test]
+fn a_sub_path_is_bound_again_over_what_was_written_without_it() {
+    in_mount_namespace(async |node| {
+        let outside = node.outside();
+        node.mount(json!([{"name": "v", "hostPath": {"path": outside}}]));
+        node.succeed().await;
+        let mut written = Vec::new();
+        for (index, sub_path) in ["keep", "folder"].into_iter().enumerate() {
+            let target = node.volumes.sub_path("v", "c", index, sub_path).await.unwrap();
+            unmount(&target, UnmountFlags::DETACH).unwrap();
+            let file = if target.is_dir() { target.join("file") } else { target };
+            fs::write(&file, "data").unwrap();
+            written.push(file);
+            node.volumes.sub_path("v", "c", index, sub_path).await.unwrap();
+        }
+        assert_eq!(node.mount_count(), 2);
+        tear_down(&node.pod_dir).await.unwrap_err();
+        written.iter().for_each(|file| assert_eq!(fs::read_to_string(file).unwrap(), "data"));
     });
 }
