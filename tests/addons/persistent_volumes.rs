@@ -19,14 +19,17 @@ fn create_volume(ns: &Namespace<'_>, claim: &str, fields: &str) -> Value {
     ]});
     spec["nodeAffinity"] = json!({"required": {"nodeSelectorTerms": [term]}});
     spec["claimRef"] = json!({"namespace": ns.name, "name": claim});
-    (spec["capacity"], spec["accessModes"]) = (json!({"storage": "1Mi"}), json!(["ReadWriteOnce"]));
+    spec["capacity"] = json!({"storage": "1Mi"});
+    if spec["accessModes"].is_null() {
+        spec["accessModes"] = json!(["ReadWriteOnce"]);
+    }
     let name = format!("{}-{claim}", ns.name);
     let volume =
         json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name}, "spec": spec});
     let created = ns.api.create("/api/v1/persistentvolumes", &volume);
     json!({
         "storageClassName": "",
-        "accessModes": ["ReadWriteOnce"],
+        "accessModes": created["spec"]["accessModes"],
         "volumeMode": created["spec"]["volumeMode"],
         "resources": {"requests": {"storage": "1Mi"}},
     })
@@ -260,4 +263,34 @@ fn files_below_a_lost_mount_stay_until_they_are_rescued() {
     node.start();
     wait_cleaned_up(&ns, pod.uid());
     assert_eq!(node.host.read(&format!("{pods}/orders")).unwrap(), "kept\n");
+}
+
+#[test]
+fn a_read_write_once_pod_volume_has_one_pod_at_a_time() {
+    let cluster = start(Options { agents: 1, agentless_servers: true, ..Options::default() });
+    let ns = cluster.namespace("pv-single");
+    let (node, dir) = (ns.node, folder(&ns));
+    // A hostPath leaves no mount by which its pod could be found.
+    create_claim(&ns, "data", &format!("{{hostPath: {{path: {dir}}}, accessModes: [ReadWriteOncePod]}}"));
+    let script = "while true; do hostname >> /data/journal; sleep 0.05; done";
+    let spec = format!("{{{DATA}, containers: [{{{MOUNT}, script: '{script}'}}]}}");
+    let writers = || node.host.try_script(&format!("uniq {dir}/journal"));
+    let first = ns.run_pod("first", &spec);
+
+    // As after an upgrade from a release without marks.
+    node.end("KILL");
+    let mark = format!("/var/lib/kubelet/pods/{}/read-write-once-pod-*", first.uid());
+    node.host.script(&format!("rm {mark}"));
+    ns.create_pod("second", &spec);
+    node.start();
+    ns.wait_event("second", "FailedMount", "ReadWriteOncePod access mode and is already in use");
+    eventually("the holder has its mark", || node.host.try_script(&format!("ls {mark}")));
+    assert_eq!(ns.pod("first").container("main"), first.container("main"));
+
+    // An orphan writes until it is killed.
+    node.end("KILL");
+    ns.api.delete(&ns.path("pods/first?gracePeriodSeconds=0"));
+    node.start();
+    wait_cleaned_up(&ns, first.uid());
+    eventually("one has written after the other", || expect_eq(writers()?, "first\nsecond\n"));
 }

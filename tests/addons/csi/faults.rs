@@ -2,7 +2,7 @@
 
 use skiff_testbed::csi::Method::{Publish, Stage, Unpublish, Unstage};
 use skiff_testbed::csi::{Code, Fault, Identity};
-use skiff_testbed::text;
+use skiff_testbed::{text, yaml};
 
 use super::sidecars::{ALL, Storage, pod};
 use crate::shared::cluster;
@@ -72,4 +72,25 @@ fn only_a_call_that_may_have_taken_effect_is_undone() {
     assert_eq!(storage.driver.calls_of(Unstage, "uncertain").len(), 1);
     cases.iter().for_each(|(name, _)| storage.assert_released(name));
     assert!(!ns.node.log().contains("correct-horse"));
+}
+
+#[test]
+fn a_read_write_once_pod_volume_is_held_until_it_is_unpublished() {
+    let ns = cluster().namespace("csi-single");
+    let storage = Storage::install(&ns, "attachRequired: false", ALL);
+    storage.provision("data", "Filesystem", "");
+    storage.wait_claim("data", "is bound", |status| status["phase"] == "Bound");
+    let volume = format!("/api/v1/persistentvolumes/{}", storage.pv("data"));
+    ns.api.patch(&volume, &yaml("spec: {accessModes: [ReadWriteOncePod]}"));
+    ns.run_pod("first", &pod("data", ""));
+    storage.driver.inject(Unpublish, "data", Fault::Fail(Code::Internal));
+    ns.api.delete(&ns.path("pods/first"));
+    ns.wait_event("first", "FailedUnmount", "NodeUnpublishVolume");
+
+    ns.create_pod("second", &pod("data", ""));
+    ns.wait_event("second", "FailedMount", "ReadWriteOncePod access mode and is already in use");
+    assert_eq!(storage.driver.calls_of(Publish, "data").len(), 1);
+    storage.driver.heal();
+    ns.wait_ready("second");
+    ns.delete_pod("second");
 }

@@ -3,6 +3,7 @@
 //! Each is set up by a job, which retries, records its own events and wakes the pod's worker once it has succeeded.
 
 mod claim;
+mod exclusive;
 mod set_up;
 mod stats;
 mod tear_down;

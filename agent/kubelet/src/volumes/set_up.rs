@@ -11,7 +11,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::claim::{self, Claim, ClaimError};
-use super::{History, Ready, Source, stats};
+use super::{History, Ready, Source, exclusive, stats};
 use crate::context::Context;
 
 /// On a PersistentVolume: a group that its pods get.
@@ -35,6 +35,8 @@ enum Failure {
     Claim(String, ClaimError),
     #[error("MountVolume.SetUp failed for volume {0:?} : {1}")]
     Mount(String, VolumeError),
+    #[error("MountVolume.SetUp failed for volume {0:?} : {1}")]
+    Exclusive(String, exclusive::Error),
     #[error("MapVolume.SetUpDevice failed for volume {0:?} : {1}")]
     Map(String, VolumeError),
     #[error("MountVolume.SetUp failed for volume {0:?} : {1} volumes do not support volumeMode Block")]
@@ -64,7 +66,7 @@ impl Operation {
                 Err(failure) => failure,
             };
             let (reason, min_pause, quiet) = match failure {
-                Failure::Claim(..) => ("FailedMount", MIN_PAUSE, QUIET),
+                Failure::Claim(..) | Failure::Exclusive(..) => ("FailedMount", MIN_PAUSE, QUIET),
                 Failure::Map(..) => ("FailedMapVolume", MIN_MOUNT_PAUSE, Duration::ZERO),
                 Failure::Mount(..) | Failure::NoBlock(..) => ("FailedMount", MIN_MOUNT_PAUSE, Duration::ZERO),
             };
@@ -88,6 +90,8 @@ impl Operation {
                 let volume = claim.volume(&self.context).await;
                 let volume = volume
                     .map_err(|error| Failure::Claim(format!("{}/{name}", self.pod.namespace()), error))?;
+                let acquired = exclusive::acquire(&self.context, &claim, &volume).await;
+                acquired.map_err(|error| Failure::Exclusive(volume.name().to_owned(), error))?;
                 let gid =
                     volume.annotation(GID_ANNOTATION).and_then(|gid| gid.parse::<u32>().ok()).map(i64::from);
                 Ok(Ready { gid, ..self.persistent(Arc::new(volume), *read_only).await? })
