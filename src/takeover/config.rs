@@ -79,7 +79,7 @@ impl<'a> ConfigFile<'a> {
                 ));
             } else if is_k3s(value) && *name != "default-local-storage-path" {
                 file.notes.push(format!(
-                    "{name} names a file in K3s's directories: move it before you uninstall K3s"
+                    "{name} names a file in K3s's directories: move it before you remove them"
                 ));
             }
         }

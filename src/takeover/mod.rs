@@ -16,6 +16,8 @@ use std::process::ExitCode;
 use clap::{Args, Command};
 use skiff_telemetry::logging::{self, LogOptions};
 
+pub(crate) use target::finished_marker;
+
 use crate::cli::server::CONFIG_FILE;
 use crate::process;
 use crate::util::{finish, parse};

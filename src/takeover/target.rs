@@ -76,7 +76,7 @@ impl Target {
                 serde_json::from_slice::<Attempt>(&text).ok().filter(|attempt| attempt.version == VERSION);
             let attempt = attempt.ok_or_else(|| format!("{} has an unknown format", marker.display()))?;
             target.earlier = attempt.places;
-        } else if target.finished().exists() {
+        } else if finished_marker(&target.layout).exists() {
             return Err(format!(
                 "K3s was already taken over into {shown}; nothing was changed. To start again from K3s's data, stop \
                  Skiff, and move that directory and {} away",
@@ -126,13 +126,14 @@ impl Target {
 
     /// Lets a server start.
     pub(super) fn finish(&self) -> Result<(), String> {
-        let (marker, finished) = (self.layout.unfinished_takeover(), self.finished());
+        let (marker, finished) = (self.layout.unfinished_takeover(), finished_marker(&self.layout));
         let renamed =
             fs::rename(&marker, &finished).and_then(|()| File::open(files::folder_of(&marker))?.sync_all());
         renamed.map_err(|error| format!("failed to write {}: {error}", finished.display()))
     }
+}
 
-    fn finished(&self) -> PathBuf {
-        self.layout.unfinished_takeover().with_file_name("finished")
-    }
+/// The file that a complete takeover leaves in a data directory.
+pub(crate) fn finished_marker(layout: &Layout) -> PathBuf {
+    layout.unfinished_takeover().with_file_name("finished")
 }

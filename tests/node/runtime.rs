@@ -1,6 +1,8 @@
-//! A runtime that somebody else runs, and a node that has lost all its processes.
+//! A runtime that somebody else runs, a node that has lost all its processes, and one that succeeds K3s.
 
-use skiff_testbed::{Node, Options, eventually, expect_eq};
+use std::os::unix::net::UnixListener;
+
+use skiff_testbed::{Node, Options, eventually, expect_eq, require};
 
 use crate::shared::{start, wait_cleaned_up};
 
@@ -46,4 +48,38 @@ fn pods_return_after_a_reboot_as_their_policy_says() {
         let addresses = node.host.try_script("find /var/lib /run -xdev -name '10.42.*' -printf '%f\\n'")?;
         expect_eq(addresses.trim(), pod.ip())
     });
+}
+
+#[test]
+fn after_a_takeover_the_kubelet_folder_is_adopted_once_k3s_and_its_pods_have_ended() {
+    let cluster = start(Options { agents: 1, agentless_servers: true, ..Options::default() });
+    let (ns, node) = (cluster.namespace("takeover"), cluster.worker());
+    let spec = "
+        volumes: [{name: data, emptyDir: {}}]
+        containers: [{volumeMounts: [{name: data, mountPath: /data}]}]";
+    // It stands for a pod of K3s, whose folder and cgroup are the same.
+    let pod = ns.run_pod("box", spec);
+    ns.exec("box", "echo kept > /data/file");
+    node.end("KILL");
+    let stranded = "pods/0a/volumes/kubernetes.io~iscsi/pv";
+    node.host.script(&format!(
+        "cd /var/lib/kubelet; rm skiff-kubelet; mkdir -p pod-resources device-plugins checkpoints {stranded}
+         touch cpu_manager_state memory_manager_state allocated_pods_state {stranded}/file"
+    ));
+    let wait_log = |part: &str| eventually(part, || require(node.log().contains(part), "it is not logged"));
+    node.start();
+    wait_log("belongs to another kubelet: to replace K3s, run skiff takeover");
+
+    let kubelet = UnixListener::bind(node.host.path("/var/lib/kubelet/pod-resources/kubelet.sock")).unwrap();
+    node.host.write("/var/lib/skiff/takeover/finished", r#"{"version":1,"places":[]}"#);
+    wait_log("another kubelet listens on");
+    drop(kubelet);
+    wait_log(&format!("pod {} of another kubelet still runs", pod.uid()));
+
+    node.lose_all_but_the_disk();
+    node.start();
+    ns.wait("box", "runs again", |pod| pod.restarts("main") == 1 && pod.is_ready());
+    assert_eq!(ns.exec("box", "cat /data/file"), "kept\n");
+    wait_log(stranded);
+    assert_eq!(node.host.list(&format!("/var/lib/kubelet/{stranded}")), ["file"]);
 }

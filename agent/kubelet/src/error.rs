@@ -21,8 +21,8 @@ pub enum KubeletError {
     },
     /// Two kubelets would remove each other's pods.
     #[error(
-        "{0} belongs to another kubelet: uninstall that one and remove the folder, or give this one its own \
-         with --kubelet-arg=root-dir=..."
+        "{0} belongs to another kubelet: to replace K3s, run skiff takeover; otherwise stop that kubelet and \
+         its pods, and give this one its own folder with --kubelet-arg=root-dir=..."
     )]
     ForeignRoot(PathBuf),
     /// The cgroups of pods cannot be made.

@@ -29,7 +29,7 @@ use crate::userns::UserNamespaces;
 use crate::{Config, KubeletError, NetworkHook, eviction, logs, node, pods, runtime};
 
 /// A file that upstream's kubelet always keeps in its root folder, and this one never.
-const UPSTREAM_STATE: &str = "cpu_manager_state";
+pub(crate) const UPSTREAM_STATE: &str = "cpu_manager_state";
 
 /// A file by which the scripts of `install.sh` know a root folder as Skiff's.
 const MARK: &str = "skiff-kubelet";

@@ -20,6 +20,7 @@
 //! Upstream: `pkg/kubelet`.
 
 mod admission;
+mod adoption;
 mod config;
 mod context;
 mod error;
@@ -42,6 +43,7 @@ mod userns;
 mod volumes;
 mod worker;
 
+pub use adoption::{AdoptionError, adopt_root};
 pub use config::{Config, ConfigError, FlagEffect, Signal, Threshold};
 pub use error::KubeletError;
 pub use kubelet::{Kubelet, check_root};

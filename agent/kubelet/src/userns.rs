@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::{fs, io};
 
 use parking_lot::Mutex;
+use serde::Deserialize;
 use skiff_cri::pb;
 
 use crate::Config;
@@ -12,6 +13,27 @@ use crate::Config;
 const LENGTH: u32 = 1 << 16;
 /// In a pod's folder: the first host id of its range.
 const FILE: &str = "userns";
+
+/// That file as upstream's kubelet writes it. It is left as it is, for the way back to K3s.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct UpstreamFile {
+    uid_mappings: [UpstreamMapping; 1],
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct UpstreamMapping {
+    host_id: u32,
+}
+
+fn first_id(text: &str) -> Option<u32> {
+    let upstream = || Some(serde_json::from_str::<UpstreamFile>(text).ok()?.uid_mappings[0].host_id);
+    text.parse::<u32>()
+        .ok()
+        .or_else(upstream)
+        .filter(|first| *first >= LENGTH && first.is_multiple_of(LENGTH))
+}
 
 /// The ranges that are given out.
 pub(crate) struct UserNamespaces {
@@ -24,7 +46,7 @@ impl UserNamespaces {
     pub(crate) fn load(config: &Config) -> UserNamespaces {
         let pods = fs::read_dir(config.root_dir.join("pods")).into_iter().flatten().flatten();
         let used = pods.filter_map(|pod| {
-            let first = fs::read_to_string(pod.path().join(FILE)).ok()?.parse().ok()?;
+            let first = first_id(&fs::read_to_string(pod.path().join(FILE)).ok()?)?;
             Some((first, pod.file_name().into_string().ok()?))
         });
         UserNamespaces { used: Mutex::new(used.collect()) }
@@ -68,5 +90,9 @@ mod tests {
         assert_eq!((first(&restarted, "b"), first(&restarted, "a")), (2 * LENGTH, LENGTH));
         restarted.release("a");
         assert_eq!(first(&restarted, "c"), LENGTH);
+
+        let upstream = r#"{"uidMappings":[{"hostId":458752,"containerId":0,"length":65536}]}"#;
+        fs::write(config.pod_dir("a").join(FILE), upstream).unwrap();
+        assert_eq!(first(&UserNamespaces::load(&config), "a"), 7 * LENGTH);
     }
 }

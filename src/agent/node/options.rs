@@ -10,12 +10,14 @@ use ipnet::IpNet;
 use skiff_agent::ClusterSettings;
 use skiff_agent::join::Node;
 use skiff_cgroups::Driver;
+use skiff_control_plane::layout::Layout;
 use skiff_kubelet_server::Transport;
 
 use crate::cli::agent::AGENT;
 use crate::cli::{Settings, value};
 use crate::component_args::{ArgError, KubeletArgs, proxy_options};
 use crate::server::config::addresses;
+use crate::takeover;
 
 /// Where a node's password and ID are with the default data directory: outside of it, so that they outlive
 /// it.
@@ -27,6 +29,8 @@ pub(crate) struct Options {
     pub(crate) dir: PathBuf,
     /// The node's password and ID.
     pub(crate) node_dir: PathBuf,
+    /// Exists where the node succeeds one of K3s.
+    pub(super) finished_takeover: PathBuf,
     /// The kubelet's listen address.
     pub(super) listen: SocketAddr,
     kubelet_args: Result<KubeletArgs, ArgError>,
@@ -68,7 +72,14 @@ impl Options {
         }
         let kubelet_args = KubeletArgs::read(settings, warnings);
         let listen = SocketAddr::new(kubelet.address, kubelet.port);
-        Options { dir: data_dir.join("agent"), node_dir, listen, kubelet_args, settings: settings.clone() }
+        Options {
+            dir: data_dir.join("agent"),
+            node_dir,
+            finished_takeover: takeover::finished_marker(&Layout::new(data_dir)),
+            listen,
+            kubelet_args,
+            settings: settings.clone(),
+        }
     }
 
     /// Parses and validates them for a cluster node.

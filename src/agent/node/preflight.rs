@@ -9,8 +9,9 @@ use tokio::net::TcpListener;
 
 use super::options::Config;
 use super::{Fault, Options};
+use crate::datastore::blocking;
 
-/// Checks that the node could start, without side effects.
+/// Checks that the node could start. Its only side effect is that, after a takeover, K3s's kubelet folder is adopted.
 pub(crate) async fn check(options: &Options, node: &Node, cluster: &ClusterSettings) -> Result<(), Fault> {
     prepare(options, node, cluster).await.map(drop)
 }
@@ -22,6 +23,13 @@ pub(super) async fn prepare(
     cluster: &ClusterSettings,
 ) -> Result<(Config, TcpListener), Fault> {
     let config = options.config(node, cluster).map_err(Fault::Permanent)?;
+    let (takeover, root) = (options.finished_takeover.clone(), config.kubelet.root_dir.clone());
+    // Not by `skiff takeover` itself, during which K3s's pods may still run.
+    let adopted = blocking(move || match takeover.exists() {
+        true => skiff_kubelet::adopt_root(&root).map_err(|error| error.to_string()),
+        false => Ok(()),
+    });
+    adopted.await.map_err(Fault::Temporary)?;
     let required = Requirements {
         runtime_socket: config.runtime_socket.clone(),
         cni_plugins: config.network.is_some(),
