@@ -66,6 +66,9 @@ pub(super) async fn run(mut args: TakeoverArgs) -> Result<(), String> {
     // Again, under the lock: reading may have taken long.
     let target = Target::check(&args)?;
     written.iter().try_for_each(|(path, contents)| target.check_file(path, contents))?;
+    for name in user_files.paths() {
+        target.check_copy(&k3s.data_dir.join(name), &args.data_dir.join(name))?;
+    }
     written.push((args.config.clone(), config.text().into_bytes()));
     let mut places: Vec<String> = written.iter().map(|(path, _)| path.display().to_string()).collect();
     if let Some(database) = server.as_ref().and_then(NewServer::datastore).filter(|_| !joins) {

@@ -4,6 +4,7 @@
 //! last. While it exists no server starts there, so another attempt may discard what it finds.
 
 use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
@@ -66,7 +67,7 @@ impl Target {
         let (marker, shown) = (layout.unfinished_takeover(), args.data_dir.display());
         let mut target = Target { layout, earlier: Vec::new() };
         let server = match fs::read_dir(target.layout.server()) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 return Err(format!("failed to read {}: {error}", target.layout.server().display()));
             }
             entries => entries.into_iter().flatten().flatten(),
@@ -105,6 +106,15 @@ impl Target {
         }
     }
 
+    /// The same for the copy of a file. An earlier attempt has checked that before it left a part of one.
+    pub(super) fn check_copy(&self, from: &Path, to: &Path) -> Result<(), String> {
+        let failed = |error| format!("failed to compare {} with {}: {error}", from.display(), to.display());
+        match !self.earlier.is_empty() || !to.exists() || are_equal(from, to).map_err(failed)? {
+            true => Ok(()),
+            false => Err(format!("{} exists: move it away first", to.display())),
+        }
+    }
+
     pub(super) fn has_written(&self, place: &str) -> bool {
         self.earlier.iter().any(|earlier| earlier == place)
     }
@@ -117,7 +127,7 @@ impl Target {
             &serde_json::to_vec(&attempt).map_err(|e| e.to_string())?,
         )?;
         match fs::remove_dir_all(self.layout.server()) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 Err(format!("failed to delete {}: {error}", self.layout.server().display()))
             }
             _ => Ok(()),
@@ -136,4 +146,38 @@ impl Target {
 /// The file that a complete takeover leaves in a data directory.
 pub(crate) fn finished_marker(layout: &Layout) -> PathBuf {
     layout.unfinished_takeover().with_file_name("finished")
+}
+
+/// In pieces, since an image archive may be larger than the memory.
+fn are_equal(one: &Path, other: &Path) -> io::Result<bool> {
+    let (mut one, mut other) = (BufReader::new(File::open(one)?), BufReader::new(File::open(other)?));
+    loop {
+        let (left, right) = (one.fill_buf()?, other.fill_buf()?);
+        let length = left.len().min(right.len());
+        if length == 0 || left[..length] != right[..length] {
+            return Ok(left == right);
+        }
+        one.consume(length);
+        other.consume(length);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_replaces_only_its_equal_or_that_of_an_earlier_attempt() {
+        let dir = tempfile::tempdir().unwrap();
+        let (from, to) = (dir.path().join("from"), dir.path().join("to"));
+        let mut target = Target { layout: Layout::new(dir.path()), earlier: Vec::new() };
+        fs::write(&from, "pod").unwrap();
+        target.check_copy(&from, &to).unwrap();
+        for (found, is_allowed) in [("pod", true), ("own", false), ("pods", false), ("po", false)] {
+            fs::write(&to, found).unwrap();
+            assert_eq!(target.check_copy(&from, &to).is_ok(), is_allowed, "{found}");
+        }
+        target.earlier.push("config.yaml".to_owned());
+        target.check_copy(&from, &to).unwrap();
+    }
 }

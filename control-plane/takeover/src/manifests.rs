@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use crate::Error;
@@ -68,6 +69,11 @@ impl UserFiles {
             let (from, to) = (from.join(name), to.join(name));
             skiff_control_plane::files::make_dir(skiff_control_plane::files::folder_of(&to))
                 .map_err(Error::Convert)?;
+            // A link may lead both paths to one file, which a copy would truncate.
+            let identity = |path: &Path| fs::metadata(path).map(|file| (file.dev(), file.ino()));
+            if identity(&to).ok() == Some(identity(&from).map_err(Error::io(&from))?) {
+                continue;
+            }
             fs::copy(&from, &to).map_err(Error::io(&from))?;
             fs::File::open(&to).and_then(|file| file.sync_all()).map_err(Error::io(&to))?;
         }
@@ -113,5 +119,16 @@ mod tests {
         assert_eq!(found.skipped(), BTreeSet::from(["coredns".to_owned()]));
         std::os::unix::fs::symlink(".", dir.path().join("server/manifests/again")).unwrap();
         assert!(UserFiles::find(dir.path()).unwrap_err().to_string().contains("following symlinks"));
+    }
+
+    #[test]
+    fn a_file_that_both_directories_share_keeps_its_contents() {
+        let dir = tempfile::tempdir().unwrap();
+        let (from, to) = (dir.path().join("k3s"), dir.path().join("skiff"));
+        skiff_control_plane::files::write(&from.join("agent/images/a.tar"), b"image").unwrap();
+        fs::create_dir_all(to.join("agent")).unwrap();
+        std::os::unix::fs::symlink(from.join("agent/images"), to.join("agent/images")).unwrap();
+        UserFiles::find(&from).unwrap().copy(&from, &to).unwrap();
+        assert_eq!(fs::read(from.join("agent/images/a.tar")).unwrap(), b"image");
     }
 }
