@@ -97,7 +97,15 @@ pub(super) fn apply(settings: &Settings, conf: &Conf, leases: &Leases) -> Result
     let is_overlay = |link: &Link| {
         link.name.starts_with("flannel") && matches!(link.kind, Some(InfoKind::Vxlan | InfoKind::Wireguard))
     };
-    delete_devices(netlink, &host.links, |link| is_overlay(link) && !devices.contains(&link.name))?;
+    // One that K3s left has an address in the podCIDR. Any other belongs to another Flannel network.
+    let is_ours = |link: &Link| {
+        let mut addresses = host.addresses.iter().filter(|address| address.link == link.index);
+        link.alias == ALIAS
+            || addresses.any(|address| leases.own.iter().any(|own| own.cidr.contains(&address.net.addr())))
+    };
+    delete_devices(netlink, &host.links, |link| {
+        is_overlay(link) && is_ours(link) && !devices.contains(&link.name)
+    })?;
 
     let applied = Applied { pod_mtu: u32::MAX, ..Applied::default() };
     let mut pass = Pass { netlink, host, settings, conf, routes: Vec::new(), applied };

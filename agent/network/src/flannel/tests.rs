@@ -191,6 +191,17 @@ fn a_change_of_backend_removes_the_former_and_running_pods_follow_the_mtu() {
 }
 
 #[test]
+fn the_device_of_another_flannel_network_stays() {
+    let mut pair = Pair::new(json!({}));
+    pair.hosts[0]
+        .sh("ip link add flannel.8 type vxlan id 8 dstport 8472; ip address add 10.42.1.0/32 dev flannel.8
+         ip link add flannel.9 type vxlan id 9 dstport 8472; ip address add 10.99.1.0/32 dev flannel.9");
+    pair.connect();
+    let state = pair.state();
+    assert!(state.contains("flannel.9") && !state.contains("flannel.8"), "{state}");
+}
+
+#[test]
 fn the_public_address_is_the_overwritten_one_else_the_external_one_else_the_interfaces() {
     let mut pair = Pair::new(json!({"Type": "host-gw"}));
     pair.hosts[0]
