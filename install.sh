@@ -633,6 +633,14 @@ stop() { if [ $INIT = systemd ]; then systemctl stop "$1"; else rc-service "$1" 
 KUBELET=$(readlink -f /var/lib/kubelet)
 # Whether a kubelet's root folder has skiff's mark, and not the file that upstream's kubelet writes.
 is_our_root() { [ -e "$1/skiff-kubelet" ] && [ ! -e "$1/cpu_manager_state" ]; }
+
+# A path as /proc/self/mounts spells it.
+escaped() { printf '%s\n' "$1" | sed 's/\\/\\134/g; s/ /\\040/g; s/\t/\\011/g'; }
+# The mount points below a folder, the deepest first, escaped for printf's %b.
+mounts_below() {
+    BELOW=$(escaped "$1/") awk 'index($2, ENVIRON["BELOW"]) == 1 { print $2 }' /proc/self/mounts |
+        sed 's/\\/\\0/g' | LC_ALL=C sort -r
+}
 SCRIPT
 }
 
@@ -699,11 +707,6 @@ end() { # end <function that lists processes> <signal>...
     done
     echo "skiff: failed to stop these processes: $left" >&2
     exit 1
-}
-
-# The mount points below a folder, the deepest first, escaped for printf's %b.
-mounts_below() {
-    awk -v folder="$1/" 'index($2, folder) == 1 { print $2 }' /proc/self/mounts | sed 's/\\/\\0/g' | LC_ALL=C sort -r
 }
 
 # The root folders of skiff's kubelet: the usual one, and any other below which volumes are mounted.
@@ -814,7 +817,8 @@ for id in $containers; do
 done
 unmount_below $STATE
 kubelet_roots | while IFS= read -r root; do
-    unmount_below "$root"
+    unmount_below "$root/pods"
+    unmount_below "$root/plugins"
     # Only cgroups without a process can be removed.
     find /sys/fs/cgroup -depth -type d \( -path '/sys/fs/cgroup/kubepods*' -o -path '/sys/fs/cgroup/*/kubepods*' \) \
         2>/dev/null | while IFS= read -r cgroup; do
@@ -850,22 +854,65 @@ LIBRARIES_LINK=$LIBRARIES_LINK
 SCRIPT
     cat <<'SCRIPT'
 
-# Folders of data that variables, flags or the config file name.
+# What a server and an agent write into their folders.
+SERVER_FILES='db tls cred manifests static token node-token agent-token etcd-endpoints etcdctl.env node-id known-servers.json'
+AGENT_FILES='containerd etc images pod-manifests local-path embedded joined.json network-policy.json wgkey
+    server-ca.crt client-ca.crt client-kubelet.crt client-kubelet.key serving-kubelet.crt serving-kubelet.key
+    client-kube-proxy.crt client-kube-proxy.key client-skiff-controller.crt client-skiff-controller.key'
+
+is_mount_point() { cut -d ' ' -f 2 /proc/self/mounts | grep -qxF "$(escaped "$(readlink -f "$1")")"; }
+# As rm -rf, but what is mounted there stays. Only a disk for skiff's own state is emptied.
+remove() (
+    for path in "$@"; do
+        if [ -L "$path" ] || [ ! -d "$path" ]; then
+            rm -f "$path"
+        elif is_mount_point "$path" && ! is_state "$path"; then
+            echo "skiff: keeping $path, which is a mount point"
+        elif is_mount_point "$path" || [ -n "$(mounts_below "$(readlink -f "$path")")" ]; then
+            remove "$path"/* "$path"/.[!.]* "$path"/..?*
+        else
+            rm -rf "$path"
+        fi
+    done
+)
+is_state() {
+    case "$1" in /var/lib/skiff | /var/lib/kubelet | /etc/skiff) return 0 ;; esac
+    for base in /var/lib/skiff "$data"; do
+        case "${1#"$base"/}" in server | server/db | server/db/etcd | agent | agent/containerd) return 0 ;; esac
+    done
+    return 1
+}
+
+# Deletes skiff's files from a folder that may have been there before, if the first of them shows that skiff used it.
+remove_from() { # remove_from <folder> <file> <more files>
+    [ ! -L "$1" ] && [ -f "$1/$2" ] || return 0
+    for file in $3 "$2"; do remove "$1/$file"; done
+    rmdir "$1" 2>/dev/null || echo "skiff: keeping the rest of $1"
+}
+
+# The values of one of the service's variables.
+saved() { grep -hs "^$1=" "/etc/default/$NAME" "/etc/sysconfig/$NAME" "$ENVIRONMENT" | cut -d = -f 2- | tr -d "\"'"; }
+# The data directories that config files, variables and flags name; each overrides those before it.
 data_dirs() {
-    cat "$ENVIRONMENT" /etc/skiff/config.yaml /etc/skiff/config.yaml.d/*.yaml 2>/dev/null |
-        sed -n "s/^SKIFF_DATA_DIR=//p; s/^K3S_DATA_DIR=//p; s/^data-dir: *//p" | sed "s/ *#.*//" | tr -d "\"'"
+    saved K3S_DATA_DIR
+    for file in /etc/skiff/config.yaml /etc/skiff/config.yaml.d/*.yaml; do
+        [ ! -f "$file" ] || awk 'sub(/^data-dir: */, "") { sub(/ +#.*/, ""); print }' "$file"
+    done | tr -d "\"'"
+    saved SKIFF_DATA_DIR
     # Without quotes a flag and its value are words.
     grep -E '^(ExecStart|command_args)=' "$UNIT" | tr -d "\"'\\\\" | tr '=' ' ' |
         awk '{ for (i = 2; i < NF; i++) if ($i ~ /^--?(data-dir|d)$/) print $(i + 1) }'
 }
 
-data=$(data_dirs)
+data=$(data_dirs | tail -n 1)
 stop "$NAME"
 if [ $INIT = systemd ]; then systemctl disable "$NAME"; else rc-update del "$NAME" default; fi
-rm -f "$UNIT" "$ENVIRONMENT" "/etc/logrotate.d/$NAME" "/var/log/$NAME.log"*
+rm -f "$UNIT" "$ENVIRONMENT"
 if [ $INIT = systemd ]; then
     systemctl daemon-reload
     systemctl reset-failed "$NAME" 2>/dev/null
+else
+    rm -f "/etc/logrotate.d/$NAME" "/var/log/$NAME.log" "/var/log/$NAME.log"[.-][0-9]*
 fi
 others=$(services | tr '\n' ' ')
 if [ -n "$others" ]; then
@@ -875,19 +922,19 @@ if [ -n "$others" ]; then
 fi
 
 "$SCRIPTS/skiff-killall.sh" || exit 1
-printf '%s\n' "$data" | while IFS= read -r folder; do
-    # Only what skiff has made: the folder may have been there before.
-    for part in server agent; do
-        case "$folder" in /*) [ ! -e "$folder/$part/LOCK" ] || rm -rf "${folder:?}/$part" ;; esac
-    done
-    case "$folder" in /*) [ ! -e "$folder/agent/etc/containerd/config.toml" ] || rm -rf "${folder:?}/agent" ;; esac
-    [ ! -e "$folder/node/password" ] || rm -rf "${folder:?}/node"
-    rmdir "$folder" 2>/dev/null
-done
+case "$data" in
+    /var/lib/skiff) ;;
+    /*)
+        remove_from "$data/server" LOCK "$SERVER_FILES"
+        remove_from "$data/agent" LOCK "$AGENT_FILES"
+        remove_from "$data/node" password id
+        rmdir "$data" 2>/dev/null
+        ;;
+esac
 # Upstream's kubelet makes device-plugins here, and logs beside us, whatever its own root folder is.
 if is_our_root "$KUBELET" && [ ! -e "$KUBELET/device-plugins" ]; then
-    # The killall script has left nothing mounted below it. It may itself be a disk, which stays.
-    rm -rf "$KUBELET" /var/log/pods /var/log/containers 2>/dev/null
+    [ ! -L /var/lib/kubelet ] || echo "skiff: keeping $KUBELET, to which /var/lib/kubelet was a symlink"
+    remove /var/lib/kubelet /var/log/pods /var/log/containers
 elif [ -d "$KUBELET" ]; then
     echo "skiff: keeping $KUBELET and the pod logs, because another kubelet has used them"
 fi
@@ -896,7 +943,7 @@ for link in $LINKS; do
 done
 $KEEP_BINARY || rm -rf "$BINARY" "$RUNTIME" "${RUNTIME%/bin}"/lib/[0-9a-f]* "$LIBRARIES_LINK"
 rmdir "${RUNTIME%/bin}/lib" "${RUNTIME%/bin}" 2>/dev/null
-rm -rf /var/lib/skiff /etc/skiff "$SCRIPTS/skiff-killall.sh" "$SCRIPTS/$NAME-uninstall.sh"
+remove /var/lib/skiff /etc/skiff "$SCRIPTS/skiff-killall.sh" "$SCRIPTS/$NAME-uninstall.sh"
 echo "skiff: uninstall complete"
 SCRIPT
 }

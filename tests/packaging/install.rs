@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
 use crate::machine::{Init, Machine};
-use crate::{SKIFF, run};
+use crate::{SKIFF, checkout, run};
 
 const UNIT: &str = "/etc/systemd/system/skiff.service";
 const TOKEN: &str = "s3cr3t-word";
@@ -220,4 +220,87 @@ fn systemd_and_shellcheck_have_nothing_against_what_is_written() {
     let scripts = ["skiff-killall.sh", "skiff-one-uninstall.sh"];
     let paths = scripts.map(|name| machine.path("/usr/local/bin").join(name));
     run(Command::new("shellcheck").arg("--severity=warning").args(paths)).ok();
+}
+
+/// The uninstall script, and the purge of the Debian package.
+const REMOVALS: [&str; 2] = ["skiff-uninstall.sh", "rm /etc/systemd/system/skiff*; sh /srv/postrm.sh purge"];
+
+/// Runs a script on a machine with a server that never started. `put` creates files, and `bind` mounts a folder.
+fn after_install(flags: &str, script: &str) -> String {
+    let machine = Machine::new(Init::Systemd);
+    machine.install("", &format!("server {flags}")).ok();
+    let scripts = ["deploy/debian/postrm.sh", "deploy/ansible/roles/skiff/files/remove-data.sh"];
+    run(Command::new("cp").current_dir(checkout()).args(scripts).arg(machine.path("/srv"))).ok();
+    let helpers = r#"set -e
+        put() { for file; do mkdir -p "${file%/*}"; touch "$file"; done; }
+        bind() { mkdir -p "$2"; mount --bind "$1" "$2"; }
+        list() { find "$@" -type f | sort | xargs; }"#;
+    let said = machine.sh(&format!("{helpers}\n{script}")).ok();
+    said.lines().last().unwrap_or_default().to_owned()
+}
+
+#[test]
+fn a_removal_empties_the_disk_of_the_datastore_and_no_other_mount() {
+    for removal in REMOVALS {
+        let script = format!(
+            "cd /var/lib
+            put /mnt/own/precious /mnt/db/etcd/name skiff/server/token skiff/.hidden kubelet/skiff-kubelet
+            bind /mnt/db skiff/server/db
+            for point in skiff/storage skiff/server/db/snapshots 'skiff/server/manifests/my apps/a' \
+                /etc/skiff/keys kubelet/seccomp kubelet/pods/1/volume-subpaths/v/c/0; do bind /mnt/own \"$point\"; done
+            {removal}
+            list /mnt skiff/server/token skiff/.hidden kubelet/skiff-kubelet kubelet/seccomp"
+        );
+        assert_eq!(after_install("", &script), "/mnt/own/precious kubelet/seccomp/precious", "{removal}");
+    }
+}
+
+#[test]
+fn a_removal_follows_no_symlink() {
+    for removal in REMOVALS {
+        let script = format!(
+            "put /mnt/precious /mnt/skiff-kubelet; ln -s /mnt /var/lib/kubelet; ln -s /mnt /var/lib/skiff
+            {removal}
+            list /mnt"
+        );
+        assert_eq!(after_install("", &script), "/mnt/precious /mnt/skiff-kubelet", "{removal}");
+    }
+}
+
+#[test]
+fn killall_unmounts_volumes_below_a_root_folder_with_a_space() {
+    let script = "put /mnt/precious '/opt/a b/skiff-kubelet'; bind /mnt '/opt/a b/pods/1/volumes/v/a'
+        skiff-killall.sh
+        list /mnt /opt";
+    assert_eq!(after_install("", script), "/mnt/precious /opt/a b/skiff-kubelet");
+}
+
+#[test]
+fn uninstalling_deletes_only_its_own_files_of_the_data_directory_in_use() {
+    let kept = "/old/server/LOCK /old/server/token /opt/agent/run /opt/node/bin/npm /opt/server/www/index \
+                /var/log/skiff.log";
+    let script = format!(
+        "put {kept}; cd /opt
+        put server/LOCK server/db/state.db agent/LOCK agent/client-kubelet.key node/password node/id
+        echo 'data-dir: /old' >/etc/skiff/config.yaml
+        skiff-uninstall.sh
+        list /old /opt /var/log"
+    );
+    assert_eq!(after_install("--data-dir /opt", &script), kept);
+}
+
+#[test]
+fn uninstalling_leaves_the_data_directory_of_k3s_that_the_server_refused() {
+    let kept = "/k3s/agent/etc/containerd/config.toml /k3s/agent/images/own.tar /k3s/server/db/state.db";
+    assert_eq!(after_install("--data-dir /k3s", &format!("put {kept}; skiff-uninstall.sh; list /k3s")), kept);
+}
+
+#[test]
+fn the_reset_playbook_deletes_volumes_and_nothing_beside_them() {
+    let script = "put /mnt/precious /opt/storage/photos/1 /opt/storage/pvc-1_a_b/data /opt/agent/images/a.tar
+        bind /mnt /opt/server/manifests; bind /mnt /opt/storage/pvc-2_a_b/disk
+        sh -s /opt </srv/remove-data.sh
+        umount /opt/server/manifests /opt/storage/pvc-2_a_b/disk
+        list /mnt /opt";
+    assert_eq!(after_install("", script), "/mnt/precious /opt/storage/photos/1");
 }

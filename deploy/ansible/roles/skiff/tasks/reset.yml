@@ -32,19 +32,24 @@
   failed_when: skiff_bashrc is failed and skiff_bashrc.rc | default(0) != 257
   when: skiff_is_server
 
+- name: Remove the volumes, images and manifests
+  ansible.builtin.command:
+    argv: [sh, -s, "{{ skiff_settings.data_dir }}"]
+    stdin: "{{ lookup('ansible.builtin.file', 'remove-data.sh') }}"
+    removes: "{{ skiff_state_dir }}"
+  when: not skiff_host.k3s
+
 # The state directory tells that the playbooks were here, also if the installation never finished; it goes last.
 - name: Remove the remaining files
   ansible.builtin.command:
     argv: [sh, -es]
     stdin: |
       data={{ skiff_settings.data_dir | quote }}
-      {% if not skiff_host.k3s %}
-      rm -rf "$data/agent/images" "$data/server/manifests" "$data/storage"
-      {% endif %}
       rmdir "$data/agent" "$data/server" "$data" /var/lib/cni/results /var/lib/cni 2> /dev/null || true
       for folder in {{ systemd_dir | quote }}/skiff.service.d {{ systemd_dir | quote }}/skiff-agent.service.d; do
         rm -f "$folder/environment.conf"
         rmdir "$folder" 2> /dev/null || true
       done
-      rm -rf /etc/skiff /etc/modules-load.d/skiff.conf {{ skiff_state_dir }}
+      grep -q ' /etc/skiff[ /]' /proc/self/mounts || rm -rf /etc/skiff
+      rm -rf /etc/modules-load.d/skiff.conf {{ skiff_state_dir }}
     removes: "{{ skiff_state_dir }}"
