@@ -346,9 +346,11 @@ impl SnapshotManager {
     }
 
     /// Whether a snapshot is this node's and is named by this prefix and a timestamp. Another node's name may
-    /// start with this node's.
+    /// start with this node's, and a file with another extension is the user's, such as a checksum or a copy.
     fn is_called(&self, info: &Info, begins: &str) -> bool {
-        let rest = info.name.strip_prefix(begins).and_then(|rest| rest.split('.').next());
+        let name = info.name.strip_suffix(".enc").unwrap_or(&info.name);
+        let name = name.strip_suffix(".zip").or_else(|| name.strip_suffix(".zst")).unwrap_or(name);
+        let rest = name.strip_prefix(begins);
         let has_time =
             rest.is_some_and(|time| !time.is_empty() && time.bytes().all(|byte| byte.is_ascii_digit()));
         // K3s's snapshots do not record the node.

@@ -18,7 +18,7 @@ use super::{S3, SnapshotManager, SnapshotStorage};
 const MAX_NAMES: usize = 1000;
 /// The default name prefix of on-demand snapshots.
 const ON_DEMAND: &str = "on-demand";
-/// The S3 retention that older clients send when the user set none. It never lowers a retention that the user
+/// The retention that clients send when the user set none. It never lowers an S3 retention that the user
 /// did set.
 const CLIENT_DEFAULT: usize = 5;
 
@@ -229,6 +229,7 @@ pub fn inherited_retention(retention: usize) -> usize {
 /// server's.
 pub(super) fn bucket_retention(for_bucket: usize, for_folder: Option<usize>, own: usize) -> usize {
     match (for_bucket, for_folder) {
+        (0, Some(CLIENT_DEFAULT)) => inherited_retention(own),
         (0, _) => for_folder.unwrap_or(own),
         (CLIENT_DEFAULT, Some(keep)) if keep == 0 || keep > CLIENT_DEFAULT => keep,
         _ => for_bucket,

@@ -107,6 +107,20 @@ fn a_prune_keeps_in_the_bucket_what_was_set_for_it() {
     assert_eq!(bucket_retention(3, Some(10), 30), 3);
     assert_eq!(bucket_retention(5, Some(2), 30), 5);
     assert_eq!(bucket_retention(5, Some(30), 7), 30, "a client's default");
+    assert_eq!(bucket_retention(0, Some(5), 30), 30, "a prune without flags");
+    assert_eq!(bucket_retention(0, Some(5), 0), 0, "a prune without flags");
+}
+
+#[tokio::test]
+async fn files_named_after_a_snapshot_are_neither_pruned_nor_counted() {
+    let dir = tempfile::tempdir().unwrap();
+    let manager = manager(&FaultyStore::new(), dir.path(), "s1");
+    std::fs::create_dir_all(dir.path().join("s1")).unwrap();
+    for end in ["1", "1.keep", "2.zip", "2.zip.gpg", "3.zst.enc", "4", "4.sha256", "5", "5.sha256"] {
+        std::fs::write(dir.path().join(format!("s1/on-demand-s1-{end}")), "x").unwrap();
+    }
+    let deleted = ask(&manager, json!({"operation": "prune"})).await.unwrap().deleted;
+    assert_eq!(deleted, ["on-demand-s1-1", "on-demand-s1-2.zip", "on-demand-s1-3.zst.enc"]);
 }
 
 #[tokio::test]
