@@ -51,6 +51,9 @@ const STAGING: &str = "etcd-new";
 const FETCHED: &str = "etcd-new.fetched";
 const INSPECTION_COPY: &str = "etcd-new.look";
 const COPY: &str = "etcd-new.copy";
+const RESTORING: &str = "etcd-new.restoring";
+/// An empty directory that marks [`STAGING`] as a reset's: a user who rolls back may give data that name too.
+const STAGING_MARK: &str = "etcd-new.unfinished";
 /// The name prefix of data that was moved aside, as in K3s.
 const OLD_DATA_PREFIX: &str = "etcd-old-";
 
@@ -100,6 +103,13 @@ pub fn prepare<'a>(layout: &'a Layout, request: &'a Reset) -> Result<PreparedRes
     flag::check(layout, request)?;
     clean(layout)?;
     check_renamable(layout)?;
+    let staging = staging_dir(layout);
+    if staging.exists() {
+        return Err(format!(
+            "a reset needs the name {}: rename that directory. Nothing was changed",
+            staging.display()
+        ));
+    }
     Ok(PreparedReset { layout, request, _lock })
 }
 
@@ -117,7 +127,7 @@ impl PreparedReset<'_> {
         fill_database: impl AsyncFnOnce(&Path, &Endpoint, &Path) -> Result<(), String>,
     ) -> Result<ResetReport, String> {
         let report = replace_data(self.layout, self.request, options, create_member, fill_database).await;
-        if report.is_err() && !self.layout.reset_switch().exists() {
+        if !self.layout.reset_switch().exists() {
             // Best effort: the next start deletes the leftovers too.
             let _ = clean(self.layout);
         }
@@ -144,9 +154,9 @@ async fn replace_data(
     create_member: impl CreateMember,
     fill_database: impl AsyncFnOnce(&Path, &Endpoint, &Path) -> Result<(), String>,
 ) -> Result<ResetReport, String> {
+    files::make_dir(&layout.db().join(STAGING_MARK))?;
     let mut source = match &request.restore {
         Some(restore) => {
-            files::make_dir(&layout.db())?;
             let snapshots = repository_of(options.storage, &restore.path)?;
             Source::snapshot(&snapshots, &layout.db().join(FETCHED), restore).await?
         }
@@ -239,12 +249,37 @@ pub(crate) fn set_aside(layout: &Layout) -> Result<PathBuf, String> {
 
 /// Deletes the leftovers of an unfinished reset.
 fn clean(layout: &Layout) -> Result<(), String> {
-    let Ok(entries) = fs::read_dir(layout.db()) else { return Ok(()) };
-    for entry in entries.flatten() {
-        if entry.file_name().to_string_lossy().starts_with(STAGING) {
-            let path = entry.path();
+    let staging = layout.db().join(STAGING_MARK).exists().then_some(STAGING);
+    for name in staging.into_iter().chain([FETCHED, INSPECTION_COPY, COPY, RESTORING, STAGING_MARK]) {
+        let path = layout.db().join(name);
+        if path.exists() {
             fs::remove_dir_all(&path).map_err(|e| format!("failed to delete {}: {e}", path.display()))?;
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_start_deletes_what_a_reset_left_and_not_what_a_user_renamed() {
+        let dir = tempfile::tempdir().unwrap();
+        let layout = Layout::new(dir.path());
+        let paths = [STAGING, "etcd-newer", "etcd-new.bak", FETCHED].map(|name| layout.db().join(name));
+        for path in &paths {
+            files::make_dir(path).unwrap();
+        }
+        let left = || paths.each_ref().map(|path| path.exists());
+        before_start(&layout).unwrap();
+        let refused = prepare(&layout, &Reset { restore: None, bump: None }).err().unwrap();
+        assert!(refused.contains("etcd-new: rename"), "{refused}");
+        assert_eq!(left(), [true, true, true, false]);
+
+        files::make_dir(&layout.db().join(STAGING_MARK)).unwrap();
+        before_start(&layout).unwrap();
+        assert_eq!(left(), [false, true, true, false]);
+        assert!(!layout.db().join(STAGING_MARK).exists());
+    }
 }
