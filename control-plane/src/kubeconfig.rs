@@ -4,6 +4,7 @@
 
 use std::convert::Infallible;
 use std::fs::{self, Permissions};
+use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -70,9 +71,7 @@ pub fn write_with(options: &KubeconfigOptions<'_>, more: CopyOptions, pki: &Pki)
     files::write(&path, text.as_bytes())?;
     if let Some((copy, mode)) = options.copy {
         match write_copy(copy, &text, *mode, more.group) {
-            Ok(()) => {
-                tracing::info!(file = %copy.display(), "wrote a copy of the kubeconfig with mode {mode:o}")
-            }
+            Ok(()) => {}
             Err(problem) if more.optional => tracing::warn!(
                 problem,
                 "--write-kubeconfig-mode and --write-kubeconfig-group have no effect: choose a file with \
@@ -88,6 +87,10 @@ pub fn write_with(options: &KubeconfigOptions<'_>, more: CopyOptions, pki: &Pki)
 /// Writes a copy that the users whom `mode` names can reach: the directories that it needs are open to them.
 fn write_copy(path: &Path, text: &str, mode: u32, group: Option<u32>) -> Result<(), String> {
     let failed = |action: &str, error| format!("failed to {action} {}: {error}", path.display());
+    if fs::metadata(path).is_ok_and(|found| !found.is_file() && !found.is_dir()) {
+        tracing::warn!(file = %path.display(), "--write-kubeconfig has no effect: not a regular file");
+        return Ok(());
+    }
     let (dir, is_shared) = (files::folder_of(path), mode & 0o044 != 0);
     if is_shared {
         let missing: Vec<&Path> =
@@ -98,7 +101,8 @@ fn write_copy(path: &Path, text: &str, mode: u32, group: Option<u32>) -> Result<
             made.map_err(|error| failed("create the directory of", error))?;
         }
     }
-    files::write(path, text.as_bytes())?;
+    files::make_dir(dir)?;
+    replace(path, text).map_err(|error| failed("write", error))?;
     if group.is_some() {
         chown(path, None, group).map_err(|error| failed("set the group of", error))?;
     }
@@ -107,6 +111,16 @@ fn write_copy(path: &Path, text: &str, mode: u32, group: Option<u32>) -> Result<
     if is_shared && fs::metadata(dir).is_ok_and(|dir| dir.mode() & 0o011 == 0) {
         tracing::warn!(folder = %dir.display(), "other users cannot read the kubeconfig: its directory is closed to them");
     }
+    tracing::info!(file = %path.display(), "wrote a copy of the kubeconfig with mode {mode:o}");
+    Ok(())
+}
+
+/// Unlike [`files::write`], uses a temporary name that no file of the user has, as `~/.kube/config.new` may.
+fn replace(path: &Path, text: &str) -> io::Result<()> {
+    let mut file = tempfile::NamedTempFile::new_in(files::folder_of(path))?;
+    file.write_all(text.as_bytes())?;
+    file.as_file().sync_all()?;
+    file.persist(path)?;
     Ok(())
 }
 
@@ -132,5 +146,29 @@ pub async fn keep_updated_with(options: &KubeconfigOptions<'_>, more: CopyOption
                 Err(problem) => tracing::warn!(problem, "failed to update the kubeconfig; retrying"),
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::FileTypeExt;
+    use std::os::unix::net::UnixListener;
+
+    use super::*;
+
+    #[test]
+    fn a_copy_replaces_neither_a_file_beside_it_nor_a_special_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let [config, other, socket] = ["config", "config.new", "socket"].map(|name| dir.path().join(name));
+        fs::write(&other, "another cluster").unwrap();
+        write_copy(&config, "ours", 0o600, None).unwrap();
+        assert_eq!(
+            [config, other].map(|path| fs::read_to_string(path).unwrap()),
+            ["ours", "another cluster"]
+        );
+
+        let _listener = UnixListener::bind(&socket).unwrap();
+        write_copy(&socket, "ours", 0o600, None).unwrap();
+        assert!(fs::metadata(&socket).unwrap().file_type().is_socket());
     }
 }
