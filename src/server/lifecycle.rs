@@ -184,7 +184,7 @@ fn with_remedy(problem: String) -> String {
 /// Adds the remedy for a server whose member was removed.
 fn removed(problem: &str) -> String {
     format!(
-        "{problem}; to join again as a new member, delete server/db/etcd in the data directory and start with \
-         --server and --token"
+        "{problem}; to join again as a new member, back up and delete server/db/etcd in the data directory and \
+         start with --server and --token"
     )
 }

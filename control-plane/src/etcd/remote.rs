@@ -150,7 +150,7 @@ pub fn check_never_remote(layout: &Layout) -> Result<(), String> {
         true => Ok(()),
         false => Err(
             "this server previously ran with --disable-etcd: pass --server and --disable-etcd to continue that way, \
-             or delete server in the data directory to start a new cluster"
+             or rename server in the data directory, which holds its manifests and snapshots, to start a new cluster"
                 .to_owned(),
         ),
     }
