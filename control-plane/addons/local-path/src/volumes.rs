@@ -40,7 +40,7 @@ impl Provisioner {
         if self.is_claimed(&volume).await? {
             return Ok(Outcome::Failed);
         }
-        match self.delete_directory(context, &volume).await {
+        match self.delete_directory(&volume).await {
             Ok(None) => {}
             Ok(Some(reason)) => context.warning(&volume, "DirectoryKept", reason),
             Err(failure) => {
@@ -88,11 +88,7 @@ impl Provisioner {
     }
 
     /// Returns the reason if the directory stays although the volume can go.
-    async fn delete_directory(
-        &self,
-        context: &ReconcileContext,
-        volume: &PersistentVolume,
-    ) -> Result<Option<String>, Failure> {
+    async fn delete_directory(&self, volume: &PersistentVolume) -> Result<Option<String>, Failure> {
         let path = objects::volume_path(volume).ok_or(Failure::NoSource)?;
         let Some(node) = self.node_of(volume).await? else {
             return Ok(Some(format!("{} was not deleted: its node no longer exists", path.display())));
