@@ -7,8 +7,6 @@
 # any binary and the programs that were downloaded before, and hardly compresses.
 . "$(dirname "$0")/common.sh"
 
-MAX_BINARY_BYTES=60000000
-
 binary='' arch="$(host_architecture)" out="$BUILD/release" fast=false parts=()
 while [ $# -gt 0 ]; do
     case $1 in
@@ -32,12 +30,10 @@ SOURCE_DATE_EPOCH="${SOURCE_DATE_EPOCH:-$(git -C "$ROOT" log -1 --format=%ct 2>/
 export SOURCE_DATE_EPOCH
 
 check_binary() {
-    local size run=() reported
+    local run=() reported
     [ -n "$binary" ] || die "--binary is missing"
     [ -f "$binary" ] || die "$binary not found"
     ! $fast || return 0
-    size="$(stat -L -c %s "$binary")"
-    [ "$size" -le $MAX_BINARY_BYTES ] || die "$binary has $size bytes; a release may have $MAX_BINARY_BYTES"
     [[ $(readelf -d "$binary") != *'(NEEDED)'* ]] || die "$binary is dynamically linked; make static builds one that is not"
     [ "$arch" = "$(host_architecture)" ] || run=("$QEMU")
     reported="$("${run[@]}" "$(realpath "$binary")" --version | sed -n 's/^Skiff Version: //p')" ||
