@@ -1,4 +1,4 @@
-#!/bin/sh
+#!/usr/bin/env bash
 # Cargo's wrapper around rustc while `with-rocksdb.sh` compiles RocksDB beside it: the one crate that needs the library
 # waits for it. SKIFF_RUSTC_WRAPPER is the user's own wrapper, such as sccache.
 

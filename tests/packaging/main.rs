@@ -1,6 +1,7 @@
 //! What brings `skiff` to a machine and explains it there: the install script, its
 //! units, completion in real shells, manual pages.
 
+mod building;
 mod install;
 mod layers;
 mod links;
