@@ -58,8 +58,11 @@ if [ "${SKIFF_SOAK:-}" != 1 ]; then
         [ -n "${!variable:-}" ] || export "${setting?}"
     done
 fi
-# Their tests mostly wait for pods.
-case $name in skiff.node | skiff.network | skiff.addons) export RUST_TEST_THREADS="${RUST_TEST_THREADS:-8}" ;; esac
+# Their tests mostly wait, for pods or for servers.
+case $name in
+skiff.node | skiff.network | skiff.addons) export RUST_TEST_THREADS="${RUST_TEST_THREADS:-8}" ;;
+skiff.server | skiff.etcd | skiff.sql) export RUST_TEST_THREADS="${RUST_TEST_THREADS:-$(($(nproc) + 2))}" ;;
+esac
 printf '==> %s started\n' "$name" >&2
 [ "${SKIFF_SOAK:-}" != 1 ] || LIMIT=0
 timeout --foreground "$LIMIT" bash "$note" >"$mine/output" 2>&1
