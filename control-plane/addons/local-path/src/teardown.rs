@@ -27,7 +27,18 @@ fn only_deletes(script: &str) -> bool {
     let is_options = |line: &str| line.starts_with("set -") && !line.contains([';', '&', '|']);
     let lines = script.lines().map(str::trim);
     let commands = lines.filter(|line| !line.is_empty() && !line.starts_with('#') && !is_options(line));
-    commands.map(|line| line.replace(['"', '{', '}'], "")).eq(["rm -rf $VOL_DIR"])
+    let commands: Vec<String> = commands.map(|line| line.replace(['"', '{', '}'], "")).collect();
+    commands.split_last().is_some_and(|(last, before)| {
+        matches!(last.as_str(), "rm -rf $VOL_DIR" | "rm -rf $absolutePath")
+            && before.iter().flat_map(|line| line.split_whitespace()).all(is_of_getopts_loop)
+    })
+}
+
+/// The script of older releases first reads the path from its arguments.
+fn is_of_getopts_loop(word: &str) -> bool {
+    word.ends_with("=$OPTARG")
+        || ["while", "do", "done", "case", "in", "esac", ";;"].contains(&word)
+        || ["getopts", "m:s:p:", "opt", "$opt", "m)", "s)", "p)"].contains(&word)
 }
 
 #[cfg(test)]
@@ -36,7 +47,12 @@ mod tests {
 
     #[test]
     fn only_a_teardown_that_just_deletes_is_not_custom() {
+        let older = "while getopts \"m:s:p:\" opt\ndo\ncase $opt in\np)\nabsolutePath=$OPTARG\n;;\nesac\ndone\n\
+                     rm -rf ${absolutePath}";
+        let archiving = older.replace("done", "done\ncp -a $absolutePath /old");
         for (key, text, expected) in [
+            ("teardown", older, false),
+            ("teardown", archiving.as_str(), true),
             ("teardown", "#!/bin/sh\nset -eu\nrm -rf \"${VOL_DIR}\"", false),
             ("teardown", "\r\n  rm -rf \"$VOL_DIR\"\r\n", false),
             ("teardown", "#!/bin/sh\n# rm -rf $VOL_DIR", true),
