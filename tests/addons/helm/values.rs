@@ -69,7 +69,7 @@ fn values_are_merged_in_order_and_stay_text_in_a_restricted_namespace() {
 }
 
 #[test]
-fn a_release_has_one_chart_and_is_uninstalled_with_that_charts_namespace() {
+fn a_release_has_one_chart_and_is_uninstalled_only_with_its_own_namespace() {
     let (target, home) = (cluster().namespace("helm-target"), cluster().namespace("helm-home"));
     let spec = charts::spec(&format!("targetNamespace: {}", target.name));
     let role = "{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRole, metadata: {name: of-chart}}";
@@ -90,7 +90,8 @@ fn a_release_has_one_chart_and_is_uninstalled_with_that_charts_namespace() {
     let path = format!("/api/v1/namespaces/{}", home.name);
     home.api.delete(&path);
     eventually("the namespace is gone", || home.api.absent(&path));
-    target.api.absent(&target.path("configmaps/app")).unwrap();
+    target.api.get(&target.path("configmaps/app")).unwrap();
+    assert_eq!(second.history().unwrap(), ["deployed"]);
     target.api.absent(role_path).unwrap();
     let selector = format!("helm.skiff.io/chart-namespace={}", home.name);
     let left = target

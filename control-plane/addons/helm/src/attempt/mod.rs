@@ -98,6 +98,11 @@ impl Attempts<'_> {
         if chart.is_deleting() && (owner.is_some() || config::check_release(chart).is_err()) {
             return Ok(Outcome::Finalize);
         }
+        let runs_elsewhere = chart.is_deleting() && start::is_terminating(controller, chart.namespace());
+        // K3s cannot create its Job then, so deleting one namespace never takes the claims of another.
+        if runs_elsewhere && !start::is_terminating(controller, chart.target_namespace()) {
+            return Ok(Outcome::Finalize);
+        }
         let overrides = controller.configs.get_decoded(&key)?.unwrap_or_default().spec;
         let config = match (owner, chart.is_deleting()) {
             (_, true) => Ok(Config::for_uninstall(chart, image)),
@@ -115,7 +120,6 @@ impl Attempts<'_> {
             return Ok(WAIT);
         };
         let api = start::api_address(controller, chart)?;
-        let runs_elsewhere = chart.is_deleting() && start::is_terminating(controller, chart.namespace());
         let mut attempts = Attempts {
             controller,
             context,
