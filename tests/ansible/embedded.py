@@ -68,7 +68,9 @@ class Embedded:
     def new_hosts(self) -> None:
         a1 = self.hosts[3]
         a1.write("/usr/local/bin/k3s", "")
-        self.control.play("site").refused("K3s is installed here")
+        play = self.control.play("site")
+        play.refused("K3s is installed here")
+        play.refused("deletes its datastore and the local-path volumes")
         a1.path("/usr/local/bin/k3s").unlink()
         changes = self.control.play("site", "--check").ok().count("changed")
         assert all(changes[host.name] for host in self.hosts), changes

@@ -6,8 +6,8 @@
   vars:
     skiff_problem: >-
       {%- if skiff_host.k3s_active or (skiff_host.k3s and not skiff_allow_k3s | bool) -%}
-      K3s is installed here. Uninstall it; or stop and disable it, move a server's data with `skiff takeover`,
-      and set skiff_allow_k3s.
+      K3s is installed here. Stop and disable it, move its data with `skiff takeover`, and set skiff_allow_k3s.
+      K3s's uninstall script deletes its datastore and the local-path volumes, also after a takeover.
       {%- elif skiff_host.other_role -%}
       This host has the other role than the inventory gives it. Run the playbook reset on it first.
       {%- elif skiff_upgrade | default(false) and not skiff_host.installed -%}
