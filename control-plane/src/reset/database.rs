@@ -6,7 +6,7 @@ use skiff_sql::endpoint::Endpoint;
 use skiff_sql::transfer::Replacement;
 use skiff_store::scratch::Scratch;
 
-use super::{COPY, free_name};
+use super::{COPY, OLD_DATA_PREFIX, free_name};
 use crate::files;
 use crate::layout::Layout;
 
@@ -25,5 +25,8 @@ pub(super) async fn replace(
     let unchanged = |problem: String| format!("{datastore}: {problem}. Nothing was changed");
     let replacement = Replacement::begin(datastore).await.map_err(|error| unchanged(error.to_string()))?;
     fill_database(member, replacement.endpoint(), scratch.path()).await.map_err(unchanged)?;
-    replacement.finish(&free_name(layout)).await.map_err(|error| unchanged(error.to_string()))
+    replacement
+        .finish(&free_name(layout, OLD_DATA_PREFIX))
+        .await
+        .map_err(|error| unchanged(error.to_string()))
 }

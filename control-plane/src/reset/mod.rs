@@ -43,7 +43,7 @@ pub use self::source::{NEWEST, SnapshotChain, Source};
 use self::switch::Switch;
 use crate::layout::Layout;
 use crate::snapshots::{SnapshotStorage, repository_of};
-use crate::{blocking, files};
+use crate::{blocking, files, token};
 
 /// The new data directory under `server/db`, until it is moved into place.
 const STAGING: &str = "etcd-new";
@@ -56,6 +56,8 @@ const RESTORING: &str = "etcd-new.restoring";
 const STAGING_MARK: &str = "etcd-new.unfinished";
 /// The name prefix of data that was moved aside, as in K3s.
 const OLD_DATA_PREFIX: &str = "etcd-old-";
+/// The name prefix of a copy of the token that a restore replaced.
+const OLD_TOKEN_PREFIX: &str = "token-old-";
 
 /// Creates a member's data directory from a source, and returns its revision. It may block. The caller
 /// provides it because the member's configuration is the caller's.
@@ -167,6 +169,10 @@ async fn replace_data(
     let staging = layout.db().join(STAGING);
     let opened = bootstrap_data::open(layout, options, request.restore.is_none(), &staging).await;
     let recovered = opened.map_err(|problem| format!("{}: {problem}. Nothing was changed", source.name()))?;
+    let old_token = match &recovered {
+        Some(recovered) => keep_token(layout, &recovered.secrets.server)?,
+        None => None,
+    };
     let (sealed, aside) = match options.datastore {
         Some(datastore) => {
             let old = database::replace(layout, datastore, &staging, fill_database).await?;
@@ -177,7 +183,7 @@ async fn replace_data(
         }
         None => {
             write_identity(layout, &staging, options.member_name)?;
-            let aside = layout.etcd().exists().then(|| free_name(layout));
+            let aside = layout.etcd().exists().then(|| free_name(layout, OLD_DATA_PREFIX));
             let switch = Switch::new(aside.clone(), recovered, flag::text(request));
             switch.commit(layout)?;
             (
@@ -196,6 +202,7 @@ async fn replace_data(
         aside,
         sealed,
         token: layout.token(),
+        old_token,
     })
 }
 
@@ -230,10 +237,20 @@ fn write_identity(layout: &Layout, staging: &Path, name: &str) -> Result<(), Str
     files::write(&below(layout.replaced()), ids.as_bytes())
 }
 
-/// An unused name for the old data directory.
-fn free_name(layout: &Layout) -> String {
+/// Copies `server/token` if another password is to replace it: the old data and its snapshots are encrypted with it.
+fn keep_token(layout: &Layout, password: &str) -> Result<Option<PathBuf>, String> {
+    let Some(old) = token::saved(layout)?.filter(|old| token::password_of(old) != password) else {
+        return Ok(None);
+    };
+    let copy = layout.db().join(free_name(layout, OLD_TOKEN_PREFIX));
+    files::write(&copy, format!("{}\n", old.reveal()).as_bytes())?;
+    Ok(Some(copy))
+}
+
+/// An unused name in `server/db`.
+fn free_name(layout: &Layout, prefix: &str) -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let mut names = (now..).map(|number| format!("{OLD_DATA_PREFIX}{number}"));
+    let mut names = (now..).map(|number| format!("{prefix}{number}"));
     names.find(|name| !layout.db().join(name).exists()).unwrap_or_default()
 }
 
@@ -242,7 +259,7 @@ fn free_name(layout: &Layout) -> String {
 /// # Errors
 /// A file operation failed; the message names the path.
 pub(crate) fn set_aside(layout: &Layout) -> Result<PathBuf, String> {
-    let aside = layout.db().join(free_name(layout));
+    let aside = layout.db().join(free_name(layout, OLD_DATA_PREFIX));
     switch::rename(&layout.etcd(), &aside)?;
     Ok(aside)
 }
@@ -262,6 +279,20 @@ fn clean(layout: &Layout) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_token_that_a_restore_replaces_is_kept() {
+        let dir = tempfile::tempdir().unwrap();
+        let layout = Layout::new(dir.path());
+        assert_eq!(keep_token(&layout, "restored"), Ok(None));
+        let full = |password: &str| format!("K10{}::server:{password}", "ab".repeat(32));
+        let copies = ["first", "second", "restored"].map(|password| {
+            files::write(&layout.token(), full(password).as_bytes()).unwrap();
+            keep_token(&layout, "restored").unwrap()
+        });
+        let kept = copies.map(|copy| copy.and_then(|path| files::read_line(&path).unwrap()));
+        assert_eq!(kept, [Some(full("first")), Some(full("second")), None]);
+    }
 
     #[test]
     fn a_start_deletes_what_a_reset_left_and_not_what_a_user_renamed() {

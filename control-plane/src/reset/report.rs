@@ -18,6 +18,8 @@ pub struct ResetReport {
     /// Whether the CAs and token were restored with the data.
     pub(super) sealed: bool,
     pub(super) token: PathBuf,
+    /// The copy of the token that was replaced, if one was.
+    pub(super) old_token: Option<PathBuf>,
 }
 
 /// Where the previous data is.
@@ -59,6 +61,13 @@ impl fmt::Display for ResetReport {
                 "The previous tables are in {old}. You can inspect them there, move them back with all servers \
                  stopped, or delete them once they are no longer needed."
             )?,
+        }
+        if let Some(old) = &self.old_token {
+            writeln!(
+                f,
+                "The previous token is in {}: pass it with --token-file to use the previous data.",
+                old.display()
+            )?;
         }
         self.next(f)?;
         self.caches(f)
