@@ -137,6 +137,12 @@ fn a_policy_limits_the_clusters_of_its_namespaces() {
     assert!(refused.code == 1 && refused.stderr.contains("limits allows only shared"), "{}", refused.stderr);
     delete(&HOST.guest("limited", "other"));
 
+    // The user's own, with a label and a name that the controller uses too.
+    host.apply("{apiVersion: v1, kind: ResourceQuota, metadata: {name: own, labels: {policy.k3k.io/policy-name: limits}}}");
+    host.apply(
+        "{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: k3k-small-ingress},
+        spec: {rules: [{host: own.test}]}}",
+    );
     let guest = HOST.create("limited", "small", "--policy limits");
     let kubectl = guest.kubectl();
     crate::wait_for_service_account(kubectl);
@@ -171,7 +177,8 @@ fn a_policy_limits_the_clusters_of_its_namespaces() {
     eventually("the namespace is released", || {
         let labels = get(host, "namespace limited")?["metadata"]["labels"].to_string();
         require(!labels.contains("pod-security"), labels)?;
-        expect_eq(output(host, "get limitranges,resourcequotas -o name")?, "")
+        expect_eq(output(host, "get limitranges,resourcequotas -o name")?.trim(), "resourcequota/own")
     });
+    host.ok("delete resourcequota/own ingress/k3k-small-ingress");
     delete(&guest);
 }

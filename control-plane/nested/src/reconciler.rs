@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, select_all};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use skiff_kube::dynamic::ApiResource;
 use skiff_kube::informer::{Change, Informer};
@@ -16,6 +16,7 @@ use skiff_kube::workqueue::WorkQueue;
 use skiff_kube::{Api, Backoff, Client, Metadata, Object, ObjectKey, Patch, Resource, Selector};
 
 use crate::Error;
+use crate::names::{CLUSTER_LABEL, COMPONENT_LABEL};
 
 /// The delays before a failed reconcile is retried.
 const RETRY: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(30));
@@ -142,6 +143,30 @@ pub(crate) async fn delete_key(
     key: &ObjectKey,
 ) -> Result<(), Error> {
     let options = DeleteOptions { propagation_policy: Some("Background".to_owned()), ..Default::default() };
+    unless_gone(client.send(resource.delete(key, &options)?).await)
+}
+
+/// Deletes the object with this key, if it has the labels of one that was made for the cluster.
+pub(crate) async fn delete_own(
+    client: &Arc<dyn Client>,
+    resource: &ApiResource,
+    key: &ObjectKey,
+    cluster: &str,
+) -> Result<(), Error> {
+    #[derive(Deserialize)]
+    struct Found {
+        metadata: ObjectMeta,
+    }
+    let body = match client.send(resource.get(key, "")).await {
+        Err(error) if error.is_not_found() => return Ok(()),
+        body => body?,
+    };
+    let Found { metadata } = serde_json::from_slice(&body)?;
+    let labels = metadata.labels.unwrap_or_default();
+    if labels.get(CLUSTER_LABEL).is_none_or(|name| name != cluster) || !labels.contains_key(COMPONENT_LABEL) {
+        return Ok(());
+    }
+    let options = skiff_kube::controller::delete_options(metadata.uid.as_deref().unwrap_or_default());
     unless_gone(client.send(resource.delete(key, &options)?).await)
 }
 

@@ -20,7 +20,7 @@ use super::{Host, plan};
 use crate::Error;
 use crate::api::Cluster;
 use crate::names::{self, CLUSTER_LABEL, Component, strings};
-use crate::reconciler::{apply, delete_key, resource};
+use crate::reconciler::{apply, delete_own, resource};
 
 /// Link-local addresses, with the clouds' metadata services.
 const METADATA: [&str; 3] = ["169.254.0.0/16", "fe80::/10", "fd00:ec2::254/128"];
@@ -118,7 +118,7 @@ pub(super) async fn reconcile(
             apply(&host.client, &NetworkPolicy { metadata, spec: Some(spec) }).await?;
         } else {
             let key = ObjectKey::new(cluster.namespace(), &names::of(cluster.name(), part));
-            delete_key(&host.client, &resource::<NetworkPolicy>(), &key).await?;
+            delete_own(&host.client, &resource::<NetworkPolicy>(), &key, cluster.name()).await?;
         }
     }
     Ok(())

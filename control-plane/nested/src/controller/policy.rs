@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
+use serde::Deserialize;
 use skiff_kube::core::{LimitRange, Namespace, ResourceQuota};
 use skiff_kube::informer::Informer;
 use skiff_kube::meta::ObjectMeta;
-use skiff_kube::{Method, Object, ObjectKey, Request, Resource, conditions, escape};
+use skiff_kube::{Object, ObjectKey, Request, Resource, conditions, escape};
 
 use super::{Host, all_in, plan, validate};
 use crate::Error;
 use crate::api::{Invalid, Level, PolicySpec, READY, VirtualClusterPolicy};
 use crate::names::{POLICY_LABEL, strings};
-use crate::reconciler::{Queue, Reconciled, apply, modify};
+use crate::reconciler::{Queue, Reconciled, apply, delete_key, modify, resource};
 
 /// On a namespace that has, or had until now, a policy's objects.
 const APPLIED: &str = "skiff.io/applied-policy";
@@ -91,7 +92,7 @@ async fn reconcile_namespace(host: &Host, namespace: &Namespace) -> Reconciled {
     apply(&host.client, &own).await?;
 
     let metadata = ObjectMeta {
-        name: Some(format!("k3k-{}", policy.name())),
+        name: Some(object_name(policy.name())),
         namespace: namespace.metadata.name.clone(),
         labels: Some(strings([(POLICY_LABEL, policy.name())])),
         owner_references: Some(vec![plan::owner(&policy)]),
@@ -108,11 +109,33 @@ async fn reconcile_namespace(host: &Host, namespace: &Namespace) -> Reconciled {
     Ok(Some(RESYNC))
 }
 
-/// Deletes the objects that policies have in a namespace, but for one policy's.
+/// The name of a policy's LimitRange and ResourceQuota.
+fn object_name(policy: &str) -> String {
+    format!("k3k-{policy}")
+}
+
+#[derive(Deserialize)]
+struct List {
+    items: Vec<Item>,
+}
+
+#[derive(Deserialize)]
+struct Item {
+    metadata: ObjectMeta,
+}
+
+/// Deletes the objects that policies have in a namespace, but for one policy's. A user's object may have the label
+/// too, as when kustomize labels it together with its namespace.
 async fn prune<K: Resource>(host: &Host, namespace: &Namespace, kept: Option<&str>) -> Result<(), Error> {
     let others = kept.map(|policy| format!(",{POLICY_LABEL}!={policy}")).unwrap_or_default();
-    let (namespace, selector) = (escape(namespace.name()), escape(&format!("{POLICY_LABEL}{others}")));
-    let path = format!("/api/v1/namespaces/{namespace}/{}?labelSelector={selector}", K::URL_PATH_SEGMENT);
-    host.client.send(Request { method: Method::DELETE, ..Request::get(path) }).await?;
+    let (escaped, selector) = (escape(namespace.name()), escape(&format!("{POLICY_LABEL}{others}")));
+    let path = format!("/api/v1/namespaces/{escaped}/{}?labelSelector={selector}", K::URL_PATH_SEGMENT);
+    let list: List = serde_json::from_slice(&host.client.send(Request::get(path)).await?)?;
+    for Item { metadata } in list.items {
+        let (name, labels) = (metadata.name.unwrap_or_default(), metadata.labels.unwrap_or_default());
+        if labels.get(POLICY_LABEL).is_some_and(|policy| object_name(policy) == name) {
+            delete_key(&host.client, &resource::<K>(), &ObjectKey::new(namespace.name(), &name)).await?;
+        }
+    }
     Ok(())
 }

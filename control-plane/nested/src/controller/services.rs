@@ -18,7 +18,7 @@ use crate::Error;
 use crate::api::IngressConfig;
 use crate::endpoint::ingress_hosts;
 use crate::names::{self, Component, DNS_PORT, SERVER_PORT, SERVICE_PORT, strings};
-use crate::reconciler::{apply, apply_value, delete_key, dynamic, resource};
+use crate::reconciler::{apply, apply_value, delete_own, dynamic, resource};
 
 /// The part of the name of the StatefulSet's Service.
 pub(super) const HEADLESS: &str = "server-headless";
@@ -152,15 +152,15 @@ async fn reconcile_ingress(host: &Host, plan: &Plan<'_>) -> Result<(), Error> {
             "spec": {"routes": ingress_hosts(&plan.spec).map(route).collect::<Vec<_>>(), "tls": {"passthrough": true}},
         });
         match apply_value(&host.client, &routes, &key, object).await {
-            Ok(_) => return delete_key(&host.client, &resource::<Ingress>(), &key).await,
+            Ok(_) => return delete_own(&host.client, &resource::<Ingress>(), &key, plan.name()).await,
             Err(Error::Api(error)) if error.is_not_found() => {}
             Err(error) => return Err(error),
         }
     }
-    delete_key(&host.client, &routes, &key).await?;
+    delete_own(&host.client, &routes, &key, plan.name()).await?;
     match config {
         Some(config) => apply(&host.client, &ingress(plan, config)).await.map(drop),
-        None => delete_key(&host.client, &resource::<Ingress>(), &key).await,
+        None => delete_own(&host.client, &resource::<Ingress>(), &key, plan.name()).await,
     }
 }
 
