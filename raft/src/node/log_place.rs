@@ -51,7 +51,7 @@ pub(super) fn find(
         ))),
         (true, true) => Err(Error::Other(format!(
             "this member's WAL is in {old}, but {new} contains another one: start it {}, or, if its WAL was \
-             copied to {new}, remove {old}",
+             copied to {new}, move the *{SUFFIX} files out of {old}",
             flag(&before)
         ))),
         (false, false) => Err(Error::Corruption(format!(
@@ -145,7 +145,8 @@ mod tests {
         place.begin_log("fast");
         let error = place.ask(Some("fast")).unwrap_err().to_string();
         assert!(error.contains("contains another one"), "{error}");
-        std::fs::remove_dir_all(place.root.path().join("member/wal")).unwrap();
+        assert!(error.contains("move the *.wal files out of"), "{error}");
+        std::fs::remove_file(place.root.path().join("member/wal/0000000000000001.wal")).unwrap();
         assert_eq!(place.ask(Some("fast")).unwrap(), place.root.path().join("fast"));
         let written = Metadata::load(&place.root.path().join("member")).unwrap().unwrap();
         assert_eq!(written.log_dir, Some(place.root.path().join("fast")));
