@@ -927,7 +927,6 @@ case "$data" in
     /*)
         remove_from "$data/server" LOCK "$SERVER_FILES"
         remove_from "$data/agent" LOCK "$AGENT_FILES"
-        remove_from "$data/node" password id
         rmdir "$data" 2>/dev/null
         ;;
 esac
@@ -943,7 +942,18 @@ for link in $LINKS; do
 done
 $KEEP_BINARY || rm -rf "$BINARY" "$RUNTIME" "${RUNTIME%/bin}"/lib/[0-9a-f]* "$LIBRARIES_LINK"
 rmdir "${RUNTIME%/bin}/lib" "${RUNTIME%/bin}" 2>/dev/null
-remove /var/lib/skiff /etc/skiff "$SCRIPTS/skiff-killall.sh" "$SCRIPTS/$NAME-uninstall.sh"
+# As in K3s, the node password stays: without it, the cluster refuses this node's name after a reinstall.
+if [ -f /etc/skiff/node/password ] && [ ! -L /etc/skiff ]; then
+    for entry in /etc/skiff/* /etc/skiff/.[!.]* /etc/skiff/..?*; do
+        [ "$entry" = /etc/skiff/node ] || remove "$entry"
+    done
+else
+    remove /etc/skiff
+fi
+for node in /etc/skiff/node "${data:-/var/lib/skiff}/node"; do
+    [ ! -f "$node/password" ] || echo "skiff: keeping the node password in $node, with which this node can join again"
+done
+remove /var/lib/skiff "$SCRIPTS/skiff-killall.sh" "$SCRIPTS/$NAME-uninstall.sh"
 echo "skiff: uninstall complete"
 SCRIPT
 }

@@ -119,7 +119,7 @@ fn killall_ends_a_server_whose_binary_was_replaced_and_data_goes_with_the_last_s
     machine.sh(&script).ok();
     assert!(machine.asked().ends_with("systemctl stop skiff\n"));
 
-    machine.sh("skiff-uninstall.sh && rmdir /opt/data/others /opt/data /opt").ok();
+    machine.sh("skiff-uninstall.sh && rm -rf /opt/data/node && rmdir /opt/data/others /opt/data /opt").ok();
     assert_eq!(machine.files(), before);
 }
 
@@ -277,16 +277,24 @@ fn killall_unmounts_volumes_below_a_root_folder_with_a_space() {
 
 #[test]
 fn uninstalling_deletes_only_its_own_files_of_the_data_directory_in_use() {
-    let kept = "/old/server/LOCK /old/server/token /opt/agent/run /opt/node/bin/npm /opt/server/www/index \
-                /var/log/skiff.log";
+    let kept = "/old/server/LOCK /old/server/token /opt/agent/run /opt/node/bin/npm /opt/node/id \
+                /opt/node/password /opt/server/www/index /var/log/skiff.log";
     let script = format!(
         "put {kept}; cd /opt
-        put server/LOCK server/db/state.db agent/LOCK agent/client-kubelet.key node/password node/id
+        put server/LOCK server/db/state.db agent/LOCK agent/client-kubelet.key
         echo 'data-dir: /old' >/etc/skiff/config.yaml
         skiff-uninstall.sh
         list /old /opt /var/log"
     );
     assert_eq!(after_install("--data-dir /opt", &script), kept);
+}
+
+#[test]
+fn uninstalling_keeps_the_node_password_and_no_other_setting() {
+    let kept = "/etc/skiff/node/id /etc/skiff/node/password";
+    let script =
+        format!("put {kept} /etc/skiff/config.yaml /etc/skiff/.token; skiff-uninstall.sh; list /etc/skiff");
+    assert_eq!(after_install("", &script), kept);
 }
 
 #[test]

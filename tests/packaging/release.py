@@ -153,6 +153,7 @@ def from_archive(host: Host) -> None:
     restarted_by(host, "cd /srv/skiff-*/; sed -i '/ bin.skiff$/d' SHA256SUMS; sha256sum bin/skiff >>SHA256SUMS; ./install.sh")
     pod.assert_untouched()
     host.sh("skiff-uninstall.sh")
+    host.sh("rm -r /etc/skiff/node && rmdir /etc/skiff")
     assert_removed(host)
 
 

@@ -45,7 +45,8 @@
     argv: [sh, -es]
     stdin: |
       data={{ skiff_settings.data_dir | quote }}
-      rmdir "$data/agent" "$data/server" "$data" /var/lib/cni/results /var/lib/cni 2> /dev/null || true
+      [ -L "$data/node" ] || [ ! -f "$data/node/password" ] || rm -f "$data/node/password" "$data/node/id"
+      rmdir "$data/node" "$data/agent" "$data/server" "$data" /var/lib/cni/results /var/lib/cni 2> /dev/null || true
       for folder in {{ systemd_dir | quote }}/skiff.service.d {{ systemd_dir | quote }}/skiff-agent.service.d; do
         rm -f "$folder/environment.conf"
         rmdir "$folder" 2> /dev/null || true
