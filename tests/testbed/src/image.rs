@@ -70,7 +70,8 @@ static BASE_LAYER: LazyLock<Blob> = LazyLock::new(|| {
     let dynamic = done(Command::new("ldd").arg(path)).is_ok_and(|libraries| libraries.contains(".so"));
     assert!(!dynamic, "{path} needs libraries: install the package busybox-static");
     let mut tar = Tar::new();
-    for (folder, mode) in [("bin", 0o755), ("etc", 0o755), ("root", 0o700), ("tmp", 0o1777), ("www", 0o755)] {
+    // Libraries keep their paths, so any user must reach a build directory in root's home.
+    for (folder, mode) in [("bin", 0o755), ("etc", 0o755), ("root", 0o755), ("tmp", 0o1777), ("www", 0o755)] {
         tar.add(EntryType::Directory, folder, mode, b"");
     }
     tar.add(EntryType::Regular, "bin/busybox", 0o755, &std::fs::read(path).expect("busybox"));
