@@ -59,6 +59,8 @@ go_program() {
 
 # cargo_program <folder> <name>: all share one target directory, and none needs the flags that link RocksDB.
 cargo_program() {
+    # A test has these from its own cargo, and ring is built again when they change.
+    unset "${!CARGO_PKG_@}" "${!CARGO_MANIFEST_@}" OUT_DIR
     (cd "$1" && RUSTFLAGS='' cargo build --locked --target-dir "$build/rust") >&2
     printf '%s\n' "$build/rust/debug/$2"
 }
