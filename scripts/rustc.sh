@@ -5,7 +5,7 @@
 
 case ${CARGO_CRATE_NAME:-} in
 # Simulations, interleavings and property tests compute, and tests of depth limits need the product's stack frames.
-simulation | interleavings | skiff_store | skiff_cel | skiff_schema | skiff_apimachinery) ;;
+simulation | interleavings | checkers | skiff_store | skiff_cel | skiff_schema | skiff_apimachinery) ;;
 *) case " $* " in *" -C opt-level=1 "*"--test "*) exec "$@" -C opt-level=0 ;; esac ;;
 esac
 exec "$@"

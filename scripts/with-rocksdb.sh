@@ -97,8 +97,9 @@ if [ -e "$compiled" ]; then
     "$ROOT/scripts/rocksdb.sh"
     exec "$@"
 fi
+export SKIFF_RUSTC_WRAPPER="${RUSTC_WRAPPER:-}"
 # A pipeline, not a background job, so that Ctrl-C ends both. The command keeps our standard input.
 {
     "$ROOT/scripts/rocksdb.sh" </dev/null >&2 |
-        SKIFF_RUSTC_WRAPPER="${RUSTC_WRAPPER:-}" RUSTC_WRAPPER="$ROOT/scripts/await-rocksdb.sh" "$@" <&8
+        RUSTC_WRAPPER="$ROOT/scripts/await-rocksdb.sh" "$@" <&8
 } 8<&0
