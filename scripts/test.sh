@@ -11,7 +11,7 @@
 # These keep all processors busy, and run with nothing beside them.
 ALONE=(skiff.node skiff.network skiff.addons skiff.nested)
 # These take longest and begin first, so that no lane is left with one of them at the end.
-FIRST=(skiff.server skiff.etcd skiff-sql.store skiff.sql jepsen-tests.smoke skiff-raft.simulation)
+FIRST=(skiff.server skiff.etcd skiff-sql.store skiff.sql jepsen-tests.smoke skiff-raft.{simulation,cluster})
 # A test program holds a lock file for each port that it has handed out.
 OPEN_FILES=8192
 # The nodes of `nested` take most: each unpacks an image of the binary.
