@@ -10,4 +10,6 @@ get ../scripts/runtime.sh
 get ../scripts/mysql.sh
 for tool in oracle kubectl kubernetes coredns traefik promtool moto; do get sh "$tool.sh"; done
 get differential/run.sh --install
+# Go compiles this tool at its first use.
+get go tool -n pprof
 for client in python node patroni go rust kubernetes-{python,go,rust}; do get bash clients/prepare.sh "$client"; done
