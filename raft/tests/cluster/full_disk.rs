@@ -222,10 +222,16 @@ async fn a_leader_whose_log_fails_says_why_and_raises_no_alarm() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_fatal_error_of_raft_keeps_its_reason() {
     let mut cluster = Cluster::start(3).await;
-    let away = (cluster.leader().await + 1) % 3;
-    cluster.stop(away).await;
     let leader = cluster.leader().await;
+    let (away, other) = ((leader + 1) % 3, (leader + 2) % 3);
     let node = cluster.node(leader).clone();
+    // openraft probes a member that never answered with a few entries, which end before the damage. This write
+    // needs the member's answer.
+    cluster.stop(other).await;
+    put(&node, "answered", "v").await.unwrap();
+    cluster.boot(other).await;
+    cluster.published().await;
+    cluster.stop(away).await;
     // More than the cache holds: whoever sends them to the lagging member reads the file.
     for i in 0..30 {
         put(&node, &format!("k{i}"), &"x".repeat(100_000)).await.unwrap();
