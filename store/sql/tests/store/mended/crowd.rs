@@ -56,13 +56,15 @@ async fn we_go_on_beside_a_kine_that_never_pauses(base: Base) {
         put(&*server, &format!("/us/{}", i % 5), &i.to_string()).await;
         // What we read is not older than what kine has written before.
         assert_eq!(text(&get(&*server, &format!("/us/{}", i % 5)).await.unwrap().value), i.to_string());
+        if i == 10 {
+            // A writer that finds SQLite locked sleeps, at times for longer than all our writes take.
+            until("kine writes meanwhile", async || so_far() > before).await;
+        }
     }
-    let meanwhile = so_far() - before;
     stop.store(true, Ordering::Relaxed);
     for peer in peers {
         peer.await.unwrap();
     }
-    assert!(meanwhile > 0, "kine did not write meanwhile");
     let last = put(&*server, "/last", "").await;
     let events = events_until(&mut watcher, last).await;
     assert_eq!(events.len(), so_far() + 21, "every change is one event");
