@@ -65,9 +65,19 @@ pub(crate) fn fault(core: &Core) -> Option<String> {
     log.or_else(|| core.shared.stuck_on().filter(|error| !error.is_disk_full()).map(stuck))
 }
 
-/// What the status tells of the disk: its fault, or that the state waits for room.
+/// What the status tells of the disk: its fault, that the state waits for room, or that it is nearly full.
 pub(crate) fn errors(core: &Core) -> Vec<String> {
-    fault(core).into_iter().chain(core.shared.stuck_on().filter(Error::is_disk_full).map(stuck)).collect()
+    let waiting = core.shared.stuck_on().filter(Error::is_disk_full).map(stuck);
+    fault(core).into_iter().chain(waiting).chain(is_full(core).then(|| nearly_full(core))).collect()
+}
+
+fn nearly_full(core: &Core) -> String {
+    let mut dirs = core.config.data_dir.display().to_string();
+    if !core.log_dir.starts_with(&core.config.data_dir) {
+        dirs = format!("{dirs} or {}", core.log_dir.display());
+    }
+    let needed = core.config.disk_reserve.saturating_mul(ROOM_AGAIN) >> 20;
+    format!("the disk of {dirs} is full or nearly full: free at least {needed} MiB of space")
 }
 
 fn stuck(error: Error) -> String {
