@@ -89,7 +89,7 @@ async fn remove(core: &Arc<Core>, id: u64) -> Result<u64> {
     };
     if core.config.strict_reconfig && !member.is_learner {
         ready_to_remove(&members, id)?;
-        if !health::may_remove(core, id) {
+        if !health::may_remove(core, id) || !super::probe::confirms_removal(core, id).await {
             return Err(NodeError::UnhealthyCluster.into());
         }
     }

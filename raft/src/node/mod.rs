@@ -26,6 +26,7 @@ mod leases;
 mod log_place;
 mod membership;
 mod moving;
+mod probe;
 mod proposer;
 mod quota;
 mod read_index;
