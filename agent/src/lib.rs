@@ -4,6 +4,7 @@
 //! join/       trusts a cluster by its token, gets the node's certificates, renews them
 //! balancer/   a local port that leads to whichever server is well
 //! directory   learns of the servers from the servers, and tells the balancer
+//! health      sends the node's faults to a server that asks
 //! settings    learns the cluster's settings, and keeps them for the next start
 //! tunnels/    a tunnel to every server, so that servers reach the node
 //! ```
@@ -17,6 +18,7 @@ mod backoff;
 pub mod balancer;
 mod directory;
 mod files;
+pub mod health;
 pub mod join;
 mod reason;
 mod settings;

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use skiff_health::{Area, Check};
 use skiff_net::serve::Stop;
 use tokio::task::JoinSet;
 
@@ -18,6 +19,9 @@ use crate::tunnels::NodeTunnels;
 
 /// How often the secrets and CAs, which another server may rotate, are synced.
 const SYNC_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How soon a failed renewal of certificates is retried.
+const RENEWAL_RETRY: Duration = Duration::from_secs(60);
 
 /// Grace period for connections that nodes were opening when they learned of the shutdown.
 const DRAIN_DELAY: Duration = Duration::from_millis(250);
@@ -68,6 +72,7 @@ pub async fn sync_secrets(
     mut stop: Stop,
 ) {
     let mut keys = String::new();
+    let (cas_check, keys_check) = (Check::new(Area::Certificates), Check::new(Area::Server));
     loop {
         let synced = match supervisor.sync_cas().await {
             Ok(true) => {
@@ -79,12 +84,16 @@ pub async fn sync_secrets(
             }
             synced => synced.map(drop),
         };
+        cas_check.set(synced.as_ref().err().map(|why| format!("failed to sync the cluster CAs: {why}")));
         if let Err(problem) = synced {
             tracing::debug!(problem, "failed to sync the cluster CAs; retrying");
         }
         sync_tokens(&supervisor).await;
         if let Err(problem) = sync_encryption(&supervisor, api.as_ref(), &node, &mut keys).await {
             tracing::warn!(problem, "failed to load the secrets encryption keys; retrying");
+            keys_check.fail(format!("failed to load the secrets encryption keys: {problem}"));
+        } else {
+            keys_check.pass();
         }
         tokio::select! {
             () = stop.wait() => return,
@@ -145,9 +154,11 @@ pub async fn run_snapshots(manager: Arc<SnapshotManager>, zone: TimeZone, mut st
 /// tokens.
 pub async fn renew_certificates(supervisor: Arc<Supervisor>, mut stop: Stop) {
     let mut expiry = ExpiryMonitor::default();
+    let check = Check::new(Area::Certificates);
     loop {
         let now = SystemTime::now();
         let pki = supervisor.pki.clone();
+        let mut interval = pki.check_interval();
         let checked = tokio::task::spawn_blocking(move || {
             let renewed = pki.ensure_leaves(now);
             let expiry_checked = expiry.check(&pki, now);
@@ -156,12 +167,16 @@ pub async fn renew_certificates(supervisor: Arc<Supervisor>, mut stop: Stop) {
         match checked.await {
             Ok((monitor, renewed, expiry_checked)) => {
                 expiry = monitor;
+                check.set(renewed.as_ref().err().map(|why| format!("failed to renew certificates: {why}")));
                 match renewed {
                     Ok(renewed) if renewed.is_empty() => {}
                     Ok(renewed) => {
                         tracing::info!(renewed = renewed.join(","), "renewed certificates")
                     }
-                    Err(problem) => tracing::warn!(problem, "failed to renew certificates; retrying"),
+                    Err(problem) => {
+                        tracing::warn!(problem, "failed to renew certificates; retrying");
+                        interval = interval.min(RENEWAL_RETRY);
+                    }
                 }
                 if let Err(problem) = expiry_checked {
                     tracing::warn!(problem, "failed to check certificate expiry");
@@ -179,7 +194,7 @@ pub async fn renew_certificates(supervisor: Arc<Supervisor>, mut stop: Stop) {
         }
         tokio::select! {
             () = stop.wait() => return,
-            () = tokio::time::sleep(supervisor.pki.check_interval()) => {}
+            () = tokio::time::sleep(interval) => {}
         }
     }
 }

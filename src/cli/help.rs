@@ -157,7 +157,7 @@ node and the servers it can reach.
 Usage:
   skiff status                             Show the status.
   skiff status -o json                     The same as JSON.
-  skiff status --check servers,datastore   Exit with 0 once all servers are ready.
+  skiff status --check servers,datastore   Exit with 0 once all servers are healthy.
 
 The exit code is 0 if the cluster is healthy, 1 if it serves but has problems, 2 for a
 usage error, 3 if no server is ready, and 4 if the data directory cannot be read.

@@ -24,6 +24,10 @@ pub(super) fn server(config: &Config, node: &str) -> Description {
     description.version = skiff_kubelet::VERSION.to_owned();
     description.datastore = kind.to_owned();
     description.endpoint = config.datastore.as_ref().map(ToString::to_string);
+    description.has_node = config.agent.is_some();
+    if let Some(Datastore::Sqlite(sqlite)) = &config.datastore {
+        description.sqlite = Some(sqlite.path.clone());
+    }
     description
 }
 

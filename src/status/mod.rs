@@ -3,7 +3,8 @@
 //!
 //! The command asks every server itself, with this host's client certificate, so it needs neither a quorum nor
 //! the local server. [`host`] reads the data directory, [`probe`] asks the servers, [`objects`] reads nodes and
-//! add-ons, and [`assess`] makes the [`report`] of it all.
+//! add-ons, and [`assess`] makes the [`report`] of it all. Faults that only a running process knows come from
+//! [`skiff_health`]: a server's with its status, and a node's through its tunnels.
 
 mod assess;
 mod host;
@@ -89,6 +90,7 @@ async fn observe(host: Host, settings: &Settings) -> Result<Observed, String> {
     let connector = probe::Connector { tls: host.tls.clone(), timeout: settings.duration("timeout") };
     let servers = probe::servers(&host.local, &connector).await;
     let api = servers.iter().find(|server| server.serves_api()).map(|server| connector.to(&server.url));
+    let tunnels = probe::tunnels(&servers, &connector).await;
     let (nodes, addons) = match (&api, host.local.is_agent) {
         (None, _) => (None, None),
         (Some(api), true) => (Some(objects::own_node(api, &host.local.name).await), None),
@@ -97,5 +99,5 @@ async fn observe(host: Host, settings: &Settings) -> Result<Observed, String> {
             (Some(nodes), Some(addons))
         }
     };
-    Ok(Observed { local: host.local, servers, nodes, addons })
+    Ok(Observed { local: host.local, servers, tunnels, nodes, addons })
 }

@@ -8,12 +8,17 @@ use skiff_kube::meta::ObjectMeta;
 use skiff_kube::{Error, escape};
 
 use super::probe::{Api, cause};
-use super::report::{AddonRow, AddonState, NodeRow};
+use super::report::{AddonRow, AddonState, NodeCondition, NodeRow};
 
 const ADDONS: &str = "/apis/k3s.cattle.io/v1/namespaces/kube-system/addons";
 const ADDON_EVENTS: &str = "/api/v1/namespaces/kube-system/events?fieldSelector=involvedObject.kind%3DAddon";
 const CHARTS: &str = "/apis/helm.cattle.io/v1/helmcharts";
 const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/kube-system/deployments";
+/// The conditions of a Node that are a problem while they are true.
+const FAULT_CONDITIONS: [&str; 5] =
+    ["DiskPressure", "MemoryPressure", "PIDPressure", "NetworkUnavailable", "VolumeDirectoryMissing"];
+/// It is normal under the reclaim policy Retain.
+const NOTE_CONDITION: &str = "VolumeDirectoryOrphaned";
 
 #[derive(Deserialize)]
 struct List<T> {
@@ -80,8 +85,8 @@ pub(super) async fn own_node(api: &Api, name: &str) -> Result<Vec<NodeRow>, Stri
 
 fn node(node: &Node) -> NodeRow {
     let status = node.status.as_ref();
-    let mut conditions = status.into_iter().flat_map(|status| status.conditions.iter().flatten());
-    let ready = conditions.find(|condition| condition.type_ == "Ready");
+    let conditions = || status.into_iter().flat_map(|status| status.conditions.iter().flatten());
+    let ready = conditions().find(|condition| condition.type_ == "Ready");
     let is_ready = ready.is_some_and(|condition| condition.status == "True");
     NodeRow {
         name: name(&node.metadata).to_owned(),
@@ -89,6 +94,18 @@ fn node(node: &Node) -> NodeRow {
         schedulable: node.spec.as_ref().and_then(|spec| spec.unschedulable) != Some(true),
         version: status.and_then(|status| Some(status.node_info.as_ref()?.kubelet_version.clone())),
         message: ready.filter(|_| !is_ready).and_then(|condition| condition.message.clone()),
+        note: conditions()
+            .find(|condition| condition.status == "True" && condition.type_ == NOTE_CONDITION)
+            .and_then(|condition| condition.message.clone()),
+        conditions: conditions()
+            .filter(|condition| {
+                condition.status == "True" && FAULT_CONDITIONS.contains(&condition.type_.as_str())
+            })
+            .map(|condition| NodeCondition {
+                r#type: condition.type_.clone(),
+                message: condition.message.clone(),
+            })
+            .collect(),
     }
 }
 
@@ -164,6 +181,15 @@ mod tests {
 
     use super::AddonState::{Failed, Pending, Ready};
     use super::*;
+
+    #[test]
+    fn only_the_true_conditions_that_mean_a_fault_are_listed() {
+        let conditions =
+            [("Ready", "True"), ("EtcdIsVoter", "True"), ("DiskPressure", "True"), ("PIDPressure", "False")]
+                .map(|(kind, status)| json!({"type": kind, "status": status}));
+        let row = node(&from_value(json!({"metadata": {}, "status": {"conditions": conditions}})).unwrap());
+        assert_eq!(json!(row.conditions), json!([{"type": "DiskPressure", "message": null}]));
+    }
 
     #[test]
     fn the_last_attempt_decides_on_a_manifest() {

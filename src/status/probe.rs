@@ -7,6 +7,7 @@ use futures::future::join_all;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use skiff_control_plane::supervisor::Role;
+use skiff_control_plane::supervisor::node_health::{self, NodeHealth};
 use skiff_control_plane::supervisor::status::{self, Peer, ServerStatus};
 use skiff_kube::{Client, Error, HttpsClient, Request};
 use skiff_net::tls::PeerClientTls;
@@ -32,6 +33,8 @@ pub(super) struct Api {
 pub(super) struct Answer {
     /// `None` from an earlier release, and to an agent.
     pub(super) status: Option<ServerStatus>,
+    /// Why there is none otherwise.
+    pub(super) status_error: Option<String>,
     pub(super) version: Option<String>,
     /// Whether it can read from the datastore, linearizably.
     pub(super) has_datastore: bool,
@@ -45,6 +48,9 @@ pub(super) struct Server {
     pub(super) url: String,
     pub(super) answer: Result<Answer, String>,
 }
+
+/// What each server, by its name, knows of the nodes.
+pub(super) type Tunnels = Vec<(String, Result<NodeHealth, String>)>;
 
 type Answers = Vec<(String, Result<Answer, String>)>;
 
@@ -65,6 +71,14 @@ impl Api {
         Ok(serde_json::from_slice(&self.send(path).await?)?)
     }
 
+    /// `None` where the server does not have the route, or it is not for this client.
+    async fn get_optional<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, String> {
+        match self.get(path).await {
+            Err(error) if error.is_not_found() || error.is_forbidden() => Ok(None),
+            read => read.map(Some).map_err(cause),
+        }
+    }
+
     async fn ask(&self) -> Result<Answer, String> {
         #[derive(Deserialize)]
         #[serde(rename_all = "camelCase")]
@@ -75,13 +89,13 @@ impl Api {
             (format!("{PREFIX}{}", status::ROUTE), format!("{PREFIX}/readyz"));
         let (ping, status, version, datastore, api) = tokio::join!(
             self.send(skiff_token::wire::PING),
-            self.get::<ServerStatus>(&status_path),
+            self.get_optional::<ServerStatus>(&status_path),
             self.get::<Version>("/version"),
             self.send(&datastore_path),
             self.send("/readyz"),
         );
         ping.map_err(cause)?;
-        let status = status.ok();
+        let (status, status_error) = status.map_or_else(|error| (None, Some(error)), |status| (status, None));
         let own = status.as_ref().map(|status| status.description.version.clone());
         let has_datastore = datastore.is_ok();
         let unready = match (datastore, api) {
@@ -93,6 +107,7 @@ impl Api {
         Ok(Answer {
             version: own.or(version.ok().map(|version| version.git_version)),
             status,
+            status_error,
             has_datastore,
             unready,
         })
@@ -122,6 +137,10 @@ impl Server {
         self.answer.as_ref().is_ok_and(|answer| answer.unready.is_none())
     }
 
+    pub(super) fn is_voter(&self) -> bool {
+        self.peer.member && !self.peer.learner
+    }
+
     pub(super) fn serves_api(&self) -> bool {
         self.is_ready() && self.peer.role != Role::Store
     }
@@ -137,6 +156,17 @@ pub(super) async fn servers(local: &Local, connector: &Connector) -> Vec<Server>
     let urls: Vec<String> = silent.filter_map(|peer| url_of(local, peer)).collect();
     ask_new(&mut answers, urls, connector).await;
     match_up(local, peers, &answers)
+}
+
+/// Asks each API server about the nodes' tunnels to it. Those of an earlier release are left out.
+pub(super) async fn tunnels(servers: &[Server], connector: &Connector) -> Tunnels {
+    // A server must give up on a node before this command gives up on the server.
+    let path = format!("{PREFIX}{}?timeout_ms={}", node_health::ROUTE, connector.timeout.as_millis() / 2);
+    let asked = servers.iter().filter(|server| server.serves_api()).map(async |server| {
+        let health = connector.to(&server.url).get_optional::<NodeHealth>(&path).await.transpose()?;
+        Some((server.peer.name.clone(), health))
+    });
+    join_all(asked).await.into_iter().flatten().collect()
 }
 
 /// This host's server is reached locally: its advertised address may not be reachable from here.
@@ -219,7 +249,10 @@ mod tests {
             status.description.name = name.to_owned();
             status
         });
-        (url.to_owned(), Ok(Answer { status, version: None, has_datastore: true, unready: None }))
+        (
+            url.to_owned(),
+            Ok(Answer { status, status_error: None, version: None, has_datastore: true, unready: None }),
+        )
     }
 
     #[test]

@@ -4,6 +4,7 @@ use serde::{Serialize, Serializer};
 use skiff_control_plane::supervisor::Role;
 
 #[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
 pub(super) struct Report {
     pub(super) health: Health,
     pub(super) problems: Vec<Problem>,
@@ -17,6 +18,9 @@ pub(super) struct Report {
     /// `None` if no API server told.
     pub(super) nodes: Option<Vec<NodeRow>>,
     pub(super) addons: Option<Vec<AddonRow>>,
+    /// How many more servers may fail.
+    pub(super) failure_tolerance: Option<usize>,
+    pub(super) leaders: Option<Vec<LeaderRow>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -56,6 +60,19 @@ impl Area {
     }
 }
 
+impl From<skiff_health::Area> for Area {
+    fn from(area: skiff_health::Area) -> Area {
+        match area {
+            skiff_health::Area::Node => Area::Nodes,
+            skiff_health::Area::Datastore => Area::Datastore,
+            skiff_health::Area::Snapshots => Area::Snapshots,
+            skiff_health::Area::Certificates => Area::Certificates,
+            skiff_health::Area::Addons => Area::Addons,
+            _ => Area::Servers,
+        }
+    }
+}
+
 impl Serialize for Area {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(self.name())
@@ -65,9 +82,19 @@ impl Serialize for Area {
 #[derive(Debug, Serialize)]
 pub(super) struct Problem {
     pub(super) area: Area,
-    /// Of the server, node or add-on.
+    /// Of the server, node, add-on, Lease or virtual address.
     pub(super) name: Option<String>,
     pub(super) message: String,
+    /// What to do, unless the message says it.
+    pub(super) remedy: Option<String>,
+}
+
+/// A Lease or a virtual address, which one server must hold.
+#[derive(Debug, Serialize)]
+pub(super) struct LeaderRow {
+    pub(super) kind: String,
+    pub(super) name: String,
+    pub(super) holders: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -144,6 +171,16 @@ pub(super) struct NodeRow {
     pub(super) schedulable: bool,
     pub(super) version: Option<String>,
     /// Why it is not ready.
+    pub(super) message: Option<String>,
+    /// Those that are a problem, other than Ready.
+    pub(super) conditions: Vec<NodeCondition>,
+    /// What is worth knowing, and no problem.
+    pub(super) note: Option<String>,
+}
+
+#[derive(Debug, Clone, Serialize)]
+pub(super) struct NodeCondition {
+    pub(super) r#type: String,
     pub(super) message: Option<String>,
 }
 

@@ -1,16 +1,17 @@
 //! The report as text.
 
+use std::net::IpAddr;
+
 use skiff_console::table;
 use skiff_control_plane::supervisor::Role;
+use skiff_health::one_line;
 
 use super::report::{AddonRow, AddonState, Datastore, Health, NodeRow, Report, ServerRow, ServerState};
 use crate::util::output::human_bytes;
 
 const UNKNOWN: &str = "unknown";
-/// The rest are counted; the JSON form has all.
-const MAX_PROBLEMS: usize = 20;
-/// In characters.
-const MAX_MESSAGE: usize = 300;
+/// Of problems and of notes. The rest are counted; the JSON form has all.
+const MAX_ENTRIES: usize = 20;
 
 pub(super) fn page(report: &Report) -> String {
     let local = &report.local;
@@ -38,9 +39,15 @@ pub(super) fn page(report: &Report) -> String {
             ("Certificates", certificate),
             ("Nodes", nodes),
             ("Add-ons", report.addons.as_deref().map(addons)),
+            ("Tolerance", report.failure_tolerance.map(tolerance)),
         ],
     };
     rows.extend(parts.into_iter().map(|(key, text)| (key, text.unwrap_or_else(|| UNKNOWN.to_owned()))));
+    for address in report.leaders.iter().flatten().filter(|row| row.name.parse::<IpAddr>().is_ok()) {
+        let holders =
+            if address.holders.is_empty() { "no server".to_owned() } else { address.holders.join(", ") };
+        rows.push(("Virtual IP", format!("{} on {holders}", address.name)));
+    }
     let rows: Vec<[String; 2]> =
         rows.into_iter().map(|(key, text)| [format!("{key}:"), one_line(&text)]).collect();
     let mut page = table::key_values(&rows);
@@ -49,22 +56,28 @@ pub(super) fn page(report: &Report) -> String {
         let rows: Vec<_> = [header].into_iter().chain(report.servers.iter().map(server)).collect();
         page.push_str(&format!("\n{}", table::aligned(&rows)));
     }
-    if !report.problems.is_empty() {
-        page.push_str("\nProblems:\n");
-    }
-    for problem in report.problems.iter().take(MAX_PROBLEMS) {
-        page.push_str(&format!("  {}\n", one_line(&problem.message)));
-    }
-    if let Some(rest @ 1..) = report.problems.len().checked_sub(MAX_PROBLEMS) {
-        page.push_str(&format!("  and {rest} more; -o json lists all\n"));
-    }
-    page
+    let problems = report.problems.iter().map(|problem| {
+        let remedy = problem.remedy.as_ref().map(|remedy| format!("    {}\n", one_line(remedy)));
+        format!("  {}\n{}", one_line(&problem.message), remedy.unwrap_or_default())
+    });
+    let notes = report.nodes.iter().flatten().filter_map(|node| Some((&node.name, node.note.as_ref()?)));
+    let notes = notes.map(|(name, note)| format!("  {}\n", one_line(&format!("on {name}: {note}"))));
+    page + &section("Problems", problems.collect()) + &section("Notes", notes.collect())
 }
 
-/// Text that others wrote, made safe for a terminal.
-fn one_line(text: &str) -> String {
-    let line: String = text.chars().take(MAX_MESSAGE).map(|c| if c.is_control() { ' ' } else { c }).collect();
-    if text.chars().nth(MAX_MESSAGE).is_some() { format!("{line}...") } else { line }
+fn section(title: &str, mut entries: Vec<String>) -> String {
+    if let Some(rest @ 1..) = entries.len().checked_sub(MAX_ENTRIES) {
+        entries.truncate(MAX_ENTRIES);
+        entries.push(format!("  and {rest} more; -o json lists all\n"));
+    }
+    if entries.is_empty() { String::new() } else { format!("\n{title}:\n{}", entries.concat()) }
+}
+
+fn tolerance(servers: usize) -> String {
+    match servers {
+        1 => "1 more server may fail".to_owned(),
+        _ => format!("{servers} more servers may fail"),
+    }
 }
 
 fn datastore(store: &Datastore) -> String {

@@ -28,6 +28,75 @@ fn reports(host: &Host, flags: &[&str], code: i32, expected: &[(&str, Value)]) -
     report
 }
 
+/// Waits until the cluster is degraded, and the text has these parts.
+fn names(host: &Host, flags: &[&str], parts: &[&str]) {
+    eventually(&format!("degraded, with {parts:?}"), || {
+        let output = host.skiff(&[&["status"], flags].concat());
+        let page = String::from_utf8(output.stdout).unwrap();
+        let fits = output.status.code() == Some(1) && parts.iter().all(|part| page.contains(part));
+        if fits { Ok(()) } else { Err(page) }
+    });
+}
+
+/// Mounts a small disk for the host's datastore, and returns its directory.
+fn small_disk(host: &Host) -> String {
+    let db = host.server_dir().join("db").display().to_string();
+    host.script(&format!("umask 077; mkdir -p {db}; mount -t tmpfs -o size=400m,mode=700 tmpfs {db}"));
+    db
+}
+
+#[test]
+fn a_full_disk_of_one_member_is_reported_everywhere_and_lowers_the_tolerance() {
+    let scratch = Scratch::new("status");
+    let lab = Lab::new(scratch.path());
+    let mut hosts = cluster_with(&lab, 2, NO_TRAEFIK, &[]);
+    hosts.push(lab.host(3));
+    let db = small_disk(&hosts[2]);
+    give_token(&hosts[0], &hosts[2..]);
+    hosts[2].start(&["--server", FIRST, "--disable=traefik"]);
+    let check = ["--check=servers,datastore"];
+    reports(&hosts[0], &check, 0, &[("/failureTolerance", json!(1))]);
+    let agent = lab.host(4);
+    let mut command = agent.command(env!("CARGO_BIN_EXE_skiff"));
+    command.arg("agent").env("K3S_URL", FIRST).env("K3S_TOKEN", hosts[0].read("token"));
+    let _running = Running::start(&agent, command);
+    reports(&agent, &check, 0, &[("/servers/2/state", json!("ready"))]);
+
+    hosts[2].script(&format!("! cat /dev/zero >{db}/fill"));
+    for host in &hosts {
+        names(host, &check, &[&format!("on s3: the disk of {db}/etcd is full"), "0 more servers may fail"]);
+    }
+    names(&agent, &check, &["server 10.77.0.3:6443 "]);
+    hosts[2].script(&format!("rm {db}/fill"));
+    reports(&hosts[0], &check, 0, &[("/failureTolerance", json!(1))]);
+}
+
+#[test]
+fn a_ready_server_reports_its_failing_node_a_lost_lease_and_the_disk_of_sqlite() {
+    let scratch = Scratch::new("status");
+    let lab = Lab::new(scratch.path());
+    let mut host = lab.host(1);
+    let db = small_disk(&host);
+    host.set("SKIFF_DISABLE_AGENT", "false".to_owned());
+    host.start(&["--datastore-endpoint=sqlite", "--disable=traefik"]);
+    host.ready();
+    names(&host, &[], &["node s1 is not registered", "on s1: the node runs no pods"]);
+    let check = ["--check=servers,datastore"];
+    reports(&host, &check, 0, &[("/leaders/0/holders", json!(["s1"]))]);
+
+    let admin = host.server_dir().join("tls/client-admin").display().to_string();
+    let patch = json!({"spec": {"holderIdentity": "gone", "leaseDurationSeconds": 600}});
+    let patched = host.curl(&format!(
+        "--cert {admin}.crt --key {admin}.key -X PATCH -H 'Content-Type: application/merge-patch+json' -d '{patch}' \
+         {FIRST}/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-scheduler"
+    ));
+    assert!(patched.contains("gone"), "{patched}");
+    names(&host, &check, &["no server holds the Lease kube-scheduler"]);
+
+    host.script(&format!("fallocate -l 350M {db}/fill"));
+    names(&host, &check, &[&format!("on s1: the disk of {db}/state.db is full")]);
+}
+
 #[test]
 fn the_status_follows_three_servers_and_an_agent_through_an_outage() {
     let scratch = Scratch::new("status");
@@ -42,6 +111,7 @@ fn the_status_follows_three_servers_and_an_agent_through_an_outage() {
         ("/certificate/daysLeft", json!(364)),
         ("/snapshot", Value::Null),
         ("/nodes", json!([])),
+        ("/failureTolerance", json!(1)),
     ];
     reports(&hosts[1], &[], 0, &healthy);
 
@@ -57,6 +127,9 @@ fn the_status_follows_three_servers_and_an_agent_through_an_outage() {
         ("/problems/0/message", json!("node s4 is not registered")),
     ];
     reports(&agent, &[], 1, &joined);
+    names(&hosts[2], &[], &["node s4 is not registered", "on s4: the node runs no pods"]);
+    let nodes = "https://10.77.0.1:6443/v1-skiff/status/nodes";
+    assert_eq!(agent.curl(&format!("-o /dev/null -w %{{http_code}} {nodes}")), "401");
     drop(running);
     reports(&agent, &[], 1, &[("/problems/0/message", json!("the agent is not running on this host"))]);
 
@@ -74,6 +147,7 @@ fn the_status_follows_three_servers_and_an_agent_through_an_outage() {
     ];
     reports(&hosts[0], &[], 1, &stopped);
     reports(&hosts[2], &["--ignore=s1", "--check=servers"], 0, &[("/servers/0/state", state("down"))]);
+    names(&hosts[2], &[], &["0 more servers may fail", "run: skiff node delete s1\n"]);
 
     hosts[1].kill();
     let no_quorum = [

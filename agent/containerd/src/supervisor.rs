@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skiff_cri::Cri;
+use skiff_health::{Area, Check};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -137,12 +138,17 @@ async fn supervise(
 }
 
 async fn restart(setup: &Arc<Setup>, cri: &Cri, delay: &mut Duration) -> Process {
+    let check = Check::new(Area::Node);
+    check.fail("containerd is restarting");
     loop {
         sleep(*delay).await;
         *delay = (*delay * 2).min(RESTART_DELAY.1);
         match Process::start(setup, cri).await {
             Ok(process) => return process,
-            Err(error) => warn!(%error, retry_in = ?*delay, "containerd did not start"),
+            Err(error) => {
+                warn!(%error, retry_in = ?*delay, "containerd did not start");
+                check.fail(format!("containerd does not start: {error}"));
+            }
         }
     }
 }
@@ -169,6 +175,7 @@ async fn watch_registries(setup: Arc<Setup>, mut applied: String, reload: mpsc::
     let path = &setup.config.private_registry;
     let mut watch = DirWatch::new(path.parent().unwrap_or(path));
     let mut reported = None;
+    let check = Check::new(Area::Node);
     loop {
         match write_config(&setup, Some(applied.clone())).await {
             Ok(written) => {
@@ -189,6 +196,7 @@ async fn watch_registries(setup: Arc<Setup>, mut applied: String, reload: mpsc::
                 reported = Some(error);
             }
         }
+        check.set(reported.iter().map(|error| format!("the registry configuration is not applied: {error}")));
         watch.changed().await;
     }
 }

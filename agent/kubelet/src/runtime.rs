@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skiff_cri::{Cri, labels, pb};
+use skiff_health::{Area, Check};
 use skiff_kube::Backoff;
 use tokio::time::{Instant, sleep};
 
@@ -99,9 +100,12 @@ pub(crate) async fn wait_until_up(cri: &Cri) -> (String, Option<pb::CgroupDriver
 /// Keeps `Context::runtime` current.
 pub(crate) async fn monitor(context: Arc<Context>) {
     let (mut backoff, mut answered) = (UNREADY, Instant::now());
+    let check = Check::new(Area::Node);
     loop {
         let old = context.runtime.borrow().clone();
         let read = RuntimeState::read(&context.cri).await;
+        check
+            .set(read.as_ref().err().map(|error| format!("the container runtime does not respond: {error}")));
         let healthy =
             read.as_ref().is_ok_and(|state| state.problem.is_none() && state.network_problem.is_none());
         let new = match read {

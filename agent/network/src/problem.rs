@@ -1,8 +1,9 @@
-//! What is wrong with a node's pod network, as node events.
+//! What is wrong with a node's pod network, as node events and for `skiff status`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use skiff_health::{Area, Check};
 use skiff_kube::core::ObjectReference;
 use skiff_kube::events::Recorder;
 use tokio::time::Instant;
@@ -57,17 +58,19 @@ pub(crate) struct Reporter {
     recorder: Recorder,
     node: ObjectReference,
     reported: BTreeMap<Problem, Instant>,
+    check: Check,
 }
 
 impl Reporter {
     pub(crate) fn new(recorder: Recorder, node: ObjectReference) -> Reporter {
-        Reporter { recorder, node, reported: BTreeMap::new() }
+        Reporter { recorder, node, reported: BTreeMap::new(), check: Check::new(Area::Node) }
     }
 
     /// Takes all problems that there are now.
     pub(crate) fn report(&mut self, mut problems: Vec<Problem>) {
         problems.sort();
         problems.dedup();
+        self.check.set(problems.iter().map(|problem| problem.message.clone()));
         self.reported.retain(|problem, at| at.elapsed() < REPEAT && problems.binary_search(problem).is_ok());
         problems.retain(|problem| !self.reported.contains_key(problem));
         for problem in problems.into_iter().take(MAX_EVENTS) {

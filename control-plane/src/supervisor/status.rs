@@ -1,11 +1,14 @@
 //! A server's own view of the cluster, for `skiff status`. It needs no quorum: everything is read from this
 //! server's copy of the data. K3s has no counterpart.
 
+use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
-use skiff_store::Error;
+use skiff_health::{Election, Fault};
 use skiff_store::pb::etcdserverpb as pb;
+use skiff_store::scratch::free_bytes;
+use skiff_store::{Error, Status};
 
 use super::access::ServerAccess;
 use super::body::Json;
@@ -18,6 +21,8 @@ use crate::snapshots::{self, SnapshotFile};
 pub const ROUTE: &str = "/status";
 /// A server without a copy of the data waits for the datastore; then the rest is reported without it.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
+/// With less, a disk counts as full, as it does for a member of the embedded etcd.
+const MIN_FREE_BYTES: u64 = 64 << 20;
 
 /// What does not change while a server runs.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -32,6 +37,11 @@ pub struct Description {
     pub datastore: String,
     /// The external datastore, without its password.
     pub endpoint: Option<String>,
+    /// Whether it runs a node: false with `--disable-agent`.
+    pub has_node: bool,
+    /// The file of an SQLite datastore, which may be on a disk of its own.
+    #[serde(skip)]
+    pub sqlite: Option<PathBuf>,
 }
 
 /// The response of [`ROUTE`].
@@ -47,6 +57,8 @@ pub struct ServerStatus {
     pub size: i64,
     /// The datastore's active alarms, such as `NOSPACE`.
     pub alarms: Vec<String>,
+    /// Those of them that are about this server's own member.
+    pub own_alarms: Vec<String>,
     /// The datastore's other errors.
     pub errors: Vec<String>,
     /// All servers; empty if they could not be read.
@@ -57,6 +69,10 @@ pub struct ServerStatus {
     pub failed_snapshot: Option<SnapshotFile>,
     /// This server's certificates and CAs.
     pub certificates: Vec<Validity>,
+    /// The faults of its components, and of its own node.
+    pub faults: Vec<Fault>,
+    /// The elections that it takes part in; `None` from an earlier release.
+    pub elections: Option<Vec<Election>>,
 }
 
 /// A server, as another one knows it.
@@ -114,9 +130,11 @@ pub(super) async fn get(access: ServerAccess) -> Result<Json<ServerStatus>, Http
         let files = snapshots.iter().filter(|file| file.status.ready_to_use == is_ready);
         files.max_by_key(|file| &file.status.creation_time).cloned()
     };
-    let store = supervisor.records.store().status();
-    let mut alarms: Vec<String> =
-        store.alarms.iter().map(|alarm| alarm.alarm().as_str_name().to_uppercase()).collect();
+    let store = of_store(supervisor).await;
+    let name = |alarm: &pb::AlarmMember| alarm.alarm().as_str_name().to_uppercase();
+    let own_alarms =
+        store.alarms.iter().filter(|alarm| alarm.member_id == store.member_id).map(name).collect();
+    let mut alarms: Vec<String> = store.alarms.iter().map(name).collect();
     alarms.sort();
     alarms.dedup();
     Ok(Json(ServerStatus {
@@ -124,6 +142,7 @@ pub(super) async fn get(access: ServerAccess) -> Result<Json<ServerStatus>, Http
         revision: store.revision,
         size: store.db_size,
         alarms,
+        own_alarms,
         errors: store.errors,
         servers: servers.ok().and_then(Result::ok).unwrap_or_default(),
         snapshot: newest(true),
@@ -132,7 +151,26 @@ pub(super) async fn get(access: ServerAccess) -> Result<Json<ServerStatus>, Http
             .iter()
             .flat_map(|file| file.facts.iter().map(|info| Validity::of(&file.file, info)))
             .collect(),
+        faults: skiff_health::faults(),
+        elections: Some(skiff_health::elections()),
     }))
+}
+
+/// The store's status. Only a member of the embedded etcd watches its disk, so the server's others are checked here.
+pub(super) async fn of_store(supervisor: &Supervisor) -> Status {
+    let mut status = supervisor.records.store().status();
+    if status.errors.is_empty() {
+        let sqlite = supervisor.description.get().and_then(|description| description.sqlite.clone());
+        let mut paths = sqlite.into_iter().chain([supervisor.layout.server().to_owned()]);
+        let full = tokio::task::spawn_blocking(move || {
+            paths.find(|path| free_bytes(path).is_some_and(|free| free < MIN_FREE_BYTES))
+        });
+        status.errors.extend(full.await.ok().flatten().map(|path| {
+            let (path, needed) = (path.display(), MIN_FREE_BYTES >> 20);
+            format!("the disk of {path} is full or nearly full: free at least {needed} MiB of space")
+        }));
+    }
+    status
 }
 
 /// The cluster's servers, from this server's possibly stale copy of the data.
@@ -142,12 +180,12 @@ pub(super) async fn peers(supervisor: &Supervisor) -> Result<Vec<Peer>, Error> {
         Some(cluster) => Some(cluster.members(false).await?),
         None => None,
     };
-    Ok(join(records, members.as_deref(), supervisor.records.store().status().leader))
+    Ok(join(&records, members.as_deref(), supervisor.records.store().status().leader))
 }
 
 /// Joins the servers' records with the etcd members, which an external datastore does not have. The record of
-/// a removed member stays, and is left out.
-fn join(records: Vec<(String, Member)>, members: Option<&[pb::Member]>, leader: u64) -> Vec<Peer> {
+/// a removed member is left out, and so is the older record of a renamed server.
+fn join(records: &[(String, Member)], members: Option<&[pb::Member]>, leader: u64) -> Vec<Peer> {
     let with_member = |member: &pb::Member, peer| Peer {
         member: true,
         learner: member.is_learner,
@@ -158,8 +196,17 @@ fn join(records: Vec<(String, Member)>, members: Option<&[pb::Member]>, leader: 
     let unregistered: Vec<Peer> = unregistered
         .map(|member| with_member(member, Peer { name: format!("{:x}", member.id), ..Peer::default() }))
         .collect();
-    let registered = records.into_iter().filter_map(|(name, record)| {
-        let peer = Peer { name, address: record.address, role: record.role, ..Peer::default() };
+    let current = records.iter().filter(|(_, record)| {
+        record.id == 0
+            || !records.iter().any(|(_, other)| other.id == record.id && other.written > record.written)
+    });
+    let registered = current.filter_map(|(name, record)| {
+        let peer = Peer {
+            name: name.clone(),
+            address: record.address.clone(),
+            role: record.role,
+            ..Peer::default()
+        };
         match members.filter(|_| record.role != Role::ControlPlane) {
             None => Some(peer),
             Some(all) => all.iter().find(|m| m.id == record.id).map(|member| with_member(member, peer)),
@@ -173,6 +220,15 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_renamed_server_is_listed_once() {
+        let record =
+            |name: &str, written| (name.to_owned(), Member { written, ..Member::new("i", 1, "a:1") });
+        let member = pb::Member { id: 1, ..Default::default() };
+        let peers = join(&[record("new", 2), record("old", 1)], Some(&[member]), 1);
+        assert_eq!(peers.iter().map(|peer| peer.name.as_str()).collect::<Vec<_>>(), ["new"]);
+    }
+
+    #[test]
     fn removed_servers_are_left_out_and_unregistered_members_are_listed() {
         let record = |name: &str, id, role| (name.to_owned(), Member { role, ..Member::new("i", id, "a:1") });
         let records = || {
@@ -183,10 +239,10 @@ mod tests {
             is_learner,
             ..Default::default()
         });
-        let peers = join(records(), Some(&members), 1);
+        let peers = join(&records(), Some(&members), 1);
         let shown: Vec<_> = peers.iter().map(|p| (p.name.as_str(), p.member, p.leader, p.learner)).collect();
         assert_eq!(shown, [("a", true, true, false), ("c", false, false, false), ("ab", true, false, true)]);
-        let external = join(records(), None, 1);
+        let external = join(&records(), None, 1);
         assert!(external.len() == 3 && external.iter().all(|peer| !peer.member && !peer.leader));
     }
 }

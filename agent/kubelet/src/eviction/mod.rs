@@ -10,6 +10,7 @@ mod storage_limits;
 use std::sync::Arc;
 use std::time::Duration;
 
+use skiff_health::{Area, Check};
 use skiff_kube::core::Pod;
 use skiff_kube::{Object, pod};
 use tokio::time::{Instant, sleep};
@@ -39,13 +40,16 @@ pub(crate) fn is_critical(pod: &Pod) -> bool {
 pub(crate) async fn run(context: Arc<Context>) {
     let (mut observer, mut collector, mut failing) = (Observer::default(), Collector::default(), false);
     let mut reserved = false;
+    let check = Check::new(Area::Node);
     loop {
         let evicted = match Box::pin(synchronize(&context, &mut observer, &mut collector)).await {
             Ok(evicted) => {
                 failing = false;
+                check.pass();
                 evicted
             }
             Err(error) => {
+                check.fail(format!("the eviction manager cannot read the node's stats: {error}"));
                 if !std::mem::replace(&mut failing, true) {
                     tracing::warn!(%error, "cannot read what the node has left; no pod is evicted meanwhile");
                 }

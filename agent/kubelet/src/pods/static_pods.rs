@@ -9,6 +9,7 @@ use std::sync::Arc;
 use sha2::{Digest, Sha256};
 use skiff_apimachinery::yaml;
 use skiff_fswatch::DirWatch;
+use skiff_health::{Area, Check};
 use skiff_kube::core::{Container, Pod, Toleration};
 use skiff_kube::meta::ObjectMeta;
 use skiff_kube::pod::{containers, spec};
@@ -79,6 +80,7 @@ pub(super) async fn follow(context: Arc<Context>) {
     };
     let Some(path) = context.config.static_pod_path.clone() else { return publish(Vec::new()) };
     let (mut watch, mut files) = (DirWatch::new(&path), Files::default());
+    let check = Check::new(Area::Node);
     let known = remembered(&context.config.root_dir).await.into_iter();
     files.pods.extend(known.filter_map(|pod| Some((pod.annotation(PATH)?.into(), pod))));
     loop {
@@ -88,6 +90,9 @@ pub(super) async fn follow(context: Arc<Context>) {
             files
         })
         .await;
+        check.set(
+            files.problems.iter().map(|problem| format!("cannot use a static pod's manifest: {problem}")),
+        );
         let pods = files.pods();
         if context.pods.from_files.borrow().as_ref() != Some(&pods) {
             publish(pods);

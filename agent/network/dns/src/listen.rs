@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hickory_proto::op::{Message, MessageType, OpCode};
+use skiff_health::{Area, Check};
 use skiff_nftables::{CommandError, Nft, delete_table};
 use socket2::{Domain, Socket, Type};
 use tokio::sync::oneshot;
@@ -51,12 +52,14 @@ pub(crate) enum ListenError {
 pub(crate) async fn keep(resolver: &Arc<Resolver>, report: impl Fn(String)) -> Infallible {
     let mut listener = Listener::new(resolver.clone());
     let mut reported = Vec::new();
+    let check = Check::new(Area::Node);
     loop {
         let problems: Vec<_> = listener.reconcile().await.iter().map(ToString::to_string).collect();
         for problem in problems.iter().filter(|problem| !reported.contains(*problem)) {
             tracing::warn!("cluster DNS: {problem}. Retrying");
             report(format!("Pods on this node may have no DNS: {problem}"));
         }
+        check.set(problems.iter().map(|problem| format!("pods may have no DNS: {problem}")));
         reported = problems;
         sleep(CHECK_INTERVAL).await;
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use skiff_health::{Area, Check};
 use skiff_kube::Object;
 use skiff_kube::api::networking::v1::NetworkPolicy;
 use skiff_kube::core::ObjectReference;
@@ -18,11 +19,21 @@ pub(crate) struct Events<'a> {
     /// With the UID of their policy.
     problems: BTreeSet<(String, String)>,
     sysctls_off: Vec<&'static str>,
+    rules_check: Check,
+    bridge_check: Check,
 }
 
 impl<'a> Events<'a> {
     pub(crate) fn new(recorder: &'a Recorder, node: &'a ObjectReference) -> Events<'a> {
-        Events { recorder, node, failure: None, problems: BTreeSet::new(), sysctls_off: Vec::new() }
+        Events {
+            recorder,
+            node,
+            failure: None,
+            problems: BTreeSet::new(),
+            sysctls_off: Vec::new(),
+            rules_check: Check::new(Area::Node),
+            bridge_check: Check::new(Area::Node),
+        }
     }
 
     fn warn_node(&self, reason: &str, message: String) {
@@ -36,6 +47,11 @@ impl<'a> Events<'a> {
             self.warn_node("NetworkPolicyFailed", format!("Cannot program NetworkPolicies: {cause}"));
         }
         self.failure = failure;
+    }
+
+    /// Reports to `skiff status` why the rules are not current. That includes a normal start, which gets no event.
+    pub(crate) fn not_current(&self, error: Option<&Error>) {
+        self.rules_check.set(error.map(|cause| format!("cannot program NetworkPolicies: {cause}")));
     }
 
     pub(crate) fn policy_problems<'p>(&mut self, all: impl Iterator<Item = (&'p NetworkPolicy, &'p String)>) {
@@ -63,13 +79,21 @@ impl<'a> Events<'a> {
             names.filter(|name| value(*name).trim() != "1").collect()
         })
         .await;
-        for name in off.iter().filter(|name| !self.sysctls_off.contains(name)) {
-            let message = format!(
+        let message = |name: &str| {
+            format!(
                 "NetworkPolicies are not enforced between pods on one bridge: load the kernel module \
                  br_netfilter and set the sysctl net.bridge.{name} to 1"
-            );
-            self.warn_node("BridgeNetfilterDisabled", message);
+            )
+        };
+        for name in off.iter().filter(|name| !self.sysctls_off.contains(name)) {
+            self.warn_node("BridgeNetfilterDisabled", message(name));
         }
+        self.bridge_check.set(off.iter().copied().map(message));
         self.sysctls_off = off;
+    }
+
+    /// Without rules, it does not matter what bypasses them.
+    pub(crate) fn no_rules(&self) {
+        self.bridge_check.pass();
     }
 }

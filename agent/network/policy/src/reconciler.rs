@@ -83,6 +83,7 @@ impl<'a> Reconciler<'a> {
             self.events.node_failure(result.as_ref().err().map(|error| &**error));
             self.save_checkpoint().await;
             let failure = self.outdated.clone().or(result.clone().err());
+            self.events.not_current(failure.as_deref());
             for request in requests {
                 let answer = match &failure {
                     Some(error) if !self.may_start_anyway(&request, error).await => Err(error.clone()),
@@ -166,6 +167,7 @@ impl<'a> Reconciler<'a> {
         }));
         if plan.base.is_empty() {
             self.vacated.clear();
+            self.events.no_rules();
         } else if check {
             self.events.check_bridge_netfilter(self.owners.keys().copied()).await;
             // Established flows pass before any rule, so a new pod must not find those of a former one.

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use hyper::StatusCode;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
+use skiff_health::{Area, Check};
 use skiff_kube::jiff::Timestamp;
 use skiff_kube::{ObjectKey, Task};
 use skiff_nftables::Family;
@@ -205,17 +206,22 @@ impl Health {
 /// Serves at an address as soon as it is free.
 async fn serve(flag: &'static str, address: SocketAddr, handler: Handler) {
     let mut warned = false;
+    let check = Check::new(Area::Node);
     let listener = loop {
         match http::listen(address) {
             Ok(listener) => break listener,
             Err(_) if warned => {}
             Err(error) => {
                 warn!(%error, "the service proxy cannot listen on {address}; free it, or set --kube-proxy-arg {flag}");
+                check.fail(format!(
+                    "the service proxy cannot listen on {address}: {error}; free it, or set --kube-proxy-arg {flag}"
+                ));
                 warned = true;
             }
         }
         tokio::time::sleep(LISTEN_RETRY).await;
     };
+    drop(check);
     if warned {
         info!("the service proxy listens on {address}");
     }

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use skiff_health::{Area, Check};
 use skiff_kube::{Backoff, ObjectKey};
 use skiff_nftables::{CommandError, Family, command, netlink};
 use tracing::{debug, info, warn};
@@ -46,6 +47,7 @@ pub(crate) struct Ruleset {
     stale_flows: Option<BTreeSet<Frontend>>,
     /// Set while syncs fail: when to try again.
     retry: Option<(Instant, Backoff)>,
+    check: Check,
 }
 
 impl Ruleset {
@@ -62,6 +64,7 @@ impl Ruleset {
             unused_chains: BTreeSet::new(),
             stale_flows: None,
             retry: None,
+            check: Check::new(Area::Node),
         }
     }
 
@@ -73,9 +76,11 @@ impl Ruleset {
         match (self.commit().await, self.retry.take()) {
             (Ok(()), None) => {}
             (Ok(()), Some(_)) => {
+                self.check.pass();
                 info!(family = %self.table.family, "the rules of Services are in force again")
             }
             (Err(error), earlier) => {
+                self.check.fail(format!("the service proxy cannot apply the rules of Services: {error}"));
                 let first = earlier.is_none();
                 let mut backoff = earlier.map_or(RETRY, |(_, backoff)| backoff);
                 self.retry = Some((Instant::now() + backoff.delay(), backoff));

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use skiff_health::{Area, Check};
 use skiff_kube::ObjectKey;
 use skiff_kube::api::discovery::v1::EndpointSlice;
 use skiff_kube::core::{Node, ObjectReference, Service};
@@ -54,6 +55,8 @@ pub async fn run(config: Config, mut sources: Sources) -> Infallible {
     let mut proxier = Proxier::new(config.clone(), &nft);
     let _servers = proxier.health.serve();
 
+    let starting = Check::new(Area::Node);
+    starting.fail("the service proxy has not synced Services yet");
     // An earlier run's rules stay until all that replaces them is known.
     update_services(&mut proxier, sources.services.changes().await);
     update_slices(&mut proxier, sources.endpoint_slices.changes().await);
@@ -63,6 +66,7 @@ pub async fn run(config: Config, mut sources: Sources) -> Infallible {
     }
     sources.load_balancers.mark_changed();
     sources.sync(&mut proxier).await;
+    drop(starting);
     info!("started the service proxy");
     sysctl::conntrack(config.options.conntrack.clone()).await;
     for family in Family::ALL.into_iter().filter(|family| !config.families().contains(family)) {
@@ -112,13 +116,14 @@ fn update_slices(proxier: &mut Proxier, changes: Changes<EndpointSlice>) {
 impl Sources {
     /// Waits until nft is installed.
     async fn find_nft(&mut self) -> PathBuf {
-        let mut reported = false;
+        let (mut reported, check) = (false, Check::new(Area::Node));
         loop {
             if let Some(nft) = blocking(|| command::find("nft")).await {
                 return nft;
             }
             if !std::mem::replace(&mut reported, true) {
                 self.fail("Services do not work on this node: nft was not found; install nftables");
+                check.fail("the service proxy does not start: nft was not found; install nftables");
             }
             sleep(NFT_RETRY).await;
         }

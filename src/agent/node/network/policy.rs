@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use skiff_health::{Area, Check};
 use skiff_kube::Backoff;
 use skiff_kube::core::Pod;
 use skiff_kubelet::{Kubelet, NetworkHook};
@@ -48,11 +49,13 @@ impl Policy {
         if let Some(controller) = &self.0 {
             return controller.clone().run().await;
         }
-        let mut backoff = REMOVAL_RETRY;
+        let (mut backoff, check) = (REMOVAL_RETRY, Check::new(Area::Node));
         while let Err(error) = skiff_network_policy::remove(&checkpoint(context)).await {
             tracing::warn!(%error, "cannot remove the rules of NetworkPolicies, which are disabled; retrying");
+            check.fail(format!("cannot remove the rules of NetworkPolicies, which are disabled: {error}"));
             tokio::time::sleep(backoff.delay()).await;
         }
+        drop(check);
         std::future::pending().await
     }
 }

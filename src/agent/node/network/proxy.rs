@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 
+use skiff_health::{Area, Check};
 use skiff_proxy::{Config, Options, Sources};
 use tracing::{error, warn};
 
@@ -10,6 +11,7 @@ use crate::component_args::proxy_options;
 
 pub(super) async fn run(context: &Context) -> Infallible {
     let recorder = context.recorder.for_component("kube-proxy");
+    let check = Check::new(Area::Node);
     let mut warnings = Vec::new();
     match proxy_options(&context.options.settings, &mut warnings) {
         _ if !context.cluster.service_proxy => skiff_proxy::cleanup().await,
@@ -28,6 +30,7 @@ pub(super) async fn run(context: &Context) -> Infallible {
         Err(cause) => {
             let message = format!("the service proxy does not start: {cause}");
             error!("{message}");
+            check.fail(&message);
             recorder.warning(&context.node_reference(), "ServiceProxyFailed", message);
         }
     }

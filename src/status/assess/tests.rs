@@ -2,6 +2,7 @@ use serde_json::{Value, from_value, json};
 
 use super::*;
 use crate::status::probe::Answer;
+use crate::status::report::NodeCondition;
 use crate::status::text;
 
 fn now() -> SystemTime {
@@ -12,13 +13,18 @@ fn now() -> SystemTime {
 fn server(name: &str, mut status: Value) -> Server {
     status["description"] = json!({"name": name, "datastore": EMBEDDED});
     let peer = from_value(json!({"name": name, "member": true, "leader": name == "s1"})).unwrap();
-    let answer =
-        Answer { status: from_value(status).unwrap(), version: None, has_datastore: true, unready: None };
+    let answer = Answer {
+        status: from_value(status).unwrap(),
+        status_error: None,
+        version: None,
+        has_datastore: true,
+        unready: None,
+    };
     Server { peer, url: format!("https://{name}:6443"), answer: Ok(answer) }
 }
 
 fn cluster(servers: Vec<Server>) -> Observed {
-    Observed { local: Local::default(), servers, nodes: None, addons: None }
+    Observed { local: Local::default(), servers, tunnels: Vec::new(), nodes: None, addons: None }
 }
 
 fn problems(observed: &Observed, policy: &Policy) -> Vec<String> {
@@ -107,12 +113,14 @@ fn a_certificate_degrades_once_its_renewal_is_overdue() {
 
 #[test]
 fn the_page_is_bounded_and_has_no_control_characters() {
-    let node = |number| NodeRow {
+    let node = |number: usize| NodeRow {
         name: format!("n{number}"),
         ready: number == 0,
         schedulable: number != 1,
         version: None,
-        message: Some(format!("\u{1b}[2J\n{}", "é".repeat(1000))),
+        message: Some(format!("\u{1b}[2J\n{}: the remedy", "é".repeat(1000 * number))),
+        conditions: Vec::new(),
+        note: None,
     };
     let mut observed = cluster(vec![server("s1", json!({"revision": 7, "size": 2500}))]);
     (observed.nodes, observed.addons) =
@@ -127,5 +135,108 @@ fn the_page_is_bounded_and_has_no_control_characters() {
     ] {
         assert!(page.lines().any(|shown| shown == line), "{line}:\n{page}");
     }
-    assert!(!page.contains('\u{1b}') && page.lines().all(|line| line.chars().count() < 310), "{page}");
+    assert!(!page.contains('\u{1b}') && page.lines().all(|line| line.len() < 4100), "{page}");
+    assert_eq!(page.matches("é: the remedy\n").count(), 20);
+    assert!(page.contains(&format!("[2J {}: the remedy", "é".repeat(1000))), "{page}");
+}
+
+fn answer(server: &mut Server) -> &mut Answer {
+    server.answer.as_mut().ok().unwrap()
+}
+
+#[test]
+fn the_tolerance_counts_voters_that_store_writes_and_api_servers() {
+    let tolerance = |count: usize, change: fn(&mut [Server])| {
+        let mut servers: Vec<Server> = (1..=count).map(|n| server(&format!("s{n}"), json!({}))).collect();
+        change(&mut servers);
+        report(&cluster(servers), &Policy::default(), now()).failure_tolerance.unwrap()
+    };
+    assert_eq!([1, 2, 3, 4, 5].map(|count| tolerance(count, |_| {})), [0, 0, 1, 1, 2]);
+    assert_eq!(tolerance(4, |all| all[1].answer = Err("refused".to_owned())), 0);
+    assert_eq!(tolerance(5, |all| all[1] = server("s2", json!({"errors": ["full"]}))), 1);
+    assert_eq!(tolerance(3, |all| all[2].peer.learner = true), 0);
+    assert_eq!(tolerance(3, |all| all[..2].iter_mut().for_each(|s| s.peer.role = Role::Store)), 0);
+    assert_eq!(tolerance(3, |all| answer(&mut all[2]).status = None), 1, "an earlier release");
+    let external = |all: &mut [Server]| {
+        for server in all {
+            answer(server).status.as_mut().unwrap().description.datastore = "postgres".to_owned();
+        }
+    };
+    assert_eq!(tolerance(3, external), 2);
+}
+
+#[test]
+fn an_election_needs_one_leader_unless_an_earlier_release_may_lead() {
+    let candidate = |is_leader: bool| json!({"elections": [{"kind": "virtual address", "name": "fd00::1", "is_leader": is_leader}]});
+    let two = |first, second| cluster(vec![server("s1", first), server("s2", second)]);
+    let found = |first, second| problems(&two(first, second), &Policy::default());
+    assert_eq!(found(candidate(false), candidate(false)), ["no server holds the virtual address fd00::1"]);
+    assert_eq!(
+        found(candidate(true), candidate(true)),
+        ["several servers hold the virtual address fd00::1: s1, s2"]
+    );
+    assert!(found(candidate(false), json!({})).is_empty());
+    let page = text::page(&report(&two(candidate(false), candidate(true)), &Policy::default(), now()));
+    assert!(page.contains(" healthy\n") && page.contains("Virtual IP:    fd00::1 on s2\n"), "{page}");
+}
+
+#[test]
+fn faults_and_alarms_of_any_server_and_an_unread_status_degrade() {
+    let faults = json!([{"area": "snapshots", "message": "no S3"}, {"area": "future", "message": "new"}]);
+    let mut servers = vec![
+        server("s1", json!({"revision": 9})),
+        server("s2", json!({"faults": faults, "alarms": ["CORRUPT"], "own_alarms": ["CORRUPT"]})),
+        server("s3", json!({})),
+    ];
+    let third = answer(&mut servers[2]);
+    (third.status, third.status_error) = (None, Some("timed out".to_owned()));
+    let (observed, unread) = (cluster(servers), "failed to read the status of server s3: timed out");
+    let only = |area| Policy { areas: vec![area], ..Policy::default() };
+    assert_eq!(problems(&observed, &only(Area::Servers)), ["on s2: new", unread]);
+    assert_eq!(problems(&observed, &only(Area::Snapshots)), ["on s2: no S3", unread]);
+    let page = text::page(&report(&observed, &only(Area::Datastore), now()));
+    assert!(
+        page.contains("writes\n    Stop s2, disarm the alarm, and run: skiff node delete s2\n"),
+        "{page}"
+    );
+}
+
+#[test]
+fn a_ready_node_degrades_by_its_faults_conditions_and_tunnels() {
+    let node = |name: &str| NodeRow {
+        name: name.to_owned(),
+        ready: true,
+        schedulable: true,
+        version: None,
+        message: None,
+        conditions: Vec::new(),
+        note: None,
+    };
+    let mut nodes = ["a", "b", "virtual"].map(node);
+    nodes[0].conditions.push(NodeCondition { r#type: "DiskPressure".to_owned(), message: None });
+    nodes[2].note = Some("a directory has no volume".to_owned());
+    let health = |server: &str, health: Value| (server.to_owned(), Ok(from_value(health).unwrap()));
+    let mut observed = cluster(vec![server("s1", json!({}))]);
+    observed.nodes = Some(Ok(nodes.into()));
+    observed.tunnels = vec![
+        health("s1", json!({"connected": {"a": ["no proxy"], "b": [], "new": []}})),
+        health("s2", json!({"connected": {"a": ["no proxy"]}, "disconnected": ["b", "gone"]})),
+        ("s3".to_owned(), Err("timed out".to_owned())),
+    ];
+    assert_eq!(
+        problems(&observed, &Policy::default()),
+        [
+            "node new is not registered",
+            "node a has DiskPressure",
+            "node b has no tunnel to s2",
+            "on a: no proxy",
+            "failed to read the health of nodes from server s3: timed out"
+        ]
+    );
+    let ignored = ["new", "a", "s2", "s3"].map(str::to_owned).into();
+    let page = text::page(&report(&observed, &Policy { ignored, ..Policy::default() }, now()));
+    assert!(
+        page.contains(" healthy\n") && page.ends_with("Notes:\n  on virtual: a directory has no volume\n"),
+        "{page}"
+    );
 }

@@ -1,5 +1,9 @@
 //! Turns what was observed into a report, and decides what counts as a problem.
 
+mod control_plane;
+mod nodes;
+
+use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use chrono::DateTime;
@@ -9,7 +13,7 @@ use skiff_control_plane::supervisor::Role;
 use skiff_control_plane::supervisor::status::{ServerStatus, Validity};
 
 use super::host::Local;
-use super::probe::Server;
+use super::probe::{Server, Tunnels};
 use super::report::{
     AddonRow, AddonState, Area, Certificate, Datastore, Health, LocalRow, NodeRow, Problem, Report,
     ServerRow, ServerState, Snapshot,
@@ -22,11 +26,14 @@ const MAX_LAG: i64 = 5000;
 /// A CA is a problem this long before it expires, or in the last third of a shorter lifetime. Other certificates
 /// are renewed at that time, and are a problem once half of it has passed.
 const CA_NOTICE: Duration = Duration::from_secs(120 * DAY.as_secs());
+const QUORUM_REMEDY: &str = "Start or reconnect the other servers. If most are gone for good, stop the rest and run \
+                             on one: skiff server --cluster-reset";
 
 /// What the host and the servers have told. Nodes and add-ons are `None` if nobody was asked.
 pub(super) struct Observed {
     pub(super) local: Local,
     pub(super) servers: Vec<Server>,
+    pub(super) tunnels: Tunnels,
     pub(super) nodes: Option<Result<Vec<NodeRow>, String>>,
     pub(super) addons: Option<Result<Vec<AddonRow>, String>>,
 }
@@ -39,6 +46,13 @@ pub(super) struct Policy {
     /// Names of servers, nodes and add-ons.
     pub(super) ignored: Vec<String>,
     pub(super) max_snapshot_age: Option<Duration>,
+}
+
+impl Policy {
+    /// A status that could not be read may hide a problem of any area, so it counts in one that is checked.
+    fn area_of_unread_status(&self) -> Area {
+        Area::ALL.into_iter().find(|area| self.areas.contains(area)).unwrap_or(Area::Servers)
+    }
 }
 
 struct Assessment<'a> {
@@ -59,6 +73,8 @@ pub(super) fn report(observed: &Observed, policy: &Policy, now: SystemTime) -> R
     let is_available = servers.iter().any(Server::serves_api);
     let mut assessment = Assessment { observed, policy, now, newest, is_available, problems: Vec::new() };
     let (rows, datastore) = (assessment.servers(), assessment.datastore());
+    assessment.server_faults();
+    let (leaders, failure_tolerance) = (assessment.leaders(), assessment.failure_tolerance());
     let (snapshot, certificate) = (assessment.snapshot(), assessment.certificate());
     let (nodes, addons) = (assessment.nodes(), assessment.addons());
     let answers_locally = servers.iter().any(|s| Some(&s.url) == local.url.as_ref() && s.answer.is_ok());
@@ -81,17 +97,23 @@ pub(super) fn report(observed: &Observed, policy: &Policy, now: SystemTime) -> R
         certificate,
         nodes,
         addons,
+        failure_tolerance,
+        leaders,
     }
 }
 
 impl Assessment<'_> {
-    /// Adds a problem unless the policy leaves it out. Those that explain an outage always count.
     fn problem(&mut self, area: Area, name: Option<&str>, message: String) {
+        self.problem_with(area, name, message, None);
+    }
+
+    /// Adds a problem unless the policy leaves it out. Those that explain an outage always count.
+    fn problem_with(&mut self, area: Area, name: Option<&str>, message: String, remedy: Option<String>) {
         let Policy { areas, ignored, .. } = self.policy;
         let counts =
             (areas.is_empty() || areas.contains(&area)) && ignored.iter().all(|n| Some(&**n) != name);
         if counts || (!self.is_available && matches!(area, Area::Servers | Area::Datastore)) {
-            self.problems.push(Problem { area, name: name.map(str::to_owned), message });
+            self.problems.push(Problem { area, name: name.map(str::to_owned), message, remedy });
         }
     }
 
@@ -119,7 +141,12 @@ impl Assessment<'_> {
                     None => continue,
                 },
             };
-            self.problem(Area::Servers, Some(&row.name), format!("server {} {state}", row.name));
+            // A removal needs a quorum, and an agent knows the servers only by address.
+            let is_removable =
+                row.state == ServerState::Down && !is_local && !local.is_agent && self.has_quorum();
+            let remedy = is_removable
+                .then(|| format!("Start it or, if it is gone for good, run: skiff node delete {}", row.name));
+            self.problem_with(Area::Servers, Some(&row.name), format!("server {} {state}", row.name), remedy);
         }
         if !self.is_available && servers.iter().any(Server::is_ready) {
             self.problem(Area::Servers, None, "no server that is ready runs an API server".to_owned());
@@ -162,7 +189,7 @@ impl Assessment<'_> {
     fn datastore(&mut self) -> Option<Datastore> {
         let (newest, servers, quorum) = (self.newest?, &self.observed.servers, self.has_quorum());
         let is_embedded = newest.description.datastore == EMBEDDED;
-        let voters = || servers.iter().filter(|server| server.peer.member && !server.peer.learner);
+        let voters = || servers.iter().filter(|server| server.is_voter());
         if !quorum {
             let message = match is_embedded {
                 true => format!(
@@ -173,10 +200,16 @@ impl Assessment<'_> {
                 ),
                 false => "no server can read from the datastore".to_owned(),
             };
-            self.problem(Area::Datastore, None, message);
+            let remedy = is_embedded.then(|| QUORUM_REMEDY.to_owned());
+            self.problem_with(Area::Datastore, None, message, remedy);
         }
-        for alarm in &newest.alarms {
-            self.problem(Area::Datastore, None, format!("the alarm {alarm} is active, and refuses writes"));
+        // An alarm has no revision, so the newest status may lack it.
+        let current =
+            servers.iter().filter(|server| server.is_ready()).filter_map(Server::status).chain([newest]);
+        let alarms: BTreeSet<&String> = current.flat_map(|status| &status.alarms).collect();
+        for alarm in &alarms {
+            let message = format!("the alarm {alarm} is active, and refuses writes");
+            self.problem_with(Area::Datastore, None, message, alarm_remedy(alarm, servers));
         }
         for server @ Server { peer, .. } in servers {
             for error in server.status().iter().flat_map(|status| &status.errors) {
@@ -192,7 +225,7 @@ impl Assessment<'_> {
             size_bytes: newest.size.try_into().unwrap_or(0),
             voters: is_embedded.then(|| voters().count()),
             quorum,
-            alarms: newest.alarms.clone(),
+            alarms: alarms.into_iter().cloned().collect(),
         })
     }
 
@@ -254,22 +287,6 @@ impl Assessment<'_> {
         read?.clone().inspect_err(failed).ok()
     }
 
-    fn nodes(&mut self) -> Option<Vec<NodeRow>> {
-        let Observed { local, nodes, .. } = self.observed;
-        if local.is_agent && !local.is_running {
-            self.problem(Area::Nodes, Some(&local.name), "the agent is not running on this host".to_owned());
-        }
-        let nodes = self.listed(Area::Nodes, nodes.as_ref())?;
-        if local.is_agent && nodes.is_empty() {
-            self.problem(Area::Nodes, Some(&local.name), format!("node {} is not registered", local.name));
-        }
-        for node in nodes.iter().filter(|node| !node.ready) {
-            let message = with_cause(format!("node {} is not Ready", node.name), node.message.as_deref());
-            self.problem(Area::Nodes, Some(&node.name), message);
-        }
-        Some(nodes)
-    }
-
     fn addons(&mut self) -> Option<Vec<AddonRow>> {
         let addons = self.listed(Area::Addons, self.observed.addons.as_ref())?;
         for AddonRow { name, kind, state, message } in &addons {
@@ -285,6 +302,29 @@ impl Assessment<'_> {
             );
         }
         Some(addons)
+    }
+}
+
+/// `None` unless a server's own member has the alarm.
+fn alarm_remedy(alarm: &str, servers: &[Server]) -> Option<String> {
+    let affected = servers.iter().filter(|server| {
+        server.peer.member
+            && server.status().is_some_and(|status| status.own_alarms.iter().any(|own| own == alarm))
+    });
+    let names: Vec<&str> = affected.map(|server| server.peer.name.as_str()).collect();
+    match alarm {
+        _ if names.is_empty() => None,
+        "NOSPACE" => Some(format!(
+            "Free disk space on {}. If the quota is exceeded instead, raise --etcd-arg quota-backend-bytes and \
+             disarm the alarm.",
+            names.join(", ")
+        )),
+        "CORRUPT" => Some(format!(
+            "Stop {}, disarm the alarm, and run: skiff node delete {}",
+            names.join(", "),
+            names.join(" ")
+        )),
+        _ => None,
     }
 }
 
@@ -313,5 +353,4 @@ fn certificate_fault(certificate: &Validity, now: SystemTime) -> Option<String> 
 }
 
 #[cfg(test)]
-#[path = "assess_tests.rs"]
 mod tests;
