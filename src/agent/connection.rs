@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use skiff_agent::ServerAddress;
 use skiff_agent::balancer::{Balancer, BalancerOptions};
+use skiff_agent::health::WithHealth;
 use skiff_agent::join::Identity;
 use skiff_agent::tunnels::{Tunnels, TunnelsOptions};
 use skiff_tunnel::Forwarder;
@@ -48,7 +49,7 @@ pub(crate) fn tunnels(
         TunnelsOptions { addresses, ..TunnelsOptions::default() },
         balancer.servers(),
         identity.tls(),
-        Arc::new(Forwarder::new(policy, DIAL_TIMEOUT)),
+        Arc::new(WithHealth(Forwarder::new(policy, DIAL_TIMEOUT))),
         Some(balancer.handle()),
     )
 }

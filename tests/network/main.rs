@@ -13,6 +13,7 @@ mod policy;
 mod servicelb;
 mod services;
 mod shared;
+mod status;
 
 /// The binary under test.
 const SKIFF: &str = env!("CARGO_BIN_EXE_skiff");

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | anonymous | `/ping`, `/cacerts`, `/readyz`, `/livez`, `lineage`, `/static/` |
 //! | agent token, bootstrap token or node certificate | certificate signing, `node-name`, `config`, `apiservers`, `readyz` |
-//! | node certificate | `connect`: the node's tunnel to this server |
+//! | node certificate | `connect`: the node's tunnel to this server; `status/nodes`, of itself |
 //! | server token or admin certificate | `status`, `nodes`, `server-bootstrap`, `members`, `token`, `tokens`, `cert/cacerts`, `encrypt`, `/metrics`, `/db/info`, `/db/snapshot` |
 //! | admin certificate | CONNECT to a port of a node |
 //!
@@ -20,6 +20,7 @@ mod encryption;
 mod error;
 mod known_servers;
 mod members;
+pub mod node_health;
 mod node_names;
 pub(crate) mod node_password;
 mod nodes;
@@ -180,6 +181,7 @@ impl Supervisor {
             .route(wire::CONNECT, get(nodes::connect))
             .route(wire::NODE_CLAIM, post(certificates::claim_name))
             .route(status::ROUTE, get(status::get))
+            .route(node_health::ROUTE, get(node_health::get))
             .route("/nodes", get(nodes::list))
             .route("/nodes/{name}", delete(nodes::remove))
             .route("/client-ca.crt", get(client_ca))

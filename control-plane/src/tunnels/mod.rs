@@ -6,6 +6,7 @@
 //! The HTTP routes are the supervisor's, and the agent's policy decides what a node allows.
 
 mod dial;
+mod faults;
 mod registry;
 #[cfg(test)]
 mod tests;

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
+use skiff_health::{Area, Check};
 use skiff_kube::Backoff;
 use tokio::task::JoinSet;
 
@@ -10,6 +11,8 @@ const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(30);
 /// An attempt that lasted this long succeeded, so its failure is logged even if it repeats an earlier one.
 const STEADY_AFTER: Duration = Duration::from_secs(120);
+/// `skiff status` shows a failure until another attempt has lasted this long.
+const RECOVERED_AFTER: Duration = Duration::from_secs(5);
 
 /// Why the node is not running. The messages give the cause and remedy.
 #[derive(Debug, thiserror::Error)]
@@ -40,10 +43,18 @@ where
     let mut backoff = Backoff::new(INITIAL_BACKOFF, MAX_BACKOFF);
     let mut logged = None;
     let mut task = JoinSet::new();
+    let check = Check::new(Area::Node);
     loop {
         let since = Instant::now();
         task.spawn(attempt());
-        let fault = match task.join_next().await {
+        let ended = match tokio::time::timeout(RECOVERED_AFTER, task.join_next()).await {
+            Ok(ended) => ended,
+            Err(_) => {
+                check.pass();
+                task.join_next().await
+            }
+        };
+        let fault = match ended {
             Some(Ok(Err(fault))) => fault,
             _ => Fault::temporary("the node panicked; please report this with the log lines above"),
         };
@@ -51,6 +62,7 @@ where
             backoff.reset();
             logged = None;
         }
+        check.fail(format!("the node runs no pods: {fault}"));
         match fault {
             Fault::Permanent(cause) => {
                 tracing::warn!("this node runs no pods: {cause}");

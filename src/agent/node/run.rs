@@ -14,6 +14,7 @@ use skiff_cgroups::Driver;
 use skiff_containerd::{Containerd, ImageFailures};
 use skiff_control_plane::files;
 use skiff_cri::Cri;
+use skiff_health::{Area, Check, Probe};
 use skiff_kube::core::Node;
 use skiff_kube::{Client, HttpsClient};
 use skiff_kubelet::Kubelet;
@@ -113,19 +114,22 @@ impl Joined {
         self: Arc<Self>,
         mut settings: watch::Receiver<Option<NodeSettings>>,
     ) -> Result<Infallible, Fault> {
+        let starting = Check::new(Area::Node);
+        starting.fail("the node is waiting for the cluster configuration");
         let cluster = settings.wait_for(Option::is_some).await.ok().and_then(|known| known.clone());
         let Some(cluster) = cluster else {
             return Err(Fault::temporary("the cluster configuration is not available"));
         };
         let ended = tokio::select! {
-            ended = self.run_with(&cluster) => ended,
+            ended = self.run_with(&cluster, starting) => ended,
             Ok(()) = settings.changed() => Err(Fault::Reconfigured),
         };
         self.runtime.stop().await;
         ended
     }
 
-    async fn run_with(&self, cluster: &NodeSettings) -> Result<Infallible, Fault> {
+    async fn run_with(&self, cluster: &NodeSettings, starting: Check) -> Result<Infallible, Fault> {
+        starting.fail("the kubelet has not started yet");
         self.runtime.stop().await;
         let (mut config, listener) = preflight::prepare(&self.options, &self.node, &cluster.cluster).await?;
         process::raise_open_files();
@@ -144,6 +148,9 @@ impl Joined {
         let kubelet = Kubelet::new(config.kubelet.clone(), client.clone(), runtime.cri.clone());
         let host: Arc<dyn Host> = kubelet.clone();
         self.policy.set_host(&host);
+        let probed = host.clone();
+        let _health = Probe::new(Area::Node, move || probed.health().err().into_iter().collect());
+        drop(starting);
         let network = network.attach(&kubelet, runtime.cni_bin_dir);
         tracing::info!(node = self.node.name, port = config.kubelet.port, "starting the kubelet");
         tokio::select! {
@@ -239,11 +246,14 @@ async fn report_image_failures(
     // Events would be dropped while there is no API server.
     let _ = kubelet.node().wait_for(Option::is_some).await;
     let mut reported = ImageFailures::new();
+    let check = Check::new(Area::Node);
     loop {
         let current = failures.borrow_and_update().clone();
         for (file, cause) in current.iter().filter(|(file, cause)| reported.get(*file) != Some(cause)) {
             kubelet.node_event("ImageImportFailed", format!("Failed to import {}: {cause}", file.display()));
         }
+        let messages = current.iter().map(|(file, why)| format!("cannot import {}: {why}", file.display()));
+        check.set(messages);
         reported = current;
         changed(&mut failures).await;
     }

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 
 use skiff_dns::{CONFIG_MAP, CONFIG_MAP_NAMESPACE, Config, Sources};
+use skiff_health::{Area, Check};
 use skiff_kube::core::ConfigMap;
 use skiff_kube::shared_informer::SharedInformer;
 use skiff_kube::{Api, Selector};
@@ -40,6 +41,8 @@ pub(super) async fn run(context: &Context) -> Infallible {
     let (recorder, node) = (context.recorder.for_component("skiff-dns"), context.node_reference());
     let Err(error) = skiff_dns::run(config, sources, &recorder, &node).await;
     tracing::error!(%error, "pods on this node have no DNS");
+    let check = Check::new(Area::Node);
+    check.fail(format!("pods on this node have no DNS: {error}"));
     recorder.warning(&node, "ClusterDNSUnavailable", error.to_string());
     std::future::pending().await
 }
