@@ -5,7 +5,8 @@
 //! switched off, and campaigns start here. Who wins one is still openraft's to decide: nothing here bears on safety.
 //!
 //! A follower campaigns after one to two election timeouts of silence, and refuses its vote for the first of them. Like
-//! etcd's ticks, the timer stands still while the process is paused or a vote is being synced.
+//! etcd's ticks, the timer stands still while the process is paused or a vote is being synced. Under a long election
+//! timeout the followers do not draw from that whole range, but take turns at its start.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -23,6 +24,10 @@ use crate::types::{TypeConfig, Vote};
 
 /// Between so many heartbeat intervals pass between two rounds of pre-votes.
 const PRE_VOTE_RETRY: (u32, u32) = (2, 5);
+/// Heartbeat intervals from the end of the election timeout to the first turn: the others may have heard the leader later.
+const FIRST_TURN: u32 = 2;
+/// Heartbeat intervals between the turns of two followers.
+const TURN: u32 = 10;
 
 /// This member's part in the consensus.
 pub(super) struct Role {
@@ -30,6 +35,8 @@ pub(super) struct Role {
     leads: bool,
     is_voter: bool,
     is_sole_voter: bool,
+    /// Its place among the voters that follow an elected leader.
+    place: Option<usize>,
 }
 
 /// Answers once openraft is not busy with syncing a vote.
@@ -37,8 +44,11 @@ pub(super) async fn role(core: &Core) -> Result<Role, Fatal<TypeConfig>> {
     let member = core.member_id;
     let look = core.raft().with_raft_state(move |state| {
         let (effective, committed) = (state.membership_state.effective(), state.membership_state.committed());
+        let vote = *state.vote_ref();
+        let mut followers = effective.voter_ids().filter(|id| *id != vote.leader_id().voted_for);
         Role {
-            vote: *state.vote_ref(),
+            vote,
+            place: followers.position(|id| id == member).filter(|_| vote.is_committed()),
             leads: state.server_state == ServerState::Leader,
             is_voter: effective.voter_ids().chain(committed.voter_ids()).any(|id| id == member),
             is_sole_voter: effective.voter_ids().eq([member]),
@@ -74,6 +84,13 @@ impl Timer {
     }
 }
 
+/// After how much silence of the leader the follower at `place` campaigns; `None` if the election timeout is too short
+/// for turns, or for this one.
+fn turn(config: &NodeConfig, place: usize) -> Option<Duration> {
+    let delay = |place: usize| config.tick() * (FIRST_TURN + TURN * place as u32);
+    (delay(place.max(1)) < config.election_timeout).then(|| config.election_timeout + delay(place))
+}
+
 /// Campaigns whenever the timer runs out. `campaigning` says that the first campaign of a new cluster has begun.
 pub(super) async fn run(core: Arc<Core>, campaigning: bool) {
     // Fails only where Raft has stopped, which `observe` reports.
@@ -103,6 +120,7 @@ async fn keep_time(core: &Core, mut campaigning: bool) -> Result<(), Fatal<TypeC
         (vote, had_leader) = (role.vote, has_leader);
         if has_leader {
             timer.waited = timer.waited.min(contact.silence());
+            timer.timeout = role.place.and_then(|place| turn(config, place)).unwrap_or(timer.timeout);
             campaigning = false;
         }
         if timer.waited >= timer.timeout || role.is_sole_voter && !campaigning {
@@ -175,4 +193,17 @@ async fn has_lost_its_log(core: &Core, request: &VoteRequest<TypeConfig>) -> boo
         );
     }
     started
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn followers_take_turns_between_one_and_two_long_election_timeouts() {
+        let long = NodeConfig { election_timeout: Duration::from_secs(5), ..NodeConfig::default() };
+        let turns = [0, 1, 4, 5].map(|place| turn(&long, place).map(|turn| turn.as_millis()));
+        assert_eq!(turns, [Some(5200), Some(6200), Some(9200), None]);
+        assert_eq!(turn(&NodeConfig::default(), 0), None);
+    }
 }
