@@ -21,7 +21,7 @@ use super::jobs::{Batched, Job, Work, answer_adopted, refuse_all};
 use super::replica::{Replica, follow, refill};
 use super::rows::Rows;
 use super::{Core, TERM, adopt, blocking, leases, log, reserved_ids, store_error};
-use crate::db::{DbError, DbErrorKind, Session};
+use crate::db::{DbError, DbErrorKind, SHORT_IDLE_TIMEOUT, Session};
 use crate::metrics::METRICS;
 
 /// Requests committed together, and their bytes.
@@ -44,11 +44,13 @@ pub(crate) struct Writer {
     crowd: Option<usize>,
     /// The replica is to be brought up to the head before the next attempt.
     follows: bool,
+    /// An attempt failed after so long that the short idle timeout may be the cause. The long one holds until a success.
+    slow: bool,
 }
 
 impl Writer {
     pub(crate) fn new(core: Arc<Core>, queue: mpsc::Receiver<Job>) -> Self {
-        Self { core, queue, session: None, crowd: None, follows: false }
+        Self { core, queue, session: None, crowd: None, follows: false, slow: false }
     }
 
     /// Works until the store stops.
@@ -105,7 +107,10 @@ impl Writer {
                 refuse_all(jobs, &error);
                 return Ok(());
             }
-            let next = match self.attempt(&mut jobs).await {
+            let begun = Instant::now();
+            let attempted = self.attempt(&mut jobs).await;
+            self.slow = attempted.is_err() && (self.slow || begun.elapsed() >= SHORT_IDLE_TIMEOUT);
+            let next = match attempted {
                 Ok(()) => {
                     core.health.written();
                     (refusals, rounds) = (0, 0);
@@ -213,7 +218,10 @@ impl Writer {
             let followed = core.until_stop(follow(&core, session)).await;
             followed.unwrap_or_else(|| Err(Failure::Store(NodeError::Stopped.into())))?;
         }
-        session.begin().await?;
+        match self.slow {
+            true => session.begin().await?,
+            false => session.begin_short().await?,
+        }
         let begun = Instant::now();
         let head = lock_head(session, core.db.dialect()).await?;
         let mut replica = core.lock_replica_briefly(&head).await?;

@@ -42,6 +42,12 @@ pub use options::PoolOptions;
 pub(crate) use prefixed::with_table_prefix;
 pub use value::{Row, Value};
 
+/// How long a client may be silent in a transaction before the database ends it. A server that vanishes must not hold
+/// its locks until the operating system notices, which may take hours.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The same after [`Session::begin_short`].
+pub(crate) const SHORT_IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// One connection, in or out of a transaction.
 #[async_trait]
 pub trait Session: Send {
@@ -55,6 +61,11 @@ pub trait Session: Send {
     /// Begins a writing transaction that reads what is committed (on SQLite one
     /// that holds the write lock from the start).
     async fn begin(&mut self) -> Result<(), DbError>;
+
+    /// As [`Session::begin`], for a transaction that all servers wait for: the database ends it after five idle seconds.
+    async fn begin_short(&mut self) -> Result<(), DbError> {
+        self.begin().await
+    }
 
     /// Begins a reading transaction whose statements all see one moment.
     async fn begin_snapshot(&mut self) -> Result<(), DbError>;

@@ -30,17 +30,18 @@ const SETUP: &str = "SET NAMES utf8mb4, SESSION time_zone = '+00:00', \
 
 /// Begin and end a transaction, and what follows its end.
 struct Bounds {
-    begin: &'static str,
+    /// Follows the assignment of `wait_timeout`.
+    begin_suffix: &'static str,
     commit: &'static str,
     rollback: &'static str,
     settle: Option<&'static str>,
 }
 
-/// A server that vanishes in a transaction keeps its locks for half a minute,
+/// A server that vanishes in a transaction keeps its locks for `wait_timeout`,
 /// not for the hours after which an idle session is closed. Between
 /// transactions it may be idle for as long as before (see [`IDLE`]).
 const ALONE: Bounds = Bounds {
-    begin: "START TRANSACTION; SET SESSION wait_timeout = 30",
+    begin_suffix: "",
     commit: "SET SESSION wait_timeout = @skiff_wait_timeout; COMMIT",
     rollback: "ROLLBACK; SET SESSION wait_timeout = @skiff_wait_timeout",
     settle: None,
@@ -53,7 +54,7 @@ const ALONE: Bounds = Bounds {
 /// commits by itself. Nothing may follow COMMIT in one text: MariaDB then
 /// does not tell that it failed.
 const CERTIFIED: Bounds = Bounds {
-    begin: "START TRANSACTION; SET SESSION wait_timeout = 30, SESSION autocommit = 0; SAVEPOINT skiff",
+    begin_suffix: ", SESSION autocommit = 0; SAVEPOINT skiff",
     commit: "RELEASE SAVEPOINT skiff; COMMIT",
     rollback: "ROLLBACK",
     settle: Some("SET SESSION wait_timeout = @skiff_wait_timeout, SESSION autocommit = 1"),
@@ -310,8 +311,9 @@ impl Driver for MysqlDriver {
         })
     }
 
-    fn begin_sql(&self) -> &'static str {
-        self.bounds().begin
+    fn begin_sql(&self, idle_timeout: Duration) -> String {
+        let (seconds, suffix) = (idle_timeout.as_secs(), self.bounds().begin_suffix);
+        format!("START TRANSACTION; SET SESSION wait_timeout = {seconds}{suffix}")
     }
 
     fn commit_needs_proof(&self) -> bool {

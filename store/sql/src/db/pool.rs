@@ -55,8 +55,8 @@ pub(super) trait Driver: Send + Sync + 'static {
         connection: &'a mut Self::Connection,
         sql: &'a str,
     ) -> BoxFuture<'a, Result<u64, DbError>>;
-    /// Begins a writing transaction.
-    fn begin_sql(&self) -> &'static str;
+    /// Begins a writing transaction, which a database server ends once it has been idle for so long.
+    fn begin_sql(&self, idle_timeout: Duration) -> String;
     /// See [`Session::commit_needs_proof`].
     fn commit_needs_proof(&self) -> bool {
         false

@@ -107,6 +107,10 @@ impl Session for Prefixed<Box<dyn Session>> {
         self.inner.begin().await
     }
 
+    async fn begin_short(&mut self) -> Result<(), DbError> {
+        self.inner.begin_short().await
+    }
+
     async fn begin_snapshot(&mut self) -> Result<(), DbError> {
         self.inner.begin_snapshot().await
     }

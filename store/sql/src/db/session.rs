@@ -10,7 +10,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::gauges::{Counted, GAUGES};
 use super::observe::observe;
 use super::pool::{Driver, Pool, Pooled};
-use super::{DbError, DbErrorKind, Row, Session, Value};
+use super::{DbError, DbErrorKind, IDLE_TIMEOUT, Row, SHORT_IDLE_TIMEOUT, Session, Value};
 
 /// Where the connection stands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -114,6 +114,17 @@ impl<D: Driver> PooledSession<D> {
         Ok(())
     }
 
+    async fn begin_writing(&mut self, idle_timeout: Duration) -> Result<(), DbError> {
+        if self.state == State::Idle {
+            self.writer = self.turn().await?;
+        }
+        let result = self.begin_with(&self.pool.driver.begin_sql(idle_timeout)).await;
+        if !self.in_transaction() {
+            self.writer = None;
+        }
+        result
+    }
+
     async fn end_with(&mut self, sql: &str) -> Result<(), DbError> {
         self.enter()?;
         // After an error nobody knows what is still open: only a success is
@@ -142,7 +153,7 @@ impl<D: Driver> PooledSession<D> {
     async fn wrap(&mut self) -> Result<bool, DbError> {
         let wrap = self.state == State::Idle && self.pool.driver.lone_needs_transaction();
         if wrap {
-            self.begin_with(self.pool.driver.begin_sql()).await?;
+            self.begin_with(&self.pool.driver.begin_sql(IDLE_TIMEOUT)).await?;
         }
         Ok(wrap)
     }
@@ -210,14 +221,11 @@ impl<D: Driver> Session for PooledSession<D> {
     }
 
     async fn begin(&mut self) -> Result<(), DbError> {
-        if self.state == State::Idle {
-            self.writer = self.turn().await?;
-        }
-        let result = self.begin_with(self.pool.driver.begin_sql()).await;
-        if !self.in_transaction() {
-            self.writer = None;
-        }
-        result
+        self.begin_writing(IDLE_TIMEOUT).await
+    }
+
+    async fn begin_short(&mut self) -> Result<(), DbError> {
+        self.begin_writing(SHORT_IDLE_TIMEOUT).await
     }
 
     async fn begin_snapshot(&mut self) -> Result<(), DbError> {

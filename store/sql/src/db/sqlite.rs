@@ -4,6 +4,7 @@
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -136,8 +137,8 @@ impl Driver for SqliteDriver {
         })
     }
 
-    fn begin_sql(&self) -> &'static str {
-        "BEGIN IMMEDIATE"
+    fn begin_sql(&self, _idle_timeout: Duration) -> String {
+        "BEGIN IMMEDIATE".to_owned()
     }
 
     fn snapshot_sql(&self) -> &'static str {

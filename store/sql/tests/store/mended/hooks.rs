@@ -92,6 +92,12 @@ impl<H: Hook> Session for HookedSession<H> {
         self.hook.after("BEGIN", 0).await
     }
 
+    async fn begin_short(&mut self) -> Result<(), DbError> {
+        self.hook.before("BEGIN", self.inner.as_mut()).await?;
+        self.inner.begin_short().await?;
+        self.hook.after("BEGIN", 0).await
+    }
+
     async fn begin_snapshot(&mut self) -> Result<(), DbError> {
         self.inner.begin_snapshot().await
     }

@@ -77,3 +77,39 @@ async fn a_session_that_ends_within_a_transaction() {
     assert_eq!(text(&get(&*server, "COMMIT").await.unwrap().value), expected.to_string());
     server.stop().await;
 }
+
+/// Once armed, idles past the short timeout in every writing transaction, and notes the timeout in force.
+#[derive(Default)]
+struct Stalls(Mutex<Option<Vec<i64>>>);
+
+#[async_trait]
+impl Hook for Stalls {
+    async fn before(&self, sql: &str, session: &mut dyn Session) -> Result<(), DbError> {
+        if !sql.contains("INSERT INTO skiff_log") || self.0.lock().is_none() {
+            return Ok(());
+        }
+        let timeout = match sql.contains("pg_notify") {
+            true => "SELECT setting::bigint / 1000 FROM pg_settings WHERE name LIKE 'idle_in_transaction%'",
+            false => "SELECT @@SESSION.wait_timeout",
+        };
+        let seconds = session.query(timeout, &[]).await?[0].int(0)?;
+        self.0.lock().get_or_insert_default().push(seconds);
+        tokio::time::sleep(Duration::from_secs(8)).await;
+        Ok(())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stalled_writer_loses_the_lock_and_commits_with_a_longer_timeout() {
+    let on = async |kind: Kind| {
+        let Some(base) = Base::new(kind).await else { return };
+        let stalls = Arc::new(Stalls::default());
+        let config = SqlConfig { request_timeout: DEADLINE, ..SqlConfig::default() };
+        let server = hooks::server(&base, &stalls, config).await;
+        *stalls.0.lock() = Some(Vec::new());
+        assert_eq!(put(&*server, "a", "1").await, 2, "{kind:?}");
+        assert_eq!(stalls.0.lock().take().unwrap(), [5, 30], "{kind:?}");
+        server.stop().await;
+    };
+    tokio::join!(on(Kind::Postgres), on(Kind::MariaDb), on(Kind::MySql));
+}
