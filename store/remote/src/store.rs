@@ -24,6 +24,8 @@ use crate::watch::Watch;
 
 /// Interval between endpoint health checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// Idle time before a ping, which finds the watches and writes that wait for a hung member. etcd's minimum is 5 s.
+const PING_INTERVAL: Duration = Duration::from_secs(6);
 /// Timeout of a health check or a ping.
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -49,6 +51,7 @@ impl RemoteStore {
             tls: options.tls.clone(),
             certificate_names_user: true,
             check_interval: Some(CHECK_INTERVAL),
+            ping_interval: PING_INTERVAL,
             ping_timeout: PING_TIMEOUT,
             serve_metrics: false,
             ..Default::default()
