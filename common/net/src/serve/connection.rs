@@ -13,14 +13,15 @@ use axum::extract::ConnectInfo;
 use axum::http::Extensions;
 use futures::TryFutureExt;
 use hyper::body::Incoming;
-use hyper::header::DATE;
+use hyper::header::{CONNECTION, DATE};
 use hyper::service::Service;
-use hyper::{Request, Response};
+use hyper::{Request, Response, Version};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::Notify;
 
 use super::authority::AuthorityRepair;
 use super::bind::Socket;
@@ -162,7 +163,9 @@ async fn serve<S>(
 ) where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
+    let go_away = Arc::new(Notify::new());
     let service = Dispatcher {
+        go_away: go_away.clone(),
         router: TowerToHyperService::new(port.router),
         direct: port.direct,
         remote,
@@ -182,9 +185,15 @@ async fn serve<S>(
     let connection = builder
         .serve_connection_with_upgrades::<_, _, axum::body::Body>(TokioIo::new(stream.clone()), service);
     tokio::pin!(connection);
+    let closing = async {
+        tokio::select! {
+            () = stop.wait() => {}
+            () = go_away.notified() => {}
+        }
+    };
     let result = tokio::select! {
         result = requests.run_with(drive(connection.as_mut(), &stream)) => result,
-        () = stop.wait() => {
+        () = closing => {
             connection.as_mut().graceful_shutdown();
             requests.run_with(drive(connection.as_mut(), &stream)).await
         }
@@ -197,6 +206,8 @@ async fn serve<S>(
 
 /// Adds the client's address and identity to each request, and passes it to the fast path or the router.
 struct Dispatcher {
+    /// Starts a graceful shutdown of the connection.
+    go_away: Arc<Notify>,
     router: TowerToHyperService<Router>,
     direct: Option<Arc<dyn FastPath>>,
     remote: Option<SocketAddr>,
@@ -222,10 +233,19 @@ impl Service<Request<Incoming>> for Dispatcher {
         if let Some(remote) = self.remote {
             request.extensions_mut().insert(ConnectInfo(remote));
         }
-        match is_grpc(&request) {
-            true => Box::pin(self.router.call(request)),
-            false => Box::pin(self.router.call(request).map_ok(with_date)),
+        if is_grpc(&request) {
+            return Box::pin(self.router.call(request));
         }
+        let go_away = (request.version() == Version::HTTP_2).then(|| self.go_away.clone());
+        Box::pin(self.router.call(request).map_ok(move |mut response: Response<Body>| {
+            // As in Go's server, `Connection: close` becomes GOAWAY on HTTP/2.
+            if let Some(go_away) = go_away
+                && response.headers_mut().remove(CONNECTION).is_some_and(|value| value == "close")
+            {
+                go_away.notify_one();
+            }
+            with_date(response)
+        }))
     }
 }
 

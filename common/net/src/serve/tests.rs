@@ -131,3 +131,18 @@ async fn a_port_with_lingering_connections_is_bound_again() {
     drop((client, listener));
     assert!(bind(&Endpoint::parse(&format!("http://{address}")).unwrap(), false).is_ok());
 }
+
+#[tokio::test]
+async fn a_handler_closes_an_http2_connection_with_the_connection_header() {
+    let last = get(|| async { ([("connection", "close")], "") });
+    let (address, _trigger, _task) = start(Router::new().route("/last", last));
+    let io = hyper_util::rt::TokioIo::new(TcpStream::connect(address).await.unwrap());
+    let (mut sender, connection) =
+        hyper::client::conn::http2::handshake(hyper_util::rt::TokioExecutor::new(), io).await.unwrap();
+    let connection = tokio::spawn(connection);
+    for (path, status) in [("/other", 404), ("/last", 200)] {
+        let request = hyper::Request::get(format!("http://{address}{path}")).body(axum::body::Body::empty());
+        assert_eq!(sender.send_request(request.unwrap()).await.unwrap().status(), status);
+    }
+    assert!(tokio::time::timeout(Duration::from_secs(60), connection).await.is_ok());
+}
