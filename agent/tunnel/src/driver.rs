@@ -120,6 +120,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
         let state = match frame {
             Frame::Hello(_) => Some(State::Open),
             Frame::Leave => Some(State::Leaving),
+            Frame::Announce(announcement) => {
+                self.shared.announced.send_replace(announcement);
+                None
+            }
             _ => None,
         };
         if let Some((id, target)) = self.shared.quietly(|session| session.receive(frame))? {
@@ -188,6 +192,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
         }
         if let Poll::Ready(why) = received {
             return Poll::Ready(why);
+        }
+        if receives < FRAMES_PER_POLL {
+            self.shared.received.notify_waiters();
         }
         match self.send(cx, &mut sends) {
             Poll::Ready(Err(why)) => return Poll::Ready(why),

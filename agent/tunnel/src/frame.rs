@@ -3,6 +3,7 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
+use crate::announcement::Announcement;
 use crate::hello::Hello;
 use crate::refusal::{Refusal, RefusalCode, shortened};
 use crate::target::Target;
@@ -23,6 +24,7 @@ const PING: u8 = 8;
 const PONG: u8 = 9;
 const CLOSE: u8 = 10;
 const LEAVE: u8 = 11;
+const ANNOUNCE: u8 = 12;
 
 /// One frame.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -51,6 +53,8 @@ pub(crate) enum Frame {
     Close(String),
     /// The sender is shutting down: open no long-lived streams.
     Leave,
+    /// The sender's state.
+    Announce(Announcement),
 }
 
 /// Why a frame is invalid.
@@ -78,6 +82,10 @@ impl Frame {
             Frame::Credit(_, bytes) => out.put_u32(*bytes),
             Frame::Ping(number) | Frame::Pong(number) => out.put_u64(*number),
             Frame::Close(reason) => out.put_slice(reason.as_bytes()),
+            Frame::Announce(announcement) => {
+                out.put_u8(announcement.ready.into());
+                out.put_u64(announcement.servers_revision);
+            }
             Frame::Accept(_) | Frame::Finish(_) | Frame::Reset(_) | Frame::Leave => {}
         }
         out.freeze()
@@ -87,7 +95,7 @@ impl Frame {
         let short = |_| Malformed("truncated frame");
         let kind = bytes.try_get_u8().map_err(short)?;
         let id = bytes.try_get_u32().map_err(short)?;
-        if matches!(kind, HELLO | PING | PONG | CLOSE | LEAVE) != (id == 0) {
+        if matches!(kind, HELLO | PING | PONG | CLOSE | LEAVE | ANNOUNCE) != (id == 0) {
             return Err(Malformed("invalid stream ID"));
         }
         let frame = match kind {
@@ -110,6 +118,10 @@ impl Frame {
             PONG => Frame::Pong(bytes.try_get_u64().map_err(short)?),
             CLOSE => Frame::Close(text(&mut bytes)?),
             LEAVE => Frame::Leave,
+            ANNOUNCE => Frame::Announce(Announcement {
+                ready: bytes.try_get_u8().map_err(short)? != 0,
+                servers_revision: bytes.try_get_u64().map_err(short)?,
+            }),
             _ => return Err(Malformed("unknown frame type")),
         };
         if bytes.has_remaining() {
@@ -132,6 +144,7 @@ impl Frame {
             Frame::Pong(_) => PONG,
             Frame::Close(_) => CLOSE,
             Frame::Leave => LEAVE,
+            Frame::Announce(_) => ANNOUNCE,
         }
     }
 
@@ -145,7 +158,12 @@ impl Frame {
             | Frame::Credit(id, _)
             | Frame::Finish(id)
             | Frame::Reset(id) => id,
-            Frame::Hello(_) | Frame::Ping(_) | Frame::Pong(_) | Frame::Close(_) | Frame::Leave => 0,
+            Frame::Hello(_)
+            | Frame::Ping(_)
+            | Frame::Pong(_)
+            | Frame::Close(_)
+            | Frame::Leave
+            | Frame::Announce(_) => 0,
         }
     }
 
@@ -208,6 +226,10 @@ pub(crate) mod tests {
             any::<u64>().prop_map(Frame::Pong),
             "\\PC{0,60}".prop_map(Frame::Close),
             Just(Frame::Leave),
+            any::<(bool, u64)>().prop_map(|(ready, servers_revision)| Frame::Announce(Announcement {
+                ready,
+                servers_revision
+            })),
         ]
     }
 

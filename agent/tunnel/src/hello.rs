@@ -7,8 +7,8 @@ use crate::frame::Malformed;
 use crate::options::Options;
 
 const MAGIC: u32 = u32::from_be_bytes(*b"SKFT");
-/// The oldest and newest supported protocol versions.
-const VERSIONS: (u16, u16) = (1, 1);
+/// The oldest and newest supported protocol versions. Version 2 adds announcements.
+const VERSIONS: (u16, u16) = (1, 2);
 
 /// An end's settings. Later versions may append fields.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -95,9 +95,10 @@ mod tests {
 
     #[test]
     fn the_newest_common_version_is_spoken() {
-        assert_eq!(hello().version(), Ok(1));
-        assert_eq!(Hello { oldest: 1, newest: 9, ..hello() }.version(), Ok(1));
-        let newer = Hello { oldest: 2, newest: 3, ..hello() };
-        assert_eq!(newer.version(), Err(TunnelError::Version(2, 3, 1, 1)));
+        assert_eq!(hello().version(), Ok(2));
+        assert_eq!(Hello { oldest: 1, newest: 1, ..hello() }.version(), Ok(1));
+        assert_eq!(Hello { oldest: 1, newest: 9, ..hello() }.version(), Ok(2));
+        let newer = Hello { oldest: 3, newest: 4, ..hello() };
+        assert_eq!(newer.version(), Err(TunnelError::Version(3, 4, 1, 2)));
     }
 }

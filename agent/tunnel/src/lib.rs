@@ -20,6 +20,7 @@
 //! Elsewhere: TLS (the caller's stream), authentication (the server's router), reconnecting (`skiff-agent`).
 
 mod accept;
+mod announcement;
 mod driver;
 mod error;
 mod forward;
@@ -35,6 +36,7 @@ mod tunnel;
 pub mod upgrade;
 
 pub use accept::{Acceptor, Incoming, RefuseAll};
+pub use announcement::Announcement;
 pub use error::{OpenError, TunnelError};
 pub use forward::{Forwarder, Policy};
 pub use options::Options;

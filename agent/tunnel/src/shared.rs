@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
+use crate::announcement::Announcement;
 use crate::error::TunnelError;
 use crate::options::Options;
 use crate::session::Session;
@@ -16,6 +17,10 @@ pub(crate) struct Shared {
     pub(crate) driver: AtomicWaker,
     /// `None` until the peer's hello arrives; then the tunnel's state.
     pub(crate) state: watch::Sender<State>,
+    /// The peer's latest announcement.
+    pub(crate) announced: watch::Sender<Announcement>,
+    /// Notified when frames have arrived.
+    pub(crate) received: Notify,
 }
 
 /// The state of a tunnel.
@@ -34,6 +39,8 @@ impl Shared {
             session: Mutex::new(Session::new(connected, options)),
             driver: AtomicWaker::new(),
             state: watch::Sender::new(State::Greeting),
+            announced: watch::Sender::default(),
+            received: Notify::new(),
         })
     }
 

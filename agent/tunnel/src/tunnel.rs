@@ -5,11 +5,13 @@ use std::future::poll_fn;
 use std::sync::Arc;
 
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::protocol::Role;
 
 use crate::accept::Acceptor;
+use crate::announcement::Announcement;
 use crate::driver::Driver;
 use crate::error::{OpenError, TunnelError};
 use crate::options::Options;
@@ -119,6 +121,25 @@ impl Tunnel {
         let mut state = self.owner.shared.state.subscribe();
         let said = state.wait_for(|state| matches!(state, State::Leaving | State::Ended(_))).await;
         said.is_ok_and(|state| *state == State::Leaving)
+    }
+
+    /// Sends this end's state to the peer; false if the peer is too old to receive it.
+    pub fn announce(&self, announcement: Announcement) -> bool {
+        self.owner.shared.session(|session| session.announce(announcement))
+    }
+
+    /// Watches the peer's latest announcement.
+    #[must_use]
+    pub fn announcements(&self) -> watch::Receiver<Announcement> {
+        self.owner.shared.announced.subscribe()
+    }
+
+    /// Pings the peer, and waits for any frame from it: on a busy link the pong queues behind data. The caller sets the
+    /// timeout, and watches for the tunnel's end.
+    pub async fn ping(&self) {
+        let received = self.owner.shared.received.notified();
+        self.owner.shared.session(|session| session.ping(0));
+        received.await;
     }
 
     /// Waits until the tunnel closes; returns the reason.

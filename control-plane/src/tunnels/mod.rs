@@ -16,9 +16,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
-use skiff_tunnel::{End, Options, RefuseAll, Tunnel};
+use skiff_tunnel::{Announcement, End, Options, RefuseAll, Tunnel, TunnelError};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::timeout;
 
 pub use dial::DialError;
@@ -43,6 +43,14 @@ pub struct NodeTunnels {
     carried: Arc<Semaphore>,
     /// Wakes the waiters when a node connects.
     added: Notify,
+    state: watch::Sender<ServerState>,
+}
+
+/// What every tunnel reports of this server.
+#[derive(Clone, Copy, Default)]
+struct ServerState {
+    announcement: Announcement,
+    datastore_lost: bool,
 }
 
 /// A node that requests a tunnel.
@@ -97,6 +105,7 @@ impl NodeTunnels {
             starting: Arc::new(Semaphore::new(MAX_STARTING)),
             carried: Arc::new(Semaphore::new(MAX_CARRIED)),
             added: Notify::new(),
+            state: watch::Sender::default(),
         })
     }
 
@@ -133,10 +142,38 @@ impl NodeTunnels {
             Err(error) => return tunnel.close(&error.to_string()),
         };
         self.added.notify_waiters();
-        let why = tunnel.ended().await;
+        let why = self.announce_until_closed(&tunnel).await;
         if let Some(nodes) = self.registry.lock().remove(&name, number) {
             tracing::info!(node = name, %why, nodes, "node tunnel disconnected");
         }
+    }
+
+    async fn announce_until_closed(&self, tunnel: &Tunnel) -> TunnelError {
+        let mut states = self.state.subscribe();
+        loop {
+            let state = *states.borrow_and_update();
+            // An agent that predates announcements leaves a server only when it loses the tunnel.
+            if !tunnel.announce(state.announcement) && state.datastore_lost {
+                tunnel.close("this server has lost its datastore");
+            }
+            tokio::select! {
+                why = tunnel.ended() => return why,
+                _ = states.changed() => {}
+            }
+        }
+    }
+
+    /// Announces this server's readiness to every node.
+    pub(crate) fn set_readiness(&self, ready: bool, datastore_lost: bool) {
+        self.state.send_modify(|state| {
+            state.announcement.ready = ready;
+            state.datastore_lost = datastore_lost;
+        });
+    }
+
+    /// Makes every node fetch the list of servers.
+    pub(crate) fn set_servers_revision(&self, revision: u64) {
+        self.state.send_modify(|state| state.announcement.servers_revision = revision);
     }
 
     /// Whether a node has a tunnel now.

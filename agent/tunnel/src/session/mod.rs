@@ -16,6 +16,7 @@ use std::collections::{HashMap, VecDeque};
 
 use tokio::time::Instant;
 
+use crate::announcement::Announcement;
 use crate::error::TunnelError;
 use crate::frame::Frame;
 use crate::hello::Hello;
@@ -43,6 +44,7 @@ pub(crate) struct Session {
     ping: Option<u64>,
     pong: Option<u64>,
     leave: bool,
+    announcement: Option<Announcement>,
     /// Opens above the limit, to be refused.
     too_many: VecDeque<u32>,
     closing: Option<String>,
@@ -70,6 +72,7 @@ impl Session {
             ping: None,
             pong: None,
             leave: false,
+            announcement: None,
             too_many: VecDeque::new(),
             closing: None,
             close_sent: false,
@@ -95,6 +98,13 @@ impl Session {
     /// Notifies the peer that this end is shutting down.
     pub(crate) fn leave(&mut self) {
         self.leave = true;
+    }
+
+    /// Queues an announcement; false if the peer's version has none.
+    pub(crate) fn announce(&mut self, announcement: Announcement) -> bool {
+        let supported = self.peer.is_some_and(|peer| peer.version().is_ok_and(|version| version >= 2));
+        self.announcement = supported.then_some(announcement);
+        supported
     }
 
     /// Closes the tunnel after the queued frames.
@@ -216,6 +226,7 @@ impl Session {
             || self.ping.is_some()
             || self.pong.is_some()
             || self.leave
+            || self.announcement.is_some()
             || !self.too_many.is_empty()
             || !self.turns.is_empty()
             || self.closing.is_some() && !self.close_sent

@@ -39,7 +39,7 @@ impl Session {
             Frame::Reset(id) => self.reset_received(id)?,
             Frame::Ping(number) => self.pong = Some(number),
             // The driver reports it.
-            Frame::Pong(_) | Frame::Leave => {}
+            Frame::Pong(_) | Frame::Leave | Frame::Announce(_) => {}
             Frame::Close(reason) => return Err(TunnelError::ClosedByPeer(reason)),
         }
         Ok(None)

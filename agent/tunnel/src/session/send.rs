@@ -20,6 +20,10 @@ impl Session {
         if self.peer.is_none() {
             return close_frame(self);
         }
+        // Before a pong, which thus confirms the latest one.
+        if let Some(announcement) = self.announcement.take() {
+            return Some(Frame::Announce(announcement));
+        }
         if let Some(number) = self.pong.take() {
             return Some(Frame::Pong(number));
         }

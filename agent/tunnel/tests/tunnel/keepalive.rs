@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use skiff_tunnel::{End, Options, RefuseAll, Tunnel, TunnelError};
+use skiff_tunnel::{Announcement, End, Options, RefuseAll, Tunnel, TunnelError};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 use tokio::sync::watch;
 
@@ -67,4 +67,30 @@ async fn an_end_that_talks_but_takes_nothing_is_given_up() {
         why = tunnel.ended() => assert_eq!(why, TunnelError::Silent("stopped reading")),
         () = talk => {}
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_ping_confirms_the_latest_announcement_while_the_peer_responds() {
+    let ((a, a2), (b, b2)) = (duplex(4096), duplex(4096));
+    let (stop, stopped) = watch::channel(false);
+    let _relay = tokio::spawn(relay(a2, b2, stopped));
+    let (a, b) = tunnels_over(a, b, Options::default(), Echo, Echo).await;
+    let mut announcement = Announcement::default();
+    (announcement.ready, announcement.servers_revision) = (false, 7);
+    assert!(b.announce(announcement));
+    a.ping().await;
+    assert_eq!(*a.announcements().borrow(), announcement);
+    stop.send_replace(true);
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert!(tokio::time::timeout(Duration::from_secs(10), a.ping()).await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_peer_of_version_1_gets_no_announcement() {
+    let (mut old, b) = duplex(4096);
+    old.write_all(&hello()).await.unwrap();
+    let server = Tunnel::start(b, End::Server, Options::default(), Arc::new(RefuseAll)).await.unwrap();
+    assert!(old.read(&mut [0; 512]).await.unwrap() > 0, "its hello");
+    assert!(!server.announce(Announcement::default()));
+    assert!(tokio::time::timeout(Duration::from_secs(10), old.read_u8()).await.is_err());
 }

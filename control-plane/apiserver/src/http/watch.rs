@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use axum::http::HeaderValue;
+use axum::http::header::{CACHE_CONTROL, CONNECTION, CONTENT_TYPE};
 use axum::response::Response;
 use bytes::Bytes;
 use futures::Stream;
@@ -20,6 +21,7 @@ use tokio::time::Instant;
 use super::ApiServer;
 use super::encode::Encoder;
 use super::path::Parameters;
+use super::response::error_response;
 use crate::cache::{CacheWatcher, Change};
 use crate::engine::{ListQuery, ResourceVersionMatch, parse_version};
 use crate::error::{Error, Result};
@@ -69,6 +71,20 @@ impl WatchOptions {
     }
 }
 
+impl ApiServer {
+    /// While `lost` is true, watches end and new ones are refused, so that no client takes a stale cache for a quiet
+    /// cluster. Upstream: `terminateAllWatchers` of a cacher whose etcd has no leader.
+    pub fn terminate_watches_while(&self, lost: watch::Receiver<bool>) {
+        *self.datastore_lost.lock() = lost;
+    }
+}
+
+/// Closes the connection after this response, so that the client's next one may reach another server.
+fn go_away(mut response: Response) -> Response {
+    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    response
+}
+
 /// Serves a watch as a stream of events.
 pub(super) async fn answer(
     server: &ApiServer,
@@ -76,6 +92,11 @@ pub(super) async fn answer(
     parameters: &Parameters,
 ) -> Result<Response> {
     let wanted = WatchOptions::read(&encoder, parameters)?;
+    let datastore_lost = server.datastore_lost.lock().clone();
+    if *datastore_lost.borrow() {
+        let error = Error::too_many_requests("the datastore is unavailable to this server");
+        return Ok(go_away(error_response(&error, encoder.answer)));
+    }
     let resource = encoder.target.resource.clone();
     let cache = server.engine.caches.of(&resource)?;
     let mut waiting = VecDeque::new();
@@ -105,14 +126,15 @@ pub(super) async fn answer(
         bookmark: wanted.bookmarks.then(|| now + BOOKMARK_INTERVAL),
         end: now + wanted.timeout,
         stop: server.stop.clone(),
+        datastore_lost,
         first: true,
         ended: false,
     };
     let mut response = Response::new(Body::from_stream(watch.frames()));
     let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, axum::http::HeaderValue::from_static(content_type));
-    headers.insert(CACHE_CONTROL, axum::http::HeaderValue::from_static("no-cache, private"));
-    Ok(response)
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache, private"));
+    Ok(if *server.stop.borrow() { go_away(response) } else { response })
 }
 
 /// A pending event.
@@ -134,6 +156,7 @@ struct Watch {
     bookmark: Option<Instant>,
     end: Instant,
     stop: watch::Receiver<bool>,
+    datastore_lost: watch::Receiver<bool>,
     /// Nothing was sent yet, so a Table must include its column definitions.
     first: bool,
     ended: bool,
@@ -165,6 +188,7 @@ impl Watch {
             tokio::select! {
                 biased;
                 () = stopped(&mut self.stop) => return None,
+                true = is_lost(&mut self.datastore_lost) => return None,
                 batch = self.watcher.next() => match batch {
                     Ok(batch) => {
                         self.waiting.extend(batch.changes.into_iter().map(Frame::Changed));
@@ -252,6 +276,11 @@ impl Watch {
 /// Waits for shutdown.
 async fn stopped(stop: &mut watch::Receiver<bool>) {
     let _ = stop.wait_for(|stop| *stop).await;
+}
+
+/// Waits for the loss of the datastore; false if nothing monitors it.
+async fn is_lost(lost: &mut watch::Receiver<bool>) -> bool {
+    lost.wait_for(|lost| *lost).await.is_ok()
 }
 
 /// The event for a change under a selector. An object that stops matching is reported as DELETED, in its previous
