@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skiff_token::wire;
-use tokio::time::sleep;
+use tokio::time::timeout;
 
 use crate::address::ServerAddress;
 use crate::backoff::Backoff;
@@ -14,8 +14,8 @@ use crate::join::{Identity, JoinError};
 /// The initial retry delay.
 const RETRY_FIRST: Duration = Duration::from_secs(1);
 
-/// Polls the server list and updates the balancer, until dropped. If no server responds, the
-/// balancer keeps its list.
+/// Fetches the server list periodically and when a server announces a change, and updates the balancer, until dropped.
+/// If no server responds, the balancer keeps its list.
 pub async fn follow_servers(identity: Arc<Identity>, balancer: BalancerHandle, interval: Duration) {
     follow_servers_as(identity, balancer, interval, |server| server).await;
 }
@@ -29,18 +29,20 @@ pub async fn follow_servers_as(
 ) {
     let mut backoff = Backoff::new(RETRY_FIRST.min(interval), interval);
     loop {
-        match identity.servers().await {
+        let changed = balancer.servers_changed();
+        let delay = match identity.servers().await {
             Ok(servers) => {
                 balancer.set_servers(servers.into_iter().map(&route).collect());
                 backoff.reset();
                 // Jitter spreads out the agents.
-                sleep(Backoff::new(interval, interval).pause()).await;
+                Backoff::new(interval, interval).pause()
             }
             Err(error) => {
                 tracing::warn!(%error, "failed to get the server list; using the known servers");
-                sleep(backoff.pause()).await;
+                backoff.pause()
             }
-        }
+        };
+        let _ = timeout(delay, changed).await;
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use skiff_agent::balancer::{Balancer, BalancerOptions};
+use skiff_agent::balancer::{Affinity, Balancer, BalancerOptions};
 use skiff_agent::join::{Identity, JoinOptions, Node, node_id};
 use skiff_agent::{NodeSettings, follow_servers, learn_settings};
 use skiff_control_plane::node_address;
@@ -42,6 +42,7 @@ pub(super) async fn run(config: Config) -> Result<(), String> {
         BalancerOptions { file: Some(dir.join(SERVERS_FILE)), ..BalancerOptions::new(config.server.clone()) };
     let balancer = connection::balancer(config.balancer_port, options).await;
     let balancer = balancer.map_err(|problem| format!("--lb-server-port: {problem}"))?;
+    balancer.set_affinity(Affinity::Spread(node.name.clone()));
     let identity = tokio::select! {
         identity = join(&config, node.clone(), &balancer) => identity?,
         name = signals.next() => {

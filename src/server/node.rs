@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use skiff_agent::balancer::{Balancer, BalancerOptions};
+use skiff_agent::balancer::{Affinity, Balancer, BalancerOptions};
 use skiff_agent::join::{Identity, JoinOptions, Node, node_password};
 use skiff_agent::{ServerAddress, follow_servers_as};
 use skiff_control_plane::files;
@@ -94,6 +94,7 @@ impl ServerNode {
         let seed: ServerAddress = self.local.to_string().parse().map_err(Fault::temporary)?;
         let balancer = connection::balancer(0, BalancerOptions::new(seed.clone())).await;
         let balancer = balancer.map_err(Fault::Temporary)?;
+        balancer.set_affinity(Affinity::Seed(self.node.name.clone()));
         let credentials = self.credentials().await.map_err(Fault::Temporary)?;
         let identity = self.join(&balancer, credentials.token.clone()).await.map_err(Fault::Temporary)?;
         tracing::info!(node = self.node.name, balancer = %balancer.local_addr(), "the node has joined");

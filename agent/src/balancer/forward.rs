@@ -3,11 +3,11 @@
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use rustix::net::sockopt;
-use tokio::io::{AsyncWriteExt, BufReader, copy_buf};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
@@ -23,6 +23,42 @@ const COPY_BYTES: usize = 16 << 10;
 const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
 /// Delay after a failed accept: file descriptors may be short.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// A draining connection is closed once its client has sent nothing for this long, so that no request is likely in flight.
+const DRAIN_QUIET: Duration = Duration::from_secs(2);
+/// It is closed after this long in any case.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A connection to a server, and the signals that end it.
+struct Upstream {
+    address: ServerAddress,
+    server: TcpStream,
+    closed: watch::Receiver<()>,
+    drained: watch::Receiver<()>,
+}
+
+/// The bytes that a connection has carried.
+#[derive(Default)]
+struct Traffic {
+    sent: AtomicU64,
+    received: AtomicU64,
+}
+
+impl Traffic {
+    async fn quiet(&self) {
+        loop {
+            let before = self.sent.load(Ordering::Relaxed);
+            sleep(DRAIN_QUIET).await;
+            if self.sent.load(Ordering::Relaxed) == before {
+                return;
+            }
+        }
+    }
+
+    fn is_unanswered(&self) -> bool {
+        self.sent.load(Ordering::Relaxed) > 0 && self.received.load(Ordering::Relaxed) == 0
+    }
+}
 
 /// Accepts while polled; dropping it closes its connections.
 pub(super) async fn run(listener: TcpListener, shared: Arc<Shared>) {
@@ -46,12 +82,22 @@ pub(super) async fn run(listener: TcpListener, shared: Arc<Shared>) {
 
 async fn carry(mut client: TcpStream, shared: Arc<Shared>, _place: OwnedSemaphorePermit) {
     let _ = client.set_nodelay(true);
-    let Some((mut server, mut closed)) = connect(&shared).await else {
+    let Some(Upstream { address, mut server, mut closed, mut drained }) = connect(&shared).await else {
         shared.given_up.fetch_add(1, Ordering::Relaxed);
         return;
     };
+    let traffic = Traffic::default();
+    let supervise = async {
+        sleep(shared.options.dial_timeout).await;
+        if traffic.is_unanswered() {
+            shared.servers.lock().unanswered(&address);
+        }
+        let _ = drained.changed().await;
+        let _ = timeout(DRAIN_TIMEOUT, traffic.quiet()).await;
+    };
     tokio::select! {
-        _ = copy(&mut client, &mut server, shared.options.half_closed_timeout) => {}
+        _ = copy(&mut client, &mut server, &traffic, shared.options.half_closed_timeout) => {}
+        () = supervise => {}
         // The server failed or was removed.
         _ = closed.changed() => {}
     }
@@ -59,11 +105,16 @@ async fn carry(mut client: TcpStream, shared: Arc<Shared>, _place: OwnedSemaphor
 
 /// Copies both ways until both directions close, one fails, or the half-close timeout expires: a
 /// half-closed connection would otherwise hold its slot forever.
-async fn copy(client: &mut TcpStream, server: &mut TcpStream, half_closed: Duration) -> io::Result<()> {
+async fn copy(
+    client: &mut TcpStream,
+    server: &mut TcpStream,
+    traffic: &Traffic,
+    half_closed: Duration,
+) -> io::Result<()> {
     let (client_reader, client_writer) = client.split();
     let (server_reader, server_writer) = server.split();
-    let mut up = pin!(one_way(client_reader, server_writer));
-    let mut down = pin!(one_way(server_reader, client_writer));
+    let mut up = pin!(one_way(client_reader, server_writer, &traffic.sent));
+    let mut down = pin!(one_way(server_reader, client_writer, &traffic.received));
     let rest: Pin<&mut (dyn Future<Output = io::Result<()>> + Send)> = tokio::select! {
         ended = &mut up => ended.map(|()| down as _)?,
         ended = &mut down => ended.map(|()| up as _)?,
@@ -71,18 +122,28 @@ async fn copy(client: &mut TcpStream, server: &mut TcpStream, half_closed: Durat
     timeout(half_closed, rest).await?
 }
 
-async fn one_way(reader: ReadHalf<'_>, mut writer: WriteHalf<'_>) -> io::Result<()> {
-    copy_buf(&mut BufReader::with_capacity(COPY_BYTES, reader), &mut writer).await?;
+async fn one_way(mut reader: ReadHalf<'_>, mut writer: WriteHalf<'_>, bytes: &AtomicU64) -> io::Result<()> {
+    let mut buffer = vec![0; COPY_BYTES];
+    while let count @ 1.. = reader.read(&mut buffer).await? {
+        bytes.fetch_add(count as u64, Ordering::Relaxed);
+        writer.write_all(&buffer[..count]).await?;
+    }
     writer.shutdown().await
 }
 
-/// Connects to the first reachable server; also returns its close signal.
-async fn connect(shared: &Shared) -> Option<(TcpStream, watch::Receiver<()>)> {
+/// Connects to the first reachable server.
+async fn connect(shared: &Shared) -> Option<Upstream> {
     let until = Instant::now() + shared.options.give_up_after;
     let mut backoff = Backoff::new(PAUSES.0, PAUSES.1);
     loop {
-        let candidates = shared.servers.lock().candidates();
-        for address in candidates {
+        // The order may change during a dial.
+        let next = |tried: &[ServerAddress]| {
+            shared.servers.lock().candidates().into_iter().find(|address| !tried.contains(address))
+        };
+        let mut tried = Vec::new();
+        while let Some(address) = next(&tried) {
+            tried.push(address.clone());
+            let Some(drained) = shared.servers.lock().drainer(&address) else { continue };
             let Some(mut closed) = shared.servers.lock().closer(&address) else { continue };
             let dialled = tokio::select! {
                 dialled = dial(&address, shared.options.dial_timeout) => dialled,
@@ -92,7 +153,7 @@ async fn connect(shared: &Shared) -> Option<(TcpStream, watch::Receiver<()>)> {
             match dialled {
                 Ok(server) => {
                     shared.servers.lock().connected(&address);
-                    return Some((server, closed));
+                    return Some(Upstream { address, server, closed, drained });
                 }
                 Err(error) => shared.servers.lock().failed(&address, error.to_string()),
             }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
+use super::selection::{Affinity, History, Readiness};
 use crate::address::ServerAddress;
 
 /// A server's health.
@@ -44,14 +45,24 @@ pub(super) struct Server {
     down: bool,
     answers: u32,
     /// Connections to it are closed when this changes, or is dropped.
-    close: watch::Sender<()>,
+    pub(super) close: watch::Sender<()>,
+    /// They are closed at a quiet moment when this changes.
+    drain: watch::Sender<()>,
+    /// Reported as shutting down.
+    pub(super) leaving: bool,
+    /// `None` while no tunnel shows it.
+    pub(super) readiness: Option<Readiness>,
+    /// Its place in this node's affinity; lower is preferred.
+    pub(super) score: u64,
+    pub(super) history: History,
 }
 
 /// All servers; the seed is the first.
 #[derive(Debug)]
 pub(super) struct Servers {
-    servers: Vec<Server>,
-    active: Option<ServerAddress>,
+    pub(super) servers: Vec<Server>,
+    pub(super) active: Option<ServerAddress>,
+    affinity: Option<Affinity>,
     recover_after: u32,
 }
 
@@ -66,6 +77,11 @@ impl Server {
             down: false,
             answers: 0,
             close: watch::Sender::new(()),
+            drain: watch::Sender::new(()),
+            leaving: false,
+            readiness: None,
+            score: 0,
+            history: History::default(),
         }
     }
 
@@ -95,14 +111,15 @@ impl Server {
     }
 
     /// Lower ranks are tried first.
-    fn rank(&self) -> (bool, bool, Health) {
-        (self.health == Health::Failed, !self.listed, self.health)
+    pub(super) fn rank(&self) -> impl Ord + use<> {
+        (self.tier(), self.leaving, self.health, self.score)
     }
 }
 
 impl Servers {
     pub(super) fn new(seed: ServerAddress, known: Vec<ServerAddress>, recover_after: u32) -> Self {
-        let mut servers = Servers { servers: vec![Server::new(seed, false)], active: None, recover_after };
+        let mut servers =
+            Servers { servers: vec![Server::new(seed, false)], active: None, affinity: None, recover_after };
         servers.set(known);
         servers
     }
@@ -134,13 +151,26 @@ impl Servers {
                 self.servers.push(Server::new(address, true));
             }
         }
-        if self.active().is_none_or(|active| !active.listed) {
+        if self.active.as_ref().and_then(|active| self.get(active)).is_none_or(|active| !active.listed) {
             self.active = None;
         }
+        self.update_scores();
         before != self.list()
     }
 
-    /// In dial order: the active server, then by health, failed ones last.
+    pub(super) fn set_affinity(&mut self, affinity: Affinity) {
+        self.affinity = Some(affinity);
+        self.update_scores();
+    }
+
+    fn update_scores(&mut self) {
+        let Some(affinity) = &self.affinity else { return };
+        for (index, server) in self.servers.iter_mut().enumerate() {
+            server.score = affinity.score(&server.address, index == 0);
+        }
+    }
+
+    /// In dial order: the active server, then by readiness, health and affinity, failed ones last.
     pub(super) fn candidates(&self) -> Vec<ServerAddress> {
         let mut order: Vec<&Server> = self.servers.iter().collect();
         let active = |server: &Server| {
@@ -161,13 +191,48 @@ impl Servers {
         self.get(address).map(|server| server.close.subscribe())
     }
 
+    /// The drain signal for a new connection.
+    pub(super) fn drainer(&self, address: &ServerAddress) -> Option<watch::Receiver<()>> {
+        self.get(address).map(|server| server.drain.subscribe())
+    }
+
     /// Records a client connection.
     pub(super) fn connected(&mut self, address: &ServerAddress) {
         self.answered(address);
         let failed = self.get(address).is_none_or(|server| server.health == Health::Failed);
-        if !failed && self.active.as_ref() != Some(address) && self.candidates().first() == Some(address) {
-            tracing::info!(server = %address, "load balancer switched to this server");
-            self.active = Some(address.clone());
+        let is_best =
+            if failed { self.active().is_none() } else { self.candidates().first() == Some(address) };
+        if is_best && self.active.as_ref() != Some(address) {
+            self.activate(address);
+        }
+    }
+
+    /// Makes a server the active one, and drains the others.
+    pub(super) fn activate(&mut self, address: &ServerAddress) {
+        let previous = self.active.replace(address.clone());
+        let reason = match previous.and_then(|previous| self.get_mut(&previous)) {
+            None => "none was active",
+            Some(previous) if previous.leaving => "the previous one is shutting down",
+            Some(previous) if previous.is_ready() => "this node prefers it",
+            Some(previous) => {
+                previous.history.failovers = previous.history.failovers.saturating_add(1);
+                match previous.readiness {
+                    Some(Readiness::NotReady) => "the previous one cannot use its datastore",
+                    _ => "the previous one is not responding",
+                }
+            }
+        };
+        tracing::info!(server = %address, reason, "load balancer switched to this server");
+        for other in self.iter().filter(|server| server.address != *address && !server.leaving) {
+            other.drain.send_replace(());
+        }
+    }
+
+    /// Records that a server accepted a connection and never responded. Before the node has joined and has tunnels, that
+    /// is the only sign of a hung server.
+    pub(super) fn unanswered(&mut self, address: &ServerAddress) {
+        if self.list().len() > 1 && self.get(address).is_some_and(|server| server.readiness.is_none()) {
+            self.failed(address, "it accepts connections but does not respond".to_owned());
         }
     }
 
@@ -190,18 +255,18 @@ impl Servers {
         let Some(server) = self.get_mut(address) else { return };
         match report {
             Report::Up => {
-                server.down = false;
+                (server.down, server.leaving, server.readiness) = (false, false, None);
                 server.health = Health::Healthy;
                 if server.listed {
                     self.leave_last_resort();
                 }
             }
             Report::Down(why) => {
-                server.down = true;
+                (server.down, server.leaving) = (true, false);
                 server.failed(why);
             }
             Report::Leaving => {
-                server.down = true;
+                (server.down, server.leaving) = (true, true);
                 server.health = Health::Failed;
                 server.answers = 0;
                 server.last_error = Some("it is shutting down".to_owned());
@@ -230,11 +295,11 @@ impl Servers {
         self.servers.iter()
     }
 
-    fn get(&self, address: &ServerAddress) -> Option<&Server> {
+    pub(super) fn get(&self, address: &ServerAddress) -> Option<&Server> {
         self.servers.iter().find(|server| server.address == *address)
     }
 
-    fn get_mut(&mut self, address: &ServerAddress) -> Option<&mut Server> {
+    pub(super) fn get_mut(&mut self, address: &ServerAddress) -> Option<&mut Server> {
         self.servers.iter_mut().find(|server| server.address == *address)
     }
 }

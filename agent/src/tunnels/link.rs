@@ -1,6 +1,7 @@
 //! The link to one server.
 
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 
 use http::{HeaderName, HeaderValue};
@@ -14,6 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::TlsConnector;
 
 use super::Means;
+use super::heartbeat::Heartbeat;
 use super::status::{LinkState, LinkStatus};
 use crate::address::ServerAddress;
 use crate::backoff::Backoff;
@@ -67,16 +69,17 @@ impl Link {
     pub(super) async fn run(self, mut stop: watch::Receiver<bool>) {
         let options = &self.means.options;
         let mut backoff = Backoff::new(options.retry_first, options.retry_most);
+        let heartbeat = Heartbeat { server: &self.server, balancer: self.means.balancer.as_ref() };
         loop {
             self.update(|status| status.state = LinkState::Connecting);
             let connected = tokio::select! {
-                connected = timeout(options.connect_timeout, self.connect()) => connected,
+                connected = timeout(options.connect_timeout, heartbeat.wait_for(self.connect())) => connected,
                 () = stopped(&mut stop) => return,
             };
             let why = match connected.unwrap_or(Err(LinkError::Late)) {
                 Ok(tunnel) => {
                     let since = Instant::now();
-                    let Some(why) = self.stay(&tunnel, &mut stop).await else { return };
+                    let Some(why) = self.stay(&tunnel, &heartbeat, &mut stop).await else { return };
                     if since.elapsed() >= options.steady_after {
                         backoff.reset();
                     }
@@ -93,15 +96,26 @@ impl Link {
                 status.state = LinkState::Waiting;
                 status.last_error = Some(why);
             });
+            // The change may be this server's start.
+            let servers_changed = async {
+                heartbeat.balancer?.servers_changed().await;
+                Some(())
+            };
             tokio::select! {
                 () = sleep(backoff.pause()) => {}
+                Some(()) = servers_changed => backoff.reset(),
                 () = stopped(&mut stop) => return,
             }
         }
     }
 
     /// Waits for the tunnel to close and returns why; `None` if we closed it.
-    async fn stay(&self, tunnel: &Tunnel, stop: &mut watch::Receiver<bool>) -> Option<String> {
+    async fn stay(
+        &self,
+        tunnel: &Tunnel,
+        heartbeat: &Heartbeat<'_>,
+        stop: &mut watch::Receiver<bool>,
+    ) -> Option<String> {
         tracing::info!(server = %self.server, "the tunnel to a server is up");
         self.report(Report::Up);
         self.update(|status| {
@@ -109,6 +123,7 @@ impl Link {
             status.connected += 1;
         });
         let mut leaves = false;
+        let mut heartbeats = pin!(heartbeat.run(tunnel));
         loop {
             tokio::select! {
                 biased;
@@ -125,6 +140,7 @@ impl Link {
                     // The server waits for this to close its port.
                     tunnel.leave();
                 }
+                never = &mut heartbeats => match never {},
             }
         }
     }

@@ -3,6 +3,7 @@
 //! Watches the server list. Each server has a link that connects, maintains the tunnel, and
 //! reconnects with backoff. Links report server health to the balancer.
 
+mod heartbeat;
 mod link;
 mod options;
 mod policy;
