@@ -58,6 +58,7 @@ pub(super) async fn start(
     let api = api::start(config, &identity.supervisor, pki, data.store(), &encryption, stop)?;
     if let Some(api) = &api {
         let _ = supervisor.encrypt_again.set(api::encrypt_again(api));
+        api.terminate_watches_while(supervisor.datastore_lost());
     }
     super::egress::connect(&api, supervisor.tunnels.clone(), pki);
     let router = match &api {

@@ -114,6 +114,8 @@ pub struct ApiServer {
     pub(crate) stop: watch::Receiver<bool>,
     pub(crate) ca_bundle: watch::Sender<String>,
     pub(crate) prepared: AtomicBool,
+    /// See [`ApiServer::terminate_watches_while`].
+    pub(crate) datastore_lost: Mutex<watch::Receiver<bool>>,
 }
 
 impl ApiServer {

@@ -24,6 +24,7 @@ pub mod node_health;
 mod node_names;
 pub(crate) mod node_password;
 mod nodes;
+mod readiness;
 mod roles;
 mod snapshots;
 mod static_files;
