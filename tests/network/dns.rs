@@ -9,7 +9,7 @@ use hickory_proto::op::{Message, Query, ResponseCode};
 use hickory_proto::rr::Name;
 use hickory_proto::rr::RecordType::{self, A, AAAA, PTR, SRV};
 use serde_json::json;
-use skiff_testbed::{Netns, Protocol, eventually, expect_eq, mock_resolver, require, text};
+use skiff_testbed::{Netns, Options, Protocol, eventually, expect_eq, mock_resolver, require, text};
 
 use crate::shared::{self, cluster_ips};
 
@@ -215,4 +215,27 @@ fn dns_answers_beside_others_on_port_53_and_while_other_nodes_and_every_server_a
     wait_for(&pod, &[api]);
     // Or dropping the namespace waits for the server.
     cluster.lab.plug(&server.host, true);
+}
+
+#[test]
+fn a_server_without_a_quorum_answers_its_pods_also_after_a_restart() {
+    let cluster = shared::start(Options { servers: 2, agents: 0, ..shared::three_hosts(&[]) });
+    let ([server, other], ns) = ([&cluster.servers[0], &cluster.servers[1]], cluster.namespace("dns-quorum"));
+    let (pod, api) =
+        (ns.run_pod("client", &format!("nodeName: {}", server.name())).netns(), (API, A, "10.43.0.1"));
+    wait_for(&pod, &[api]);
+    eventually("the records are saved", || {
+        let saved = server.host.read("/var/lib/skiff/agent/etc/skiff-dns.json")?;
+        require(saved.contains("kubernetes.default"), saved)
+    });
+    other.end("KILL");
+    check(&pod, api, TIMEOUT).unwrap();
+    server.end("KILL");
+    server.start();
+    wait_for(&pod, &[api]);
+
+    other.start();
+    eventually("the quorum is back", || cluster.api.raw("/readyz"));
+    let address = cluster_ips(&ns.create_object("Service", "new", "spec: {ports: [{port: 80}]}"))[0];
+    wait_for(&pod, &[(&format!("new.{}.svc.cluster.local", ns.name), A, &address.to_string())]);
 }

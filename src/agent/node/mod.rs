@@ -16,6 +16,7 @@ mod preflight;
 mod retry;
 mod run;
 
+pub(crate) use network::serve_saved_dns;
 pub(crate) use options::Options;
 pub(crate) use policy::TunnelPolicy;
 pub(crate) use preflight::check;

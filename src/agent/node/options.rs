@@ -13,6 +13,7 @@ use skiff_cgroups::Driver;
 use skiff_control_plane::layout::Layout;
 use skiff_kubelet_server::Transport;
 
+use super::network::ManagedDns;
 use crate::cli::agent::AGENT;
 use crate::cli::{Settings, value};
 use crate::component_args::{ArgError, KubeletArgs, proxy_options};
@@ -35,6 +36,8 @@ pub(crate) struct Options {
     pub(super) listen: SocketAddr,
     kubelet_args: Result<KubeletArgs, ArgError>,
     pub(super) settings: Settings,
+    /// Held here since these last as long as the process.
+    pub(super) dns: ManagedDns,
 }
 
 /// A node's settings.
@@ -79,6 +82,7 @@ impl Options {
             listen,
             kubelet_args,
             settings: settings.clone(),
+            dns: ManagedDns::default(),
         }
     }
 

@@ -43,6 +43,7 @@ use skiff_kube::api::discovery::v1::EndpointSlice;
 use skiff_kube::core::{ConfigMap, Node, ObjectReference, Service};
 use skiff_kube::events::Recorder;
 use skiff_kube::shared_informer::Subscription;
+use tokio::sync::{Mutex, mpsc};
 
 use crate::resolver::Resolver;
 
@@ -51,9 +52,11 @@ pub const CONFIG_MAP_NAMESPACE: &str = "kube-system";
 /// The ConfigMap with hosts, rewrites and stub domains.
 pub const CONFIG_MAP: &str = "skiff-dns";
 const PORT: u16 = 53;
+/// Failures to listen that may wait for their events; further ones are only logged.
+const MAX_PENDING_FAILURES: usize = 16;
 
 /// The settings of a node's DNS server.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Config {
     /// `--cluster-dns`: where it answers.
@@ -104,6 +107,43 @@ pub struct Sources {
 #[error("--cluster-domain: {0:?} is not a valid DNS name")]
 pub struct InvalidDomain(String);
 
+/// A node's DNS server. It can answer from the saved copy long before there is a client for the API.
+pub struct NodeDns {
+    resolver: Arc<Resolver>,
+    report: mpsc::Sender<String>,
+    failures: Mutex<mpsc::Receiver<String>>,
+}
+
+impl NodeDns {
+    /// Loads the saved copy, if there is one.
+    pub async fn new(config: Config) -> Result<NodeDns, InvalidDomain> {
+        let resolver = Arc::new(Resolver::new(config)?);
+        sync::restore(&resolver).await;
+        let (report, failures) = mpsc::channel(MAX_PENDING_FAILURES);
+        Ok(NodeDns { resolver, report, failures: Mutex::new(failures) })
+    }
+
+    /// Answers queries until it is dropped, which removes nothing from the host.
+    pub async fn serve(&self) -> Infallible {
+        tokio::select! {
+            never = resolv_conf::follow(&self.resolver) => never,
+            never = listen::keep(&self.resolver, |message| _ = self.report.try_send(message)) => never,
+        }
+    }
+
+    /// Keeps the records up to date until it is dropped. `node` is the subject of its events.
+    pub async fn sync(&self, sources: Sources, recorder: &Recorder, node: &ObjectReference) -> Infallible {
+        let mut failures = self.failures.lock().await;
+        let mut follow = std::pin::pin!(sync::follow(&self.resolver, sources, recorder));
+        loop {
+            tokio::select! {
+                never = &mut follow => return never,
+                Some(message) = failures.recv() => recorder.warning(node, "ClusterDNSUnavailable", message),
+            }
+        }
+    }
+}
+
 /// Serves until it is dropped, which removes nothing from the host. `node` is the subject of its events.
 pub async fn run(
     config: Config,
@@ -111,12 +151,10 @@ pub async fn run(
     recorder: &Recorder,
     node: &ObjectReference,
 ) -> Result<Infallible, InvalidDomain> {
-    let resolver = Arc::new(Resolver::new(config)?);
-    sync::restore(&resolver).await;
+    let dns = NodeDns::new(config).await?;
     tokio::select! {
-        never = sync::follow(&resolver, sources, recorder) => Ok(never),
-        never = resolv_conf::follow(&resolver) => Ok(never),
-        never = listen::keep(&resolver, |message| recorder.warning(node, "ClusterDNSUnavailable", message)) => Ok(never),
+        never = dns.sync(sources, recorder, node) => Ok(never),
+        never = dns.serve() => Ok(never),
     }
 }
 

@@ -23,6 +23,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use self::context::Context;
+pub(crate) use self::dns::{ManagedDns, serve_saved_dns};
 use self::policy::Policy;
 use super::options::Config;
 use super::{Fault, Joined};
