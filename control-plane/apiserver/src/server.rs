@@ -2,6 +2,7 @@
 //!
 //! Upstream: `pkg/controlplane/apiserver`.
 
+use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,6 +10,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde_json::{Value, json};
+use skiff_kube::ObjectKey;
 use skiff_store_api::Store;
 use tokio::sync::watch;
 
@@ -109,6 +111,10 @@ pub struct ApiServer {
     pub(crate) reached: Option<SocketAddr>,
     /// The ID of the datastore lease that makes this server an endpoint of the `kubernetes` Service.
     pub(crate) master_lease: Mutex<Option<i64>>,
+    /// Whether this server should be such an endpoint.
+    pub(crate) endpoint_ready: Mutex<watch::Receiver<bool>>,
+    /// The Leases of the components that this server runs; `None` for one without a leader election.
+    pub(crate) component_leases: Mutex<HashMap<String, Option<ObjectKey>>>,
     /// The primary one first.
     pub(crate) service_cidrs: Vec<Network>,
     pub(crate) stop: watch::Receiver<bool>,
@@ -181,6 +187,8 @@ impl ApiServer {
             address: options.address,
             reached: options.reached,
             master_lease: Mutex::default(),
+            endpoint_ready: Mutex::new(watch::channel(true).1),
+            component_leases: Mutex::default(),
             service_cidrs,
             stop: options.stop,
             ca_bundle: watch::Sender::new(options.authorities),

@@ -16,22 +16,24 @@ use skiff_kube::meta::ObjectMeta;
 use skiff_store_api::watch::WatchItem;
 use skiff_strategy::core::endpoints::is_endpoint_ip;
 use skiff_strategy::core::service::IpFamily;
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use super::master_lease::FailureLog;
 use crate::engine::{Change, DeleteOptions};
 use crate::error::{Error, Result};
 use crate::request::{RequestContext, Target};
 use crate::server::ApiServer;
+use crate::storage::MasterLease;
 
 const NAMESPACE: &str = "default";
 const NAME: &str = "kubernetes";
 const PORT_NAME: &str = "https";
-/// How often the lease is renewed: a third of its TTL.
-const RENEW_INTERVAL: Duration = Duration::from_secs(5);
+/// All servers write at the same events, so conflicts are usual.
+const CONFLICT_RETRIES: usize = 4;
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the objects are repaired while no server comes or goes.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(10);
-/// How long a server that stops waits for the datastore.
-const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl ApiServer {
     /// The family of the `kubernetes` Service; `None` if there is no such Service.
@@ -59,23 +61,27 @@ impl ApiServer {
             );
         }
         let published = async {
-            self.renew_lease().await?;
-            self.reconcile_endpoints(family).await
+            if let Some(server) = self.own_endpoint() {
+                self.acquire_lease(server).await?;
+            }
+            self.reconcile_endpoints(family, &watch::Sender::default()).await
         };
         if let Err(error) = published.await {
             tracing::debug!(%error, "failed to become an endpoint of the kubernetes Service");
         }
     }
 
-    /// Renews this server's lease and reconciles the `kubernetes` Service, until dropped.
+    /// Holds this server's lease, monitors those of its peers and reconciles the `kubernetes` Service, until dropped.
     pub(crate) async fn run_endpoint_reconciler(&self) {
         let Some(family) = self.primary_family() else { return };
-        // A loop of its own: a slow write of the endpoints must not let the lease expire.
-        let renew = async {
-            let mut failures = FailureLog::of("renew this server's master lease");
-            loop {
-                sleep(RENEW_INTERVAL).await;
-                failures.note(self.renew_lease().await);
+        let peers = watch::Sender::default();
+        // Loops of their own: a slow write of the endpoints must not let the lease expire.
+        let leases = async {
+            if let Some(server) = self.own_endpoint() {
+                tokio::join!(
+                    self.hold_lease(server, peers.subscribe()),
+                    self.monitor_peers(peers.subscribe())
+                );
             }
         };
         let reconcile = async {
@@ -84,58 +90,77 @@ impl ApiServer {
                 let mut leases = self.engine.storage.watch_master_leases();
                 loop {
                     let service = self.ensure_kubernetes_service().await;
-                    failures.note(self.reconcile_endpoints(family).await.and(service));
-                    match timeout(RESYNC_INTERVAL, leases.next()).await {
+                    let outcome = self.reconcile_endpoints(family, &peers).await.and(service);
+                    let interval = if outcome.is_ok() { RESYNC_INTERVAL } else { RETRY_INTERVAL };
+                    failures.note(outcome);
+                    match timeout(interval, leases.next()).await {
                         Ok(Some(WatchItem::Events { .. })) | Err(_) => {}
                         Ok(_) => break,
                     }
                 }
-                sleep(RENEW_INTERVAL).await;
+                sleep(RETRY_INTERVAL).await;
             }
         };
-        tokio::select! {
-            () = renew => {}
-            () = reconcile => {}
-        }
+        tokio::join!(leases, reconcile);
     }
 
-    /// Gives up this server's master lease, so that the other servers remove it from the `kubernetes` Service now
-    /// and not when the lease expires. Call it at shutdown, once [`ApiServer::run`] has been dropped.
-    pub async fn withdraw(&self) {
-        let Some(lease) = self.master_lease.lock().take() else { return };
-        if !matches!(
-            timeout(WITHDRAW_TIMEOUT, self.engine.storage.revoke_master_lease(lease)).await,
-            Ok(Ok(()))
-        ) {
-            tracing::info!("this server stays an endpoint of the kubernetes Service until its lease expires");
-        }
-    }
-
-    async fn renew_lease(&self) -> Result<()> {
-        let Some(server) = self.own_endpoint() else { return Ok(()) };
-        let held = *self.master_lease.lock();
-        let renewed = self.engine.storage.renew_master_lease(held, server).await?;
-        *self.master_lease.lock() = Some(renewed);
-        Ok(())
-    }
-
-    async fn reconcile_endpoints(&self, family: IpFamily) -> Result<()> {
-        let mut servers = self.engine.storage.master_leases().await?;
-        servers.retain(|server| self.can_be_endpoint(*server));
-        if self.own_endpoint().is_some_and(|own| !servers.contains(&own)) {
-            // Its key is gone, and renewing the lease would not bring it back.
-            self.master_lease.lock().take();
-            // All leases expire while a database is away; the servers are still there.
-            if servers.is_empty() {
-                return Ok(());
+    /// Also updates `peers`, the leases of the other servers.
+    async fn reconcile_endpoints(
+        &self,
+        family: IpFamily,
+        peers: &watch::Sender<Vec<MasterLease>>,
+    ) -> Result<()> {
+        for _ in 0..CONFLICT_RETRIES {
+            match self.try_reconcile_endpoints(family, peers).await {
+                Err(error) if error.code() == 409 => {}
+                outcome => return outcome,
             }
         }
-        let servers = most_common_port(&servers);
-        let slice = self.reconcile_slice(family, servers.as_ref()).await;
-        self.reconcile_subsets(servers.as_ref()).await.and(slice)
+        self.try_reconcile_endpoints(family, peers).await
     }
 
-    async fn reconcile_subsets(&self, servers: Option<&Servers>) -> Result<()> {
+    async fn try_reconcile_endpoints(
+        &self,
+        family: IpFamily,
+        peers: &watch::Sender<Vec<MasterLease>>,
+    ) -> Result<()> {
+        let endpoints = self.target("", "endpoints", NAMESPACE, NAME)?;
+        let slice = self.target("discovery.k8s.io", "endpointslices", NAMESPACE, NAME)?;
+        // Read before the leases, so that a server that stalls in between cannot overwrite a newer list.
+        let (stored_endpoints, stored_slice) =
+            tokio::join!(self.read_object(&endpoints), self.read_object(&slice));
+        let servers = self.read_servers(peers).await?;
+        // All leases expire while a database is away; the servers are still there.
+        if servers.is_empty() && self.own_endpoint().is_some() {
+            return Ok(());
+        }
+        let servers = most_common_port(&servers);
+        let written = self.reconcile_slice(slice, stored_slice?, family, servers.as_ref()).await;
+        self.reconcile_subsets(endpoints, stored_endpoints?, servers.as_ref()).await.and(written)
+    }
+
+    async fn read_servers(&self, peers: &watch::Sender<Vec<MasterLease>>) -> Result<BTreeSet<SocketAddr>> {
+        let held = self.held_lease();
+        let mut leases = self.engine.storage.master_leases().await?;
+        leases.retain(|lease| self.can_be_endpoint(lease.server));
+        let servers = leases.iter().map(|lease| lease.server).collect();
+        if leases.iter().all(|lease| Some(lease.id) != held) {
+            // Its key is gone, and renewing the lease would not bring it back.
+            self.master_lease.lock().take_if(|id| Some(*id) == held);
+        }
+        leases.retain(|lease| Some(lease.id) != self.held_lease());
+        if *peers.borrow() != leases {
+            peers.send_replace(leases);
+        }
+        Ok(servers)
+    }
+
+    async fn reconcile_subsets(
+        &self,
+        target: Target,
+        stored: Option<Endpoints>,
+        servers: Option<&Servers>,
+    ) -> Result<()> {
         let subset = |Servers { port, addresses }: &Servers| {
             let address = |ip: &IpAddr| EndpointAddress { ip: ip.to_string(), ..EndpointAddress::default() };
             let (name, protocol) = (Some(PORT_NAME.to_owned()), Some("TCP".to_owned()));
@@ -147,16 +172,21 @@ impl ApiServer {
         };
         let metadata = metadata("endpointslice.kubernetes.io/skip-mirror", "true");
         let desired = Endpoints { metadata, subsets: servers.map(subset) };
-        let target = self.target("", "endpoints", NAMESPACE, NAME)?;
-        match self.read_object::<Endpoints>(&target).await? {
+        match stored {
             None if servers.is_none() => Ok(()),
             None => self.create_object(&target, &desired).await,
             Some(stored) if items(&stored.subsets) == items(&desired.subsets) => Ok(()),
-            Some(_) => self.replace_object(&target, &desired).await,
+            Some(stored) => self.replace_object(&target, stored.metadata, &desired).await,
         }
     }
 
-    async fn reconcile_slice(&self, family: IpFamily, servers: Option<&Servers>) -> Result<()> {
+    async fn reconcile_slice(
+        &self,
+        target: Target,
+        stored: Option<EndpointSlice>,
+        family: IpFamily,
+        servers: Option<&Servers>,
+    ) -> Result<()> {
         let endpoint = |ip: &IpAddr| Endpoint {
             addresses: vec![ip.to_string()],
             conditions: Some(EndpointConditions { ready: Some(true), ..EndpointConditions::default() }),
@@ -174,8 +204,7 @@ impl ApiServer {
             endpoints: Some(servers.iter().flat_map(|servers| &servers.addresses).map(endpoint).collect()),
             ports: Some(servers.into_iter().map(port).collect()),
         };
-        let target = self.target("discovery.k8s.io", "endpointslices", NAMESPACE, NAME)?;
-        match self.read_object::<EndpointSlice>(&target).await? {
+        match stored {
             None if servers.is_none() => Ok(()),
             None => self.create_object(&target, &desired).await,
             // The field is immutable.
@@ -191,7 +220,7 @@ impl ApiServer {
             {
                 Ok(())
             }
-            Some(_) => self.replace_object(&target, &desired).await,
+            Some(stored) => self.replace_object(&target, stored.metadata, &desired).await,
         }
     }
 
@@ -208,16 +237,16 @@ impl ApiServer {
         self.ensure(&target.resource.group, &target.resource.plural, NAMESPACE, object).await.map(drop)
     }
 
-    /// Replaces all but the metadata. A server that writes an outdated list has yet to get the event that
-    /// outdated it, and writes again.
-    async fn replace_object(&self, target: &Target, object: &impl Serialize) -> Result<()> {
-        let desired = serde_json::to_value(object).map_err(Error::internal)?;
-        let change = Change::edit(move |stored| {
-            let metadata = stored["metadata"].take();
-            stored.clone_from(&desired);
-            stored["metadata"] = metadata;
-            Ok(())
-        });
+    /// Replaces all but the metadata, whose resourceVersion is the precondition.
+    async fn replace_object(
+        &self,
+        target: &Target,
+        metadata: ObjectMeta,
+        object: &impl Serialize,
+    ) -> Result<()> {
+        let mut desired = serde_json::to_value(object).map_err(Error::internal)?;
+        desired["metadata"] = serde_json::to_value(metadata).map_err(Error::internal)?;
+        let change = Change::Replace(desired);
         self.engine.update(&RequestContext::server(), target, &change).await.map(drop)
     }
 }
@@ -245,23 +274,4 @@ fn metadata(label: &str, value: &str) -> ObjectMeta {
 
 fn items<T>(list: &Option<Vec<T>>) -> &[T] {
     list.as_deref().unwrap_or_default()
-}
-
-/// Logs the first of consecutive failures.
-struct FailureLog {
-    step: &'static str,
-    is_failing: bool,
-}
-
-impl FailureLog {
-    fn of(step: &'static str) -> FailureLog {
-        FailureLog { step, is_failing: false }
-    }
-
-    fn note(&mut self, outcome: Result<()>) {
-        if let (Err(error), false) = (&outcome, self.is_failing) {
-            tracing::warn!(%error, "failed to {}; retrying", self.step);
-        }
-        self.is_failing = outcome.is_err();
-    }
 }

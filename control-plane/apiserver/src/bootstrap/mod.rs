@@ -4,6 +4,8 @@
 //! Upstream: `pkg/controlplane`.
 
 mod endpoints;
+mod master_lease;
+mod peer_monitor;
 mod rbac;
 mod service;
 

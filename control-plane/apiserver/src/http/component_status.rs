@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use futures::future::try_join_all;
 use serde_json::{Value, json};
+use skiff_kube::ObjectKey;
 use skiff_kube::api::coordination::v1::Lease;
 use skiff_status::GroupResource;
 
@@ -26,6 +27,12 @@ const COMPONENTS: [(&str, Option<&str>); 3] = [
 ];
 
 impl ApiServer {
+    /// Names the Lease that shows the health of `kube-controller-manager` or `kube-scheduler`; `None` if that runs in
+    /// this process without a leader election.
+    pub fn set_component_lease(&self, component: &str, lease: Option<ObjectKey>) {
+        self.component_leases.lock().insert(component.to_owned(), lease);
+    }
+
     pub(super) async fn get_component_status(&self, name: &str) -> Result<Value> {
         let resource = GroupResource { group: "", resource: "componentstatus", kind: "ComponentStatus" };
         let component = COMPONENTS.iter().find(|(known, _)| *known == name);
@@ -57,8 +64,12 @@ impl ApiServer {
 
     /// The error is the text of the condition.
     async fn check_lease(&self, name: &str) -> Result<(), String> {
+        let configured = self.component_leases.lock().get(name).cloned();
+        let Some(key) = configured.unwrap_or_else(|| Some(ObjectKey::new("kube-system", name))) else {
+            return Ok(());
+        };
         let read = async {
-            let target = self.target("coordination.k8s.io", "leases", "kube-system", name)?;
+            let target = self.target("coordination.k8s.io", "leases", &key.namespace, &key.name)?;
             let lease = self.engine.get(&target, true).await?;
             serde_json::from_slice::<Lease>(lease.json()).map_err(Error::internal)
         };
@@ -67,7 +78,7 @@ impl ApiServer {
         let is_current = lease.renew_time.is_some_and(|time| time.0.as_second() + duration >= object::now());
         match is_current && lease.holder_identity.is_some_and(|holder| !holder.is_empty()) {
             true => Ok(()),
-            false => Err(format!("the Lease kube-system/{name} is not held")),
+            false => Err(format!("the Lease {key} is not held")),
         }
     }
 }

@@ -30,6 +30,7 @@ use pb::response_op::Response;
 pub use codec::decode;
 pub use encryption::{EncryptionConfig, EncryptionConfigError};
 pub use encryption_at_rest::Keys;
+pub(crate) use master_leases::MasterLease;
 pub use pagination::{ContinueToken, Page};
 pub use stored::{Controller, Stored};
 pub(crate) use watch::Watch;

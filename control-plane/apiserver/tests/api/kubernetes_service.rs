@@ -2,6 +2,9 @@
 
 use serde_json::{Value, json};
 use skiff_apiserver::Config;
+use skiff_store::StoreExt;
+use skiff_store::pb::etcdserverpb as pb;
+use tokio::sync::watch;
 
 use crate::client::Server;
 use crate::node::eventually;
@@ -56,4 +59,32 @@ async fn servers_that_pods_cannot_reach_like_the_others_are_left_out() {
     }
     wait_for(&first, &["192.0.2.1", "192.0.2.2"]).await;
     assert_eq!(first.get(SLICE).await.good()["ports"][0]["port"], 6443);
+}
+
+#[tokio::test]
+async fn a_server_leaves_while_it_is_not_ready() {
+    let first = Server::start().await;
+    let (second, ready) = (first.peer("192.0.2.2:6443", Config::default()).await, watch::Sender::new(false));
+    second.api.set_endpoint_readiness(ready.subscribe());
+    first.run();
+    second.run();
+    wait_for(&first, &["192.0.2.1"]).await;
+    ready.send_replace(true);
+    wait_for(&first, &["192.0.2.1", "192.0.2.2"]).await;
+}
+
+#[tokio::test]
+async fn a_silent_server_is_removed_before_its_lease_expires_unless_it_is_of_an_earlier_release() {
+    let server = Server::start().await;
+    for (suffix, address) in [("", "192.0.2.2:6443"), (".v2", "192.0.2.3:6443")] {
+        let lease = server.store.lease_grant(pb::LeaseGrantRequest { ttl: 3600, id: 0 }).await.unwrap().id;
+        let key = format!("/skiff/masterleases/{lease:016x}{suffix}").into();
+        server
+            .store
+            .put(pb::PutRequest { key, value: address.into(), lease, ..Default::default() })
+            .await
+            .unwrap();
+    }
+    server.run();
+    wait_for(&server, &["192.0.2.1", "192.0.2.2"]).await;
 }
