@@ -1,15 +1,16 @@
-//! `--kube-controller-manager-arg`: the flags of kube-controller-manager that Skiff's controllers honour.
+//! `--kube-controller-manager-arg` and `--kube-scheduler-arg`: the flags of those components that Skiff honours.
 
 use std::num::NonZeroU32;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use skiff_controllers::HpaConfig;
+use skiff_controllers::{Component, HpaConfig, NodeLifecycleConfig};
 use skiff_kube::controller::RateLimit;
+use skiff_kube::leaderelection::LeaderElectionConfig;
 
-use super::tables::CONTROLLER_MANAGER;
-use super::{Arg, ArgError};
-use crate::cli::{Settings, value};
+use super::tables::{CONTROLLER_MANAGER, SCHEDULER};
+use super::{Arg, ArgError, leader_election};
+use crate::cli::Settings;
 
 /// The longest of the HPA's periods, as for those in an HPA's `spec.behavior`.
 const MAX_SECONDS: u64 = 3600;
@@ -20,6 +21,10 @@ pub(crate) struct ControllerManagerArgs {
     /// 0 keeps all pods.
     pub(crate) terminated_pod_gc_threshold: Option<usize>,
     pub(crate) hpa: HpaConfig,
+    pub(crate) node_lifecycle: NodeLifecycleConfig,
+    pub(crate) disable_force_detach_on_timeout: bool,
+    /// Of the controller manager and of the scheduler.
+    elections: Vec<(Component, LeaderElectionConfig)>,
     pub(crate) rate_limit: RateLimit,
     /// For the only IP family.
     pub(crate) node_cidr_mask_size: Option<u8>,
@@ -30,13 +35,37 @@ pub(crate) struct ControllerManagerArgs {
 impl ControllerManagerArgs {
     pub(crate) fn read(settings: &Settings, warnings: &mut Vec<String>) -> Result<Self, ArgError> {
         let mut args = ControllerManagerArgs::default();
-        CONTROLLER_MANAGER.args(settings).iter().try_for_each(|arg| args.set(arg, warnings))?;
+        let (own, schedulers) = (CONTROLLER_MANAGER.args(settings), SCHEDULER.args(settings));
+        let controllers = leader_election::read(Component::Controllers, &own, warnings, |arg, warnings| {
+            args.set(arg, warnings)
+        })?;
+        let scheduler =
+            leader_election::read(Component::Scheduler, &schedulers, warnings, |arg, warnings| {
+                SCHEDULER.ignore(arg, warnings)
+            })?;
+        args.elections = vec![(Component::Controllers, controllers), (Component::Scheduler, scheduler)];
         Ok(args)
+    }
+
+    pub(crate) fn leader_election(&self, component: Component) -> LeaderElectionConfig {
+        let found = self.elections.iter().find(|(known, _)| *known == component);
+        found.map_or_else(|| LeaderElectionConfig::new(component.name()), |(_, config)| config.clone())
     }
 
     fn set(&mut self, arg: &Arg, warnings: &mut Vec<String>) -> Result<(), ArgError> {
         let (hpa, period) = (&mut self.hpa, || duration(arg, 0..=MAX_SECONDS));
+        let nodes = &mut self.node_lifecycle;
         match arg.name.as_str() {
+            "node-monitor-period" => nodes.monitor_period = arg.duration()?,
+            "node-monitor-grace-period" => nodes.monitor_grace_period = arg.duration()?,
+            "node-startup-grace-period" => nodes.startup_grace_period = arg.duration()?,
+            "node-eviction-rate" => nodes.eviction_rate = non_negative(arg)?,
+            "secondary-node-eviction-rate" => nodes.secondary_eviction_rate = non_negative(arg)?,
+            "unhealthy-zone-threshold" => nodes.unhealthy_zone_threshold = non_negative(arg)?,
+            "large-cluster-size-threshold" => {
+                nodes.large_cluster_size_threshold = arg.number::<i32>()?.try_into().unwrap_or(0);
+            }
+            "disable-force-detach-on-timeout" => self.disable_force_detach_on_timeout = arg.bool()?,
             "terminated-pod-gc-threshold" => {
                 self.terminated_pod_gc_threshold = Some(arg.number::<i32>()?.try_into().unwrap_or(0));
             }
@@ -58,14 +87,16 @@ impl ControllerManagerArgs {
                 hpa.cpu_initialization_period = period()?
             }
             "horizontal-pod-autoscaler-initial-readiness-delay" => hpa.initial_readiness_delay = period()?,
-            "horizontal-pod-autoscaler-tolerance" => {
-                let tolerance = Some(arg.number::<f64>()?).filter(|ratio| ratio.is_finite() && *ratio >= 0.0);
-                hpa.tolerance = tolerance.ok_or_else(|| arg.invalid("must be a number of at least 0"))?;
-            }
+            "horizontal-pod-autoscaler-tolerance" => hpa.tolerance = non_negative(arg)?,
             _ => CONTROLLER_MANAGER.ignore(arg, warnings)?,
         }
         Ok(())
     }
+}
+
+fn non_negative(arg: &Arg) -> Result<f64, ArgError> {
+    let number = Some(arg.number::<f64>()?).filter(|number| number.is_finite() && *number >= 0.0);
+    number.ok_or_else(|| arg.invalid("must be a number of at least 0"))
 }
 
 /// 0 is the default.
@@ -74,7 +105,7 @@ fn mask_size(arg: &Arg) -> Result<Option<u8>, ArgError> {
 }
 
 fn duration(arg: &Arg, seconds: RangeInclusive<u64>) -> Result<Duration, ArgError> {
-    let duration = value::duration(&arg.value).map_err(|problem| arg.invalid(problem))?;
+    let duration = arg.duration()?;
     let (min, max) = (Duration::from_secs(*seconds.start()), Duration::from_secs(*seconds.end()));
     match (min..=max).contains(&duration) {
         true => Ok(duration),
@@ -94,6 +125,30 @@ mod tests {
         }
         assert_eq!(warnings, [""; 0]);
         Ok(args.hpa)
+    }
+
+    #[test]
+    fn the_failover_flags_are_read() {
+        let mut args = ControllerManagerArgs::default();
+        let mut set =
+            |flag: &str| args.set(&Arg::parse("kube-controller-manager-arg", flag), &mut Vec::new());
+        let flags = "node-monitor-period=2s node-monitor-grace-period=16s node-startup-grace-period=2m \
+                     node-eviction-rate=1 secondary-node-eviction-rate=0 unhealthy-zone-threshold=0.9 \
+                     large-cluster-size-threshold=7 disable-force-detach-on-timeout";
+        flags.split(' ').try_for_each(&mut set).unwrap();
+        for wrong in
+            ["node-monitor-grace-period=16", "node-eviction-rate=NaN", "unhealthy-zone-threshold=55%"]
+        {
+            assert!(set(wrong).is_err(), "{wrong}");
+        }
+        let read = args.node_lifecycle;
+        let periods = [read.monitor_period, read.monitor_grace_period, read.startup_grace_period];
+        assert_eq!(periods.map(|period| period.as_secs()), [2, 16, 120]);
+        assert_eq!(
+            [read.eviction_rate, read.secondary_eviction_rate, read.unhealthy_zone_threshold],
+            [1.0, 0.0, 0.9]
+        );
+        assert_eq!((read.large_cluster_size_threshold, args.disable_force_detach_on_timeout), (7, true));
     }
 
     #[test]

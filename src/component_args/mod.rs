@@ -8,6 +8,7 @@
 
 mod controller_manager;
 mod kubelet;
+mod leader_election;
 mod proxy;
 mod tables;
 mod tls;
@@ -15,8 +16,10 @@ mod tls;
 pub(crate) use controller_manager::ControllerManagerArgs;
 pub(crate) use kubelet::KubeletArgs;
 pub(crate) use proxy::proxy_options;
-pub(crate) use tables::{APISERVER, HELM_CONTROLLER, SCHEDULER};
+pub(crate) use tables::{APISERVER, HELM_CONTROLLER};
 pub(crate) use tls::TlsArgs;
+
+use std::time::Duration;
 
 use crate::cli::{Settings, nearest, value};
 
@@ -64,6 +67,10 @@ impl Arg {
 
     pub(crate) fn number<T: std::str::FromStr>(&self) -> Result<T, ArgError> {
         self.value.parse().map_err(|_| self.invalid(format!("{:?} is not a number", self.value)))
+    }
+
+    fn duration(&self) -> Result<Duration, ArgError> {
+        value::duration(&self.value).map_err(|problem| self.invalid(problem))
     }
 
     /// Whether its value is this boolean or list, however it is spelled or ordered.

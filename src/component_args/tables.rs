@@ -122,8 +122,8 @@ pub(crate) static APISERVER: Component = Component {
         (
             "advertise-address aggregator-reject-forwarding-redirect audit-log-batch-* audit-log-compress \
              audit-log-format audit-log-truncate-* audit-log-version audit-webhook-* authorization-webhook-* cert-dir \
-             coordinated-leadership-* cors-allowed-origins debug-socket-path default-not-ready-toleration-seconds \
-             default-unreachable-toleration-seconds delete-collection-workers emulation-forward-compatible \
+             coordinated-leadership-* cors-allowed-origins debug-socket-path \
+             delete-collection-workers emulation-forward-compatible \
              enable-aggregator-routing enable-garbage-collector endpoint-reconciler-type etcd-compaction-interval \
              etcd-count-metric-poll-period etcd-db-metric-poll-interval etcd-healthcheck-timeout \
              etcd-readycheck-timeout event-ttl external-hostname goaway-chance http2-max-streams-per-connection \

@@ -1,4 +1,4 @@
-use super::tables::CONTROLLER_MANAGER;
+use super::tables::{CONTROLLER_MANAGER, SCHEDULER};
 use super::*;
 use crate::cli::Request;
 use crate::cli::server::SERVER;

@@ -29,6 +29,8 @@ pub(super) struct ApiServerArgs {
     enable_admission_plugins: Vec<String>,
     disable_admission_plugins: Vec<String>,
     admission_config: Option<PathBuf>,
+    not_ready_toleration_seconds: Option<i64>,
+    unreachable_toleration_seconds: Option<i64>,
     /// Names and values.
     authentication: Vec<(String, String)>,
     encryption_config: Option<PathBuf>,
@@ -49,6 +51,12 @@ impl ApiServerArgs {
                 "enable-admission-plugins" => args.enable_admission_plugins.push(arg.value),
                 "disable-admission-plugins" => args.disable_admission_plugins.push(arg.value),
                 "admission-control-config-file" => args.admission_config = path(),
+                "default-not-ready-toleration-seconds" => {
+                    args.not_ready_toleration_seconds = Some(arg.number()?)
+                }
+                "default-unreachable-toleration-seconds" => {
+                    args.unreachable_toleration_seconds = Some(arg.number()?)
+                }
                 "encryption-provider-config" => args.encryption_config = path(),
                 "encryption-provider-config-automatic-reload" => {
                     args.reloads_encryption_config = arg.bool()?
@@ -77,6 +85,10 @@ impl ApiServerArgs {
         let (enable, disable) = (&self.enable_admission_plugins, &self.disable_admission_plugins);
         config.admission = AdmissionConfig::from_flags(enable, disable, self.admission_config.as_deref())
             .map_err(|error| format!("--{FLAG}: {error}"))?;
+        config.admission.set_default_toleration_seconds(
+            self.not_ready_toleration_seconds,
+            self.unreachable_toleration_seconds,
+        );
         config.authentication = AuthenticationConfig::from_flags(&self.authentication)
             .map_err(|error| format!("--{FLAG}: {error}"))?;
         if let Some(path) = &self.encryption_config {

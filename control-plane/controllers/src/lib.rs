@@ -39,6 +39,8 @@ pub use manager::{Component, Manager};
 
 pub use nodeipam::{ClusterCidrs, PodNetworks};
 
+pub use nodelifecycle::NodeLifecycleConfig;
+
 #[doc(hidden)]
 pub use podautoscaler::MetricsClient as Figures;
 pub use podautoscaler::{HpaConfig, MetricsClient};

@@ -9,13 +9,14 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use skiff_kube::controller::{self, Controller, RateLimit};
 use skiff_kube::events::Recorder;
-use skiff_kube::leaderelection::LeaderElector;
+use skiff_kube::leaderelection::{InvalidTiming, LeaderElectionConfig, LeaderElector, Term};
 use skiff_kube::{Error, Lister, Loopback, LoopbackServer, Object};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::certificates::Signer;
 use crate::nodeipam::PodNetworks;
+use crate::nodelifecycle::NodeLifecycleConfig;
 use crate::podautoscaler::{HpaConfig, MetricsClient};
 
 /// Upstream's default for `--terminated-pod-gc-threshold`.
@@ -59,8 +60,8 @@ pub enum Component {
 }
 
 impl Component {
-    /// The name of its Lease and of its field manager.
-    fn name(self) -> &'static str {
+    /// The name of its field manager, and by default of its Lease.
+    pub fn name(self) -> &'static str {
         match self {
             Component::Controllers => "kube-controller-manager",
             Component::Scheduler => "kube-scheduler",
@@ -75,6 +76,8 @@ pub(crate) struct Options {
     /// `None` for the cluster's own metrics APIs.
     pub(crate) metrics_client: Option<Arc<dyn MetricsClient>>,
     pub(crate) hpa: HpaConfig,
+    pub(crate) node_lifecycle: NodeLifecycleConfig,
+    pub(crate) force_detach_on_timeout: bool,
     pub(crate) cluster_cidrs: Option<PodNetworks>,
     pub(crate) terminated_pod_gc_threshold: usize,
     pub(crate) rate_limit: RateLimit,
@@ -85,6 +88,7 @@ pub(crate) struct ControllerContext {
     pub(crate) client: Arc<dyn Loopback>,
     pub(crate) options: Options,
     recorder: Recorder,
+    term: Term,
     tasks: JoinSet<()>,
 }
 
@@ -105,7 +109,7 @@ impl ControllerContext {
 
     /// For a controller with a loop of its own, which must never end.
     pub(crate) fn spawn_task(&mut self, task: impl Future<Output = ()> + Send + 'static) {
-        self.tasks.spawn(task);
+        self.tasks.spawn(self.term.clone().guard(task));
     }
 }
 
@@ -133,6 +137,8 @@ impl Manager {
             signer: None,
             metrics_client: None,
             hpa: HpaConfig::default(),
+            node_lifecycle: NodeLifecycleConfig::default(),
+            force_detach_on_timeout: true,
             cluster_cidrs: None,
             terminated_pod_gc_threshold: TERMINATED_POD_GC_THRESHOLD,
             rate_limit: RateLimit::default(),
@@ -161,6 +167,29 @@ impl Manager {
         self
     }
 
+    /// Configures the node lifecycle controller.
+    #[must_use]
+    pub fn with_node_lifecycle_config(mut self, config: NodeLifecycleConfig) -> Manager {
+        self.options.node_lifecycle = config;
+        self
+    }
+
+    /// Sets whether a volume is detached from a node that is not Ready and does not unmount it in time.
+    #[must_use]
+    pub fn with_force_detach_on_timeout(mut self, enabled: bool) -> Manager {
+        self.options.force_detach_on_timeout = enabled;
+        self
+    }
+
+    /// Configures the leader election.
+    ///
+    /// # Errors
+    /// Its durations do not fit together.
+    pub fn with_leader_election(mut self, config: LeaderElectionConfig) -> Result<Manager, InvalidTiming> {
+        self.elector = self.elector.with_config(config)?;
+        Ok(self)
+    }
+
     /// Allocates each node its `podCIDRs` from these cluster CIDRs.
     #[must_use]
     pub fn with_networks(mut self, cluster_cidrs: PodNetworks) -> Manager {
@@ -184,13 +213,13 @@ impl Manager {
 
     /// Takes part in the leader election until `stop`.
     pub fn run(&self, stop: watch::Receiver<bool>) -> BoxFuture<'_, ()> {
-        async move { self.elector.run(stop, || self.lead()).await }.boxed()
+        async move { self.elector.run_with_term(stop, |term| self.lead(term)).await }.boxed()
     }
 
-    async fn lead(&self) {
+    async fn lead(&self, term: Term) {
         let component = self.component.name();
         loop {
-            match self.start() {
+            match self.start(term.clone()) {
                 Ok(mut tasks) => match tasks.join_next().await {
                     Some(Err(error)) => {
                         tracing::error!(component, %error, "a controller failed; restarting all")
@@ -203,12 +232,13 @@ impl Manager {
         }
     }
 
-    fn start(&self) -> Result<JoinSet<()>, Error> {
+    fn start(&self, term: Term) -> Result<JoinSet<()>, Error> {
         let (recorder, event_writer) = Recorder::new(self.client.clone(), self.component.name(), "");
         let mut context = ControllerContext {
             client: self.client.clone(),
             options: self.options.clone(),
             recorder,
+            term,
             tasks: JoinSet::new(),
         };
         context.spawn_task(event_writer);

@@ -25,9 +25,9 @@ use super::toleration_restriction::PodTolerationRestriction;
 use super::tolerations::ExtendedResourceToleration;
 use super::topology::PodTopologyLabels;
 use super::{
-    AdmissionPlugin, Attributes, Classes, ConnectAttributes, DefaultTolerationSeconds, Escalation,
-    LimitRanger, MutableAttributes, NamespaceLifecycle, NodeRestriction, Operation, PodSecurity, Policies,
-    Priority, ResourceQuota, ServiceAccount, SigningRequests, Webhooks, reinvocation,
+    AdmissionPlugin, Attributes, Classes, ConnectAttributes, Escalation, LimitRanger, MutableAttributes,
+    NamespaceLifecycle, NodeRestriction, Operation, PodSecurity, Policies, Priority, ResourceQuota,
+    ServiceAccount, SigningRequests, Webhooks, reinvocation,
 };
 use crate::auth::Authorizer;
 use crate::error::Result;
@@ -80,7 +80,7 @@ pub(crate) fn chain(
                 Box::new(PodNodeSelector { namespaces: namespaces()?, config: config.node_selectors.clone() })
             }
             Plugin::Priority => Box::new(Priority::new(&registry)?),
-            Plugin::DefaultTolerationSeconds => Box::new(DefaultTolerationSeconds),
+            Plugin::DefaultTolerationSeconds => Box::new(config.toleration_seconds),
             Plugin::PodTolerationRestriction => Box::new(PodTolerationRestriction {
                 namespaces: namespaces()?,
                 config: config.tolerations.clone(),

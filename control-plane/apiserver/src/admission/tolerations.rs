@@ -31,12 +31,27 @@ fn is_about(toleration: &Value, taint: &str) -> bool {
 
 #[async_trait]
 impl AdmissionPlugin for DefaultTolerationSeconds {
+    async fn admit(&self, listers: &dyn Listers, attrs: MutableAttributes<'_>) -> Result<()> {
+        TolerationSeconds::default().admit(listers, attrs).await
+    }
+}
+
+/// [`DefaultTolerationSeconds`] with its flags; `None` is the default.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct TolerationSeconds {
+    pub(super) not_ready: Option<i64>,
+    pub(super) unreachable: Option<i64>,
+}
+
+#[async_trait]
+impl AdmissionPlugin for TolerationSeconds {
     async fn admit(&self, _listers: &dyn Listers, attrs: MutableAttributes<'_>) -> Result<()> {
         let Some(pod) = attrs.written("Pod") else { return Ok(()) };
         let tolerations = &mut pod["spec"]["tolerations"];
-        for taint in [NOT_READY, UNREACHABLE] {
+        for (taint, seconds) in [(NOT_READY, self.not_ready), (UNREACHABLE, self.unreachable)] {
+            let seconds = seconds.unwrap_or(SECONDS);
             if !items(tolerations).any(|toleration| is_about(toleration, taint)) {
-                let toleration = json!({ "key": taint, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": SECONDS });
+                let toleration = json!({ "key": taint, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds });
                 push(tolerations, toleration);
             }
         }

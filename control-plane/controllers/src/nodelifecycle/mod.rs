@@ -5,57 +5,65 @@
 //!
 //! Upstream: `pkg/controller/nodelifecycle`.
 
+mod config;
+mod health;
 mod tainteviction;
 mod taints;
 mod zone;
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures::stream::{self, BoxStream, StreamExt};
 use parking_lot::Mutex;
 use serde::Deserialize;
 use skiff_kube::api::coordination::v1::Lease;
 use skiff_kube::controller::{Controller, ReconcileContext, ReconcileResult, Watch};
 use skiff_kube::core::{Node, NodeCondition, Pod, Taint};
 use skiff_kube::scheduling::taints::NO_EXECUTE;
-use skiff_kube::{Cached, Error, Lister, Object, ObjectKey, WatchEvent, conditions, now_seconds};
+use skiff_kube::{Cached, Error, Lister, Loopback, Object, ObjectKey, WatchEvent, conditions, now_seconds};
 use tokio::time::Instant;
 
+pub use self::config::NodeLifecycleConfig;
+use self::health::NodeHealthMap;
 use self::tainteviction::{Eviction, TimedTaint, evict_if_due};
+use self::zone::EvictionLimiter;
 use crate::manager::ControllerContext;
 
-/// Upstream's default for `--node-monitor-grace-period`.
-const NODE_MONITOR_GRACE_PERIOD: Duration = Duration::from_secs(50);
-/// The least time between two nodes' NoExecute taints, so that a network fault does not move all pods at once.
-/// Upstream: `--node-eviction-rate`.
-const EVICTION_INTERVAL: Duration = Duration::from_secs(10);
+/// The longest time until a node that was denied its NoExecute taint is considered again.
+const ZONE_RECHECK: Duration = Duration::from_secs(5);
 /// The longest requeue for a pending eviction; `tolerationSeconds` may exceed what a clock can hold.
 const MAX_EVICTION_DELAY: Duration = Duration::from_secs(24 * 3600);
 const NODE_LEASE_NAMESPACE: &str = "kube-node-lease";
 
 pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
+    let config = context.options.node_lifecycle;
     context.spawn(NodeLifecycleController {
+        config,
+        client: context.client.clone(),
         nodes: context.lister()?,
         leases: context.lister()?,
         pods: context.lister()?,
-        heartbeats: Mutex::default(),
+        health: Mutex::new(NodeHealthMap::new(config, Instant::now())),
         evicting: Mutex::default(),
-        last_eviction: Mutex::default(),
+        limiter: Mutex::default(),
     });
     Ok(())
 }
 
 struct NodeLifecycleController {
+    config: NodeLifecycleConfig,
+    client: Arc<dyn Loopback>,
     nodes: Lister<Node>,
     leases: Lister<Lease>,
     pods: Lister<Pod>,
-    /// When each node's last heartbeat was observed.
-    heartbeats: Mutex<HashMap<String, Instant>>,
+    health: Mutex<NodeHealthMap>,
     /// The nodes that are not ready or have a NoExecute taint: events of their pods requeue them. With each,
     /// the Unix times at which its NoExecute taints were first observed, by their keys.
     evicting: Mutex<HashMap<String, HashMap<String, i64>>>,
-    last_eviction: Mutex<Option<Instant>>,
+    limiter: Mutex<EvictionLimiter>,
 }
 
 /// False for a node without a Ready condition, whose grace period has not ended yet.
@@ -83,28 +91,58 @@ fn ready_condition(node: &Cached<Node>) -> Option<NodeCondition> {
 }
 
 impl NodeLifecycleController {
-    /// Records a heartbeat; returns the time of the previous one.
-    fn record_heartbeat(&self, node: &str) -> Option<Instant> {
-        self.heartbeats.lock().insert(node.to_owned(), Instant::now())
-    }
-
     fn on_node_event(&self, event: &WatchEvent<Node>) -> Vec<ObjectKey> {
         let heartbeat = |node| ready_condition(node).map(|ready| ready.last_heartbeat_time);
         if let Some(new) = &event.new
             && event.old.as_ref().is_none_or(|old| heartbeat(old) != heartbeat(new))
         {
-            self.record_heartbeat(new.name());
+            self.health.lock().observe_status(new.name(), heartbeat(new).is_some(), Instant::now());
         }
         event.keys()
     }
 
+    /// A node is reconciled when its grace period ends, not at each renewal.
     fn on_lease_event(&self, event: &WatchEvent<Lease>) -> Vec<ObjectKey> {
-        let lease = event.objects().last().filter(|lease| lease.namespace() == NODE_LEASE_NAMESPACE);
-        let Some(node) = lease.map(|lease| lease.name()) else { return Vec::new() };
-        // A healthy node is reconciled when its grace period ends, not at each renewal.
-        let requeue = event.new.is_none()
-            || self.record_heartbeat(node).is_some_and(|last| last.elapsed() >= NODE_MONITOR_GRACE_PERIOD);
-        requeue.then(|| ObjectKey::new("", node)).into_iter().collect()
+        if let Some(lease) = event.new.as_ref().filter(|lease| lease.namespace() == NODE_LEASE_NAMESPACE) {
+            self.health.lock().observe_lease(lease.name(), lease.revision(), Instant::now());
+        }
+        Vec::new()
+    }
+
+    /// Reads a node's Lease from the datastore, which may have a heartbeat that the watch has yet to deliver.
+    async fn refresh_lease(&self, node: &str) -> Result<(), Error> {
+        let request = self.leases.resource().get(&ObjectKey::new(NODE_LEASE_NAMESPACE, node), "");
+        match self.client.write(request).await {
+            Ok(lease) => self.health.lock().observe_lease(node, lease.revision, Instant::now()),
+            Err(error) if error.is_not_found() => {}
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// Waits for the next check; returns the nodes whose grace period has ended. Upstream: `monitorNodeHealth`.
+    async fn monitor_node_health(&self) -> Vec<ObjectKey> {
+        let period = self.health.lock().monitor_period();
+        tokio::time::sleep(period).await;
+        // Only an answer shows that heartbeats could have reached the datastore.
+        let probe = self.leases.resource().get(&ObjectKey::new(NODE_LEASE_NAMESPACE, self.name()), "");
+        if let Err(error) = self.client.send(probe).await
+            && !error.is_not_found()
+        {
+            tracing::debug!(%error, "the datastore is unavailable; not checking node health");
+            return Vec::new();
+        }
+        let expired = self.health.lock().check(Instant::now());
+        expired.iter().map(|node| ObjectKey::new("", node)).collect()
+    }
+
+    /// Whether a node's grace period has ended, by the datastore and not only by the cache.
+    async fn has_expired(&self, node: &str) -> Result<bool, Error> {
+        let is_expired = || self.health.lock().is_expired(node);
+        if is_expired() {
+            self.refresh_lease(node).await?;
+        }
+        Ok(is_expired())
     }
 
     fn on_pod_event(&self, event: &WatchEvent<Pod>) -> Vec<ObjectKey> {
@@ -114,8 +152,12 @@ impl NodeLifecycleController {
         node.map(|node| ObjectKey::new("", node)).into_iter().collect()
     }
 
-    /// Sets the conditions that the kubelet reports to Unknown, also in `node`.
-    async fn mark_unknown(&self, context: &ReconcileContext, node: &mut Node) -> Result<(), Error> {
+    /// Sets the conditions that the kubelet reports to Unknown, also in `node`, if its heartbeats have stopped.
+    async fn mark_unknown_if_expired(
+        &self,
+        context: &ReconcileContext,
+        node: &mut Node,
+    ) -> Result<(), Error> {
         let mut status = node.status.clone().unwrap_or_default();
         for type_ in ["Ready", "MemoryPressure", "DiskPressure", "PIDPressure"] {
             let (reason, message) = match conditions::find(&status.conditions, type_) {
@@ -125,7 +167,7 @@ impl NodeLifecycleController {
             };
             conditions::set(&mut status.conditions, type_, "Unknown", reason, message);
         }
-        if node.status.as_ref() != Some(&status) {
+        if node.status.as_ref() != Some(&status) && self.has_expired(node.name()).await? {
             context.update_status(&self.nodes, node, status.clone()).await?;
             context.normal(node, "NodeNotReady", format!("Node {} status is now: NodeNotReady", node.name()));
             node.status = Some(status);
@@ -133,31 +175,31 @@ impl NodeLifecycleController {
         Ok(())
     }
 
-    /// Whether a node may have a NoExecute taint now. If no node is ready, this server is probably the one that is
-    /// partitioned, and even pending evictions are cancelled. Upstream: full disruption mode.
-    fn may_evict(&self, node: &Node) -> bool {
+    /// `None` if a node may have a NoExecute taint now, or else when to check again. If no node is ready, this server
+    /// is probably the one that is partitioned, and even pending evictions are cancelled. Upstream: `handleDisruption`.
+    fn eviction_delay(&self, node: &Node) -> Option<Duration> {
         if !is_not_ready(node) {
-            return true;
+            return None;
         }
-        let is_ready =
-            |node: &Cached<Node>| ready_condition(node).is_some_and(|ready| ready.status == "True");
+        // The cache may not show yet that this one is not ready.
+        let is_ready = |other: &Cached<Node>| {
+            other.name() != node.name() && ready_condition(other).is_some_and(|ready| ready.status == "True")
+        };
         let mut nodes = self.nodes.all();
-        if !nodes.iter().any(|other| other.name() != node.name() && is_ready(other)) {
-            return false;
+        nodes.retain(|other| other.label(zone::EXCLUDE_DISRUPTION).is_none());
+        if !nodes.is_empty() && !nodes.iter().any(is_ready) {
+            return Some(ZONE_RECHECK);
         }
         if taints::of(node).iter().any(taints::is_eviction_taint) {
-            return true;
+            return None;
         }
-        nodes.retain(|other| zone::LABELS.iter().all(|key| other.label(key) == node.label(key)));
-        // The cache may not show yet that this one is not ready.
-        let not_ready = nodes.iter().filter(|other| other.name() == node.name() || !is_ready(other)).count();
-        let Some(interval) = zone::eviction_interval(nodes.len(), not_ready) else { return false };
-        let mut last = self.last_eviction.lock();
-        let allowed = last.is_none_or(|last| last.elapsed() >= interval);
-        if allowed {
-            *last = Some(Instant::now());
-        }
-        allowed
+        let zone = zone::key(|name| node.label(name));
+        nodes.retain(|other| zone::key(|name| other.label(name)) == zone);
+        let not_ready = nodes.iter().filter(|other| !is_ready(other)).count();
+        let Some(interval) = zone::eviction_interval(&self.config, nodes.len(), not_ready) else {
+            return Some(ZONE_RECHECK);
+        };
+        self.limiter.lock().delay(zone, interval, Instant::now()).map(|delay| delay.min(ZONE_RECHECK))
     }
 
     /// A node's NoExecute taints. None counts from before it was first observed: while no server ran, the node could
@@ -235,25 +277,25 @@ impl Controller for NodeLifecycleController {
         ]
     }
 
+    fn other_keys(&self) -> BoxStream<'_, Vec<ObjectKey>> {
+        stream::repeat(()).then(move |()| self.monitor_node_health()).boxed()
+    }
+
     async fn reconcile(&self, context: &ReconcileContext, key: &ObjectKey) -> ReconcileResult {
         let Some(mut node) = self.nodes.get_decoded(key)? else {
-            self.heartbeats.lock().remove(&key.name);
+            self.health.lock().remove(&key.name);
             self.evicting.lock().remove(&key.name);
             return Ok(None);
         };
-        let age = self.heartbeats.lock().entry(key.name.clone()).or_insert_with(Instant::now).elapsed();
-        let grace_left = NODE_MONITOR_GRACE_PERIOD.checked_sub(age);
-        if grace_left.is_none() {
-            self.mark_unknown(context, &mut node).await?;
-        }
-        let may_evict = self.may_evict(&node);
-        let desired = taints::desired(&node, may_evict);
+        self.mark_unknown_if_expired(context, &mut node).await?;
+        let eviction_delay = self.eviction_delay(&node);
+        let desired = taints::desired(&node, eviction_delay.is_none());
         let update_taints = |node: &mut Node| {
             taints::apply(node, &desired);
             Ok(())
         };
         let node = context.modify(&self.nodes, &node, update_taints).await?;
         let next_eviction = self.reconcile_pods(context, &node).await?;
-        Ok([next_eviction, grace_left, (!may_evict).then_some(EVICTION_INTERVAL)].into_iter().flatten().min())
+        Ok([next_eviction, eviction_delay].into_iter().flatten().min())
     }
 }

@@ -8,6 +8,7 @@ mod cluster;
 mod daemons;
 mod deployments;
 mod disruption;
+mod failover;
 mod garbage;
 mod idle;
 mod jobs;

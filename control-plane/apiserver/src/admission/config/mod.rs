@@ -18,6 +18,7 @@ use super::node_selector::PodNodeSelectorConfig;
 use super::pod_security::PodSecurityConfig;
 use super::resource_quota::ResourceQuotaConfig;
 use super::toleration_restriction::PodTolerationRestrictionConfig;
+use super::tolerations::TolerationSeconds;
 
 /// The admission plugins of a server; by default those of K3s.
 #[derive(Clone, Debug)]
@@ -28,6 +29,7 @@ pub struct AdmissionConfig {
     pub(super) quota: ResourceQuotaConfig,
     pub(super) node_selectors: PodNodeSelectorConfig,
     pub(super) tolerations: PodTolerationRestrictionConfig,
+    pub(super) toleration_seconds: TolerationSeconds,
 }
 
 /// Why the admission flags cannot be honoured.
@@ -75,6 +77,7 @@ impl Default for AdmissionConfig {
             quota: ResourceQuotaConfig::default(),
             node_selectors: PodNodeSelectorConfig::default(),
             tolerations: PodTolerationRestrictionConfig::default(),
+            toleration_seconds: TolerationSeconds::default(),
         }
     }
 }
@@ -107,6 +110,11 @@ impl AdmissionConfig {
             config.event_limits = EventRateLimitConfig::fallback();
         }
         Ok(config)
+    }
+
+    /// Sets `default-not-ready-toleration-seconds` and `default-unreachable-toleration-seconds`; `None` is 300.
+    pub fn set_default_toleration_seconds(&mut self, not_ready: Option<i64>, unreachable: Option<i64>) {
+        self.toleration_seconds = TolerationSeconds { not_ready, unreachable };
     }
 
     fn configure(&mut self, path: &Path) -> Result<(), AdmissionConfigError> {

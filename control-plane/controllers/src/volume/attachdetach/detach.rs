@@ -27,11 +27,12 @@ enum Detach {
 }
 
 /// A node that was deleted cannot report an unmount, and counts as one that is not Ready.
-fn decide(id: &VolumeId, node: Option<&NodeState>, waited: Duration) -> Detach {
+fn decide(id: &VolumeId, node: Option<&NodeState>, waited: Duration, force_on_timeout: bool) -> Detach {
     match node {
         Some(node) if !node.in_use.contains(id) => Detach::Safe,
         Some(node) if node.is_out_of_service => Detach::Forced("the node is out of service"),
         Some(node) if node.is_ready => Detach::Wait(None),
+        _ if !force_on_timeout => Detach::Wait(None),
         _ if waited >= MAX_WAIT_FOR_UNMOUNT => {
             Detach::Forced("the node is not Ready and has not unmounted it")
         }
@@ -64,7 +65,7 @@ impl AttachDetachController {
         else {
             return self.report_attached(context, id, node, false).await.map(|()| None);
         };
-        let forced = match decide(id, placement.node.as_ref(), waited) {
+        let forced = match decide(id, placement.node.as_ref(), waited, self.force_detach_on_timeout) {
             Detach::Wait(remaining) => return Ok(remaining),
             Detach::Forced(cause) => Some(cause),
             Detach::Safe => None,
@@ -104,12 +105,13 @@ mod tests {
             ..NodeState::default()
         };
         let minutes = |count: u64| Duration::from_secs(60 * count);
-        assert_eq!(decide(&id, Some(&NodeState::default()), minutes(0)), Detach::Safe);
-        assert_eq!(decide(&id, Some(&node(true, false)), minutes(600)), Detach::Wait(None));
-        assert!(matches!(decide(&id, Some(&node(true, true)), minutes(0)), Detach::Forced(_)));
+        assert_eq!(decide(&id, Some(&NodeState::default()), minutes(0), true), Detach::Safe);
+        assert_eq!(decide(&id, Some(&node(true, false)), minutes(600), true), Detach::Wait(None));
+        assert!(matches!(decide(&id, Some(&node(true, true)), minutes(0), false), Detach::Forced(_)));
         for unhealthy in [Some(&node(false, false)), None] {
-            assert_eq!(decide(&id, unhealthy, minutes(5)), Detach::Wait(Some(minutes(1))));
-            assert!(matches!(decide(&id, unhealthy, minutes(6)), Detach::Forced(_)));
+            assert_eq!(decide(&id, unhealthy, minutes(5), true), Detach::Wait(Some(minutes(1))));
+            assert!(matches!(decide(&id, unhealthy, minutes(6), true), Detach::Forced(_)));
+            assert_eq!(decide(&id, unhealthy, minutes(6), false), Detach::Wait(None));
         }
     }
 }

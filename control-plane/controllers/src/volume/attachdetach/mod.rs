@@ -40,6 +40,7 @@ pub(super) fn start(context: &mut ControllerContext) -> Result<(), Error> {
         volumes_by_id: Index::default(),
         nodes_by_attached: Index::default(),
         detach_requested: Mutex::default(),
+        force_detach_on_timeout: context.options.force_detach_on_timeout,
     };
     context.spawn(controller);
     Ok(())
@@ -59,6 +60,7 @@ struct AttachDetachController {
     nodes_by_attached: Index<VolumeId>,
     /// Since when no pod has needed a volume, by the nodes that it is still attached to.
     detach_requested: Mutex<HashMap<VolumeId, BTreeMap<String, Instant>>>,
+    force_detach_on_timeout: bool,
 }
 
 fn keys(ids: impl IntoIterator<Item = VolumeId>) -> Vec<ObjectKey> {

@@ -80,6 +80,11 @@ impl Counting<Arc<ApiServer>> {
         self.frozen.lock().insert(format!("{plural} {key}"), object);
     }
 
+    /// Watches of a resource that start from now on deliver nothing.
+    pub(crate) fn stall_watches(&self, plural: &str) {
+        self.frozen.lock().insert(plural.to_owned(), None);
+    }
+
     pub(crate) fn thaw(&self) {
         self.frozen.lock().clear();
     }
@@ -170,6 +175,9 @@ impl WatchCache for Counting<(String, Arc<dyn WatchCache>)> {
     }
 
     fn watch(&self, after: i64) -> BoxStream<'static, Result<Vec<RawEvent>, Error>> {
+        if self.frozen.lock().contains_key(&self.inner.0) {
+            return Box::pin(futures::stream::pending());
+        }
         self.inner.1.watch(after)
     }
 
