@@ -58,6 +58,7 @@ pub(super) async fn start(
     let api = api::start(config, &identity.supervisor, pki, data.store(), &encryption, stop)?;
     if let Some(api) = &api {
         let _ = supervisor.encrypt_again.set(api::encrypt_again(api));
+        api.set_endpoint_readiness(supervisor.serving());
         api.terminate_watches_while(supervisor.datastore_lost());
     }
     super::egress::connect(&api, supervisor.tunnels.clone(), pki);
@@ -216,6 +217,12 @@ async fn start_api(
         let manager = manager.with_signer(Arc::new(api::CsrSigner(pki.clone())));
         let manager = manager.with_hpa_config(config.controller_manager.hpa);
         let manager = manager.with_rate_limit(config.controller_manager.rate_limit);
+        let args = &config.controller_manager;
+        let manager = manager.with_node_lifecycle_config(args.node_lifecycle);
+        let manager = manager.with_force_detach_on_timeout(!args.disable_force_detach_on_timeout);
+        let election = args.leader_election(*component);
+        api.set_component_lease(component.name(), election.leader_elect.then(|| election.lease.clone()));
+        let manager = manager.with_leader_election(election).map_err(|error| error.to_string())?;
         let mut manager = manager.with_networks(config.pod_networks.clone());
         if let Some(threshold) = config.controller_manager.terminated_pod_gc_threshold {
             manager = manager.with_terminated_pod_gc_threshold(threshold);

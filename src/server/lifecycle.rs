@@ -91,6 +91,10 @@ async fn run_once(config: &Config) -> Result<(), Ended> {
     reset::before_start(&config.layout)?;
     let listener = bind(&config.listen, false)?;
     let identity = ServerIdentity::of(config)?;
+    if let Some(options) = &config.agent {
+        let ServerIdentity { node, addresses, .. } = &identity;
+        crate::agent::node::serve_saved_dns(options, node, addresses, &config.cluster).await;
+    }
     if identity.is_fallback && config.server.is_some() && !config.layout.has_member() {
         return Err(Ended::Offline(RequiredAddress::TowardsServer));
     }

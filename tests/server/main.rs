@@ -10,6 +10,7 @@ mod disaster;
 mod disk_errors;
 mod doors;
 mod drills;
+mod failover_settings;
 mod faults;
 mod hardening;
 mod helm;

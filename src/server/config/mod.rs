@@ -37,7 +37,7 @@ use super::reset::{self, Reset};
 use super::snapshots;
 use crate::agent::node;
 use crate::cli::Settings;
-use crate::component_args::{ArgError, ControllerManagerArgs, SCHEDULER};
+use crate::component_args::ControllerManagerArgs;
 use crate::config::Endpoint;
 use crate::kine;
 use skiff_telemetry::logging::LogOptions;
@@ -127,7 +127,7 @@ pub(super) struct Config {
     pub(super) log: LogOptions,
     /// `--kube-apiserver-arg`.
     pub(super) apiserver: ApiServerArgs,
-    /// `--kube-controller-manager-arg`.
+    /// `--kube-controller-manager-arg` and `--kube-scheduler-arg`.
     pub(super) controller_manager: ControllerManagerArgs,
     /// Warnings to log once there is a logger.
     pub(super) warnings: Vec<String>,
@@ -138,15 +138,6 @@ fn components(settings: &Settings) -> Vec<Component> {
     let all =
         [("disable-controller-manager", Component::Controllers), ("disable-scheduler", Component::Scheduler)];
     all.into_iter().filter(|(flag, _)| !settings.bool(flag)).map(|(_, component)| component).collect()
-}
-
-/// Checks the arguments of the scheduler, and reads those of the controller manager.
-fn controller_args(
-    settings: &Settings,
-    warnings: &mut Vec<String>,
-) -> Result<ControllerManagerArgs, ArgError> {
-    SCHEDULER.args(settings).iter().try_for_each(|arg| SCHEDULER.ignore(arg, warnings))?;
-    ControllerManagerArgs::read(settings, warnings)
 }
 
 impl Config {
@@ -205,7 +196,7 @@ impl Config {
         let port = port(settings, "https-listen-port")?;
         let apiserver = ApiServerArgs::read(settings, &mut warnings).map_err(|error| error.to_string())?;
         let controller_manager =
-            controller_args(settings, &mut warnings).map_err(|error| error.to_string())?;
+            ControllerManagerArgs::read(settings, &mut warnings).map_err(|error| error.to_string())?;
         warn_of_components(settings, &mut warnings);
         let pod_networks = pod_networks(settings, &controller_manager)?;
         let network = Network::from_settings(settings, &layout, &mut warnings)?;
