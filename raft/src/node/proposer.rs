@@ -24,7 +24,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use super::core::Core;
 use super::wire;
 use crate::metrics::METRICS;
-use crate::pb::skiff::raft::v1::{AskTerm, reply::Answer, request::Ask as Question};
+use crate::pb::skiff::raft::v1::{reply::Answer, request::Ask as Question};
 use crate::peer::CallError;
 use crate::responder::Callback;
 use crate::types::{Proposal, TypeConfig};
@@ -33,8 +33,6 @@ use crate::types::{Proposal, TypeConfig};
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// How long a member that stops waits for the outcome of forwarded writes.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a former leader may be silent before the writes forwarded to it are given up.
-const DEPOSED_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a proposal waits, at most, for all but one of those before it.
 const LINGER: Duration = Duration::from_millis(1);
 
@@ -305,11 +303,7 @@ async fn forward(core: Arc<Core>, to: u64, asks: Vec<Ask>, permit: OwnedSemaphor
     drop(permit);
     let called = match answered {
         Some(called) => called,
-        None => tokio::select! {
-            biased;
-            called = call => called,
-            () = deposed_and_silent(&core, to) => return fail(waiters(asks), NodeError::TimeoutLeaderFail),
-        },
+        None => call.await,
     };
     match called {
         Ok(Answer::Write(replies)) => {
@@ -342,20 +336,6 @@ async fn forward(core: Arc<Core>, to: u64, asks: Vec<Ask>, permit: OwnedSemaphor
         Err(CallError::Lost(_)) => fail(waiters(asks), NodeError::TimeoutConnectionLost),
         Err(CallError::Timeout) => fail(waiters(asks), NodeError::Timeout),
         Ok(_) => fail(waiters(asks), NodeError::LeaderChanged),
-    }
-}
-
-/// Waits until another member leads and `former` does not respond. One that responds will report its writes' outcome.
-async fn deposed_and_silent(core: &Core, former: u64) {
-    let mut leader = core.watch_leader();
-    loop {
-        let _ = leader.wait_for(|leader| ![0, former].contains(leader)).await;
-        let next = tokio::time::sleep(DEPOSED_TIMEOUT);
-        let is_silent = core.call(former, Question::Term(AskTerm {}), DEPOSED_TIMEOUT).await.is_err();
-        next.await;
-        if is_silent {
-            return;
-        }
     }
 }
 
