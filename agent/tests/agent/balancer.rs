@@ -172,3 +172,16 @@ async fn a_connection_that_only_one_end_closes_is_closed_after_its_time() {
     let connections = || balancer.status().servers[0].connections;
     until("its place is free", || connections() == 0).await;
 }
+
+#[tokio::test]
+async fn without_tunnels_a_server_that_accepts_and_never_responds_is_left() {
+    let (hung, other) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Named::start(1).await);
+    let address: ServerAddress = hung.local_addr().unwrap().to_string().parse().unwrap();
+    let probe_interval = Duration::from_secs(3600);
+    let balancer = start(BalancerOptions { probe_interval, ..options(&address) }).await;
+    balancer.set_servers(vec![address, other.address.clone()]);
+    let mut client = soon(TcpStream::connect(balancer.local_addr())).await.unwrap();
+    client.write_all(b"hello").await.unwrap();
+    closed(&mut client).await;
+    assert_eq!(ask(&balancer).await.0, 1);
+}

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use skiff_agent::balancer::{Balancer, BalancerOptions, Health};
+use skiff_agent::balancer::{Affinity, Balancer, BalancerOptions, Health};
 use skiff_agent::follow_servers;
 use skiff_agent::join::Identity;
 use skiff_agent::tunnels::{LinkState, NodePolicy, Tunnels, TunnelsOptions};
-use skiff_tunnel::{Forwarder, OpenError, RefusalCode, Target, Tunnel};
+use skiff_tunnel::{Announcement, Forwarder, OpenError, RefusalCode, Target, Tunnel};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 
 use crate::cluster::{Cluster, Server};
 use crate::join::options;
@@ -22,6 +22,7 @@ fn quick() -> TunnelsOptions {
 
 /// A node with tunnels to the servers of a list that the balancer keeps.
 struct Agent {
+    identity: Arc<Identity>,
     balancer: Balancer,
     tunnels: Tunnels,
     kubelet: TcpListener,
@@ -40,7 +41,7 @@ async fn agent(cluster: &Cluster, servers: &[Server]) -> Agent {
     let acceptor = Arc::new(Forwarder::new(policy, LONG));
     let tunnels =
         Tunnels::start(quick(), balancer.servers(), identity.tls(), acceptor, Some(balancer.handle()));
-    Agent { balancer, tunnels, kubelet, _dir: dir }
+    Agent { identity, balancer, tunnels, kubelet, _dir: dir }
 }
 
 impl Agent {
@@ -154,4 +155,34 @@ async fn a_server_that_leaves_is_answered_and_gets_nothing_new_until_it_is_back(
     assert_eq!((health(), agent.connected(), tunnel.end()), (Health::Failed, 1, None));
     tunnel.close("it stops");
     until("it is back", || health() == Health::Healthy && agent.connected() == 1).await;
+}
+
+#[tokio::test]
+async fn announcements_reveal_a_new_server_and_move_connections_there_and_back() {
+    let cluster = Cluster::new();
+    let servers = [Server::start(&cluster).await, Server::start(&cluster).await];
+    let agent = agent(&cluster, &servers[..1]).await;
+    agent.balancer.set_affinity(Affinity::Seed("n1".to_owned()));
+    until("the server knows", || alive(&cluster).len() == 1).await;
+    let own = alive(&cluster).remove(0);
+    let stopped = format!("{}:1", crate::support::own_address()).parse().unwrap();
+    cluster.state().servers = vec![servers[0].address.clone(), stopped];
+    let following = tokio::spawn(follow_servers(agent.identity.clone(), agent.balancer.handle(), 100 * LONG));
+    until("the first list is fetched", || agent.balancer.servers().borrow().len() == 2).await;
+
+    cluster.state().servers[1] = servers[1].address.clone();
+    let mut announcement = Announcement::default();
+    announcement.servers_revision = 1;
+    own.announce(announcement);
+    agent.all_connected(2).await;
+    for (ready, from, to) in [(false, 0, 1), (true, 1, 0)] {
+        let mut connection = TcpStream::connect(agent.balancer.local_addr()).await.unwrap();
+        let is_active =
+            |index: usize| agent.balancer.status().active.as_ref() == Some(&servers[index].address);
+        until("it is connected", || is_active(from)).await;
+        announcement.ready = ready;
+        own.announce(announcement);
+        assert!(soon(connection.read_u8()).await.is_err() && is_active(to));
+    }
+    following.abort();
 }
