@@ -84,6 +84,7 @@ pub(super) async fn start(
     let _ = supervisor.snapshots.set(snapshots.clone());
     ports.spawn(maintenance::run_snapshots(snapshots, config.snapshot_zone, stop.clone()));
     let port_stop = maintenance::stop_after_nodes(supervisor.tunnels.clone(), stop.clone(), ports);
+    ports.spawn(supervisor.clone().monitor_readiness(stop.clone()));
     ports.spawn(serve(listener, port, port_stop));
     let keys = api.clone().map(|api| Arc::new(api::KeyUpdater(api)) as Arc<dyn ApiServerKeys>);
     ports.spawn(maintenance::sync_secrets(supervisor.clone(), keys, identity.node.clone(), stop.clone()));

@@ -193,6 +193,7 @@ impl ApiServer {
             stop: options.stop,
             ca_bundle: watch::Sender::new(options.authorities),
             prepared: AtomicBool::new(false),
+            datastore_lost: Mutex::new(watch::channel(false).1),
         }))
     }
 

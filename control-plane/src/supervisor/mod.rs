@@ -107,6 +107,7 @@ pub struct Supervisor {
     pub encrypt_again: OnceLock<EncryptAgain>,
     /// What the status route says of this server.
     pub description: OnceLock<status::Description>,
+    readiness: readiness::Readiness,
     throttle: Throttle,
     /// Whether the certificates and token files on disk match the CAs.
     settled: AtomicBool,
@@ -151,6 +152,7 @@ impl Supervisor {
             snapshots: OnceLock::new(),
             encrypt_again: OnceLock::new(),
             description: OnceLock::new(),
+            readiness: readiness::Readiness::default(),
             throttle,
             settled,
         })
