@@ -21,6 +21,7 @@ mod nodes;
 mod own_node;
 mod pages;
 mod races;
+mod readiness;
 mod refusals;
 mod reset;
 mod roles;
