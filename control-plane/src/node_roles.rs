@@ -18,8 +18,8 @@ use tokio::sync::watch;
 use crate::blocking;
 use crate::pki::Pki;
 
-const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
-const ETCD: &str = "node-role.kubernetes.io/etcd";
+pub(crate) const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
+pub(crate) const ETCD: &str = "node-role.kubernetes.io/etcd";
 const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
 

@@ -4,12 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use skiff_control_plane::etcd::member;
+use skiff_control_plane::etcd::{member, member_health, rejoin};
 use skiff_control_plane::fallback_address::{self, RequiredAddress};
-use skiff_control_plane::join::{ServerUrl, attempt, learners};
+use skiff_control_plane::join::{ServerUrl, learners};
 use skiff_control_plane::pki::Pki;
 use skiff_control_plane::supervisor::Role;
 use skiff_control_plane::{k3s_datastore, kubeconfig, node_address, replacement, reset, startup};
+use skiff_raft::node::End;
 use skiff_sql::endpoint::Endpoint;
 use tokio::task::JoinSet;
 
@@ -29,6 +30,10 @@ pub(super) enum Ended {
     Replaced(ServerUrl),
     /// The host has no default route, and the fallback address will not do.
     Offline(RequiredAddress),
+    /// Its etcd member was removed.
+    Removed {
+        was_serving: bool,
+    },
     Failed(String),
 }
 
@@ -74,12 +79,10 @@ pub(super) async fn run(mut config: Config) -> Result<(), String> {
                 };
                 config.node_ips = node_address::for_cluster(address, &config.network.cluster_cidrs);
             }
-            // Without a server to join, it would create a cluster of its own.
-            Err(Ended::Failed(problem))
-                if config.server.is_some()
-                    && was_removed(&problem)
-                    && attempt::discard_unfinished(&config.layout) => {}
-            Err(Ended::Failed(problem)) => return Err(with_remedy(problem)),
+            // The next run rejoins.
+            Err(Ended::Removed { was_serving: false }) if rejoin::is_removed(&config.layout) => {}
+            Err(Ended::Removed { .. }) => return stay_out().await,
+            Err(Ended::Failed(problem)) => return Err(problem),
             Ok(()) => return Ok(()),
         }
     }
@@ -123,13 +126,16 @@ async fn run_once(config: &Config) -> Result<(), Ended> {
     };
     if let Some(node) = data.node().filter(|_| address_checked.is_ok()) {
         background.spawn(startup::update_peer_url(node.clone(), member::peer_url(identity.etcd_address)));
+        background.spawn(member_health::run(node.clone(), config.dead_member_timeout));
         background.spawn(learners::run(node, config.learner_timeout));
     }
     let kubeconfig = config.kubeconfig_options();
+    let mut was_serving = false;
     let ended = {
         let work = async {
             address_checked.map_err(Ended::Offline)?;
             components::start(config, &identity, &pki, &data, listener, &stop, &mut ports).await?;
+            was_serving = true;
             tokio::select! {
                 never = kubeconfig::keep_updated_with(&kubeconfig, config.kubeconfig_copy, &pki),
                     if config.role != Role::Store => match never {},
@@ -148,6 +154,11 @@ async fn run_once(config: &Config) -> Result<(), Ended> {
             }
         }
     };
+    let is_removed = data.node().is_some_and(|node| matches!(*node.ended().borrow(), Some(End::Removed)));
+    let ended = match ended {
+        Err(Ended::Failed(_)) if is_removed => Err(Ended::Removed { was_serving }),
+        ended => ended,
+    };
     let ending = async {
         stop_ports.send_replace(true);
         if tokio::time::timeout(DRAIN_TIMEOUT, process::join_all(&mut ports)).await.is_err() {
@@ -162,7 +173,7 @@ async fn run_once(config: &Config) -> Result<(), Ended> {
         name = signals.next() => {
             tracing::warn!(signal = name, "received a second signal; stopping immediately");
             // The user wants it to stop, not to rejoin.
-            if matches!(ended, Err(Ended::Replaced(_) | Ended::Offline(_))) {
+            if matches!(ended, Err(Ended::Replaced(_) | Ended::Offline(_) | Ended::Removed { .. })) {
                 return Ok(());
             }
         }
@@ -174,21 +185,23 @@ fn signals() -> Result<process::Signals, String> {
     process::Signals::new().map_err(|e| format!("failed to install signal handlers: {e}"))
 }
 
-fn was_removed(problem: &str) -> bool {
-    problem.contains("removed from the cluster")
-}
-
-fn with_remedy(problem: String) -> String {
-    match was_removed(&problem) {
-        true => removed(&problem),
-        false => problem,
+/// Ends a server that was removed while it served. Where an exit would start it again, and so undo the removal, it
+/// idles until it is stopped.
+async fn stay_out() -> Result<(), String> {
+    const MESSAGE: &str =
+        "this server was removed from the cluster; restart it to join again as a new member";
+    let is_set = |name: &str| std::env::var_os(name).is_some();
+    // The last two are inherited by the shells of a desktop and of a pod as well.
+    let is_service = is_set("NOTIFY_SOCKET")
+        || is_set("RC_SVCNAME")
+        || std::os::unix::process::parent_id() <= 1
+            && (is_set("INVOCATION_ID") || is_set("KUBERNETES_SERVICE_HOST"));
+    if !is_service {
+        return Err(MESSAGE.to_owned());
     }
-}
-
-/// Adds the remedy for a server whose member was removed.
-fn removed(problem: &str) -> String {
-    format!(
-        "{problem}; to join again as a new member, back up and delete server/db/etcd in the data directory and \
-         start with --server and --token"
-    )
+    let mut signals = signals()?;
+    tracing::error!("{MESSAGE}");
+    process::notify(&format!("STATUS={MESSAGE}"));
+    signals.next().await;
+    Ok(())
 }

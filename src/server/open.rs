@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use skiff_control_plane::etcd::member::{self, EtcdMember};
+use skiff_control_plane::etcd::rejoin;
 use skiff_control_plane::etcd::remote::{self, JoinOptions};
 use skiff_control_plane::join::{attempt, check_same_cluster};
 use skiff_control_plane::pki::{Ca, Pki};
@@ -35,21 +36,23 @@ pub(super) async fn open(config: &Config, identity: &ServerIdentity, pki: &Arc<P
         };
         return Ok(Data::Remote(remote::join(options, pki).await?));
     }
+    if config.server.is_none() && !config.layout.has_member() {
+        remote::check_never_remote(&config.layout)?;
+    }
+    let token = config.join_token()?;
+    let rejoins = rejoin::prepare(&config.layout, pki, config.server.as_ref(), token.as_ref()).await;
+    let joins = rejoins.map_err(|error| error.to_string())?.or(config.server.clone().zip(token));
     let has_member = config.layout.has_member();
     let own =
         EtcdMember { name: member::name(&config.layout, &identity.node)?, address: identity.etcd_address };
     let mut members = attempt::unfinished(&config.layout)?;
-    let joins = match (&config.server, config.join_token()?) {
-        (Some(server), Some(token)) => Some((server, token)),
-        _ => None,
-    };
-    match joins {
+    match &joins {
         Some((server, token)) if has_member && pki.has_cas() => {
-            check_same_cluster(server, &token, &pki.bundle(Ca::Server)?).await?;
+            check_same_cluster(server, token, &pki.bundle(Ca::Server)?).await?;
             replacement::check(&config.layout, server, pki).await?;
             tracing::info!("--server has no effect: this server is already an etcd member");
         }
-        Some((server, token)) if has_member => attempt::fetch_cas(server, &token, pki).await?,
+        Some((server, token)) if has_member => attempt::fetch_cas(server, token, pki).await?,
         Some((server, token)) => {
             let member = MemberRequest {
                 node: identity.node.clone(),
@@ -57,7 +60,7 @@ pub(super) async fn open(config: &Config, identity: &ServerIdentity, pki: &Arc<P
                 peer_urls: vec![own.peer_url()],
                 address: identity.supervisor.clone(),
             };
-            let joined = attempt::run(&config.layout, &config.settings, server, &token, member).await?;
+            let joined = attempt::run(&config.layout, &config.settings, server, token, member).await?;
             let replaced = joined.bundle.write(pki)?;
             warn_replaced(&replaced);
             attempt::mark_joining(&config.layout, &joined.members)?;
@@ -67,7 +70,6 @@ pub(super) async fn open(config: &Config, identity: &ServerIdentity, pki: &Arc<P
             "CA files are missing although the datastore exists: a single server recovers them from the datastore; \
              with several servers, pass --server and --token to fetch them from another"
         ),
-        None if !has_member => remote::check_never_remote(&config.layout)?,
         None => {}
     }
     ensure_certificates(pki).await?;

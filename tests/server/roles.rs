@@ -111,8 +111,8 @@ fn who_cannot_be_without_a_store_is_told_why() {
     // Its name is its own from now on.
     let mut other = lab.host(3);
     give_token(&first, std::slice::from_ref(&other));
-    refused(&mut other, &[&JOIN[..], &["--node-name=s2"]].concat(), "etcdctl del /skiff/server/s2");
-    refused(&mut other, &["--server", FIRST, "--node-name=s2"], "etcdctl del /skiff/server/s2");
+    refused(&mut other, &[&JOIN[..], &["--node-name=s2"]].concat(), "skiff node delete s2");
+    refused(&mut other, &["--server", FIRST, "--node-name=s2"], "skiff node delete s2");
     host.stop();
     refused(&mut host, &[], "this server previously ran with --disable-etcd");
     first.stop();

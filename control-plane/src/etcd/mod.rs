@@ -4,4 +4,6 @@
 
 pub mod etcdctl;
 pub mod member;
+pub mod member_health;
+pub mod rejoin;
 pub mod remote;

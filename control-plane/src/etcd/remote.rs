@@ -14,7 +14,7 @@ use skiff_token::Token;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::member;
+use super::{member, rejoin};
 use crate::files;
 use crate::join::critical::Settings;
 use crate::join::{ServerUrl, attempt, members};
@@ -115,18 +115,18 @@ pub struct JoinOptions<'a> {
 /// The server has a member of its own, lacks a server or token to join with, or was refused.
 pub async fn join(options: JoinOptions<'_>, pki: &Arc<Pki>) -> Result<RemoteDatastore, String> {
     let JoinOptions { layout, server, token, settings, node, supervisor } = options;
-    if layout.has_member() {
-        return Err(
-            "--disable-etcd: this server is still an etcd member: remove it with `etcdctl member remove` and delete \
-             server/db/etcd in the data directory first"
-                .to_owned(),
-        );
-    }
     let (Some(server), Some(token)) = (server, token) else {
         return Err("--disable-etcd needs --server and --token".to_owned());
     };
+    let had_member = layout.has_member();
+    if had_member && !rejoin::retire(layout, pki, &server, &token).await.map_err(|e| e.to_string())? {
+        return Err(format!(
+            "--disable-etcd: this server is still an etcd member: first run `skiff node delete {node}` on another \
+             server, and name a running one with --server"
+        ));
+    }
     let mut urls = saved_urls(layout)?;
-    if urls.is_empty() || !pki.has_cas() {
+    if had_member || urls.is_empty() || !pki.has_cas() {
         let member = MemberRequest {
             node: node.to_owned(),
             instance: member::name(layout, node)?,

@@ -2,7 +2,7 @@
 //!
 //! A server is marked as joining from when its member is added until it is promoted. If it is removed in that
 //! time for making no progress, its data is worthless and it joins from scratch. A server that was removed
-//! after its promotion stays out.
+//! after its promotion keeps its old data; see [`crate::etcd::rejoin`].
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The cluster's servers as a file, by which `skiff status` finds the others while this one is stopped.
+//! The cluster's servers as a file, by which `skiff status` finds the others while this one is stopped,
+//! and a removed server finds its cluster again.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -6,9 +7,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use skiff_net::serve::Stop;
+use skiff_store::watch::WatchItem;
 
-use super::Supervisor;
 use super::status::{self, Peer};
+use super::{Supervisor, members};
 use crate::files;
 use crate::layout::Layout;
 
@@ -33,7 +35,7 @@ impl KnownServers {
     /// # Errors
     /// It cannot be read or parsed, or has an unknown version.
     pub fn read(layout: &Layout) -> Result<Option<KnownServers>, String> {
-        let path = path(layout);
+        let path = KnownServers::path(layout);
         let Some(text) = files::read(&path)? else { return Ok(None) };
         match serde_json::from_slice::<KnownServers>(&text) {
             Ok(known) if known.version == VERSION => Ok(Some(known)),
@@ -46,6 +48,7 @@ impl KnownServers {
     pub async fn keep_updated(supervisor: Arc<Supervisor>, name: String, url: String, mut stop: Stop) {
         let update = async {
             let mut written = None;
+            let mut changes = supervisor.records.watch(members::PREFIX, 0);
             loop {
                 if let Ok(mut servers) = status::peers(&supervisor).await {
                     servers.iter_mut().for_each(|server| server.leader = false);
@@ -58,7 +61,11 @@ impl KnownServers {
                         }
                     }
                 }
-                tokio::time::sleep(POLL_INTERVAL).await;
+                let change = tokio::time::timeout(POLL_INTERVAL, changes.next()).await;
+                if !matches!(change, Ok(Some(WatchItem::Events { .. })) | Err(_)) {
+                    tokio::time::sleep(POLL_INTERVAL).await;
+                    changes = supervisor.records.watch(members::PREFIX, 0);
+                }
             }
         };
         tokio::select! {
@@ -68,11 +75,12 @@ impl KnownServers {
     }
 
     async fn write(&self, layout: &Layout) -> Result<(), String> {
-        let (path, text) = (path(layout), serde_json::to_vec_pretty(self).map_err(|e| e.to_string())?);
+        let (path, text) =
+            (KnownServers::path(layout), serde_json::to_vec_pretty(self).map_err(|e| e.to_string())?);
         crate::blocking(move || files::write(&path, &text)).await
     }
-}
 
-fn path(layout: &Layout) -> PathBuf {
-    layout.server().join("known-servers.json")
+    pub(crate) fn path(layout: &Layout) -> PathBuf {
+        layout.server().join("known-servers.json")
+    }
 }

@@ -16,15 +16,16 @@ use skiff_store::{ApiError, Error, NodeError};
 
 use super::access::ServerAccess;
 use super::body::Json;
+use super::removal::{self, Registry};
 use super::roles::{self, Role};
 use super::{HttpError, Supervisor, certificates};
 use crate::bootstrap::Bundle;
-use crate::etcd::member::PEER_PORT;
+use crate::etcd::member_health;
 use crate::join::ServerUrl;
 use crate::records::{Change, Record, Records};
 
 /// The key prefix of the records, followed by the node name.
-const PREFIX: &str = "/skiff/server/";
+pub(super) const PREFIX: &str = "/skiff/server/";
 /// How long a name stays reserved for a server that was never added.
 const RESERVATION_TTL: Duration = Duration::from_secs(30);
 /// The maximum number of peer URLs.
@@ -102,7 +103,7 @@ fn now() -> u64 {
     SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
 }
 
-/// Registers this server as part of the cluster.
+/// Registers this server as part of the cluster, in place of the records of its former names.
 ///
 /// # Errors
 /// The datastore request failed.
@@ -115,7 +116,25 @@ pub async fn announce(
     role: Role,
 ) -> Result<(), Error> {
     let member = Member { role, ..Member::new(instance, id, address) };
-    records.change(&[Change::Put(key_of(node), member.text()?)]).await.map(drop)
+    loop {
+        let mut changes = vec![Change::Put(key_of(node), member.text()?)];
+        if id != 0 {
+            changes.push(Change::Delete(member_health::key_of(id)));
+        }
+        for (name, former) in removal::servers(records).await? {
+            if name != node && former.record.id == id && (id != 0 || former.record.instance == instance) {
+                changes.push(Change::DeleteAt(key_of(&name), former.revision));
+            }
+        }
+        if records.change(&changes).await? {
+            return Ok(());
+        }
+    }
+}
+
+/// Puts a deleted record back, unless its name was taken meanwhile.
+pub(super) async fn restore(records: &Records, node: &str, member: &Member) -> Result<(), Error> {
+    records.change(&[Change::Create(key_of(node), member.text()?)]).await.map(drop)
 }
 
 /// The other servers' supervisor URLs, from this server's possibly stale copy of the data.
@@ -140,7 +159,7 @@ pub(crate) async fn announced(records: &Records) -> Result<BTreeSet<String>, Err
 }
 
 impl Supervisor {
-    /// The servers whose etcd member was removed. Their records stay.
+    /// The servers whose etcd member was removed through etcd's API or by a reset. Their records stay.
     ///
     /// # Errors
     /// The datastore request failed.
@@ -234,11 +253,19 @@ pub(super) async fn join(
     if let Some(known) = &known {
         roles::check_name(known, &request)?;
         let joined = members.iter().find(|member| member.id == known.id);
+        // A voter that asks to join has lost its data.
+        let is_retry = |joined: &pb::Member| {
+            known.instance == request.instance && (joined.is_learner || joined.name.is_empty())
+        };
         match joined {
-            Some(joined) if known.instance == request.instance && joined.peer_ur_ls == request.peer_urls => {
+            Some(joined) if is_retry(joined) && joined.peer_ur_ls == request.peer_urls => {
                 return Ok(Json(reply(&members, &request.peer_urls, &request.instance)));
             }
-            Some(joined) => return Err(taken(&request, joined.id)),
+            Some(joined) if !joined.name.is_empty() && joined.peer_ur_ls == request.peer_urls => {
+                remove_predecessor(supervisor, &request.node, joined.id).await?;
+                return Err(HttpError::unavailable("the former member of this server was removed"));
+            }
+            Some(_) => return Err(taken(&request)),
             None if known.instance != request.instance && known.id == 0 && known.age() < RESERVATION_TTL => {
                 return Err(HttpError::unavailable(format!(
                     "a server named {} is currently joining; if this is a different server, choose another \
@@ -253,7 +280,7 @@ pub(super) async fn join(
     if let Some(own) = unanswered(known.as_ref(), &members, &request) {
         return added(records, key, member, own, &members, &request).await;
     }
-    check_free(&members, &request)?;
+    check_free(supervisor, &members, &request).await?;
     reserve_name(records, &key, found.as_ref(), &member).await?;
     match cluster.add(request.peer_urls.clone(), true).await {
         Ok((own, members)) => added(records, key, member, own.id, &members, &request).await,
@@ -261,24 +288,27 @@ pub(super) async fn join(
     }
 }
 
-/// Removes the member of a server, as `etcdctl member remove` does. Idempotent.
+/// Removes the member that a reinstalled server had, under the same name and address, once the leader has lost it.
+async fn remove_predecessor(supervisor: &Supervisor, node: &str, id: u64) -> Result<(), HttpError> {
+    let failed = |error| HttpError::from_store(&error);
+    let registry = Registry::read(supervisor).await.map_err(failed)?;
+    let unreachable = member_health::unreachable(&supervisor.records).await.map_err(failed)?;
+    if !unreachable.contains(&id) || registry.member_of(node).is_none_or(|member| member.id != id) {
+        return Err(HttpError::unavailable(format!(
+            "the cluster has a member with this name and address, which is replaced once it is found unreachable; \
+             `skiff node delete {node}` on another server removes it now"
+        )));
+    }
+    registry.remove(supervisor, node).await.map_err(|error| error.response(node))
+}
+
+/// Removes the member of a server. Idempotent.
 pub(super) async fn remove(access: ServerAccess, Path(node): Path<String>) -> Result<StatusCode, HttpError> {
     let supervisor = &access.supervisor;
-    let cluster = supervisor.cluster.as_ref().ok_or_else(no_members)?;
-    let record = supervisor.records.get(&key_of(&node)).await.map_err(|e| HttpError::from_store(&e))?;
-    let Some(server) = record.as_ref().map(Member::read).transpose()? else {
-        return Ok(StatusCode::NO_CONTENT);
-    };
-    let members = cluster.members(true).await.map_err(|e| HttpError::from_store(&e))?;
-    // A member whose ID was never recorded has not started, and is known by its address alone.
-    let host = server.address.rsplit_once(':').map(|(host, _)| format!("https://{host}:{PEER_PORT}"));
-    let is_its = |member: &&pb::Member| match server.id {
-        0 => member.name.is_empty() && host.as_ref().is_some_and(|url| member.peer_ur_ls.contains(url)),
-        id => member.id == id,
-    };
-    if let Some(member) = members.iter().find(is_its) {
-        cluster.remove(member.id).await.map_err(|e| HttpError::from_store(&e))?;
-        tracing::info!(node, member = format!("{:x}", member.id), "removed a server's member");
+    supervisor.cluster.as_ref().ok_or_else(no_members)?;
+    let registry = Registry::read(supervisor).await.map_err(|e| HttpError::from_store(&e))?;
+    if registry.member_of(&node).is_some() {
+        registry.remove(supervisor, &node).await.map_err(|error| error.response(&node))?;
     }
     Ok(StatusCode::NO_CONTENT)
 }
@@ -338,27 +368,27 @@ fn check(request: &MemberRequest) -> Result<(), HttpError> {
 }
 
 /// Refuses a peer URL that an existing member has.
-fn check_free(members: &[pb::Member], request: &MemberRequest) -> Result<(), HttpError> {
+async fn check_free(
+    supervisor: &Supervisor,
+    members: &[pb::Member],
+    request: &MemberRequest,
+) -> Result<(), HttpError> {
     let at =
         members.iter().find(|member| member.peer_ur_ls.iter().any(|url| request.peer_urls.contains(url)));
-    match at {
-        None => Ok(()),
-        Some(member) => Err(HttpError::conflict(format!(
-            "the cluster already has a member at {} ({:x}{}): if that server is permanently gone, remove it with \
-             `etcdctl member remove {:x}` on another server; otherwise set a different --node-ip on this one",
-            request.peer_urls.join(", "),
-            member.id,
-            if member.name.is_empty() { String::new() } else { format!(", {}", member.name) },
-            member.id,
-        ))),
-    }
+    let Some(member) = at else { return Ok(()) };
+    let name = Registry::read(supervisor).await.map_err(|e| HttpError::from_store(&e))?.name_of(member.id);
+    Err(HttpError::conflict(format!(
+        "the cluster already has a member at {} ({name}): if that server is permanently gone, run \
+         `skiff node delete {name}` on another server; otherwise set a different --node-ip on this one",
+        request.peer_urls.join(", "),
+    )))
 }
 
-pub(super) fn taken(request: &MemberRequest, id: u64) -> HttpError {
+pub(super) fn taken(request: &MemberRequest) -> HttpError {
+    let name = &request.node;
     HttpError::conflict(format!(
-        "the name {} is in use by another server: choose another --node-name or, if that server is permanently gone, \
-         remove it with `etcdctl member remove {id:x}` on another server and restart",
-        request.node
+        "the name {name} is in use by another server: choose another --node-name or, if that server is permanently \
+         gone, run `skiff node delete {name}` on another server and restart"
     ))
 }
 

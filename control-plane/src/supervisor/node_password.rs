@@ -13,7 +13,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
-use super::{HttpError, Supervisor};
+use super::{HttpError, Supervisor, members};
 use crate::records::{Change, Record, Records};
 use crate::token::random;
 
@@ -84,7 +84,7 @@ impl Supervisor {
         let key = format!("{PREFIX}{node}");
         let found = self.records.get(&key).await.map_err(|e| HttpError::from_store(&e))?;
         if let Some(record) = &found {
-            let of_server = serde_json::from_slice::<Stored>(&record.value).is_ok_and(|stored| stored.server);
+            let of_server = Holder::of(record) == Holder::Server;
             let same = ensure(&self.records, node, password.clone()).await.is_ok();
             // Nothing to do for a server's with this password, nor for an agent's with another.
             if of_server == same {
@@ -134,7 +134,7 @@ impl Supervisor {
 pub(super) async fn release_before(records: &Records, node: &str, revision: i64) -> Result<(), Error> {
     let key = format!("{PREFIX}{node}");
     if let Some(record) = records.get(&key).await?.filter(|record| record.revision < revision)
-        && !serde_json::from_slice::<Stored>(&record.value).is_ok_and(|stored| stored.server)
+        && Holder::of(&record) == Holder::Agent
         && records.change(&[Change::DeleteAt(key, record.revision)]).await?
     {
         tracing::info!(node, "released the name of a deleted Node");
@@ -148,6 +148,31 @@ pub(super) enum Holder {
     Agent,
     /// A server's own node.
     Server,
+}
+
+impl Holder {
+    fn of(record: &Record) -> Holder {
+        match serde_json::from_slice::<Stored>(&record.value) {
+            Ok(stored) if stored.server => Holder::Server,
+            _ => Holder::Agent,
+        }
+    }
+}
+
+/// The kind of node that has a name; none where it is free.
+pub(super) async fn holder(records: &Records, node: &str) -> Result<Option<Holder>, Error> {
+    Ok(records.get(&format!("{PREFIX}{node}")).await?.as_ref().map(Holder::of))
+}
+
+/// Releases the name of a server's own node, unless a server is registered under it.
+pub(super) async fn release_former_server(records: &Records, node: &str) -> Result<(), Error> {
+    let key = format!("{PREFIX}{node}");
+    if let Some(record) = records.get(&key).await?.filter(|record| Holder::of(record) == Holder::Server) {
+        records
+            .change(&[Change::Expect(members::key_of(node), 0), Change::DeleteAt(key, record.revision)])
+            .await?;
+    }
+    Ok(())
 }
 
 /// Compares a password with that of the node that has the name; none where the name is free.

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use axum::body::Body;
 use axum::extract::{Path, Request};
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
@@ -14,19 +14,20 @@ use serde::{Deserialize, Serialize};
 use skiff_token::wire;
 use skiff_tunnel::upgrade::respond;
 use tokio::io::copy_bidirectional_with_sizes;
-use tokio::net::TcpStream;
 
 use super::access::{AgentAccess, Caller, MasterAccess, ServerAccess};
 use super::body::Json;
-use super::members::{self, Member};
-use super::{HttpError, Role, Supervisor, certificates, node_password};
-use crate::records::Change;
+use super::node_password::Holder;
+use super::removal::Registry;
+use super::{HttpError, Supervisor, certificates, node_password};
+use crate::join::{self, ServerUrl};
+use crate::token;
 use crate::tunnels::{AdmitError, DialError, Node};
 
 /// The timeout of a protocol upgrade.
 const UPGRADE_TIMEOUT: Duration = Duration::from_secs(10);
-/// A server that accepts no connection within this time is not running.
-const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long another server may take to identify itself, before the next is tried.
+const DELEGATE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The buffer size per direction of a proxied connection.
 const COPY_BYTES: usize = 16 << 10;
 
@@ -124,10 +125,26 @@ pub(super) async fn list(access: ServerAccess) -> Result<Json<Vec<NodeEntry>>, H
     Ok(Json(names.into_iter().map(entry).collect()))
 }
 
-/// Releases a node name, so that another host can join with it.
+/// Releases a node name, so that another host can join with it, and removes the server of that name.
 pub(super) async fn remove(access: ServerAccess, Path(name): Path<String>) -> Result<StatusCode, HttpError> {
-    let was_server = unregister(&access.supervisor, &name).await?;
-    let forgotten = node_password::forget(&access.supervisor.records, &name).await;
+    let (supervisor, failed) = (&access.supervisor, |error| HttpError::from_store(&error));
+    let registry = Registry::read(supervisor).await.map_err(failed)?;
+    let is_agent =
+        node_password::holder(&supervisor.records, &name).await.map_err(failed)? == Some(Holder::Agent);
+    let is_own = supervisor.description.get().is_some_and(|own| own.name == name);
+    let was_server = match registry.servers.get(&name) {
+        // A separate agent may have the name of a server with --disable-agent, which stays while it runs.
+        Some(server) => !(is_agent && (is_own || registry.is_running(server).await)),
+        None => !is_agent && registry.find_member(&name).is_some(),
+    };
+    if was_server {
+        if let Some(member) = registry.member_of(&name).filter(|_| is_own) {
+            registry.check_other_voter(member.id).map_err(|error| error.response(&name))?;
+            return delegate(supervisor, &registry, &name).await;
+        }
+        registry.remove(supervisor, &name).await.map_err(|error| error.response(&name))?;
+    }
+    let forgotten = node_password::forget(&supervisor.records, &name).await;
     match forgotten.map_err(|e| HttpError::from_store(&e))? || was_server {
         true => {
             tracing::info!(node = name, "released a node name");
@@ -137,21 +154,34 @@ pub(super) async fn remove(access: ServerAccess, Path(name): Path<String>) -> Re
     }
 }
 
-/// Deletes the record of a stopped server that has no etcd member, whose removal would say that it has left.
-/// One that runs stays: rotations of keys and CAs must wait for it.
-async fn unregister(supervisor: &Supervisor, name: &str) -> Result<bool, HttpError> {
-    let (key, failed) = (members::key_of(name), |error| HttpError::from_store(&error));
-    let Some(record) = supervisor.records.get(&key).await.map_err(failed)? else { return Ok(false) };
-    let server = Member::read(&record)?;
-    if supervisor.cluster.is_some() && server.role != Role::ControlPlane {
-        return Ok(false);
+/// Has another server remove this one, which could not delete its records without its member.
+async fn delegate(supervisor: &Supervisor, registry: &Registry, name: &str) -> Result<StatusCode, HttpError> {
+    let token = token::saved(&supervisor.layout).map_err(HttpError::internal)?;
+    let token = token.ok_or_else(|| HttpError::internal("server/token is missing"))?;
+    let own = registry.servers.get(name).map(|server| &server.record.address);
+    for other in registry.others(name) {
+        let url = ServerUrl::parse(&format!("https://{}", other.address)).ok();
+        let Some(url) = url.filter(|_| other.id != 0 && own != Some(&other.address)) else { continue };
+        let Ok(Ok(client)) = tokio::time::timeout(DELEGATE_TIMEOUT, join::trusted(&url, &token)).await else {
+            continue;
+        };
+        if let Some(cluster) = &supervisor.cluster {
+            // It saves an election, and fails unless this member leads.
+            let _ = cluster.move_leader(other.id).await;
+        }
+        // A server of an earlier release removes a member on the first route alone.
+        for route in ["members", "nodes"] {
+            let reply = client.call(Method::DELETE, &format!("{}/{route}/{name}", wire::PREFIX), None).await;
+            let reply = reply.map_err(|error| HttpError::unavailable(error.to_string()))?;
+            if !reply.status.is_success() && (route, reply.status) != ("nodes", StatusCode::NOT_FOUND) {
+                return Err(HttpError::new(reply.status, reply.message()));
+            }
+        }
+        return Ok(StatusCode::NO_CONTENT);
     }
-    let is_successor = |other: &Member| other.address == server.address && other.written > server.written;
-    let dialled = tokio::time::timeout(DIAL_TIMEOUT, TcpStream::connect(&server.address)).await;
-    if matches!(dialled, Ok(Ok(_))) && !members::registered(supervisor).await?.values().any(is_successor) {
-        return Ok(false);
-    }
-    supervisor.records.change(&[Change::DeleteAt(key, record.revision)]).await.map_err(failed)
+    Err(HttpError::unavailable(format!(
+        "cannot remove server {name}: it reaches no other server; run this on one"
+    )))
 }
 
 impl From<AdmitError> for HttpError {

@@ -36,17 +36,15 @@ pub(super) fn api_servers(servers: impl IntoIterator<Item = Member>) -> Vec<Stri
     listed.into_iter().map(|server| server.address).collect()
 }
 
-/// The name of a server without etcd stays reserved even while it is down.
+/// The name of a server without etcd stays reserved even while it is down, unless it was reinstalled at its address.
 pub(super) fn check_name(known: &Member, request: &MemberRequest) -> Result<(), HttpError> {
-    if known.role != Role::ControlPlane || known.instance == request.instance {
-        return Ok(());
+    match known.role != Role::ControlPlane
+        || known.instance == request.instance
+        || known.address == request.address
+    {
+        true => Ok(()),
+        false => Err(members::taken(request)),
     }
-    Err(HttpError::conflict(format!(
-        "the name {} is in use by another server: choose another --node-name or, if that server is permanently gone, \
-         release the name with `etcdctl del {}` on another server and restart",
-        request.node,
-        members::key_of(&request.node)
-    )))
 }
 
 /// Joins a server without an etcd member, reserving its name.
@@ -60,8 +58,8 @@ pub(super) async fn join_without_store(
     let found = records.get(&key).await.map_err(|e| HttpError::from_store(&e))?;
     let known = found.as_ref().map(Member::read).transpose()?;
     if let Some(known) = known.filter(|known| known.instance != request.instance) {
-        if let Some(member) = members.iter().find(|member| member.id == known.id) {
-            return Err(members::taken(request, member.id));
+        if members.iter().any(|member| member.id == known.id) {
+            return Err(members::taken(request));
         }
         check_name(&known, request)?;
     }

@@ -5,6 +5,7 @@
 mod dns;
 mod helm;
 mod local_path;
+mod members;
 mod metrics;
 mod servicelb;
 mod snapshots;
@@ -54,6 +55,7 @@ pub(super) async fn start(context: &Context<'_>, tasks: &mut JoinSet<()>) -> Res
     packaged.extend(traefik::start(context)?);
     servicelb::start(context, tasks)?;
     snapshots::start(context, tasks)?;
+    members::start(context, tasks);
 
     let Context { config, api, stop, .. } = context;
     files::make_dir(&config.layout.manifests())?;

@@ -1,7 +1,9 @@
 //! The flags that select the datastore.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
+use skiff_control_plane::etcd::member_health::UNREACHABLE_AFTER;
 use skiff_control_plane::layout::Layout;
 use skiff_sql::endpoint::{Endpoint as Datastore, Environment, TlsFiles};
 
@@ -27,6 +29,17 @@ pub(super) fn check_conflicts(settings: &Settings) -> Result<(), String> {
     Ok(())
 }
 
+/// `--etcd-dead-member-timeout`; `None` where it is off.
+pub(super) fn dead_member_timeout(settings: &Settings) -> Result<Option<Duration>, String> {
+    match settings.duration("etcd-dead-member-timeout") {
+        Duration::ZERO => Ok(None),
+        timeout if timeout >= UNREACHABLE_AFTER => Ok(Some(timeout)),
+        _ => {
+            Err(format!("--etcd-dead-member-timeout must be 0 or at least {} s", UNREACHABLE_AFTER.as_secs()))
+        }
+    }
+}
+
 /// Names the flags that the selected datastore does not use. As in K3s, the endpoint wins.
 fn warn_of_unused(settings: &Settings, warnings: &mut Vec<String>) {
     let is_external = !settings.text("datastore-endpoint").is_empty();
@@ -34,7 +47,7 @@ fn warn_of_unused(settings: &Settings, warnings: &mut Vec<String>) {
         (is_external, &["server", "cluster-init"], "servers find each other through --datastore-endpoint"),
         (
             is_external || settings.bool("disable-etcd"),
-            &["etcd-arg", "etcd-expose-metrics", "etcd-learner-timeout"],
+            &["etcd-arg", "etcd-expose-metrics", "etcd-learner-timeout", "etcd-dead-member-timeout"],
             "this server does not run the embedded datastore",
         ),
         (
