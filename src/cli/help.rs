@@ -173,7 +173,8 @@ Manages the nodes of a cluster. Requires a running server.
 Usage:
   skiff node list                  List all nodes that have joined, and their tunnel status.
   skiff node delete <name>...      Release node names so that other hosts can join with them.
-                                   Stop them first. A server without an etcd member also leaves the cluster.
+                                   A server also leaves the cluster, with its etcd member, unless that would
+                                   cost the quorum. Stop agents, and servers without a member, first.
 ";
     format!("{usage}{}", listed(&NODE))
 }

@@ -23,6 +23,7 @@ mod pages;
 mod races;
 mod readiness;
 mod refusals;
+mod replacing;
 mod reset;
 mod roles;
 mod rotation;
@@ -154,7 +155,7 @@ fn who_may_not_join_is_told_why_and_changes_nothing() {
         ),
         (
             vec!["--token", &token, "--node-name=s1"],
-            vec!["the name s1 is in use by another server", "member remove"],
+            vec!["the name s1 is in use by another server", "skiff node delete s1"],
         ),
     ] {
         stranger.start(&[&join[..], &flags].concat());
@@ -186,11 +187,7 @@ fn a_removed_server_is_told_so_and_may_join_anew() {
     hosts[0].etcdctl(&format!("member remove {id}")).expect("it is removed");
     let (code, log) = hosts[2].ended();
     assert_eq!(code, Some(1), "{log}");
-    assert!(log.contains("removed from the cluster") && log.contains("delete server/db/etcd"), "{log}");
-    hosts[2].start(&["--server", FIRST]);
-    let (code, log) = hosts[2].ended();
-    assert!(code == Some(1) && log.contains("delete server/db/etcd"), "{log}");
-    std::fs::remove_dir_all(hosts[2].server_dir().join("db/etcd")).expect("what it says");
+    assert!(log.contains("removed from the cluster") && log.contains("restart it"), "{log}");
     hosts[2].start(&["--server", FIRST]);
     hosts[2].ready();
     eventually("it is a member again", || match hosts[0].members()? {

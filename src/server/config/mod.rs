@@ -113,6 +113,8 @@ pub(super) struct Config {
     pub(super) etcd_args: Vec<String>,
     /// How long a learner may make no progress before it is removed.
     pub(super) learner_timeout: Duration,
+    /// How long a voter must be unreachable before a replacement takes its place.
+    pub(super) dead_member_timeout: Option<Duration>,
     /// The snapshot configuration.
     pub(super) snapshots: Snapshots,
     /// The time zone of their schedule.
@@ -239,6 +241,7 @@ impl Config {
             kubeconfig_copy: kubeconfig::copy_options(settings, &mut warnings),
             etcd_args: settings.strings("etcd-arg"),
             learner_timeout: learner_timeout(settings)?,
+            dead_member_timeout: datastore::dead_member_timeout(settings)?,
             snapshots,
             snapshot_zone,
             expose_metrics: settings.bool("etcd-expose-metrics"),

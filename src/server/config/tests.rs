@@ -58,6 +58,7 @@ fn what_cannot_be_is_refused_and_secrets_are_not_shown() {
         (vec!["--certificate-lifetime=59s"], "--certificate-lifetime"),
         (vec!["--https-listen-port=0"], "--https-listen-port"),
         (vec!["--etcd-learner-timeout=1s"], "--etcd-learner-timeout"),
+        (vec!["--etcd-dead-member-timeout=1s"], "--etcd-dead-member-timeout"),
         (vec!["--cluster-cidr=10.42.0.0/25"], "--cluster-cidr: \"10.42.0.0/25\" has no room for a node"),
         (vec!["--node-name=a_b"], "--node-name"),
         (vec!["--service-cidr=10.43.0.0/16,10.44.0.0/16"], "--service-cidr: cannot add \"10.44.0.0/16\""),
