@@ -4,6 +4,7 @@ use std::io::Write;
 
 use serde_json::json;
 use skiff_backup::{Change, Error};
+use skiff_control_plane::snapshots::resolve_name;
 
 use super::progress::Bar;
 use super::{Invocation, Subcommand};
@@ -19,6 +20,9 @@ async fn diff(invocation: &Invocation) -> Result<String, String> {
     let [older, newer] = &invocation.args[..] else {
         return Err("specify two snapshots; skiff etcd-snapshot ls lists them".to_owned());
     };
+    let repository = invocation.repository()?;
+    let older = resolve_name(&repository, older).await.map_err(|error| error.to_string())?;
+    let newer = resolve_name(&repository, newer).await.map_err(|error| error.to_string())?;
     let as_json = invocation.settings.text("output") == "json";
     let (mut added, mut changed, mut removed) = (0_u64, 0_u64, 0_u64);
     // There may be millions of changes, so they are streamed.
@@ -39,7 +43,7 @@ async fn diff(invocation: &Invocation) -> Result<String, String> {
         };
         written.map_err(|error| Error::Refused(format!("failed to write output: {error}")))
     };
-    let compared = invocation.repository()?.diff(older, newer, &Bar::new(), &mut visit).await;
+    let compared = repository.diff(&older, &newer, &Bar::new(), &mut visit).await;
     compared.map_err(|error| error.to_string())?;
     out.flush().map_err(|error| format!("failed to write output: {error}"))?;
     eprintln!("{added} added, {changed} changed, {removed} removed");

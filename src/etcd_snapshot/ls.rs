@@ -62,6 +62,9 @@ fn table(files: &[SnapshotFile]) -> String {
             if file.status.revision > 0 { file.status.revision.to_string() } else { "-".to_owned() },
         ]
     }));
+    // Servers of earlier releases each list all files of a share.
+    let mut seen = std::collections::HashSet::new();
+    rows.retain(|row| seen.insert(row.clone()));
     let mut text = table::aligned(&rows);
     for file in failed {
         let reason = file.status.error.as_ref().map_or("", |error| error.message.as_str());
@@ -87,7 +90,8 @@ mod tests {
                            "kind": "scheduled", "error": (!ready).then(|| json!({"time": "", "message": "full"}))},
             })
         };
-        let files: Vec<SnapshotFile> = serde_json::from_value(json!([file(false), file(true)])).unwrap();
+        let files: Vec<SnapshotFile> =
+            serde_json::from_value(json!([file(false), file(true), file(true)])).unwrap();
         let text = table(&files);
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(

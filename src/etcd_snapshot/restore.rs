@@ -24,7 +24,8 @@ Restores a snapshot: replaces the cluster's data, and keeps the old data next to
 all servers first. The same as skiff server --cluster-reset --cluster-reset-restore-path.
 
 Usage:
-  skiff etcd-snapshot restore <name> [flags]   A name that ls shows, or \"newest\".
+  skiff etcd-snapshot restore <name> [flags]   A name that ls shows, or \"newest\". The NAME of
+                                               save --name selects the newest of that name.
   skiff etcd-snapshot restore <file> [flags]   A file from Skiff, etcd, K3s or RKE2.
   skiff etcd-snapshot restore s3://BUCKET/FOLDER/NAME --s3 [flags]
                                                An object in S3; NAME may be \"newest\".

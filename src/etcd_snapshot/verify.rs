@@ -1,6 +1,7 @@
 //! `skiff etcd-snapshot verify`
 
 use serde_json::json;
+use skiff_control_plane::snapshots::resolve_name;
 
 use super::progress::Bar;
 use super::{Invocation, Subcommand, output};
@@ -20,8 +21,13 @@ async fn verify(invocation: &Invocation) -> Result<String, String> {
     let mut reports = Vec::new();
     let mut errors = Vec::new();
     for name in &invocation.args {
-        match repository.verify(name, &Bar::new()).await {
-            Ok(report) => reports.push((name, report)),
+        let verified = async {
+            let name = resolve_name(&repository, name).await?;
+            let report = repository.verify(&name, &Bar::new()).await;
+            report.map(|report| (name, report))
+        };
+        match verified.await {
+            Ok(report) => reports.push(report),
             Err(error) => errors.push(format!("{name}: {error}")),
         }
     }

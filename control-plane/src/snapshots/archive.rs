@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use skiff_backup::{Error, Info, Kind, Moment, Notes, Result, Save, Silent};
+use skiff_health::Check;
 use skiff_store::{ApiError, Error as StoreError};
 use tokio::time::Instant;
 
@@ -80,13 +81,14 @@ impl<'a> Archive<'a> {
     }
 
     /// Archives what changes until something fails.
-    pub(super) async fn run(&mut self) -> Error {
+    pub(super) async fn run(&mut self, check: &Check) -> Error {
         self.moved = false;
         loop {
             if let Err(error) = self.step().await {
                 return error;
             }
             self.moved = true;
+            check.pass();
             self.watch_for(self.interval).await;
         }
     }
@@ -224,7 +226,7 @@ impl<'a> Archive<'a> {
         chain.base = long;
         let names: Vec<String> = short.into_iter().map(|link| link.name).collect();
         if self.manager.settings.places.s3.is_some() {
-            self.manager.s3_queue.replace(names.clone());
+            self.manager.s3_queue.replace(names.clone(), chain.base.name.clone());
         }
         remove(self.manager.own.folder.as_ref(), &[], &names).await?;
         // Keep the samples that a newer full snapshot would need as the base.

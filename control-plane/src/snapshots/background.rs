@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use skiff_backup::{Error, Info, Kind, Result, Silent};
+use skiff_health::{Area, Check};
 
 use super::archive::Archive;
 use super::file::SnapshotFile;
@@ -92,15 +93,16 @@ impl SnapshotManager {
     async fn run_archiver(&self) {
         let Some(interval) = self.settings.archive else { return };
         let mut archive = Archive::new(self, interval);
-        let mut failures = 0;
+        let (mut failures, check) = (0, Check::new(Area::Snapshots));
         loop {
-            match archive.run().await {
+            match archive.run(&check).await {
                 Error::Refused(why) if self.check_member().is_err() => {
                     tracing::debug!(why, "changes are not archived");
                 }
                 error => {
                     failures = if archive.has_moved() { 1 } else { failures + 1 };
                     tracing::warn!(%error, "failed to archive changes; retrying");
+                    check.fail(format!("changes are not being archived: {error}"));
                 }
             }
             archive.watch_for(backoff(failures.max(1))).await;
@@ -119,23 +121,27 @@ impl SnapshotManager {
     }
 
     async fn run_s3_queue(&self) {
-        let mut failures = 0;
+        let (mut failures, check) = (0, Check::new(Area::Snapshots));
         while let Err(error) = self.requeue_uploads().await {
             failures += 1;
             tracing::warn!(%error, "failed to reconcile local and S3 snapshots; retrying");
+            check.fail(format!("snapshots are not reaching S3: {error}"));
             tokio::time::sleep(backoff(failures)).await;
         }
         failures = 0;
+        check.pass();
         loop {
             let task = self.s3_queue.next().await;
             match self.run_s3_task(&task).await {
                 Ok(()) => {
                     self.s3_queue.done(&task);
+                    check.pass();
                     failures = 0;
                 }
                 Err(error) => {
                     failures += 1;
                     tracing::warn!(%error, "S3 operation failed; retrying");
+                    check.fail(format!("snapshots are not reaching S3: {error}"));
                     tokio::time::sleep(backoff(failures)).await;
                 }
             }
@@ -156,12 +162,20 @@ impl SnapshotManager {
         Ok(())
     }
 
-    async fn run_s3_task(&self, task: &S3Task) -> Result<()> {
+    pub(super) async fn run_s3_task(&self, task: &S3Task) -> Result<()> {
         let backends = self.backends().await;
         backends.check_bucket()?;
         let Some(bucket) = &backends.bucket else { return Ok(()) };
         match task {
-            S3Task::Remove(names) => {
+            S3Task::Remove { names, merged } => {
+                if bucket.find(merged).await?.is_none() {
+                    tracing::warn!(
+                        snapshot = merged,
+                        "a merged increment is not in S3; keeping those that it replaces"
+                    );
+                    self.gap.store(true, Ordering::Relaxed);
+                    return Ok(());
+                }
                 for name in names.iter().rev() {
                     if let Err(error) = bucket.delete(name).await {
                         // The credentials may allow writes but not deletes. It is deleted later with its full

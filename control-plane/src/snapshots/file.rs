@@ -196,6 +196,15 @@ impl SnapshotFile {
         self
     }
 
+    /// Whether this is another server's record of the same file on a share, and the one to keep: that of the server
+    /// that took the snapshot, or else of the first by name.
+    pub(super) fn supersedes(&self, other: &SnapshotFile) -> bool {
+        let is_foreign = |file: &SnapshotFile| file.spec.node_name != file.storage();
+        self.spec.location == other.spec.location
+            && self.status == other.status
+            && (is_foreign(self), self.storage()) < (is_foreign(other), other.storage())
+    }
+
     /// Whether it is in S3.
     #[must_use]
     pub fn is_in_bucket(&self) -> bool {

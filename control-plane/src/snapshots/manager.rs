@@ -15,6 +15,7 @@ use tokio::sync::{MutexGuard, watch};
 use super::config_secret::ConfigSecrets;
 use super::file::SnapshotFile;
 use super::index::{self, MAX_ENTRIES, SnapshotIndex};
+use super::name::stem;
 use super::retention::{is_full, prune_oldest, remove};
 use super::s3_queue::S3Queue;
 use super::storage::Backends;
@@ -322,7 +323,7 @@ impl SnapshotManager {
         keep: usize,
         keep_in_bucket: usize,
     ) -> Result<Vec<String>> {
-        let begins = format!("{name}-{}-", self.node);
+        let begins = format!("{name}-{}", self.node);
         let mut gone = Vec::new();
         let mut problem = places.check_bucket().err();
         for place in places.places() {
@@ -348,13 +349,8 @@ impl SnapshotManager {
     /// Whether a snapshot is this node's and is named by this prefix and a timestamp. Another node's name may
     /// start with this node's, and a file with another extension is the user's, such as a checksum or a copy.
     fn is_called(&self, info: &Info, begins: &str) -> bool {
-        let name = info.name.strip_suffix(".enc").unwrap_or(&info.name);
-        let name = name.strip_suffix(".zip").or_else(|| name.strip_suffix(".zst")).unwrap_or(name);
-        let rest = name.strip_prefix(begins);
-        let has_time =
-            rest.is_some_and(|time| !time.is_empty() && time.bytes().all(|byte| byte.is_ascii_digit()));
         // K3s's snapshots do not record the node.
-        has_time && (info.node.is_empty() || info.node == self.node)
+        stem(&info.name) == Some(begins) && (info.node.is_empty() || info.node == self.node)
     }
 
     /// Deletes snapshots and their increments in all backends. Returns the names of those that existed.
@@ -448,8 +444,10 @@ impl SnapshotManager {
                 metrics::newest(own.created, own.size);
             }
             let whole = listed.iter().rev().filter(|info| is_full(info)).take(MAX_ENTRIES);
-            let found =
-                whole.map(|info| SnapshotFile::of(info, &self.node).with_s3(backends.s3.as_ref())).collect();
+            let found = whole.map(|info| SnapshotFile::of(info, &self.node).with_s3(backends.s3.as_ref()));
+            let is_shared =
+                |file: &SnapshotFile| index.files().any(|other| other.supersedes(file) && !is_removed(other));
+            let found = found.filter(|file| !is_shared(file)).collect();
             let here = place.location("");
             index.settle(found, |file| self.is_of(file, &here) || is_removed(file)).await?;
         }

@@ -15,8 +15,8 @@ const MAX_TASKS: usize = 10_000;
 pub(super) enum S3Task {
     /// Upload a local snapshot.
     Upload(String),
-    /// Delete increments that were merged.
-    Remove(Vec<String>),
+    /// Delete increments if the bucket has the one that they were merged into.
+    Remove { names: Vec<String>, merged: String },
 }
 
 /// A FIFO queue of [`S3Task`]s.
@@ -60,7 +60,7 @@ impl S3Queue {
     }
 
     /// Queues the deletion of these snapshots, cancelling instead the uploads that have not started.
-    pub(super) fn replace(&self, mut names: Vec<String>) {
+    pub(super) fn replace(&self, mut names: Vec<String>, merged: String) {
         let mut queue = self.queue.lock();
         let mut in_progress = std::mem::take(&mut queue.in_progress);
         let first_begun = in_progress;
@@ -76,7 +76,7 @@ impl S3Queue {
         queue.in_progress = first_begun;
         drop(queue);
         if !names.is_empty() {
-            self.push(S3Task::Remove(names));
+            self.push(S3Task::Remove { names, merged });
         }
     }
 
@@ -118,11 +118,14 @@ mod tests {
         let first = tasks.next().await;
         assert_eq!(first, S3Task::Upload("a".to_owned()));
         // It is in progress.
-        tasks.replace(vec!["a".to_owned(), "b".to_owned()]);
+        tasks.replace(vec!["a".to_owned(), "b".to_owned()], "c".to_owned());
         tasks.done(&first);
         tasks.requeue(["z".to_owned(), "c".to_owned()].into_iter());
         let uploads = ["z", "c"].map(|name| S3Task::Upload(name.to_owned()));
-        for expected in uploads.into_iter().chain([S3Task::Remove(vec!["a".to_owned()])]) {
+        for expected in uploads
+            .into_iter()
+            .chain([S3Task::Remove { names: vec!["a".to_owned()], merged: "c".to_owned() }])
+        {
             let next = tasks.next().await;
             assert_eq!(next, expected);
             tasks.done(&next);

@@ -236,3 +236,48 @@ async fn a_faster_compaction_begins_a_new_chain() {
     archive.step().await.unwrap();
     assert_eq!(whole(links(&manager).await), Some(last));
 }
+
+#[tokio::test]
+async fn a_file_on_a_share_is_listed_once_and_not_after_its_deletion() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = FaultyStore::new();
+    let taker = manager(&store, dir.path(), "s2");
+    let mut other = manager(&store, dir.path(), "s2");
+    Arc::get_mut(&mut other).unwrap().node = "s1".to_owned();
+    let created = ask(&taker, json!({"operation": "save"})).await.unwrap().created;
+    assert_eq!(list(&other).await, created);
+    assert_eq!(list(&taker).await, created);
+    ask(&taker, json!({"operation": "delete", "name": created})).await.unwrap();
+    assert!(list(&taker).await.is_empty());
+}
+
+#[tokio::test]
+async fn increments_stay_in_the_bucket_unless_the_merged_one_has_arrived() {
+    use super::s3_queue::S3Task;
+    for is_damaged in [true, false] {
+        let dir = tempfile::tempdir().unwrap();
+        let store = FaultyStore::new();
+        let mut manager = manager(&store, dir.path(), "s1");
+        let mut archive = Archive::new(&manager, Duration::from_secs(1));
+        for key in ["a", "b", "c"] {
+            put(&store, key).await;
+            archive.step().await.unwrap();
+        }
+        let files = links(&manager).await;
+        let (short, merged) = (files[1].name.clone(), files[2].name.clone());
+        if is_damaged {
+            let path = dir.path().join("s1").join(&merged);
+            let mut bytes = std::fs::read(&path).unwrap();
+            bytes[100] ^= 1;
+            std::fs::write(path, bytes).unwrap();
+        }
+        let bucket = dir.path().join("bucket");
+        Arc::get_mut(&mut manager).unwrap().own.bucket =
+            Some(Arc::new(skiff_backup::place::Folder::new(&bucket)));
+        let remove = S3Task::Remove { names: vec![short.clone()], merged: merged.clone() };
+        for task in [S3Task::Upload(short.clone()), S3Task::Upload(merged.clone()), remove] {
+            manager.run_s3_task(&task).await.unwrap();
+        }
+        assert_eq!([short, merged].map(|name| bucket.join(name).exists()), [is_damaged, !is_damaged]);
+    }
+}
