@@ -52,6 +52,27 @@ pub enum Operation {
         /// start of the directory's name stands for it.
         adopt: bool,
     },
+    /// Lists the volumes that the node has a record of. The request names no volume.
+    List,
+    /// Checks for a directory that has no record. The request names no volume.
+    Exists {
+        /// The path in a PersistentVolume.
+        path: PathBuf,
+    },
+}
+
+/// A volume that a node has a record of.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Entry {
+    /// The name of the PersistentVolume.
+    pub volume: String,
+    /// Its directory.
+    pub path: PathBuf,
+    /// Whether that exists.
+    pub exists: bool,
+    /// Whether the node created it.
+    pub created: bool,
 }
 
 /// How an operation ended.
@@ -74,6 +95,10 @@ pub enum Response {
     Refused(String),
     /// The operation failed for this reason, and must be repeated.
     Failed(String),
+    /// The result of `List`.
+    Listed(Vec<Entry>),
+    /// The result of `Exists`.
+    Exists(bool),
 }
 
 /// Why a path cannot be used.

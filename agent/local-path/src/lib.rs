@@ -10,6 +10,7 @@ mod create;
 mod delete;
 mod directory;
 mod error;
+mod inspect;
 mod mounts;
 mod records;
 #[cfg(test)]
@@ -75,7 +76,10 @@ impl Volumes {
         let is_uid = |uid: &str| {
             uid.len() == UID_LENGTH && uid.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-')
         };
-        if !volume.strip_prefix("pvc-").is_some_and(is_uid) {
+        // These share the empty name, so that a hung filesystem blocks only one of them.
+        let is_inspection =
+            volume.is_empty() && matches!(operation, Operation::List | Operation::Exists { .. });
+        if !is_inspection && !volume.strip_prefix("pvc-").is_some_and(is_uid) {
             return Err(Error::VolumeName(volume.clone()));
         }
         if !self.busy.lock().insert(volume.clone()) {
@@ -87,6 +91,8 @@ impl Volumes {
             Operation::Abort => self.abort(volume).map(|()| Response::Done),
             Operation::Expand { path, bytes } => directory::check_size(path, *bytes).map(|()| Response::Done),
             Operation::Delete { path, adopt } => self.delete(volume, path, *adopt),
+            Operation::List => self.list(),
+            Operation::Exists { path } => inspect::exists(&api::clean_base(path)?).map(Response::Exists),
         }
     }
 }

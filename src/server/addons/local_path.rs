@@ -8,6 +8,9 @@ use super::{Context, Started};
 pub(super) fn start(context: &Context<'_>, tasks: &mut JoinSet<()>) -> Started {
     let local_path = LocalPath::new(context.api.clone(), context.api.clone(), &context.identity.node);
     let local_path = local_path.map_err(|error| error.to_string())?;
+    if context.is_enabled(COMPONENT) {
+        tasks.spawn(local_path.monitor(context.stop.receiver()));
+    }
     tasks.spawn(match context.is_enabled(COMPONENT) {
         true => local_path.run(context.stop.receiver()),
         false => local_path.run_disabled(context.stop.receiver()),

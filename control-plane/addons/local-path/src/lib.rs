@@ -10,6 +10,7 @@ mod config;
 mod controller;
 mod default_class;
 mod error;
+mod monitor;
 mod nodes;
 mod objects;
 mod pattern;
@@ -45,7 +46,7 @@ pub fn manifest(path: &str) -> Packaged {
 
 /// The provisioner of one server.
 pub struct LocalPath {
-    provisioner: Provisioner,
+    provisioner: Arc<Provisioner>,
     elector: LeaderElector,
 }
 
@@ -61,7 +62,7 @@ impl LocalPath {
     ) -> Result<LocalPath, Error> {
         let client = server.loopback(USER, FIELD_MANAGER);
         let elector = LeaderElector::new(&client, LEASE, identity)?;
-        Ok(LocalPath { provisioner: Provisioner::new(client, kubelets)?, elector })
+        Ok(LocalPath { provisioner: Arc::new(Provisioner::new(client, kubelets)?), elector })
     }
 
     /// Runs until `stop`. It holds its Lease only while there is work, since renewing costs a write every two
@@ -74,6 +75,18 @@ impl LocalPath {
                 }
             };
             tokio::join!(provision, retry(stop.clone(), || self.provisioner.set_default_class()));
+        }
+        .boxed()
+    }
+
+    /// Reports volumes without a directory and directories without a volume, until `stop`.
+    pub fn monitor(&self, mut stop: watch::Receiver<bool>) -> BoxFuture<'static, ()> {
+        let provisioner = self.provisioner.clone();
+        async move {
+            tokio::select! {
+                _ = stop.wait_for(|stop| *stop) => {}
+                () = provisioner.monitor() => {}
+            }
         }
         .boxed()
     }
