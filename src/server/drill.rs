@@ -25,7 +25,7 @@ pub(crate) async fn drill(
 ) -> Result<Value, String> {
     let sockets = ScratchDir::new(None).map_err(|error| error.to_string())?;
     let config = || settings(&data_dir(layout), sockets.path());
-    let drill = Drill::restore(repository, layout, request, member_builder(config()?, None)).await?;
+    let drill = Drill::restore(repository, layout, request, member_builder(config()?, Some(0))).await?;
     let mut member = Running::start(config()?).await?;
     let comparison = drill.verify(&*member.node()).await;
     member.stop().await;

@@ -1,5 +1,7 @@
 //! The flags of `--cluster-reset`, and the wiring of [`skiff_control_plane::reset`].
 
+use std::path::Path;
+
 use skiff_control_plane::etcd::member::{EtcdMember, generate_name};
 use skiff_control_plane::pki::{Names, Pki};
 use skiff_control_plane::reset::{self, ResetOptions, Source};
@@ -13,6 +15,9 @@ use crate::cli::Settings;
 use crate::config::Config as EtcdConfig;
 use crate::datastore::fill_database;
 use crate::util::restore::{self, Unmade};
+
+/// The value of `--bump-revision` that leaves the amount to the reset.
+const AUTOMATIC_BUMP: i64 = -1;
 
 /// Resets the cluster, and prints what to do next.
 pub(super) async fn run(config: &Config, request: &Reset) -> Result<(), String> {
@@ -53,9 +58,13 @@ fn member_config(config: &Config, member: &EtcdMember) -> Result<EtcdConfig, Str
     Ok(settings)
 }
 
-/// Creates the data directory of a member with this configuration.
+/// Creates the data directory of a member with this configuration; `bump` is [`Reset::bump`].
 pub(super) fn member_builder(config: EtcdConfig, bump: Option<i64>) -> impl reset::CreateMember {
-    move |source: &mut Source| match restore::make(&config, bump, |dir| source.fill(dir)) {
+    let finish = move |dir: &Path| if bump.is_none() { reset::bump_revision(dir) } else { Ok(()) };
+    let by = bump.filter(|by| *by > 0);
+    move |source: &mut Source| match restore::make(&config, by, |dir| {
+        source.fill(dir).and_then(|()| finish(dir))
+    }) {
         Ok(restored) => Ok(restored.revision),
         Err(Unmade::Contents(error)) => Err(source.explain(&error)),
         Err(Unmade::Place(problem)) => Err(problem),
@@ -69,12 +78,12 @@ pub(super) fn member_builder(config: EtcdConfig, bump: Option<i64>) -> impl rese
 pub(super) fn from_settings(settings: &Settings) -> Result<Option<Reset>, String> {
     let path = settings.text("cluster-reset-restore-path");
     let until = until(settings)?;
-    let bump = settings.int("bump-revision");
+    let bump = Some(settings.int("bump-revision")).filter(|by| *by != AUTOMATIC_BUMP);
     if !settings.bool("cluster-reset") {
         let alone = [
             ("cluster-reset-restore-path", !path.is_empty()),
             ("to-revision or --to-time", until != Until::End),
-            ("bump-revision", bump != 0),
+            ("bump-revision", bump.is_some_and(|by| by != 0)),
         ];
         return match alone.into_iter().find(|(_, given)| *given) {
             Some((flag, _)) => Err(format!(
@@ -97,11 +106,11 @@ pub(super) fn from_settings(settings: &Settings) -> Result<Option<Reset>, String
     if path.is_empty() && until != Until::End {
         return Err("--to-revision and --to-time need --cluster-reset-restore-path".to_owned());
     }
-    if bump < 0 {
-        return Err("--bump-revision must not be negative".to_owned());
+    if bump.is_some_and(|by| by < 0) {
+        return Err("--bump-revision must not be negative, except for the default of -1".to_owned());
     }
     let restore = (!path.is_empty()).then(|| Restore { path: path.to_owned(), until });
-    Ok(Some(Reset { restore, bump: Some(bump).filter(|by| *by > 0) }))
+    Ok(Some(Reset { restore, bump }))
 }
 
 fn until(settings: &Settings) -> Result<Until, String> {

@@ -38,6 +38,6 @@ impl NewServer {
     /// Restores a snapshot that the token in its data directory decrypts.
     pub(crate) async fn restore(&self, snapshot: &Path) -> Result<(), String> {
         let restore = Restore { path: snapshot.display().to_string(), until: Until::End };
-        reset::reset(&self.0, &Reset { restore: Some(restore), bump: None }).await.map(drop)
+        reset::reset(&self.0, &Reset { restore: Some(restore), bump: Some(0) }).await.map(drop)
     }
 }

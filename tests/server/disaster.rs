@@ -116,7 +116,8 @@ fn a_cluster_comes_back_from_its_snapshots() {
     std::fs::copy(backup.join(scheduled.file_name().expect("a name")), &kept).expect("a copy");
     drop(load);
     lose_everything(&mut machines);
-    let named = |line: &String| line.replace("newest", "/mnt/backup/kept");
+    // With its history, so that the hashes can be compared.
+    let named = |line: &String| line.replace("newest", "/mnt/backup/kept --bump-revision=0");
     follow(&mut machines, &restore.iter().map(named).collect::<Vec<_>>());
     all_hold(&machines[2], 3, Path::new("/mnt/backup/kept"));
 

@@ -206,7 +206,7 @@ fn a_healthy_start_logs_no_warning() {
 
 #[test]
 fn servers_and_kine_on_a_database() {
-    let [account, servers, shared, kine, migration] = blocks("datastores.md");
+    let [account, servers, shared, dump, load, restore, kine, migration] = blocks("datastores.md");
     let scratch = Scratch::new("pages");
     let lab = Lab::new(scratch.path());
     let files = Certificates::new("postgres");
@@ -217,8 +217,10 @@ fn servers_and_kine_on_a_database() {
     let postgres = db.inside(|| PostgresServer::start_with(Disk::Relaxed, &["listen_addresses=*", &hba]));
     let mut machines = [1, 2, 3].map(|number| Machine::new(&lab, number));
     for machine in &mut machines {
-        std::os::unix::fs::symlink(PostgresServer::psql(), machine.host.dir.join("bin/psql"))
-            .expect("a link");
+        for program in ["psql", "pg_dump"] {
+            let link = machine.host.dir.join("bin").join(program);
+            std::os::unix::fs::symlink(PostgresServer::psql().with_file_name(program), link).expect("a link");
+        }
         machine.host.set("PGPORT", postgres.port.to_string());
     }
     // What psql would prompt for.
@@ -227,6 +229,21 @@ fn servers_and_kine_on_a_database() {
     follow(&mut machines, &servers);
     let read = follow(&mut machines, &shared);
     assert!(read.contains("greeting: hello"), "{read}");
+    follow(&mut machines, &dump);
+    follow(&mut machines, &load);
+    // The second time, clients have seen the revisions that followed the first restore.
+    for _ in 0..2 {
+        let create = "skiff kubectl create configmap later -o jsonpath={.metadata.resourceVersion}";
+        let seen = machines[1].run(create).expect("a ConfigMap");
+        machines.iter_mut().for_each(Machine::interrupt);
+        let listed = follow(&mut machines, &restore);
+        assert!(listed.contains("hello") && !listed.contains("later"), "{listed}");
+        let watch = format!(
+            "skiff kubectl get --raw '/api/v1/configmaps?watch=1&timeoutSeconds=60&resourceVersion={seen}'"
+        );
+        let events = machines[1].run(&watch).expect("a watch");
+        assert!(events.contains(r#""code":410"#), "{events}");
+    }
     follow(&mut machines, &kine);
     machines[2].interrupt();
     assert_eq!(follow(&mut machines, &migration), "greeting\nhello\n");

@@ -23,6 +23,7 @@ mod encrypted;
 mod flag;
 mod report;
 mod request;
+mod revision;
 mod source;
 mod switch;
 
@@ -39,6 +40,7 @@ use skiff_token::Token;
 use self::report::PreviousData;
 pub use self::report::ResetReport;
 pub use self::request::{Reset, Restore, Until};
+pub use self::revision::bump_revision;
 pub use self::source::{NEWEST, SnapshotChain, Source};
 use self::switch::Switch;
 use crate::layout::Layout;
@@ -196,7 +198,6 @@ async fn replace_data(
     Ok(ResetReport {
         source,
         revision,
-        bumped: request.bump.is_some(),
         member: options.member_name.to_owned(),
         supervisor: options.supervisor.to_owned(),
         aside,

@@ -9,7 +9,6 @@ use super::source::Source;
 pub struct ResetReport {
     pub(super) source: Source,
     pub(super) revision: i64,
-    pub(super) bumped: bool,
     /// The name of the only member.
     pub(super) member: String,
     /// The advertised host and port of this server's supervisor.
@@ -40,7 +39,7 @@ impl fmt::Display for ResetReport {
                 writeln!(f, "It keeps this server's data, up to revision {}.", self.revision)?
             }
             Source::Snapshot(chain) => {
-                writeln!(f, "Restored {}, up to revision {}.", chain.name, self.revision)?;
+                writeln!(f, "Restored {}, up to revision {}.", chain.name, chain.revision)?;
                 self.origin(f, chain.k3s_records)?;
                 if let Some(encrypted) = &chain.encrypted {
                     writeln!(f, "{encrypted}")?;
@@ -70,7 +69,7 @@ impl fmt::Display for ResetReport {
             )?;
         }
         self.next(f)?;
-        self.caches(f)
+        self.newer_state(f)
     }
 }
 
@@ -115,17 +114,24 @@ impl ResetReport {
         )
     }
 
-    /// Warns that watches may resume from revisions that the old cluster used for other changes.
-    fn caches(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (&self.source, self.bumped) {
-            (Source::Snapshot(_), false) => write!(
+    /// Says what becomes of clients, nodes and volumes that are newer than a snapshot.
+    fn newer_state(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Source::Snapshot(chain) = &self.source else { return Ok(()) };
+        let revision = self.revision;
+        match revision > chain.revision {
+            true => {
+                writeln!(f, "\nThe cluster continues at revision {revision}, so running clients relist.")?
+            }
+            false => writeln!(
                 f,
-                "\nRunning clients that have seen revisions after {} will treat stale data as current: restart them \
-                 (agents, controllers, operators). If that is not possible, repeat the restore with --bump-revision \
-                 1000000000, which forces them to relist.\n",
-                self.revision
-            ),
-            _ => Ok(()),
+                "\nRunning clients that have seen revisions after {revision} will treat stale data as current: \
+                 restart them (controllers, operators), or repeat the restore without --bump-revision."
+            )?,
         }
+        writeln!(
+            f,
+            "The data in volumes was not restored. Once the nodes are back, skiff status names the local-path \
+             volumes that lack a directory or a PersistentVolume."
+        )
     }
 }

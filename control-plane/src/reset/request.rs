@@ -5,7 +5,8 @@
 pub struct Reset {
     /// The snapshot to restore; `None` keeps the server's own data.
     pub restore: Option<Restore>,
-    /// Raise the revision by this much, and mark everything before as compacted.
+    /// Raise the revision by this much, and mark everything before as compacted. 0 keeps revision and history;
+    /// `None` asks for [`bump_revision`](super::bump_revision).
     pub bump: Option<i64>,
 }
 

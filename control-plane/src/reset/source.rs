@@ -25,6 +25,7 @@ use super::request::{Restore, Until};
 use crate::bootstrap::is_ours;
 use crate::files;
 use crate::layout::Layout;
+use crate::snapshots::resolve_name;
 
 /// The key range of bootstrap data, in both K3s and Skiff.
 const BOOTSTRAP: (&[u8], &[u8]) = (b"/bootstrap/", b"/bootstrap0");
@@ -50,6 +51,8 @@ pub struct SnapshotChain {
     pub(super) name: String,
     files: Vec<(String, PathBuf)>,
     until: Until,
+    /// The revision of the restored data, before it is bumped.
+    pub(super) revision: i64,
     /// The number of K3s bootstrap records that were dropped.
     pub(super) k3s_records: usize,
     /// Objects whose key is not restored.
@@ -109,6 +112,7 @@ impl Source {
             name,
             files,
             until,
+            revision: 0,
             k3s_records: 0,
             encrypted: None,
             _fetched: fetched,
@@ -180,7 +184,9 @@ async fn find(
     };
     let name = restore.path.rsplit('/').next().unwrap_or_default();
     let target = match restore.until {
-        _ if name != NEWEST => Target::Snapshot(name.to_owned()),
+        _ if name != NEWEST => {
+            Target::Snapshot(resolve_name(repository, name).await.map_err(|error| error.to_string())?)
+        }
         Until::End => Target::Newest,
         Until::Revision(revision) => Target::Revision(revision),
         Until::Time(at) => Target::Time(at),
@@ -225,6 +231,7 @@ impl SnapshotChain {
         }
         self.k3s_records = k3s_records.len();
         delete_k3s_bootstrap(&mvcc, &engine, k3s_records)?;
+        self.revision = mvcc.revision();
         Ok(())
     }
 }
@@ -240,7 +247,7 @@ fn revision_at(moments: &[(i64, i64)], at: i64) -> Result<i64, Error> {
     })
 }
 
-fn open(dir: &Path) -> Result<Arc<RocksEngine>, Error> {
+pub(super) fn open(dir: &Path) -> Result<Arc<RocksEngine>, Error> {
     let options = RocksOptions { compact: false, ..RocksOptions::default() };
     RocksEngine::open(dir, &options).map(Arc::new)
 }

@@ -171,7 +171,7 @@ fn pods_serve_while_each_server_is_killed_and_cut_off_and_the_cluster_is_restore
         let saved = drill.survive_outages();
 
         // The same snapshot twice, as the report of the first restore suggests.
-        for (name, flags) in [("rewound", &[][..]), ("bumped", &["--bump-revision=1000000000"][..])] {
+        for (name, flags) in [("rewound", &["--bump-revision=0"][..]), ("bumped", &[][..])] {
             let ip = drill.workloads.change(name);
             drill.assert_serving(&format!("before revisions are {name}"));
             drill.restore(flags);

@@ -53,7 +53,7 @@ async fn a_snapshot_replaces_what_a_database_holds_and_comes_back() {
         assert!(look(&database.client().await, 0).await == before, "{kind:?} was changed");
         database.rest().await;
 
-        let (done, said) = restore(&scratch, &snapshot, &[&endpoint]);
+        let (done, said) = restore(&scratch, &snapshot, &[&endpoint, "--bump-revision=0"]);
         assert!(done && said.contains("The previous tables are in"), "{kind:?}: {said}");
         let seen = look(&database.client().await, compacted).await;
         assert!(seen == expected, "{kind:?}: {seen:#?} instead of {expected:#?}");
@@ -62,9 +62,15 @@ async fn a_snapshot_replaces_what_a_database_holds_and_comes_back() {
         // The other way, into a server's own store.
         let back = Place::filled(Kind::Snapshot, &database).await;
         let scratch = Scratch::new("restoring");
-        let (done, said) = restore(&scratch, &back, &[]);
+        let (done, said) = restore(&scratch, &back, &["--bump-revision=0"]);
         assert!(done && said.contains("one member now"), "{kind:?}: {said}");
         let member = scratch.path().join("server/db/etcd").display().to_string();
         assert_eq!(digest(&member), digest(&snapshot.name), "{kind:?}");
+
+        // By default, no revision that was in use is used again.
+        let used = digest(&database.name)[0].as_i64();
+        let (done, said) = restore(&Scratch::new("restoring"), &snapshot, &[&endpoint]);
+        assert!(done && digest(&database.name)[1].as_i64() > used, "{kind:?}: {said}");
+        database.client().await.put(put("later", "1", 0)).await.expect("a put");
     }
 }

@@ -32,6 +32,12 @@ pub enum Error {
     /// The target data directory cannot be created.
     #[error(transparent)]
     CreateDataDir(#[from] etcdutl::CreateError),
+    /// Replaying the source's revisions into a running etcd would not end in reasonable time.
+    #[error(
+        "a running etcd would need {0} writes to reach the source's revision: migrate to snapshot:FILE, and restore \
+         etcd from that"
+    )]
+    TooManyRevisions(i64),
     /// The endpoints or TLS files of an etcd are invalid.
     #[error("{0}")]
     Connect(String),

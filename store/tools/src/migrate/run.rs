@@ -14,13 +14,15 @@ use super::late_writes::only_leases_expired;
 use super::replay::FILLER;
 use super::source::Source;
 use super::target::Target;
-use super::{Error, Options, blocking};
+use super::{Error, Location, Options, blocking};
 
 /// Interval between polls of the source in an online migration.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The target has caught up once it takes less than this to copy what arrived since the last poll.
 const MAX_LAG: Duration = Duration::from_secs(1);
+/// The highest revision that is replayed into a running etcd. That of a restored cluster is far above it.
+const MAX_REPLAYED_REVISION: i64 = 10_000_000_000;
 
 /// What was migrated or, in a dry run, would be. Fields are printed in declaration order.
 #[derive(Debug, Clone, Serialize)]
@@ -84,6 +86,9 @@ pub async fn migrate(options: &Options, scratch: &Path, progress: &Progress) -> 
         found.revision,
         found.compact_revision.max(0)
     ));
+    if matches!(options.to, Location::Etcd(..)) && found.revision > MAX_REPLAYED_REVISION {
+        return Err(Error::TooManyRevisions(found.revision).at_target());
+    }
     if options.dry_run {
         progress.println(&Target::probe(options).await.map_err(Error::at_target)?);
         return Ok(Report::new(&found, None));
