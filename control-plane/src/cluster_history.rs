@@ -109,7 +109,7 @@ fn signed(lineage: &str) -> String {
     format!("{PURPOSE}\n{lineage}")
 }
 
-fn proof_key(pki: &Pki) -> Result<hmac::Key, String> {
+pub(crate) fn proof_key(pki: &Pki) -> Result<hmac::Key, String> {
     let path = pki.file(Ca::Server.path(), "key");
     let key = crate::files::read(&path)?.ok_or_else(|| format!("{} is missing", path.display()))?;
     Ok(hmac::Key::new(hmac::HMAC_SHA256, &key))

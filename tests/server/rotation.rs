@@ -211,7 +211,8 @@ fn certificates_of_a_minute_are_renewed_under_load() {
 fn authorities_and_token_are_replaced_under_load_while_a_server_is_away() {
     let scratch = Scratch::new("rotation");
     let lab = Lab::new(scratch.path());
-    let mut hosts = cluster_with(&lab, 3, "certificate-lifetime: 10m", &[]);
+    // So long that no agent learns of the CAs by a check of its own certificates.
+    let mut hosts = cluster_with(&lab, 3, "certificate-lifetime: 24h", &[]);
     let old_token = hosts[0].read("token");
     let mut agents = [4, 5].map(|number| Agent::start(lab.host(number), &old_token));
     let load: Vec<Load> = hosts[..2].iter().map(Load::start).collect();

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ipnet::IpNet;
 use skiff_cgroups::Cgroups;
 use skiff_cri::Cri;
 use skiff_kube::Client;
@@ -43,6 +44,7 @@ pub(crate) struct Context {
 
     pub(crate) pods: Arc<Pods>,
     pub(crate) network_hook: Option<Arc<dyn NetworkHook>>,
+    pub(crate) former_pod_cidrs: Vec<IpNet>,
     pub(crate) images: Images,
     pub(crate) csi: skiff_csi::Csi,
     pub(crate) user_namespaces: UserNamespaces,

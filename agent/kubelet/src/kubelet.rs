@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use ipnet::IpNet;
 use parking_lot::RwLock;
 use skiff_cgroups::{Cgroups, Driver};
 use skiff_cri::{Cri, pb};
@@ -42,6 +43,7 @@ pub struct Kubelet {
     recorder: Recorder,
     node: watch::Sender<Option<Arc<Node>>>,
     network_hook: RwLock<Option<Arc<dyn NetworkHook>>>,
+    former_pod_cidrs: RwLock<Vec<IpNet>>,
     /// There once the runtime has answered.
     context: RwLock<Option<Arc<Context>>>,
 }
@@ -51,12 +53,27 @@ impl Kubelet {
     pub fn new(config: Config, client: Arc<dyn Client>, cri: Cri) -> Arc<Kubelet> {
         let recorder = Recorder::start(client.clone(), "kubelet", &config.node_name);
         let (node, network_hook, context) = (watch::Sender::new(None), RwLock::new(None), RwLock::new(None));
-        Arc::new(Kubelet { config: Arc::new(config), client, cri, recorder, node, network_hook, context })
+        Arc::new(Kubelet {
+            config: Arc::new(config),
+            client,
+            cri,
+            recorder,
+            node,
+            network_hook,
+            former_pod_cidrs: RwLock::default(),
+            context,
+        })
     }
 
     /// Sets the hook that pods pass before their first container. It has no effect after [`Kubelet::run`].
     pub fn set_network_hook(&self, hook: Arc<dyn NetworkHook>) {
         *self.network_hook.write() = Some(hook);
+    }
+
+    /// Sets the podCIDRs that pods have had addresses from. If the Node has others, those pods get new sandboxes. It
+    /// has no effect after [`Kubelet::run`].
+    pub fn set_former_pod_cidrs(&self, cidrs: Vec<IpNet>) {
+        *self.former_pod_cidrs.write() = cidrs;
     }
 
     /// The Node, as the API server has it.
@@ -151,6 +168,7 @@ impl Kubelet {
             pressure: watch::Sender::default(),
             pods: Arc::new(Pods::new()),
             network_hook: self.network_hook.read().clone(),
+            former_pod_cidrs: self.former_pod_cidrs.read().clone(),
             images: Images::new(&self.config),
             user_namespaces,
             config_maps: ObjectCache::new(client.clone()),

@@ -130,6 +130,13 @@ fn custom(mut list: Value, bridge: &Value) -> Result<Value, &'static str> {
     Ok(list)
 }
 
+/// The podCIDRs in the list that an earlier run has written; none if there is no such list. Blocks.
+pub fn configured_pod_cidrs(conf_dir: &Path) -> Vec<IpNet> {
+    let list = read_json(&conf_dir.join(FILE)).unwrap_or_default();
+    let ranges = list["plugins"][0]["ipam"]["ranges"].as_array().into_iter().flatten();
+    ranges.filter_map(|range| range[0]["subnet"].as_str()?.parse().ok()).collect()
+}
+
 /// Removes the list, upon which the runtime reports its network not ready. Blocks.
 pub(crate) fn remove(conf_dir: &Path) {
     if let Err(error) = fs::remove_file(conf_dir.join(FILE))

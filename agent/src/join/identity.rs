@@ -261,24 +261,36 @@ impl Identity {
     /// Reclaims the node's name if the Node was deleted since the last join, as a K3s agent does at each start: the
     /// kubelet is about to register it, and anyone can claim a free name. Returns once a server responds.
     pub async fn reclaim_name(self: Arc<Self>) {
-        let path = format!("{}{}", wire::PREFIX, wire::NODE_CLAIM);
         let mut backoff = Backoff::new(self.options.retry_first, self.options.retry_most);
         loop {
-            let (servers, tls) = self.trust();
-            let asker = self.asker(&servers);
-            let claimed = match asker.ask(&path, Right::Certificate(tls), Some(Vec::new())).await {
-                Err(JoinError::WrongToken) => asker.ask(&path, Right::Token, Some(Vec::new())).await,
-                claimed => claimed,
-            };
-            match claimed {
-                Ok(_) => return,
+            match self.claim_name().await {
+                Ok(()) => return,
                 Err(error) if error.is_temporary() => sleep(backoff.pause()).await,
                 Err(error) => {
-                    tracing::warn!(%error, "the cluster did not confirm this node's name and password");
+                    if !self.recover_name().await {
+                        tracing::warn!(%error, "the cluster did not confirm this node's name and password");
+                    }
                     return;
                 }
             }
         }
+    }
+
+    /// Confirms the node's name with its certificate, or claims a free one with the token.
+    pub(super) async fn claim_name(&self) -> Result<(), JoinError> {
+        let path = format!("{}{}", wire::PREFIX, wire::NODE_CLAIM);
+        match self.post(&path, Vec::new()).await {
+            Err(JoinError::WrongToken) => {
+                self.asker(&self.authorities()).ask(&path, Right::Token, Some(Vec::new())).await.map(drop)
+            }
+            claimed => claimed.map(drop),
+        }
+    }
+
+    /// Sends a POST with the node's certificate and password.
+    pub(super) async fn post(&self, path: &str, body: Vec<u8>) -> Result<Vec<u8>, JoinError> {
+        let (servers, tls) = self.trust();
+        self.asker(&servers).ask(path, Right::Certificate(tls), Some(body)).await
     }
 
     /// Requests a supervisor route; returns the request path and the response.

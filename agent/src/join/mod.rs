@@ -13,6 +13,7 @@
 //!
 //! The system trust store is not used: the cluster's own CAs are always fetched.
 
+mod ca_watch;
 mod certificates;
 mod error;
 mod http;
@@ -22,6 +23,7 @@ mod kind;
 mod live;
 mod node;
 mod options;
+mod registration;
 mod renewal;
 mod trust;
 

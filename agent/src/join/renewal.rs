@@ -20,6 +20,16 @@ const RETRY_FIRST: Duration = Duration::from_secs(10);
 impl Identity {
     /// Renews certificates and picks up CA rotation while polled.
     pub async fn keep_renewed(self: Arc<Self>) {
+        self.run_renewal(false).await;
+    }
+
+    /// Like [`Identity::keep_renewed`], and picks up a CA rotation within seconds. A server's own node has the
+    /// server's files for that.
+    pub async fn keep_renewed_and_watch_cas(self: Arc<Self>) {
+        self.run_renewal(true).await;
+    }
+
+    async fn run_renewal(self: Arc<Self>, watch_cas: bool) {
         let mut backoff = Backoff::new(RETRY_FIRST, LOOK_AT_LEAST);
         loop {
             let failed = self.renew_due().await;
@@ -32,7 +42,10 @@ impl Identity {
                     next.duration_since(SystemTime::now()).unwrap_or_default()
                 }
             };
-            sleep(wait.clamp(LOOK_AT_MOST, look)).await;
+            tokio::select! {
+                () = sleep(wait.clamp(LOOK_AT_MOST, look)) => {}
+                () = self.wait_for_new_cas(), if watch_cas => backoff.reset(),
+            }
         }
     }
 

@@ -12,6 +12,10 @@ pub const K3S_PREFIX: &str = "/v1-k3s";
 pub const CONNECT: &str = "/connect";
 /// Below [`PREFIX`]: a POST reserves the name of a node that already has its certificates.
 pub const NODE_CLAIM: &str = "/node-name";
+/// Below [`PREFIX`]: a POST of the UID of a node's Node, in JSON, returns a receipt.
+pub const NODE_REGISTRATION: &str = "/node-registration";
+/// Below [`PREFIX`]: a POST of such a receipt returns whether a restore has lost the Node, in JSON.
+pub const NODE_RECOVERY: &str = "/node-registration/recover";
 /// Below [`PREFIX`]: the client CA bundle.
 pub const CLIENT_CA: &str = "/client-ca.crt";
 /// Below [`PREFIX`]: a JSON list of `host:port` of the API servers.

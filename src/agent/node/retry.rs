@@ -26,6 +26,9 @@ pub(crate) enum Fault {
     /// The cluster's settings are not those that the node was started with.
     #[error("the cluster configuration changed")]
     Reconfigured,
+    /// The kubelet and its CSI drivers must register again.
+    #[error("the cluster was restored from data that is older than this Node")]
+    NodeLost,
 }
 
 impl Fault {
@@ -76,7 +79,7 @@ where
                 }
                 logged = Some(gist);
             }
-            Fault::Reconfigured => {
+            Fault::Reconfigured | Fault::NodeLost => {
                 tracing::info!("{fault}; restarting the kubelet");
                 backoff.reset();
             }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ipnet::IpNet;
 use parking_lot::Mutex;
 use skiff_agent::NodeSettings;
 use skiff_agent::balancer::Balancer;
@@ -16,10 +17,11 @@ use skiff_control_plane::files;
 use skiff_cri::Cri;
 use skiff_health::{Area, Check, Probe};
 use skiff_kube::core::Node;
-use skiff_kube::{Client, HttpsClient};
+use skiff_kube::{Client, HttpsClient, Object};
 use skiff_kubelet::Kubelet;
 use skiff_kubelet_server::{Host, Transport};
 use skiff_local_path::Volumes;
+use skiff_network::configured_pod_cidrs;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -60,6 +62,8 @@ pub(crate) struct Joined {
     policy: TunnelPolicy,
     local_path: Arc<Volumes>,
     object: watch::Sender<Option<Arc<Node>>>,
+    /// Those of the last Node that a restore has lost.
+    lost_pod_cidrs: Mutex<Vec<IpNet>>,
 }
 
 /// A responsive container runtime.
@@ -82,6 +86,7 @@ impl Joined {
             policy: TunnelPolicy::new(node.addresses.clone(), options.listen),
             url: format!("https://{}", balancer.local_addr()),
             object: watch::Sender::new(None),
+            lost_pod_cidrs: Mutex::default(),
             local_path: Volumes::new(options.dir.join("local-path")),
             options,
             node,
@@ -138,6 +143,7 @@ impl Joined {
         let user_agent = format!("kubelet/{}", skiff_kubelet::VERSION);
         let client: Arc<dyn Client> =
             Arc::new(HttpsClient::new(&self.url, self.identity.tls()).with_user_agent(user_agent));
+        let has_flannel = config.network.is_some();
         // Running pods need DNS and Services again before the runtime is back.
         let network = Network::start(self, &mut config, cluster, client.clone())?;
         let runtime = match config.runtime_socket.clone() {
@@ -146,6 +152,12 @@ impl Joined {
         };
 
         let kubelet = Kubelet::new(config.kubelet.clone(), client.clone(), runtime.cri.clone());
+        if has_flannel {
+            let dir = config.containerd.cni_conf_dir();
+            let configured =
+                blocking(move || Ok(configured_pod_cidrs(&dir))).await.map_err(Fault::Temporary)?;
+            kubelet.set_former_pod_cidrs([configured, self.lost_pod_cidrs.lock().clone()].concat());
+        }
         let host: Arc<dyn Host> = kubelet.clone();
         self.policy.set_host(&host);
         let probed = host.clone();
@@ -157,6 +169,10 @@ impl Joined {
             error = kubelet.clone().run() => Err(Fault::temporary(error)),
             fault = self.serve(listener, config.transport.clone(), client, runtime.cri, host) => Err(fault),
             never = self.publish_node(kubelet.node()) => Ok(never),
+            lost = self.identity.wait_for_lost_node(kubelet.node(), <Node as Object>::uid) => {
+                *self.lost_pod_cidrs.lock() = pod_cidrs(&lost);
+                Err(Fault::NodeLost)
+            }
             fault = network => Err(fault),
             never = report_image_failures(&kubelet, runtime.image_failures) => Ok(never),
         }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::json;
+use skiff_health::{Area, Check};
 use skiff_kube::core::{Node, NodeSpec};
 use skiff_kube::informer::{Change, Informer};
 use skiff_kube::meta::ObjectMeta;
@@ -33,23 +34,28 @@ const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_s
 pub(crate) async fn report(context: Arc<Context>) {
     let api = Api::<Node>::all(&context.client);
     let (mut backoff, mut reported) = (RETRY, None);
+    let check = Check::new(Area::Node);
     while let Err(error) = register(&context, &api).await {
+        check.fail(format!("the kubelet cannot register its Node: {error}"));
         if reported.as_ref() != Some(&error) {
             tracing::warn!(%error, "cannot register the node yet; trying again");
         }
         reported = Some(error);
         sleep(backoff.jittered()).await;
     }
+    drop(check);
     tracing::info!(node = context.config.node_name, "the node is registered");
 
     let (node, changed, pods) = (context.node.clone(), context.node_changed.clone(), context.pods.clone());
     let _informer = Informer::start(api.clone(), Selector::name(&context.config.node_name), move |change| {
         match change {
-            Change::Applied(new) => drop(node.send_replace(Some(new.clone()))),
-            Change::Deleted(_) => {
-                tracing::warn!("the Node was deleted; a restart registers it again");
-                node.send_replace(None);
+            Change::Applied(new) => {
+                let pod_cidrs = |node: &Node| node.spec.as_ref().and_then(|spec| spec.pod_cidrs.clone());
+                if node.send_replace(Some(new.clone())).as_deref().and_then(pod_cidrs) != pod_cidrs(new) {
+                    pods.all().iter().for_each(|handle| handle.wake());
+                }
             }
+            Change::Deleted(_) => drop(node.send_replace(None)),
             Change::Synced => {}
         }
         changed.notify_one();

@@ -8,6 +8,7 @@ mod cleanup;
 mod conditions;
 mod network;
 mod plan;
+mod pod_cidr;
 mod resize;
 mod sandbox;
 mod start;
@@ -131,6 +132,8 @@ struct Worker {
     /// The runtime handler, once it is known.
     handler: Option<String>,
     sandbox_pace: Pace,
+    /// How many sandboxes had an address of a former podCIDR.
+    stale_sandboxes: u8,
     admission: network::Admission,
     resize: resize::Resize,
     /// By the name of the container.
@@ -180,6 +183,7 @@ impl Worker {
             is_torn_down: false,
             handler: None,
             sandbox_pace: Pace::default(),
+            stale_sandboxes: 0,
             admission: network::Admission::default(),
             resize: resize::Resize::default(),
             starts: HashMap::new(),
@@ -267,6 +271,7 @@ impl Worker {
 
     /// Takes the next steps; says whether the runtime has changed by them.
     async fn act(&mut self, pod: &Pod, members: &[Member<'_>]) -> bool {
+        self.check_pod_cidr(pod);
         let lost_sandbox = !self.view.has_ready_sandbox(pod);
         self.stop_marked(pod, members, lost_sandbox);
         self.prune(pod).await;

@@ -16,6 +16,7 @@ use super::probe::Target;
 use super::underlay::{Host, Underlay};
 use super::wireguard::Key;
 use super::{Settings, pod_mtu, routes, vxlan, wireguard};
+use crate::cni::BRIDGE;
 use crate::netlink::link::Link;
 use crate::netlink::route::{PROTOCOL, Route};
 use crate::netlink::{self, Netlink};
@@ -106,6 +107,9 @@ pub(super) fn apply(settings: &Settings, conf: &Conf, leases: &Leases) -> Result
     delete_devices(netlink, &host.links, |link| {
         is_overlay(link) && is_ours(link) && !devices.contains(&link.name)
     })?;
+    if settings.pods.cni_conf.is_none() {
+        delete_former_gateways(netlink, host, settings, leases)?;
+    }
 
     let applied = Applied { pod_mtu: u32::MAX, ..Applied::default() };
     let mut pass = Pass { netlink, host, settings, conf, routes: Vec::new(), applied };
@@ -165,6 +169,26 @@ pub(super) fn remove() -> io::Result<()> {
         link.name.starts_with("flannel") && link.alias == ALIAS
     })?;
     routes::reconcile(&netlink, &[]).map(drop)
+}
+
+/// The bridge's address in a former podCIDR would capture the traffic for the node that has that podCIDR now.
+fn delete_former_gateways(
+    netlink: &Netlink,
+    host: &Host,
+    settings: &Settings,
+    leases: &Leases,
+) -> io::Result<()> {
+    let Some(bridge) = host.link(BRIDGE) else { return Ok(()) };
+    for address in host.addresses.iter().filter(|address| address.link == bridge.index) {
+        let ip = address.net.addr();
+        if settings.pods.cluster_cidrs.iter().any(|cidr| cidr.contains(&ip))
+            && !leases.own.iter().any(|own| own.cidr.contains(&ip))
+        {
+            netlink.delete_address(bridge.index, address.net)?;
+            info!(address = %address.net, "removed the bridge's address in a former podCIDR");
+        }
+    }
+    Ok(())
 }
 
 fn delete_devices(netlink: &Netlink, links: &[Link], is_former: impl Fn(&Link) -> bool) -> io::Result<()> {
