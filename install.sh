@@ -856,7 +856,7 @@ SCRIPT
 
 # What a server and an agent write into their folders.
 SERVER_FILES='db tls cred manifests static token node-token agent-token etcd-endpoints etcdctl.env node-id known-servers.json'
-AGENT_FILES='containerd etc images pod-manifests local-path embedded joined.json network-policy.json wgkey
+AGENT_FILES='containerd etc images pod-manifests local-path embedded joined.json network-policy.json wgkey registration.json
     server-ca.crt client-ca.crt client-kubelet.crt client-kubelet.key serving-kubelet.crt serving-kubelet.key
     client-kube-proxy.crt client-kube-proxy.key client-skiff-controller.crt client-skiff-controller.key'
 

@@ -51,7 +51,7 @@ pub(super) async fn run(config: Config) -> Result<(), String> {
         }
     };
     let mut background = JoinSet::new();
-    background.spawn(identity.clone().keep_renewed());
+    background.spawn(identity.clone().keep_renewed_and_watch_cas());
     background.spawn(identity.clone().reclaim_name());
     background.spawn(follow_servers(identity.clone(), balancer.handle(), FOLLOW_INTERVAL));
     let (learned, settings) = watch::channel(None);

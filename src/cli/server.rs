@@ -78,7 +78,7 @@ const OWN: &[Flag] = &[
     on(Cluster, "cluster-reset-restore-path", Text, "", "With --cluster-reset: snapshot to restore, as a name, file path or s3:// URL. etcd, K3s and RKE2 snapshots are accepted."),
     on(Cluster, "to-revision", Int, "0", "With --cluster-reset-restore-path: restore up to this revision."),
     on(Cluster, "to-time", Text, "", "With --cluster-reset-restore-path: restore up to this RFC 3339 time, such as 2026-01-31T03:00:00Z."),
-    on(Cluster, "bump-revision", Int, "0", "With --cluster-reset: increase the revision by this amount and mark earlier revisions as compacted, so that clients that saw later revisions relist."),
+    on(Cluster, "bump-revision", Int, "-1", "With --cluster-reset: increase the revision by this amount and mark earlier revisions as compacted, so that clients that saw later revisions relist. -1 chooses an amount that is large enough; 0 keeps the revision and the history."),
 
     on(Database, "datastore-endpoint", Text, "", "External datastore to use instead of the embedded one: a postgres://, mysql:// or sqlite:// URL, or etcd endpoints such as https://a:2379,b:2379."),
     on(Database, "datastore-cafile", Text, "", "CA bundle (PEM) for verifying the datastore's certificate."),

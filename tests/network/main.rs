@@ -10,6 +10,7 @@ mod egress;
 mod outage;
 mod overlay;
 mod policy;
+mod restore;
 mod servicelb;
 mod services;
 mod shared;

@@ -30,6 +30,7 @@ pub use ipnet::IpNet;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+pub use self::cni::configured_pod_cidrs;
 use self::problem::Problem;
 
 /// The largest `--flannel-conf` or `--flannel-cni-conf`.

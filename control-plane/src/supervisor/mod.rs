@@ -5,7 +5,7 @@
 //! |---|---|
 //! | anonymous | `/ping`, `/cacerts`, `/readyz`, `/livez`, `lineage`, `/static/` |
 //! | agent token, bootstrap token or node certificate | certificate signing, `node-name`, `config`, `apiservers`, `readyz` |
-//! | node certificate | `connect`: the node's tunnel to this server; `status/nodes`, of itself |
+//! | node certificate | `connect`: the node's tunnel to this server; `status/nodes`, of itself; `node-registration` |
 //! | server token or admin certificate | `status`, `nodes`, `server-bootstrap`, `members`, `token`, `tokens`, `cert/cacerts`, `encrypt`, `/metrics`, `/db/info`, `/db/snapshot` |
 //! | admin certificate | CONNECT to a port of a node |
 //!
@@ -24,6 +24,7 @@ mod members;
 pub mod node_health;
 mod node_names;
 pub(crate) mod node_password;
+mod node_registration;
 mod nodes;
 mod readiness;
 mod removal;
@@ -186,6 +187,8 @@ impl Supervisor {
             .route(wire::API_SERVERS, get(api_servers))
             .route(wire::CONNECT, get(nodes::connect))
             .route(wire::NODE_CLAIM, post(certificates::claim_name))
+            .route(wire::NODE_REGISTRATION, post(node_registration::record))
+            .route(wire::NODE_RECOVERY, post(node_registration::recover))
             .route(status::ROUTE, get(status::get))
             .route(node_health::ROUTE, get(node_health::get))
             .route("/nodes", get(nodes::list))
