@@ -66,7 +66,7 @@ fn ipv6_address(table: &str) -> Option<IpAddr> {
 }
 
 fn is_own(address: IpAddr) -> bool {
-    UdpSocket::bind((address, 0)).is_ok()
+    UdpSocket::bind((address, 0)).is_ok() && !skiff_network::vip::is_virtual(address)
 }
 
 /// Checks a fallback address before it becomes the peer URL of `member`.

@@ -4,6 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket}
 use std::path::Path;
 
 use ipnet::IpNet;
+use skiff_network::vip;
 
 use crate::files;
 use crate::join::{ServerUrl, check_node_name};
@@ -68,8 +69,8 @@ pub fn own_ipv6_address() -> Option<IpAddr> {
     stable.contains(&source).then_some(source).or(stable.into_iter().find(IpAddr::is_ipv6))
 }
 
-/// The first IPv4 and the first IPv6 address of an interface, in that order. Link-local, temporary and deprecated
-/// addresses do not count. K3s: `GetIPFromInterface`.
+/// The first IPv4 and the first IPv6 address of an interface, in that order. Link-local, temporary, deprecated and
+/// virtual addresses do not count. K3s: `GetIPFromInterface`.
 ///
 /// # Errors
 /// It has none; the message names it.
@@ -110,7 +111,7 @@ fn interface_addresses(name: &str) -> std::io::Result<Vec<IpAddr>> {
     let unstable = unstable_addresses(&std::fs::read_to_string("/proc/net/if_inet6").unwrap_or_default());
     let own = if_addrs::get_if_addrs()?.into_iter().filter(|interface| interface.name == name);
     let addresses = own.filter(|interface| !interface.is_link_local()).map(|interface| interface.ip());
-    Ok(addresses.filter(|address| !unstable.contains(address)).collect())
+    Ok(addresses.filter(|address| !unstable.contains(address) && !vip::is_virtual(*address)).collect())
 }
 
 /// Those of `/proc/net/if_inet6`, whose flags `getifaddrs` does not report.
@@ -125,7 +126,7 @@ fn unstable_addresses(table: &str) -> Vec<IpAddr> {
     table.lines().filter_map(unstable).collect()
 }
 
-/// The address that this host would send from, if it has a route. Nothing is sent.
+/// The address that this host would send from, if it has a route; never a virtual one. Nothing is sent.
 pub(crate) fn source_towards(towards: SocketAddr) -> Option<IpAddr> {
     let any: SocketAddr = match towards {
         SocketAddr::V4(_) => SocketAddr::from(([0, 0, 0, 0], 0)),
@@ -135,7 +136,11 @@ pub(crate) fn source_towards(towards: SocketAddr) -> Option<IpAddr> {
         socket.connect(towards)?;
         socket.local_addr()
     });
-    local.ok().map(|local| local.ip()).filter(|address| !address.is_unspecified())
+    local
+        .ok()
+        .map(|local| local.ip())
+        .filter(|address| !address.is_unspecified())
+        .and_then(vip::own_address_for)
 }
 
 #[cfg(test)]

@@ -136,6 +136,18 @@ impl Records {
         Ok(self.store.txn(request).await?.succeeded)
     }
 
+    /// Puts a key that is at this revision, where 0 means absent. Returns the new record, or `None` if it was not.
+    pub(crate) async fn put_at(
+        &self,
+        key: &str,
+        revision: i64,
+        value: Bytes,
+    ) -> Result<Option<Record>, Error> {
+        let (compare, success) = (vec![is_at(key, revision)], vec![put(key, &value)]);
+        let reply = self.store.txn(pb::TxnRequest { compare, success, failure: Vec::new() }).await?;
+        Ok(reply.header.filter(|_| reply.succeeded).map(|header| Record { value, revision: header.revision }))
+    }
+
     /// Like [`Records::change`], for a transaction that writes a unique value. If the response is lost,
     /// reading that value reveals the outcome.
     ///

@@ -8,6 +8,7 @@
 //! sysctl       forwarding, and netfilter on the bridge
 //! firewall     masquerade, and forwarding past a DROP policy
 //! problem      what is reported in node events
+//! vip          an address that moves between hosts
 //! ```
 //!
 //! K3s: `pkg/agent/flannel` and `pkg/agent/syssetup`.
@@ -21,6 +22,7 @@ mod problem;
 mod sysctl;
 #[cfg(test)]
 mod testing;
+pub mod vip;
 
 use std::io::{self, Read};
 use std::net::IpAddr;

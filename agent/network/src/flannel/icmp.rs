@@ -10,7 +10,7 @@ use tokio::net::UdpSocket;
 /// The size of an echo without data.
 const HEADER: usize = 8;
 
-fn checksum(packet: &[u8]) -> u16 {
+pub(crate) fn checksum(packet: &[u8]) -> u16 {
     let word = |pair: &[u8]| u32::from(u16::from_be_bytes([pair[0], pair.get(1).copied().unwrap_or(0)]));
     let mut sum: u32 = packet.chunks(2).map(word).sum();
     while sum > 0xffff {
@@ -24,7 +24,7 @@ fn checksum(packet: &[u8]) -> u16 {
 ///
 /// # Errors
 /// No raw socket can be opened.
-pub(super) async fn echo(to: IpAddr, size: u32, timeout: Duration) -> io::Result<bool> {
+pub(crate) async fn echo(to: IpAddr, size: u32, timeout: Duration) -> io::Result<bool> {
     let (domain, protocol, request_type, reply_type, ip_header) = match to {
         IpAddr::V4(_) => (Domain::IPV4, Protocol::ICMPV4, 8, 0, 20),
         IpAddr::V6(_) => (Domain::IPV6, Protocol::ICMPV6, 128, 129, 40),

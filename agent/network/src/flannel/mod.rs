@@ -10,7 +10,7 @@
 
 mod conf;
 mod dataplane;
-mod icmp;
+pub(crate) mod icmp;
 mod lease;
 mod node;
 mod pod_mtu;

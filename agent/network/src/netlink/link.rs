@@ -4,19 +4,25 @@ use std::fmt;
 use std::fs::File;
 use std::io;
 use std::net::IpAddr;
+use std::num::NonZeroU32;
 use std::os::fd::AsRawFd;
 use std::str::FromStr;
 
 use ipnet::IpNet;
 use rtnetlink::packet_core::{NLM_F_CREATE, NLM_F_EXCL};
 use rtnetlink::packet_route::RouteNetlinkMessage as Message;
-use rtnetlink::packet_route::address::{AddressAttribute, AddressHeaderFlags, AddressMessage, AddressScope};
+use rtnetlink::packet_route::address::{
+    AddressAttribute, AddressFlags, AddressHeaderFlags, AddressMessage, AddressScope, CacheInfo,
+};
 use rtnetlink::packet_route::link::{
     InfoData, InfoKind, InfoVxlan, LinkAttribute, LinkFlags, LinkInfo, LinkMessage,
 };
 use rtnetlink::packet_route::nsid::{NsidAttribute, NsidMessage};
 
 use super::{Netlink, UPSERT, family};
+
+/// The longest valid lifetime of a virtual address.
+pub(crate) const MAX_VIRTUAL_LIFETIME_SECONDS: u32 = 5;
 
 /// A unicast Ethernet address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,6 +65,7 @@ pub(crate) struct Link {
     pub(crate) alias: String,
     pub(crate) mtu: u32,
     pub(crate) up: bool,
+    pub(crate) carrier: bool,
     pub(crate) loopback: bool,
     pub(crate) mac: Option<Mac>,
     pub(crate) kind: Option<InfoKind>,
@@ -75,6 +82,7 @@ impl From<LinkMessage> for Link {
         let mut link = Link {
             index: message.header.index,
             up: message.header.flags.contains(LinkFlags::Up),
+            carrier: message.header.flags.contains(LinkFlags::LowerUp),
             loopback: message.header.flags.contains(LinkFlags::Loopback),
             ..Link::default()
         };
@@ -103,13 +111,48 @@ impl From<LinkMessage> for Link {
     }
 }
 
-/// An address of global scope.
+/// An address of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Address {
     pub(crate) link: u32,
     pub(crate) net: IpNet,
     /// Neither secondary nor temporary nor deprecated.
     pub(crate) preferred: bool,
+    global: bool,
+    /// As [`Netlink::add_virtual_address`] makes it: without a subnet, deprecated, and about to expire.
+    pub(crate) is_virtual: bool,
+}
+
+impl Address {
+    pub(super) fn read(AddressMessage { header, attributes, .. }: AddressMessage) -> Option<Address> {
+        let (mut ip, mut expires): (Option<IpAddr>, bool) = (None, false);
+        for attribute in attributes {
+            match attribute {
+                AddressAttribute::Local(local) => ip = Some(local),
+                // On a point-to-point link, that of the other end.
+                AddressAttribute::Address(address) => ip = ip.or(Some(address)),
+                AddressAttribute::CacheInfo(left) => {
+                    expires = left.ifa_preferred == 0 && left.ifa_valid <= MAX_VIRTUAL_LIFETIME_SECONDS;
+                }
+                _ => {}
+            }
+        }
+        let net = IpNet::new(ip?, header.prefix_len).ok()?;
+        Some(Address {
+            link: header.index,
+            net,
+            preferred: !header
+                .flags
+                .intersects(AddressHeaderFlags::Secondary | AddressHeaderFlags::Deprecated),
+            global: header.scope == AddressScope::Universe,
+            is_virtual: expires && net.prefix_len() == net.max_prefix_len(),
+        })
+    }
+
+    /// Whether other hosts may know this host by it.
+    pub(crate) fn is_own(&self) -> bool {
+        self.global && !self.is_virtual
+    }
 }
 
 fn link_message(index: u32, attributes: Vec<LinkAttribute>) -> LinkMessage {
@@ -140,16 +183,27 @@ impl Netlink {
 
     /// Creates a link, and reads it back.
     pub(crate) fn add_link(&self, name: &str, mut attributes: Vec<LinkAttribute>) -> io::Result<Link> {
-        let name = LinkAttribute::IfName(name.to_owned());
-        attributes.push(name.clone());
+        attributes.push(LinkAttribute::IfName(name.to_owned()));
         self.change(Message::NewLink(link_message(0, attributes)), NLM_F_CREATE | NLM_F_EXCL)?;
-        let mut added = None;
-        self.request(Message::GetLink(link_message(0, vec![name])), 0, |answer| {
+        self.link_named(name)
+    }
+
+    pub(crate) fn link_named(&self, name: &str) -> io::Result<Link> {
+        self.get_link(link_message(0, vec![LinkAttribute::IfName(name.to_owned())]))
+    }
+
+    pub(crate) fn link_at(&self, index: u32) -> io::Result<Link> {
+        self.get_link(link_message(index, Vec::new()))
+    }
+
+    fn get_link(&self, request: LinkMessage) -> io::Result<Link> {
+        let mut found = None;
+        self.request(Message::GetLink(request), 0, |answer| {
             if let Message::NewLink(link) = answer {
-                added = Some(link.into());
+                found = Some(link.into());
             }
         })?;
-        added.ok_or_else(|| io::Error::other("the kernel's description of the link does not decode"))
+        found.ok_or_else(|| io::Error::other("the kernel's description of the link does not decode"))
     }
 
     pub(crate) fn set_link(&self, index: u32, attribute: LinkAttribute) -> io::Result<()> {
@@ -166,23 +220,32 @@ impl Netlink {
         self.delete(Message::DelLink(link_message(index, Vec::new())))
     }
 
+    /// The host's own addresses of global scope.
     pub(crate) fn addresses(&self) -> io::Result<Vec<Address>> {
-        self.dump(Message::GetAddress(AddressMessage::default()), |answer| {
-            let Message::NewAddress(AddressMessage { header, attributes, .. }) = answer else { return None };
-            let mut ip: Option<IpAddr> = None;
-            for attribute in attributes {
-                match attribute {
-                    AddressAttribute::Local(local) => ip = Some(local),
-                    // On a point-to-point link, that of the other end.
-                    AddressAttribute::Address(address) => ip = ip.or(Some(address)),
-                    _ => {}
-                }
-            }
-            let net = IpNet::new(ip?, header.prefix_len).ok()?;
-            let preferred =
-                !header.flags.intersects(AddressHeaderFlags::Secondary | AddressHeaderFlags::Deprecated);
-            (header.scope == AddressScope::Universe).then_some(Address { link: header.index, net, preferred })
+        Ok(self.all_addresses()?.into_iter().filter(Address::is_own).collect())
+    }
+
+    /// Those of every scope, and the virtual ones.
+    pub(crate) fn all_addresses(&self) -> io::Result<Vec<Address>> {
+        self.dump(Message::GetAddress(AddressMessage::default()), |answer| match answer {
+            Message::NewAddress(address) => Address::read(address),
+            _ => None,
         })
+    }
+
+    /// Adds a virtual address, or sets its remaining lifetime.
+    pub(crate) fn add_virtual_address(&self, link: u32, ip: IpAddr, seconds: NonZeroU32) -> io::Result<()> {
+        let mut message = address_message(link, ip.into());
+        // The preferred lifetime stays 0.
+        let mut lifetimes = CacheInfo::default();
+        lifetimes.ifa_valid = seconds.get().min(MAX_VIRTUAL_LIFETIME_SECONDS);
+        message.attributes.push(AddressAttribute::CacheInfo(lifetimes));
+        if ip.is_ipv6() {
+            message
+                .attributes
+                .push(AddressAttribute::Flags(AddressFlags::Nodad | AddressFlags::Noprefixroute));
+        }
+        self.change(Message::NewAddress(message), UPSERT)
     }
 
     pub(crate) fn add_address(&self, link: u32, net: IpNet) -> io::Result<()> {

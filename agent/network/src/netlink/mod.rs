@@ -5,6 +5,7 @@ pub(crate) mod link;
 pub(crate) mod monitor;
 pub(crate) mod neighbour;
 pub(crate) mod route;
+pub(crate) mod sock_diag;
 
 use std::io;
 use std::net::IpAddr;

@@ -4,11 +4,10 @@ use std::io;
 
 use rtnetlink::MulticastGroup;
 use rtnetlink::packet_core::NetlinkPayload;
-use rtnetlink::packet_route::address::AddressScope;
 use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage as Message};
 use rtnetlink::sys::{AsyncSocket, AsyncSocketExt, SocketAddr, TokioSocket, protocols};
 
-use super::link::Link;
+use super::link::{Address, Link};
 use super::neighbour::entry;
 use super::route::{PROTOCOL, Route};
 
@@ -53,7 +52,7 @@ fn matters(payload: NetlinkPayload<Message>) -> bool {
     match message {
         Message::NewLink(link) | Message::DelLink(link) => !Link::from(link).name.starts_with("veth"),
         Message::NewAddress(address) | Message::DelAddress(address) => {
-            address.header.scope == AddressScope::Universe
+            Address::read(address).is_some_and(|address| address.is_own())
         }
         Message::DelRoute(route) => Route::read(&route).is_some_and(|route| route.protocol == PROTOCOL),
         // A deleted ARP or NDP entry looks like an expired one, and waits for the resync.
