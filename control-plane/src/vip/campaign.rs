@@ -20,7 +20,7 @@ const FAULT_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
 enum Error {
-    #[error(transparent)]
+    #[error("failed to update its lease: {0}")]
     Store(#[from] skiff_store::Error),
     #[error("the datastore did not respond, or its leader changed")]
     Abandoned,
@@ -30,6 +30,18 @@ enum Error {
     Version(u32),
     #[error("its record below {PREFIX} is corrupt ({0}): delete that key")]
     Corrupt(#[from] serde_json::Error),
+}
+
+impl Error {
+    fn is_transient(&self) -> bool {
+        match self {
+            Error::Store(skiff_store::Error::Api(_))
+            | Error::InUse
+            | Error::Version(_)
+            | Error::Corrupt(_) => false,
+            Error::Store(_) | Error::Abandoned => true,
+        }
+    }
 }
 
 struct Campaign<'a> {
@@ -49,10 +61,15 @@ pub(super) async fn run(shared: &Shared, records: Records) {
         let step = shared.election.lock().step(Instant::now());
         let done = match step {
             Step::Read => campaign.read().await,
-            Step::Write(lease, revision) => campaign.write(&lease, revision).await,
+            Step::Write(lease, revision) => {
+                campaign.write(&lease, revision).await.inspect(|()| fault.clear())
+            }
             Step::Wait(_) if shared.stopping.load(Ordering::Relaxed) => return,
             Step::Wait(until) => {
-                fault.clear();
+                // Not while it only waits to repeat the write that failed.
+                if !shared.election.lock().has_expired() {
+                    fault.clear();
+                }
                 campaign.wait(until).await;
                 continue;
             }
@@ -62,8 +79,8 @@ pub(super) async fn run(shared: &Shared, records: Records) {
             continue;
         };
         shared.election.lock().invalidate();
-        if matches!(error, Error::Store(_) | Error::Abandoned) {
-            tracing::debug!(%error, "failed to update the lease of the virtual address");
+        if error.is_transient() {
+            tracing::debug!(%error, "retrying a request for the virtual address");
             sleep(RETRY_INTERVAL).await;
         } else {
             fault.report(&error);

@@ -125,6 +125,11 @@ impl Election {
         self.record.as_ref().map_or(0, |(_, revision)| *revision)
     }
 
+    /// Whether another server's lease was seen to have expired.
+    pub(super) fn has_expired(&self) -> bool {
+        self.expiry_seen_at.is_some()
+    }
+
     /// Whether the record still names this server.
     fn is_named(&self) -> bool {
         self.record.as_ref().is_some_and(|(lease, _)| lease.process == self.process && !lease.is_released())
