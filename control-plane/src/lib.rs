@@ -11,6 +11,7 @@
 //! * [`reset`], [`replacement`], [`cluster_history`]: cluster reset and restore, and how the other servers
 //!   detect it.
 //! * [`k3s_datastore`]: refuses a database of K3s.
+//! * [`vip`]: the election of the server that holds the virtual address.
 //!
 //! Errors are mostly messages for the user that name the cause and the remedy.
 //!
@@ -41,6 +42,7 @@ pub mod startup;
 pub mod supervisor;
 pub mod token;
 pub mod tunnels;
+pub mod vip;
 
 // Former names.
 #[doc(hidden)]

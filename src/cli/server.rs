@@ -41,6 +41,8 @@ const OWN: &[Flag] = &[
     on(Server, "https-listen-port", Int, "6443", "HTTPS port of the Kubernetes API and the supervisor."),
     on(Server, "advertise-address", Text, "", "IP address advertised to other nodes. Defaults to the node IP."),
     on(Server, "advertise-port", Int, "0", "Port advertised to other nodes; 0 uses --https-listen-port."),
+    on(Server, "control-plane-vip", Text, "", "Virtual IPv4 or IPv6 address of the API: a free address in the servers' subnet, which one ready server holds. Added to the serving certificate."),
+    on(Server, "control-plane-vip-interface", Text, "", "Network interface for --control-plane-vip. Defaults to the one in that address's subnet."),
     on(Server, "tls-san", List, "", "Additional hostnames and IP addresses (SANs) for the serving certificate, such as a load balancer's."),
     on(Server, "supervisor-metrics", Bool, "false", "Serve /metrics on the HTTPS port to clients with the server token or a server's certificate."),
     on(Server, "write-kubeconfig", Text, "", "Write a copy of the admin kubeconfig (<data-dir>/server/cred/admin.kubeconfig) to this file. Defaults to /etc/skiff/skiff.yaml if a mode or a group is set.").or(&["o"]),

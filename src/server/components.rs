@@ -85,6 +85,9 @@ pub(super) async fn start(
     ports.spawn(maintenance::run_snapshots(snapshots, config.snapshot_zone, stop.clone()));
     let port_stop = maintenance::stop_after_nodes(supervisor.tunnels.clone(), stop.clone(), ports);
     ports.spawn(supervisor.clone().monitor_readiness(stop.clone()));
+    if let Some(listener) = super::vip::listener(config).map_err(|error| error.to_string())? {
+        ports.spawn(serve(listener, port.clone(), port_stop.clone()));
+    }
     ports.spawn(serve(listener, port, port_stop));
     let keys = api.clone().map(|api| Arc::new(api::KeyUpdater(api)) as Arc<dyn ApiServerKeys>);
     ports.spawn(maintenance::sync_secrets(supervisor.clone(), keys, identity.node.clone(), stop.clone()));
@@ -106,6 +109,10 @@ pub(super) async fn start(
         start_api(config, identity, pki, api.clone(), stop, ports).await?;
         let context = addons::Context { config, identity, api, supervisor: &supervisor, stop };
         addons::start(&context, ports).await?;
+    }
+    if let Some(vip) = config.vip.clone() {
+        let (node, records) = (identity.node.clone(), supervisor.records.clone());
+        ports.spawn(skiff_control_plane::vip::run(vip, node, records, supervisor.serving(), stop.clone()));
     }
     let join = describe::join_advice(config.datastore.as_ref(), &identity.supervisor);
     tracing::info!(

@@ -62,6 +62,7 @@ impl ServerIdentity {
         public.push(format!("kubernetes.default.svc.{}", config.cluster_domain));
         public.extend(config.network.service_cidrs.iter().map(|cidr| cidr.first().to_string()));
         public.extend(config.advertise.iter().map(ToString::to_string));
+        public.extend(config.vip.iter().map(|vip| vip.ip().to_string()));
         public.extend(config.names.iter().cloned());
         Names { own, public }
     }

@@ -19,6 +19,7 @@ mod open;
 pub(crate) mod reset;
 pub(crate) mod snapshots;
 pub(crate) mod takeover;
+mod vip;
 
 use std::process::ExitCode;
 
@@ -49,6 +50,7 @@ pub(crate) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
     };
     let started = Config::from_settings(&settings).and_then(|config| {
         k3s_datastore::check_data_dir(&config.layout, config.datastore.is_some())?;
+        vip::check(&config).map_err(|error| error.to_string())?;
         logging::start(&config.log)?;
         Ok(config)
     });

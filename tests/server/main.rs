@@ -32,6 +32,7 @@ mod status;
 mod tools;
 mod traffic;
 mod upstream_components;
+mod vip;
 
 use hosts::{Host, Lab, eventually};
 use rustix::process::Signal;

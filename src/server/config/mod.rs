@@ -22,6 +22,7 @@ use skiff_control_plane::snapshots::{Settings as Snapshots, TimeZone};
 use skiff_control_plane::supervisor::Role;
 use skiff_control_plane::token::{self, password_of};
 use skiff_controllers::{Component, PodNetworks};
+use skiff_network::vip::VirtualAddress;
 use skiff_sql::db::PoolOptions;
 use skiff_sql::endpoint::Endpoint as Datastore;
 use skiff_token::{Credentials, Token};
@@ -73,6 +74,8 @@ pub(super) struct Config {
     pub(super) etcd_advertise: Option<IpAddr>,
     /// The advertised port.
     pub(super) advertise_port: u16,
+    /// The virtual address that it campaigns for.
+    pub(super) vip: Option<VirtualAddress>,
     /// Additional SANs.
     pub(super) names: Vec<String>,
     /// The server token.
@@ -221,6 +224,7 @@ impl Config {
                 0 => port,
                 _ => self::port(settings, "advertise-port")?,
             },
+            vip: super::vip::from_settings(settings, port, &mut warnings).map_err(|e| e.to_string())?,
             names: settings.list("tls-san"),
             settings: network::in_order(critical(settings, agent_token.as_deref()), settings),
             encrypts_secrets: settings.bool("secrets-encryption"),
