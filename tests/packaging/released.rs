@@ -2,6 +2,8 @@
 //! was moved or renamed without a re-export.
 #![allow(unused_imports)]
 
+mod d4cfb4ff;
+
 use skiff_agent::balancer::{
     Balancer as _, BalancerHandle as _, BalancerOptions as _, BalancerStatus as _, Health as _, Report as _,
     ServerStatus as _,
