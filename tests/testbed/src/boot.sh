@@ -31,13 +31,13 @@ mount -t proc proc /run/testbed/proc
 mount --rbind /tmp /tmp
 mount --bind "$dir" "$dir"
 cd "$dir"
-mkdir disk etc etc-work etc-skiff
+mkdir -p disk etc etc-work etc-skiff
 if [ "$disk_mib" -gt 0 ]; then
     truncate -s "${disk_mib}M" disk.img
     mkfs.ext4 -q -m 0 -b 4096 -i 8192 disk.img
-    mount -o loop disk.img disk
 fi
-mkdir disk/lib disk/log
+[ ! -e disk.img ] || mount -o loop disk.img disk
+mkdir -p disk/lib disk/log
 mount --bind disk/lib /var/lib
 mount --bind disk/log /var/log
 

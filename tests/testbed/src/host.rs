@@ -11,7 +11,7 @@ use std::process::{Child, Command, Stdio};
 use skiff_test_support::hosts::done;
 
 use crate::lab::SYSTEM_PATH;
-use crate::{Families, eventually, require, runtime_bin};
+use crate::{Families, SavedDisk, eventually, require, runtime_bin};
 
 /// A host with its own `/run`, `/var/lib`, `/var/log`, `/etc` and cgroup parent; the rest of the machine's
 /// root filesystem is read-only there, but for `/tmp`. All of it goes when this is dropped, or the test ends.
@@ -42,10 +42,18 @@ impl Process {
 }
 
 impl Host {
-    pub(crate) fn boot(number: u8, disk_mib: Option<u64>, families: Families) -> Host {
+    pub(crate) fn boot(
+        number: u8,
+        disk_mib: Option<u64>,
+        saved: Option<SavedDisk>,
+        families: Families,
+    ) -> Host {
         let base = std::env::var_os("SKIFF_TEST_DIR").map_or_else(std::env::temp_dir, PathBuf::from);
         let dir = tempfile::Builder::new().prefix(&format!("skiff-host-n{number}-")).tempdir_in(base);
         let dir = dir.expect("a folder for the host").keep().canonicalize().expect("its full path");
+        if let Some(saved) = saved {
+            saved.move_to(&dir);
+        }
         let cgroup = dir.file_name().expect("it has a name").to_string_lossy().into_owned();
         let mut keeper = Command::new("sh")
             .args(["-c", include_str!("keeper.sh"), "keeper", include_str!("boot.sh"), &cgroup])
@@ -207,6 +215,24 @@ impl Host {
     /// Whether the host has a process with this id.
     pub fn runs(&self, pid: u32) -> bool {
         self.path(&format!("/proc/{pid}")).exists()
+    }
+
+    /// Kills its daemons and containers.
+    #[track_caller]
+    pub(crate) fn kill_processes(&self) {
+        // The host's init, and the command that it waits for.
+        let processes = self.processes();
+        let cats = processes.iter().filter(|process| process.arguments == ["cat"]);
+        let kept = [1, cats.map(|process| process.pid).min().expect("the command of init")];
+        eventually("the host's processes have ended", || {
+            let pids = self.processes().into_iter().map(|process| process.pid);
+            let pids: Vec<_> = pids.filter(|pid| !kept.contains(pid)).map(|pid| pid.to_string()).collect();
+            if !pids.is_empty() {
+                // Some have ended by themselves meanwhile.
+                let _ = self.try_script(&format!("kill -KILL {}", pids.join(" ")));
+            }
+            require(pids.is_empty(), pids.join(" "))
+        });
     }
 
     /// Sends a process of the host a signal, such as `KILL`, and waits for its end.

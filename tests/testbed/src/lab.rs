@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use skiff_test_support::hosts::{Bridge, done};
 
-use crate::Host;
+use crate::{Host, SavedDisk};
 
 /// The folders of the system's programs.
 pub(crate) const SYSTEM_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -79,7 +79,27 @@ impl Lab {
     /// A host named `n<number>` at `10.77.0.<number>`. With `disk_mib`, its `/var/lib` and `/var/log` are on
     /// a filesystem of that size.
     pub fn host(&self, number: u8, disk_mib: Option<u64>) -> Host {
-        let host = Host::boot(number, disk_mib, self.families);
+        self.connect(Host::boot(number, disk_mib, None, self.families))
+    }
+
+    /// Cuts the power of a host that has a disk of its own: its peers get no reset, and what it has not synced is
+    /// lost. The host is of no use afterwards, and its number is free.
+    pub fn power_off(&self, host: &Host) -> SavedDisk {
+        let port = format!("port{}", host.number());
+        done(self.command("ip").args(["link", "set", &port, "nomaster"])).expect("the host's cable");
+        host.kill_processes();
+        let disk = SavedDisk::of(host);
+        done(self.command("ip").args(["link", "delete", &port])).expect("the host's cable");
+        disk
+    }
+
+    /// Boots a host from the disk that [`Lab::power_off`] has left.
+    pub fn power_on(&self, number: u8, disk: SavedDisk) -> Host {
+        self.connect(Host::boot(number, None, Some(disk), self.families))
+    }
+
+    fn connect(&self, host: Host) -> Host {
+        let number = host.number();
         self.bridge.connect(number, host.init()).expect("the host's cable");
         if self.families != Families::V4 {
             // The address outlives a pulled cable.

@@ -21,6 +21,7 @@
 mod api;
 mod cluster;
 pub mod csi;
+mod disk;
 mod echo;
 pub mod helm;
 mod host;
@@ -44,6 +45,7 @@ use std::path::PathBuf;
 
 pub use api::{Api, Change, Watch};
 pub use cluster::{Cluster, Options};
+pub use disk::SavedDisk;
 pub use echo::{Answer, Connection, Echo, Protocol};
 pub use host::{Host, Process};
 pub use image::{BUSYBOX, Image};

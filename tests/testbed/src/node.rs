@@ -31,7 +31,8 @@ impl Node {
     /// The socket of its containerd.
     pub const CONTAINERD: &str = "/run/skiff/containerd/containerd.sock";
 
-    pub(crate) fn new(host: Host, skiff: &Path, arguments: Vec<String>) -> Node {
+    /// The binary `skiff` with these arguments, not started yet.
+    pub fn new(host: Host, skiff: &Path, arguments: Vec<String>) -> Node {
         let skiff = skiff.canonicalize().unwrap_or_else(|error| panic!("{}: {error}", skiff.display()));
         let started = Mutex::new(Instant::now());
         let node =
@@ -96,6 +97,11 @@ impl Node {
         self.pid.lock().is_some_and(|pid| self.host.runs(pid))
     }
 
+    /// Whether Skiff has ended by itself.
+    pub fn has_exited(&self) -> bool {
+        self.pid.lock().is_some_and(|pid| !self.host.runs(pid))
+    }
+
     /// Sends Skiff a signal, such as `KILL`, and waits for its end.
     #[track_caller]
     pub fn end(&self, signal: &str) {
@@ -107,19 +113,7 @@ impl Node {
     #[track_caller]
     pub fn lose_all_but_the_disk(&self) {
         self.end("KILL");
-        // The host's init, and the command that it waits for.
-        let processes = self.host.processes();
-        let cats = processes.iter().filter(|process| process.arguments == ["cat"]);
-        let kept = [1, cats.map(|process| process.pid).min().expect("the command of init")];
-        eventually("the host's processes have ended", || {
-            let pids = self.host.processes().into_iter().map(|process| process.pid);
-            let pids: Vec<_> = pids.filter(|pid| !kept.contains(pid)).map(|pid| pid.to_string()).collect();
-            if !pids.is_empty() {
-                // Some have ended by themselves meanwhile.
-                let _ = self.host.try_script(&format!("kill -KILL {}", pids.join(" ")));
-            }
-            crate::require(pids.is_empty(), pids.join(" "))
-        });
+        self.host.kill_processes();
         let volatile = ["/run/skiff/", "/run/netns", "/run/containerd/", "/var/lib/kubelet/"];
         let is_volatile = |mount: &&String| volatile.iter().any(|prefix| mount.starts_with(prefix));
         for mount in self.host.mounts().iter().rev().filter(is_volatile) {
