@@ -30,7 +30,7 @@ TESTBED = $(WITH_ROCKSDB) scripts/quick.sh testbed $(CARGO_FLAGS) && $(CARGO_TAR
 AS_ROOT = $(if $(filter 0,$(shell id -u)),,env PATH="$$PATH:/usr/sbin:/sbin" unshare --map-root-user --net --mount)
 
 .PHONY: help run server etcd quick build pgo static test soak fuzz test-build prune consistency differential simulate bench-node verify fix
-.PHONY: ansible-test release release-test cross-test upgrade-test conformance bench-network bench-addons bench-nested bench-churn bench-cluster rocksdb runtime mysql deps deps-test env
+.PHONY: ansible-test release release-test cross-test upgrade-test conformance bench-network bench-addons bench-nested bench-churn bench-cluster bench-failover rocksdb runtime mysql deps deps-test env
 
 help: ## Lists the targets.
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 12
@@ -89,9 +89,9 @@ test-build: deps-test ## Compiles the tests, and gets the programs that they run
 prune: test-build ## Removes what earlier commits have left in the build of the tests.
 	@$(WITH_ROCKSDB) scripts/prune.sh $(CARGO_FLAGS)
 
-consistency: quick ## Checks the store under faults for a minute, and prints the path of the report.
+consistency: quick $(if $(AS_ROOT),,runtime) ## Checks the store and a cluster under faults; ARGS="cluster --help" for more.
 	$(WITH_ROCKSDB) scripts/quick.sh jepsen-tests $(CARGO_FLAGS)
-	@$(AS_ROOT) $(CARGO_TARGET_DIR)/quick/jepsen-tests quick $(ARGS)
+	@$(AS_ROOT) $(CARGO_TARGET_DIR)/quick/jepsen-tests $(if $(filter cluster,$(firstword $(ARGS))),,quick) $(ARGS)
 
 differential: quick ## Compares 10,000 answers with a real kube-apiserver's; ARGS="--seed 2" draws others.
 	@$(AS_ROOT) tests/differential/compare.sh $(CARGO_TARGET_DIR)/quick/skiff $(ARGS)
@@ -124,6 +124,10 @@ bench-nested: build runtime ## Measures how fast clusters within a cluster start
 
 bench-cluster: build runtime ## Measures the control plane beside upstream's, and an idle one-node cluster.
 	$(TESTBED) $@ --skiff $(CARGO_TARGET_DIR)/release/skiff $(ARGS)
+
+bench-failover: $(if $(BINARY),deps,build) runtime ## Measures the outage after each failure of one of three servers.
+	$(WITH_ROCKSDB) scripts/quick.sh jepsen-tests $(CARGO_FLAGS)
+	$(CARGO_TARGET_DIR)/quick/jepsen-tests $@ --binary "$(or $(BINARY),$(CARGO_TARGET_DIR)/release/skiff)" $(ARGS)
 
 bench-churn: build runtime ## Churns 20 pods on a node of 512 MiB for an hour; ARGS="--duration 5m" for less.
 	$(TESTBED) $@ --skiff $(CARGO_TARGET_DIR)/release/skiff $(ARGS)

@@ -62,6 +62,8 @@ fi
 case $name in
 skiff.node | skiff.network | skiff.addons) export RUST_TEST_THREADS="${RUST_TEST_THREADS:-8}" ;;
 skiff.server | skiff.etcd | skiff.sql) export RUST_TEST_THREADS="${RUST_TEST_THREADS:-$(($(nproc) + 2))}" ;;
+# Each of its tests has five nodes.
+jepsen-tests.whole_cluster) export RUST_TEST_THREADS=1 ;;
 esac
 printf '==> %s started\n' "$name" >&2
 [ "${SKIFF_SOAK:-}" != 1 ] || LIMIT=0

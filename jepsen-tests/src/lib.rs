@@ -2,8 +2,10 @@
 //! attacked, and whether a correct store could have shown them that.
 //!
 //! [`history`] is what was done and answered, as a file that can be judged again; [`check`]
-//! judges it; [`report`] shows it to people.
+//! judges it; [`report`] shows it to people. [`cluster`] has the history and the checkers of a whole
+//! Kubernetes cluster.
 
 pub mod check;
+pub mod cluster;
 pub mod history;
 pub mod report;

@@ -23,6 +23,9 @@ fn main() -> ExitCode {
         Command::Soak(options) => drive::soak(&options),
         Command::Quick(options) => drive::quick(&options),
         Command::Check { file, report } => judge(&file, report.as_deref(), &[]),
+        Command::Cluster(options) => drive::cluster::run_seeds(&options),
+        Command::CheckCluster { file, report } => drive::cluster::check_file(&file, report.as_deref()),
+        Command::BenchFailover(options) => drive::cluster::bench(&options),
         Command::List => {
             print!("{}", drive::list());
             Ok(true)

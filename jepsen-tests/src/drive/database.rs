@@ -4,7 +4,7 @@ use std::path::Path;
 
 use skiff_test_support::Fault;
 
-use super::servers::{Disk, MariadbServer, MysqlServer, PostgresServer, Stop};
+use super::servers::{Disk, MariadbServer, MysqlServer, PostgresServer, Stop, give};
 use super::target::Database;
 
 /// What the tables are in.
@@ -25,12 +25,31 @@ impl Server {
     /// # Errors
     /// When there is none on this machine.
     pub(crate) fn start(database: Database, dir: &Path) -> Result<Server, Fault> {
+        Server::start_with(database, dir, &[])
+    }
+
+    /// As [`Server::start`], on every address of the caller's network namespace. It takes over `dir`.
+    pub(crate) fn start_for_hosts(database: Database, dir: &Path) -> Result<Server, Fault> {
+        if database != Database::Postgres {
+            return Server::start_with(database, dir, &["--bind-address=0.0.0.0", "--skip-name-resolve"]);
+        }
+        let rules = dir.join("pg_hba.conf");
+        std::fs::write(&rules, "local all all scram-sha-256\nhost all all samenet scram-sha-256\n")?;
+        give(dir, "postgres");
+        Server::start_with(
+            database,
+            dir,
+            &["listen_addresses=0.0.0.0", &format!("hba_file={}", rules.display())],
+        )
+    }
+
+    fn start_with(database: Database, dir: &Path, settings: &[&str]) -> Result<Server, Fault> {
         Ok(match database {
             Database::Sqlite => Server::Sqlite(format!("sqlite://{}", dir.join("state.db").display())),
-            Database::Postgres => Server::Postgres(PostgresServer::start(Disk::Durable)),
-            Database::Mariadb => Server::Mariadb(MariadbServer::start(Disk::Durable)),
+            Database::Postgres => Server::Postgres(PostgresServer::start_with(Disk::Durable, settings)),
+            Database::Mariadb => Server::Mariadb(MariadbServer::start_with(Disk::Durable, settings)),
             Database::Mysql => Server::Mysql(
-                MysqlServer::start(Disk::Durable)
+                MysqlServer::start_with(Disk::Durable, settings)
                     .ok_or("MySQL not found: run scripts/mysql.sh to install it")?,
             ),
         })

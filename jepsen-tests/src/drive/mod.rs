@@ -1,6 +1,7 @@
 //! Runs: servers, clients and faults, from the first start to the last read.
 
 mod call;
+pub(crate) mod cluster;
 mod database;
 mod decode;
 mod encode;
@@ -41,5 +42,7 @@ pub(crate) fn list() -> String {
     let bugs: Vec<_> = Plant::value_variants().iter().map(|plant| (plant.name(), plant.about())).collect();
     table("bugs to plant:", &mut bugs.iter().map(|(name, about)| (name.as_str(), about.as_str())));
     table("nemeses:", &mut nemesis::ALL.iter().map(|nemesis| (nemesis.name, nemesis.about)));
+    let nemeses = cluster::nemeses();
+    table("nemeses of `cluster`:", &mut nemeses.iter().map(|(name, about)| (name.as_str(), about.as_str())));
     text
 }

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
 
+use super::cluster;
 use super::plant::Plant;
 use super::target::Target;
 
-/// Injects faults into stores that implement the etcd API and checks the client history for anomalies.
+/// Injects faults into stores that implement the etcd API, or into a whole cluster, and checks the client history for anomalies.
 #[derive(Debug, Parser)]
 #[command(name = "jepsen-tests")]
 pub(crate) struct Arguments {
@@ -22,7 +23,7 @@ pub(crate) enum Command {
     Run(Options),
     /// Performs many short runs, cycling through targets and workloads.
     Soak(Soak),
-    /// Checks Raft members, SQLite and the checkers themselves in about a minute.
+    /// Checks Raft members, SQLite, the checkers themselves and a whole cluster in about three minutes.
     Quick(Quick),
     /// Checks the history of a previous run.
     Check {
@@ -32,6 +33,18 @@ pub(crate) enum Command {
         #[arg(long, value_name = "FOLDER")]
         report: Option<PathBuf>,
     },
+    /// Injects faults into three servers and their agents, under Kubernetes clients and real pods. Needs root.
+    Cluster(cluster::Options),
+    /// Checks the history of a previous run of `cluster`.
+    CheckCluster {
+        /// The run's history.json.
+        file: PathBuf,
+        /// Directory for the report; by default none is written.
+        #[arg(long, value_name = "DIR")]
+        report: Option<PathBuf>,
+    },
+    /// Measures how long each failure of one server stops agents, the virtual address and controllers. Needs root.
+    BenchFailover(cluster::BenchOptions),
     /// Lists targets, workloads and nemeses.
     List,
 }
@@ -101,7 +114,7 @@ pub(crate) struct Soak {
 /// The check of `make consistency`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Quick {
-    /// Total duration of fault injection; startup and checking take about 30 s more.
+    /// Duration of fault injection into the datastores. The cluster gets two faults, and one more for each 30 s.
     #[arg(long, default_value = "30s", value_parser = duration)]
     pub(crate) time: Duration,
     /// The seed of the runs; a new one by default.
@@ -116,7 +129,7 @@ pub(crate) struct Quick {
 }
 
 /// A time as a number with a unit; seconds without.
-fn duration(text: &str) -> Result<Duration, String> {
+pub(super) fn duration(text: &str) -> Result<Duration, String> {
     let (number, unit) = match text.char_indices().find(|(_, letter)| !letter.is_ascii_digit()) {
         Some((at, _)) => text.split_at(at),
         None => (text, "s"),

@@ -1,4 +1,4 @@
-//! The one-minute check of `make consistency`: three short runs, and a page that links their reports.
+//! The check of `make consistency`: four short runs, and a page that links their reports.
 
 use std::path::Path;
 use std::process::Command;
@@ -6,6 +6,7 @@ use std::process::Command;
 use jepsen_tests::report::{self, IndexRow};
 use skiff_test_support::{Fault, Rng, tools};
 
+use super::cluster;
 use super::options::Quick;
 
 /// One of the runs.
@@ -42,6 +43,8 @@ const PARTS: [Part; 3] = [
         plant: Some("split-batch"),
     },
 ];
+
+const CLUSTER: &str = "Three servers and two agents with pods survive faults";
 
 /// Does the runs; answers whether all passed. The last line printed is the path of the report.
 ///
@@ -87,13 +90,34 @@ pub(crate) fn quick(options: &Quick) -> Result<bool, Fault> {
         let link = folder.join(report::PAGE).exists().then(|| format!("{}/{}", part.folder, report::PAGE));
         rows.push(IndexRow { about: part.about.to_owned(), passed, link });
     }
+    let unsupported = cluster::check_machine().err();
+    if unsupported.is_none() {
+        rows.push(run_cluster(options, seed, &out)?);
+    }
     std::fs::write(&page, report::index(&rows))?;
     println!();
     for row in &rows {
         println!("{}  {}", if row.passed { "passed" } else { "FAILED" }, row.about);
     }
+    if let Some(reason) = unsupported {
+        println!("SKIPPED {CLUSTER}: {reason}");
+    }
     println!("report: {}", page.display());
     Ok(rows.iter().all(|row| row.passed))
+}
+
+fn run_cluster(options: &Quick, seed: u64, out: &Path) -> Result<IndexRow, Fault> {
+    println!("==> {CLUSTER}");
+    let faults = (2 + options.time.as_secs() / 30).min(cluster::MAX_FAULTS);
+    let mut command = Command::new(std::env::current_exe()?);
+    command.args(["cluster", &format!("--seeds={seed}"), &format!("--faults={faults}")]);
+    command.arg("--out").arg(out.join("cluster"));
+    if let Some(binary) = &options.binary {
+        command.arg("--binary").arg(binary);
+    }
+    let passed = command.status()?.success();
+    let link = Some(format!("cluster/raft-{seed}/{}", report::PAGE)).filter(|link| out.join(link).exists());
+    Ok(IndexRow { about: CLUSTER.to_owned(), passed, link })
 }
 
 /// Whether a checker found something in the run that left this folder.

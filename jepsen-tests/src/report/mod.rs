@@ -2,6 +2,7 @@
 //! programs read.
 
 mod anomaly;
+mod cluster;
 mod index;
 mod page;
 mod series;
@@ -13,6 +14,7 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+pub use self::cluster::ClusterReport;
 pub use self::index::{IndexRow, index};
 use crate::check::Verdict;
 use crate::history::History;

@@ -65,6 +65,32 @@ pub(super) fn timeline(history: &History, series: &Series) -> String {
     plot.text + "</svg>"
 }
 
+/// A row of [`lanes`]: its label, the class of its bars, and the bars.
+pub(super) struct Lane {
+    pub(super) label: String,
+    pub(super) class: &'static str,
+    pub(super) bars: Vec<Fault>,
+}
+
+/// Rows of bars from 0 to `time`, with the faults behind them.
+pub(super) fn lanes(time: u64, faults: &[Fault], lanes: &[Lane]) -> String {
+    let bottom = LANE * lanes.len() as f64;
+    let left = lanes.iter().map(|lane| width(&lane.label) + 12.0).fold(MIN_LEFT, f64::max);
+    let text = format!(
+        "<svg class=\"timeline\" viewBox=\"0 0 {WIDTH} {:.0}\" role=\"img\" aria-label=\"Outages over time\">",
+        bottom + 24.0
+    );
+    let mut plot = Plot { time: time.max(1), left, top: 0.0, low: 0.0, high: 1.0, text };
+    faults.iter().for_each(|fault| plot.bar(fault, 0.0, bottom, "during"));
+    for (row, lane) in lanes.iter().enumerate() {
+        let y = LANE * row as f64;
+        plot.rule(y + LANE / 2.0, &escape(&lane.label));
+        lane.bars.iter().for_each(|bar| plot.bar(bar, y + 2.0, LANE - 4.0, lane.class));
+    }
+    plot.seconds(bottom + 16.0);
+    plot.text + "</svg>"
+}
+
 fn throughput(plot: &mut Plot, series: &Series, faults: &[&Fault], top: f64) {
     let most = series.parts.iter().flat_map(|part| part.rates).fold(1.0, f64::max);
     plot.panel(top, 0.0, most * 1.05, faults);
@@ -149,7 +175,11 @@ impl Plot {
 
     /// A line across, with its value.
     fn level(&mut self, value: f64, text: &str) {
-        let (left, y) = (self.left, self.y(value));
+        self.rule(self.y(value), text);
+    }
+
+    fn rule(&mut self, y: f64, text: &str) {
+        let left = self.left;
         self.text += &format!(
             "<line class=\"grid\" x1=\"{left:.1}\" x2=\"{:.1}\" y1=\"{y:.1}\" y2=\"{y:.1}\"/>\
              <text class=\"label\" x=\"{:.1}\" y=\"{:.1}\">{text}</text>",

@@ -1,6 +1,7 @@
 //! Every checker against histories of a store that is right, which it must accept, and against
 //! the same with one thing planted that cannot be, which it must find and name.
 
+mod cluster;
 mod file;
 mod holds;
 mod model;

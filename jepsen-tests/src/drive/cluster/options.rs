@@ -1,0 +1,175 @@
+//! The flags of `cluster` and `bench-failover`.
+
+use std::ops::RangeInclusive;
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
+
+use clap::{Args, ValueEnum, value_parser};
+use skiff_test_support::{Fault, tools};
+
+use super::nemesis::Nemesis;
+use crate::drive::options::duration;
+use crate::drive::target::Database;
+
+/// The most faults of one run, whose history is kept in memory.
+pub(crate) const MAX_FAULTS: u64 = 30;
+const MAX_SEEDS: u64 = 10_000;
+
+/// The experiment.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Options {
+    /// Comma-separated datastores; each gets every seed.
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "raft")]
+    pub(super) datastore: Vec<Datastore>,
+    /// A seed, or a range such as 1-20; a new seed by default. Seeds 1-5 together have every nemesis.
+    #[arg(long, alias = "seed", value_parser = seeds)]
+    pub(super) seeds: Option<RangeInclusive<u64>>,
+    /// Number of clusters that run at once.
+    #[arg(long, default_value_t = 1, value_parser = value_parser!(u8).range(1..=32))]
+    pub(super) jobs: u8,
+    /// Number of faults in each run, one after the other.
+    #[arg(long, default_value_t = 3, value_parser = value_parser!(u64).range(1..=MAX_FAULTS))]
+    pub(super) faults: u64,
+    /// Comma-separated faults to draw from; all by default.
+    #[arg(long, value_enum, value_delimiter = ',')]
+    pub(super) nemesis: Vec<Nemesis>,
+    /// A bug to plant, under the one fault that shows it. The exit status is 1 if it is found, and 2 if not.
+    #[arg(long, value_enum, value_name = "BUG", conflicts_with_all = ["nemesis", "faults"])]
+    pub(super) plant: Option<Plant>,
+    /// The servers' node-monitor-grace-period, from 5s to 60s. The first fault of a run outlasts it.
+    #[arg(long, default_value = "20s", value_parser = grace_period)]
+    pub(super) grace_period: Duration,
+    #[command(flatten)]
+    pub(super) common: Common,
+}
+
+/// The benchmark.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct BenchOptions {
+    /// The servers' datastore.
+    #[arg(long, value_enum, default_value = "raft")]
+    pub(super) datastore: Datastore,
+    /// Comma-separated failures; by default every failure of one server.
+    #[arg(long, value_enum, value_delimiter = ',')]
+    pub(super) nemesis: Vec<Nemesis>,
+    /// Comma-separated servers to fail.
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "leader,follower")]
+    pub(super) server: Vec<Case>,
+    #[command(flatten)]
+    pub(super) common: Common,
+}
+
+/// Flags of both.
+#[derive(Clone, Debug, Args)]
+pub(super) struct Common {
+    /// The skiff binary to test; by default the one built next to this program.
+    #[arg(long, value_name = "FILE")]
+    binary: Option<PathBuf>,
+    /// Start the servers without --control-plane-vip, as older releases require.
+    #[arg(long)]
+    pub(super) no_vip: bool,
+    /// Directory for reports, histories and logs; by default a new one in the build directory.
+    #[arg(long, value_name = "DIR")]
+    out: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum Datastore {
+    Raft,
+    Postgres,
+    Mysql,
+    Mariadb,
+}
+
+/// Bugs that are planted from outside the binary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum Plant {
+    /// An agent stays with a server that has lost its datastore
+    StickyBalancer,
+    /// The pod of an unreachable node is deleted without waiting for its kubelet
+    ForceDelete,
+}
+
+/// Which server the benchmark fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum Case {
+    /// The worst case: it leads Raft and the controllers, holds the virtual address and serves an agent
+    Leader,
+    /// The one with the fewest of those roles
+    Follower,
+}
+
+impl Datastore {
+    pub(super) fn database(self) -> Option<Database> {
+        match self {
+            Datastore::Raft => None,
+            Datastore::Postgres => Some(Database::Postgres),
+            Datastore::Mysql => Some(Database::Mysql),
+            Datastore::Mariadb => Some(Database::Mariadb),
+        }
+    }
+}
+
+impl Common {
+    pub(super) fn binary(&self) -> Result<PathBuf, Fault> {
+        let binary = self.binary.clone().unwrap_or(std::env::current_exe()?.with_file_name("skiff"));
+        let missing =
+            |error| format!("{}: {error}: run `cargo build`, or specify --binary", binary.display());
+        Ok(binary.canonicalize().map_err(missing)?)
+    }
+
+    /// Creates the directory for the results, which must be empty.
+    pub(super) fn create_out(&self, label: &str) -> Result<PathBuf, Fault> {
+        let default = format!("jepsen/{label}-{}", SystemTime::UNIX_EPOCH.elapsed()?.as_millis());
+        let out = std::path::absolute(self.out.clone().unwrap_or(tools::build_dir().join(default)))?;
+        std::fs::create_dir_all(&out).map_err(|error| format!("{}: {error}", out.display()))?;
+        if out.read_dir()?.next().is_some() {
+            return Err(format!("{} is not empty: specify a different --out", out.display()).into());
+        }
+        Ok(out)
+    }
+}
+
+/// A value as it is written on the command line.
+pub(super) fn name(value: &impl ValueEnum) -> String {
+    value.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+}
+
+/// Several of them.
+pub(super) fn names(values: &[impl ValueEnum]) -> String {
+    values.iter().map(name).collect::<Vec<_>>().join(",")
+}
+
+/// The name and description of each nemesis.
+pub(crate) fn nemeses() -> Vec<(String, String)> {
+    let describe =
+        |nemesis: &Nemesis| Some((name(nemesis), nemesis.to_possible_value()?.get_help()?.to_string()));
+    Nemesis::value_variants().iter().filter_map(describe).collect()
+}
+
+fn seeds(text: &str) -> Result<RangeInclusive<u64>, String> {
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    match (first.parse::<u64>(), last.parse::<u64>()) {
+        (Ok(first), Ok(last)) if first <= last && last - first < MAX_SEEDS => Ok(first..=last),
+        _ => Err(format!("expected a number, or an ascending range of at most {MAX_SEEDS}, such as 1-20")),
+    }
+}
+
+fn grace_period(text: &str) -> Result<Duration, String> {
+    let period = duration(text)?;
+    if (5..=60).contains(&period.as_secs()) { Ok(period) } else { Err("expected 5s to 60s".to_owned()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn seeds_are_one_or_a_range_that_is_not_empty() {
+        assert_eq!(seeds("7"), Ok(7..=7));
+        assert_eq!(seeds("1-20"), Ok(1..=20));
+        for text in ["", "2-1", "-1", "1-", "1-99999999"] {
+            assert!(seeds(text).is_err(), "{text}");
+        }
+    }
+}
