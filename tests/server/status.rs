@@ -233,4 +233,5 @@ fn a_server_that_has_left_an_external_datastore_can_be_deleted() {
     let deleted = hosts[0].skiff(&["node", "delete", "s2"]);
     assert!(deleted.status.success(), "{deleted:?}");
     assert_eq!(reports(&hosts[0], &servers, 0, &[])["servers"].as_array().unwrap().len(), 1);
+    names(&hosts[1], &["--server", FIRST], &["server s2 on this host is not part of the cluster"]);
 }

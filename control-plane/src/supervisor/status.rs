@@ -170,6 +170,10 @@ pub(super) async fn of_store(supervisor: &Supervisor) -> Status {
             format!("the disk of {path} is full or nearly full: free at least {needed} MiB of space")
         }));
     }
+    // It may still read, and then passes `/readyz`.
+    if status.errors.is_empty() && !*supervisor.serving().borrow() {
+        status.errors.push("the server cannot commit to the datastore, or is stopping".to_owned());
+    }
     status
 }
 

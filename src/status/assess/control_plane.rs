@@ -65,7 +65,8 @@ impl Assessment<'_> {
     pub(super) fn failure_tolerance(&self) -> Option<usize> {
         let is_embedded = self.newest?.description.datastore == EMBEDDED;
         let servers = || self.observed.servers.iter();
-        let spare = servers().filter(|server| server.serves_api()).count().saturating_sub(1);
+        let spare =
+            servers().filter(|server| server.serves_api() && stores_writes(server)).count().saturating_sub(1);
         if !is_embedded {
             return Some(spare);
         }
@@ -75,7 +76,7 @@ impl Assessment<'_> {
     }
 }
 
-/// A member whose disk is full or failing may still serve reads, and adds nothing to a quorum.
+/// A server whose disk is full or failing may still serve reads, but cannot stand in for another.
 fn stores_writes(server: &Server) -> bool {
     server.answer.as_ref().is_ok_and(|answer| answer.has_datastore && answer.status_error.is_none())
         && server.status().is_none_or(|status| status.errors.is_empty())

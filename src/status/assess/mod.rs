@@ -122,6 +122,16 @@ impl Assessment<'_> {
         if servers.is_empty() {
             self.problem(Area::Servers, None, "no server is known: name one with --server".to_owned());
         }
+        if local.url.is_some()
+            && !local.name.is_empty()
+            && !servers
+                .iter()
+                .any(|server| server.peer.name == local.name || Some(&server.url) == local.url.as_ref())
+        {
+            let message = format!("server {} on this host is not part of the cluster", local.name);
+            let remedy = "If it was removed, restart it to join again, or uninstall it.".to_owned();
+            self.problem_with(Area::Servers, Some(&local.name), message, Some(remedy));
+        }
         let rows: Vec<ServerRow> = servers.iter().map(|server| self.server_row(server)).collect();
         for row in &rows {
             let (is_local, error) =
