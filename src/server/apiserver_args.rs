@@ -14,6 +14,7 @@ use skiff_apiserver::storage::EncryptionConfig;
 use super::audit::{AuditArgs, AuditLog};
 use crate::cli::{Settings, value};
 use crate::component_args::{APISERVER, ArgError, TlsArgs};
+use skiff_health::{Area, Check};
 use skiff_net::serve::Stop;
 
 const FLAG: &str = "kube-apiserver-arg";
@@ -130,6 +131,7 @@ fn parse_encryption_config(
 async fn reload_encryption_config(api: &ApiServer, path: &Path) {
     // The file may have changed since the start, so the first reading counts as a change.
     let mut seen = None;
+    let check = Check::new(Area::Server);
     loop {
         let read = tokio::fs::read(path).await;
         let now = Some(read.as_ref().ok().cloned());
@@ -138,9 +140,11 @@ async fn reload_encryption_config(api: &ApiServer, path: &Path) {
             match parse_encryption_config(path, read) {
                 Ok(config) => {
                     api.set_encryption_config(config);
+                    check.pass();
                     tracing::info!(file = %path.display(), "loaded the encryption configuration");
                 }
                 Err(error) => {
+                    check.fail(format!("failed to reload the encryption configuration: {error}"));
                     tracing::error!(%error, "failed to reload the encryption configuration; keeping the previous one")
                 }
             }

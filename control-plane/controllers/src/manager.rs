@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use skiff_health::{Area, Check};
 use skiff_kube::controller::{self, Controller, RateLimit};
 use skiff_kube::events::Recorder;
 use skiff_kube::leaderelection::{InvalidTiming, LeaderElectionConfig, LeaderElector, Term};
@@ -228,6 +229,8 @@ impl Manager {
                 },
                 Err(error) => tracing::error!(component, %error, "failed to start; retrying"),
             }
+            let check = Check::new(Area::Server);
+            check.fail(format!("{component} has failed and is restarting; see the log"));
             tokio::time::sleep(RESTART_DELAY).await;
         }
     }
