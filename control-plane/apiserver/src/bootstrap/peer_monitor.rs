@@ -2,12 +2,12 @@
 //! Raft leader starts every TTL again, so a server that was the leader would stay an endpoint for half a minute.
 //!
 //! Renewals are inferred from the remaining TTL, so they take no revision. Silence counts only if the datastore has
-//! been answering this server promptly; on one that is slow for all, leases just expire.
+//! been prompt with this server's own renewals and reads; on one that is slow for all, leases just expire.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
-use futures::future::try_join_all;
+use futures::future::{try_join, try_join_all};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -17,6 +17,8 @@ use crate::storage::MasterLease;
 /// At least a second, so that the age of a lease that is not renewed grows from each sample to the next.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(1);
+/// An own lease that is older, in seconds, shows that renewals stall: a database may answer reads but not commit.
+const MAX_OWN_AGE: i64 = 2;
 /// Samples that are further apart had an outage between them.
 const MAX_GAP: Duration = Duration::from_secs(2);
 /// How long a lease may go without a renewal.
@@ -40,7 +42,10 @@ impl Peer {
     }
 
     /// Records a sample; returns whether the server has failed.
-    fn has_failed(&mut self, age: i64, now: Instant) -> bool {
+    fn has_failed(&mut self, age: i64, own_age: i64, now: Instant) -> bool {
+        if own_age > MAX_OWN_AGE {
+            return false;
+        }
         let (gap, growth) = (now - self.sampled, age.saturating_sub(self.age));
         // Without a renewal the age follows the clock, or an election makes it negative.
         let is_renewed = age >= 0 && (growth <= 0 || growth as f64 > gap.as_secs_f64() + 1.0);
@@ -62,14 +67,18 @@ impl ApiServer {
             let mut monitored = leases.borrow().clone();
             monitored.retain(|lease| lease.is_monitored);
             peers.retain(|id, _| monitored.iter().any(|lease| lease.id == *id));
+            // Only a server that is an endpoint itself removes another.
+            let Some(own) = self.held_lease() else {
+                sleep(SAMPLE_INTERVAL).await;
+                continue;
+            };
             let ages: Vec<_> = monitored.iter().map(|lease| storage.master_lease_age(lease.id)).collect();
-            let Ok(ages) = timeout(SAMPLE_TIMEOUT, try_join_all(ages)).await else { continue };
-            let now = Instant::now();
-            for (MasterLease { id, server, .. }, age) in monitored.into_iter().zip(ages.unwrap_or_default()) {
-                let Some(age) = age else { continue };
-                let has_failed = peers.entry(id).or_insert_with(|| Peer::new(age, now)).has_failed(age, now);
-                // Only a server that is an endpoint itself removes another.
-                if has_failed && self.held_lease().is_some() {
+            let sample = try_join(storage.master_lease_age(own), try_join_all(ages));
+            let Ok(sample) = timeout(SAMPLE_TIMEOUT, sample).await else { continue };
+            let ((own_age, ages), now) = (sample.unwrap_or_default(), Instant::now());
+            for (MasterLease { id, server, .. }, age) in monitored.into_iter().zip(ages) {
+                let (Some(age), Some(own_age)) = (age, own_age) else { continue };
+                if peers.entry(id).or_insert_with(|| Peer::new(age, now)).has_failed(age, own_age, now) {
                     match storage.revoke_master_lease(id).await {
                         Ok(()) => {
                             tracing::warn!(%server, "removed an unresponsive server from the kubernetes Service")
@@ -93,7 +102,7 @@ mod tests {
         let mut peer = Peer::new(1, start);
         let mut samples = (first..).zip(ages);
         samples
-            .find(|(second, age)| peer.has_failed(*age, start + Duration::from_secs(*second)))
+            .find(|(second, age)| peer.has_failed(*age, 1, start + Duration::from_secs(*second)))
             .map(|found| found.0)
     }
 
@@ -113,11 +122,23 @@ mod tests {
     }
 
     #[test]
+    fn no_peer_fails_while_the_database_commits_no_renewal() {
+        let start = Instant::now();
+        let mut peer = Peer::new(1, start);
+        let ages = (2..13).map(|age| (age, age)).chain([(13, 1), (14, 1), (1, 1), (1, 1)]);
+        for (second, (age, own_age)) in (1..).zip(ages) {
+            assert!(!peer.has_failed(age, own_age, start + Duration::from_secs(second)), "{second}");
+        }
+    }
+
+    #[test]
     fn a_server_that_is_slow_itself_fails_no_peer() {
         let start = Instant::now();
         let mut peer = Peer::new(1, start);
-        assert!(
-            !(1..5u32).any(|sample| peer.has_failed(1 + 3 * i64::from(sample), start + RECOVERY * sample))
-        );
+        assert!(!(1..5u32).any(|sample| peer.has_failed(
+            1 + 3 * i64::from(sample),
+            1,
+            start + RECOVERY * sample
+        )));
     }
 }
