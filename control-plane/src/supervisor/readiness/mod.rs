@@ -37,7 +37,7 @@ impl Supervisor {
     pub async fn monitor_readiness(self: Arc<Self>, mut stop: Stop) {
         tokio::select! {
             () = stop.wait() => {}
-            () = self.readiness.monitor(&self.records) => {}
+            () = self.readiness.monitor(&self.records, self.cluster.is_none()) => {}
             () = self.announce_readiness() => {}
             () = self.announce_server_changes() => {}
         }

@@ -1,4 +1,5 @@
-//! Probes the datastore. A ready server only reads; one that was not ready must also commit.
+//! Probes the datastore. A ready server only reads; one that was not ready, or whose database reports errors, must also
+//! commit.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -15,15 +16,13 @@ const PROBE_KEY: &str = "/skiff/ready";
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// Waiting is counted in these steps, so that a pause of this process is not held against the datastore.
 const TICK: Duration = Duration::from_millis(250);
-/// How long reads may fail before the server is not ready: twice the slowest recent read, within these bounds.
+/// How long probes may fail before the server is not ready: twice the slowest recent read, within these bounds.
 const MIN_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_TIMEOUT: Duration = Duration::from_secs(7);
 /// How long a slow read extends the timeout.
 const SLOW_PERIOD: Duration = Duration::from_secs(300);
 /// How long reads may fail before the datastore counts as lost.
 const LOST_TIMEOUT: Duration = Duration::from_secs(8);
-/// Consecutive probes that find a storage fault before the server is not ready.
-const FAULT_THRESHOLD: u32 = 6;
 
 /// What the monitor needs of a datastore.
 pub(super) trait Datastore {
@@ -32,6 +31,7 @@ pub(super) trait Datastore {
     /// Whether a write that changes nothing commits.
     async fn commits(&self) -> bool;
     fn storage_fault(&self) -> Option<String>;
+    fn reports_errors(&self) -> bool;
     fn raft_term(&self) -> u64;
 }
 
@@ -47,6 +47,10 @@ impl Datastore for Records {
 
     fn storage_fault(&self) -> Option<String> {
         self.store().storage_fault()
+    }
+
+    fn reports_errors(&self) -> bool {
+        !self.store().status().errors.is_empty()
     }
 
     fn raft_term(&self) -> u64 {
@@ -68,9 +72,9 @@ impl Default for Readiness {
 }
 
 impl Readiness {
-    /// Probes while polled.
-    pub(super) async fn monitor(&self, datastore: &impl Datastore) {
-        let (mut timeout, mut extended, mut faults) = (MIN_TIMEOUT, Instant::now(), 0_u32);
+    /// Probes while polled. Only an external datastore may serve reads and refuse the writes of one server.
+    pub(super) async fn monitor(&self, datastore: &impl Datastore, is_external: bool) {
+        let (mut timeout, mut extended, mut failing_since) = (MIN_TIMEOUT, Instant::now(), None::<Instant>);
         loop {
             let latency = self.wait_for_read(datastore, timeout).await.unwrap_or_default();
             let needed = (2 * latency).clamp(MIN_TIMEOUT, MAX_TIMEOUT);
@@ -78,17 +82,19 @@ impl Readiness {
                 (timeout, extended) = (needed, Instant::now());
             }
             set(&self.lost, false);
-            if let Some(fault) = datastore.storage_fault() {
-                faults = faults.saturating_add(1);
-                if faults >= FAULT_THRESHOLD {
+            let (began, mut fault) = (Instant::now(), datastore.storage_fault());
+            let must_commit = !*self.serving.borrow() || is_external && datastore.reports_errors();
+            if fault.is_none() && must_commit && !datastore.commits().await {
+                fault = Some("writes to the datastore are failing".to_owned());
+            }
+            if let Some(fault) = fault {
+                if failing_since.get_or_insert(began).elapsed() >= timeout {
                     self.set_not_ready(&fault);
                 }
             } else {
-                faults = 0;
-                let is_serving = *self.serving.borrow();
-                if !is_serving && datastore.commits().await {
+                failing_since = None;
+                if set(&self.serving, true) {
                     tracing::info!("this server can use its datastore again");
-                    set(&self.serving, true);
                 }
             }
             sleep(PROBE_INTERVAL).await;

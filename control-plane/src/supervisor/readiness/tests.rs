@@ -30,6 +30,10 @@ impl Datastore for FakeDatastore {
         self.faulty.get().then(|| "I/O error".to_owned())
     }
 
+    fn reports_errors(&self) -> bool {
+        self.read_only.get()
+    }
+
     fn raft_term(&self) -> u64 {
         self.term.get()
     }
@@ -44,7 +48,7 @@ async fn monitored(test: impl AsyncFnOnce(&FakeDatastore, &Readiness)) {
     tokio::select! {
         biased;
         () = test(&datastore, &readiness) => {}
-        () = readiness.monitor(&datastore) => unreachable!(),
+        () = readiness.monitor(&datastore, true) => unreachable!(),
     }
 }
 
@@ -107,13 +111,15 @@ async fn an_election_keeps_watches_and_does_not_extend_the_timeout() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lasting_storage_fault_ends_readiness() {
+async fn a_lasting_storage_fault_or_refusal_of_writes_ends_readiness() {
     monitored(async |datastore, readiness| {
-        datastore.faulty.set(true);
-        assert_eq!(after(2, readiness).await, (true, false));
-        assert_eq!(after(20, readiness).await, (false, false));
-        datastore.faulty.set(false);
-        assert_eq!(after(1, readiness).await, (true, false));
+        for fault in [&datastore.faulty, &datastore.read_only] {
+            fault.set(true);
+            assert_eq!(after(2, readiness).await, (true, false));
+            assert_eq!(after(20, readiness).await, (false, false));
+            fault.set(false);
+            assert_eq!(after(1, readiness).await, (true, false));
+        }
     })
     .await;
 }

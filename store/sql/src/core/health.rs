@@ -156,6 +156,8 @@ impl DatabaseHealth {
         let state = self.state.lock();
         let fatal = state.fatal.as_ref().map(ToString::to_string);
         let failing = state.last_error.as_ref().map(|error| format!("the datastore is failing: {error}"));
+        let unwritable = state.writes_failing_since.filter(|since| since.elapsed() >= HICCUP);
+        let failing = failing.or(unwritable.map(|_| "the datastore is refusing writes".to_owned()));
         fatal.into_iter().chain(state.replica_fault.clone()).chain(failing).collect()
     }
 

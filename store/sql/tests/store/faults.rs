@@ -207,6 +207,12 @@ async fn a_read_only_database() {
     assert_eq!(refused.code(), Code::Unavailable, "{refused}");
     assert!(refused.to_string().contains("read"), "{refused}");
     assert_eq!(text(&get(&*server, "a").await.unwrap().value), "1");
+    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+    get(&*server, "a").await.unwrap();
+    assert!(!skiff_store::Store::status(&*server).errors.is_empty(), "a read does not clear the fault");
+    let nothing =
+        skiff_store::pb::etcdserverpb::DeleteRangeRequest { key: "none".into(), ..Default::default() };
+    assert!(server.delete_range(nothing).await.is_err(), "nor does an empty write pass");
     administer(&["SET GLOBAL read_only = 0"]).await;
     assert_eq!(put(&*server, "a", "3").await, 3);
     server.stop().await;
