@@ -10,6 +10,7 @@ use skiff_control_plane::join::{ServerUrl, learners};
 use skiff_control_plane::pki::Pki;
 use skiff_control_plane::supervisor::Role;
 use skiff_control_plane::{k3s_datastore, kubeconfig, node_address, replacement, reset, startup};
+use skiff_kubelet::PodShutdown;
 use skiff_raft::node::End;
 use skiff_sql::endpoint::Endpoint;
 use tokio::task::JoinSet;
@@ -161,7 +162,10 @@ async fn run_once(config: &Config) -> Result<(), Ended> {
     };
     let ending = async {
         stop_ports.send_replace(true);
-        if tokio::time::timeout(DRAIN_TIMEOUT, process::join_all(&mut ports)).await.is_err() {
+        // A removed server's node stops its pods.
+        let stops_pods = is_removed && config.agent.is_some();
+        let timeout = DRAIN_TIMEOUT + if stops_pods { PodShutdown::TIMEOUT } else { Duration::ZERO };
+        if tokio::time::timeout(timeout, process::join_all(&mut ports)).await.is_err() {
             tracing::warn!("timed out draining requests; closing the remaining connections");
             ports.shutdown().await;
         }

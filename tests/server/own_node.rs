@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use skiff_testbed::{Cluster, Host, Node, Options, condition, eventually, expect_eq, require};
+use serde_json::json;
+use skiff_testbed::{BUSYBOX, Cluster, Host, Node, Options, condition, eventually, expect_eq, require};
 
 const SKIFF: &str = env!("CARGO_BIN_EXE_skiff");
 
@@ -84,4 +85,34 @@ fn the_node_outlives_rotations_a_reset_and_the_loss_of_its_network() {
     eventually("the Node is on loopback", || expect_eq(internal_ip(server)?, "127.0.0.1"));
     reaches(host, "n1");
     assert!(!server.log().contains("runs no pods"), "{}", server.log());
+}
+
+#[test]
+fn a_deleted_server_stops_its_pods_and_returns_with_a_restart_soak() {
+    let cluster = Cluster::start(Path::new(SKIFF), Options { servers: 2, ..Options::default() });
+    let second = cluster.nodes().nth(1).unwrap();
+    let path = second.path();
+    let votes = || {
+        has_roles(&cluster, &second.name(), &["control-plane", "etcd"]);
+        cluster.wait_node(second, "votes", |node| condition(node, "EtcdIsVoter")["status"] == "True");
+    };
+    votes();
+    eventually("pods can be created", || {
+        cluster.api.get("/api/v1/namespaces/default/serviceaccounts/default")
+    });
+    let container = json!({"name": "main", "image": BUSYBOX, "command": ["sleep", "9999"]});
+    let spec = json!({"nodeName": second.name(), "containers": [container]});
+    let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "one"}, "spec": spec});
+    cluster.api.create("/api/v1/namespaces/default/pods", &pod);
+    let pod_runs = || second.host.try_script("cat /proc/[0-9]*/cmdline | grep -aq 'slee[p].9999'").is_ok();
+    eventually("the pod runs", || require(pod_runs(), second.log()));
+
+    cluster.api.delete(&path);
+    eventually("the Node is gone", || cluster.api.absent(&path));
+    eventually("the server has ended", || require(!second.is_running(), second.log()));
+    assert!(!pod_runs(), "{}", second.log());
+    assert!(!cluster.server().host.script(&format!("{SKIFF} node list")).contains(&second.name()));
+    let cgroups = format!("--kubelet-arg=cgroup-root={}", second.host.cgroup_root());
+    second.host.daemon("skiff", &[SKIFF, "server", "--disable=traefik", &cgroups]);
+    votes();
 }

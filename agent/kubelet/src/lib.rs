@@ -36,6 +36,7 @@ mod node;
 mod pods;
 mod prober;
 mod runtime;
+mod shutdown;
 mod spec;
 #[cfg(test)]
 mod testing;
@@ -48,6 +49,7 @@ pub use config::{Config, ConfigError, FlagEffect, Signal, Threshold};
 pub use error::KubeletError;
 pub use kubelet::{Kubelet, check_root};
 pub use network::{NetworkHook, Start};
+pub use shutdown::PodShutdown;
 pub use spec::env::service_variables;
 
 /// The release, `v1.36.x+skiffN`, which the node reports as `kubeletVersion`.

@@ -18,7 +18,7 @@ use super::access::ServerAccess;
 use super::body::Json;
 use super::removal::{self, Registry};
 use super::roles::{self, Role};
-use super::{HttpError, Supervisor, certificates};
+use super::{HttpError, Supervisor, certificates, nodes};
 use crate::bootstrap::Bundle;
 use crate::etcd::member_health;
 use crate::join::ServerUrl;
@@ -308,6 +308,9 @@ pub(super) async fn remove(access: ServerAccess, Path(node): Path<String>) -> Re
     supervisor.cluster.as_ref().ok_or_else(no_members)?;
     let registry = Registry::read(supervisor).await.map_err(|e| HttpError::from_store(&e))?;
     if registry.member_of(&node).is_some() {
+        if nodes::is_own(supervisor, &node) {
+            return nodes::delegate(supervisor, &registry, &node, &["members"]).await;
+        }
         registry.remove(supervisor, &node).await.map_err(|error| error.response(&node))?;
     }
     Ok(StatusCode::NO_CONTENT)

@@ -18,7 +18,7 @@ use tokio::io::copy_bidirectional_with_sizes;
 use super::access::{AgentAccess, Caller, MasterAccess, ServerAccess};
 use super::body::Json;
 use super::node_password::Holder;
-use super::removal::Registry;
+use super::removal::{Registry, RemovalError};
 use super::{HttpError, Supervisor, certificates, node_password};
 use crate::join::{self, ServerUrl};
 use crate::token;
@@ -131,16 +131,22 @@ pub(super) async fn remove(access: ServerAccess, Path(name): Path<String>) -> Re
     let registry = Registry::read(supervisor).await.map_err(failed)?;
     let is_agent =
         node_password::holder(&supervisor.records, &name).await.map_err(failed)? == Some(Holder::Agent);
-    let is_own = supervisor.description.get().is_some_and(|own| own.name == name);
+    let is_own = is_own(supervisor, &name);
     let was_server = match registry.servers.get(&name) {
         // A separate agent may have the name of a server with --disable-agent, which stays while it runs.
         Some(server) => !(is_agent && (is_own || registry.is_running(server).await)),
         None => !is_agent && registry.find_member(&name).is_some(),
     };
     if was_server {
-        if let Some(member) = registry.member_of(&name).filter(|_| is_own) {
+        if let (Some(server), Some(member)) = (registry.servers.get(&name), registry.member_of(&name)) {
             registry.check_other_voter(member.id).map_err(|error| error.response(&name))?;
-            return delegate(supervisor, &registry, &name).await;
+            if registry.is_only_api_server(&name) && (is_own || registry.is_running(server).await) {
+                return Err(RemovalError::OnlyApiServer.response(&name));
+            }
+            if is_own {
+                // A server of an earlier release removes a member on the first route alone.
+                return delegate(supervisor, &registry, &name, &["members", "nodes"]).await;
+            }
         }
         registry.remove(supervisor, &name).await.map_err(|error| error.response(&name))?;
     }
@@ -154,8 +160,17 @@ pub(super) async fn remove(access: ServerAccess, Path(name): Path<String>) -> Re
     }
 }
 
+pub(super) fn is_own(supervisor: &Supervisor, name: &str) -> bool {
+    supervisor.description.get().is_some_and(|own| own.name == name)
+}
+
 /// Has another server remove this one, which could not delete its records without its member.
-async fn delegate(supervisor: &Supervisor, registry: &Registry, name: &str) -> Result<StatusCode, HttpError> {
+pub(super) async fn delegate(
+    supervisor: &Supervisor,
+    registry: &Registry,
+    name: &str,
+    routes: &[&str],
+) -> Result<StatusCode, HttpError> {
     let token = token::saved(&supervisor.layout).map_err(HttpError::internal)?;
     let token = token.ok_or_else(|| HttpError::internal("server/token is missing"))?;
     let own = registry.servers.get(name).map(|server| &server.record.address);
@@ -169,8 +184,7 @@ async fn delegate(supervisor: &Supervisor, registry: &Registry, name: &str) -> R
             // It saves an election, and fails unless this member leads.
             let _ = cluster.move_leader(other.id).await;
         }
-        // A server of an earlier release removes a member on the first route alone.
-        for route in ["members", "nodes"] {
+        for &route in routes {
             let reply = client.call(Method::DELETE, &format!("{}/{route}/{name}", wire::PREFIX), None).await;
             let reply = reply.map_err(|error| HttpError::unavailable(error.to_string()))?;
             if !reply.status.is_success() && (route, reply.status) != ("nodes", StatusCode::NOT_FOUND) {

@@ -25,7 +25,7 @@ pub(super) enum RemovalError {
     OnlyVoter,
     #[error("it runs the only API server; join another server first")]
     OnlyApiServer,
-    #[error("the remaining servers would have no quorum; first start or delete those that are down")]
+    #[error("the remaining servers would have no quorum; first repair or delete those that are down or full")]
     Quorum,
     #[error("it is running; stop it first")]
     Running,
@@ -120,6 +120,12 @@ impl Registry {
             true => Ok(()),
             false => Err(RemovalError::OnlyVoter),
         }
+    }
+
+    /// Whether no other server has an API server, and this one does.
+    pub(super) fn is_only_api_server(&self, name: &str) -> bool {
+        self.servers.get(name).is_some_and(|server| server.record.role != Role::Store)
+            && self.others(name).iter().all(|other| other.role == Role::Store)
     }
 
     /// Whether a server's supervisor accepts connections, and no newer server has its address.

@@ -2,7 +2,7 @@
 
 use skiff_raft::disk::Fault;
 use skiff_store::pb::etcdserverpb as pb;
-use skiff_store::{ApiError, Cluster as _, Error, Store, StoreExt};
+use skiff_store::{ApiError, Cluster as _, Error, NodeError, Store, StoreExt};
 
 use crate::harness::{Cluster, get, put, until};
 
@@ -65,6 +65,25 @@ async fn too_few_members_with_room_refuse_writes() {
     until("both alarms", || node.status().alarms.len() == 2).await;
     let refused = put(&node, "refused", "v").await;
     assert!(matches!(refused, Err(Error::Api(ApiError::NoSpace))), "{refused:?}");
+    cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_is_not_removed_where_the_rest_would_lack_room() {
+    let mut cluster = Cluster::start(3).await;
+    cluster.crash(2).await;
+    cluster.members[2].config.disk_reserve = 1 << 60;
+    cluster.boot(2).await;
+    (0..3).for_each(|index| cluster.node(index).allow_early_reconfiguration());
+    let (node, full) = (cluster.node(0).clone(), cluster.node(2).clone());
+    until("it is full, and follows", || {
+        !full.status().errors.is_empty() && ![0, full.id()].contains(&full.status().leader)
+    })
+    .await;
+    put(&full, "k", "v").await.unwrap();
+    let refused = node.remove(cluster.node(1).id()).await;
+    assert!(matches!(refused, Err(Error::Node(NodeError::UnhealthyCluster))), "{refused:?}");
+    assert_eq!(node.remove(full.id()).await.unwrap().len(), 2);
     cluster.end().await;
 }
 

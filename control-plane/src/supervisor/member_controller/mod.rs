@@ -26,7 +26,7 @@ use tokio::time::Instant;
 use self::node::Membership;
 use super::node_password::{self, Holder};
 use super::removal::{Registry, RemovalError};
-use super::{Member, Role, Supervisor, members};
+use super::{Member, Supervisor, members};
 use crate::etcd::member_health;
 use crate::node_roles::{CONTROL_PLANE, ETCD};
 
@@ -239,7 +239,7 @@ impl Controller<'_> {
         let result = match registry.member_of(name) {
             _ if name != self.own => registry.remove(supervisor, name).await,
             Some(member) => match registry.check_other_voter(member.id) {
-                Ok(()) if registry.others(name).iter().any(|other| other.role != Role::Store) => {
+                Ok(()) if !registry.is_only_api_server(name) => {
                     self.faults.insert(format!(
                         "server {name} waits for another server to remove it; one must be up, and as new as this one"
                     ));
