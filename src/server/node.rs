@@ -12,6 +12,7 @@ use std::time::Duration;
 use skiff_agent::balancer::{Affinity, Balancer, BalancerOptions};
 use skiff_agent::join::{Identity, JoinOptions, Node, node_password};
 use skiff_agent::{ServerAddress, follow_servers_as};
+use skiff_control_plane::etcd::rejoin;
 use skiff_control_plane::files;
 use skiff_control_plane::node_roles::NodeRoles;
 use skiff_control_plane::pki::Ca;
@@ -73,6 +74,9 @@ pub(super) fn run(
         tokio::select! {
             () = stop.wait() => {}
             never = keep_running(|| Box::pin(node.clone().attempt())) => match never {},
+        }
+        if node.has_store && rejoin::is_removed(&node.supervisor.layout) {
+            node.runtime.stop_pods().await;
         }
         node.runtime.stop().await;
     })

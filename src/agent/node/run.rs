@@ -18,7 +18,7 @@ use skiff_cri::Cri;
 use skiff_health::{Area, Check, Probe};
 use skiff_kube::core::Node;
 use skiff_kube::{Client, HttpsClient, Object};
-use skiff_kubelet::Kubelet;
+use skiff_kubelet::{Kubelet, PodShutdown};
 use skiff_kubelet_server::{Host, Transport};
 use skiff_local_path::Volumes;
 use skiff_network::configured_pod_cidrs;
@@ -40,12 +40,23 @@ const NODE_LOGS: &str = "/var/log";
 /// The containerd that a node has started. It is held outside of the node's tasks, which are simply
 /// dropped, so that it can be stopped in order.
 #[derive(Clone, Default)]
-pub(crate) struct ManagedRuntime(Arc<Mutex<Option<Containerd>>>);
+pub(crate) struct ManagedRuntime {
+    containerd: Arc<Mutex<Option<Containerd>>>,
+    pods: Arc<Mutex<Option<PodShutdown>>>,
+}
 
 impl ManagedRuntime {
+    /// Stops the pods that the kubelet has left running, on any runtime.
+    pub(crate) async fn stop_pods(&self) {
+        let pods = self.pods.lock().take();
+        if let Some(pods) = pods {
+            pods.run().await;
+        }
+    }
+
     /// Stops containerd, if it runs.
     pub(crate) async fn stop(&self) {
-        let containerd = self.0.lock().take();
+        let containerd = self.containerd.lock().take();
         if let Some(containerd) = containerd {
             containerd.stop().await;
         }
@@ -152,6 +163,7 @@ impl Joined {
         };
 
         let kubelet = Kubelet::new(config.kubelet.clone(), client.clone(), runtime.cri.clone());
+        *self.runtime.pods.lock() = Some(PodShutdown::new(config.kubelet.clone(), runtime.cri.clone()));
         if has_flannel {
             let dir = config.containerd.cni_conf_dir();
             let configured =
@@ -195,7 +207,7 @@ impl Joined {
             cni_bin_dir: containerd.cni_bin_dir().to_owned(),
             image_failures: Some(containerd.image_failures()),
         };
-        *self.runtime.0.lock() = Some(containerd);
+        *self.runtime.containerd.lock() = Some(containerd);
         Ok(runtime)
     }
 
