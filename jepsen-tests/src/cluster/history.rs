@@ -73,6 +73,8 @@ pub enum Endpoint {
     VirtualAddress,
     /// The load balancer of the agent of this name.
     Agent(String),
+    /// The `kubernetes` Service, from an agent's host.
+    Service,
     /// The server of this name.
     Server(String),
 }
@@ -82,6 +84,7 @@ impl std::fmt::Display for Endpoint {
         match self {
             Endpoint::VirtualAddress => f.write_str("virtual address"),
             Endpoint::Agent(name) => write!(f, "agent {name}"),
+            Endpoint::Service => f.write_str("Service"),
             Endpoint::Server(name) => write!(f, "server {name}"),
         }
     }

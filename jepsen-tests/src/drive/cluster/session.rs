@@ -25,10 +25,13 @@ use super::workload::Workload;
 /// What has not happened after this long counts as never.
 const TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
-/// The time between two writes that go straight to one server.
+/// The time between two writes that go to one server or to the Service.
 const SERVER_INTERVAL: Duration = Duration::from_millis(500);
 /// An agent's load balancer, on its host.
 const BALANCER: &str = "https://127.0.0.1:6444";
+/// The `kubernetes` Service, and the host of its clients.
+const SERVICE: &str = "https://10.43.0.1";
+const SERVICE_HOST: u8 = AGENTS[1];
 
 pub(super) struct Session<'a> {
     /// What runs in the lab's network.
@@ -147,6 +150,10 @@ impl<'a> Session<'a> {
                 client,
                 self.fleet.config.probe_interval,
             );
+        }
+        if host == SERVICE_HOST {
+            let client = Client::new(SERVICE.to_owned(), &self.credentials)?;
+            self.workload.spawn(&runtime, Endpoint::Service, client, SERVER_INTERVAL);
         }
         self.on_hosts.insert(host, runtime);
         Ok(())
@@ -276,7 +283,8 @@ impl<'a> Session<'a> {
             false => Endpoint::Server(node_name(host)),
         };
         let vip = self.fleet.config.vip.then_some(Endpoint::VirtualAddress);
-        hosts().filter(|host| Some(*host) != except).map(of).chain(vip).collect()
+        let service = (except != Some(SERVICE_HOST)).then_some(Endpoint::Service);
+        hosts().filter(|host| Some(*host) != except).map(of).chain(vip).chain(service).collect()
     }
 
     /// Succeeds if every server is ready, every node takes pods, and Raft has exactly the servers as voters.

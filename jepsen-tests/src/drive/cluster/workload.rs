@@ -22,7 +22,7 @@ const HOT: usize = 6;
 /// Beyond this many objects the oldest is deleted. Until then each is listed many times.
 const KEPT: usize = 24;
 const LIST_INTERVAL: Duration = Duration::from_secs(2);
-/// Stands in for the HTTP/2 health check of client-go.
+/// A silent watch is resumed after this; the HTTP/2 health check of client-go takes 45 s.
 const IDLE: Duration = Duration::from_secs(3);
 
 /// What the clients of all endpoints share.
