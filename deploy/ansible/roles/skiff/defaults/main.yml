@@ -13,5 +13,5 @@ skiff_disable_swap: false
 skiff_allow_k3s: false
 # Seconds to wait for a node, or the cluster, to become healthy.
 skiff_timeout: 300
-# Servers and nodes that are known to be gone, for `skiff status --ignore`.
+# Servers and nodes that are known to be gone or faulty, for `skiff status --ignore`.
 skiff_ignore: []
