@@ -148,7 +148,7 @@ impl SnapshotManager {
             false => Ok(()),
             true => Err(Error::Refused(
                 "this server is still joining and may lack data: take the snapshot on another server, or wait until \
-                 this one is a voting member (etcdctl member list)"
+                 this one is a voting member (skiff status)"
                     .to_owned(),
             )),
         }

@@ -75,7 +75,9 @@ impl Provisioner {
                 }
             }
             tokio::select! {
-                Some(gone) = monitors.next() => _ = known.remove(&gone),
+                Some(gone) = monitors.next() => {
+                    known.remove(&gone);
+                }
                 () = sleep(TICK) => *shared.volumes.lock() = None,
             }
         }
