@@ -20,7 +20,7 @@ const FAULT_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
 enum Error {
-    #[error("failed to update its lease: {0}")]
+    #[error("failed to update its lease ({0}): use a server's own address until the datastore takes writes")]
     Store(#[from] skiff_store::Error),
     #[error("the datastore did not respond, or its leader changed")]
     Abandoned,

@@ -25,6 +25,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const HEAD_START: Duration = Duration::from_millis(300);
 /// A lease must outlast its own write and the next one.
 const LATENCIES_PER_LEASE: u32 = 3;
+/// For this long after a stall, the holder's lease outlasts another one like it.
+const STALL_MEMORY: Duration = Duration::from_secs(120);
 
 /// The stored record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -94,6 +96,8 @@ pub(super) struct Election {
     expiry_seen_at: Option<Instant>,
     /// A decaying maximum.
     latency: Duration,
+    /// The lease that would have outlasted the longest recent stall of this holder, and when the last one ended.
+    stall: Option<(Duration, Instant)>,
 }
 
 impl Election {
@@ -112,6 +116,7 @@ impl Election {
             expires_at: None,
             expiry_seen_at: None,
             latency: Duration::ZERO,
+            stall: None,
         }
     }
 
@@ -156,6 +161,14 @@ impl Election {
 
     /// A request that was sent at `sent` has read or written this record.
     pub(super) fn observe(&mut self, record: Option<(Lease, i64)>, sent: Instant, now: Instant) {
+        let is_own =
+            |record: &Option<(Lease, i64)>| record.as_ref().is_some_and(|(lease, _)| self.is_own(lease));
+        let recent = self.stall.filter(|(_, ended)| now - *ended < STALL_MEMORY);
+        self.stall = match now - sent + 2 * INTERVAL {
+            _ if !is_own(&record) || !is_own(&self.record) => None,
+            needed if needed <= MIN_DURATION => recent,
+            needed => Some((recent.map_or(needed, |(longest, _)| longest.max(needed)), now)),
+        };
         if record != self.record {
             self.changed(record.as_ref().map(|(lease, _)| lease), now);
             (self.record, self.seen_at, self.expiry_seen_at) = (record, now, None);
@@ -231,7 +244,9 @@ impl Election {
     }
 
     fn duration_ms(&self) -> u32 {
-        (self.latency * LATENCIES_PER_LEASE).clamp(MIN_DURATION, MAX_DURATION).as_millis() as u32
+        let for_stalls = self.stall.map_or(Duration::ZERO, |(needed, _)| needed);
+        (self.latency * LATENCIES_PER_LEASE).max(for_stalls).clamp(MIN_DURATION, MAX_DURATION).as_millis()
+            as u32
     }
 
     fn propose(&mut self, state: State, now: Instant) -> Step {

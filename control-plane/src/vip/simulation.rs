@@ -214,9 +214,21 @@ fn a_slow_datastore_does_not_move_the_address_or_slow_down_later_failovers() {
     cluster.set_latency(seconds(8));
     assert_eq!(cluster.run(seconds(300)), [Some(0), None, Some(0)], "one gap, until the lease has grown");
     cluster.set_latency(TICK);
-    assert_eq!(cluster.run(seconds(20)), [Some(0)]);
+    assert_eq!(cluster.run(seconds(140)), [Some(0)]);
     cluster.freeze(0, seconds(60));
     assert_eq!(cluster.run(seconds(9)), [Some(0), None, Some(1)]);
+}
+
+#[test]
+fn only_the_first_of_recurring_stalls_interrupts_the_holder() {
+    for count in [1, 3] {
+        let mut cluster = Cluster::new(count);
+        for round in 0..20 {
+            cluster.unavailable_until = cluster.now + seconds(6);
+            let expected = if round == 0 { vec![Some(0), None, Some(0)] } else { vec![Some(0)] };
+            assert_eq!(cluster.run(seconds(40) + TICK * round), expected, "round {round}");
+        }
+    }
 }
 
 #[test]
