@@ -97,7 +97,11 @@ fn servers_join_through_the_address_and_it_leaves_a_frozen_killed_or_stopped_one
     hosts[0].ready();
     give_token(&hosts[0], &hosts[1..]);
     hosts[1..].iter_mut().for_each(|host| host.start(&join));
-    hosts.iter_mut().for_each(Host::ready);
+    for host in &mut hosts {
+        host.ready();
+        // etcdctl would use it.
+        host.set("HTTPS_PROXY", String::new());
+    }
     shows(&["s1 started,s2 started,s3 started."], || hosts[0].members().unwrap_or_default().join(",") + ".");
 
     let frozen = served(&client, &hosts, IPV4, None);
@@ -122,9 +126,9 @@ fn servers_join_through_the_address_and_it_leaves_a_frozen_killed_or_stopped_one
     hosts[killed].start(&join);
     hosts[killed].ready();
     shows(&["ready: other servers join", &url(&hosts[killed].address())], || hosts[killed].log());
-    shows(&[" 1"], || {
-        let metrics = get(&client, &hosts[0], &format!("{}/metrics", url(IPV4))).unwrap_or_default();
-        metrics.lines().filter(|line| line.starts_with("skiff_control_plane_vip_held")).collect()
+    // The new process also answers at the address that the old one left, until that expires.
+    shows(&["skiff_control_plane_vip_held 1"], || {
+        get(&client, &hosts[0], &format!("{}/metrics", url(IPV4))).unwrap_or_else(|error| error)
     });
 
     let stopped = served(&client, &hosts, IPV4, None);
