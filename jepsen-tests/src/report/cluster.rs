@@ -27,9 +27,13 @@ impl ClusterReport<'_> {
     /// Why the run did not pass; nothing if it did.
     pub fn problems(&self) -> Vec<String> {
         let anomalies = self.verdicts.iter().flat_map(|verdict| &verdict.anomalies);
+        let found: Vec<String> = anomalies.chain(&self.history.failures).cloned().collect();
+        // A run that has failed ends early, which explains what its history lacks.
+        if !found.is_empty() {
+            return found;
+        }
         let missing = self.verdicts.iter().flat_map(|verdict| &verdict.missing);
-        let missing = missing.map(|evidence| format!("the history lacks {evidence}"));
-        anomalies.chain(&self.history.failures).cloned().chain(missing).collect()
+        missing.map(|evidence| format!("the history lacks {evidence}")).collect()
     }
 
     /// The page.

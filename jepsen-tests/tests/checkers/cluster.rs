@@ -174,6 +174,8 @@ fn a_healthy_node_that_goes_not_ready_is_found() {
 
 #[test]
 fn no_checker_passes_without_evidence() {
+    let history = History::default();
+    assert!(!ClusterReport { history: &history, verdicts: &check(&history) }.problems().is_empty());
     lacks_evidence(writes, |h| h.lists.pop());
     lacks_evidence(writes, |h| h.writes.iter_mut().for_each(|write| write.outcome = Outcome::Unknown));
     lacks_evidence(watches, |h| h.lists.clear());
