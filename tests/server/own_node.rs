@@ -94,7 +94,10 @@ fn a_deleted_server_stops_its_pods_and_returns_with_a_restart_soak() {
     let path = second.path();
     let votes = || {
         has_roles(&cluster, &second.name(), &["control-plane", "etcd"]);
-        cluster.wait_node(second, "votes", |node| condition(node, "EtcdIsVoter")["status"] == "True");
+        eventually("it votes", || {
+            let node = cluster.api.get(&path)?;
+            require(condition(&node, "EtcdIsVoter")["status"] == "True", &node["status"]["conditions"])
+        });
     };
     votes();
     eventually("pods can be created", || {

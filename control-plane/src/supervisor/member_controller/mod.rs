@@ -95,6 +95,7 @@ fn is_relevant(node: &Cached<Node>, registry: &Registry) -> bool {
     node.is_deleting()
         || registry.servers.contains_key(node.name())
         || node.label(ETCD).or(node.label(CONTROL_PLANE)).is_some()
+        || node::may_name_a_member(node.json())
 }
 
 fn has_changes(item: Option<WatchItem>) -> Result<bool, SyncError> {

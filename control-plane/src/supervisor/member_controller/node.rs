@@ -11,6 +11,7 @@ use crate::node_roles::ETCD;
 const FINALIZER: &str = "wrangler.cattle.io/managed-etcd-controller";
 /// On every Node in a restored K3s datastore. Nothing else would remove it.
 const K3S_NODE_FINALIZER: &str = "wrangler.cattle.io/node";
+const ANNOTATION_PREFIX: &str = "etcd.k3s.cattle.io/";
 const NAME: &str = "etcd.k3s.cattle.io/node-name";
 const ADDRESS: &str = "etcd.k3s.cattle.io/node-address";
 const REMOVE: &str = "etcd.k3s.cattle.io/remove";
@@ -28,6 +29,11 @@ pub(super) enum Membership<'a> {
         member: &'a pb::Member,
         is_reachable: bool,
     },
+}
+
+/// Whether a Node may have the annotations of a present or former member. It saves decoding every agent's.
+pub(super) fn may_name_a_member(json: &[u8]) -> bool {
+    std::str::from_utf8(json).is_ok_and(|json| json.contains(ANNOTATION_PREFIX))
 }
 
 fn has_finalizer(node: &Node) -> bool {
