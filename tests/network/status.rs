@@ -5,6 +5,9 @@ use skiff_testbed::{Cluster, Node, Options, eventually, items, require, text};
 
 use crate::SKIFF;
 
+/// Masquerading falls back to iptables, where that is installed.
+const FIREWALL_TOOLS: &str = "$(realpath $(command -v nft) $(command -v iptables))";
+
 /// Waits until each node's report has a problem of `n2` with each of these parts; without parts, until it is healthy.
 #[track_caller]
 fn report<'a>(nodes: impl IntoIterator<Item = &'a Node>, parts: &[&str]) {
@@ -32,9 +35,11 @@ fn the_faults_of_an_agent_are_reported_on_every_host_until_they_end() {
     ns.run_pod("isolated", "{nodeName: n2, containers: [{name: main, command: [sleep, '3600']}]}");
     report(cluster.nodes(), &[]);
 
-    agent.host.script(
-        r#"nft=$(command -v nft); cp "$nft" /run/nft; mount --bind /bin/false "$nft"; /run/nft flush ruleset"#,
-    );
+    agent.host.script(&format!(
+        "cp $(command -v nft) /run/nft
+         for tool in {FIREWALL_TOOLS}; do mount --bind /bin/false $tool; done
+         /run/nft flush ruleset"
+    ));
     let policies = format!("/apis/networking.k8s.io/v1/namespaces/{}/networkpolicies", ns.name);
     cluster.api.create(&policies, &skiff_testbed::yaml("{metadata: {name: deny}, spec: {podSelector: {}}}"));
     let files =
@@ -42,9 +47,9 @@ fn the_faults_of_an_agent_are_reported_on_every_host_until_they_end() {
     files.iter().for_each(|file| agent.host.write(file, "kind: ["));
     report(
         cluster.nodes(),
-        &["service proxy", "no DNS", "NetworkPolicies", "asquerade", "bad.yaml", "bad.tar"],
+        &["service proxy", "no DNS", "NetworkPolicies", "No masquerade", "bad.yaml", "bad.tar"],
     );
-    agent.host.script(&format!(r#"umount --lazy "$(command -v nft)"; rm {}"#, files.join(" ")));
+    agent.host.script(&format!("umount --lazy {FIREWALL_TOOLS}; rm {}", files.join(" ")));
     report(cluster.nodes(), &[]);
 
     agent.host.script(&format!("kill -STOP {}", agent.pid()));
