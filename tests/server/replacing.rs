@@ -164,7 +164,7 @@ fn the_only_server_stays_whatever_its_name() {
 }
 
 #[test]
-fn a_dead_voter_is_removed_once_it_is_replaced() {
+fn a_dead_voter_is_removed_once_it_is_replaced_soak() {
     let scratch = Scratch::new("replacing");
     let lab = Lab::new(scratch.path());
     let mut hosts = cluster_with(&lab, 3, NO_TRAEFIK, &["--etcd-dead-member-timeout=10s"]);
