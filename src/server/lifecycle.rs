@@ -60,7 +60,19 @@ pub(super) async fn run(mut config: Config) -> Result<(), String> {
         config.apiserver.load()?;
     }
     loop {
-        match run_once(&config).await {
+        let ended = run_once(&config).await;
+        let may_restart = match &ended {
+            Err(Ended::Failed(problem)) => was_removed(problem) && config.layout.joining().exists(),
+            ended => ended.is_err(),
+        };
+        if may_restart {
+            let (mut signals, dir) = (signals()?, config.layout.etcd());
+            tokio::select! {
+                () = super::closing::wait(&dir) => {}
+                _ = signals.next() => return Ok(()),
+            }
+        }
+        match ended {
             Err(Ended::Replaced(successor)) => {
                 let token = config.join_token()?.filter(|_| config.server.is_some());
                 replacement::leave(&config.layout, token, &successor).await?;
