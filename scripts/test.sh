@@ -9,7 +9,7 @@
 . "$(dirname "$0")/common.sh"
 
 # These keep all processors busy, and run with nothing beside them.
-ALONE=(skiff.node skiff.network skiff.addons skiff.nested)
+ALONE=(skiff.etcd_load skiff.node skiff.network skiff.addons skiff.nested)
 # These take longest and begin first, so that no lane is left with one of them at the end.
 FIRST=(skiff.server skiff.etcd skiff-sql.store skiff.sql jepsen-tests.smoke skiff-raft.{simulation,cluster})
 # A test program holds a lock file for each port that it has handed out.

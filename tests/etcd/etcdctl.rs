@@ -229,13 +229,3 @@ async fn three_members() {
         assert_eq!(hashes.lines().count(), 3, "{hashes}");
     }
 }
-
-/// The lightest of etcdctl's own load tests; what it measures is not judged, that it gets through is.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn check_datascale() {
-    let scratch = Scratch::new("etcdctl-check");
-    let member = Member::single(subject(), scratch.path()).await.expect("it starts");
-    let shell = Shell { program: oracle().etcdctl, endpoints: member.address() };
-    let report = shell.ok("check datascale --load=s --auto-compact --auto-defrag").await;
-    assert!(report.contains("PASS"), "{report}");
-}
