@@ -66,7 +66,18 @@ pub(super) async fn run(mut config: Config) -> Result<(), String> {
         config.apiserver.load()?;
     }
     loop {
-        match run_once(&config).await {
+        let ended = run_once(&config).await;
+        if matches!(
+            ended,
+            Err(Ended::Replaced(_) | Ended::Offline(_) | Ended::Removed { was_serving: false })
+        ) {
+            let (mut signals, dir) = (signals()?, config.layout.etcd());
+            tokio::select! {
+                () = super::closing::wait(&dir) => {}
+                _ = signals.next() => return Ok(()),
+            }
+        }
+        match ended {
             Err(Ended::Replaced(successor)) => {
                 let token = config.join_token()?.filter(|_| config.server.is_some());
                 replacement::leave(&config.layout, token, &successor).await?;

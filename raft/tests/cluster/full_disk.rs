@@ -71,6 +71,7 @@ async fn too_few_members_with_room_refuse_writes() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_is_not_removed_where_the_rest_would_lack_room() {
     let mut cluster = Cluster::start(3).await;
+    cluster.published().await;
     cluster.crash(2).await;
     cluster.members[2].config.disk_reserve = 1 << 60;
     cluster.boot(2).await;
