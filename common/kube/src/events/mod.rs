@@ -68,7 +68,7 @@ impl Recorder {
         let mut sink = EventSink { client, host, aggregator: Aggregator::default(), written, tokens };
         let writer = Box::pin(async move {
             while let Some(occurrence) = occurrences.recv().await {
-                sink.record(occurrence).await;
+                sink.record(occurrence, || occurrences.is_closed()).await;
             }
         });
         (Recorder { sink: sender, component: component.into() }, writer)
@@ -117,7 +117,8 @@ struct EventSink {
 }
 
 impl EventSink {
-    async fn record(&mut self, mut occurrence: Box<Occurrence>) {
+    /// Does not retry once the recorder is dropped: a loopback client keeps its server's datastore open.
+    async fn record(&mut self, mut occurrence: Box<Occurrence>, is_dropped: impl Fn() -> bool) {
         let Occurrence { component, object, kind, reason, message, .. } = &mut *occurrence;
         let subject = (component, &object.kind, &object.namespace, &object.name, &object.uid, kind, &reason);
         let subject = format!("{subject:?}");
@@ -137,7 +138,7 @@ impl EventSink {
         for _ in 0..ATTEMPTS {
             match self.write(&occurrence, &name, count).await {
                 Ok(()) => return,
-                Err(error) if error.is_transient() => sleep(backoff.jittered()).await,
+                Err(error) if error.is_transient() && !is_dropped() => sleep(backoff.jittered()).await,
                 Err(error) => {
                     return tracing::debug!(reason = occurrence.reason, %error, "the server rejected an event");
                 }
@@ -223,6 +224,17 @@ mod tests {
             write.answer(json!({}));
         }
         assert_eq!(server.request().await.json()["reason"], "Evicted");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_dropped_recorder_tries_once_and_releases_its_client() {
+        let (client, mut server) = FakeServer::start();
+        let held = Arc::downgrade(&client);
+        let pod = ObjectReference { name: Some("p".into()), ..Default::default() };
+        Recorder::start(client, "deploy", "").normal(&pod, "Applied", "done");
+        server.request().await.fail(503, "ServiceUnavailable");
+        sleep(Duration::from_millis(1)).await;
+        assert_eq!(held.strong_count(), 0);
     }
 
     #[tokio::test(start_paused = true)]
