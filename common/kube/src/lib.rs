@@ -23,6 +23,7 @@ mod kubelet_client;
 pub mod labels;
 pub mod leaderelection;
 mod loopback;
+pub mod memory;
 pub mod metadata;
 mod object;
 pub mod object_cache;
