@@ -1,5 +1,6 @@
 //! Runs the system's network tools.
 
+use std::ffi::OsStr;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -9,7 +10,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
 /// How long a tool may take; iptables waits for a lock.
-const TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why a tool failed.
 #[derive(Debug, thiserror::Error)]
@@ -30,7 +31,7 @@ pub enum CommandError {
     Failed {
         /// The tool.
         program: PathBuf,
-        /// The first line that it printed.
+        /// The first line that it printed, or else its exit status.
         output: String,
     },
 }
@@ -41,18 +42,34 @@ pub fn find(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let dirs =
         std::env::split_paths(&path).chain(["/usr/local/sbin", "/usr/sbin", "/sbin"].map(PathBuf::from));
-    let own = std::env::current_exe().ok();
-    let bundled = own.and_then(|own| Some(own.ancestors().nth(2)?.join("lib/skiff/bin/aux")));
-    dirs.chain(bundled).filter(|dir| dir.is_absolute()).map(|dir| dir.join(name)).find(|path| path.is_file())
+    let found = dirs.filter(|dir| dir.is_absolute()).map(|dir| dir.join(name)).find(|path| path.is_file());
+    found.or_else(|| bundled(name))
+}
+
+/// A program among a release's host tools. Blocks.
+pub(crate) fn bundled(name: &str) -> Option<PathBuf> {
+    let path = std::env::current_exe().ok()?.ancestors().nth(2)?.join("lib/skiff/bin/aux").join(name);
+    path.is_file().then_some(path)
 }
 
 /// Runs a program with an input; gives its stdout and stderr.
 pub async fn run(program: &Path, args: &[&str], input: &str) -> Result<String, CommandError> {
+    run_with_env(program, args, &[], input).await
+}
+
+/// As [`run`], with environment variables besides PATH.
+pub async fn run_with_env(
+    program: &Path,
+    args: &[&str],
+    env: &[(&str, &OsStr)],
+    input: &str,
+) -> Result<String, CommandError> {
     let mut command = Command::new(program);
     command
         .args(args)
         .env_clear()
         .envs(std::env::var_os("PATH").map(|path| ("PATH", path)))
+        .envs(env.iter().copied())
         .kill_on_drop(true);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let finished = async {
@@ -74,6 +91,11 @@ pub async fn run(program: &Path, args: &[&str], input: &str) -> Result<String, C
     if finished.status.success() {
         return Ok(output);
     }
-    let output = output.lines().find(|line| !line.trim().is_empty()).unwrap_or_default().to_owned();
+    // A CNI plugin's error is a JSON object.
+    let output = match output.lines().find(|line| !line.trim().is_empty()) {
+        Some("{") => output.split_whitespace().collect::<Vec<_>>().join(" "),
+        Some(line) => line.to_owned(),
+        None => finished.status.to_string(),
+    };
     Err(CommandError::Failed { program: program.to_owned(), output })
 }

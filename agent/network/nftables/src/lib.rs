@@ -2,6 +2,8 @@
 
 pub mod command;
 pub mod netlink;
+mod probe;
+pub mod sockets;
 
 use std::fmt;
 use std::net::IpAddr;
@@ -50,9 +52,14 @@ impl fmt::Display for Family {
 pub struct Nft(PathBuf);
 
 impl Nft {
-    /// Finds it. Blocks.
+    /// Finds the host's, or a release's own where that is missing or does not work. Blocks.
     pub fn find() -> Option<Nft> {
-        command::find("nft").map(Nft)
+        Some(Nft(probe::choose(command::find("nft")?, command::bundled("nft"))))
+    }
+
+    /// The program.
+    pub fn into_path(self) -> PathBuf {
+        self.0
     }
 
     /// Applies a script as one transaction.
