@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -14,7 +15,8 @@ use serde_json::value::RawValue;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::{Api, Backoff, Error, Object, ObjectKey, Selector, Task};
+use crate::recovery::{Panicked, recover, recover_sync};
+use crate::{Api, Backoff, Error, Object, ObjectKey, Selector, Task, checkpoint};
 
 /// The first retry is quick: the node authorizer may learn of a pod a moment after its node.
 const RETRY: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(5));
@@ -46,6 +48,7 @@ struct Store<K> {
     objects: RwLock<BTreeMap<ObjectKey, Arc<K>>>,
     /// `Ok` from the first whole list on; before, why there is none.
     synced: watch::Sender<Result<(), Error>>,
+    has_live_list: AtomicBool,
 }
 
 impl<K: Object> Informer<K> {
@@ -65,10 +68,18 @@ impl<K: Object> Informer<K> {
         transform: fn(&mut K),
         handler: impl FnMut(Change<'_, K>) + Send + 'static,
     ) -> Self {
-        let store =
-            Arc::new(Store { objects: RwLock::default(), synced: watch::Sender::new(Err(Error::NotSynced)) });
-        let reflector =
-            Reflector { api, selector, transform, store: store.clone(), handler: Box::new(handler) };
+        let store = Arc::new(Store {
+            objects: RwLock::default(),
+            synced: watch::Sender::new(Err(Error::NotSynced)),
+            has_live_list: AtomicBool::new(false),
+        });
+        let reflector = Reflector {
+            api,
+            selector,
+            transform,
+            store: store.clone(),
+            handler: isolated(Box::new(handler)),
+        };
         Informer { store, _reflector: Task::spawn(reflector.run()) }
     }
 
@@ -77,6 +88,11 @@ impl<K: Object> Informer<K> {
         let mut synced = self.store.synced.subscribe();
         let _ = timeout(limit, synced.wait_for(Result::is_ok)).await;
         self.store.synced.borrow().clone()
+    }
+
+    /// Whether it has had a whole list from an API server, and not only from a [`checkpoint`].
+    pub fn has_live_list(&self) -> bool {
+        self.store.has_live_list.load(Ordering::Acquire)
     }
 
     /// One object.
@@ -91,6 +107,19 @@ impl<K: Object> Informer<K> {
 }
 
 type Handler<K> = Box<dyn FnMut(Change<'_, K>) + Send>;
+
+/// A change at which the handler panics is dropped, and those of other objects are still delivered.
+fn isolated<K: Object>(mut handler: Handler<K>) -> Handler<K> {
+    Box::new(move |change| {
+        let handled = recover_sync(|| {
+            handler(change);
+            Ok(())
+        });
+        if let Err(Panicked) = handled {
+            tracing::error!(kind = K::KIND, "an informer's handler panicked; event dropped");
+        }
+    })
+}
 
 struct Reflector<K> {
     api: Api<K>,
@@ -122,7 +151,7 @@ impl<K: Object> Reflector<K> {
     async fn run(mut self) {
         let mut backoff = RETRY;
         loop {
-            let Err(error) = self.list_and_watch(&mut backoff).await;
+            let Err(error) = recover(self.list_and_watch(&mut backoff)).await;
             tracing::debug!(kind = K::KIND, selector = self.selector.fields, %error, "list or watch failed");
             self.store.synced.send_if_modified(|synced| {
                 if synced.is_err() {
@@ -138,7 +167,7 @@ impl<K: Object> Reflector<K> {
     async fn list_and_watch(&mut self, backoff: &mut Backoff) -> Result<std::convert::Infallible, Error> {
         let list = self.api.list(&self.selector).await?;
         let mut version = list.resource_version;
-        self.replace(list.items);
+        self.replace(list.items, version != checkpoint::RESOURCE_VERSION);
         loop {
             let began = Instant::now();
             let ended = self.watch(&mut version).await;
@@ -203,7 +232,7 @@ impl<K: Object> Reflector<K> {
         (self.handler)(Change::Applied(&new));
     }
 
-    fn replace(&mut self, items: Vec<K>) {
+    fn replace(&mut self, items: Vec<K>, is_live: bool) {
         let mut gone = self.store.objects.read().clone();
         for item in &items {
             gone.remove(&item.key());
@@ -215,6 +244,7 @@ impl<K: Object> Reflector<K> {
         for item in items {
             self.apply(item);
         }
+        self.store.has_live_list.fetch_or(is_live, Ordering::Release);
         let _ = self.store.synced.send_replace(Ok(()));
         (self.handler)(Change::Synced);
     }
@@ -236,6 +266,20 @@ mod tests {
 
     fn map(name: &str, uid: &str, version: &str) -> Value {
         json!({"metadata": {"name": name, "uid": uid, "resourceVersion": version}})
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_handler_that_panics_at_one_object_gets_the_others() {
+        let (client, mut server) = FakeServer::start();
+        let (sender, mut names) = mpsc::unbounded_channel();
+        let _informer = Informer::<ConfigMap>::start(Api::all(&client), Selector::default(), move |change| {
+            if let Change::Applied(object) = change {
+                assert_ne!(object.name(), "a");
+                sender.send(object.name().to_owned()).unwrap();
+            }
+        });
+        server.request().await.list("2", [map("a", "a1", "1"), map("b", "b1", "2")]);
+        assert_eq!(timeout(HEALTHY, names.recv()).await.unwrap().unwrap(), "b");
     }
 
     #[tokio::test(start_paused = true)]

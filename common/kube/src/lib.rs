@@ -8,7 +8,9 @@
 
 mod backoff;
 pub mod cache;
+pub mod checkpoint;
 mod client;
+pub mod clock;
 pub mod conditions;
 pub mod controller;
 pub mod crd;

@@ -47,6 +47,11 @@ pub trait Loopback: Client {
 
     /// The same, waiting up to `timeout` for its CRD to be established.
     async fn wait_for_kind(&self, api_version: &str, kind: &str, timeout: Duration) -> Option<ApiResource>;
+
+    /// Whether no other API server is known to run. It is a hint, and may lag.
+    fn is_only_server(&self) -> bool {
+        false
+    }
 }
 
 /// An API server that hands out loopback clients.

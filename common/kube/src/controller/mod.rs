@@ -6,17 +6,20 @@ mod context;
 mod metrics;
 mod pacing;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::stream::{self, BoxStream, FuturesUnordered, SelectAll, StreamExt};
+use skiff_health::{Area, Check};
 use tokio::time::Instant;
 
 pub use self::context::{ReconcileContext, delete_options};
 pub use self::pacing::RateLimit;
 use self::pacing::{Pacing, Writes};
 use crate::cache::{RawEvent, WatchCache};
+use crate::clock::JumpDetector;
 use crate::events::Recorder;
 use crate::recovery::{recover, recover_sync};
 use crate::workqueue::Queue;
@@ -28,6 +31,8 @@ const WORKERS: usize = 8;
 const RETRY: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(300));
 /// The delay before a controller lists again after a failed watch.
 const RELIST_DELAY: Duration = Duration::from_secs(1);
+/// How soon delayed keys are reconciled after the wall clock was set: their delays may come from dates.
+const CLOCK_CHECK: Duration = Duration::from_secs(10);
 
 /// The result of a reconcile: the delay after which to requeue the key even without an event, if any.
 pub type ReconcileResult = Result<Option<Duration>, Error>;
@@ -126,7 +131,12 @@ impl Runner<'_> {
         }
         let mut pacing = Pacing::new(self.limit, Instant::now());
         let (mut workers, mut other_keys) = (FuturesUnordered::new(), self.controller.other_keys().fuse());
+        let (mut clock, mut panicked, check) =
+            (JumpDetector::default(), BTreeSet::new(), Check::new(Area::Server));
         loop {
+            if clock.has_jumped() {
+                queue.expire_delays();
+            }
             let now = Instant::now();
             let paused = pacing.paused_until(now);
             while paused.is_none()
@@ -160,12 +170,19 @@ impl Runner<'_> {
                     if pacing.finish(&key, writes, result.is_err(), now) {
                         queue.add(key.clone());
                     }
+                    let is_news = match result {
+                        Err(Error::Panicked(_)) => panicked.insert(key.clone()),
+                        _ => panicked.remove(&key),
+                    };
+                    if is_news {
+                        check.set(describe_panics(name, &panicked));
+                    }
                     match result {
                         Ok(requeue_after) => queue.succeeded(key, requeue_after, now),
                         Err(error) => log_failure(name, &key, &error, queue.failed(key.clone(), now)),
                     }
                 }
-                () = tokio::time::sleep_until(wakes.unwrap_or(now)), if wakes.is_some() => {}
+                () = tokio::time::sleep_until(wakes.unwrap_or(now).min(now + CLOCK_CHECK)), if wakes.is_some() => {}
             }
         }
     }
@@ -180,6 +197,13 @@ impl Runner<'_> {
         metrics::reconciled(self.controller.name(), began.elapsed(), result.is_err());
         (key, result, context.into_writes())
     }
+}
+
+fn describe_panics(controller: &str, keys: &BTreeSet<ObjectKey>) -> Option<String> {
+    let (first, count) = (keys.first()?, keys.len());
+    Some(format!(
+        "{controller} panics on {first} ({count} in all) and goes on with other objects; see the log"
+    ))
 }
 
 /// Losing a race with another writer is normal.

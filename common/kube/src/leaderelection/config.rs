@@ -53,6 +53,14 @@ impl LeaderElectionConfig {
         }
     }
 
+    pub(super) fn lease_seconds(&self) -> i32 {
+        self.lease_duration.as_secs_f64().ceil() as i32
+    }
+
+    pub(super) fn has_default_timing(&self) -> bool {
+        *self == LeaderElectionConfig { lease: self.lease.clone(), ..LeaderElectionConfig::new("") }
+    }
+
     /// Checks the durations, if there is an election.
     pub fn validate(&self) -> Result<(), InvalidTiming> {
         if !self.leader_elect {

@@ -6,6 +6,7 @@
 //! Upstream: `client-go/tools/leaderelection`.
 
 mod config;
+mod extension;
 mod term;
 
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use self::config::MAX_LEASE_DURATION;
 pub use self::config::{InvalidTiming, LeaderElectionConfig};
+use self::extension::Extension;
 pub use self::term::Term;
 use crate::meta::{MicroTime, ObjectMeta};
 use crate::{Api, Client, Error, Lister, Loopback, jiff};
@@ -29,7 +31,7 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A candidate for a Lease.
 pub struct LeaderElector {
-    client: Arc<dyn Client>,
+    client: Arc<dyn Loopback>,
     leases: Lister<Lease>,
     config: LeaderElectionConfig,
     identity: String,
@@ -49,7 +51,7 @@ impl LeaderElector {
     /// For the Lease of this name in `kube-system`; `identity` differs on each server.
     pub fn new(client: &Arc<dyn Loopback>, name: &str, identity: &str) -> Result<LeaderElector, Error> {
         Ok(LeaderElector {
-            client: client.clone() as Arc<dyn Client>,
+            client: client.clone(),
             leases: Lister::new(client)?,
             config: LeaderElectionConfig::new(name),
             identity: identity.to_owned(),
@@ -107,7 +109,7 @@ impl LeaderElector {
     }
 
     fn api(&self) -> Api<Lease> {
-        Api::namespaced(&self.client, &self.config.lease.namespace)
+        Api::namespaced(&(self.client.clone() as Arc<dyn Client>), &self.config.lease.namespace)
     }
 
     /// Returns when the write began that acquired the lease: no other candidate has seen it earlier.
@@ -136,6 +138,13 @@ impl LeaderElector {
                     result => return result.map(|()| began),
                 }
             }
+            if let Some((seconds, mut lease)) = lease.as_ref().and_then(extension::short_seconds).zip(lease) {
+                extension::shorten(&mut lease, seconds);
+                match self.api().update(&lease).await {
+                    Err(error) if !error.is_conflict() => return Err(error),
+                    _ => continue,
+                }
+            }
             // Renewals are taken from the watch: a read would wait for the datastore's own failover, and the lease
             // duration would only start after that.
             while let Ok(batch) = timeout_at(expiry, events.next()).await {
@@ -143,6 +152,10 @@ impl LeaderElector {
                     if event.keys().contains(&self.config.lease) {
                         let lease = event.new.map(|lease| lease.decode()).transpose()?;
                         expiry = self.observe(observed, lease.as_ref());
+                        if lease.as_ref().and_then(extension::short_seconds).is_some() {
+                            // Only ends this wait: the lease is read again, and shortened.
+                            expiry = Instant::now();
+                        }
                     }
                 }
             }
@@ -169,7 +182,7 @@ impl LeaderElector {
         let now = MicroTime(jiff::Timestamp::now());
         let spec = |transitions| LeaseSpec {
             holder_identity: Some(self.identity.clone()),
-            lease_duration_seconds: Some(self.config.lease_duration.as_secs_f64().ceil() as i32),
+            lease_duration_seconds: Some(self.config.lease_seconds()),
             acquire_time: Some(now.clone()),
             renew_time: Some(now.clone()),
             lease_transitions: Some(transitions),
@@ -179,6 +192,7 @@ impl LeaderElector {
             let metadata = ObjectMeta { name: Some(self.config.lease.name.clone()), ..ObjectMeta::default() };
             return self.api().create(&Lease { metadata, spec: Some(spec(0)) }).await.map(drop);
         };
+        extension::shorten(&mut lease, self.config.lease_seconds());
         let changes_hands = holder(lease.spec.as_ref()) != self.identity;
         let transitions = lease.spec.and_then(|spec| spec.lease_transitions).unwrap_or(0);
         lease.spec = Some(spec(transitions.saturating_add(changes_hands.into())));
@@ -187,16 +201,12 @@ impl LeaderElector {
 
     async fn renew_until_lost(&self, term: &Term, mut renewed: Instant) {
         let LeaderElectionConfig { renew_deadline, retry_period, .. } = self.config;
-        let mut next = renewed + retry_period;
+        let (mut next, mut extension) = (renewed + retry_period, Extension::default());
         loop {
+            let extension = &mut extension;
             let renewal = async move {
                 sleep_until(next).await;
-                let began = Instant::now();
-                (
-                    began,
-                    self.update_if_held(|spec| spec.renew_time = Some(MicroTime(jiff::Timestamp::now())))
-                        .await,
-                )
+                (Instant::now(), self.renew(extension).await)
             };
             match timeout_at(renewed + renew_deadline, renewal).await {
                 Ok((began, Ok(true))) if term.extend(began + renew_deadline) => {
@@ -211,28 +221,44 @@ impl LeaderElector {
         }
     }
 
+    /// Returns whether this candidate held the lease. The caller bounds the retries on conflict by a timeout.
+    async fn renew(&self, extension: &mut Extension) -> Result<bool, Error> {
+        while let Some(mut lease) = self.get_if_held().await? {
+            let may_extend = self.config.has_default_timing() && self.client.is_only_server();
+            if extension.prepare(&mut lease, self.config.lease_seconds(), may_extend) {
+                let began = Instant::now();
+                lease.spec.get_or_insert_default().renew_time = Some(MicroTime(jiff::Timestamp::now()));
+                match self.api().update(&lease).await {
+                    Err(error) if error.is_conflict() => continue,
+                    result => extension.stored(result?, began),
+                }
+            }
+            return Ok(true);
+        }
+        Ok(false)
+    }
+
     async fn release(&self) {
-        let release = self.update_if_held(|spec| {
-            (spec.holder_identity, spec.lease_duration_seconds) = (Some(String::new()), Some(1));
-        });
-        if !matches!(timeout(RELEASE_TIMEOUT, release).await, Ok(Ok(_))) {
+        let release = async {
+            while let Some(mut lease) = self.get_if_held().await? {
+                extension::shorten(&mut lease, 1);
+                lease.spec.get_or_insert_default().holder_identity = Some(String::new());
+                match self.api().update(&lease).await {
+                    Err(error) if error.is_conflict() => {}
+                    result => return result.map(drop),
+                }
+            }
+            Ok(())
+        };
+        if !matches!(timeout(RELEASE_TIMEOUT, release).await, Ok(Ok(()))) {
             tracing::debug!(lease = self.config.lease.name, "failed to release lease; it will expire");
         }
     }
 
-    /// Returns whether this candidate held the lease. The caller bounds the retries on conflict by a timeout.
-    async fn update_if_held(&self, change: impl Fn(&mut LeaseSpec)) -> Result<bool, Error> {
-        loop {
-            let lease = self.api().get_optional(&self.config.lease.name).await?;
-            let Some(mut lease) = lease.filter(|lease| holder(lease.spec.as_ref()) == self.identity) else {
-                return Ok(false);
-            };
-            change(lease.spec.get_or_insert_default());
-            match self.api().update(&lease).await {
-                Err(error) if error.is_conflict() => {}
-                result => return result.map(|_| true),
-            }
-        }
+    /// A linearizable read.
+    async fn get_if_held(&self) -> Result<Option<Lease>, Error> {
+        let lease = self.api().get_optional(&self.config.lease.name).await?;
+        Ok(lease.filter(|lease| holder(lease.spec.as_ref()) == self.identity))
     }
 }
 

@@ -75,6 +75,12 @@ impl<K: Clone + Hash + Ord> Queue<K> {
         Some(key)
     }
 
+    /// Makes all delayed keys ready.
+    pub(crate) fn expire_delays(&mut self) {
+        self.deadlines.clear();
+        std::mem::take(&mut self.delayed).into_iter().for_each(|(_, key)| self.add(key));
+    }
+
     /// How many keys are ready.
     pub fn depth(&self) -> usize {
         self.ready.len()
