@@ -16,6 +16,7 @@ mod certificate;
 mod check_config;
 mod cli;
 mod cluster;
+mod command_line;
 mod component_args;
 mod config;
 mod datastore;
@@ -81,10 +82,10 @@ fn main() -> ExitCode {
     let mut arguments = arguments.into_iter();
     let program = arguments.next().unwrap_or_default();
     match Path::new(&program).file_name().and_then(|name| name.to_str()) {
-        Some("etcd") => return etcd::main(arguments),
-        Some("etcdutl") => return util::main(arguments),
-        Some("k3kcli") => return cluster::k3kcli(arguments),
-        Some("kine") => return kine::main(arguments),
+        Some("etcd") => return start(etcd::main, arguments),
+        Some("etcdutl") => return start(util::main, arguments),
+        Some("k3kcli") => return start(cluster::k3kcli, arguments),
+        Some("kine") => return start(kine::main, arguments),
         name => {
             if let Some(tool) = name.and_then(tools::find) {
                 return tool.run(std::env::args_os().skip(1));
@@ -104,7 +105,7 @@ fn main() -> ExitCode {
         "help" | "--help" | "-help" | "-h" => help(arguments),
         manual::COMPLETE => manual::complete(arguments),
         name => match (command(name), tools::find(name)) {
-            (Some(run), _) => run(global.added_to(arguments).into_iter()),
+            (Some(run), _) => start(run, global.added_to(arguments).into_iter()),
             (None, Some(tool)) => {
                 global.switches.iter().for_each(|flag| eprintln!("skiff {name}: {flag} has no effect"));
                 let data_dir = global.data_dir.into_iter().map(Into::into);
@@ -113,6 +114,14 @@ fn main() -> ExitCode {
             (None, None) => unknown(name),
         },
     }
+}
+
+/// Runs one of Skiff's own commands.
+fn start(run: Run, arguments: std::vec::IntoIter<String>) -> ExitCode {
+    if let Err(error) = command_line::hide_secrets() {
+        eprintln!("skiff: failed to remove the secrets among the flags from the process list: {error}");
+    }
+    run(arguments)
 }
 
 fn command(name: &str) -> Option<Run> {

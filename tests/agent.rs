@@ -271,3 +271,73 @@ fn deleting_a_node_frees_its_name_and_an_agent_with_the_token_takes_it_back() {
     join_and_stop("reinstalled");
     agent("first").wait_for("did not confirm this node's name");
 }
+
+#[test]
+fn the_certificates_of_a_deleted_node_are_revoked_until_it_joins_again() {
+    let scratch = Scratch::new("agent");
+    let mut server = Server::start(scratch.path());
+    server.process.wait_for("ready: other servers join");
+    let url = format!("--server=https://127.0.0.1:{}", server.port);
+    let token = std::fs::read_to_string(&server.token).unwrap();
+    let join = |dir: &str| {
+        let arguments = server.agent(&scratch.path().join(dir), &["--token", token.trim(), "--node-name=a1"]);
+        let mut agent = Process::start(&arguments);
+        agent.wait_for("the tunnel to a server is up");
+        let listed = std::fs::read_to_string(format!("/proc/{}/cmdline", agent.child.id())).unwrap();
+        assert!(listed.ends_with(&format!("--token\0{}\0--node-name=a1\0", "*".repeat(token.trim().len()))));
+        agent
+    };
+    let get = |dir: &str, name: &str, path: &str| {
+        let mut command = Command::new(kubectl());
+        command.current_dir(scratch.path().join(dir).join("agent")).env("KUBECONFIG", "/dev/null");
+        command.args([&url, "--certificate-authority=server-ca.crt", "get", "--raw", path]);
+        command.args([
+            format!("--client-certificate=client-{name}.crt"),
+            format!("--client-key=client-{name}.key"),
+        ]);
+        command
+    };
+    let accepted = |dir: &str| {
+        let requests = [
+            ("kubelet", "/v1-skiff/config"),
+            ("kubelet", "/api"),
+            ("kube-proxy", "/api"),
+            ("skiff-controller", "/api"),
+        ];
+        requests.map(|(name, path)| get(dir, name, path).output().unwrap().status.success())
+    };
+    let delete = |mut agent: Process| {
+        let data_dir = format!("--data-dir={}", scratch.path().join("server").display());
+        let (deleted, log) =
+            Process::start(&["node", "delete", "a1", &url, &data_dir].map(str::to_owned)).end();
+        assert!(deleted, "{log}");
+        agent.wait_for("refused the tunnel with status 401");
+    };
+
+    let agent = join("first");
+    assert_eq!(accepted("first"), [true; 4]);
+    let mut watch =
+        get("first", "kube-proxy", "/api/v1/services?watch=1").stdout(Stdio::piped()).spawn().unwrap();
+    let mut events = BufReader::new(watch.stdout.take().unwrap()).lines();
+    assert!(events.next().unwrap().unwrap().contains("ADDED"));
+    delete(agent);
+    assert_eq!(accepted("first"), [false; 4]);
+    let deadline = Instant::now() + PATIENCE;
+    while watch.try_wait().unwrap().is_none() {
+        assert!(Instant::now() < deadline, "the watch stays open");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    watch.wait().unwrap();
+
+    let agent = join("first");
+    assert_eq!(accepted("first"), [true; 4]);
+    delete(agent);
+    let agent = join("second");
+    assert_eq!((accepted("first"), accepted("second")), ([false; 4], [true; 4]));
+
+    // A machine that has lost its password, and kept its certificates.
+    delete(agent);
+    std::fs::remove_file(scratch.path().join("first/node/password")).unwrap();
+    let _agent = join("first");
+    assert_eq!((accepted("first"), accepted("second")), ([true; 4], [false; 4]));
+}

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use skiff_store::pb::etcdserverpb as pb;
+use skiff_store::pb::mvccpb::KeyValue;
 use skiff_store::watch::{WatchSpec, Watcher};
 use skiff_store::{Error, Store, StoreExt};
 
@@ -98,6 +99,27 @@ impl Records {
             (rest, Record { value: kv.value, revision: kv.mod_revision })
         });
         Ok(named.collect())
+    }
+
+    /// Visits any number of records under a prefix, page by page; returns the revision that they were read at.
+    pub(crate) async fn for_each(
+        &self,
+        prefix: &str,
+        mut visit: impl FnMut(&KeyValue),
+    ) -> Result<i64, Error> {
+        let (key, range_end) = (bytes_of(prefix), end_of(prefix));
+        let mut request = pb::RangeRequest { key, range_end, limit: MAX_LISTED, ..Default::default() };
+        loop {
+            let reply = self.store.range(request.clone()).await?;
+            reply.kvs.iter().for_each(&mut visit);
+            if request.revision == 0 {
+                request.revision = reply.header.as_ref().map_or(0, |header| header.revision);
+            }
+            match reply.kvs.last().filter(|_| reply.more) {
+                Some(last) => request.key = [&last.key[..], b"\0"].concat().into(),
+                None => return Ok(request.revision),
+            }
+        }
     }
 
     /// Watches for deletions below a prefix, from a revision on; 0 for the next one.

@@ -12,7 +12,7 @@ use skiff_token::Credentials;
 use skiff_token::wire::Refused;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::{HttpError, Supervisor};
+use super::{HttpError, Supervisor, revocation};
 use crate::pki::CertificateInfo;
 use crate::token::secrets::{Denied, Right};
 
@@ -59,6 +59,9 @@ impl AgentAccess {
     }
 }
 
+/// The same, also with a revoked certificate: a restore may have brought the revocation back.
+pub(super) struct RecoveryAccess(pub(super) AgentAccess);
+
 /// A request authorized for what servers may do.
 pub(super) struct ServerAccess {
     pub(super) supervisor: Arc<Supervisor>,
@@ -75,11 +78,25 @@ impl FromRequestParts<Arc<Supervisor>> for AgentAccess {
     type Rejection = HttpError;
 
     async fn from_request_parts(parts: &mut Parts, state: &Arc<Supervisor>) -> Result<Self, HttpError> {
+        let RecoveryAccess(access) = RecoveryAccess::from_request_parts(parts, state).await?;
+        if let (Caller::Node(node), Some(credential)) =
+            (&access.caller, revocation::credential(&parts.extensions))
+        {
+            state.revocations.check(&credential).await.map_err(|error| error.response(node))?;
+        }
+        Ok(access)
+    }
+}
+
+impl FromRequestParts<Arc<Supervisor>> for RecoveryAccess {
+    type Rejection = HttpError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &Arc<Supervisor>) -> Result<Self, HttpError> {
         let permit = state.throttle.enter().await?;
         let caller = identify(parts, state).await?;
         let remote = parts.extensions.get::<ConnectInfo<SocketAddr>>();
         let remote = remote.map(|ConnectInfo(remote)| remote.ip().to_canonical());
-        Ok(AgentAccess { caller, remote, supervisor: state.clone(), _permit: permit })
+        Ok(RecoveryAccess(AgentAccess { caller, remote, supervisor: state.clone(), _permit: permit }))
     }
 }
 

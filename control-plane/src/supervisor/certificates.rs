@@ -64,10 +64,21 @@ pub(super) async fn sign(
                 is_own
             });
         }
+    } else if let Some(name) = header(&headers, wire::NODE_NAME, K3S_NAME) {
+        check_name(&name)?;
+        node = name;
     }
+    let machine = match header(&headers, wire::NODE_PASSWORD, K3S_PASSWORD) {
+        Some(password) if kind != NodeCertificate::ServingKubelet && !node.is_empty() => {
+            Some(node_password::machine(&node, password).await?)
+        }
+        _ => None,
+    };
     let (pki, name) = (supervisor.pki.clone(), node.clone());
-    let signed =
-        tokio::task::spawn_blocking(move || pki.sign(kind, &body, &name, &addresses, SystemTime::now()));
+    let signed = tokio::task::spawn_blocking(move || match machine {
+        Some(machine) => pki.sign_for_machine(kind, &body, &name, &machine, SystemTime::now()),
+        None => pki.sign(kind, &body, &name, &addresses, SystemTime::now()),
+    });
     let pem = signed.await.map_err(HttpError::internal)?.map_err(HttpError::bad_request)?;
     if kind == NodeCertificate::ClientKubelet {
         ca_rotation::record_node_rotated(supervisor, node);
@@ -87,7 +98,7 @@ fn header(headers: &HeaderMap, ours: &str, k3s: &str) -> Option<String> {
 }
 
 /// The node name of a request, if the caller may use it. A token may claim a free name. A certificate is
-/// valid only for its own name, and only with the node password, since it outlives the node's deletion.
+/// valid only for its own name, and only with the node password.
 async fn authorize(
     access: &AgentAccess,
     headers: &HeaderMap,

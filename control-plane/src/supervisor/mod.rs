@@ -28,6 +28,7 @@ mod node_registration;
 mod nodes;
 mod readiness;
 mod removal;
+mod revocation;
 mod roles;
 mod snapshots;
 mod static_files;
@@ -44,6 +45,7 @@ use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, State};
 use axum::http::HeaderMap;
 use axum::http::header::CONTENT_TYPE;
+use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, any_service, connect, delete, get, post, put};
 use prometheus::TextEncoder;
@@ -112,6 +114,7 @@ pub struct Supervisor {
     /// What the status route says of this server.
     pub description: OnceLock<status::Description>,
     readiness: readiness::Readiness,
+    revocations: Arc<revocation::Revocations>,
     throttle: Throttle,
     /// Whether the certificates and token files on disk match the CAs.
     settled: AtomicBool,
@@ -142,6 +145,7 @@ impl Supervisor {
     ) -> Arc<Supervisor> {
         let version = version.to_owned();
         let tunnels = NodeTunnels::new(records.clone());
+        let revocations = revocation::Revocations::new(records.clone());
         let (throttle, settled) = (Throttle::default(), AtomicBool::new(false));
         Arc::new(Supervisor {
             layout,
@@ -157,6 +161,7 @@ impl Supervisor {
             encrypt_again: OnceLock::new(),
             description: OnceLock::new(),
             readiness: readiness::Readiness::default(),
+            revocations,
             throttle,
             settled,
         })
@@ -171,6 +176,7 @@ impl Supervisor {
 
     /// The router with the API server as the fallback, which also serves the health endpoints.
     pub fn router_with(self: &Arc<Self>, api: Router) -> Router {
+        let api = api.layer(from_fn_with_state(self.revocations.clone(), revocation::filter));
         // Starting from `connect` would add `Allow: CONNECT` to every API response.
         self.routes(Router::new(), any_service(api).connect(nodes::carry))
     }

@@ -13,7 +13,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
-use super::{HttpError, Supervisor, members};
+use super::{HttpError, Supervisor, members, revocation};
 use crate::records::{Change, Record, Records};
 use crate::token::random;
 
@@ -25,6 +25,8 @@ const NODES: &str = "/registry/minions/";
 const WATCH_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// scrypt's cost for new ones: 16 MiB and about 50 ms.
 const LOG_N: u8 = 14;
+/// The cost of a [`machine`] ID, which is computed for every certificate.
+const MACHINE_LOG_N: u8 = 10;
 /// The maximum scrypt cost of a stored hash.
 const MAX_LOG_N: u8 = 18;
 /// Longest password, in bytes.
@@ -91,13 +93,18 @@ impl Supervisor {
                 return Ok(());
             }
         }
-        let unchanged = Change::Expect(key.clone(), found.map_or(0, |record| record.revision));
-        let put = Change::Put(key, Stored::encode(password, true).await?);
-        self.records.change(&[unchanged, put]).await.map(drop).map_err(|e| HttpError::from_store(&e))
+        let mut changes = revocation::reinstate(&self.records, node, &password).await?;
+        changes.push(Change::Expect(key.clone(), found.map_or(0, |record| record.revision)));
+        changes.push(Change::Put(key, Stored::encode(password, true).await?));
+        self.records.change(&changes).await.map(drop).map_err(|e| HttpError::from_store(&e))
     }
 
-    /// Releases each deleted Node's name, while polled. Runs on every server.
+    /// Releases each deleted Node's name and revokes its certificates, while polled. Runs on every server.
     pub async fn free_names_of_deleted_nodes(&self) {
+        tokio::join!(self.release_deleted_nodes(), self.revocations.run());
+    }
+
+    async fn release_deleted_nodes(&self) {
         // The first revision that is not handled yet; 0 for the next one.
         let mut next = 0;
         loop {
@@ -135,11 +142,25 @@ pub(super) async fn release_before(records: &Records, node: &str, revision: i64)
     let key = format!("{PREFIX}{node}");
     if let Some(record) = records.get(&key).await?.filter(|record| record.revision < revision)
         && Holder::of(&record) == Holder::Agent
-        && records.change(&[Change::DeleteAt(key, record.revision)]).await?
+        && release(records, node, &record, None).await?
     {
         tracing::info!(node, "released the name of a deleted Node");
     }
     Ok(())
+}
+
+/// Deletes a password record and revokes its node's certificates; false if the record has changed, or `condition`
+/// does not hold.
+async fn release(
+    records: &Records,
+    node: &str,
+    record: &Record,
+    condition: Option<Change>,
+) -> Result<bool, Error> {
+    let revoke = revocation::revoke(records, node, record).await?;
+    let mut changes = vec![Change::DeleteAt(format!("{PREFIX}{node}"), record.revision), revoke];
+    changes.extend(condition);
+    records.change(&changes).await
 }
 
 /// The kind of node that holds a name.
@@ -168,9 +189,7 @@ pub(super) async fn holder(records: &Records, node: &str) -> Result<Option<Holde
 pub(super) async fn release_former_server(records: &Records, node: &str) -> Result<(), Error> {
     let key = format!("{PREFIX}{node}");
     if let Some(record) = records.get(&key).await?.filter(|record| Holder::of(record) == Holder::Server) {
-        records
-            .change(&[Change::Expect(members::key_of(node), 0), Change::DeleteAt(key, record.revision)])
-            .await?;
+        release(records, node, &record, Some(Change::Expect(members::key_of(node), 0))).await?;
     }
     Ok(())
 }
@@ -185,7 +204,7 @@ pub(super) async fn verify(
         return Err(HttpError::bad_request("the node's password is too long"));
     }
     match records.get(&format!("{PREFIX}{node}")).await.map_err(|e| HttpError::from_store(&e))? {
-        Some(found) => compare(node, &found, password).await.map(Some),
+        Some(found) => compare(node, &found.value, password).await.map(Some),
         None => Ok(None),
     }
 }
@@ -205,8 +224,10 @@ pub(super) async fn ensure(records: &Records, node: &str, password: String) -> R
         return Ok(());
     }
     let create = Change::Create(format!("{PREFIX}{node}"), Stored::encode(password.clone(), false).await?);
+    let mut changes = revocation::reinstate(records, node, &password).await?;
+    changes.push(create);
     // Another node may have claimed the name concurrently, and released it again.
-    if records.change(&[create]).await.map_err(|e| HttpError::from_store(&e))?
+    if records.change(&changes).await.map_err(|e| HttpError::from_store(&e))?
         || verify(records, node, password).await?.is_some()
     {
         return Ok(());
@@ -214,8 +235,9 @@ pub(super) async fn ensure(records: &Records, node: &str, password: String) -> R
     Err(HttpError::unavailable("the node's name is being changed; try again"))
 }
 
-async fn compare(node: &str, found: &Record, password: String) -> Result<Holder, HttpError> {
-    let stored: Stored = serde_json::from_slice(&found.value)
+/// Compares a password with the value of a record.
+pub(super) async fn compare(node: &str, record: &[u8], password: String) -> Result<Holder, HttpError> {
+    let stored: Stored = serde_json::from_slice(record)
         .map_err(|e| HttpError::internal(format!("the password record of node {node} is corrupt: {e}")))?;
     let salt = match stored.version {
         1 => Some(stored.salt.into_bytes()),
@@ -250,7 +272,21 @@ pub(super) async fn names(records: &Records) -> Result<Vec<String>, Error> {
 
 /// Frees a name; false if it was free.
 pub(super) async fn forget(records: &Records, node: &str) -> Result<bool, Error> {
-    records.delete(&format!("{PREFIX}{node}")).await
+    let Some(record) = records.get(&format!("{PREFIX}{node}")).await? else { return Ok(false) };
+    // If the record has changed meanwhile, that node no longer holds the name either.
+    release(records, node, &record, None).await.map(|_| true)
+}
+
+/// The revision at which a name was claimed; 0 if it is free.
+pub(super) async fn revision(records: &Records, node: &str) -> Result<i64, Error> {
+    Ok(records.get(&format!("{PREFIX}{node}")).await?.map_or(0, |record| record.revision))
+}
+
+/// The ID of the machine that has this name and password. It depends on nothing stored, so it outlives a restore.
+pub(super) async fn machine(node: &str, password: String) -> Result<String, HttpError> {
+    let mut id = hash(password, format!("skiff machine v1 {node}").into_bytes(), MACHINE_LOG_N).await?;
+    id.truncate(24);
+    Ok(id)
 }
 
 async fn hash(password: String, salt: Vec<u8>, log_n: u8) -> Result<String, HttpError> {

@@ -12,7 +12,7 @@ use ring::hmac;
 use serde::{Deserialize, Serialize};
 use skiff_token::wire;
 
-use super::access::{AgentAccess, Caller};
+use super::access::{AgentAccess, Caller, RecoveryAccess};
 use super::body::Json;
 use super::{HttpError, node_password};
 use crate::cluster_history::proof_key;
@@ -54,7 +54,7 @@ pub(super) async fn record(
 
 /// Responds whether a restore has lost the registration of a receipt, and if so reserves the name again.
 pub(super) async fn recover(
-    access: AgentAccess,
+    RecoveryAccess(access): RecoveryAccess,
     headers: HeaderMap,
     Json(receipt): Json<Receipt>,
 ) -> Result<Json<bool>, HttpError> {

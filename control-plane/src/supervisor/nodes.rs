@@ -19,7 +19,7 @@ use super::access::{AgentAccess, Caller, MasterAccess, ServerAccess};
 use super::body::Json;
 use super::node_password::Holder;
 use super::removal::{Registry, RemovalError};
-use super::{HttpError, Supervisor, certificates, node_password};
+use super::{HttpError, Supervisor, certificates, node_password, revocation};
 use crate::join::{self, ServerUrl};
 use crate::token;
 use crate::tunnels::{AdmitError, DialError, Node};
@@ -45,7 +45,9 @@ pub struct NodeEntry {
 /// Accepts the tunnel of a node with a client certificate. The tunnel outlives the request and its throttle
 /// permit.
 pub(super) async fn connect(access: AgentAccess, mut request: Request) -> Result<Response, HttpError> {
-    let Caller::Node(name) = &access.caller else {
+    let (Caller::Node(name), Some(credential)) =
+        (&access.caller, revocation::credential(request.extensions()))
+    else {
         return Err(HttpError::forbidden("a tunnel requires a node certificate"));
     };
     let tunnels = access.supervisor.tunnels.clone();
@@ -54,11 +56,12 @@ pub(super) async fn connect(access: AgentAccess, mut request: Request) -> Result
         Ok(response) => response,
         Err((status, text)) => return Err(HttpError::new(status, text)),
     };
+    let revoked = access.supervisor.revocations.clone().revoked(credential);
     let admission = tunnels.admit(name)?;
     let upgrade = hyper::upgrade::on(&mut request);
     tokio::spawn(async move {
         if let Some(upgraded) = upgraded(upgrade).await {
-            tunnels.keep(node, TokioIo::new(upgraded), admission).await;
+            tunnels.keep_until(node, TokioIo::new(upgraded), admission, revoked).await;
         }
     });
     Ok(response.map(|()| Body::empty()))

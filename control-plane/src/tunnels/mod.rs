@@ -124,6 +124,19 @@ impl NodeTunnels {
     where
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
+        self.keep_until(node, io, admission, std::future::pending()).await;
+    }
+
+    /// The same, and closes it when the node's certificate is `revoked`.
+    pub(crate) async fn keep_until<S>(
+        &self,
+        node: Node,
+        io: S,
+        admission: Admission,
+        revoked: impl Future<Output = ()>,
+    ) where
+        S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    {
         // Servers open streams, nodes do not.
         let options = Options { max_streams: 1, ..Options::default() };
         let tunnel = match Tunnel::start(io, End::Server, options, Arc::new(RefuseAll)).await {
@@ -142,7 +155,13 @@ impl NodeTunnels {
             Err(error) => return tunnel.close(&error.to_string()),
         };
         self.added.notify_waiters();
-        let why = self.announce_until_closed(&tunnel).await;
+        let why = tokio::select! {
+            why = self.announce_until_closed(&tunnel) => why,
+            () = revoked => {
+                tunnel.close("the node was deleted");
+                tunnel.ended().await
+            }
+        };
         if let Some(nodes) = self.registry.lock().remove(&name, number) {
             tracing::info!(node = name, %why, nodes, "node tunnel disconnected");
         }
