@@ -264,7 +264,11 @@ impl Identity {
         let mut backoff = Backoff::new(self.options.retry_first, self.options.retry_most);
         loop {
             match self.claim_name().await {
-                Ok(()) => return,
+                Ok(()) => {
+                    // It replaces the certificates if they are those of an earlier password.
+                    self.is_accepted().await;
+                    return;
+                }
                 Err(error) if error.is_temporary() => sleep(backoff.pause()).await,
                 Err(error) => {
                     if !self.recover_name().await {

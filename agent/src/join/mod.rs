@@ -25,6 +25,7 @@ mod node;
 mod options;
 mod registration;
 mod renewal;
+mod revocation;
 mod trust;
 
 use std::sync::Arc;

@@ -63,7 +63,12 @@ pub(super) fn trusting(
         .map_err(|error| unusable(error.to_string()))?
         .with_webpki_verifier(verifier);
     Ok(Arc::new(match shown {
-        Some(shown) => builder.with_client_cert_resolver(shown),
+        Some(shown) => {
+            let mut config = builder.with_client_cert_resolver(shown);
+            // A resumed session would stand for a certificate that has been replaced since.
+            config.resumption = rustls::client::Resumption::disabled();
+            config
+        }
         None => builder.with_no_client_auth(),
     }))
 }

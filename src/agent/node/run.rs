@@ -139,6 +139,7 @@ impl Joined {
         let ended = tokio::select! {
             ended = self.run_with(&cluster, starting) => ended,
             Ok(()) = settings.changed() => Err(Fault::Reconfigured),
+            () = self.identity.wait_until_revoked() => Err(self.stop_while_revoked().await),
         };
         self.runtime.stop().await;
         ended
@@ -234,6 +235,17 @@ impl Joined {
         let volumes = self.local_path.clone();
         skiff_kubelet_server::serve_with_local_path(listener, options, transport, host, volumes).await;
         Fault::temporary("the kubelet server stopped")
+    }
+
+    /// Stops the pods of a deleted node, which the cluster runs elsewhere. Returns if the deletion is undone.
+    async fn stop_while_revoked(&self) -> Fault {
+        const CAUSE: &str = "it was deleted from the cluster; restart it with a valid token to join again";
+        tracing::warn!("this node runs no pods: {CAUSE}");
+        let check = Check::new(Area::Node);
+        check.fail(format!("the node runs no pods: {CAUSE}"));
+        self.runtime.stop_pods().await;
+        self.identity.wait_until_accepted().await;
+        Fault::Reconfigured
     }
 
     async fn publish_node(&self, mut nodes: watch::Receiver<Option<Arc<Node>>>) -> Infallible {
