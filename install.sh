@@ -20,6 +20,7 @@ Installs and configures skiff as a systemd or OpenRC service.
 
 SKIFF_* and K3S_* variables are saved for the service in a file that only root can
 read. Passing any of them, or any flag, replaces all previously saved settings.
+HTTP_PROXY, HTTPS_PROXY, NO_PROXY and CONTAINERD_* are saved along with them.
 K3s's INSTALL_K3S_* variables count as those below, or are named as having no effect.
 
 By default this installs the unpacked release that it is part of, else
@@ -74,8 +75,10 @@ die() {
 
 # The names of the variables that begin so.
 variables() { env | sed -n "s/^\($1[A-Za-z0-9_]*\)=.*/\1/p" | sort -u; }
-# Those that are saved for the service.
+# Those that configure the service.
 settings() { variables SKIFF_ && variables K3S_; }
+# Those that are saved for it. Many shells always have a proxy, so that alone replaces no settings.
+saved_variables() { settings && variables CONTAINERD_ && { variables '[HhNn]' | grep -Eix '(https?|no)_proxy' || true; }; }
 value() { eval "printf '%s' \"\${$1-}\""; }
 # Whether a variable INSTALL_SKIFF_<name> is true.
 asked() {
@@ -145,7 +148,7 @@ check_variables() {
     case "${INSTALL_SKIFF_NAME:-}${INSTALL_SKIFF_TYPE:-}" in
         *[!A-Za-z0-9_-]*) die "INSTALL_SKIFF_NAME and INSTALL_SKIFF_TYPE may contain only letters, digits, _ and -" ;;
     esac
-    for variable in $(settings); do
+    for variable in $(saved_variables); do
         case "$(value "$variable")" in
             *"$NEWLINE"*) die "$variable contains a newline" ;;
         esac
@@ -238,6 +241,8 @@ fetch() { # fetch <url> <file>
     if command -v curl >/dev/null 2>&1; then curl -fsSL -o "$2" "$1"; else wget -q -O "$2" "$1"; fi ||
         die "failed to download $1"
 }
+# As mv, but a power cut leaves the old file or the whole new one.
+replace() { sync "$1" && mv -f "$1" "$2" && { sync "${2%/*}" || true; }; }
 checksum() { sha256sum "$1" | cut -d ' ' -f 1; }
 
 verify() { # verify <file> <what it is called> <checksum, if one is known>
@@ -370,7 +375,7 @@ install_bundle() {
     for file in $files; do
         ! cmp -s "$RELEASE/lib/skiff/$file" "$bundle/$file" || continue
         { (umask 022 && mkdir -p "$(dirname "$bundle/$file")") && cp "$RELEASE/lib/skiff/$file" "$bundle/.new" &&
-            chmod 755 "$bundle/.new" && mv -f "$bundle/.new" "$bundle/$file"; } || die "failed to write $bundle/$file"
+            chmod 755 "$bundle/.new" && replace "$bundle/.new" "$bundle/$file"; } || die "failed to write $bundle/$file"
         BINARY_CHANGED=true
         say "installed $bundle/$file"
     done
@@ -384,7 +389,7 @@ install_binary() {
     [ -z "$RELEASE" ] || asked SKIP_RUNTIME || install_bundle
     [ "$NEW" != "$BIN_DIR/skiff" ] || return 0
     ! cmp -s "$NEW" "$BIN_DIR/skiff" || return 0
-    mv -f "$NEW" "$BIN_DIR/skiff"
+    replace "$NEW" "$BIN_DIR/skiff" || die "failed to write $BIN_DIR/skiff"
     BINARY_CHANGED=true
     say "installed $BIN_DIR/skiff"
 }
@@ -444,7 +449,7 @@ copy_runtime() {
         if [ ! -f "$from" ] || cmp -s "$from" "$RUNTIME_DIR/$program"; then continue; fi
         # A copy may lack libraries that the original finds beside itself.
         copy=$RUNTIME_DIR/.new
-        if cp "$from" "$copy" && chmod 755 "$copy" && runs "$copy" && mv -f "$copy" "$RUNTIME_DIR/$program"; then
+        if cp "$from" "$copy" && chmod 755 "$copy" && runs "$copy" && replace "$copy" "$RUNTIME_DIR/$program"; then
             CHANGED=true
             for library in $(foreign_libraries "$RUNTIME_DIR/$program"); do
                 say "$RUNTIME_DIR/$program loads $library: keep that file, and do not let other users write to it"
@@ -506,14 +511,14 @@ put() { # put <file> <mode> <text>
     if [ -f "$1" ] && [ "$(cat "$1")" = "$3" ]; then return 0; fi
     (umask 077 && printf '%s\n' "$3" >"$1.new") || die "failed to write $1"
     chmod "$2" "$1.new"
-    mv -f "$1.new" "$1"
+    replace "$1.new" "$1" || die "failed to write $1"
     say "installed $1"
     CHANGED=true
 }
 
 # Variables in a form that both systemd and a shell read.
 environment() {
-    for variable in $(settings); do
+    for variable in $(saved_variables); do
         printf '%s="%s"\n' "$variable" "$(value "$variable" | sed 's/[\\"`$]/\\&/g')"
     done
 }
@@ -538,7 +543,8 @@ $MARK
 [Unit]
 Description=Skiff, a lightweight Kubernetes
 Wants=network-online.target
-After=network-online.target
+# At shutdown it stops the pods, for which it needs the bus and their network filesystems.
+After=network-online.target dbus.service remote-fs.target
 
 [Service]
 Type=$3
@@ -575,16 +581,19 @@ error_log=/var/log/$1.log
 pidfile=/run/$1.pid
 respawn_delay=5
 respawn_max=0
+retry=TERM/90/KILL/5
+rc_ulimit=\${rc_ulimit:--n 1048576}
 # Pods go on while skiff itself is restarted.
 rc_cgroup_cleanup=NO
 
+# It does not need net: it starts without a network, and a restart of that does not stop it.
 depend() {
-    need net
     want cgroups
-    after firewall
+    after localmount net netmount firewall
 }
 
 set -a
+if [ -r /etc/environment ]; then . /etc/environment; fi
 if [ -r $(environment_of "$1") ]; then . $(environment_of "$1"); fi
 set +a
 UNIT
@@ -890,18 +899,52 @@ remove_from() { # remove_from <folder> <file> <more files>
     rmdir "$1" 2>/dev/null || echo "skiff: keeping the rest of $1"
 }
 
+# Removes the quotes and backslashes of a shell or of systemd, and prints a line for each word.
+unquote() { # unquote <characters between words>
+    awk -v between="$1" '{
+        word = quote = ""
+        for (i = 1; i <= length($0); i++) {
+            c = substr($0, i, 1)
+            if (c == "\\" && quote != "\047") word = word substr($0, ++i, 1)
+            else if (c == quote) quote = ""
+            else if (quote == "" && (c == "\"" || c == "\047")) quote = c
+            else if (quote == "" && index(between, c)) { if (word != "") print word; word = "" }
+            else word = word c
+        }
+        if (word != "") print word
+    }'
+}
 # The values of one of the service's variables.
-saved() { grep -hs "^$1=" "/etc/default/$NAME" "/etc/sysconfig/$NAME" "$ENVIRONMENT" | cut -d = -f 2- | tr -d "\"'"; }
+saved() { grep -hs "^$1=" "/etc/default/$NAME" "/etc/sysconfig/$NAME" "$ENVIRONMENT" | cut -d = -f 2- | unquote '\r'; }
+# The values of one of its flags.
+flag() { # flag <names, with | between them>
+    if [ $INIT = systemd ]; then
+        awk '{ if (sub(/\\$/, " ")) printf "%s", $0; else print }' "$UNIT" | sed -n 's/%%/%/g; s/\$\$/$/g; s/^ExecStart=//p'
+    else
+        sed -n 's/^command_args=//p' "$UNIT" | unquote ''
+    fi | unquote ' \t' | awk -v flag="^--?($1)" '
+        is_value || sub(flag "=", "") { print; is_value = 0; next }
+        { is_value = ($0 ~ (flag "$")) }'
+}
+# The data-dir of a config file, which may have a byte order mark and CRLF.
+configured() {
+    LC_ALL=C sed -n 's/[[:space:]]*$//; s/^[^ -~]*data-dir *:[[:space:]]*//p' "$1" | while IFS= read -r text || [ -n "$text" ]; do
+        printf '%s\n' "$text" | case "$text" in
+            \"*) unquote ' \t' | head -n 1 ;;
+            \'*) sed -E "s/^'(([^']|'')*)'.*/\\1/; s/''/'/g" ;;
+            *) sed -E 's/[[:space:]]+#.*//' ;;
+        esac
+    done
+}
 # The data directories that config files, variables and flags name; each overrides those before it.
 data_dirs() {
+    config=$({ saved K3S_CONFIG_FILE && saved SKIFF_CONFIG && flag 'config|config-file|c'; } | tail -n 1)
     saved K3S_DATA_DIR
-    for file in /etc/skiff/config.yaml /etc/skiff/config.yaml.d/*.yaml; do
-        [ ! -f "$file" ] || awk 'sub(/^data-dir: */, "") { sub(/ +#.*/, ""); print }' "$file"
-    done | tr -d "\"'"
+    for file in "${config:=/etc/skiff/config.yaml}" "$config".d/*; do
+        case "$file" in "$config" | *.yaml | *.yml) [ ! -f "$file" ] || configured "$file" ;; esac
+    done
     saved SKIFF_DATA_DIR
-    # Without quotes a flag and its value are words.
-    grep -E '^(ExecStart|command_args)=' "$UNIT" | tr -d "\"'\\\\" | tr '=' ' ' |
-        awk '{ for (i = 2; i < NF; i++) if ($i ~ /^--?(data-dir|d)$/) print $(i + 1) }'
+    flag 'data-dir|d'
 }
 
 data=$(data_dirs | tail -n 1)

@@ -290,6 +290,43 @@ fn uninstalling_deletes_only_its_own_files_of_the_data_directory_in_use() {
 }
 
 #[test]
+fn uninstalling_finds_a_data_directory_with_spaces_and_quotes() {
+    let dir = r#"/opt/my  data=1 #it's "100%" $HOME\x"#;
+    for init in [Init::Systemd, Init::OpenRc] {
+        let machine = Machine::new(init);
+        let write = |name, text: &str| std::fs::write(machine.path(name), text).unwrap();
+        write("/srv/dir", dir);
+        write("/srv/double.yaml", &format!("\u{feff}data-dir: {dir:?} # a comment\r\n"));
+        write("/srv/single.yaml", &format!("data-dir: '{}'", dir.replace('\'', "''")));
+        for install in [
+            r#"./install.sh server --data-dir "$dir" --node-label 'a= -d /opt/my'"#,
+            r#"./install.sh server -d="$dir""#,
+            r#"SKIFF_DATA_DIR=$dir ./install.sh"#,
+            "./install.sh --config /srv/double.yaml",
+            "./install.sh; mkdir /etc/skiff/config.yaml.d; cp single.yaml /etc/skiff/config.yaml.d/a.yml",
+        ] {
+            let script = format!(
+                r#"set -e; cd /srv; dir=$(cat dir)
+                for data in /opt/my "$dir"; do mkdir -p "$data/server"; touch "$data/server/LOCK"; done
+                export INSTALL_SKIFF_BIN_DIR=/srv INSTALL_SKIFF_BIN_DIR_READ_ONLY=true
+                {{ {install}; /etc/skiff/skiff-uninstall.sh; }} >&2
+                find /opt -type f"#
+            );
+            assert_eq!(machine.sh(&script).ok(), "/opt/my/server/LOCK\n", "{init:?}: {install}");
+        }
+    }
+}
+
+#[test]
+fn proxy_variables_are_saved_and_do_not_make_an_upgrade_replace_the_settings() {
+    let machine = Machine::new(Init::Systemd);
+    let saved = "SKIFF_DEBUG=\"true\"\nCONTAINERD_NO_PROXY=\"a\"\nHTTPS_PROXY=\"http://b\"\nno_proxy=\"c\"\n";
+    machine.install(&saved.replace('\n', " "), "").ok();
+    machine.install("HTTP_PROXY=http://other", "").ok();
+    assert_eq!(machine.read(&format!("{UNIT}.env")), saved);
+}
+
+#[test]
 fn uninstalling_keeps_the_node_password_and_no_other_setting() {
     let kept = "/etc/skiff/node/id /etc/skiff/node/password";
     let script =
