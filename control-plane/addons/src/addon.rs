@@ -2,6 +2,7 @@
 //!
 //! Upstream: `k3s.cattle.io/v1` of K3s.
 
+use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -80,6 +81,12 @@ impl Addons {
     /// The file of an Addon, on the server that last applied it.
     pub(crate) fn source(&self, name: &str) -> Option<PathBuf> {
         self.0.get(&ObjectKey::new(NAMESPACE, name))?.project::<Addon>().ok()?.spec?.source
+    }
+
+    /// The same for all Addons, by name.
+    pub(crate) fn sources(&self) -> HashMap<String, PathBuf> {
+        let addons = self.0.list(NAMESPACE).into_iter();
+        addons.filter_map(|addon| Some((addon.name().to_owned(), self.source(addon.name())?))).collect()
     }
 
     pub(crate) async fn get_or_create(

@@ -9,15 +9,17 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use sha2::{Digest, Sha256};
+use skiff_apimachinery::limits::CAUSES;
 use skiff_kube::controller::{ReconcileContext, delete_options};
 use skiff_kube::recovery::Panicked;
 use skiff_kube::{Error, Lister, ObjectKey};
 
 use crate::addon::{Addon, Addons};
+use crate::apply::{Applier, Revision};
 use crate::directory::File;
 use crate::manifest::{self, ManifestError, Unstructured};
 use crate::objectset::{self, Gvk, HASH_LABEL, PRUNE_LABEL};
-use crate::{CRD_TIMEOUT, FIELD_MANAGER, Packaged, cluster_ip};
+use crate::{CRD_TIMEOUT, Packaged, cluster_ip};
 
 /// Why a file was not deployed.
 #[derive(Debug, thiserror::Error)]
@@ -75,6 +77,16 @@ impl Deploy<'_> {
         self.context.recorder().warning(&addon.reference(), reason, message);
     }
 
+    /// Logs and records what the user should know of a file that does not fail.
+    fn notify(&self, addon: &Addon, reason: &str, summary: &str, details: &[String]) {
+        if !details.is_empty() {
+            let (file, details) = (self.file.path.display(), details[..details.len().min(CAUSES)].join("; "));
+            tracing::warn!(%file, %details, "manifest {summary}");
+            let message = format!("Manifest at \"{file}\" {summary}: {details}");
+            self.context.recorder().warning(&addon.reference(), reason, message);
+        }
+    }
+
     /// Whether the file is a packaged manifest that a user's own installation has replaced.
     async fn is_replaced(&self, text: &str) -> Result<bool, Error> {
         match self.packaged {
@@ -84,6 +96,8 @@ impl Deploy<'_> {
     }
 
     async fn deploy(&self, addon: &Addon) -> Result<(), DeployError> {
+        let skipped = "has the Addon name of other files, which are skipped";
+        self.notify(addon, "DuplicateManifest", skipped, &self.file.shadowed);
         let text = manifest::read(&self.file.path).await;
         let text = text.inspect_err(|error| self.warning(addon, "ReadManifestFailed", "Read", error))?;
         let checksum: String = Sha256::digest(&text).iter().map(|byte| format!("{byte:02x}")).collect();
@@ -98,11 +112,18 @@ impl Deploy<'_> {
             self.normal(addon, "SkippedManifest", "Its APIService has a Service; skipped");
             return Ok(());
         }
+        let revision = if Packaged::has_header(&text) {
+            Revision::Packaged
+        } else if addon.checksum() == Some(&checksum) {
+            Revision::Unchanged
+        } else {
+            Revision::Changed
+        };
         let objects = manifest::parse(text).await;
         let objects =
             objects.inspect_err(|error| self.warning(addon, "ParseManifestFailed", "Parse", error))?;
         self.normal(addon, "ApplyingManifest", "Applying");
-        let applied = self.apply(addon, &objects).await;
+        let applied = self.apply(addon, &objects, revision).await;
         applied.inspect_err(|error| self.warning(addon, "ApplyManifestFailed", "Applying", error))?;
         self.addons.record(self.context, addon, self.file, &checksum, &manifest::gvks(&objects)).await?;
         self.normal(addon, "AppliedManifest", "Applied");
@@ -110,17 +131,26 @@ impl Deploy<'_> {
     }
 
     /// Applies the objects, and prunes those that the file no longer has.
-    async fn apply(&self, addon: &Addon, objects: &[Unstructured]) -> Result<(), DeployError> {
+    async fn apply(
+        &self,
+        addon: &Addon,
+        objects: &[Unstructured],
+        revision: Revision,
+    ) -> Result<(), DeployError> {
         let (mut applied, mut errors) = (HashSet::new(), Vec::new());
+        let mut applier = Applier::new(&**self.context.client(), revision);
+        let mut defined: HashSet<&str> = objects.iter().map(Unstructured::defined_kind).collect();
         for object in objects {
-            // A kind that this file defines is served in a moment.
-            let is_defined_here = objects.iter().any(|other| other.defines(object.kind()));
-            match self.apply_object(object, if is_defined_here { CRD_TIMEOUT } else { Duration::ZERO }).await
-            {
+            // A kind that this file defines is served in a moment. Only its first object waits for that.
+            let timeout = if defined.remove(object.kind()) { CRD_TIMEOUT } else { Duration::ZERO };
+            match self.apply_object(&mut applier, object, timeout).await {
                 Ok(id) => _ = applied.insert(id),
+                Err(_) if errors.len() == CAUSES => {}
                 Err(error) => errors.push((format!("{} {}", object.kind(), object.name()), error)),
             }
         }
+        self.notify(addon, "IgnoredField", "has fields that are ignored", &applier.ignored);
+        self.notify(addon, "ReplacedObject", "changes immutable fields, and replaces", &applier.replaced);
         // An object that was refused may exist, and must not be pruned.
         if !errors.is_empty() {
             return Err(DeployError::Objects(errors));
@@ -128,7 +158,12 @@ impl Deploy<'_> {
         Ok(self.prune(addon, objects, &applied).await?)
     }
 
-    async fn apply_object(&self, object: &Unstructured, timeout: Duration) -> Result<ObjectId, Error> {
+    async fn apply_object(
+        &self,
+        applier: &mut Applier<'_>,
+        object: &Unstructured,
+        timeout: Duration,
+    ) -> Result<ObjectId, Error> {
         let (client, version, kind) = (self.context.client(), object.api_version(), object.kind());
         let resource = client.wait_for_kind(version, kind, timeout).await;
         let resource = resource.ok_or_else(|| {
@@ -144,7 +179,7 @@ impl Deploy<'_> {
         }
         let (key, mut configuration) = (ObjectKey::new(namespace, object.name()), object.0.clone());
         objectset::set_owner(&mut configuration, self.file.addon());
-        client.send(resource.apply(&key, FIELD_MANAGER, &configuration)).await?;
+        applier.apply(&resource, &key, configuration).await?;
         Ok((resource.qualified_name(), key))
     }
 

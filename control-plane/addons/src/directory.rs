@@ -2,8 +2,9 @@
 //!
 //! Upstream: `listFiles` in K3s's `pkg/deploy`.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -31,6 +32,8 @@ pub(crate) struct File {
     pub(crate) disabled: bool,
     /// It is reached through a symlink to a directory, and so lies outside the data directory.
     pub(crate) linked: bool,
+    /// The other files of its Addon, which are not applied.
+    pub(crate) shadowed: Vec<String>,
 }
 
 /// What shows that a file has changed.
@@ -38,12 +41,18 @@ pub(crate) struct File {
 pub(crate) struct Stamp {
     modified: SystemTime,
     len: u64,
+    /// Device and inode: a symlink may be pointed at a file of the same time and length, as in the Nix store.
+    file: (u64, u64),
+    /// The ctime, which `cp -p` and `rsync -t` cannot preserve.
+    changed: (i64, i64),
 }
 
 impl File {
     /// Whether its content may have changed. Some file systems keep no times, and report the epoch.
     pub(crate) fn has_changed(&self, now: &File) -> bool {
-        self.stamp != now.stamp || now.stamp.modified == SystemTime::UNIX_EPOCH
+        self.stamp != now.stamp
+            || self.shadowed != now.shadowed
+            || now.stamp.modified == SystemTime::UNIX_EPOCH
     }
 
     /// The name of its Addon: its own up to the first dot.
@@ -53,48 +62,58 @@ impl File {
 }
 
 impl Directory {
-    /// The files to apply or delete, sorted by path.
+    /// The files to apply or delete, sorted by path. `sources` has the file that each Addon was last applied from.
     ///
     /// # Errors
     /// Those of the file system. A missing directory counts as empty.
-    pub(crate) async fn files(&self) -> io::Result<Vec<File>> {
+    pub(crate) async fn files(&self, sources: HashMap<String, PathBuf>) -> io::Result<Vec<File>> {
         let directory = self.clone();
-        spawn_blocking(move || directory.read()).await.map_err(io::Error::other)?
+        spawn_blocking(move || directory.read(&sources)).await.map_err(io::Error::other)?
     }
 
-    fn read(&self) -> io::Result<Vec<File>> {
+    fn read(&self, sources: &HashMap<String, PathBuf>) -> io::Result<Vec<File>> {
         let mut found = Vec::new();
         match walk(&self.path, MAX_DEPTH, &mut 0, &mut found) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             walked => walked?,
         }
         found.sort_by(|one, other| one.0.cmp(&other.0));
-        let skipped = |path: &Path| {
-            let skip = format!("{}.skip", name(path));
-            found.iter().any(|(other, _)| name(other) == skip)
-        };
-        let (mut files, mut enabled) = (Vec::new(), HashMap::new());
+        let skipped: HashSet<&str> =
+            found.iter().filter_map(|(path, _)| name(path).strip_suffix(".skip")).collect();
+        let (mut files, mut enabled) = (Vec::new(), HashMap::<_, Vec<File>>::new());
         for (path, stamp) in &found {
             let disabled = self.is_disabled(path);
-            if name(path).starts_with('.') || !is_manifest(path) || (!disabled && skipped(path)) {
+            if name(path).starts_with('.')
+                || !is_manifest(path)
+                || (!disabled && skipped.contains(name(path)))
+            {
                 continue;
             }
-            let file =
-                File { path: path.clone(), stamp: stamp.clone(), disabled, linked: self.is_linked(path) };
-            // Each would prune the other's objects.
-            if !disabled {
-                let first = *enabled.entry(stem(path)).or_insert(path);
-                if first != path {
-                    let (file, other) = (path.display(), first.display());
-                    tracing::warn!(%file, %other, "skipping manifest: another one has the same Addon name");
-                    continue;
-                }
+            let (stamp, linked) = (stamp.clone(), self.is_linked(path));
+            let file = File { path: path.clone(), stamp, disabled, linked, shadowed: Vec::new() };
+            match disabled {
+                true => files.push(file),
+                false => enabled.entry(stem(path)).or_default().push(file),
             }
-            files.push(file);
         }
         // The Addon of such a name has the objects of the enabled file.
-        files.retain(|file| !file.disabled || !enabled.contains_key(file.addon()));
+        files.retain(|file| !enabled.contains_key(file.addon()));
+        files.extend(enabled.into_iter().map(|(addon, rivals)| self.choose(rivals, sources.get(addon))));
+        files.sort_by(|one, other| one.path.cmp(&other.path));
         Ok(files)
+    }
+
+    /// One of the files of an Addon, since each would prune the others' objects: that whose objects exist, else the
+    /// first. `source` may be in the data directory of another server, or of K3s.
+    fn choose(&self, mut files: Vec<File>, source: Option<&PathBuf>) -> File {
+        let above = self.path.parent().unwrap_or(&self.path);
+        let is_source = |file: &File| {
+            file.path
+                .strip_prefix(above)
+                .is_ok_and(|path| source.is_some_and(|source| source.ends_with(path)))
+        };
+        let chosen = files.remove(files.iter().position(is_source).unwrap_or(0));
+        File { shadowed: files.iter().map(|file| file.path.display().to_string()).collect(), ..chosen }
     }
 
     /// Whether `--disable` has the file's name without its last extension, or the path from here to a directory
@@ -135,7 +154,9 @@ fn walk(
             walk(&path, depth - 1, visited, found)?;
         } else if metadata.is_file() {
             let modified = metadata.modified().unwrap_or(SystemTime::UNIX_EPOCH);
-            found.push((path, Stamp { modified, len: metadata.len() }));
+            let (file, changed) =
+                ((metadata.dev(), metadata.ino()), (metadata.ctime(), metadata.ctime_nsec()));
+            found.push((path, Stamp { modified, len: metadata.len(), file, changed }));
         }
     }
     Ok(())
@@ -159,12 +180,29 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_symlink_to_another_file_of_the_same_time_and_length_is_a_change() {
+        let root = tempfile::tempdir().unwrap();
+        let directory = Directory { path: root.path().to_owned(), disabled: Vec::new() };
+        let scan = || directory.read(&HashMap::new()).unwrap().remove(0);
+        let [old, new] = ["v1", "v2"].map(|target| {
+            let file = std::fs::File::create(root.path().join(target)).unwrap();
+            file.set_modified(SystemTime::UNIX_EPOCH + std::time::Duration::from_secs(1)).unwrap();
+            std::os::unix::fs::symlink(target, root.path().join("link")).unwrap();
+            std::fs::rename(root.path().join("link"), root.path().join("a.yaml")).unwrap();
+            scan()
+        });
+        assert!(old.has_changed(&new) && !new.has_changed(&scan()));
+    }
+
+    #[test]
     fn symlinks_that_multiply_the_tree_are_an_error() {
         let directory = tempfile::tempdir().unwrap();
         for name in 0..20 {
             std::os::unix::fs::symlink(".", directory.path().join(name.to_string())).unwrap();
         }
-        let error = Directory { path: directory.path().to_owned(), disabled: Vec::new() }.read().unwrap_err();
+        let error = Directory { path: directory.path().to_owned(), disabled: Vec::new() }
+            .read(&HashMap::new())
+            .unwrap_err();
         assert!(error.to_string().contains("more than 10000 entries"), "{error}");
     }
 
@@ -191,7 +229,9 @@ mod tests {
         std::os::unix::fs::symlink("disk", root.path().join("data")).unwrap();
         std::os::unix::fs::symlink("disk/manifests", root.path().join("manifests")).unwrap();
         for (path, linked) in [("manifests", true), ("data/manifests", false)] {
-            let files = Directory { path: root.path().join(path), disabled: Vec::new() }.read().unwrap();
+            let files = Directory { path: root.path().join(path), disabled: Vec::new() }
+                .read(&HashMap::new())
+                .unwrap();
             assert_eq!(files[0].linked, linked, "{path}");
         }
     }
@@ -213,13 +253,16 @@ mod tests {
         ];
         names.iter().for_each(|name| std::fs::write(dir.join(name), "").unwrap());
         let mut manifests = Directory { path: dir.to_owned(), disabled: vec!["traefik".to_owned()] };
-        let files = manifests.read().unwrap();
+        let files = manifests.read(&HashMap::new()).unwrap();
         let shown: Vec<_> = files
             .iter()
             .map(|file| (file.path.strip_prefix(dir).unwrap().to_str().unwrap(), file.disabled))
             .collect();
         assert_eq!(shown, [("a.json", false), ("b.old.yaml", false), ("traefik/x.yaml", true)]);
+        let source = Path::new("/k3s").join(dir.file_name().unwrap()).join("b.yaml");
+        let applied = &manifests.read(&[("b".to_owned(), source)].into()).unwrap()[1];
+        assert_eq!((name(&applied.path), applied.shadowed.len()), ("b.yaml", 1));
         manifests.path.push("missing");
-        assert!(manifests.read().unwrap().is_empty(), "a missing directory counts as empty");
+        assert!(manifests.read(&HashMap::new()).unwrap().is_empty(), "a missing directory counts as empty");
     }
 }

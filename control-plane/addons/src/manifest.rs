@@ -2,6 +2,7 @@
 //!
 //! Upstream: `objectSet` in K3s's `pkg/deploy`.
 
+use std::collections::HashSet;
 use std::io;
 use std::path::Path;
 
@@ -54,16 +55,31 @@ impl Unstructured {
         self.text("/metadata/namespace")
     }
 
-    /// Whether it is the CRD of a kind.
-    pub(crate) fn defines(&self, kind: &str) -> bool {
-        self.text("/spec/names/kind") == kind
+    /// The kind that it is the CRD of; empty for another object.
+    pub(crate) fn defined_kind(&self) -> &str {
+        self.text("/spec/names/kind")
     }
 
-    /// The items of a list; otherwise the object itself.
+    /// What the documents of one object have in common.
+    fn identity(&self) -> [String; 4] {
+        let group = self.api_version().split_once('/').unwrap_or_default().0;
+        let namespace = Some(self.namespace()).filter(|name| !name.is_empty()).unwrap_or("default");
+        [group, self.kind(), namespace, self.name()].map(str::to_owned)
+    }
+
+    /// The items of a list; otherwise the object itself. Those of a `SecretList` need not name their kind.
     fn flatten(mut self) -> Vec<Unstructured> {
-        let is_list = self.kind().ends_with("List");
+        let Some(kind) = self.kind().strip_suffix("List").map(str::to_owned) else { return vec![self] };
+        let api_version = self.api_version().to_owned();
+        let complete = |mut item: Value| {
+            if item.is_object() && item["kind"].is_null() && item["apiVersion"].is_null() {
+                (item["kind"], item["apiVersion"]) = (kind.as_str().into(), api_version.as_str().into());
+            }
+            Unstructured(item)
+        };
         match self.0.get_mut("items") {
-            Some(Value::Array(items)) if is_list => items.drain(..).map(Unstructured).collect(),
+            Some(Value::Array(items)) => items.drain(..).map(complete).collect(),
+            Some(Value::Null) => Vec::new(),
             _ => vec![self],
         }
     }
@@ -99,6 +115,11 @@ fn parse_blocking(text: &str) -> Result<Vec<Unstructured>, ManifestError> {
             objects.push(object);
         }
     }
+    // Of several documents for one object the last one counts.
+    let mut seen = HashSet::new();
+    objects.reverse();
+    objects.retain(|object| seen.insert(object.identity()));
+    objects.reverse();
     objects.sort_by_key(|object| match object.kind() {
         "Namespace" => 0,
         "CustomResourceDefinition" => 1,
@@ -119,6 +140,16 @@ pub(crate) fn gvks(objects: &[Unstructured]) -> Vec<Gvk> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_last_document_of_an_object_counts_and_items_have_the_kind_of_their_list() {
+        let text = "{apiVersion: v1, kind: Secret, metadata: {name: a, namespace: default}, type: old}\n---\n\
+                    {apiVersion: v1, kind: SecretList, items: [{metadata: {name: a}, type: new}]}\n---\n\
+                    {apiVersion: v1, kind: List, items: null}";
+        let objects = parse_blocking(text).unwrap();
+        let found: Vec<_> = objects.iter().map(|object| (object.kind(), object.text("/type"))).collect();
+        assert_eq!(found, [("Secret", "new")]);
+    }
 
     #[test]
     fn objects_come_from_documents_and_lists() {

@@ -37,6 +37,11 @@ impl Packaged {
         Packaged { yields_to: Some(name), ..self }
     }
 
+    /// Whether a file in the place of a packaged manifest is still Skiff's.
+    pub(crate) fn has_header(file_text: &str) -> bool {
+        file_text.starts_with(HEADER)
+    }
+
     /// Whether it must yield now. A user's file in its place never does.
     pub(crate) async fn yields(&self, client: &dyn Loopback, file_text: &str) -> Result<bool, Error> {
         let Some(name) = self.yields_to.filter(|_| file_text.starts_with(HEADER)) else { return Ok(false) };
@@ -84,8 +89,8 @@ impl Packaged {
     async fn write(&self, path: &Path) -> Result<(), ManifestError> {
         match manifest::read(path).await {
             Ok(old) if old == self.text => return Ok(()),
-            // An empty file is what a power failure may leave.
-            Ok(old) if old.starts_with(HEADER) || old.is_empty() => {}
+            // An earlier release did not sync it, so a power failure may have left it empty.
+            Ok(old) if old.starts_with(HEADER) || old.trim_matches('\0').is_empty() => {}
             Ok(_) => {
                 tracing::warn!(file = %path.display(), "keeping a file in place of the packaged manifest of its name");
                 return Ok(());
@@ -101,6 +106,7 @@ impl Packaged {
         // A scan ignores this extension, and no user gives it to a file.
         let temporary = path.with_extension("skiff-tmp");
         tokio::fs::write(&temporary, &self.text).await?;
+        tokio::fs::File::open(&temporary).await?.sync_all().await?;
         Ok(tokio::fs::rename(temporary, path).await?)
     }
 }

@@ -40,6 +40,7 @@ impl ApiServer {
                 return Ok(Written { body: encoder.stored(&stored)?.into(), revision: stored.revision });
             }
             Verb::Create => {
+                ctx.dry_run = !Parameters::of(&uri)?.get("dryRun").is_empty();
                 let object = body::parse(&body, Syntax::Json)?;
                 return written(&match target.part.is_some() || target.resource.storage.is_none() {
                     true => self.create_non_persisted(&target, &ctx, object).await?,

@@ -44,7 +44,7 @@ fn start(cluster: &Cluster, folder: &Path, disabled: &[&str]) -> watch::Sender<b
 }
 
 /// Applies or deletes each file once.
-async fn deploy(cluster: &Cluster, folder: &Path, disabled: &[&str]) {
+pub(crate) async fn deploy(cluster: &Cluster, folder: &Path, disabled: &[&str]) {
     let disabled = disabled.iter().map(|name| (*name).to_owned()).collect();
     let addons = AddOns::new(cluster.server.clone(), folder.to_owned(), disabled);
     drop(crate::packaged::run(cluster, folder, addons).await);
@@ -55,15 +55,15 @@ async fn has_map(cluster: &Cluster, name: &str) -> bool {
 }
 
 /// Waits until an event says this of an addon.
-async fn told(cluster: &Cluster, addon: &str, reason: &str) -> Value {
+pub(crate) async fn addon_event(cluster: &Cluster, addon: &str, reason: &str) -> Value {
     let events = cluster.client.cache(&cluster.client.resource("", "events").unwrap()).unwrap();
     let (_, revision) = events.objects("").await.unwrap();
     let mut changes = events.follow(revision);
     loop {
         let all = events.all().into_iter().map(|event| event.value().unwrap());
-        let mut told =
+        let mut found =
             all.filter(|event| event["involvedObject"]["name"] == addon && event["reason"] == reason);
-        if let Some(event) = told.next() {
+        if let Some(event) = found.next() {
             return event;
         }
         changes.next().await.unwrap();
@@ -79,9 +79,9 @@ async fn files_are_applied_and_what_they_lose_goes() {
     write("maps.yaml", map("a", "x: '1', y: '1'") + &map("b", "x: '1'"));
     write("broken.yaml", "apiVersion: v1\nkind: ConfigMap\n".to_owned());
     let running = start(&cluster, folder.path(), &[]);
-    told(&cluster, "boats", "AppliedManifest").await;
-    told(&cluster, "maps", "AppliedManifest").await;
-    let broken = told(&cluster, "broken", "ParseManifestFailed").await;
+    addon_event(&cluster, "boats", "AppliedManifest").await;
+    addon_event(&cluster, "maps", "AppliedManifest").await;
+    let broken = addon_event(&cluster, "broken", "ParseManifestFailed").await;
     let message = broken["message"].as_str().unwrap();
     assert!(message.ends_with("failed: document 1: an object has no metadata.name"), "{message}");
     cluster.until(("example.com", "boats", "one"), |boat| boat["spec"]["sails"] == 2).await;
@@ -104,11 +104,11 @@ async fn a_component_that_is_not_wanted_goes() {
     std::fs::write(&file, map("a", "x: '1'")).unwrap();
     let running = start(&cluster, folder.path(), &[]);
     cluster.until(("", "configmaps", "a"), |_| true).await;
-    told(&cluster, "traefik", "AppliedManifest").await;
+    addon_event(&cluster, "traefik", "AppliedManifest").await;
     drop(running);
     let _running = start(&cluster, folder.path(), &["traefik"]);
     cluster.until_gone(("", "configmaps", "a")).await;
-    told(&cluster, "traefik", "DeletingManifest").await;
+    addon_event(&cluster, "traefik", "DeletingManifest").await;
 }
 
 #[tokio::test]

@@ -14,6 +14,7 @@ mod idle;
 mod jobs;
 mod local_path;
 mod loopback;
+mod manifests;
 mod node;
 mod packaged;
 mod quotas;
