@@ -32,12 +32,12 @@ pub enum Operation {
         base: PathBuf,
         /// The directory, relative to it.
         directory: PathBuf,
-        /// The size that the filesystem must have.
+        /// Ignored. Nodes of earlier releases refuse a size beyond that of the filesystem, so servers send 0.
         bytes: u64,
     },
     /// Undoes a `Create` whose PersistentVolume was never created. It removes only an empty directory.
     Abort,
-    /// Checks that the filesystem is large enough for a new size.
+    /// Does nothing. Servers of earlier releases send it before they expand a volume.
     Expand {
         /// The path in the PersistentVolume.
         path: PathBuf,

@@ -14,14 +14,8 @@ const BASE_MODE: u32 = 0o700;
 const PARENT_MODE: u32 = 0o755;
 
 impl Volumes {
-    pub(crate) fn create(
-        &self,
-        volume: &str,
-        base: &Path,
-        below: &Path,
-        bytes: u64,
-    ) -> Result<Response, Error> {
-        let recorded = self.records.get(volume)?;
+    pub(crate) fn create(&self, volume: &str, base: &Path, below: &Path) -> Result<Response, Error> {
+        let recorded = self.records.get(volume)?.map(Record::relocated).transpose()?;
         if let Some(record) = recorded.filter(|record| record.state != State::Creating) {
             if record.state == State::Deleting {
                 return Err(Error::Busy);
@@ -32,18 +26,18 @@ impl Volumes {
         }
         // What an interrupted attempt has left is empty, or else not ours.
         self.abort(volume)?;
-        match self.create_new(volume, base, below, bytes) {
+        match self.create_new(volume, base, below) {
             Ok(record) => Ok(created(record)),
             Err(error) => self.abort(volume).map(|()| Response::Refused(error.to_string())),
         }
     }
 
-    fn create_new(&self, volume: &str, base: &Path, below: &Path, bytes: u64) -> Result<Record, Error> {
+    fn create_new(&self, volume: &str, base: &Path, below: &Path) -> Result<Record, Error> {
         let (base, below) = (api::clean_base(base)?, api::clean_directory(below)?);
         let real_base = directory::resolve(&base)?;
         let (path, real_path) = (base.join(&below), real_base.join(&below));
         // Before the lock, since a network filesystem may hang.
-        directory::check_size(&real_path, bytes)?;
+        Directory::open(&real_path)?;
 
         let _layout = self.layout.lock();
         let records = self.records.prepare()?;
@@ -51,7 +45,12 @@ impl Volumes {
             return Err(Error::OverlapsRecords(path));
         }
         let existed = Directory::open(&real_path)?.is_some();
-        let others = self.records.others(volume)?;
+        let mut others = self.records.others(volume)?;
+        for (_, other) in &mut others {
+            if let Some(moved) = other.rebased(&base, &real_base) {
+                *other = moved;
+            }
+        }
         for (name, other) in &others {
             let (is_inside, contains) =
                 (real_path.starts_with(&other.real_path), other.real_path.starts_with(&real_path));
@@ -72,7 +71,7 @@ impl Volumes {
         let parents = real_path.ancestors().skip(1).take_while(|parent| *parent != real_base);
         let parents = parents.filter(|parent| is_ours(parent)).map(Path::to_owned).collect();
         let state = if existed { State::Existed } else { State::Creating };
-        let mut record = Record { version: VERSION, state, path, real_path, parents };
+        let mut record = Record { version: VERSION, state, path, real_path, parents, base: Some(base) };
         self.records.put(volume, &record)?;
         if !existed {
             create_directory(&real_base, &record.real_path)?;
@@ -86,6 +85,7 @@ impl Volumes {
     /// Forgets a volume, and removes what was created for it as far as that is empty.
     pub(crate) fn abort(&self, volume: &str) -> Result<(), Error> {
         let Some(record) = self.records.get(volume)? else { return self.records.remove(volume) };
+        let record = record.relocated()?;
         let _layout = self.layout.lock();
         if record.state != State::Existed && self.other_user(volume, &record)?.is_none() {
             directory::remove_if_empty(&record.real_path)?;

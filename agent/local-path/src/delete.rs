@@ -12,7 +12,7 @@ impl Volumes {
     pub(crate) fn delete(&self, volume: &str, path: &Path, adopt: bool) -> Result<Response, Error> {
         let kept = |reason: &str| Ok(Response::Kept(format!("{} {reason}", path.display())));
         let mut record = match self.records.get(volume)? {
-            Some(record) if record.path == path => record,
+            Some(record) if record.path == path => record.relocated()?,
             Some(record) => return Err(Error::OtherPath { named: path.to_owned(), recorded: record.path }),
             None if optional(path.symlink_metadata()).context("inspect", path)?.is_none() => {
                 return Ok(Response::Done);
@@ -26,6 +26,11 @@ impl Volumes {
             let _layout = self.layout.lock();
             self.forget(volume, &record)?;
             return kept("existed before the volume");
+        }
+        if record.real_path.is_symlink() {
+            let _layout = self.layout.lock();
+            self.forget(volume, &record)?;
+            return kept("has been replaced by a symbolic link");
         }
         let directory = Directory::open(&record.real_path)?;
         {
@@ -53,10 +58,14 @@ impl Volumes {
         Ok(Response::Done)
     }
 
-    /// Another volume at or below the directory of a record.
+    /// Another volume at or below the directory of a record. Its own record may be from before a move.
     pub(crate) fn other_user(&self, volume: &str, record: &Record) -> Result<Option<String>, Error> {
-        let mut others = self.records.others(volume)?.into_iter();
-        Ok(others.find(|(_, other)| other.real_path.starts_with(&record.real_path)).map(|(name, _)| name))
+        let before = self.records.get(volume)?;
+        let is_inside = |other: &Record| {
+            other.path.starts_with(&record.path)
+                || before.iter().chain([record]).any(|own| other.real_path.starts_with(&own.real_path))
+        };
+        Ok(self.records.others(volume)?.into_iter().find(|(_, other)| is_inside(other)).map(|(name, _)| name))
     }
 
     /// Removes the parents of a volume that are empty, and then its record.
@@ -73,5 +82,12 @@ fn adopted(volume: &str, path: &Path) -> Result<Option<Record>, Error> {
     let Some((base, name)) = path.parent().zip(name) else { return Ok(None) };
     let real_path = directory::resolve(&api::clean_base(base)?)?.join(name);
     let (path, parents) = (path.to_owned(), Vec::new());
-    Ok(Some(Record { version: VERSION, state: State::Created, path, real_path, parents }))
+    Ok(Some(Record {
+        version: VERSION,
+        state: State::Created,
+        path,
+        real_path,
+        parents,
+        base: Some(base.to_owned()),
+    }))
 }

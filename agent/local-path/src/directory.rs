@@ -5,7 +5,7 @@ use std::fs;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{AtFlags, CWD, Mode, OFlags, fchmod, fsync, mkdirat, openat, statvfs, unlinkat};
+use rustix::fs::{AtFlags, CWD, Mode, OFlags, fchmod, fsync, mkdirat, openat, unlinkat};
 use rustix::io::Errno;
 
 use crate::error::{Context, Error, optional};
@@ -118,17 +118,5 @@ pub(crate) fn resolve(path: &Path) -> Result<PathBuf, Error> {
         (Some(resolved), _) => Ok(resolved),
         (None, Some((parent, name))) => Ok(resolve(parent)?.join(name)),
         (None, None) => Err(Errno::NOENT).context("resolve", path),
-    }
-}
-
-/// Fails if the filesystem that a path is or would be on is smaller than `requested`.
-pub(crate) fn check_size(path: &Path, requested: u64) -> Result<(), Error> {
-    let existing = path.ancestors().find(|path| path.is_dir()).unwrap_or(path);
-    let filesystem = statvfs(existing).context("measure the filesystem of", existing)?;
-    let size = filesystem.f_blocks.saturating_mul(filesystem.f_frsize);
-    // A filesystem without a limit reports no size.
-    match size != 0 && requested > size {
-        true => Err(Error::TooLarge { path: existing.to_owned(), requested, size }),
-        false => Ok(()),
     }
 }

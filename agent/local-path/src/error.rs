@@ -11,8 +11,6 @@ pub(crate) enum Error {
     Path(#[from] InvalidPath),
     #[error("invalid volume name {0:?}: expected \"pvc-\" and a UID")]
     VolumeName(String),
-    #[error("the claim requests {requested} bytes, but the filesystem of {} has only {size}", path.display())]
-    TooLarge { path: PathBuf, requested: u64, size: u64 },
     #[error("{} is a symbolic link or not a directory", .0.display())]
     NotDirectory(PathBuf),
     #[error("{} overlaps the directory of volume {volume}", path.display())]

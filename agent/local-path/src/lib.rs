@@ -1,7 +1,7 @@
 //! The node's part of local-path: creates and deletes the directories of volumes.
 //!
 //! The node records each directory before it creates it, outside all volumes, and deletes only what it has a record
-//! of. Symbolic links are resolved once, in the base that the administrator configured, and never after that.
+//! of. Symbolic links are resolved in the base that the administrator configured, and never below it.
 //!
 //! Upstream: the helper pod of rancher/local-path-provisioner.
 
@@ -87,9 +87,9 @@ impl Volumes {
         }
         let _busy = Busy(self, volume);
         match operation {
-            Operation::Create { base, directory, bytes } => self.create(volume, base, directory, *bytes),
+            Operation::Create { base, directory, .. } => self.create(volume, base, directory),
             Operation::Abort => self.abort(volume).map(|()| Response::Done),
-            Operation::Expand { path, bytes } => directory::check_size(path, *bytes).map(|()| Response::Done),
+            Operation::Expand { .. } => Ok(Response::Done),
             Operation::Delete { path, adopt } => self.delete(volume, path, *adopt),
             Operation::List => self.list(),
             Operation::Exists { path } => inspect::exists(&api::clean_base(path)?).map(Response::Exists),

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
+use crate::directory::{self, Directory};
 use crate::error::{Context, Error, optional};
 
 pub(crate) const VERSION: u32 = 1;
@@ -33,6 +34,35 @@ pub(crate) struct Record {
     pub(crate) real_path: PathBuf,
     /// The directories between it and its base that were created for volumes, the deepest first.
     pub(crate) parents: Vec<PathBuf>,
+    /// The configured start of `path`. Earlier releases did not record it.
+    pub(crate) base: Option<PathBuf>,
+}
+
+impl Record {
+    /// The recorded base, or else what is above the directories that were created.
+    fn base(&self) -> Option<&Path> {
+        let top = self.parents.last().unwrap_or(&self.real_path);
+        let depth = self.real_path.ancestors().position(|path| path == top)? + 1;
+        self.base.as_deref().or(self.path.ancestors().nth(depth))
+    }
+
+    /// The record as it is if `base` now resolves to `real_base`; `None` if it has another base.
+    pub(crate) fn rebased(&self, base: &Path, real_base: &Path) -> Option<Record> {
+        let real_path =
+            real_base.join(self.path.strip_prefix(base).ok().filter(|_| self.base() == Some(base))?);
+        let ancestors = self.real_path.ancestors().zip(real_path.ancestors());
+        let parents = ancestors.filter(|(old, _)| self.parents.iter().any(|parent| parent == old));
+        let parents = parents.map(|(_, new)| new.to_owned()).collect();
+        Some(Record { real_path, parents, ..self.clone() })
+    }
+
+    /// The record after a move of its base that has left a symbolic link, unless the directory has stayed behind.
+    pub(crate) fn relocated(self) -> Result<Record, Error> {
+        let Some(base) = self.base() else { return Ok(self) };
+        let exists = |record: &Record| matches!(Directory::open(&record.real_path), Ok(Some(_)));
+        let moved = self.rebased(base, &directory::resolve(base)?);
+        Ok(moved.filter(|moved| exists(moved) || !exists(&self)).unwrap_or(self))
+    }
 }
 
 /// The directory of the records.

@@ -99,7 +99,7 @@ fn a_directory_that_was_there_before_is_neither_changed_nor_deleted() {
 }
 
 #[test]
-fn paths_that_leave_the_base_and_sizes_beyond_the_filesystem_are_refused() {
+fn paths_that_leave_the_base_are_refused_and_no_size_is() {
     let node = Node::new();
     for directory in ["../x", "a/../../x", node.path("x").to_str().unwrap(), "", "."] {
         assert_says(node.create(A, directory), "Refused", "does not stay below its base");
@@ -109,9 +109,9 @@ fn paths_that_leave_the_base_and_sizes_beyond_the_filesystem_are_refused() {
     let create = |base, directory: &str, bytes| {
         node.run(A, Operation::Create { base: node.path(base), directory: directory.into(), bytes })
     };
-    assert_says(create("base", "a", u64::MAX), "Refused", "has only");
     assert_says(create("", "records", 1), "Refused", "records of its volumes");
     assert!(node.is_clean() && !node.path("x").exists());
+    assert_eq!(create("base", "a", u64::MAX), node.created("a", false));
 }
 
 #[test]
@@ -230,4 +230,49 @@ fn records_of_version_1_are_read_and_others_block_only_their_volume() {
     fs::write(&file, record).unwrap();
     assert_eq!(node.delete(A, "a"), Response::Done);
     assert!(node.is_clean());
+}
+
+#[test]
+fn volumes_move_with_their_base() {
+    for is_of_earlier_release in [false, true] {
+        let node = Node::new();
+        for (volume, directory) in [(A, "ns/a"), (B, "b")] {
+            node.create(volume, directory);
+            node.write(&format!("base/{directory}/file"));
+            let mut record = node.volumes.records.get(volume).unwrap().unwrap();
+            record.base.take_if(|_| is_of_earlier_release);
+            node.volumes.records.put(volume, &record).unwrap();
+        }
+        fs::rename(node.path("base"), node.path("unmounted")).unwrap();
+        symlink("ssd", node.path("base")).unwrap();
+        assert_says(node.delete(B, "b"), "Failed", "symbolic link");
+        fs::rename(node.path("unmounted"), node.path("ssd")).unwrap();
+        assert_eq!(node.delete(B, "b"), Response::Done);
+        assert_says(node.create(B, "ns/a/b"), "Refused", A);
+        assert_eq!(node.create(B, "ns/b"), node.created("ns/b", false));
+
+        // A second move, which leaves a copy.
+        fs::rename(node.path("ssd"), node.path("larger")).unwrap();
+        node.write("ssd/ns/b/file");
+        fs::remove_file(node.path("base")).unwrap();
+        symlink("larger", node.path("base")).unwrap();
+        assert_eq!([node.delete(A, "ns/a"), node.delete(B, "ns/b")], [Response::Done, Response::Done]);
+        assert!(node.is_clean() && node.path("ssd/ns/b/file").exists());
+    }
+}
+
+#[test]
+fn a_move_exposes_neither_a_shared_directory_nor_the_target_of_a_link() {
+    let node = Node::new();
+    node.create(A, "a");
+    node.create(B, "a");
+    node.write("base/a/file");
+    fs::rename(node.path("base"), node.path("ssd")).unwrap();
+    symlink("ssd", node.path("base")).unwrap();
+    assert_says(node.delete(A, "a"), "Kept", B);
+    node.create(A, "link");
+    fs::remove_dir(node.path("ssd/link")).unwrap();
+    symlink("a", node.path("ssd/link")).unwrap();
+    assert_says(node.delete(A, "link"), "Kept", "symbolic link");
+    assert!(node.path("ssd/link/file").exists());
 }

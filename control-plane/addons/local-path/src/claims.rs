@@ -41,8 +41,7 @@ impl Provisioner {
             };
         }
         let settled = self.settle(context, &claim, volume.as_ref()).await?;
-        let expanded = self.expand(context, &claim).await?;
-        Ok(if settled == Outcome::Done { expanded } else { settled })
+        self.expand(context, &claim).await.map(|()| settled)
     }
 
     /// `None` while the claim waits for the scheduler, or is another provisioner's.
@@ -86,8 +85,8 @@ impl Provisioner {
         };
         *claim = context.modify(&self.claims, claim, mark).await?;
 
-        let (name, bytes) = (volume_name(claim), objects::requested_bytes(claim));
-        let create = Operation::Create { base: base.clone(), directory: plan.directory.clone(), bytes };
+        let name = volume_name(claim);
+        let create = Operation::Create { base: base.clone(), directory: plan.directory.clone(), bytes: 0 };
         let (path, existed) = match self.send(&node, &name, create).await {
             Ok(Response::Created { path, existed }) => (path, existed),
             Ok(response) => return Err(unexpected(&node, &response)),

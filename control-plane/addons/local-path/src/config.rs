@@ -1,7 +1,7 @@
 //! The ConfigMap `local-path-config`. Upstream: `ConfigData` of rancher/local-path-provisioner.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -46,10 +46,28 @@ struct Section {
 
 #[derive(Deserialize)]
 struct NodePaths {
+    #[serde(default)]
     node: String,
     paths: Option<Vec<PathBuf>>,
     #[serde(flatten)]
     unknown: BTreeMap<String, IgnoredAny>,
+}
+
+/// The first JSON value: Go's decoder ignores what follows, such as one brace too many.
+pub(crate) fn parse(text: &str) -> Result<Value, serde_json::Error> {
+    Value::deserialize(&mut serde_json::Deserializer::from_str(text.trim_start_matches('\u{feff}')))
+}
+
+/// With `..` resolved by its text alone. Upstream: `filepath.Abs`.
+fn base(path: &Path) -> Result<PathBuf, InvalidPath> {
+    let mut resolved = PathBuf::new();
+    for component in path.components() {
+        match component {
+            Component::ParentDir if path.is_absolute() => _ = resolved.pop(),
+            component => resolved.push(component),
+        }
+    }
+    clean_base(&resolved)
 }
 
 fn read<T: DeserializeOwned>(object: Value) -> Result<T, serde_json::Error> {
@@ -77,9 +95,9 @@ pub(crate) struct Config {
 impl Config {
     pub(crate) fn new(config_map: Option<&ConfigMap>, class: &str) -> Result<Config, ConfigError> {
         let data = config_map.ok_or(ConfigError::NotFound)?.data.as_ref().ok_or(ConfigError::NoKey)?;
-        let text = data.get(KEY).ok_or(ConfigError::NoKey)?.trim_start_matches('\u{feff}');
+        let text = data.get(KEY).ok_or(ConfigError::NoKey)?;
         let mut ignored: Vec<String> = data.keys().filter(|key| *key != KEY).cloned().collect();
-        let mut section: Section = read(serde_json::from_str(text)?)?;
+        let mut section: Section = read(parse(text)?)?;
         if let Some(mut classes) = section.storage_class_configs.take().filter(|classes| !classes.is_empty())
         {
             ignored.extend(section.unknown.into_keys());
@@ -90,13 +108,13 @@ impl Config {
         for entry in section.node_path_map.into_iter().flatten() {
             let NodePaths { node, paths, unknown } = read(entry)?;
             ignored.extend(unknown.into_keys());
-            let paths = paths.iter().flatten().map(|path| clean_base(path)).collect::<Result<_, _>>()?;
+            let paths = paths.iter().flatten().map(|path| base(path)).collect::<Result<_, _>>()?;
             if nodes.insert(node.clone(), paths).is_some() {
                 return Err(ConfigError::DuplicateNode(node));
             }
         }
         let paths = match section.shared_file_system_path.filter(|path| !path.is_empty()) {
-            Some(path) if nodes.is_empty() => Paths::Shared(clean_base(Path::new(&path))?),
+            Some(path) if nodes.is_empty() => Paths::Shared(base(Path::new(&path))?),
             None if !nodes.is_empty() => Paths::ByNode(nodes),
             _ => return Err(ConfigError::Ambiguous),
         };
@@ -131,7 +149,7 @@ mod tests {
         let json = "\u{feff}{\"setupCommand\": \"x\",\r\n \"StorageClassConfigs\": {
             \"nfs\": {\"sharedFileSystemPath\": \"/nfs/\"},
             \"Node\": {\"nodepathmap\": [{\"node\": \"none\", \"paths\": []},
-                {\"Node\": \"DEFAULT_PATH_FOR_NON_LISTED_NODES\", \"paths\": [\"/a\", \"/b\"]}]}}}";
+                {\"Node\": \"DEFAULT_PATH_FOR_NON_LISTED_NODES\", \"paths\": [\"/a\", \"/c/../b\"]}, {}]}}}}";
         let (nfs, local) = (config(json, "nfs").unwrap(), config(json, "Node").unwrap());
         assert!(nfs.is_shared() && !local.is_shared() && local.bases("none").is_empty());
         assert_eq!(nfs.bases("n"), [Path::new("/nfs")]);

@@ -47,10 +47,6 @@ pub(crate) fn selected_node(claim: &PersistentVolumeClaim) -> Option<&str> {
     claim.annotation(storage::SELECTED_NODE).filter(|name| !name.is_empty())
 }
 
-pub(crate) fn requested_bytes(claim: &PersistentVolumeClaim) -> u64 {
-    storage::requested_bytes(claim).try_into().unwrap_or_default()
-}
-
 pub(crate) fn needs_volume(claim: &PersistentVolumeClaim) -> bool {
     let provisioner = claim.annotation(storage::STORAGE_PROVISIONER);
     provisioner.or(claim.annotation(storage::BETA_STORAGE_PROVISIONER)) == Some(PROVISIONER)

@@ -76,7 +76,7 @@ impl<'a> Plan<'a> {
         ignored
     }
 
-    /// The base on a node. Among several, each attempt takes the next, in case one is too small.
+    /// The base on a node. Among several, each attempt takes the next, in case one is not writable.
     pub(crate) fn base(&self, node: &str, attempt: usize) -> Result<&'a PathBuf, Failure> {
         let bases = self.config.bases(node);
         match parameter(self.class, "nodePath").filter(|_| !self.config.is_shared()) {
@@ -141,7 +141,7 @@ fn check_claim(claim: &PersistentVolumeClaim, config: &Config) -> Result<(), Fai
     let Some(spec) = &claim.spec else { return Ok(()) };
     let unsupported = [
         (spec.volume_mode.as_deref() == Some("Block"), "volumeMode Block"),
-        (spec.selector.is_some(), "spec.selector"),
+        (spec.selector.is_some() && !config.is_shared(), "spec.selector"),
         (spec.data_source.is_some() || spec.data_source_ref.is_some(), "spec.dataSource"),
         (
             spec.volume_attributes_class_name.as_ref().is_some_and(|name| !name.is_empty()),
@@ -166,7 +166,9 @@ fn directory(claim: &PersistentVolumeClaim, class: &StorageClass) -> Result<Path
         let name = format!("{volume}_{}_{}", claim.namespace(), claim.name());
         return Ok(name[..name.floor_char_boundary(MAX_NAME)].into());
     };
-    let directory = clean_directory(Path::new(&pattern::expand(pattern, &volume, claim)?))?;
+    // Upstream joins it to the base, whatever it starts with.
+    let directory =
+        clean_directory(Path::new(pattern::expand(pattern, &volume, claim)?.trim_start_matches('/')))?;
     let allow_unsafe = parameter(class, ALLOW_UNSAFE).or(class.annotation(ALLOW_UNSAFE)).unwrap_or_default();
     let allow_unsafe = ["1", "t", "true"].iter().any(|yes| yes.eq_ignore_ascii_case(allow_unsafe));
     match allow_unsafe || directory.starts_with(Path::new(claim.namespace()).join(claim.name())) {

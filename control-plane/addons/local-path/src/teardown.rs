@@ -1,10 +1,9 @@
 //! Recognizes a teardown of the user's own in `local-path-config`. No script is run here, and that one may be meant
 //! to archive or keep the data.
 
-use serde_json::{Map, Value};
 use skiff_kube::core::ConfigMap;
 
-use crate::config::KEY;
+use crate::config::{self, KEY};
 
 /// Whether upstream's helper pod would do anything but delete the directory.
 pub(crate) fn is_custom(config_map: &ConfigMap) -> bool {
@@ -14,9 +13,8 @@ pub(crate) fn is_custom(config_map: &ConfigMap) -> bool {
 }
 
 fn has_command(json: &str) -> bool {
-    let fields: Map<String, Value> =
-        serde_json::from_str(json.trim_start_matches('\u{feff}')).unwrap_or_default();
-    fields.iter().any(|(key, value)| {
+    let fields = config::parse(json).unwrap_or_default();
+    fields.as_object().into_iter().flatten().any(|(key, value)| {
         key.eq_ignore_ascii_case("teardownCommand")
             && value.as_str().is_some_and(|command| !command.is_empty())
     })
@@ -58,7 +56,7 @@ mod tests {
             ("teardown", "#!/bin/sh\n# rm -rf $VOL_DIR", true),
             ("teardown", "set -e; cp -a $VOL_DIR /old\nrm -rf $VOL_DIR", true),
             ("setup", "mkdir $VOL_DIR", false),
-            (KEY, r#"{"TeardownCommand": "/archive"}"#, true),
+            (KEY, r#"{"TeardownCommand": "/archive"}}"#, true),
             (KEY, r#"{"teardownCommand": ""}"#, false),
         ] {
             let data = Some([(key.to_owned(), text.to_owned())].into());

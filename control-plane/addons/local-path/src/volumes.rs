@@ -118,17 +118,13 @@ impl Provisioner {
         (objects::is_provisioned(&volume) && storage::is_bound_to_claim(&volume, claim)).then_some(volume)
     }
 
-    /// A directory has no size of its own, so a volume can grow as far as its filesystem is large.
+    /// A directory has no size of its own, so only the objects change.
     pub(crate) async fn expand(
         &self,
         context: &ReconcileContext,
         claim: &PersistentVolumeClaim,
-    ) -> Result<Outcome, Error> {
-        let Some(volume) = self.volume_to_expand(claim) else { return Ok(Outcome::Done) };
-        if let Err(failure) = self.check_size(&volume, objects::requested_bytes(claim)).await {
-            context.warning(claim, "VolumeResizeFailed", failure.to_string());
-            return Ok(Outcome::Failed);
-        }
+    ) -> Result<(), Error> {
+        let Some(volume) = self.volume_to_expand(claim) else { return Ok(()) };
         let requests = claim.spec.as_ref().and_then(|spec| spec.resources.as_ref()?.requests.as_ref());
         let size = requests.and_then(|requests| requests.get_key_value("storage"));
         let grow = |current: &mut PersistentVolume| {
@@ -143,15 +139,7 @@ impl Provisioner {
         status.capacity = volume.spec.and_then(|spec| spec.capacity);
         context.update_status(&self.claims, claim, status).await?;
         context.normal(claim, "VolumeResizeSuccessful", "Resize volume succeeded");
-        Ok(Outcome::Done)
-    }
-
-    async fn check_size(&self, volume: &PersistentVolume, bytes: u64) -> Result<(), Failure> {
-        let path = objects::volume_path(volume).ok_or(Failure::NoSource)?.to_owned();
-        let gone =
-            || Failure::NodeGone(volume.annotation(objects::VOLUME_NODE).unwrap_or_default().to_owned());
-        let node = self.node_of(volume).await?.ok_or_else(gone)?;
-        self.send(&node, volume.name(), Operation::Expand { path, bytes }).await.map(drop)
+        Ok(())
     }
 }
 

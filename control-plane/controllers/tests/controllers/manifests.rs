@@ -24,7 +24,7 @@ impl Fixture {
     }
 
     async fn get(&self, place: Place<'_>) -> Value {
-        self.0.client.get(&self.0.target(place)).await.unwrap().value().unwrap()
+        self.0.client.get(&self.0.target(place)).await.unwrap()
     }
 
     async fn uid(&self, place: Place<'_>) -> Value {

@@ -56,7 +56,9 @@ async fn volumes_have_the_names_and_sources_of_k3s() {
     fixture.release(&volume_name(&first)).await;
     assert_eq!(fs::read_dir(volume_path(&fixture.provisioned(&second).await)).unwrap().count(), 0);
 
-    let many = json!({ "spec": { "accessModes": ["ReadWriteMany"] } });
+    let many = json!({ "spec": {
+        "accessModes": ["ReadWriteMany"], "selector": {}, "resources": { "requests": { "storage": "7Ei" } },
+    } });
     let volume = fixture.provisioned(&fixture.claim("c", "plain", "n1", many).await).await;
     assert!(volume["spec"]["nodeAffinity"].is_null() && volume_path(&volume).parent() == Some(&shared));
 }
@@ -92,14 +94,6 @@ async fn bad_claims_get_an_event_and_hold_up_no_other() {
         ),
         ("clone", "plain", "n1", json!({ "dataSource": source }), "dataSource", false),
         ("elsewhere", "elsewhere", "n1", json!({}), "is not among the paths", true),
-        (
-            "large",
-            "plain",
-            "n1",
-            json!({ "resources": { "requests": { "storage": "7Ei" } } }),
-            "has only",
-            true,
-        ),
         ("old", "plain", "old", json!({}), "upgrade its agent", true),
         ("down", "plain", "down", json!({}), "node down is not Ready", true),
         ("gone", "plain", "gone", json!({}), "node gone does not exist", true),
@@ -204,7 +198,7 @@ async fn volumes_of_the_real_provisioner_are_deleted_only_at_its_default_path() 
 }
 
 #[tokio::test]
-async fn a_volume_expands_as_far_as_its_filesystem_is_large() {
+async fn a_volume_expands_to_any_size() {
     let fixture = Fixture::start().await;
     let claim = fixture.claim("a", "plain", "n1", json!({})).await;
     fixture.provisioned(&claim).await;
@@ -223,10 +217,9 @@ async fn a_volume_expands_as_far_as_its_filesystem_is_large() {
     resize("2Mi").await;
     fixture.cluster.until(place, |claim| claim["status"]["capacity"]["storage"] == "2Mi").await;
     resize("7Ei").await;
-    fixture.event("a", "VolumeResizeFailed", "has only").await;
     fixture
         .cluster
-        .until(("", VOLUMES, &name), |volume| volume["spec"]["capacity"]["storage"] == "2Mi")
+        .until(("", VOLUMES, &name), |volume| volume["spec"]["capacity"]["storage"] == "7Ei")
         .await;
 }
 
