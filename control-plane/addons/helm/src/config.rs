@@ -19,6 +19,12 @@ use crate::types::{FailurePolicy, HelmChart, Overridable, ServerSide};
 /// Helm's limit.
 const MAX_RELEASE_NAME: usize = 53;
 const DEFAULT_BACKOFF_LIMIT: u32 = 1000;
+/// What the Secret `chart-values-NAME` can hold.
+const MAX_VALUES_BYTES: usize = 1 << 20;
+/// The Secrets and keys in one `valuesSecrets`.
+const MAX_VALUES_SECRETS: usize = 100;
+/// Each entry of `set` is an argument of helm.
+const MAX_SET: usize = 5000;
 
 /// The content of a Secret or ConfigMap.
 pub(crate) type Data = BTreeMap<String, Vec<u8>>;
@@ -44,6 +50,10 @@ pub(crate) enum ConfigError {
     NotFound { field: &'static str, kind: &'static str, name: String },
     #[error("Secret {name:?} of spec.{field} has no key {key}")]
     NoKey { field: &'static str, name: String, key: String },
+    #[error("spec.{field} has more than the limit of {limit} entries")]
+    TooMany { field: &'static str, limit: usize },
+    #[error("the values are larger than the limit of {MAX_VALUES_BYTES} bytes")]
+    ValuesTooLarge,
 }
 
 fn invalid(field: &'static str, problem: impl ToString) -> ConfigError {
@@ -87,6 +97,9 @@ impl Config {
     ) -> Result<Config, ConfigError> {
         let (spec, own) = (&chart.spec, &chart.spec.overridable);
         check_release(chart)?;
+        if spec.set.len() > MAX_SET {
+            return Err(ConfigError::TooMany { field: "set", limit: MAX_SET });
+        }
         let mut config = Config {
             archive: archive(&spec.chart_content)?,
             failure_policy: overrides.failure_policy.or(own.failure_policy).unwrap_or_default(),
@@ -151,6 +164,11 @@ impl Config {
             }
         }
         let field = "valuesSecrets";
+        if layer.values_secrets.iter().map(|secret| secret.keys.len().max(1)).sum::<usize>()
+            > MAX_VALUES_SECRETS
+        {
+            return Err(ConfigError::TooMany { field, limit: MAX_VALUES_SECRETS });
+        }
         for secret in &layer.values_secrets {
             let (name, data) = (&secret.name, inputs.secret(&secret.name));
             for key in &secret.keys {
@@ -169,9 +187,15 @@ impl Config {
                 });
                 let key = format!("{kind}ValuesSecret-{}", self.values.len());
                 self.values.extend(content.cloned().map(|content| Values { key, content, is_secret: true }));
+                self.check_size()?;
             }
         }
-        Ok(())
+        self.check_size()
+    }
+
+    fn check_size(&self) -> Result<(), ConfigError> {
+        let bytes: usize = self.values.iter().map(|values| values.content.len()).sum();
+        if bytes > MAX_VALUES_BYTES { Err(ConfigError::ValuesTooLarge) } else { Ok(()) }
     }
 }
 

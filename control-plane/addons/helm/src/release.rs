@@ -11,6 +11,7 @@ use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
+use skiff_apimachinery::limits::{self, Meter};
 use skiff_kube::controller::delete_options;
 use skiff_kube::core::{ConfigMap, Secret};
 use skiff_kube::meta::ObjectMeta;
@@ -53,9 +54,14 @@ impl Revision {
     fn decode(stored: &[u8]) -> io::Result<Revision> {
         let (gzip, mut json) = (BASE64_STANDARD.decode(stored).map_err(io::Error::other)?, Vec::new());
         GzDecoder::new(&gzip[..]).take(MAX_REVISION_BYTES).read_to_end(&mut json)?;
+        let meter = Meter::new(limits::ENVELOPE_DEPTH, limits::VALUES, usize::MAX);
         // The parser's message could quote values.
-        serde_json::from_slice(&json)
-            .map_err(|_| io::Error::other("it is not a release, or larger than 32 MiB"))
+        skiff_apimachinery::json::parse(&json, &meter).and_then(serde_json::from_value).map_err(|_| {
+            io::Error::other(format!(
+                "it is not a release, or beyond the limit of 32 MiB and {} values",
+                limits::VALUES
+            ))
+        })
     }
 
     fn encode(&self) -> io::Result<String> {
@@ -216,8 +222,26 @@ async fn blocking<T: Send + 'static>(
     revision: &ObjectMeta,
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, Error> {
+    // Whoever may write Secrets in the target namespace chooses what is decompressed.
+    static ONE_AT_A_TIME: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+    let _turn = ONE_AT_A_TIME.lock().await;
     let result = tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| Err(io::Error::other(error)));
     let name = revision.name.as_deref().unwrap_or_default();
     result
         .map_err(|error| Error::bad_request(format!("the release's revision {name} is unreadable: {error}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_revision_of_very_many_values_is_not_built() {
+        let decoded = |values| {
+            let rest = Map::from_iter([("config".to_owned(), json!(vec![0; values]))]);
+            Revision::decode(Revision { rest, ..Revision::default() }.encode().unwrap().as_bytes())
+        };
+        assert_eq!(decoded(2).unwrap().rest["config"], json!([0, 0]));
+        assert!(decoded(limits::VALUES).unwrap_err().to_string().contains("250000 values"));
+    }
 }

@@ -256,3 +256,18 @@ fn only_unserved_kinds_leave_a_manifest() {
     assert_eq!(manifest::without_unserved(&manifest, |_, kind| kind == "Deployment").unwrap(), STATELESS);
     assert_eq!(manifest::without_unserved(&manifest, |_, _| true), None);
 }
+
+#[test]
+fn values_that_multiply_a_secret_end_at_a_limit() {
+    let secrets = json!({"s": {"large": "x".repeat(600_000), "small": "a: 1"}});
+    let error = |key: &str, times| {
+        config(
+            &chart(json!({"chart": "c", "valuesSecrets": [{"name": "s", "keys": vec![key; times]}]})),
+            &secrets,
+        )
+        .err()
+    };
+    assert_eq!((error("large", 1), error("small", 100)), (None, None));
+    assert_eq!(error("large", 2), Some(ConfigError::ValuesTooLarge));
+    assert_eq!(error("small", 101), Some(ConfigError::TooMany { field: "valuesSecrets", limit: 100 }));
+}

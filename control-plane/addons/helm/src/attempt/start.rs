@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use serde_json::Value;
-use skiff_kube::controller::ReconcileContext;
+use skiff_kube::controller::{ReconcileContext, delete_options};
 use skiff_kube::core::Pod;
 use skiff_kube::{Api, Error, Lister, Object, ObjectKey, Selector};
 
@@ -35,6 +35,24 @@ pub(super) fn api_address(controller: &ChartController, chart: &HelmChart) -> Re
 async fn apply<K: Object>(context: &ReconcileContext, lister: &Lister<K>, object: &K) -> Result<(), Error> {
     let configuration: Value = serde_json::from_slice(&object.encode())?;
     context.write(lister, lister.resource().apply(&object.key(), NAME, &configuration)).await.map(drop)
+}
+
+/// Deletes what K3s's controller made for a chart. The type of an older one's Secret cannot be changed, and its keys
+/// would stay beside the new ones.
+async fn delete_inherited<K: Object>(
+    context: &ReconcileContext,
+    lister: &Lister<K>,
+    key: &ObjectKey,
+    chart: &HelmChart,
+) -> Result<(), Error> {
+    let is_inherited = |object: &K| {
+        let owner = |part| object.annotation(&format!("objectset.rio.cattle.io/owner-{part}"));
+        owner("name") == Some(chart.name()) && owner("gvk") == Some("helm.cattle.io/v1, Kind=HelmChart")
+    };
+    match lister.get_decoded(key)?.filter(is_inherited) {
+        Some(object) => context.delete(lister, key, &delete_options(object.uid())).await,
+        None => Ok(()),
+    }
 }
 
 impl Attempts<'_> {
@@ -73,6 +91,8 @@ impl Attempts<'_> {
         apply(context, &controller.accounts, &builder.service_account()).await?;
         apply(context, &controller.bindings, &builder.binding()).await?;
         if !chart.is_deleting() {
+            delete_inherited(context, &controller.secrets, &self.names.values(), chart).await?;
+            delete_inherited(context, &controller.config_maps, &self.names.content(), chart).await?;
             apply(context, &controller.secrets, &builder.secret()).await?;
             apply(context, &controller.config_maps, &builder.config_map()).await?;
         }
