@@ -75,11 +75,14 @@ fn peak(spec: &PodSpec, side: fn(&ResourceRequirements) -> Option<&ResourceList>
     };
     let (mut running, mut peak) = (ResourceList::new(), ResourceList::new());
     for container in spec.init_containers.iter().flatten() {
-        let mut meanwhile = running.clone();
-        quantity::add(&mut meanwhile, &of(&container.resources));
+        // Only its own resources can reach a new peak.
+        let own = of(&container.resources);
+        let earlier = own.keys().filter_map(|name| Some((name.clone(), running.get(name)?.clone())));
+        let mut meanwhile: ResourceList = earlier.collect();
+        quantity::add(&mut meanwhile, &own);
         quantity::raise(&mut peak, &meanwhile);
         if is_sidecar(container) {
-            running = meanwhile;
+            running.extend(meanwhile);
         }
     }
     for container in &spec.containers {

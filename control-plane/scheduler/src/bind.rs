@@ -4,10 +4,12 @@
 
 use std::sync::Arc;
 
+use serde::Deserialize;
 use skiff_kube::controller::{ReconcileContext, delete_options};
 use skiff_kube::core::{Binding, ObjectReference, Pod, PodStatus};
 use skiff_kube::events::Recorder;
 use skiff_kube::meta::ObjectMeta;
+use skiff_kube::metadata::Metadata;
 use skiff_kube::{Cached, Error, Lister, Loopback, Object, conditions};
 
 use crate::SCHEDULER_NAME;
@@ -113,7 +115,7 @@ impl PodWriter {
         change: impl FnOnce(&mut PodStatus),
     ) {
         let update = async {
-            let pod = cached.decode()?;
+            let pod = status_only(cached)?;
             let mut status = pod.status.clone().unwrap_or_default();
             change(&mut status);
             context.update_status(&self.pods, &pod, status).await
@@ -123,4 +125,18 @@ impl PodWriter {
             tracing::debug!(pod = %cached.key(), %error, "failed to update pod status");
         }
     }
+}
+
+/// A pod with all that a patch of its status needs.
+fn status_only(pod: &Cached<Pod>) -> Result<Pod, Error> {
+    #[derive(Deserialize)]
+    struct Fields {
+        metadata: Metadata,
+        status: Option<PodStatus>,
+    }
+    let Fields { metadata: Metadata { name, namespace, uid, resource_version, .. }, status } =
+        pod.project()?;
+    let metadata =
+        ObjectMeta { name: Some(name), namespace, uid: Some(uid), resource_version, ..ObjectMeta::default() };
+    Ok(Pod { metadata, spec: None, status })
 }

@@ -102,7 +102,7 @@ impl SchedulingQueue {
     /// Retries, after their back-off, the unschedulable pods that an event may help.
     /// Upstream: `MoveAllToActiveOrBackoffQueue`.
     pub(crate) fn requeue(&mut self, may_help: impl Fn(&PodInfo) -> bool) {
-        let entries = self.unschedulable.values_mut();
+        let entries = self.unschedulable.values_mut().filter(|entry| entry.queued.pod.exceeded.is_none());
         for entry in entries.filter(|entry| !entry.requeued && may_help(&entry.queued.pod)) {
             self.timers.remove(&entry.timer());
             entry.requeued = true;

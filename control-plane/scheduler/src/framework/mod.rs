@@ -1,5 +1,6 @@
 //! What plugins work on. Upstream: `pkg/scheduler/framework`.
 
+mod limits;
 mod node_info;
 mod pod_info;
 mod resource;

@@ -1,6 +1,6 @@
 //! What the scheduler keeps of a pod. Upstream: `framework.PodInfo`.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -13,6 +13,7 @@ use skiff_kube::scheduling::nodeaffinity::RequiredNodeAffinity;
 use skiff_kube::{Cached, Error, ObjectKey, ResourceList};
 
 use super::Resources;
+use super::limits::{self, Limit};
 use crate::SCHEDULER_NAME;
 use crate::plugins::interpodaffinity::AffinityTerms;
 use crate::plugins::nodeports::HostPort;
@@ -45,7 +46,7 @@ pub(crate) struct PodInfo {
     pub(crate) requests: Resources,
     /// The same with defaults for containers without requests, for scores.
     pub(crate) non_zero_requests: Resources,
-    pub(crate) host_ports: Vec<HostPort>,
+    pub(crate) host_ports: BTreeSet<HostPort>,
     /// As nodes list them.
     pub(crate) images: Vec<String>,
     pub(crate) tolerations: Vec<Toleration>,
@@ -55,6 +56,8 @@ pub(crate) struct PodInfo {
     pub(crate) terms: AffinityTerms,
     pub(crate) spread_constraints: Vec<podtopologyspread::Constraint>,
     pub(crate) claims: Box<[PodClaim]>,
+    /// A limit that keeps it from being scheduled. If it is bound all the same, it holds its resources and ports.
+    pub(crate) exceeded: Option<&'static Limit>,
 }
 
 /// The fields of a pod that are decoded at each of its events.
@@ -204,9 +207,22 @@ impl PodInfo {
         let ports = sidecars.chain(&containers).flat_map(|container| container.ports.iter().flatten());
         let images =
             init_containers.iter().chain(&containers).filter_map(|container| container.image.as_deref());
-        let constraints = spec.topology_spread_constraints.into_iter().flatten();
-        let Affinity { node_affinity, pod_affinity, pod_anti_affinity } = spec.affinity.unwrap_or_default();
+        let mut constraints = spec.topology_spread_constraints.unwrap_or_default();
+        let mut affinity = spec.affinity.unwrap_or_default();
+        let placement = limits::check_placement(&affinity, &constraints);
+        if placement.is_err() {
+            // They would be evaluated for every other pod.
+            (affinity, constraints) = Default::default();
+        }
+        let Affinity { node_affinity, pod_affinity, pod_anti_affinity } = affinity;
+        let claims: Box<[_]> =
+            spec.volumes.into_iter().flatten().filter_map(|volume| volume.claim(pod)).collect();
+        let within_limits = placement
+            .and(limits::TOLERATIONS.check(limits::len(&spec.tolerations)))
+            .and(limits::RESOURCES.check(requests.names()))
+            .and(limits::CLAIMS.check(claims.len()));
         Ok(PodInfo {
+            exceeded: within_limits.err(),
             key: pod.key(),
             uid: metadata.uid.unwrap_or_default(),
             controller: pod.controller().map(|controller| controller.uid.into()),
@@ -225,7 +241,12 @@ impl PodInfo {
                 .collect(),
             images: images.map(imagelocality::normalized_image_name).collect(),
             // A clone has no spare capacity.
-            tolerations: spec.tolerations.as_deref().unwrap_or_default().to_vec(),
+            tolerations: spec
+                .tolerations
+                .as_deref()
+                .filter(|_| within_limits.is_ok())
+                .unwrap_or_default()
+                .to_vec(),
             required_node_affinity: RequiredNodeAffinity::new(
                 spec.node_selector.as_ref(),
                 node_affinity.as_ref(),
@@ -235,9 +256,10 @@ impl PodInfo {
                 .map(Box::new),
             terms: AffinityTerms::new(pod_affinity, pod_anti_affinity, pod.namespace(), &labels),
             spread_constraints: constraints
+                .into_iter()
                 .map(|constraint| podtopologyspread::Constraint::new(constraint, &labels))
                 .collect(),
-            claims: spec.volumes.into_iter().flatten().filter_map(|volume| volume.claim(pod)).collect(),
+            claims,
             labels,
         })
     }

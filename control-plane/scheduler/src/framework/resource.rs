@@ -35,11 +35,12 @@ impl Resources {
     ) -> Resources {
         let (mut total, mut init_peak) = (Resources::default(), Resources::default());
         for container in init_containers {
-            let mut running = total.clone();
-            running.add(&requests(container));
+            // Only its own resources can reach a new peak.
+            let mut running = requests(container);
+            running.0.iter_mut().for_each(|(name, amount)| *amount = amount.saturating_add(total.get(name)));
             init_peak.set_max(&running);
             if container.is_sidecar() {
-                total = running;
+                total.replace(&running);
             }
         }
         containers.iter().for_each(|container| total.add(&requests(container)));
@@ -50,6 +51,11 @@ impl Resources {
     /// Replaces amounts by those of `other`.
     pub(super) fn replace(&mut self, other: &Resources) {
         self.0.extend(other.0.clone());
+    }
+
+    /// How many resources it has.
+    pub(super) fn names(&self) -> usize {
+        self.0.len()
     }
 
     pub(crate) fn get(&self, name: &str) -> i64 {
@@ -67,6 +73,10 @@ impl Resources {
         for (name, amount) in &other.0 {
             if let Some(own) = self.0.get_mut(name) {
                 *own = own.saturating_sub(*amount);
+                // Or a node would keep every name that a pod has ever had.
+                if *own == 0 {
+                    self.0.remove(name);
+                }
             }
         }
     }
@@ -127,6 +137,6 @@ mod tests {
         requested.add(&peak);
         assert_eq!(peak.insufficient(&allocatable, &requested).collect::<Vec<_>>(), ["cpu"]);
         requested.subtract(&peak);
-        assert_eq!(requested.get("cpu"), 0);
+        assert_eq!(requested.names(), 0);
     }
 }

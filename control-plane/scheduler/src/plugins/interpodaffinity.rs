@@ -59,11 +59,10 @@ impl AffinityTerm {
                 || self.namespace_selector.as_ref().is_some_and(selects_namespace))
     }
 
-    /// Counts the pods for which `matches` is true; domains without any are left out.
-    fn count(&self, cache: &Cache, matches: impl Fn(&PodInfo) -> bool) -> DomainCounts {
+    /// Adds up the numbers of matching pods on each node; domains without any are left out.
+    fn count(&self, nodes: &[(&NodeInfo, i64)]) -> DomainCounts {
         let mut counts = DomainCounts::new();
-        for node in cache.nodes() {
-            let pods = node.count_pods(&matches);
+        for &(node, pods) in nodes {
             if let Some(domain) = node.label(&self.topology_key).filter(|_| pods > 0) {
                 *counts.entry(domain.to_owned()).or_default() += pods;
             }
@@ -153,13 +152,19 @@ impl<'a> InterPodAffinity<'a> {
             terms.for_each(|term| add(&mut existing_anti_affinity, term, node, 1));
         }
         let AffinityTerms { affinity, anti_affinity, .. } = &pod.terms;
-        let matches_all = |other: &PodInfo| pod.terms.has_affinity_to(other, namespaces);
+        let by_node = |matches: &dyn Fn(&PodInfo) -> bool| -> Vec<_> {
+            cache.nodes().map(|node| (node, node.count_pods(matches))).collect()
+        };
+        let matching_all = match affinity.is_empty() {
+            true => Vec::new(),
+            false => by_node(&|other| pod.terms.has_affinity_to(other, namespaces)),
+        };
         let count_own =
-            |term: &'a AffinityTerm| (term, term.count(cache, |other| term.matches(other, namespaces)));
+            |term: &'a AffinityTerm| (term, term.count(&by_node(&|other| term.matches(other, namespaces))));
         InterPodAffinity {
             pod,
             namespaces,
-            affinity: affinity.iter().map(|term| (term, term.count(cache, matches_all))).collect(),
+            affinity: affinity.iter().map(|term| (term, term.count(&matching_all))).collect(),
             anti_affinity: anti_affinity.iter().map(count_own).collect(),
             existing_anti_affinity,
         }

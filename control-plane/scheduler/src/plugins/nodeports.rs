@@ -1,5 +1,7 @@
 //! NodePorts: a pod's host ports must be free. Upstream: `plugins/nodeports`.
 
+use std::collections::BTreeSet;
+
 use skiff_kube::core::ContainerPort;
 
 use crate::framework::{FilterResult, NodeInfo, PodInfo, Rejection};
@@ -7,7 +9,7 @@ use crate::framework::{FilterResult, NodeInfo, PodInfo, Rejection};
 const REASON: &str = "node(s) didn't have free ports for the requested pod ports";
 
 /// A port that a pod takes on its node.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct HostPort {
     port: i32,
     protocol: String,
@@ -25,17 +27,26 @@ impl HostPort {
         })
     }
 
-    fn conflicts_with(&self, other: &HostPort) -> bool {
-        self.port == other.port
-            && self.protocol == other.protocol
-            && (self.ip.is_empty() || other.ip.is_empty() || self.ip == other.ip)
+    fn conflicts_with(&self, used: &BTreeSet<HostPort>) -> bool {
+        // Of the entries for one port, that for all addresses sorts first.
+        let all = HostPort { port: self.port, protocol: self.protocol.clone(), ip: String::new() };
+        used.range(all..).next().is_some_and(|first| {
+            (first.port, &first.protocol) == (self.port, &self.protocol)
+                && (self.ip.is_empty() || first.ip.is_empty() || used.contains(self))
+        })
     }
 }
 
+fn conflict(one: &BTreeSet<HostPort>, other: &BTreeSet<HostPort>) -> bool {
+    let (fewer, more) = if one.len() < other.len() { (one, other) } else { (other, one) };
+    fewer.iter().any(|port| port.conflicts_with(more))
+}
+
 pub(crate) fn filter(pod: &PodInfo, node: &NodeInfo) -> FilterResult {
-    let is_used =
-        |port| node.pods.values().flat_map(|other| &other.host_ports).any(|used| used.conflicts_with(port));
-    match pod.host_ports.iter().any(is_used) {
+    if pod.host_ports.is_empty() {
+        return Ok(());
+    }
+    match node.pods.values().any(|other| conflict(&pod.host_ports, &other.host_ports)) {
         true => Err(Rejection::resolvable(vec![REASON.to_owned()])),
         false => Ok(()),
     }

@@ -1,5 +1,7 @@
 //! VolumeRestrictions: a ReadWriteOncePod PVC has one pod in the whole cluster. Upstream: `plugins/volumerestrictions`.
 
+use std::collections::HashSet;
+
 use skiff_kube::ObjectKey;
 
 use crate::cache::Cache;
@@ -12,7 +14,7 @@ const REASON: &str = "node(s) unavailable due to PersistentVolumeClaim with Read
 /// The plugin's state for one pod.
 pub(crate) struct VolumeRestrictions<'a> {
     /// Its ReadWriteOncePod PVCs.
-    exclusive: Vec<&'a ObjectKey>,
+    exclusive: HashSet<&'a ObjectKey>,
     /// How many pods use one of them.
     users: i64,
 }
@@ -30,7 +32,7 @@ impl<'a> VolumeRestrictions<'a> {
     }
 
     fn conflicts_with(&self, pod: &PodInfo) -> bool {
-        pod.claims.iter().any(|claim| self.exclusive.contains(&&claim.key))
+        pod.claims.iter().any(|claim| self.exclusive.contains(&claim.key))
     }
 
     pub(crate) fn filter(&self, changes: PodChanges<'_>) -> FilterResult {

@@ -5,16 +5,18 @@
 mod postfilter;
 mod volumes;
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 
 use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{FuturesUnordered, StreamExt};
+use serde::Deserialize;
 use skiff_kube::api::policy::v1::PodDisruptionBudget;
 use skiff_kube::core::{Namespace, Node, Pod};
 use skiff_kube::events::Recorder;
 use skiff_kube::recovery::{recover, recover_sync};
-use skiff_kube::{Error, Lister, Loopback, ObjectKey, WatchEvent};
+use skiff_kube::{Cached, Error, Lister, Loopback, ObjectKey, WatchEvent};
 use tokio::time::Instant;
 
 use self::volumes::WaitingPods;
@@ -235,6 +237,9 @@ impl Scheduler {
     }
 
     fn schedule_one(&mut self, queued: QueuedPod) {
+        if let Some(limit) = queued.pod.exceeded {
+            return self.reject(queued, limit.to_string());
+        }
         let began = Instant::now();
         self.waiting.rejected.remove(&queued.pod.uid);
         let namespaces = |name: &str| self.namespaces.get(&ObjectKey::new("", name));
@@ -291,6 +296,17 @@ impl Scheduler {
         self.spawn_report(report, rejection.unwrap_or(Outcome::Done));
     }
 
+    /// Reports that a pod is beyond a limit. No event makes the queue retry it.
+    fn reject(&mut self, queued: QueuedPod, message: String) {
+        let (writer, pod) = (self.writer.clone(), queued.pod.clone());
+        let Some(cached) = self.pods.get(&pod.key) else { return };
+        self.queue.add_unschedulable(queued, false, Instant::now());
+        // With the reason Unschedulable, an autoscaler would add nodes for it.
+        let report =
+            async move { writer.report_failure(&pod, &cached, "SchedulerError", &message, None).await };
+        self.spawn_report(report, Outcome::Done);
+    }
+
     /// Starts a write whose failure, even by a panic, changes nothing.
     fn spawn_report(&mut self, report: impl Future<Output = ()> + Send + 'static, outcome: Outcome) {
         self.writes.push(recover::<_, Error>(report.map(Ok)).map(|_| outcome).boxed());
@@ -299,7 +315,16 @@ impl Scheduler {
 
 /// Whether an event has changed a pod's spec, labels or UID, rather than its status or annotations.
 fn is_pod_updated(event: &WatchEvent<Pod>) -> bool {
-    let (Some(old), Some(new)) = (&event.old, &event.new) else { return true };
-    let relevant = |pod: Pod| (pod.spec, pod.metadata.labels, pod.metadata.uid);
-    old.decode().map(relevant).ok() != new.decode().map(relevant).ok()
+    #[derive(Deserialize, PartialEq)]
+    struct Partial {
+        metadata: Metadata,
+    }
+    #[derive(Deserialize, PartialEq)]
+    struct Metadata {
+        uid: Option<String>,
+        generation: Option<i64>,
+        labels: Option<BTreeMap<String, String>>,
+    }
+    let relevant = |pod: &Option<Cached<Pod>>| pod.as_ref()?.project::<Partial>().ok();
+    relevant(&event.old) != relevant(&event.new)
 }

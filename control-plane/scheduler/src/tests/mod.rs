@@ -1,5 +1,6 @@
 //! Filters, scores and preemption together, on a cache without an API server.
 
+mod limits;
 mod volumes;
 
 use std::collections::BTreeSet;
