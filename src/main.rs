@@ -11,6 +11,7 @@
 //! it, also when invoked as `k3kcli`. `skiff bench` benchmarks any server of the etcd API.
 
 mod agent;
+mod allocator;
 mod bench;
 mod certificate;
 mod check_config;

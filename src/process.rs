@@ -5,6 +5,8 @@ use std::process::ExitCode;
 pub(crate) use skiff_net::process::*;
 use skiff_telemetry::process_metrics;
 
+use crate::allocator;
+
 /// The environment, without variables that are not UTF-8: those cannot be our settings.
 pub(crate) fn environment() -> impl Iterator<Item = (String, String)> {
     std::env::vars_os().filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?)))
@@ -28,13 +30,6 @@ pub(crate) fn run_tool(command: &str, work: impl Future<Output = Result<(), Stri
     }
 }
 
-/// Starts a thread of jemalloc that returns freed memory to the kernel. Without it an arena does so only while it is
-/// in use, and one whose threads are idle keeps what they freed last, such as scrypt's 32 MiB.
-fn purge_in_background() -> tikv_jemalloc_ctl::Result<()> {
-    tikv_jemalloc_ctl::max_background_threads::write(1)?;
-    tikv_jemalloc_ctl::background_thread::write(true)
-}
-
 /// Runs a server to completion, and logs and prints its error.
 pub(crate) fn run(
     command: &str,
@@ -44,8 +39,11 @@ pub(crate) fn run(
     if let Err(error) = process_metrics::export() {
         tracing::warn!(%error, "failed to export process metrics");
     }
-    if let Err(error) = purge_in_background() {
+    if let Err(error) = allocator::purge_in_background() {
         tracing::warn!(%error, "failed to start jemalloc's background thread; freed memory may stay resident");
+    }
+    if let Err(error) = allocator::purge_under_pressure() {
+        tracing::warn!(%error, "failed to start the thread that returns freed memory under pressure");
     }
     let runtime = match build_runtime(workers) {
         Ok(runtime) => runtime,

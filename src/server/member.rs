@@ -78,7 +78,7 @@ pub(super) fn settings(
     match Settings::parse(own.chain(extra_args.clone()), []) {
         Ok(Request::Run(settings)) => {
             let config = EtcdConfig::from_settings(&settings).map_err(invalid)?;
-            let memory_bytes = skiff_stats::memory_capacity().unwrap_or(u64::MAX);
+            let memory_bytes = skiff_kube::memory::limit();
             Ok(EtcdConfig { caches: CacheSizes::embedded(memory_bytes), ..config })
         }
         Ok(_) => Err("--etcd-arg must not be help or version".to_owned()),

@@ -28,6 +28,7 @@ pub mod audit;
 pub mod auth;
 pub mod bootstrap;
 mod bootstrap_policy;
+mod budget;
 pub mod cache;
 pub mod client;
 mod client_config;

@@ -1,56 +1,68 @@
 //! Heavy requests leave the async workers, which Raft and the health checks share.
 //!
 //! A request starts on an async worker. Once its body, or data read from the store, turns out to be large, it
-//! waits for a share of a memory budget and finishes on a dedicated thread. Small requests never move. Reads
-//! and writes have separate budgets, so a webhook can list while the write that called it waits.
+//! waits for a share of a memory budget and finishes on a dedicated thread. Small requests never move.
 //!
 //! Upstream has no counterpart: Go preempts goroutines.
 
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Poll;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{self, Either};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
+use tokio::sync::{Semaphore, oneshot};
 
+use crate::budget::{Flow, READS, RESPONSES, SMALL_WRITES, Share, UNMETERED, WRITES};
 use crate::error::{Error, Result};
 
 /// Work that takes less memory than this, by estimate, stays on its worker.
 const INLINE: usize = 2 << 20;
-/// Estimated memory of all heavy writes together, and of all heavy reads.
-const BUDGET: usize = 256 << 20;
-/// The smallest share, which bounds the threads.
-const MIN_SHARE: usize = BUDGET / 16;
-/// The largest share of a read: one large list does not hold up all others.
-const MAX_READ_SHARE: usize = BUDGET / 4;
+/// A write that takes less takes no share.
+const SMALL: usize = 512 << 10;
+/// The smallest share is this fraction of its budget, which bounds the threads.
+const MAX_THREADS: usize = 16;
 /// The estimate for input that expands: YAML with aliases, a JSON patch that copies.
-pub(crate) const EXPANDS: usize = BUDGET / 2;
-/// How long a request waits for its share.
-const MAX_WAIT: Duration = Duration::from_secs(30);
+pub(crate) const EXPANDS: usize = 128 << 20;
 /// Memory for each byte of a text that is parsed and copied.
 pub(crate) const PER_BYTE: usize = 16;
-
-/// Process-wide, like memory.
-static WRITES: Semaphore = Semaphore::const_new(BUDGET);
-static READS: Semaphore = Semaphore::const_new(BUDGET);
+/// A write has about this many decoded copies of its object, where a read has one.
+const WRITE_COPIES: usize = 3;
 
 tokio::task_local! {
-    static REQUEST: Arc<Mutex<Phase>>;
+    static REQUEST: Arc<Mutex<Account>>;
 }
 
+/// The shares of a request.
+#[derive(Default)]
+struct Account {
+    phase: Phase,
+    flow: Flow,
+    /// Of [`SMALL_WRITES`].
+    small: Option<Share>,
+    /// Of [`RESPONSES`], and the bytes that it stands for.
+    held: Option<Share>,
+    held_bytes: usize,
+}
+
+#[derive(Default)]
 enum Phase {
     /// Not authorized yet: it takes no share.
+    #[default]
     Unauthorized,
     /// On its worker.
     Inline { writes: bool },
     /// It has its share, and moves when it next yields.
-    Leaving(SemaphorePermit<'static>),
+    Leaving(Share),
     /// On its own thread.
     Moved,
+}
+
+/// `None` outside a request.
+fn account<T>(with: impl FnOnce(&mut Account) -> T) -> Option<T> {
+    REQUEST.try_with(|account| with(&mut account.lock())).ok()
 }
 
 /// Runs a request, moving it to its own thread once it has [reserved](reserve) a share.
@@ -58,16 +70,20 @@ enum Phase {
 /// # Errors
 /// 500: that thread has panicked, or the runtime is shutting down.
 pub(crate) async fn run<T: Send + 'static>(request: impl Future<Output = T> + Send + 'static) -> Result<T> {
-    let phase = Arc::new(Mutex::new(Phase::Unauthorized));
-    let mut request = Box::pin(REQUEST.scope(phase.clone(), request));
+    // A request that another makes runs on that one's shares: waiting for its own could deadlock.
+    if flow().is_some() {
+        return Ok(request.await);
+    }
+    let account = Arc::new(Mutex::new(Account::default()));
+    let mut request = Box::pin(REQUEST.scope(account.clone(), request));
     let inline = poll_fn(|context| {
         if let Poll::Ready(answer) = request.as_mut().poll(context) {
             return Poll::Ready(Either::Left(answer));
         }
-        let mut phase = phase.lock();
-        match std::mem::replace(&mut *phase, Phase::Moved) {
+        let mut account = account.lock();
+        match std::mem::replace(&mut account.phase, Phase::Moved) {
             Phase::Leaving(share) => return Poll::Ready(Either::Right(share)),
-            other => *phase = other,
+            other => account.phase = other,
         }
         Poll::Pending
     });
@@ -88,22 +104,22 @@ pub(crate) async fn run<T: Send + 'static>(request: impl Future<Output = T> + Se
 }
 
 /// Lets the current request take a share from now on.
-pub(crate) fn authorized(writes: bool) {
-    let _ = REQUEST.try_with(|phase| {
-        let mut phase = phase.lock();
-        if matches!(*phase, Phase::Unauthorized) {
-            *phase = Phase::Inline { writes };
+pub(crate) fn authorized(writes: bool, flow: Flow) {
+    account(|account| {
+        if matches!(account.phase, Phase::Unauthorized) {
+            (account.phase, account.flow) = (Phase::Inline { writes }, flow);
         }
     });
 }
 
+/// The flow of the current request, if this is one.
+pub(crate) fn flow() -> Option<Flow> {
+    account(|account| account.flow)
+}
+
 /// Whether the current request writes; `None` where it cannot move, or this is no request.
 fn movable() -> Option<bool> {
-    let writes = |phase: &Arc<Mutex<Phase>>| match *phase.lock() {
-        Phase::Inline { writes } => Some(writes),
-        _ => None,
-    };
-    REQUEST.try_with(writes).ok().flatten()
+    account(|account| if let Phase::Inline { writes } = account.phase { Some(writes) } else { None })?
 }
 
 /// Whether work of this estimate leaves the worker.
@@ -117,24 +133,68 @@ pub(crate) fn is_heavy(memory: usize) -> bool {
 /// # Errors
 /// 429: no share became free in time.
 pub(crate) async fn reserve(memory: usize) -> Result<()> {
-    let Some(writes) = is_heavy(memory).then(movable).flatten() else { return Ok(()) };
-    let (budget, max) = if writes { (&WRITES, BUDGET) } else { (&READS, MAX_READ_SHARE) };
-    let share = u32::try_from(memory.clamp(MIN_SHARE, max)).map_err(Error::internal)?;
-    let Ok(Ok(share)) = tokio::time::timeout(MAX_WAIT, budget.acquire_many(share)).await else {
-        return Err(Error::too_many_requests("too many large requests, please try again later"));
-    };
-    let _ = REQUEST.try_with(|phase| *phase.lock() = Phase::Leaving(share));
+    if is_heavy(memory) {
+        return Box::pin(reserve_heavy(memory)).await;
+    }
+    if memory >= SMALL && movable() == Some(true) && account(|account| account.small.is_none()) == Some(true)
+    {
+        let share = Box::pin(SMALL_WRITES.acquire(flow().unwrap_or_default(), memory)).await?;
+        account(|account| account.small = Some(share));
+    }
+    Ok(())
+}
+
+/// As [`reserve`], for work that is long however little memory it takes.
+pub(crate) async fn reserve_heavy(memory: usize) -> Result<()> {
+    let Some(writes) = movable() else { return Ok(()) };
+    let budget = if writes { &WRITES } else { &READS };
+    let share = budget.acquire(flow().unwrap_or_default(), memory.max(budget.size() / MAX_THREADS)).await?;
+    if writes {
+        // Its response can no longer be refused once it has written.
+        hold((memory / PER_BYTE).min(skiff_apimachinery::limits::BYTES))?;
+    }
+    account(|account| (account.phase, account.small) = (Phase::Leaving(share), None));
     tokio::task::yield_now().await;
     Ok(())
 }
 
-/// The memory that working on a stored object takes in the current request.
-pub(crate) fn stored_weight(value: &[u8]) -> usize {
-    match movable() {
-        None => 0,
-        Some(true) => weight(value),
-        Some(false) => value.len() * PER_BYTE,
+/// Reserves the memory for working on stored objects, one at a time: `bytes` in all, of which this is the largest.
+///
+/// # Errors
+/// 429: they cannot be kept while the request waits, or no share became free in time.
+pub(crate) async fn reserve_stored(bytes: usize, largest: &Bytes) -> Result<()> {
+    let Some(writes) = movable() else { return Ok(()) };
+    if bytes <= UNMETERED {
+        return if writes { reserve(weight(largest)).await } else { Ok(()) };
     }
+    let _waiting = RESPONSES.try_acquire(flow().unwrap_or_default(), bytes)?;
+    let memory = weigh(largest, if writes { weight } else { read_weight }).await?;
+    Box::pin(reserve_heavy(memory.saturating_add(bytes))).await
+}
+
+/// Counts memory that the current request keeps until its response is sent.
+///
+/// # Errors
+/// 429: it is not free.
+pub(crate) fn hold(bytes: usize) -> Result<()> {
+    let held = account(|account| {
+        account.held_bytes = account.held_bytes.saturating_add(bytes);
+        if account.held_bytes > UNMETERED {
+            RESPONSES.try_acquire(account.flow, bytes)?.add_to(&mut account.held);
+        }
+        Ok(())
+    });
+    held.unwrap_or(Ok(()))
+}
+
+/// Takes the share of what the current request [holds](hold).
+pub(crate) fn take_held() -> Option<Share> {
+    account(|account| account.held.take())?
+}
+
+/// The memory that decoding an object takes.
+pub(crate) fn read_weight(text: &[u8]) -> usize {
+    weight(text) / WRITE_COPIES
 }
 
 /// The memory that writing an object takes, from its JSON, YAML or protobuf: values cost far more than bytes, and
@@ -158,28 +218,38 @@ pub(crate) async fn weigh(
     text: &Bytes,
     estimate: impl FnOnce(&[u8]) -> usize + Send + 'static,
 ) -> Result<usize> {
-    static SCANS: Semaphore = Semaphore::const_new(2);
     if !is_heavy(text.len().saturating_mul(PER_BYTE)) {
         return Ok(estimate(text));
     }
-    let (turn, text) = (SCANS.acquire().await.map_err(Error::internal)?, text.clone());
-    let scan = tokio::task::spawn_blocking(move || {
+    let text = text.clone();
+    compute(move || estimate(&text)).await
+}
+
+/// Runs work on a large object off the workers, two at a time.
+///
+/// # Errors
+/// 500: it has panicked, or the runtime is shutting down.
+pub(crate) async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+    static TURNS: Semaphore = Semaphore::const_new(2);
+    let turn = TURNS.acquire().await.map_err(Error::internal)?;
+    let computed = tokio::task::spawn_blocking(move || {
         let _turn = turn;
-        estimate(&text)
+        work()
     });
-    scan.await.map_err(Error::internal)
+    computed.await.map_err(Error::internal)
 }
 
 #[cfg(test)]
 mod tests {
     use std::sync::mpsc;
     use std::thread;
+    use std::time::Duration;
 
     use super::*;
 
     async fn thread_after(memory: usize) -> thread::ThreadId {
         let request = async move {
-            authorized(true);
+            authorized(true, Flow::default());
             reserve(memory).await.unwrap();
             thread::current().id()
         };
@@ -197,13 +267,13 @@ mod tests {
     async fn a_light_request_is_answered_while_a_heavy_one_computes() {
         let ((began, has_begun), (finish, may_finish)) = (oneshot::channel(), mpsc::channel());
         let heavy = tokio::spawn(run(async move {
-            authorized(true);
-            reserve(BUDGET).await.unwrap();
+            authorized(true, Flow::default());
+            reserve(WRITES.size()).await.unwrap();
             began.send(()).unwrap();
             may_finish.recv_timeout(Duration::from_secs(60))
         }));
         has_begun.await.unwrap();
-        assert_eq!(WRITES.available_permits(), 0, "another heavy write has to wait");
+        assert!(WRITES.try_acquire(Flow::default(), INLINE).is_err(), "another heavy write has to wait");
         thread_after(0).await;
         finish.send(()).unwrap();
         assert_eq!(heavy.await.unwrap().unwrap(), Ok(()));
@@ -212,20 +282,20 @@ mod tests {
     #[tokio::test]
     async fn a_panic_and_a_client_that_leaves_give_the_share_back() {
         let panics = run(async {
-            authorized(true);
-            reserve(BUDGET).await.unwrap();
+            authorized(true, Flow::default());
+            reserve(WRITES.size()).await.unwrap();
             panic!("in a heavy request");
         });
         assert_eq!(panics.await.map(|(): ()| ()).unwrap_err().code(), 500);
         let (began, has_begun) = oneshot::channel();
         let left = tokio::spawn(run(async move {
-            authorized(true);
-            reserve(BUDGET).await.unwrap();
+            authorized(true, Flow::default());
+            reserve(WRITES.size()).await.unwrap();
             began.send(()).unwrap();
             future::pending::<()>().await;
         }));
         has_begun.await.unwrap();
         left.abort();
-        assert_ne!(thread_after(BUDGET).await, thread::current().id());
+        assert_ne!(thread_after(WRITES.size()).await, thread::current().id());
     }
 }

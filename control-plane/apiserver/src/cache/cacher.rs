@@ -19,8 +19,8 @@ use crate::storage::{ContinueToken, Stored, key_prefix, prefix_end};
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Page size of the initial list.
 const PAGE_SIZE: usize = 1000;
-/// After parsing an object of this size, the task yields.
-const YIELD_BYTES: usize = 64 << 10;
+/// Parsing a larger object would hold up the other tasks of a worker.
+const LARGE_BYTES: usize = 64 << 10;
 
 /// Lists and watches until the cache is dropped.
 pub(super) async fn run(cache: Arc<Cache>) {
@@ -62,7 +62,7 @@ async fn fill(cache: &Cache) -> Result<i64> {
                 }
             }
             // A page of large objects takes seconds to parse.
-            if kv.value.len() > YIELD_BYTES {
+            if kv.value.len() > LARGE_BYTES {
                 tokio::task::yield_now().await;
             }
         }
@@ -105,7 +105,7 @@ pub(super) fn spec(cache: &Cache, after: i64, prev_kv: bool) -> WatchSpec {
 }
 
 /// Returns `Ok` when a relist is needed: after a compaction, or when new keys may decrypt unreadable objects.
-async fn watch_from(cache: &Cache, revision: i64, mut keys: watch::Receiver<()>) -> Result<()> {
+async fn watch_from(cache: &Arc<Cache>, revision: i64, mut keys: watch::Receiver<()>) -> Result<()> {
     let mut watcher = cache.storage.watch(spec(cache, revision, false));
     loop {
         let item = tokio::select! {
@@ -126,7 +126,15 @@ async fn watch_from(cache: &Cache, revision: i64, mut keys: watch::Receiver<()>)
         match item {
             Some(WatchItem::Events { revision, mut events }) => {
                 cache.convert(pairs(&mut events)).await?;
-                let changes = read(cache, &events);
+                let is_large = pairs(&mut events).any(|kv| kv.value.len() > LARGE_BYTES);
+                let changes = if is_large {
+                    let cache = cache.clone();
+                    tokio::task::spawn_blocking(move || read(&cache, &events))
+                        .await
+                        .map_err(Error::internal)?
+                } else {
+                    read(cache, &events)
+                };
                 advance(cache, changes, revision);
             }
             Some(WatchItem::Compacted { .. }) => return Ok(()),

@@ -48,8 +48,9 @@ impl Caches {
         pairs: impl IntoIterator<Item = &'a mut KeyValue>,
     ) -> Result<()> {
         let pairs: Vec<&mut KeyValue> = pairs.into_iter().collect();
-        let weight = pairs.iter().map(|kv| offload::stored_weight(&kv.value)).fold(0, usize::saturating_add);
-        offload::reserve(weight).await?;
+        let bytes = pairs.iter().map(|kv| kv.value.len()).sum();
+        let largest = pairs.iter().map(|kv| &kv.value).max_by_key(|value| value.len()).cloned();
+        offload::reserve_stored(bytes, &largest.unwrap_or_default()).await?;
         if resource.custom.is_none() {
             return Ok(());
         }

@@ -11,6 +11,7 @@
 
 mod cache_watcher;
 mod cacher;
+mod capacity;
 mod change;
 mod conversion;
 #[cfg(test)]

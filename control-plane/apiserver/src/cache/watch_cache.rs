@@ -12,6 +12,8 @@ use crate::storage::Stored;
 /// Limits on the event history, in events and in bytes.
 const MAX_CHANGES: usize = 4096;
 const MAX_BYTES: usize = 8 << 20;
+/// The bytes are also at most this fraction of the process's memory.
+const MEMORY_DIVISOR: u64 = 128;
 /// Older events are evicted, but for the newest [`MIN_CHANGES`], so that memory follows the rate of writes and not
 /// their total. Upstream: `DefaultEventFreshDuration` and `defaultLowerBoundCapacity`.
 const MAX_AGE: Duration = Duration::from_secs(75);
@@ -21,6 +23,9 @@ const MIN_CHANGES: usize = 100;
 #[derive(Default)]
 pub(super) struct State {
     pub(super) objects: BTreeMap<String, Arc<Stored>>,
+    /// Their size, in all and by namespace.
+    pub(super) object_bytes: usize,
+    pub(super) namespace_bytes: HashMap<String, usize>,
     /// Index from a controller's UID to the keys of the objects that it controls.
     controlled: HashMap<Box<str>, BTreeSet<String>>,
     /// The revision that the cache has reached.
@@ -47,11 +52,12 @@ impl State {
         let uid = |object: &Option<Arc<Stored>>| -> Option<Box<str>> {
             object.as_ref()?.controller().map(|controller| controller.uid.clone())
         };
-        let now = uid(&object);
+        let (now, added) = (uid(&object), object.as_deref().map_or(0, Stored::bytes));
         let old = match object {
             Some(object) => self.objects.insert(key.clone(), object),
             None => self.objects.remove(&key),
         };
+        self.count_bytes(&key, added, old.as_deref().map_or(0, Stored::bytes));
         let before = uid(&old);
         if before == now {
             return;
@@ -66,6 +72,16 @@ impl State {
         }
         if let Some(now) = now {
             self.controlled.entry(now).or_default().insert(key);
+        }
+    }
+
+    fn count_bytes(&mut self, key: &str, added: usize, removed: usize) {
+        self.object_bytes = self.object_bytes + added - removed;
+        let Some((namespace, _)) = key.split_once('/').filter(|_| added != removed) else { return };
+        let bytes = self.namespace_bytes.entry(namespace.to_owned()).or_default();
+        *bytes = *bytes + added - removed;
+        if *bytes == 0 {
+            self.namespace_bytes.remove(namespace);
         }
     }
 
@@ -92,9 +108,10 @@ impl State {
             self.changes.push_back((now, Arc::new(change)));
         }
         self.revision = self.revision.max(revision);
+        let max_bytes = skiff_kube::memory::budget(MEMORY_DIVISOR, MAX_BYTES / 4, MAX_BYTES);
         while let Some((arrived, change)) = self.changes.front() {
             let is_stale = self.changes.len() > MIN_CHANGES && now.duration_since(*arrived) > MAX_AGE;
-            if !is_stale && self.changes.len() <= MAX_CHANGES && self.bytes <= MAX_BYTES {
+            if !is_stale && self.changes.len() <= MAX_CHANGES && self.bytes <= max_bytes {
                 break;
             }
             // The changes of one revision are evicted together.

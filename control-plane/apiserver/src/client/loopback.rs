@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures::FutureExt;
 use futures::stream::{self, BoxStream, StreamExt};
 use parking_lot::RwLock;
 use skiff_kube::cache::{ControllerRef, RawEvent, RawObject, WatchCache};
@@ -14,6 +15,7 @@ use skiff_kube::{ByteStream, Error, Loopback, LoopbackServer, ObjectKey, Request
 
 use super::Client;
 use crate::cache::{Cache, CacheWatcher, Change};
+use crate::offload;
 use crate::ownership::MetadataFeed;
 use crate::resource::Resource;
 use crate::server::ApiServer;
@@ -39,7 +41,8 @@ impl skiff_kube::Client for Client {
 #[async_trait]
 impl Loopback for Client {
     async fn write(&self, request: Request) -> Result<Written, Error> {
-        Ok(self.server.serve_loopback(self.writer(), request).await?)
+        let (server, ctx) = (self.server.clone(), self.writer());
+        Ok(offload::run(async move { server.serve_loopback(ctx, request).await }.boxed()).await??)
     }
 
     fn watch_cache(&self, resource: &ApiResource) -> Result<Arc<dyn WatchCache>, Error> {

@@ -30,11 +30,13 @@ impl Engine {
         ctx: &RequestContext,
         resource: &Arc<Resource>,
         namespace: &str,
-        object: Value,
+        mut object: Value,
     ) -> Result<Value> {
         let mut tries = 1;
         loop {
-            let mut new = object.clone();
+            // Only a generated name is tried again.
+            let is_named = !object::text(&object, "metadata.name").is_empty();
+            let mut new = if is_named { object.take() } else { object.clone() };
             let made_up = metadata::generate_name(&mut new)?;
             match self.create_named(ctx, resource, namespace, new, false).await {
                 Err(error)
@@ -119,6 +121,7 @@ impl Engine {
         } else {
             let lease = self.lease(resource).await?;
             let text = object::to_json(&*self.caches.to_storage_version(resource, &stored).await?)?;
+            self.caches.check_capacity(&target.namespace, text.len())?;
             match self.storage.put(storage_prefix(resource)?, &key, 0, text, lease).await? {
                 Outcome::Done(revision) => Some(revision),
                 Outcome::Changed(_) => return Err(Error::already_exists(resource, &target.name)),

@@ -8,6 +8,7 @@ use serde_json::Value;
 use skiff_store_api::pb::mvccpb::KeyValue;
 
 use super::{Engine, Target, served, storage_prefix};
+use crate::budget::RESPONSES;
 use crate::error::{Cause, Error, Result};
 use crate::offload;
 use crate::resource::Resource;
@@ -16,6 +17,8 @@ use crate::storage::{ContinueToken, Stored, key_prefix};
 
 /// Page size for storage reads when a selector filters the results.
 const SCAN_PAGE_SIZE: usize = 500;
+/// A page of a paginated list ends at this fraction of the budget for responses, even below its `limit`.
+const PAGE_DIVISOR: usize = 8;
 
 /// The combined meaning of `resourceVersion` and `resourceVersionMatch`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -180,7 +183,7 @@ impl Engine {
         };
         let part = part_of(resource, &query.selector);
         let plain = query.selector.is_everything();
-        let mut objects = Vec::new();
+        let (mut objects, mut bytes, max_bytes) = (Vec::new(), 0, RESPONSES.size() / PAGE_DIVISOR);
         loop {
             let missing = query.limit.saturating_sub(objects.len());
             let wanted = match query.limit {
@@ -204,9 +207,14 @@ impl Engine {
                 if !query.selector.matches(&object) {
                     continue;
                 }
+                // An object that the watch cache shares takes no further memory.
+                if Arc::strong_count(&object) == 1 {
+                    offload::hold(object.bytes())?;
+                }
+                bytes += object.bytes();
                 objects.push(object);
                 let is_last = index + 1 == count && page.next.is_none();
-                if objects.len() == query.limit && !is_last {
+                if query.limit > 0 && (objects.len() == query.limit || bytes >= max_bytes) && !is_last {
                     let start = format!("{}\0", key_of(kv));
                     let next = ContinueToken { start, revision: page.revision }.token();
                     let left = page.left - i64::try_from(index + 1).unwrap_or(0);

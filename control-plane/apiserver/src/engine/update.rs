@@ -247,6 +247,7 @@ impl Engine {
             false => {
                 let lease = self.lease(resource).await?;
                 let text = object::to_json(&*self.caches.to_storage_version(resource, &stored).await?)?;
+                self.caches.check_capacity(&target.namespace, text.len().saturating_sub(kv.value.len()))?;
                 self.storage.put(prefix, &key, at, text, lease).await?
             }
         };

@@ -1,57 +1,33 @@
 //! Reads and decodes request bodies, within limits on size, time and memory.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::Body;
+use axum::body::{Body, HttpBody};
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use serde_json::Value;
 use skiff_apimachinery::limits;
 use skiff_schema::decode::{Document, Syntax};
 use skiff_schema::{FieldValidation, Gvk, Schema, Schemas, protobuf};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::Mutex;
 
 use super::negotiate::{JSON, PROTOBUF, SERVED, YAML};
+use crate::budget::{BODIES, UNMETERED};
 use crate::engine::check_kind;
 use crate::error::{Error, Result};
 use crate::offload;
 use crate::request::RequestContext;
 
-/// Bytes of a body that take no share of [`BUFFERED`].
-const UNMETERED: usize = 128 << 10;
-
-/// The process-wide budget, in bytes, for large bodies; most are buffered while they wait for their turn.
-static BUFFERED: Semaphore = Semaphore::const_new(192 << 20);
-
 /// Timeout for reading a body, since the request holds a seat meanwhile.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A body and its share of [`BUFFERED`], which is released on drop.
-#[derive(Default)]
-struct Buffer {
-    bytes: Vec<u8>,
-    share: Option<SemaphorePermit<'static>>,
-}
-
-impl AsRef<[u8]> for Buffer {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
-}
-
-impl Buffer {
-    /// Never waits for budget: partly read bodies would deadlock.
-    fn push(&mut self, piece: &[u8]) -> Option<()> {
-        if self.bytes.len() + piece.len() > UNMETERED {
-            let more = BUFFERED.try_acquire_many(u32::try_from(piece.len()).ok()?).ok()?;
-            match &mut self.share {
-                Some(share) => share.merge(more),
-                None => self.share = Some(more),
-            }
-        }
-        self.bytes.extend_from_slice(piece);
-        Some(())
-    }
+/// Large bodies take turns, piece by piece. Decrypting a hundred at once would keep every worker busy, and each step
+/// of a health check or a heartbeat would queue behind them all.
+async fn pace() {
+    static TURN: Mutex<()> = Mutex::const_new(());
+    let _turn = TURN.lock().await;
+    tokio::task::yield_now().await;
 }
 
 /// Reads a whole request body.
@@ -60,7 +36,8 @@ impl Buffer {
 /// 413 if it is too large; 400 if the read fails; 504 on timeout; 429 if too many large bodies are buffered.
 pub(crate) async fn read(mut body: Body) -> Result<Bytes> {
     let read = async {
-        let (mut buffer, mut length) = (Some(Buffer::default()), 0);
+        let declared = body.size_hint().exact().and_then(|length| usize::try_from(length).ok());
+        let (mut buffer, mut length, mut share) = (Vec::new(), 0, None);
         while let Some(frame) = body.frame().await {
             let frame = frame
                 .map_err(|error| Error::bad_request(format!("failed to read the request body: {error}")))?;
@@ -69,11 +46,22 @@ pub(crate) async fn read(mut body: Body) -> Result<Bytes> {
             if length > limits::BYTES {
                 return Err(Error::too_large(limits::BYTES));
             }
-            // Without budget the rest is read and discarded, so that the client receives the response.
-            buffer = buffer.and_then(|mut buffer| buffer.push(piece).map(|()| buffer));
+            if length > UNMETERED {
+                // It never waits for a share: on HTTP/2 an unread body holds up the others of its connection.
+                let size = declared.unwrap_or(usize::MAX).min(limits::BYTES);
+                share.get_or_insert_with(|| BODIES.try_acquire(offload::flow().unwrap_or_default(), size));
+                pace().await;
+            }
+            match share {
+                // The rest is read and discarded, so that the client receives the response.
+                Some(Err(_)) => buffer = Vec::new(),
+                _ => buffer.extend_from_slice(piece),
+            }
         }
-        let full = || Error::too_many_requests("too many large requests, please try again later");
-        buffer.map(Bytes::from_owner).ok_or_else(full)
+        Ok(match share.transpose()? {
+            Some(share) => Arc::new(share).attach(buffer.into()),
+            None => buffer.into(),
+        })
     };
     let read = tokio::time::timeout(READ_TIMEOUT, read).await;
     read.map_err(|_| Error::new(504, "Timeout", "timed out reading the request body"))?

@@ -1,4 +1,4 @@
-//! Encodes objects, lists, Tables and watch events. The common case, JSON in the storage version, copies the stored
+//! Encodes objects, Tables and watch events. The common case, JSON in the storage version, copies the stored
 //! text.
 //!
 //! Upstream: `k8s.io/apiserver/pkg/endpoints/handlers/responsewriters`.
@@ -9,12 +9,12 @@ use serde_json::{Value, json};
 use skiff_schema::protobuf;
 
 use super::negotiate::{Media, Representation, ResponseFormat, SERVED};
-use crate::engine::{Listed, served};
+use crate::engine::served;
 use crate::error::{Error, Result};
+use crate::object;
 use crate::request::Target;
 use crate::resource::{Column, Resource, SubresourceKind, columns};
 use crate::storage::Stored;
-use crate::{object, offload};
 
 /// `includeObject`: what a Table row carries of its object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,12 +62,17 @@ impl Encoder {
 
     /// The stored JSON, if it can be sent unchanged.
     fn text<'a>(&self, stored: &'a Stored) -> Option<&'a [u8]> {
-        let whole = self.answer.media != Media::Protobuf && self.answer.form == Representation::Whole;
-        let same = self.resource().is_plain() && self.target.part.is_none();
-        (whole && same).then(|| stored.json().as_ref())
+        self.is_verbatim().then(|| stored.json().as_ref())
     }
 
-    fn value(&self, stored: &Stored) -> Result<Value> {
+    /// Whether objects are sent as they are stored.
+    pub(super) fn is_verbatim(&self) -> bool {
+        let whole = self.answer.media != Media::Protobuf && self.answer.form == Representation::Whole;
+        let same = self.resource().is_plain() && self.target.part.is_none();
+        whole && same
+    }
+
+    pub(super) fn value(&self, stored: &Stored) -> Result<Value> {
         Ok(self.target.view_owned(served(self.resource(), stored.value()?)))
     }
 
@@ -78,7 +83,7 @@ impl Encoder {
     }
 
     /// The negotiated representation of an object. With `columns`, a Table includes its column definitions.
-    fn shown<'a>(&self, object: &'a Value, columns: bool) -> Result<Cow<'a, Value>> {
+    pub(super) fn shown<'a>(&self, object: &'a Value, columns: bool) -> Result<Cow<'a, Value>> {
         let is_status = object["kind"] == "Status" && object["apiVersion"] == "v1";
         Ok(match self.answer.form {
             _ if is_status => Cow::Borrowed(object),
@@ -89,87 +94,6 @@ impl Encoder {
                 Cow::Owned(self.table(version, meta, std::slice::from_ref(object), columns))
             }
         })
-    }
-
-    /// Estimates the memory needed to encode a list.
-    pub(super) fn weight(&self, listed: &Listed) -> usize {
-        let per_byte = |object| if self.text(object).is_some() { 1 } else { offload::PER_BYTE };
-        listed
-            .objects
-            .iter()
-            .map(|object| object.json().len() * per_byte(object))
-            .fold(0, usize::saturating_add)
-    }
-
-    /// Encodes a list.
-    pub(super) fn list(&self, listed: &Listed) -> Result<Vec<u8>> {
-        let mut meta = json!({ "resourceVersion": listed.revision.to_string() });
-        if !listed.next.is_empty() {
-            meta["continue"] = listed.next.clone().into();
-        }
-        if let Some(remaining) = listed.remaining {
-            meta["remainingItemCount"] = remaining.into();
-        }
-        let (kind, version) = (format!("{}List", self.resource().kind), self.resource().api_version());
-        if let Representation::Table(form) = self.answer.form {
-            let objects =
-                listed.objects.iter().map(|object| self.value(object)).collect::<Result<Vec<_>>>()?;
-            return Ok(self.table(form, meta, &objects, true).to_string().into_bytes());
-        }
-        let (kind, version) = match self.answer.form {
-            Representation::Metadata(version) => ("PartialObjectMetadataList".to_owned(), version.to_owned()),
-            _ => (kind, version),
-        };
-        if self.answer.media == Media::Protobuf {
-            let item = |object: &Stored| match self.answer.form {
-                Representation::Metadata(version) => Ok(metadata(&self.value(object)?, version)),
-                _ => self.value(object),
-            };
-            let items = listed.objects.iter().map(|object| item(object)).collect::<Result<Vec<_>>>()?;
-            let mut list = json!({ "kind": kind, "apiVersion": version, "metadata": meta });
-            list["items"] = items.into();
-            return binary(&list).or_else(|_| {
-                list["items"]
-                    .as_array_mut()
-                    .into_iter()
-                    .for_each(|items| items.retain(|item| !is_unfit(item)));
-                binary(&list)
-            });
-        }
-        let length: usize = listed.objects.iter().map(|object| object.json().len() + 1).sum();
-        let mut text = Vec::with_capacity(length + 256);
-        text.extend(
-            format!(
-                "{{\"kind\":{},\"apiVersion\":{},\"metadata\":{meta},\"items\":[",
-                Value::from(kind),
-                Value::from(version)
-            )
-            .bytes(),
-        );
-        // List items omit `kind` and `apiVersion`.
-        let said = format!(
-            "{{\"kind\":{},\"apiVersion\":{},",
-            Value::from(self.resource().kind.as_str()),
-            Value::from(self.resource().api_version())
-        );
-        for (index, object) in listed.objects.iter().enumerate() {
-            if index > 0 {
-                text.push(b',');
-            }
-            let whole = match self.text(object) {
-                Some(json) => Cow::Borrowed(json),
-                None => Cow::Owned(self.shown(&self.value(object)?, false)?.to_string().into_bytes()),
-            };
-            match whole.strip_prefix(said.as_bytes()) {
-                Some(rest) => {
-                    text.push(b'{');
-                    text.extend_from_slice(rest);
-                }
-                None => text.extend_from_slice(&whole),
-            }
-        }
-        text.extend_from_slice(b"]}\n");
-        Ok(text)
     }
 
     /// Encodes a watch event; empty if the object does not fit its schema. If `first`, a Table includes its column
@@ -194,45 +118,57 @@ impl Encoder {
         Ok(format!("{{\"type\":\"{kind}\",\"object\":{object}}}\n").into_bytes())
     }
 
-    fn table(&self, version: &str, meta: Value, objects: &[Value], with_definitions: bool) -> Value {
-        let now = object::now();
-        let (shown, own) = match &self.target.part {
+    /// The built-in columns, and those of a CRD.
+    fn columns(&self) -> (&[Column], &[columns::PrinterColumn]) {
+        match &self.target.part {
             Some(part) if part.part == SubresourceKind::Scale => (columns::SCALE, &[][..]),
             _ => (
                 self.resource().columns,
                 self.resource().custom.as_ref().map_or(&[][..], |custom| &custom.columns),
             ),
-        };
+        }
+    }
+
+    pub(super) fn table(
+        &self,
+        version: &str,
+        meta: Value,
+        objects: &[Value],
+        with_definitions: bool,
+    ) -> Value {
+        let (shown, own) = self.columns();
         let mut table = json!({ "kind": "Table", "apiVersion": version, "metadata": meta });
         let definitions = shown.iter().map(Column::definition);
         let definitions = definitions.chain(own.iter().map(|column| column.definition()));
         table["columnDefinitions"] = definitions.filter(|_| with_definitions).collect();
-        let rows = objects.iter().map(|object| {
-            let kept = match self.resource().strategy.conversion {
-                Some(conversion) => {
-                    let mut kept = object.clone();
-                    (conversion.to_stored)(&mut kept);
-                    Cow::Owned(kept)
-                }
-                None => Cow::Borrowed(object),
-            };
-            let cells = shown.iter().map(|column| column.cell.of(&kept, now));
-            let cells: Vec<Value> = cells.chain(own.iter().map(|column| column.cell(&kept, now))).collect();
-            let included = match self.included {
-                Included::Nothing => Value::Null,
-                Included::Metadata => metadata(object, version),
-                Included::Object => object.clone(),
-            };
-            let mut row = json!({ "cells": cells, "object": included });
-            if self.resource().builtin() == "Pod"
-                && let Some(condition) = columns::pod_row_condition(object)
-            {
-                row["conditions"] = json!([condition]);
-            }
-            row
-        });
-        table["rows"] = rows.collect();
+        table["rows"] = objects.iter().map(|object| self.row(version, object)).collect();
         table
+    }
+
+    pub(super) fn row(&self, version: &str, object: &Value) -> Value {
+        let (now, (shown, own)) = (object::now(), self.columns());
+        let kept = match self.resource().strategy.conversion {
+            Some(conversion) => {
+                let mut kept = object.clone();
+                (conversion.to_stored)(&mut kept);
+                Cow::Owned(kept)
+            }
+            None => Cow::Borrowed(object),
+        };
+        let cells = shown.iter().map(|column| column.cell.of(&kept, now));
+        let cells: Vec<Value> = cells.chain(own.iter().map(|column| column.cell(&kept, now))).collect();
+        let included = match self.included {
+            Included::Nothing => Value::Null,
+            Included::Metadata => metadata(object, version),
+            Included::Object => object.clone(),
+        };
+        let mut row = json!({ "cells": cells, "object": included });
+        if self.resource().builtin() == "Pod"
+            && let Some(condition) = columns::pod_row_condition(object)
+        {
+            row["conditions"] = json!([condition]);
+        }
+        row
     }
 }
 
@@ -241,7 +177,7 @@ pub(super) fn metadata(object: &Value, version: &str) -> Value {
     json!({ "kind": "PartialObjectMetadata", "apiVersion": version, "metadata": object["metadata"] })
 }
 
-fn schema_of(object: &Value) -> Result<(&'static skiff_schema::Schema, skiff_schema::Gvk)> {
+pub(super) fn schema_of(object: &Value) -> Result<(&'static skiff_schema::Schema, skiff_schema::Gvk)> {
     let gvk = skiff_schema::Gvk::of(object::text(object, "apiVersion"), object::text(object, "kind"));
     let schema = skiff_schema::Schemas::builtin().get(&gvk.group, &gvk.version, &gvk.kind);
     schema.map(|schema| (&**schema, gvk)).ok_or_else(|| Error::not_acceptable(SERVED))
@@ -249,7 +185,7 @@ fn schema_of(object: &Value) -> Result<(&'static skiff_schema::Schema, skiff_sch
 
 /// Whether a stored object cannot be encoded in protobuf because it does not fit its schema. That must not fail a
 /// whole list or watch.
-fn is_unfit(object: &Value) -> bool {
+pub(super) fn is_unfit(object: &Value) -> bool {
     let Ok((schema, _)) = schema_of(object) else { return false };
     let Err(error @ protobuf::ProtobufError::Unfit(..)) = protobuf::encode(object, schema) else {
         return false;

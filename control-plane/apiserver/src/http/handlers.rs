@@ -92,6 +92,7 @@ impl ApiServer {
             }
         }
         let found = self.engine.get(&encoder.target, wanted == Some(0)).await?;
+        offload::hold(found.json().len())?;
         Ok(respond(200, encoder.answer, encoder.stored(&found)?))
     }
 
@@ -104,7 +105,7 @@ impl ApiServer {
         let query = query(&encoder.target, parameters)?;
         if encoder.target.resource.builtin() == "ComponentStatus" {
             let listed = self.list_component_statuses(&encoder.target, &query.selector).await?;
-            return Ok(respond(200, encoder.answer, encoder.list(&listed)?));
+            return Ok(respond(200, encoder.answer, encoder.list(listed).await?));
         }
         let (resource, mut unreadable) = (&encoder.target.resource, Vec::new());
         let listed = self.engine.list_reporting_unreadable(resource, &query, &mut unreadable).await?;
@@ -117,8 +118,7 @@ impl ApiServer {
                 resource.qualified()
             ));
         }
-        offload::reserve(encoder.weight(&listed)).await?;
-        Ok(respond(200, encoder.answer, encoder.list(&listed)?))
+        Ok(respond(200, encoder.answer, encoder.list(listed).await?))
     }
 
     async fn create(&self, encoder: &Encoder, asked: ResourceRequest<'_>) -> Result<Response> {
@@ -147,6 +147,8 @@ impl ApiServer {
         if offload::is_heavy(weight) {
             // A request reserves once, so the object that is changed counts now.
             offload::reserve(weight.saturating_add(self.engine.weight(target).await?)).await?;
+        } else {
+            offload::reserve(weight).await?;
         }
         let change = match verb {
             Verb::Update => Change::Replace(body::decode(ctx, &content, &text, &*target.schema()?)?),
@@ -165,7 +167,7 @@ impl ApiServer {
         if verb == Verb::DeleteCollection {
             let query = query(target, &asked.parameters)?;
             let gone = self.engine.delete_collection(ctx, &target.resource, &query, &options).await?;
-            return Ok(respond(200, encoder.answer, encoder.list(&gone)?));
+            return Ok(respond(200, encoder.answer, encoder.list(gone).await?));
         }
         let Deleted { answer, gone, .. } = self.engine.delete_any(ctx, target, &options).await?;
         Ok(respond(if gone { 200 } else { code }, encoder.answer, encoder.object(&answer)?))

@@ -1,6 +1,6 @@
 //! The HTTP filter chain (authentication, impersonation, audit, flow control, authorization) and the handlers.
 //!
-//! * `request_info`, `path`, `options`, `timeout`, `negotiate`, `body`, `encode`, `response`: parsing requests and encoding responses.
+//! * `request_info`, `path`, `options`, `timeout`, `negotiate`, `body`, `encode`, `list_body`, `response`: parsing requests and encoding responses.
 //! * `handlers`, `watch`: the verbs of resources.
 //! * `non_persisted`, `binding`, `eviction`, `token_request`, `reviews`: POSTs whose body is not stored.
 //! * `component_status`: the one resource that is computed on request.
@@ -23,6 +23,7 @@ mod eviction;
 mod handlers;
 mod health;
 mod in_process;
+mod list_body;
 mod loopback;
 mod metrics;
 mod negotiate;
@@ -63,7 +64,7 @@ use self::metrics::{Counted, RequestLabels};
 use self::negotiate::ResponseFormat;
 use self::path::{Parameters, Verb};
 use self::request_info::RequestInfo;
-use self::response::{add_warnings, error_response, plain, with_etag, with_hash};
+use self::response::{add_warnings, error_response, plain, with_etag, with_hash, with_share};
 use crate::aggregation::{ApiService, Backend};
 use crate::audit::AuditEvent;
 use crate::auth::{AuthorizerAttributes, User, X509Identity, impersonated};
@@ -71,7 +72,7 @@ use crate::error::{Error, Result};
 use crate::flowcontrol::{Flow, Seat};
 use crate::request::deadline;
 use crate::server::ApiServer;
-use crate::{object, offload};
+use crate::{budget, object, offload};
 use skiff_kube::recovery::recover;
 
 /// Timeout and size limit for the response to a loopback request.
@@ -286,7 +287,9 @@ impl ApiServer {
         // No handler needs the extensions.
         parts.extensions.clear();
         let _counted = (call.verb != Verb::Watch).then(|| Counted::in_flight(call.verb.writes()));
-        offload::authorized(call.verb.writes());
+        let is_privileged = user.is_in("system:masters") || user.is_in("system:nodes");
+        let flow = budget::Flow::new(&call.target.namespace, &user.name, is_privileged);
+        offload::authorized(call.verb.writes(), flow);
         let body = audit_request_body(body, &mut state.audit_event).await?;
         let mut ctx = options::context(user, &parts);
         let response = self.serve(call, ResourceRequest { parts, parameters, body, ctx: &mut ctx }).await;
@@ -296,7 +299,8 @@ impl ApiServer {
 }
 
 async fn handle(State(server): State<Arc<ApiServer>>, request: Request) -> Response {
-    let answer = offload::run(async move { server.respond(request).await }.boxed());
+    let answer =
+        offload::run(async move { with_share(server.respond(request).await, offload::take_held()) }.boxed());
     answer.await.unwrap_or_else(|error| error_response(&error, ResponseFormat::PLAIN))
 }
 

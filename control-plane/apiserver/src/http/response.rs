@@ -2,14 +2,20 @@
 //!
 //! Upstream: `k8s.io/apiserver/pkg/endpoints/handlers/responsewriters`.
 
-use axum::body::Body;
-use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, IF_NONE_MATCH, RETRY_AFTER, VARY, WARNING};
+use std::sync::Arc;
+
+use axum::body::{Body, HttpBody};
+use axum::http::header::{
+    CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, ETAG, IF_NONE_MATCH, RETRY_AFTER, VARY, WARNING,
+};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::Response;
+use http_body_util::BodyExt;
 use sha2::{Digest, Sha256};
 
 use super::encode;
 use super::negotiate::{self, Media, ResponseFormat};
+use crate::budget::Share;
 use crate::error::Error;
 
 /// Encodes an error as a Status in the negotiated format.
@@ -34,8 +40,18 @@ pub(super) fn error_response(error: &Error, wanted: ResponseFormat) -> Response 
 }
 
 /// A response in the negotiated format.
-pub(super) fn respond(code: u16, answer: ResponseFormat, text: Vec<u8>) -> Response {
+pub(super) fn respond(code: u16, answer: ResponseFormat, text: impl Into<Body>) -> Response {
     plain(StatusCode::from_u16(code).unwrap_or(StatusCode::OK), answer.content_type(false), text)
+}
+
+/// Keeps a share until the last byte of a response is sent.
+pub(super) fn with_share(mut response: Response, share: Option<Share>) -> Response {
+    let Some(share) = share.map(Arc::new) else { return response };
+    if let Some(length) = response.body().size_hint().exact() {
+        response.headers_mut().insert(CONTENT_LENGTH, length.into());
+    }
+    response
+        .map(|body| Body::new(body.map_frame(move |frame| frame.map_data(|data| share.clone().attach(data)))))
 }
 
 pub(super) fn add_warnings(response: &mut Response, warnings: &[String]) {

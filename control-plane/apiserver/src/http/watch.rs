@@ -22,9 +22,11 @@ use super::ApiServer;
 use super::encode::Encoder;
 use super::path::Parameters;
 use super::response::error_response;
+use crate::budget::{EVENTS, Flow, UNMETERED};
 use crate::cache::{CacheWatcher, Change};
 use crate::engine::{ListQuery, ResourceVersionMatch, parse_version};
 use crate::error::{Error, Result};
+use crate::offload;
 use crate::selector::Selector;
 use crate::storage::Stored;
 
@@ -115,10 +117,13 @@ pub(super) async fn answer(
             listed.revision
         }
     };
+    // The initial list must not hold its share for as long as the watch lasts.
+    drop(offload::take_held());
     let now = Instant::now();
     let content_type = encoder.answer.content_type(true);
     let watch = Watch {
         encoder,
+        flow: offload::flow().unwrap_or_default(),
         selector: wanted.selector,
         watcher: cache.watch(after),
         waiting,
@@ -147,6 +152,7 @@ enum Frame {
 /// A running watch.
 struct Watch {
     encoder: Encoder,
+    flow: Flow,
     selector: Selector,
     watcher: CacheWatcher,
     waiting: VecDeque<Frame>,
@@ -167,18 +173,18 @@ impl Watch {
         futures::stream::unfold(self, |mut watch| async move {
             let frame = watch.next().await?;
             watch.first = false;
-            Some((Ok(frame.into()), watch))
+            Some((Ok(frame), watch))
         })
     }
 
     /// The next frame; `None` when the watch is over.
-    async fn next(&mut self) -> Option<Vec<u8>> {
+    async fn next(&mut self) -> Option<Bytes> {
         loop {
             if self.ended {
                 return None;
             }
             while let Some(frame) = self.waiting.pop_front() {
-                match self.write(&frame) {
+                match self.write(&frame).await {
                     Ok(Some(text)) => return Some(text),
                     Ok(None) => {}
                     Err(error) => return self.fail(&error),
@@ -228,11 +234,11 @@ impl Watch {
         }
     }
 
-    fn mark(&mut self, revision: i64) -> Option<Vec<u8>> {
+    fn mark(&mut self, revision: i64) -> Option<Bytes> {
         self.bookmark = Some(Instant::now() + BOOKMARK_INTERVAL);
         self.last_sent = revision;
         match self.encoder.event_of("BOOKMARK", &self.bookmark_at(revision, false), self.first) {
-            Ok(text) => Some(text),
+            Ok(text) => Some(text.into()),
             Err(error) => self.fail(&error),
         }
     }
@@ -248,28 +254,41 @@ impl Watch {
     }
 
     /// Encodes a frame; `None` if the selector filters it out.
-    fn write(&mut self, frame: &Frame) -> Result<Option<Vec<u8>>> {
-        let (kind, object) = match frame {
-            Frame::Added(object) => ("ADDED", object.clone()),
+    async fn write(&mut self, frame: &Frame) -> Result<Option<Bytes>> {
+        let (kind, object, revision) = match frame {
+            Frame::Added(object) => ("ADDED", object.clone(), object.revision),
             Frame::InitialEnd(revision) => {
                 let bookmark = self.bookmark_at(*revision, true);
-                return self.encoder.event_of("BOOKMARK", &bookmark, self.first).map(Some);
+                return self
+                    .encoder
+                    .event_of("BOOKMARK", &bookmark, self.first)
+                    .map(|text| Some(text.into()));
             }
             Frame::Changed(change) => {
                 self.last_sent = change.revision;
-                match seen(change, &self.selector)? {
-                    Some(event) => event,
+                match seen(change, &self.selector) {
+                    Some((kind, object)) => (kind, object, change.revision),
                     None => return Ok(None),
                 }
             }
         };
-        self.encoder.event(kind, &object, self.first).map(Some)
+        let (size, first) = (object.json().len(), self.first);
+        let encode = move |encoder: &Encoder| match object.revision == revision {
+            true => encoder.event(kind, &object, first),
+            false => encoder.event(kind, &object.at(revision)?, first),
+        };
+        if size <= UNMETERED {
+            return Ok(Some(encode(&self.encoder)?.into()));
+        }
+        let (share, encoder) = (EVENTS.acquire(self.flow, size).await?, self.encoder.clone());
+        let text = offload::compute(move || encode(&encoder)).await??;
+        Ok(Some(Arc::new(share).attach(text.into())))
     }
 
     /// The final ERROR event.
-    fn fail(&mut self, error: &Error) -> Option<Vec<u8>> {
+    fn fail(&mut self, error: &Error) -> Option<Bytes> {
         self.ended = true;
-        self.encoder.event_of("ERROR", &error.status(), self.first).ok()
+        self.encoder.event_of("ERROR", &error.status(), self.first).ok().map(Bytes::from)
     }
 }
 
@@ -284,13 +303,13 @@ async fn is_lost(lost: &mut watch::Receiver<bool>) -> bool {
 }
 
 /// The event for a change under a selector. An object that stops matching is reported as DELETED, in its previous
-/// state and at the revision of the change.
-fn seen(change: &Change, selector: &Selector) -> Result<Option<(&'static str, Arc<Stored>)>> {
+/// state.
+fn seen(change: &Change, selector: &Selector) -> Option<(&'static str, Arc<Stored>)> {
     let selected = |object: &Option<Arc<Stored>>| object.clone().filter(|object| selector.matches(object));
-    Ok(match (selected(&change.before), selected(&change.after)) {
+    match (selected(&change.before), selected(&change.after)) {
         (None, None) => None,
         (None, Some(after)) => Some(("ADDED", after)),
         (Some(_), Some(after)) => Some(("MODIFIED", after)),
-        (Some(before), None) => Some(("DELETED", Arc::new(before.at(change.revision)?))),
-    })
+        (Some(before), None) => Some(("DELETED", before)),
+    }
 }

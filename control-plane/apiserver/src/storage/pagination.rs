@@ -4,13 +4,16 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use futures::TryStreamExt;
 use serde::{Deserialize, Serialize};
 use skiff_store_api::pb::etcdserverpb as pb;
 use skiff_store_api::pb::mvccpb::KeyValue;
 use skiff_store_api::{ApiError, StoreExt};
 
 use super::{Storage, key_prefix, prefix_end};
+use crate::budget::{RESPONSES, UNMETERED};
 use crate::error::{Error, Result};
+use crate::offload;
 
 /// The encoding of a continue token. It is upstream's, so that a list can continue on another API server.
 #[derive(Debug, Serialize, Deserialize)]
@@ -23,6 +26,8 @@ struct EncodedToken {
 }
 
 const VERSION: &str = "meta.k8s.io/v1";
+/// A page with a limit ends at about this size, however few keys it has by then.
+const PAGE_BYTES: usize = 4 << 20;
 
 /// The position and revision at which a paginated list continues.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -71,7 +76,8 @@ pub struct Page {
 }
 
 impl Storage {
-    /// Reads one page of a resource's keys that start with `part`. `limit` 0 means no limit.
+    /// Reads one page of a resource's keys that start with `part`. `limit` 0 means no limit; otherwise a page
+    /// of large values may have fewer.
     ///
     /// # Errors
     /// Datastore errors; 410 if the revision is compacted, with a token for an inconsistent continuation.
@@ -92,7 +98,7 @@ impl Storage {
             revision: position.revision,
             ..Default::default()
         };
-        let mut reply = self.store.range(request).await.map_err(|error| match error {
+        let failed = |error: skiff_store_api::Error| match error {
             skiff_store_api::Error::Api(ApiError::Compacted) if !position.start.is_empty() => {
                 let token = ContinueToken { revision: 0, ..position.clone() }.token();
                 Error::expired(
@@ -106,7 +112,11 @@ impl Storage {
                 Error::future_version(position.revision, self.store.vitals().revision)
             }
             error => error.into(),
-        })?;
+        };
+        let mut reply = match limit {
+            0 => self.store.range(request).await.map_err(failed)?,
+            _ => self.bounded_range(request, failed).await?,
+        };
         reply.kvs.iter_mut().for_each(|kv| self.decrypt_value(kv));
         let header = reply.header.map_or(0, |header| header.revision);
         let revision = if position.revision > 0 { position.revision } else { header };
@@ -117,6 +127,51 @@ impl Storage {
             ContinueToken { start: after, revision }
         });
         Ok(Page { pairs: reply.kvs, revision, left: reply.count, next })
+    }
+
+    /// A range that ends at [`PAGE_BYTES`] as it would at its limit.
+    async fn bounded_range(
+        &self,
+        mut request: pb::RangeRequest,
+        failed: impl Fn(skiff_store_api::Error) -> Error + Copy,
+    ) -> Result<pb::RangeResponse> {
+        // A stream may name its revision and count only at its end; one that is cut short needs a second read.
+        let mut counted: Option<pb::RangeResponse> = None;
+        loop {
+            let mut chunks = self.store.read_stream(None, request.clone()).await.map_err(failed)?;
+            let (mut kvs, mut bytes, mut share, mut last) =
+                (Vec::new(), 0, None, pb::RangeResponse::default());
+            loop {
+                let Some(mut chunk) = chunks.try_next().await.map_err(failed)? else {
+                    let header = counted.map_or(last.header, |counted| counted.header);
+                    return Ok(pb::RangeResponse { kvs, header, ..last });
+                };
+                if bytes >= PAGE_BYTES && !chunk.kvs.is_empty() {
+                    break;
+                }
+                let size: usize = chunk.kvs.iter().map(|kv| kv.value.len()).sum();
+                if let Some(flow) = offload::flow().filter(|_| size > UNMETERED) {
+                    RESPONSES.try_acquire(flow, size)?.add_to(&mut share);
+                }
+                bytes += size;
+                kvs.append(&mut chunk.kvs);
+                last = chunk;
+            }
+            drop(chunks);
+            let count = match counted {
+                Some(count) => count,
+                None => self
+                    .store
+                    .range(pb::RangeRequest { count_only: true, ..request.clone() })
+                    .await
+                    .map_err(failed)?,
+            };
+            if request.revision > 0 {
+                return Ok(pb::RangeResponse { kvs, more: true, ..count });
+            }
+            request.revision = count.header.map_or(1, |header| header.revision);
+            counted = Some(count);
+        }
     }
 }
 

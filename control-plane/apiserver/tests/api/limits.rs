@@ -255,3 +255,37 @@ async fn a_stored_object_that_is_invalid_now_can_be_changed_in_other_fields() {
     pod["spec"]["containers"][0]["image"] = "".into();
     assert_eq!(server.put(&path, &pod).await.code, 422);
 }
+
+#[tokio::test]
+async fn a_list_of_many_megabytes_is_whole_in_every_encoding() {
+    let server = Server::start().await;
+    let (all, data): (Vec<String>, _) = ((10..22).map(|n| format!("m{n}")).collect(), "x".repeat(900_000));
+    for name in &all {
+        let metadata = json!({ "name": name, "namespace": "default" });
+        let map =
+            json!({ "kind": "ConfigMap", "apiVersion": "v1", "metadata": metadata, "data": { "a": data } });
+        store(&server, &format!("configmaps/default/{name}"), map.to_string()).await;
+    }
+    let first = server.get(&format!("{MAPS}?limit=7")).await.good();
+    assert_eq!(first["metadata"]["remainingItemCount"], 5);
+    let second =
+        server.get(&format!("{MAPS}?limit=7&continue={}", text(&first, "/metadata/continue"))).await.good();
+    assert_eq!([names(&first), names(&second)].concat(), all);
+    let whole = server.get(&format!("{MAPS}?resourceVersion=0")).await.good();
+    assert!(names(&whole) == all && whole["items"][11]["data"]["a"] == data);
+
+    let headers = [ADMIN, "accept: application/vnd.kubernetes.protobuf"];
+    let body = server.send("GET", MAPS, &headers, Bytes::new()).await.collect().await.unwrap().to_bytes();
+    assert_eq!(names(&protobuf::decode_stored(&body, Schemas::builtin()).unwrap()), all);
+    let headers = [ADMIN, "accept: application/json;as=Table;v=v1;g=meta.k8s.io"];
+    let table =
+        server.call("GET", &format!("{MAPS}?includeObject=Object"), &headers, Bytes::new()).await.good();
+    assert!(table["rows"][11]["cells"][0] == "m21" && table["rows"][11]["object"]["data"]["a"] == data);
+
+    let version = text(&whole, "/metadata/resourceVersion");
+    let mut events = server.watch(&format!("{MAPS}?watch=1&resourceVersion={version}")).await;
+    server.delete(&format!("{MAPS}/m10"), json!({})).await.good();
+    let deleted = events.next().await.unwrap();
+    let revision: i64 = text(&deleted, "/object/metadata/resourceVersion").parse().unwrap();
+    assert!(deleted["type"] == "DELETED" && revision > version.parse().unwrap());
+}

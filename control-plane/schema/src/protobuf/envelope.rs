@@ -44,17 +44,31 @@ pub(super) fn close(
     kind: &str,
     write: impl FnOnce(&mut Writer) -> Result<(), ProtobufError>,
 ) -> Result<Vec<u8>, ProtobufError> {
+    let mut out = start(api_version, kind)?;
+    out.message(RAW, write)?;
+    end(&mut out);
+    Ok(out.0)
+}
+
+/// The field that holds the object.
+pub(super) const RAW: u32 = 2;
+
+/// An envelope up to that field.
+pub(super) fn start(api_version: &str, kind: &str) -> Result<Writer, ProtobufError> {
     let mut out = Writer(PREFIX.to_vec());
     out.message(1, |out| {
         out.bytes(1, api_version.as_bytes());
         out.bytes(2, kind.as_bytes());
         Ok::<_, ProtobufError>(())
     })?;
-    out.message(2, write)?;
+    Ok(out)
+}
+
+/// What follows it.
+pub(super) fn end(out: &mut Writer) {
     // Upstream names the encoding and the type of the content, which are always empty.
     out.bytes(3, b"");
     out.bytes(4, b"");
-    Ok(out.0)
 }
 
 impl Messages<'_> {

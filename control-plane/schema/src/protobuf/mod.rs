@@ -3,12 +3,14 @@
 
 mod empty;
 mod envelope;
+mod list;
 mod read;
 mod wire;
 mod write;
 
 use crate::{Gvk, Schema, Schemas};
 pub use empty::nullify_empty;
+pub use list::{list_envelope, list_item};
 use read::Messages;
 use serde_json::Value;
 use skiff_apimachinery::limits::{LimitError, Meter};

@@ -110,9 +110,14 @@ impl Writer {
     }
 
     pub(crate) fn bytes(&mut self, tag: u32, bytes: &[u8]) {
-        self.raw(u64::from(tag) << 3 | 2);
-        self.raw(bytes.len() as u64);
+        self.header(tag, bytes.len());
         self.0.extend_from_slice(bytes);
+    }
+
+    /// What precedes a field of so many bytes.
+    pub(crate) fn header(&mut self, tag: u32, length: usize) {
+        self.raw(u64::from(tag) << 3 | 2);
+        self.raw(length as u64);
     }
 
     /// A message, whose length is known when it is written.
