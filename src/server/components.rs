@@ -201,7 +201,8 @@ fn supervisor_port(config: &Config, pki: &Pki, router: axum::Router) -> Result<P
         identify: |client, extensions| {
             extensions.insert(skiff_control_plane::supervisor::ClientCertificate(client.certificate.clone()));
         },
-        options: ConnectionOptions::for_supervisor(),
+        // What a stream's window lets a client send is buffered outside the memory budgets.
+        options: ConnectionOptions { stream_window: 256 << 10, ..ConnectionOptions::for_supervisor() },
         slots: Arc::new(Semaphore::new(process::connection_slots())),
     })
 }

@@ -13,10 +13,11 @@ use super::path::{self, Parameters, ResourceCall, Verb};
 use super::request_info::RequestInfo;
 use super::{ApiServer, body, handlers};
 use crate::auth::User;
+use crate::budget::Flow;
 use crate::engine::{Change, DeleteOptions};
 use crate::error::{Error, Result};
-use crate::object;
 use crate::request::RequestContext;
+use crate::{object, offload};
 
 fn written(object: &Value) -> Result<Written> {
     let revision = object::text(object, "metadata.resourceVersion").parse().unwrap_or(0);
@@ -33,6 +34,9 @@ impl ApiServer {
             return written(&self.ask(&ctx.user, method, &path).await?);
         }
         let ResourceCall { target, verb } = call?.ok_or_else(Error::unknown_resource)?;
+        offload::authorized(verb.writes(), Flow::new(&target.namespace, &ctx.user.name, true));
+        let body = bytes::Bytes::from(body);
+        offload::reserve(offload::weigh(&body, offload::weight).await?).await?;
         let change = match verb {
             Verb::Get => {
                 let stored = self.engine.get(&target, false).await?;
@@ -58,7 +62,7 @@ impl ApiServer {
                 if !parameters.get("fieldManager").is_empty() {
                     parameters.get("fieldManager").clone_into(&mut ctx.manager);
                 }
-                handlers::patch(&target, &ctx, &parameters, content_type, &body.into())?
+                handlers::patch(&target, &ctx, &parameters, content_type, &body)?
             }
             Verb::List | Verb::Watch | Verb::DeleteCollection => return Err(Error::method_not_allowed()),
         };
