@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! join/       trusts a cluster by its token, gets the node's certificates, renews them
+//! autonomy/   a checkpoint of what the node reads, from which it starts without a server
 //! balancer/   a local port that leads to whichever server is well
 //! directory   learns of the servers from the servers, and tells the balancer
 //! health      sends the node's faults to a server that asks
@@ -14,6 +15,7 @@
 //! listeners are passed in.
 
 mod address;
+pub mod autonomy;
 mod backoff;
 pub mod balancer;
 mod directory;

@@ -71,7 +71,7 @@ pub async fn sync_secrets(
     node: String,
     mut stop: Stop,
 ) {
-    let mut keys = String::new();
+    let (mut keys, mut front_proxy) = (String::new(), None);
     let (cas_check, keys_check) = (Check::new(Area::Certificates), Check::new(Area::Server));
     loop {
         let synced = match supervisor.sync_cas().await {
@@ -87,6 +87,11 @@ pub async fn sync_secrets(
         cas_check.set(synced.as_ref().err().map(|why| format!("failed to sync the cluster CAs: {why}")));
         if let Err(problem) = synced {
             tracing::debug!(problem, "failed to sync the cluster CAs; retrying");
+        }
+        // Unlike the listeners, the API server does not notice by itself that this certificate was renewed.
+        let current = crate::files::read(&supervisor.pki.file("client-auth-proxy", "crt")).ok().flatten();
+        if current != front_proxy && api.as_ref().is_some_and(|api| api.reload_pki(&supervisor.pki).is_ok()) {
+            front_proxy = current;
         }
         sync_tokens(&supervisor).await;
         if let Err(problem) = sync_encryption(&supervisor, api.as_ref(), &node, &mut keys).await {

@@ -6,11 +6,13 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use skiff_health::{Area, Probe};
+use skiff_kube::clock::JumpDetector;
 use skiff_raft::Node;
 
 use crate::bootstrap::{BootstrapConfig, BootstrapData, BootstrapError, reconcile};
 use crate::layout::Layout;
-use crate::pki::Pki;
+use crate::pki::{Pki, clock};
 use crate::records::Records;
 use crate::supervisor::{Role, announce};
 use crate::{cluster_history, files};
@@ -34,6 +36,31 @@ pub async fn ensure_certificates(pki: &Arc<Pki>) -> Result<(), String> {
         tracing::info!(made = made.join(","), "generated certificates");
     }
     Ok(())
+}
+
+/// Renews certificates whenever the clock is set, until dropped. It must run while the server waits for a quorum,
+/// which its peer certificate may be preventing.
+pub async fn renew_after_clock_jumps(pki: Arc<Pki>) {
+    let _health = Probe::new(Area::Certificates, || clock::problem(SystemTime::now()).into_iter().collect());
+    if let Some(problem) = clock::problem(SystemTime::now()).filter(|_| pki.has_cas()) {
+        tracing::warn!("{problem}");
+    }
+    let mut clock = JumpDetector::default();
+    loop {
+        clock.jumped().await;
+        if pki.has_cas() {
+            let pki = pki.clone();
+            match crate::blocking(move || pki.ensure_leaves(SystemTime::now())).await {
+                Ok(renewed) => tracing::info!(
+                    renewed = renewed.join(","),
+                    "the system clock has jumped; checked the certificates"
+                ),
+                Err(problem) => {
+                    tracing::warn!(problem, "the system clock has jumped; failed to renew certificates")
+                }
+            }
+        }
+    }
 }
 
 /// Logs the files that the cluster's bootstrap data replaced.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use skiff_agent::autonomy::SERVER_TIMEOUT;
 use skiff_agent::balancer::{Affinity, Balancer, BalancerOptions};
 use skiff_agent::join::{Identity, JoinOptions, Node, node_id};
 use skiff_agent::{NodeSettings, follow_servers, learn_settings};
@@ -43,7 +44,7 @@ pub(super) async fn run(config: Config) -> Result<(), String> {
     let balancer = connection::balancer(config.balancer_port, options).await;
     let balancer = balancer.map_err(|problem| format!("--lb-server-port: {problem}"))?;
     balancer.set_affinity(Affinity::Spread(node.name.clone()));
-    let identity = tokio::select! {
+    let (identity, is_resumed) = tokio::select! {
         identity = join(&config, node.clone(), &balancer) => identity?,
         name = signals.next() => {
             tracing::info!(signal = name, "stopped before the node had joined");
@@ -51,8 +52,15 @@ pub(super) async fn run(config: Config) -> Result<(), String> {
         }
     };
     let mut background = JoinSet::new();
-    background.spawn(identity.clone().keep_renewed_and_watch_cas());
-    background.spawn(identity.clone().reclaim_name());
+    background.spawn({
+        let identity = identity.clone();
+        async move {
+            if is_resumed {
+                identity.finish_join().await;
+            }
+            tokio::join!(identity.clone().keep_renewed_and_watch_cas(), identity.reclaim_name());
+        }
+    });
     background.spawn(follow_servers(identity.clone(), balancer.handle(), FOLLOW_INTERVAL));
     let (learned, settings) = watch::channel(None);
     background.spawn({
@@ -141,8 +149,16 @@ async fn configure_tunnels(policy: TunnelPolicy, mut settings: watch::Receiver<O
     }
 }
 
-async fn join(config: &Config, node: Node, balancer: &Balancer) -> Result<Arc<Identity>, String> {
+/// Also returns whether it is only a saved identity, which has yet to join.
+async fn join(config: &Config, node: Node, balancer: &Balancer) -> Result<(Arc<Identity>, bool), String> {
     let server = connection::join_address(balancer)?;
     let options = JoinOptions::new(server, config.token.clone(), node, config.options.dir.clone());
-    Identity::join(options).await.map_err(|error| error.to_string())
+    let resumed = async {
+        tokio::time::sleep(SERVER_TIMEOUT).await;
+        Identity::resume(options.clone())
+    };
+    tokio::select! {
+        joined = Identity::join(options.clone()) => Ok((joined.map_err(|error| error.to_string())?, false)),
+        Ok(Some(identity)) = resumed, if config.options.is_autonomous() => Ok((identity, true)),
+    }
 }

@@ -151,6 +151,8 @@ pub(crate) fn node_config(config: &Config) -> NodeConfig {
         pre_vote: config.pre_vote,
         catchup_entries: config.catchup_entries,
         flush_entries: config.snapshot_entries,
+        // Bytes and entries bound the replay at a restart. Each flush by time costs an idle disk several files.
+        flush_interval: std::time::Duration::from_secs(3600),
         log_cache_bytes: config.caches.raft_log,
         quota_bytes: config.limits.quota_bytes,
         max_learners: config.limits.max_learners,

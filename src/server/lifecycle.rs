@@ -7,14 +7,16 @@ use std::time::Duration;
 use skiff_control_plane::etcd::{member, member_health, rejoin};
 use skiff_control_plane::fallback_address::{self, RequiredAddress};
 use skiff_control_plane::join::{ServerUrl, learners};
-use skiff_control_plane::pki::Pki;
+use skiff_control_plane::pki::{Pki, clock};
 use skiff_control_plane::supervisor::Role;
 use skiff_control_plane::{k3s_datastore, kubeconfig, node_address, replacement, reset, startup};
+use skiff_kube::Task;
 use skiff_kubelet::PodShutdown;
 use skiff_raft::node::End;
 use skiff_sql::endpoint::Endpoint;
 use tokio::task::JoinSet;
 
+use super::autonomy::EarlyNode;
 use super::components;
 use super::config::Config;
 use super::identity::ServerIdentity;
@@ -122,12 +124,24 @@ async fn run_once(config: &Config) -> Result<(), Ended> {
         skiff_version = skiff_kubelet::VERSION,
         "starting a server"
     );
-    let mut data = tokio::select! {
-        opened = open(config, &identity, &pki) => opened?,
+    let _clock = Task::spawn(startup::renew_after_clock_jumps(pki.clone()));
+    let mut early_node = EarlyNode::start(config, &identity);
+    let opening = async {
+        if !pki.has_cas() {
+            clock::wait_until_set().await;
+        }
+        open(config, &identity, &pki).await
+    };
+    let opened = tokio::select! {
+        opened = opening => opened.map(Some),
         name = signals.next() => {
             tracing::info!(signal = name, "stopped before the datastore was opened");
-            return Ok(());
+            Ok(None)
         }
+    };
+    let Ok(Some(mut data)) = opened else {
+        early_node.stop().await;
+        return opened.map(drop);
     };
     let (stop_ports, stop) = Stop::new();
     let mut ports = JoinSet::new();
@@ -146,7 +160,12 @@ async fn run_once(config: &Config) -> Result<(), Ended> {
     let ended = {
         let work = async {
             address_checked.map_err(Ended::Offline)?;
-            components::start(config, &identity, &pki, &data, listener, &stop, &mut ports).await?;
+            let (supervisor, api) =
+                components::start(config, &identity, &pki, &data, listener, &stop, &mut ports).await?;
+            early_node.stop().await;
+            if let Some(node) = super::node::run(config, &identity, supervisor, api, stop.clone()) {
+                ports.spawn(node);
+            }
             was_serving = true;
             tokio::select! {
                 never = kubeconfig::keep_updated_with(&kubeconfig, config.kubeconfig_copy, &pki),
@@ -173,6 +192,7 @@ async fn run_once(config: &Config) -> Result<(), Ended> {
     };
     let ending = async {
         stop_ports.send_replace(true);
+        early_node.stop().await;
         // A removed server's node stops its pods.
         let stops_pods = is_removed && config.agent.is_some();
         let timeout = DRAIN_TIMEOUT + if stops_pods { PodShutdown::TIMEOUT } else { Duration::ZERO };

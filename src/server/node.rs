@@ -12,11 +12,14 @@ use std::time::Duration;
 use skiff_agent::balancer::{Affinity, Balancer, BalancerOptions};
 use skiff_agent::join::{Identity, JoinOptions, Node, node_password};
 use skiff_agent::{ServerAddress, follow_servers_as};
+use skiff_apiserver::ApiServer;
+use skiff_control_plane::crash_loop::CrashLoop;
 use skiff_control_plane::etcd::rejoin;
 use skiff_control_plane::files;
 use skiff_control_plane::node_roles::NodeRoles;
 use skiff_control_plane::pki::Ca;
 use skiff_control_plane::supervisor::{Role, Supervisor};
+use skiff_controllers::{Component, NodeLifecycleConfig};
 use skiff_token::Token;
 use tokio::sync::watch;
 
@@ -45,6 +48,7 @@ struct ServerNode {
     role: Role,
     has_store: bool,
     runtime: ManagedRuntime,
+    slow_heartbeat: Arc<dyn Fn() -> bool + Send + Sync>,
 }
 
 /// Runs the node until the server stops; `None` with `--disable-agent`.
@@ -52,15 +56,19 @@ pub(super) fn run(
     config: &Config,
     identity: &ServerIdentity,
     supervisor: Arc<Supervisor>,
+    api: Option<Arc<ApiServer>>,
     mut stop: Stop,
 ) -> Option<impl Future<Output = ()> + use<>> {
     let options = config.agent.clone()?;
+    // The heartbeats of a lone server's node are read in the same process, so none is lost on the way.
+    let has_slack = config.components.contains(&Component::Controllers)
+        && config.controller_manager.node_lifecycle.monitor_grace_period
+            >= NodeLifecycleConfig::default().monitor_grace_period;
+    let api = api.as_ref().filter(|_| has_slack).map(Arc::downgrade).unwrap_or_default();
+    let crash_loop = CrashLoop::record_start(&config.layout);
     let node = Arc::new(ServerNode {
-        node: Node {
-            name: identity.node.clone(),
-            addresses: identity.addresses.clone(),
-            password_file: options.node_dir.join(PASSWORD_FILE),
-        },
+        node: own_node(identity, &options),
+        slow_heartbeat: Arc::new(move || api.upgrade().is_some_and(|api| api.is_only_server())),
         options,
         cluster: config.cluster.clone(),
         supervisor,
@@ -73,13 +81,21 @@ pub(super) fn run(
     Some(async move {
         tokio::select! {
             () = stop.wait() => {}
-            never = keep_running(|| Box::pin(node.clone().attempt())) => match never {},
+            never = crash_loop.run(keep_running(|| Box::pin(node.clone().attempt()))) => match never {},
         }
         if node.has_store && rejoin::is_removed(&node.supervisor.layout) {
             node.runtime.stop_pods().await;
         }
         node.runtime.stop().await;
     })
+}
+
+pub(super) fn own_node(identity: &ServerIdentity, options: &Options) -> Node {
+    Node {
+        name: identity.node.clone(),
+        addresses: identity.addresses.clone(),
+        password_file: options.node_dir.join(PASSWORD_FILE),
+    }
 }
 
 /// What a join depends on. The token holds the hash of the server CA.
@@ -110,6 +126,7 @@ impl ServerNode {
             &balancer,
             self.runtime.clone(),
         );
+        let _ = joined.slow_heartbeat.set(self.slow_heartbeat.clone());
         joined.policy().configure(&self.cluster);
         let _tunnels =
             connection::tunnels(&identity, &balancer, self.node.addresses.clone(), joined.policy());
@@ -195,7 +212,7 @@ impl ServerNode {
 }
 
 /// Locks the agent's directory, unless it is that of a `skiff agent`, which could not start any more.
-fn claim_agent_dir(dir: &Path) -> Result<DirLock, String> {
+pub(super) fn claim_agent_dir(dir: &Path) -> Result<DirLock, String> {
     let (mark, joined) = (dir.join(EMBEDDED_MARK), dir.join("joined.json"));
     if joined.exists() && !mark.exists() {
         return Err(format!(

@@ -86,6 +86,11 @@ impl Client<'_> {
     fn explain(&self, error: &reqwest::Error) -> JoinError {
         let cause = https::root_cause(error);
         if let Some(tls @ rustls::Error::InvalidCertificate(_)) = cause.downcast_ref() {
+            if is_about_time(tls) {
+                return self.unreachable(io::Error::other(format!(
+                    "{tls}; check the clocks of this node and the server"
+                )));
+            }
             return JoinError::Untrusted { server: self.server.to_string(), error: tls.clone() };
         }
         let kind = cause.downcast_ref().map_or(io::ErrorKind::Other, io::Error::kind);
@@ -95,6 +100,17 @@ impl Client<'_> {
     fn unreachable(&self, error: io::Error) -> JoinError {
         JoinError::Unreachable { server: self.server.to_string(), error }
     }
+}
+
+/// Such an error ends when a clock is set.
+fn is_about_time(error: &rustls::Error) -> bool {
+    use rustls::CertificateError::{Expired, ExpiredContext, NotValidYet, NotValidYetContext};
+    matches!(
+        error,
+        rustls::Error::InvalidCertificate(
+            Expired | ExpiredContext { .. } | NotValidYet | NotValidYetContext { .. }
+        )
+    )
 }
 
 impl Answer {

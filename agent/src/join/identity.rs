@@ -21,6 +21,8 @@ use crate::files::{self, Readers};
 
 const SERVER_CA: &str = "server-ca.crt";
 const CLIENT_CA: &str = "client-ca.crt";
+/// A certificate that becomes valid this soon is not replaced.
+const MAX_SKEW: Duration = Duration::from_secs(60);
 
 /// A joined node's identity: its trusted CAs and its certificates.
 #[derive(Debug)]
@@ -90,6 +92,41 @@ impl Identity {
         Self::join_with(options, kept, before).await
     }
 
+    /// The identity of an earlier join, without contacting a server, even if its certificates are out of date or for
+    /// other addresses. `None` if this node has none in this cluster.
+    ///
+    /// # Errors
+    /// A file cannot be read.
+    pub fn resume(options: JoinOptions) -> Result<Option<Arc<Self>>, JoinError> {
+        let Some(last) = Joined::read(&options.dir)?.filter(|last| last.node == options.node.name) else {
+            return Ok(None);
+        };
+        let bundles = kept_trust(&options, Some(&last))?.zip(kept_bundle(&options.dir.join(CLIENT_CA))?);
+        let Some((servers, clients)) = bundles else { return Ok(None) };
+        let mut live = Vec::new();
+        for kind in Kind::ALL {
+            let Some(certificate) = certificates::load(&options.dir, kind)? else { return Ok(None) };
+            live.push((kind, Live::new(certificate)));
+        }
+        let (token, password) =
+            (RwLock::new(options.token.clone()), node_password(&options.node.password_file)?);
+        let tls = trust::trusting(servers.certificates(), own(&live))?;
+        Ok(Some(Arc::new(Identity {
+            options,
+            token,
+            password,
+            trusted: RwLock::new(Trusted { servers, clients, tls }),
+            live,
+        })))
+    }
+
+    /// After [`Identity::resume`], joins as soon as a server is reachable. It must end before renewal starts.
+    pub async fn finish_join(&self) {
+        if let Err(error) = Self::join(self.options.clone()).await.and_then(|fresh| self.adopt(&fresh)) {
+            tracing::warn!(%error, "failed to join again; keeping the saved certificates");
+        }
+    }
+
     /// Joins with the token, ignoring saved state: for a node whose server is known to be up.
     ///
     /// # Errors
@@ -105,13 +142,18 @@ impl Identity {
     /// Gives the cause and the remedy; the current identity is unchanged.
     pub async fn rejoin(&self, token: Token) -> Result<(), JoinError> {
         let fresh = Self::join_afresh(JoinOptions { token: token.clone(), ..self.options.clone() }).await?;
+        self.adopt(&fresh)?;
+        *self.token.write() = token;
+        Ok(())
+    }
+
+    fn adopt(&self, fresh: &Identity) -> Result<(), JoinError> {
         let (servers, clients) = (fresh.authorities(), fresh.client_ca());
         let tls = trust::trusting(servers.certificates(), own(&self.live))?;
         for ((_, live), (_, new)) in self.live.iter().zip(&fresh.live) {
             live.set(new.get());
         }
         *self.trusted.write() = Trusted { servers, clients, tls };
-        *self.token.write() = token;
         Ok(())
     }
 
@@ -222,12 +264,14 @@ impl Identity {
         &self.options.dir
     }
 
-    /// The certificates due for renewal: near expiry, or their CA was rotated.
+    /// The certificates due for renewal: near expiry, dated in the future, or their CA was rotated.
     pub(super) fn due(&self, now: SystemTime) -> Vec<Kind> {
         let trusted = self.trusted.read();
         let is_due = |kind: Kind, certificate: &Certificate| {
             let authorities = if kind == Kind::ServingKubelet { &trusted.servers } else { &trusted.clients };
-            certificate.renew_at() <= now || !certificate.is_by(authorities)
+            certificate.renew_at() <= now
+                || certificate.not_before > now + MAX_SKEW
+                || !certificate.is_by(authorities)
         };
         self.live.iter().filter(|(kind, live)| is_due(*kind, &live.get())).map(|(kind, _)| *kind).collect()
     }

@@ -17,7 +17,7 @@ const MAX_BYTES: u64 = 64 << 10;
 /// ones.
 #[derive(Serialize, Deserialize, Debug)]
 pub(super) struct Joined {
-    node: String,
+    pub(super) node: String,
     addresses: Vec<String>,
     /// The CA hash in the join token, or of the CAs at that time. The CAs may have been rotated
     /// since, without the configured token changing.

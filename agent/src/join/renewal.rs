@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use skiff_kube::clock::JumpDetector;
 use tokio::time::sleep;
 
 use super::Identity;
 use crate::backoff::Backoff;
 
-/// The longest check interval: the clock may be changed, or the CAs rotated.
+/// The longest check interval: the CAs may be rotated.
 const LOOK_AT_LEAST: Duration = Duration::from_secs(5 * 60);
 /// The shortest check interval.
 const LOOK_AT_MOST: Duration = Duration::from_secs(1);
@@ -31,6 +32,7 @@ impl Identity {
 
     async fn run_renewal(self: Arc<Self>, watch_cas: bool) {
         let mut backoff = Backoff::new(RETRY_FIRST, LOOK_AT_LEAST);
+        let mut clock = JumpDetector::default();
         loop {
             let failed = self.renew_due().await;
             let (next, shortest) = self.pace();
@@ -44,6 +46,7 @@ impl Identity {
             };
             tokio::select! {
                 () = sleep(wait.clamp(LOOK_AT_MOST, look)) => {}
+                () = clock.jumped() => backoff.reset(),
                 () = self.wait_for_new_cas(), if watch_cas => backoff.reset(),
             }
         }

@@ -113,6 +113,8 @@ pub struct ApiServer {
     pub(crate) master_lease: Mutex<Option<i64>>,
     /// Whether this server should be such an endpoint.
     pub(crate) endpoint_ready: Mutex<watch::Receiver<bool>>,
+    /// Whether the latest read of the master leases showed no other server.
+    pub(crate) is_only_server: Mutex<bool>,
     /// The Leases of the components that this server runs; `None` for one without a leader election.
     pub(crate) component_leases: Mutex<HashMap<String, Option<ObjectKey>>>,
     /// The primary one first.
@@ -188,6 +190,7 @@ impl ApiServer {
             reached: options.reached,
             master_lease: Mutex::default(),
             endpoint_ready: Mutex::new(watch::channel(true).1),
+            is_only_server: Mutex::new(false),
             component_leases: Mutex::default(),
             service_cidrs,
             stop: options.stop,

@@ -13,7 +13,7 @@ use time::OffsetDateTime;
 use x509_parser::prelude::{FromDer, ParsedExtension, X509Certificate};
 
 use super::subjects::{self, Request, Use};
-use super::{CertificateInfo, DAY, keys};
+use super::{CertificateInfo, DAY, clock, keys};
 use crate::files;
 
 /// The validity period of a generated CA.
@@ -65,7 +65,10 @@ impl CertificateAuthority {
             return Err(format!("{} is not the key of {}", key.display(), cert.display()));
         }
         if own.not_after <= SystemTime::now() {
-            return Err(at(cert, &"the CA has expired; provide a new certificate and key"));
+            return Err(at(
+                cert,
+                &"the CA has expired; provide a new certificate and key, or correct the system clock",
+            ));
         }
         let der = CertificateDer::from_pem_slice(&pem).map_err(|e| at(cert, &e))?;
         Ok(CertificateAuthority { chain: chain(&pem, &facts), der, key: pair, not_after: own.not_after })
@@ -182,7 +185,8 @@ pub(super) fn make(title: &str, now: SystemTime) -> Result<(String, String), Str
     let made = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
     name.push(DnType::CommonName, format!("{title}@{made}"));
     params.distinguished_name = name;
-    params.not_before = keys::calendar(now - BACKDATE);
+    // Unlike other certificates, it cannot be replaced if this clock turns out to be ahead.
+    params.not_before = keys::calendar(clock::earliest().min(now - BACKDATE));
     params.not_after = keys::calendar(now + DAY * CA_VALIDITY_DAYS);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = CA_KEY_USAGES.to_vec();

@@ -6,6 +6,7 @@
 
 mod ca;
 mod certificate_info;
+pub mod clock;
 mod csr;
 mod expiry;
 mod install;
@@ -255,7 +256,15 @@ impl Pki {
         now: SystemTime,
     ) -> Result<(), String> {
         let key = KeyPair::generate().map_err(|e| format!("failed to generate a key: {e}"))?;
-        let pem = authority.issue(&leaf.request(names), &key, now, self.lifetime)?;
+        // With the clock set back, the new certificate must still be valid once it is right again.
+        let old = files::read(&self.file(leaf.path, "crt"))
+            .ok()
+            .flatten()
+            .and_then(|pem| CertificateInfo::all(&pem).ok()?.into_iter().next());
+        let left =
+            old.filter(|old| old.not_before > now).and_then(|old| old.not_after.duration_since(now).ok());
+        let pem =
+            authority.issue(&leaf.request(names), &key, now, self.lifetime.max(left.unwrap_or_default()))?;
         // A reader that sees the new key with the old certificate keeps its current pair and retries.
         let (key_file, certificate) = (self.file(leaf.path, "key"), self.file(leaf.path, "crt"));
         files::write_together(&[(&key_file, key.serialize_pem().as_bytes()), (&certificate, pem.as_bytes())])

@@ -321,3 +321,16 @@ fn a_request_is_certified_as_it_is() {
     assert!(certify(&["client auth"], &lines.join("\n")).is_err(), "its key has not signed that");
     assert!(certify(&["client auth"], "").is_err());
 }
+
+#[test]
+fn certificates_of_a_wrong_clock_are_valid_at_the_right_time() {
+    let dir = tempfile::tempdir().unwrap();
+    let (pki, now) = (pki(dir.path()), SystemTime::now());
+    pki.ensure_leaves(now).unwrap();
+    for past in [now - DAY * 730, SystemTime::UNIX_EPOCH] {
+        assert_eq!(pki.ensure_leaves(past).unwrap().len(), LEAVES.len());
+        assert!(pki.ensure_leaves(past).unwrap().is_empty() && pki.ensure_leaves(now).unwrap().is_empty());
+    }
+    let (ahead, _) = ca::make("ahead", now + DAY * 3000).unwrap();
+    assert!(CertificateInfo::all(ahead.as_bytes()).unwrap()[0].not_before < now);
+}

@@ -3,12 +3,13 @@
 
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ipnet::IpNet;
 use parking_lot::Mutex;
 use skiff_agent::NodeSettings;
+use skiff_agent::autonomy::Autonomy;
 use skiff_agent::balancer::Balancer;
 use skiff_agent::join::{self, Identity, Kind};
 use skiff_cgroups::Driver;
@@ -17,7 +18,7 @@ use skiff_control_plane::files;
 use skiff_cri::Cri;
 use skiff_health::{Area, Check, Probe};
 use skiff_kube::core::Node;
-use skiff_kube::{Client, HttpsClient, Object};
+use skiff_kube::{Client, HttpsClient, Object, Task};
 use skiff_kubelet::{Kubelet, PodShutdown};
 use skiff_kubelet_server::{Host, Transport};
 use skiff_local_path::Volumes;
@@ -43,6 +44,7 @@ const NODE_LOGS: &str = "/var/log";
 pub(crate) struct ManagedRuntime {
     containerd: Arc<Mutex<Option<Containerd>>>,
     pods: Arc<Mutex<Option<PodShutdown>>>,
+    autonomy: Arc<Mutex<Option<Arc<Autonomy>>>>,
 }
 
 impl ManagedRuntime {
@@ -54,8 +56,12 @@ impl ManagedRuntime {
         }
     }
 
-    /// Stops containerd, if it runs.
+    /// Saves the checkpoint of `--node-autonomy`, and stops containerd, if it runs.
     pub(crate) async fn stop(&self) {
+        let autonomy = self.autonomy.lock().take();
+        if let Some(autonomy) = autonomy {
+            autonomy.flush().await;
+        }
         let containerd = self.containerd.lock().take();
         if let Some(containerd) = containerd {
             containerd.stop().await;
@@ -75,6 +81,8 @@ pub(crate) struct Joined {
     object: watch::Sender<Option<Arc<Node>>>,
     /// Those of the last Node that a restore has lost.
     lost_pod_cidrs: Mutex<Vec<IpNet>>,
+    /// See [`Kubelet::set_slow_heartbeat`].
+    pub(crate) slow_heartbeat: OnceLock<Arc<dyn Fn() -> bool + Send + Sync>>,
 }
 
 /// A responsive container runtime.
@@ -98,6 +106,7 @@ impl Joined {
             url: format!("https://{}", balancer.local_addr()),
             object: watch::Sender::new(None),
             lost_pod_cidrs: Mutex::default(),
+            slow_heartbeat: OnceLock::new(),
             local_path: Volumes::new(options.dir.join("local-path")),
             options,
             node,
@@ -155,6 +164,9 @@ impl Joined {
         let user_agent = format!("kubelet/{}", skiff_kubelet::VERSION);
         let client: Arc<dyn Client> =
             Arc::new(HttpsClient::new(&self.url, self.identity.tls()).with_user_agent(user_agent));
+        let autonomy = self.open_checkpoint().await?;
+        let _checkpoint = autonomy.clone().map(|autonomy| Task::spawn(autonomy.run(client.clone())));
+        let client = self.with_checkpoint(client);
         let has_flannel = config.network.is_some();
         // Running pods need DNS and Services again before the runtime is back.
         let network = Network::start(self, &mut config, cluster, client.clone())?;
@@ -171,6 +183,9 @@ impl Joined {
                 blocking(move || Ok(configured_pod_cidrs(&dir))).await.map_err(Fault::Temporary)?;
             kubelet.set_former_pod_cidrs([configured, self.lost_pod_cidrs.lock().clone()].concat());
         }
+        if let Some(condition) = self.slow_heartbeat.get() {
+            kubelet.set_slow_heartbeat(condition.clone());
+        }
         let host: Arc<dyn Host> = kubelet.clone();
         self.policy.set_host(&host);
         let probed = host.clone();
@@ -186,8 +201,35 @@ impl Joined {
                 *self.lost_pod_cidrs.lock() = pod_cidrs(&lost);
                 Err(Fault::NodeLost)
             }
+            never = follow_kubelet(autonomy, &kubelet) => Ok(never),
             fault = network => Err(fault),
             never = report_image_failures(&kubelet, runtime.image_failures) => Ok(never),
+        }
+    }
+
+    /// `None` without `--node-autonomy`.
+    async fn open_checkpoint(&self) -> Result<Option<Arc<Autonomy>>, Fault> {
+        if !self.options.is_autonomous() {
+            self.remove_checkpoint().await;
+            return Ok(None);
+        }
+        let (dir, node) = (self.options.dir.clone(), self.node.name.clone());
+        let autonomy = blocking(move || Ok(Autonomy::open(&dir, &node))).await.map_err(Fault::Temporary)?;
+        *self.runtime.autonomy.lock() = Some(autonomy.clone());
+        Ok(Some(autonomy))
+    }
+
+    async fn remove_checkpoint(&self) {
+        *self.runtime.autonomy.lock() = None;
+        let dir = self.options.dir.clone();
+        let _ = tokio::task::spawn_blocking(move || Autonomy::remove(&dir)).await;
+    }
+
+    /// Puts the checkpoint, if there is one, below a client.
+    pub(super) fn with_checkpoint(&self, client: Arc<dyn Client>) -> Arc<dyn Client> {
+        match &*self.runtime.autonomy.lock() {
+            Some(autonomy) => autonomy.wrap(client),
+            None => client,
         }
     }
 
@@ -243,6 +285,7 @@ impl Joined {
         tracing::warn!("this node runs no pods: {CAUSE}");
         let check = Check::new(Area::Node);
         check.fail(format!("the node runs no pods: {CAUSE}"));
+        self.remove_checkpoint().await;
         self.runtime.stop_pods().await;
         self.identity.wait_until_accepted().await;
         Fault::Reconfigured
@@ -258,6 +301,11 @@ impl Joined {
             changed(&mut nodes).await;
         }
     }
+}
+
+async fn follow_kubelet(autonomy: Option<Arc<Autonomy>>, kubelet: &Kubelet) -> Infallible {
+    let Some(autonomy) = autonomy else { return std::future::pending().await };
+    autonomy.follow_kubelet(|node| kubelet.restore_node(node), || kubelet.pods()).await
 }
 
 /// An external runtime. `skiff crictl` and `skiff ctr` find it through crictl's configuration.

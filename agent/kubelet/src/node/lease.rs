@@ -16,11 +16,14 @@ const DURATION_SECONDS: i32 = 40;
 /// A renewal that takes longer is given up, so that another fits into the lease's duration.
 const TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
+const INTERVAL: Duration = Duration::from_secs(10);
+/// The renewals that are left out after each one while `is_slow` holds.
+const SKIPPED: usize = 2;
 
 /// Renews the lease for as long as the Node exists.
-pub(crate) async fn renew_lease(context: Arc<Context>) {
+pub(crate) async fn renew_lease(context: Arc<Context>, is_slow: Arc<dyn Fn() -> bool + Send + Sync>) {
     let api = Api::<Lease>::namespaced(&context.client, NAMESPACE);
-    let interval = context.config.node_status_update_frequency.min(Duration::from_secs(10));
+    let interval = context.config.node_status_update_frequency.min(INTERVAL);
     let (mut nodes, mut backoff, mut known, mut failing) = (context.node.subscribe(), RETRY, None, false);
     loop {
         let Ok(Some(node)) = nodes.wait_for(Option::is_some).await.map(|node| node.clone()) else { return };
@@ -33,6 +36,11 @@ pub(crate) async fn renew_lease(context: Arc<Context>) {
                 known = Some(lease);
                 backoff.reset();
                 sleep(interval).await;
+                for _ in 0..SKIPPED {
+                    if interval == INTERVAL && is_slow() {
+                        sleep(interval).await;
+                    }
+                }
             }
             Err(error) => {
                 if !std::mem::replace(&mut failing, true) {

@@ -142,6 +142,7 @@ impl ApiServer {
     async fn read_servers(&self, peers: &watch::Sender<Vec<MasterLease>>) -> Result<BTreeSet<SocketAddr>> {
         let held = self.held_lease();
         let mut leases = self.engine.storage.master_leases().await?;
+        *self.is_only_server.lock() = leases.iter().all(|lease| Some(lease.id) == held);
         leases.retain(|lease| self.can_be_endpoint(lease.server));
         let servers = leases.iter().map(|lease| lease.server).collect();
         if leases.iter().all(|lease| Some(lease.id) != held) {

@@ -31,6 +31,11 @@ impl ApiServer {
         *self.endpoint_ready.lock() = ready;
     }
 
+    /// Whether no other server holds a master lease.
+    pub fn is_only_server(&self) -> bool {
+        *self.is_only_server.lock()
+    }
+
     pub(super) fn is_endpoint_ready(&self) -> bool {
         *self.endpoint_ready.lock().borrow()
     }

@@ -20,6 +20,7 @@ use futures::stream::{self, BoxStream, StreamExt};
 use parking_lot::Mutex;
 use serde::Deserialize;
 use skiff_kube::api::coordination::v1::Lease;
+use skiff_kube::clock::JumpDetector;
 use skiff_kube::controller::{Controller, ReconcileContext, ReconcileResult, Watch};
 use skiff_kube::core::{Node, NodeCondition, Pod, Taint};
 use skiff_kube::scheduling::taints::NO_EXECUTE;
@@ -49,6 +50,7 @@ pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
         health: Mutex::new(NodeHealthMap::new(config, Instant::now())),
         evicting: Mutex::default(),
         limiter: Mutex::default(),
+        clock: Mutex::default(),
     });
     Ok(())
 }
@@ -64,6 +66,7 @@ struct NodeLifecycleController {
     /// the Unix times at which its NoExecute taints were first observed, by their keys.
     evicting: Mutex<HashMap<String, HashMap<String, i64>>>,
     limiter: Mutex<EvictionLimiter>,
+    clock: Mutex<JumpDetector>,
 }
 
 /// False for a node without a Ready condition, whose grace period has not ended yet.
@@ -206,6 +209,10 @@ impl NodeLifecycleController {
     /// not have reported that it is ready again.
     fn observe_no_execute_taints<'a>(&self, node: &'a Node) -> Vec<TimedTaint<'a>> {
         let mut evicting = self.evicting.lock();
+        // A clock that is set forward must not use up the pods' tolerations.
+        if self.clock.lock().has_jumped() {
+            evicting.values_mut().for_each(HashMap::clear);
+        }
         let observed = evicting.remove(node.name()).unwrap_or_default();
         let timed = |taint: &'a Taint| {
             let added = taint.time_added.as_ref().map(|time| time.0.as_second());

@@ -1,0 +1,1 @@
+//! The checkpoint, as its clients see it.
