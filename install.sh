@@ -864,10 +864,11 @@ SCRIPT
     cat <<'SCRIPT'
 
 # What a server and an agent write into their folders.
-SERVER_FILES='db tls cred manifests static token node-token agent-token etcd-endpoints etcdctl.env node-id known-servers.json'
+SERVER_FILES='db tls cred manifests static token node-token agent-token etcd-endpoints etcdctl.env node-id known-servers.json
+    crashes.json'
 AGENT_FILES='containerd etc images pod-manifests local-path embedded joined.json network-policy.json wgkey registration.json
     server-ca.crt client-ca.crt client-kubelet.crt client-kubelet.key serving-kubelet.crt serving-kubelet.key
-    client-kube-proxy.crt client-kube-proxy.key client-skiff-controller.crt client-skiff-controller.key'
+    client-kube-proxy.crt client-kube-proxy.key client-skiff-controller.crt client-skiff-controller.key autonomy'
 
 is_mount_point() { cut -d ' ' -f 2 /proc/self/mounts | grep -qxF "$(escaped "$(readlink -f "$1")")"; }
 # As rm -rf, but what is mounted there stays. Only a disk for skiff's own state is emptied.

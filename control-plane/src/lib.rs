@@ -21,6 +21,7 @@
 pub mod bootstrap;
 pub mod cluster_history;
 mod compat;
+pub mod crash_loop;
 pub mod etcd;
 pub mod fallback_address;
 #[cfg(test)]

@@ -17,6 +17,7 @@ pub(super) const FLAGS: &[Flag] = &[
     on(Node, "node-external-dns", Strings, "", "External DNS name of this node: the Node's ExternalDNS. Repeatable."),
     on(Node, "node-label", Strings, "", "Label to register the Node with, as key=value. Repeatable."),
     on(Node, "node-taint", Strings, "", "Taint to register the Node with, as key=value:NoSchedule. Repeatable."),
+    on(Node, "node-autonomy", Bool, "false", "Start this node's last pods even if no server is reachable. Their Secrets and tokens are then kept on disk, in <data-dir>/agent/autonomy."),
     on(Node, "kubelet-arg", Strings, "", "Extra kubelet flag, as flag=value. Repeatable. An unsupported flag is refused if ignoring it would weaken security, and otherwise logged as a warning."),
     on(Node, "resolv-conf", Text, "", "resolv.conf that pod DNS settings are based on, and whose name servers the cluster DNS forwards to. Defaults to the host's."),
     on(Node, "flannel-iface", Text, "", "Network interface of the overlay. It determines the pod MTU, and the node IP unless --node-ip is set. Defaults to the interface with the node IP."),

@@ -1,5 +1,5 @@
-//! Starts what a server runs on an open datastore: the supervisor, the API server, the controllers, the
-//! background tasks and the server's own node.
+//! Starts what a server runs on an open datastore: the supervisor, the API server, the controllers and the
+//! background tasks.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ use super::config::Config;
 use super::datastore::Data;
 use super::identity::ServerIdentity;
 use super::lifecycle::Ended;
-use super::{addons, api, describe, node};
+use super::{addons, api, describe};
 use crate::process;
 use skiff_net::serve::{Access, ConnectionOptions, Listener, Port, Stop, serve};
 use skiff_net::tls::{KeyFiles, ServerTls, TlsOptions};
@@ -38,7 +38,7 @@ pub(super) async fn start(
     listener: Listener,
     stop: &Stop,
     ports: &mut JoinSet<()>,
-) -> Result<(), Ended> {
+) -> Result<(Arc<Supervisor>, Option<Arc<ApiServer>>), Ended> {
     let records = Records::new(data.store());
     let bootstrapped = bootstrap(config, identity, pki, data, &records).await?;
     let node = data.node();
@@ -105,7 +105,7 @@ pub(super) async fn start(
         Data::Remote(remote) => etcdctl::write(&config.layout, pki, &remote.urls().join(","))?,
         Data::Sql(_) | Data::Etcd(_) => {}
     }
-    if let Some(api) = api {
+    if let Some(api) = api.clone() {
         start_api(config, identity, pki, api.clone(), stop, ports).await?;
         let context = addons::Context { config, identity, api, supervisor: &supervisor, stop };
         addons::start(&context, ports).await?;
@@ -122,10 +122,7 @@ pub(super) async fn start(
         "ready: other servers join with {join}"
     );
     process::notify("READY=1");
-    if let Some(node) = node::run(config, identity, supervisor, stop.clone()) {
-        ports.spawn(node);
-    }
-    Ok(())
+    Ok((supervisor, api))
 }
 
 /// Reconciles the files on disk with the bootstrap data, unless the cluster turns out to be replaced.

@@ -5,6 +5,7 @@ mod addons;
 mod api;
 mod apiserver_args;
 mod audit;
+mod autonomy;
 mod closing;
 mod components;
 pub(crate) mod config;

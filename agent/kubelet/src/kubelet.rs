@@ -42,6 +42,7 @@ pub struct Kubelet {
     cri: Cri,
     recorder: Recorder,
     node: watch::Sender<Option<Arc<Node>>>,
+    slow_heartbeat: RwLock<Arc<dyn Fn() -> bool + Send + Sync>>,
     network_hook: RwLock<Option<Arc<dyn NetworkHook>>>,
     former_pod_cidrs: RwLock<Vec<IpNet>>,
     /// There once the runtime has answered.
@@ -55,6 +56,7 @@ impl Kubelet {
         let (node, network_hook, context) = (watch::Sender::new(None), RwLock::new(None), RwLock::new(None));
         Arc::new(Kubelet {
             config: Arc::new(config),
+            slow_heartbeat: RwLock::new(Arc::new(|| false)),
             client,
             cri,
             recorder,
@@ -81,6 +83,17 @@ impl Kubelet {
         self.node.subscribe()
     }
 
+    /// Renews the node's lease every 30 s, not every 10 s, while `condition` holds. It has no effect after
+    /// [`Kubelet::run`].
+    pub fn set_slow_heartbeat(&self, condition: Arc<dyn Fn() -> bool + Send + Sync>) {
+        *self.slow_heartbeat.write() = condition;
+    }
+
+    /// Provides the Node of an earlier run, unless the API server has provided one.
+    pub fn restore_node(&self, saved: Node) {
+        self.node.send_if_modified(|node| node.is_none() && node.replace(Arc::new(saved)).is_none());
+    }
+
     /// Records a Warning event on the Node.
     pub fn node_event(&self, reason: &str, message: impl Into<String>) {
         self.recorder.warning(&node_reference(&self.config.node_name), reason, message);
@@ -101,10 +114,11 @@ impl Kubelet {
         *self.context.write() = Some(context.clone());
         self.recorder.normal(&context.node_reference(), "Starting", "Starting kubelet.");
         let mut tasks = JoinSet::new();
+        tasks.spawn(context.pods.clone().wake_after_clock_jumps());
         tasks.spawn(runtime::monitor(context.clone()));
         tasks.spawn(runtime::follow_events(context.clone()));
         tasks.spawn(node::report(context.clone()));
-        tasks.spawn(node::renew_lease(context.clone()));
+        tasks.spawn(node::renew_lease(context.clone(), self.slow_heartbeat.read().clone()));
         tasks.spawn(pods::run(context.clone()));
         tasks.spawn(context.csi.clone().run());
         tasks.spawn(eviction::run(context.clone()));

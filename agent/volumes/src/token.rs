@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use rand::RngExt;
 use skiff_kube::api::authentication::v1::{BoundObjectReference, TokenRequestSpec};
+use skiff_kube::clock::JumpDetector;
 use skiff_kube::core::{Pod, ServiceAccountTokenProjection};
 use skiff_kube::jiff::Timestamp;
 use skiff_kube::{Backoff, Error};
@@ -26,11 +27,12 @@ pub(crate) struct Token {
     /// When to make the next request.
     pub(crate) due: Instant,
     backoff: Backoff,
+    clock: JumpDetector,
 }
 
 impl Default for Token {
     fn default() -> Self {
-        Self { value: None, error: None, due: Instant::now(), backoff: RETRY }
+        Self { value: None, error: None, due: Instant::now(), backoff: RETRY, clock: JumpDetector::default() }
     }
 }
 
@@ -41,7 +43,7 @@ impl Token {
         pod: &Pod,
         sources: &dyn Sources,
     ) {
-        if Instant::now() < self.due {
+        if !self.clock.has_jumped() && Instant::now() < self.due {
             return;
         }
         let delay = match request(projection, pod, sources).await {

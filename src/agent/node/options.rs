@@ -86,6 +86,11 @@ impl Options {
         }
     }
 
+    /// `--node-autonomy`.
+    pub(crate) fn is_autonomous(&self) -> bool {
+        self.settings.bool("node-autonomy")
+    }
+
     /// Parses and validates them for a cluster node.
     ///
     /// # Errors

@@ -57,7 +57,7 @@ pub(super) async fn run(context: &Arc<Context>, informer: &Informer<Pod>) {
     let mut search = Instant::now();
     loop {
         // Read before the pods are, or a pod of the first list could be taken for an orphan.
-        let synced = informer.wait_for_sync(Duration::ZERO).await.is_ok();
+        let synced = informer.has_live_list();
         let static_pods = from_files.borrow().clone().unwrap_or_default();
         let desired = dispatcher.reconcile(static_pods).await;
         if synced && search <= Instant::now() {

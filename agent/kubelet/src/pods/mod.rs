@@ -73,6 +73,15 @@ impl Pods {
         self.from_files.borrow().as_ref().is_none_or(|pods| pods.iter().any(|pod| pod.uid() == uid))
     }
 
+    /// Tokens and deadlines go by the wall clock.
+    pub(crate) async fn wake_after_clock_jumps(self: Arc<Self>) {
+        let mut clock = skiff_kube::clock::JumpDetector::default();
+        loop {
+            clock.jumped().await;
+            self.all().iter().for_each(|handle| handle.wake());
+        }
+    }
+
     pub(crate) fn wake(&self, uid: &str) {
         if let Some(handle) = self.get(uid) {
             handle.wake();

@@ -275,6 +275,9 @@ impl Worker {
         let lost_sandbox = !self.view.has_ready_sandbox(pod);
         self.stop_marked(pod, members, lost_sandbox);
         self.prune(pod).await;
+        if lost_sandbox && pod.annotation(skiff_kube::checkpoint::AWAITS_SERVER).is_some() {
+            return false;
+        }
         if !self.prepare(pod, members).await {
             return false;
         }

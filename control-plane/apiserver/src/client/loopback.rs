@@ -53,6 +53,10 @@ impl Loopback for Client {
         Ok(Arc::new(SharedCache { server: Arc::downgrade(&self.server), resource, cache }))
     }
 
+    fn is_only_server(&self) -> bool {
+        self.server.is_only_server()
+    }
+
     fn watch_metadata(&self) -> Box<dyn MetadataWatch> {
         let feed = MetadataFeed::new(self.server.served.subscribe(), |resource| Arc::new(describe(resource)));
         Box::new(AllMetadata { server: self.server.clone(), feed })

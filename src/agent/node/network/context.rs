@@ -76,7 +76,8 @@ impl Context {
         let client = |kind: Kind, component: &str| -> Result<Arc<dyn Client>, Fault> {
             let missing = || Fault::temporary(format!("the node has no certificate {}", kind.name()));
             let client = HttpsClient::new(joined.url(), joined.identity.tls_as(kind).ok_or_else(missing)?);
-            Ok(Arc::new(client.with_user_agent(format!("{component}/{}", skiff_kubelet::VERSION))))
+            let client = client.with_user_agent(format!("{component}/{}", skiff_kubelet::VERSION));
+            Ok(joined.with_checkpoint(Arc::new(client)))
         };
         let proxy_client = client(Kind::ClientKubeProxy, "kube-proxy")?;
         let api_port = joined.options.given("https-listen-port").and_then(|port| port.parse().ok());
